@@ -6,14 +6,18 @@ pub(crate) mod coop;
 mod delivery;
 pub(crate) mod headroom;
 pub(crate) mod input_limiter;
+pub(crate) mod lanes;
 pub(crate) mod limit;
 pub(crate) mod link;
 pub(crate) mod pacer;
 mod read_ahead;
 pub(crate) mod read_loop;
+mod sender;
 pub(crate) mod sent_frames;
 mod stall;
-mod when_woken;
+mod state;
+pub(crate) mod unflushed;
+mod wakeups;
 pub(crate) mod write_loop;
 
 use std::{
@@ -26,20 +30,22 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_transport_api::{AnyReader, AnyWriter, End};
-use tokio::time::{Instant, timeout};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout},
+};
 use tracing::Instrument;
 
 use crate::{
     accept::limit::AcceptPermit,
     conn::{
         context::{CloseReason, ConnContext},
-        coop::repoll,
         headroom::Origin,
         input_limiter::InputLimiter,
         limit::Permit,
         link::{Link, OPEN, Scope},
         sent_frames::{AckTimeouts, Unacked},
-        when_woken::WhenWoken,
+        wakeups::Part,
         write_loop::WriteLoop,
     },
     endpoint::inner::EndpointInner,
@@ -62,11 +68,12 @@ pub(crate) async fn run_connection(
     lane: Lane,
     established: Established,
 ) {
-    link.sent_frames().share(endpoint.restart_window.clone());
+    link.lock().sent_frames.share(endpoint.restart_window.clone());
     let node = established.peer.node;
     let remote = link.remote();
     let span = tracing::debug_span!(parent: None, "conn", %node, %remote);
-    repoll(pin!(run_established(endpoint, link, lane, established).instrument(span))).await;
+    let conn = pin!(run_established(endpoint, link, lane, established).instrument(span));
+    link.wakeups().run(conn).await;
 }
 
 async fn run_established(
@@ -87,24 +94,28 @@ async fn run_established(
     let role = ConnRole::of_conn(info.caps.delivery, lane);
     let counters = endpoint.counters.transports.counters(info.remote.scheme());
     let peer = &peer;
-    let session = &session;
-    let info = &info;
-    let context = ConnContext {
-        endpoint,
-        peer,
+    let context = Arc::new(ConnContext {
+        endpoint: endpoint.clone(),
+        peer: peer.clone(),
         session,
+        id: endpoint.next_request_id(),
+        lane: role.lane(),
+        max_frame: established.max_frame,
         // A conn must not keep a key longer than others may open its frames.
         key: key.map(|key| Arc::downgrade(&key)),
         offer: established.offer,
         sequence: established.sequence,
         is_invited: endpoint.is_only_invited(peer),
-        info,
-        link,
+        accepts_streams: endpoint.accepts_streams(),
+        runtime: Handle::current(),
+        link: link.clone(),
         via: Arc::new(info.remote.clone()),
-        counters,
+        counters: counters.clone(),
         ack_timeouts: AckTimeouts::of(info.caps.delivery, endpoint.config.timeouts),
         warned_of_drop: Once::new(),
-    };
+        info,
+    });
+    let info = &context.info;
     context.begin(role);
     let since = Instant::now();
     let _active = counters.open(if link.dialer() == endpoint.us.node {
@@ -113,7 +124,6 @@ async fn run_established(
         Opened::Accepted
     });
     let requeue = RequeueOnDrop(&context);
-    let write_loop = WriteLoop::new(&context, role.lane(), established.max_frame);
     let input_limiter = InputLimiter::new(info, established.last_flight);
     let reason = {
         let closed = pin!(async {
@@ -127,15 +137,15 @@ async fn run_established(
         let stalled = pin!(context.stalled(role));
         tokio::select! {
             biased;
-            () = WhenWoken::new(closed) => CloseReason::LocallyClosed,
-            reason = context.run(write_loop, reader, writer, input_limiter, arrived) => reason,
-            () = WhenWoken::new(stalled) => CloseReason::Broken(ConnFailure::Silent),
+            () = link.wakeups().part(Part::Close, closed) => CloseReason::LocallyClosed,
+            reason = context.run(reader, writer, input_limiter, arrived) => reason,
+            () = link.wakeups().part(Part::Stall, stalled) => CloseReason::Broken(ConnFailure::Silent),
         }
     };
     tracing::debug!(?reason, is_replaced = link.is_replaced(), after = ?since.elapsed(), "closed");
     if endpoint.is_closed() && reason == CloseReason::Clean && info.caps.end == End::None {
         // No ack can arrive any more, but the transport has accepted the frames.
-        let missing = link.sent_frames().take_missing();
+        let missing = link.lock().sent_frames.take_missing();
         missing.iter().for_each(|frame| peer.give_up_frame(frame));
     }
     // A peer that completes the handshake and hangs up, again and again, must not be dialled
@@ -154,7 +164,7 @@ async fn run_established(
     endpoint.ended(peer);
 }
 
-impl ConnContext<'_> {
+impl ConnContext {
     /// Makes this the conn of its role, unless another one has precedence.
     fn begin(&self, role: ConnRole) {
         let Self { endpoint, peer, link, .. } = self;
@@ -231,7 +241,7 @@ impl ConnContext<'_> {
         if self.is_lossy() {
             peer.with_routes(|routes| routes.set_answered(&info.remote, true));
         }
-        let is_settled = link.sent_frames().is_settled();
+        let is_settled = link.lock().sent_frames.is_settled();
         self.on_peer_ended(if is_settled { StreamEnd::Closed } else { StreamEnd::Reset });
         endpoint.report_lost(peer);
     }
@@ -248,7 +258,7 @@ impl ConnContext<'_> {
         let Self { peer, session, .. } = self;
         self.note_stuck_frames(link);
         let Unacked { retransmits, lost } =
-            link.sent_frames().take_unacked(&self.ack_timeouts, Instant::now());
+            link.lock().sent_frames.take_unacked(&self.ack_timeouts, Instant::now());
         lost.iter().for_each(|frame| peer.give_up_frame(frame));
         for frame in retransmits.iter().filter(|frame| frame.is_unopened) {
             frame
@@ -256,7 +266,7 @@ impl ConnContext<'_> {
                 .into_iter()
                 .for_each(|piece| peer.outbox.on_piece_unopened(frame.lane, piece));
         }
-        let displaced = peer.retransmits().add_unacked(session, retransmits);
+        let displaced = peer.add_retransmits(session, retransmits);
         displaced.iter().for_each(|retransmit| peer.give_up_frame(&retransmit.sent_frame));
         // The conn that carries these lanes may have checked before the frames were there.
         peer.with_conns(|conns| conns.wake_all());
@@ -264,15 +274,17 @@ impl ConnContext<'_> {
 
     /// Runs both loops until both sides have closed the conn, or one has failed.
     async fn run(
-        &self,
-        mut write_loop: WriteLoop<'_>,
+        self: &Arc<Self>,
         mut reader: AnyReader,
-        mut writer: AnyWriter,
+        writer: AnyWriter,
         input_limiter: InputLimiter,
         arrived: Vec<Bytes>,
     ) -> CloseReason {
-        let mut read = pin!(self.read(&mut reader, input_limiter, arrived));
-        let mut write = pin!(write_loop.run(&mut writer));
+        let mut write_loop = WriteLoop::new(self, writer);
+        let read = pin!(self.read(&mut reader, input_limiter, arrived));
+        let write = pin!(write_loop.run());
+        let mut read = pin!(self.link.wakeups().part(Part::Read, read));
+        let mut write = pin!(self.link.wakeups().part(Part::Write, write));
         tokio::select! {
             biased;
             sent = &mut write => if sent != CloseReason::Clean {
@@ -283,17 +295,17 @@ impl ConnContext<'_> {
                     return received;
                 }
                 // The peer sends no more, but it receives until this side closes, too.
-                self.peer.withdraw(self.link);
-                self.requeue_unacked(self.link);
-                self.endpoint.dial_for_all(self.peer);
+                self.peer.withdraw(&self.link);
+                self.requeue_unacked(&self.link);
+                self.endpoint.dial_for_all(&self.peer);
                 self.on_peer_ended(StreamEnd::Closed);
                 self.link.drain();
                 return write.await;
             }
         }
         // Messages that are sent from now on need another conn.
-        self.peer.withdraw(self.link);
-        self.endpoint.dial_for_all(self.peer);
+        self.peer.withdraw(&self.link);
+        self.endpoint.dial_for_all(&self.peer);
         // The peer reads the rest and then closes, too, if the transport has a close.
         let rest = match self.info.caps.end {
             End::None if self.endpoint.is_closed() || !self.link.is_replaced() => Duration::ZERO,
@@ -318,7 +330,7 @@ fn broken(why: ConnFailure) -> &'static str {
 }
 
 /// Hands the unacked frames of a conn over to the next one, however it ends.
-struct RequeueOnDrop<'a>(&'a ConnContext<'a>);
+struct RequeueOnDrop<'a>(&'a ConnContext);
 
 impl Drop for RequeueOnDrop<'_> {
     fn drop(&mut self) {

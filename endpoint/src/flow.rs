@@ -127,8 +127,8 @@ impl Endpoint {
         let links: Vec<_> =
             self.inner.peer(node)?.with_conns(|conns| conns.links().cloned().collect());
         let moved = links.iter().filter_map(|link| {
-            let arrived = link.pending_acks().last_backlog();
-            arrived.max(link.sent_frames().backlog_acked_at())
+            let state = link.lock();
+            state.pending_acks.last_backlog().max(state.sent_frames.backlog_acked_at())
         });
         moved.max().map(|moved| moved.elapsed())
     }
@@ -192,9 +192,9 @@ impl Peer {
             let role = conns.role_for(lane)?;
             Some((role, conns.link(role)?.clone()))
         })?;
-        let has_retransmits = self.retransmits().has(lane);
+        let has_retransmits = self.has_retransmits() && self.retransmits().has(lane);
         let now = Instant::now();
-        let mut sent_frames = link.sent_frames();
+        let sent_frames = &mut link.lock().sent_frames;
         let has_progress = sent_frames.next_ack_at().is_none_or(|at| now < at + PROGRESS_TIMEOUT);
         let is_recovering = has_retransmits || sent_frames.is_recovering(lane);
         let pacer = sent_frames.pacer_at(now);

@@ -450,7 +450,7 @@ mod tests {
     fn batch(messages: impl Iterator<Item = (Kind, usize)>) -> MessageBatch {
         let mut payloads = EncodedPayloads::default();
         messages.for_each(|(kind, len)| payloads.push(Class::Bulk, kind, &vec![7; len]));
-        let opened = OpenedFrame::read(payloads.into_frame(&[]).freeze(), Lane::Bulk);
+        let opened = OpenedFrame::read(payloads.into_frame(&[]).finish(&[]), Lane::Bulk);
         let opened = opened.expect("it is valid");
         let via = Arc::new("mem://a".parse().expect("an address"));
         opened.batches(NodeId([1; 32]), &via).next().expect("it has messages").1

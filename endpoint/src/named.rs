@@ -24,12 +24,13 @@ use crate::{
     frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload, REPLY_DROPPED},
     peer::{
         Peer,
+        outbox::Outbox,
         requests::{Attempt, OutcomeReceiver, Progress},
     },
     stats::Dropped,
 };
 
-pub use crate::inbox::NamedReceiver;
+pub use crate::{conn::unflushed::Unflushed, inbox::NamedReceiver};
 
 /// Sends the payloads of named protocols to one peer, in the queue of its bulk messages.
 #[derive(Clone)]
@@ -186,16 +187,28 @@ impl NamedSender {
     /// # Errors
     /// [`SendError`].
     pub fn try_send(&self, kind: NamedKind, bytes: Bytes) -> Result<(), SendError> {
-        let id = match kind {
-            NamedKind::Message | NamedKind::Flushed => NAMED_MESSAGE,
-            NamedKind::Request => NAMED_REQUEST,
-            NamedKind::Reply(id) => id,
-        };
         let len = bytes.len();
-        let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes };
+        let payload = Payload { class: Class::Bulk, kind: kind.on_wire(), bytes };
         self.endpoint.queue(&self.peer, Lane::Bulk, Class::Bulk, len, |outbox| {
             outbox.push_in(Lane::Bulk, self.flow, payload, kind == NamedKind::Flushed)
         })
+    }
+
+    /// Queues a request or a reply, and adds it to `unflushed` instead of waking its conn. Never waits.
+    ///
+    /// # Errors
+    /// [`SendError`].
+    pub fn try_send_unflushed(
+        &self,
+        kind: NamedKind,
+        bytes: &Bytes,
+        unflushed: &mut Unflushed,
+    ) -> Result<(), SendError> {
+        debug_assert!(matches!(kind, NamedKind::Request | NamedKind::Reply(_)));
+        let push = |outbox: &Outbox| outbox.push_borrowed(self.flow, kind.on_wire(), bytes);
+        let queued =
+            self.endpoint.queue_unflushed(&self.peer, Lane::Bulk, Class::Bulk, bytes.len(), push);
+        queued.map(|queued| unflushed.add(queued))
     }
 
     /// Queues a payload that is not worth waiting for. If the queue is full, it is counted as displaced.
@@ -284,6 +297,16 @@ impl NamedSender {
         let id = self.endpoint.next_request_id();
         let outcome = self.peer.requests.add(id, attempt);
         OpenRequest { peer: &self.peer, id, outcome, ended: None }
+    }
+}
+
+impl NamedKind {
+    fn on_wire(self) -> Kind {
+        Kind::Reply(match self {
+            Self::Message | Self::Flushed => NAMED_MESSAGE,
+            Self::Request => NAMED_REQUEST,
+            Self::Reply(id) => id,
+        })
     }
 }
 

@@ -20,7 +20,10 @@ use std::{
     net::IpAddr,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicU32, AtomicUsize,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
     time::Duration,
 };
@@ -35,7 +38,10 @@ use rumormill_transport_api::{
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
-    conn::link::{DRAINING, Link, Scope},
+    conn::{
+        link::{DRAINING, Link, Scope},
+        sent_frames::SentFrame,
+    },
     dial::retry::Retry,
     endpoint::error::RequestFailure,
     features::Features,
@@ -47,7 +53,7 @@ use crate::{
         outbox::{Outbox, QueueLimits},
         pause::Pause,
         requests::{RefusedReplies, Requests},
-        retransmits::Retransmits,
+        retransmits::{Retransmit, Retransmits},
         route::{Route, Routes},
         session::Session,
         status::PeerStatus,
@@ -87,6 +93,8 @@ pub(crate) struct Peer {
     pub(crate) long_losses: long_losses::LongLosses,
     state: Mutex<PeerState>,
     retransmits: Mutex<Retransmits>,
+    /// False only if there are none, which spares each frame that lock.
+    may_have_retransmits: AtomicBool,
     /// Failed attempts to reach the peer, in a row; an attempt tries all routes.
     failures: AtomicU32,
     /// Whether this node has asked for the peer, instead of only accepting it.
@@ -193,6 +201,7 @@ impl Peer {
             pause: Pause::default(),
             backlog: Backlog::default(),
             retransmits: Mutex::default(),
+            may_have_retransmits: AtomicBool::new(false),
             failures: AtomicU32::new(0),
             is_wanted: AtomicBool::new(false),
             max_message: AtomicUsize::new(usize::MAX),
@@ -305,8 +314,9 @@ impl Peer {
 
     /// Notes that the conn of `link` has ended.
     pub(crate) fn withdraw(&self, link: &Arc<Link>) {
+        let (heard, _) = link.health();
         let mut state = self.lock();
-        state.last_heard = state.last_heard.max(Some(link.health().0));
+        state.last_heard = state.last_heard.max(Some(heard));
         state.conns.withdraw(link);
         self.on_conns_changed(&mut state);
         if !state.conns.carries(Lane::Bulk) {
@@ -354,6 +364,27 @@ impl Peer {
         self.retransmits.lock()
     }
 
+    /// Adds the unacked frames of a conn. Returns the oldest ones if there is no room for all.
+    pub(crate) fn add_retransmits(
+        &self,
+        session: &Arc<Session>,
+        frames: VecDeque<SentFrame>,
+    ) -> VecDeque<Retransmit> {
+        let mut retransmits = self.retransmits();
+        self.may_have_retransmits.store(true, SeqCst);
+        retransmits.add_unacked(session, frames)
+    }
+
+    /// Whether any frame of a closed conn waits.
+    pub(crate) fn has_retransmits(&self) -> bool {
+        if !self.may_have_retransmits.load(SeqCst) {
+            return false;
+        }
+        let retransmits = self.retransmits();
+        self.may_have_retransmits.store(!retransmits.is_empty(), SeqCst);
+        !retransmits.is_empty()
+    }
+
     /// Whether there is anything to send in `lane`.
     pub(crate) fn has_work(&self, lane: Lane) -> bool {
         !self.outbox.is_empty(lane) || self.retransmits().has(lane)
@@ -383,6 +414,7 @@ impl Peer {
         }
         (state.open.len() < MAX_CONNS).then(|| {
             state.open.push(link.clone());
+            self.outbox.add_conn(link);
             ConnCountGuard(self, link)
         })
     }
@@ -395,9 +427,8 @@ impl Peer {
     /// Returns the conns over which a reply may still arrive.
     pub(crate) fn reply_conns(&self) -> Vec<Arc<Link>> {
         let state = self.lock();
-        let may_reply = |link: &&Arc<Link>| {
-            link.state() == DRAINING || state.conns.served_by(link).has(Lane::Bulk)
-        };
+        let may_reply =
+            |link: &&Arc<Link>| link.state() == DRAINING || link.lanes().has(Lane::Bulk);
         state.open.iter().filter(may_reply).cloned().collect()
     }
 
@@ -670,6 +701,7 @@ pub(crate) struct ConnCountGuard<'a>(&'a Peer, &'a Arc<Link>);
 impl Drop for ConnCountGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().open.retain(|link| !Arc::ptr_eq(link, self.1));
+        self.0.outbox.remove_conn(self.1);
     }
 }
 

@@ -163,11 +163,9 @@ impl Sealer {
         let head =
             Head { lane, tag: self.tag, from: self.from, counter, is_signed: sign.is_some() };
         let mut frame = payloads.into_frame(&head.encode());
-        if let Some(key) = sign {
-            let digest = blake3::keyed_hash(&self.key, &frame);
-            frame.extend_from_slice(&key.sign(Purpose::Frame, digest.as_bytes()));
-        }
-        (counter, frame.freeze())
+        let Some(key) = sign else { return (counter, frame.finish(&[])) };
+        let digest = blake3::keyed_hash(&self.key, frame.as_mut_slice());
+        (counter, frame.finish(&key.sign(Purpose::Frame, digest.as_bytes())))
     }
 }
 

@@ -12,6 +12,6 @@ mod schedule;
 mod sequence;
 
 pub use key::{EncryptedHead, Moment, SessionKey};
-pub(crate) use ring::KeyRing;
+pub(crate) use ring::{CachedKey, KeyRing};
 pub use schedule::Cipher;
 pub(crate) use sequence::{Position, Sequence};

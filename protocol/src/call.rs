@@ -5,7 +5,7 @@ use std::{borrow::Cow, fmt, pin::Pin, sync::Arc, time::Duration};
 use bytes::Bytes;
 use rumormill_endpoint::{
     RequestFailure,
-    named::{NamedKind, NamedSender, OpenRequest},
+    named::{NamedKind, NamedSender, OpenRequest, Unflushed},
 };
 use rumormill_transport_api::NodeId;
 use tokio::{
@@ -282,7 +282,13 @@ async fn exchange(
     let len = request.len();
     let replying = async {
         let request = Outgoing::Request(sent.open.id(), request);
-        let queued = dispatcher.tasks.send_queues.send(sender, request, deadline).transpose();
+        let mut unflushed = Unflushed::default();
+        let queued = dispatcher
+            .tasks
+            .send_queues
+            .send(sender, request, deadline, &mut unflushed)
+            .transpose();
+        unflushed.flush_if_alone();
         // Boxed, since the future of each call is moved, and few of them wait here.
         if let Some(waiting) = queued.map(|queued| Box::pin(sent.wait_in_queue(queued, deadline))) {
             return waiting.await;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rumormill_endpoint::{
     Features, SendError,
     flow::FlowStatus,
-    named::{NamedKind, NamedReceiver, NamedSender},
+    named::{NamedKind, NamedReceiver, NamedSender, Unflushed},
 };
 use rumormill_transport_api::NodeId;
 use tokio::{sync::oneshot, time::Instant};
@@ -167,12 +167,13 @@ impl ReplyTo {
         reply: Bytes,
         queues: &Arc<SendQueues>,
         deadline: Instant,
+        unflushed: &mut Unflushed,
     ) -> Option<(Self, Queued)> {
         let Self::Remote(sender, id) = &self else {
             self.send_now(reply);
             return None;
         };
-        let sent = queues.send(sender, Outgoing::Reply(*id, reply), deadline);
+        let sent = queues.send(sender, Outgoing::Reply(*id, reply), deadline, unflushed);
         // A peer that was removed may return, and still wait.
         let queued = sent.inspect_err(|_| self.report_dropped()).ok()??;
         Some((self, queued))

@@ -18,7 +18,7 @@ use rumormill_endpoint::{
     SendError,
     flow::Flow,
     frame::{PAYLOAD_HEAD, piece::MAX_SHORT_MESSAGE},
-    named::{NamedKind, NamedSender},
+    named::{NamedKind, NamedSender, Unflushed},
 };
 use rumormill_transport_api::{NodeId, long_buffers, sync::Mutex};
 use tokio::{runtime::Handle, sync::oneshot, time::Instant};
@@ -99,12 +99,14 @@ impl SendQueues {
         Arc::new(Self { runtime, active: AtomicUsize::new(0), state: Mutex::default() })
     }
 
-    /// Puts a message into the outbox, or else returns its place in the queue. Never waits.
+    /// Puts a message into the outbox and adds it to `unflushed`, or else returns its place in the queue. Never
+    /// waits.
     pub(crate) fn send(
         self: &Arc<Self>,
         sender: &NamedSender,
         mut message: Outgoing,
         deadline: Instant,
+        unflushed: &mut Unflushed,
     ) -> Result<Option<Queued>, ErrorKind> {
         let len = message.len();
         let key = Key::new(sender, len);
@@ -120,7 +122,7 @@ impl SendQueues {
             return Err(ErrorKind::Busy);
         }
         if has_room && self.bytes(key) == 0 {
-            match message.try_send(sender, deadline)? {
+            match message.try_send(sender, deadline, unflushed)? {
                 Some(refused) => message = refused,
                 None => return Ok(None),
             }
@@ -226,7 +228,7 @@ impl SendQueue {
             let first = self.remove(number)?;
             let forecast = backlog.map(|backlog| backlog.forecast(0, len)).unwrap_or_default();
             let sent = if first.is_in_time(&mut self.overload, forecast, now) {
-                first.message.try_send(&first.sender, first.deadline)
+                first.message.try_send(&first.sender, first.deadline, &mut Unflushed::default())
             } else {
                 Err(ErrorKind::Busy)
             };
@@ -292,7 +294,12 @@ impl Outgoing {
     }
 
     /// Puts the message into the outbox. Returns it if that is full.
-    fn try_send(self, sender: &NamedSender, deadline: Instant) -> Result<Option<Self>, ErrorKind> {
+    fn try_send(
+        self,
+        sender: &NamedSender,
+        deadline: Instant,
+        unflushed: &mut Unflushed,
+    ) -> Result<Option<Self>, ErrorKind> {
         let (id, kind, bytes) = match self {
             Self::Request(id, mut request) => {
                 Request::stamp(&mut request, id, time_left(deadline)?);
@@ -300,7 +307,7 @@ impl Outgoing {
             }
             Self::Reply(id, reply) => (id, NamedKind::Reply(id), reply),
         };
-        match sender.try_send(kind, bytes.clone()) {
+        match sender.try_send_unflushed(kind, &bytes, unflushed) {
             Ok(()) => Ok(None),
             Err(SendError::Full) if kind == NamedKind::Request => {
                 Ok(Some(Self::Request(id, bytes.into())))

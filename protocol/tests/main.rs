@@ -4,6 +4,7 @@
 mod balancing;
 mod calls;
 mod drain;
+mod flushing;
 mod gone_callers;
 mod inbox;
 mod interceptor;

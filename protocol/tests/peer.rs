@@ -26,14 +26,25 @@ pub(crate) struct Peer {
 impl Peer {
     /// Starts the host `hN`, whose transport delivers a `stream` or each `datagram`.
     pub(crate) async fn start(network: &Network, n: u8, delivery: &str) -> Self {
+        Self::start_with(network, n, delivery, "8MiB", None).await
+    }
+
+    /// Like [`start`](Self::start), with the window of the transport and the seed of the endpoint.
+    pub(crate) async fn start_with(
+        network: &Network,
+        n: u8,
+        delivery: &str,
+        window: &str,
+        seed: Option<u64>,
+    ) -> Self {
         let (registry, mut context) = (Registry::of([FACTORY]).unwrap(), Context::default());
         context.extensions.insert(network.clone());
         context.options.insert("host", format!("h{n}"));
         context.options.insert("delivery", delivery);
-        context.options.insert("window", "8MiB");
+        context.options.insert("window", window);
         registry.configure("mem", context).unwrap();
         let key = SecretKey::from_bytes(&[n; 32]);
-        let config = Config { clock: Clock::at(0), ..Config::new("test", Admission::Open) };
+        let config = Config { clock: Clock::at(0), seed, ..Config::new("test", Admission::Open) };
         let (endpoint, inboxes) = Endpoint::start(registry.into(), key, config).unwrap();
         let (endpoint, inbox) = (Arc::new(endpoint), Some(inboxes.bulk));
         let addr = endpoint.listen(&format!("mem://h{n}:1").parse().unwrap()).await.unwrap();

@@ -1,13 +1,15 @@
-//! What the read loop and the write loop of a conn share.
+//! What a conn knows from its handshake on.
 
 use std::sync::{Arc, Once, Weak};
 
 use rumormill_transport_api::{Addr, Delivery, Info, PeerIdentity};
+use tokio::runtime::Handle;
 
 use crate::{
     config::Signing,
     conn::{coop::FrameCost, link::Link, sent_frames::AckTimeouts},
     endpoint::inner::EndpointInner,
+    frame::Lane,
     handshake::offer::Offer,
     peer::{Peer, session::Session},
     seal::Require,
@@ -15,11 +17,17 @@ use crate::{
     stats::transport::{ConnFailure, TransportCounters},
 };
 
-/// The state that the read loop and the write loop of a conn share.
-pub(crate) struct ConnContext<'a> {
-    pub(crate) endpoint: &'a Arc<EndpointInner>,
-    pub(crate) peer: &'a Arc<Peer>,
-    pub(crate) session: &'a Arc<Session>,
+/// What does not change while a conn runs. Its loops share it, and so do the senders that flush it.
+pub(crate) struct ConnContext {
+    pub(crate) endpoint: Arc<EndpointInner>,
+    pub(crate) peer: Arc<Peer>,
+    pub(crate) session: Arc<Session>,
+    /// Identifies the conn among those of the endpoint.
+    pub(crate) id: u64,
+    /// The lane of frames without messages, such as probes.
+    pub(crate) lane: Lane,
+    /// The length of the longest frame that both sides accept.
+    pub(crate) max_frame: usize,
     /// The session key of the handshake; `None` if the peer can agree on none, so that frames are
     /// signed. The conn may outlive it.
     pub(crate) key: Option<Weak<SessionKey>>,
@@ -29,11 +37,15 @@ pub(crate) struct ConnContext<'a> {
     pub(crate) sequence: Option<Sequence>,
     /// Whether the peer has an invitation in place of a ticket.
     pub(crate) is_invited: bool,
-    pub(crate) info: &'a Info,
-    pub(crate) link: &'a Arc<Link>,
+    /// Whether the peer could dial a stream to this node when the conn began.
+    pub(crate) accepts_streams: bool,
+    /// The runtime of the conn's task.
+    pub(crate) runtime: Handle,
+    pub(crate) info: Info,
+    pub(crate) link: Arc<Link>,
     /// [`Info::remote`], shared by all messages of the conn.
     pub(crate) via: Arc<Addr>,
-    pub(crate) counters: &'a TransportCounters,
+    pub(crate) counters: Arc<TransportCounters>,
     pub(crate) ack_timeouts: AckTimeouts,
     pub(crate) warned_of_drop: Once,
 }
@@ -49,7 +61,7 @@ pub(crate) enum CloseReason {
     Broken(ConnFailure),
 }
 
-impl ConnContext<'_> {
+impl ConnContext {
     /// Whether frames may get lost, be duplicated, or be forged by a third party.
     pub(crate) fn is_lossy(&self) -> bool {
         self.info.caps.delivery == Delivery::Datagram

@@ -1,13 +1,5 @@
 //! Cooperative scheduling: how long one conn may work before other tasks run.
 
-use std::{
-    future::poll_fn,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll, Wake, Waker},
-};
-
-use rumormill_transport_api::sync::Mutex;
 use tokio::{
     task::yield_now,
     time::{Duration, Instant},
@@ -32,17 +24,6 @@ pub(crate) enum FrameCost {
     Signature,
     /// The frame is encrypted with a session key, or plain.
     Symmetric,
-}
-
-#[derive(Default)]
-struct RepollWaker(Mutex<PollState>);
-
-#[derive(Default)]
-enum PollState {
-    #[default]
-    Polled,
-    Woken,
-    Waiting(Waker),
 }
 
 impl CoopBudget {
@@ -90,43 +71,6 @@ impl CoopBudget {
     }
 }
 
-impl Wake for RepollWaker {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        let before = std::mem::replace(&mut *self.0.lock(), PollState::Woken);
-        if let PollState::Waiting(task) = before {
-            task.wake();
-        }
-    }
-}
-
-/// Runs `future`. `yield_now` and tokio's budget still yield, since they wake only after the poll.
-///
-/// The read loop and the write loop of a conn share a task, and wake each other. tokio takes a task that
-/// has woken itself for one that yields, and wakes another thread for it, which costs more than most frames.
-pub(super) async fn repoll<F: Future>(mut future: Pin<&mut F>) -> F::Output {
-    let shared = Arc::new(RepollWaker::default());
-    let own = Waker::from(shared.clone());
-    poll_fn(|context| {
-        *shared.0.lock() = PollState::Polled;
-        for _ in 0..MAX_POLLS {
-            let polled = future.as_mut().poll(&mut Context::from_waker(&own));
-            let mut state = shared.0.lock();
-            if polled.is_ready() || matches!(*state, PollState::Polled) {
-                *state = PollState::Waiting(context.waker().clone());
-                return polled;
-            }
-            *state = PollState::Polled;
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await
-}
-
 /// The bytes that are encrypted or copied before a task yields: 100 to 200 microseconds of work.
 const MAX_BYTES_PER_TURN: usize = 256 << 10;
 /// The same while urgent messages are sent.
@@ -147,14 +91,10 @@ const MAX_URGENT_INTERVAL: Duration = Duration::from_millis(100);
 /// carry long messages at a third of the speed.
 const MIN_URGENT_STREAK: u8 = 4;
 
-/// The polls in a row after which other tasks run.
-const MAX_POLLS: usize = 4;
-
 #[cfg(test)]
 mod tests {
     use std::{
         pin::pin,
-        sync::atomic::{AtomicUsize, Ordering::SeqCst},
         task::{Context, Waker},
     };
 
@@ -198,40 +138,5 @@ mod tests {
         assert_eq!(observe(25, at(6)), short);
         assert_eq!(observe(25, at(7)), long);
         assert_eq!(observe(26, at(8)), long);
-    }
-
-    #[derive(Default)]
-    struct Wakes(AtomicUsize);
-
-    impl Wake for Wakes {
-        fn wake(self: Arc<Self>) {
-            self.0.fetch_add(1, SeqCst);
-        }
-    }
-
-    /// Polls a future once that wakes itself so often, and then is woken from outside. Returns how often
-    /// it was polled, and how often its task was woken before and after that.
-    fn poll_once(self_wakes: usize) -> [usize; 3] {
-        let (wakes, mut polls, waker) = (Arc::new(Wakes::default()), 0, Mutex::new(None));
-        let future = pin!(poll_fn(|context| {
-            polls += 1;
-            if polls <= self_wakes {
-                context.waker().wake_by_ref();
-            }
-            *waker.lock() = Some(context.waker().clone());
-            Poll::<()>::Pending
-        }));
-        let task = Waker::from(wakes.clone());
-        assert!(pin!(repoll(future)).poll(&mut Context::from_waker(&task)).is_pending());
-        let before = wakes.0.load(SeqCst);
-        waker.lock().take().unwrap().wake();
-        [polls, before, wakes.0.load(SeqCst)]
-    }
-
-    #[test]
-    fn only_a_wake_from_outside_or_after_the_last_poll_wakes_the_task() {
-        assert_eq!(poll_once(0), [1, 0, 1]);
-        assert_eq!(poll_once(MAX_POLLS - 1), [MAX_POLLS, 0, 1]);
-        assert_eq!(poll_once(usize::MAX), [MAX_POLLS, 1, 1]);
     }
 }

@@ -22,7 +22,7 @@ use crate::{
     stats::{Rejected, transport::Latency},
 };
 
-impl ConnContext<'_> {
+impl ConnContext {
     /// Adds a piece to its message. Returns the messages that are complete now: a datagram may have held up several.
     pub(super) fn reassemble(&self, lane: Lane, piece: Piece) -> Vec<OpenedFrame> {
         let mut complete = Vec::new();
@@ -76,7 +76,7 @@ impl ConnContext<'_> {
     fn refuse_requests(&self, messages: &MessageBatch) {
         for id in messages.iter().filter_map(|message| message.question) {
             let contents = [&id.to_be_bytes()[..], &[NO_INBOX]].concat();
-            self.endpoint.signal(self.peer, REPLY_DROPPED, contents.into());
+            self.endpoint.signal(&self.peer, REPLY_DROPPED, contents.into());
         }
     }
 
@@ -142,13 +142,13 @@ impl ConnContext<'_> {
         }
         let interval =
             self.endpoint.config.timeouts.read.min(self.endpoint.config.timeouts.write) / 4;
-        self.link.sent_frames().set_read_paused(true, Instant::now());
+        self.link.lock().sent_frames.set_read_paused(true, Instant::now());
         self.link.wake();
         while timeout(interval, &mut delivery).await.is_err() {
-            self.link.sent_frames().set_read_paused(true, Instant::now());
-            self.link.pending_acks().repeat_all(Instant::now());
+            self.link.lock().sent_frames.set_read_paused(true, Instant::now());
+            self.link.lock().pending_acks.repeat_all(Instant::now());
             self.link.wake();
         }
-        self.link.sent_frames().set_read_paused(false, Instant::now());
+        self.link.lock().sent_frames.set_read_paused(false, Instant::now());
     }
 }

@@ -1,10 +1,9 @@
 //! The shared handle of a conn to a peer.
 
 use std::{
-    collections::VecDeque,
     net::IpAddr,
     sync::{
-        Arc,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU8, Ordering::SeqCst},
     },
     time::Duration,
@@ -17,16 +16,14 @@ use rumormill_transport_api::{
 };
 use tokio::{sync::Notify, time::Instant};
 
-use crate::{
-    ack::PendingAcks,
-    conn::{
-        limit::Evictable,
-        sent_frames::{SentFrame, SentFrames},
-    },
-    endpoint::clock::saturating_add,
+use crate::conn::{
+    lanes::{AtomicLanes, Lanes},
+    limit::Evictable,
+    state::ConnState,
+    wakeups::Wakeups,
 };
 
-/// The shared handle of a conn to a peer: its state, and the frames that are not acked yet.
+/// The shared handle of a conn to a peer: what is known of it from the start, its flags, and its state.
 #[derive(Debug)]
 pub(crate) struct Link {
     dialer: NodeId,
@@ -42,13 +39,29 @@ pub(crate) struct Link {
     is_replaced: AtomicBool,
     /// Whether an ack is overdue, and no other conn to the peer answers.
     is_stalled: AtomicBool,
+    /// The lanes that it carries now. The peer sets them when its conns change.
+    lanes: AtomicLanes,
     ack_awaited: Notify,
-    changed: Notify,
     aborted: Notify,
-    /// Handshake messages to send between the frames. Only datagrams need them.
-    handshake_messages: Mutex<VecDeque<Bytes>>,
-    sent_frames: Mutex<SentFrames>,
-    pending_acks: Mutex<PendingAcks>,
+    wakeups: Arc<Wakeups>,
+    /// Set once a stream runs.
+    flusher: OnceLock<Weak<dyn Flush>>,
+    locked: Mutex<ConnState>,
+}
+
+/// Seals and writes the next frame of a conn in the task of a sender.
+pub(crate) trait Flush: Send + Sync {
+    /// Returns false if anything is left for the write loop.
+    fn flush(&self, condition: FlushIf) -> bool;
+}
+
+/// When a sender writes a frame by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FlushIf {
+    /// The conn has nothing else to do.
+    Idle,
+    /// It is idle, and has no other sender.
+    Alone,
 }
 
 /// How far a conn goes, the most preferred first. Both sides agree on it.
@@ -87,12 +100,12 @@ impl Link {
             state: AtomicU8::new(OPEN),
             is_replaced: AtomicBool::new(false),
             is_stalled: AtomicBool::new(false),
+            lanes: AtomicLanes::default(),
             ack_awaited: Notify::new(),
-            changed: Notify::new(),
             aborted: Notify::new(),
-            handshake_messages: Mutex::default(),
-            sent_frames: Mutex::new(SentFrames::new(now)),
-            pending_acks: Mutex::new(PendingAcks::new(now)),
+            wakeups: Arc::default(),
+            flusher: OnceLock::new(),
+            locked: Mutex::new(ConnState::new(now)),
         })
     }
 
@@ -143,7 +156,7 @@ impl Link {
     /// Has the conn closed once nothing is queued for it.
     pub(crate) fn drain(&self) {
         self.state.fetch_max(DRAINING, SeqCst);
-        self.changed.notify_one();
+        self.wake();
     }
 
     /// Has the conn drained because another one has replaced it. Frames that the peer has sent
@@ -171,9 +184,17 @@ impl Link {
         self.is_stalled.load(SeqCst)
     }
 
-    /// Notes that a frame is about to be sent, and keeps it until its ack.
-    pub(crate) fn on_sent(&self, frame: SentFrame) {
-        self.sent_frames().on_sent(frame);
+    /// The lanes that the conn carries now.
+    pub(crate) fn lanes(&self) -> Lanes {
+        self.lanes.get()
+    }
+
+    pub(crate) fn set_lanes(&self, lanes: Lanes) {
+        self.lanes.set(lanes);
+    }
+
+    /// Notes that a frame is sent whose ack may become overdue.
+    pub(crate) fn expect_ack(&self) {
         self.ack_awaited.notify_one();
     }
 
@@ -184,7 +205,7 @@ impl Link {
 
     /// Has a probe sent, which the peer acks at once.
     pub(crate) fn probe(&self) {
-        self.sent_frames().request_probe();
+        self.lock().sent_frames.request_probe();
         self.wake();
     }
 
@@ -196,13 +217,8 @@ impl Link {
     /// Has the conn aborted.
     pub(crate) fn abort(&self) {
         self.state.store(ABORTED, SeqCst);
-        self.changed.notify_one();
+        self.wake();
         self.aborted.notify_one();
-    }
-
-    /// Waits for a change of the state or a wake-up. Only one task may wait. Cancel-safe.
-    pub(crate) async fn changed(&self) {
-        self.changed.notified().await;
     }
 
     /// Waits until the conn is aborted. Only one task may wait.
@@ -215,54 +231,56 @@ impl Link {
     }
 
     pub(crate) fn queue_handshake(&self, message: Bytes) {
-        let mut messages = lock(&self.handshake_messages);
-        if messages.len() < MAX_HANDSHAKE_MESSAGES {
-            messages.push_back(message);
+        let mut state = self.lock();
+        if state.handshake_messages.len() < MAX_HANDSHAKE_MESSAGES {
+            state.handshake_messages.push_back(message);
         }
-        drop(messages);
-        self.changed.notify_one();
+        drop(state);
+        self.wake();
     }
 
-    pub(crate) fn next_handshake(&self) -> Option<Bytes> {
-        lock(&self.handshake_messages).pop_front()
-    }
-
-    /// The frames that were sent and not acked yet.
-    pub(crate) fn sent_frames(&self) -> MutexGuard<'_, SentFrames> {
-        lock(&self.sent_frames)
-    }
-
-    /// The acks that were not sent yet.
-    pub(crate) fn pending_acks(&self) -> MutexGuard<'_, PendingAcks> {
-        lock(&self.pending_acks)
+    /// Returns the state of the conn. The caller must hold no lock of the peer.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ConnState> {
+        self.locked.lock()
     }
 
     /// Returns when a frame of the peer arrived last, and the latest measured round trip.
     pub(crate) fn health(&self) -> (Instant, Option<Duration>) {
-        (self.pending_acks().last_received(), self.sent_frames().round_trip())
-    }
-
-    /// Returns when anything was sent or received last.
-    pub(crate) fn last_activity(&self) -> Instant {
-        let sent = self.sent_frames().last_activity();
-        sent.max(self.pending_acks().last_activity())
-    }
-
-    /// Returns when the conn has been idle for this long.
-    pub(crate) fn idle_at(&self, idle: Duration) -> Instant {
-        saturating_add(self.last_activity(), idle)
+        let state = self.lock();
+        (state.pending_acks.last_received(), state.sent_frames.round_trip())
     }
 
     /// Has the write loop check whether there is anything to send.
     pub(crate) fn wake(&self) {
-        self.changed.notify_one();
+        self.wakeups.on_change();
+    }
+
+    /// Whether the write loop will check that anyway.
+    pub(crate) fn is_woken(&self) -> bool {
+        self.wakeups.is_step_due()
+    }
+
+    /// Lets senders [flush](Self::flush) the conn for as long as `flusher` exists.
+    pub(super) fn set_flusher(&self, flusher: Weak<dyn Flush>) {
+        assert!(self.flusher.set(flusher).is_ok(), "invariant: a conn runs once");
+    }
+
+    /// Writes the next frame here, if the write loop waits. Returns false if that has to be woken.
+    pub(super) fn flush(&self, condition: FlushIf) -> bool {
+        let flusher = self.flusher.get().filter(|_| self.wakeups.awaits_change());
+        flusher.and_then(Weak::upgrade).is_some_and(|flusher| flusher.flush(condition))
+    }
+
+    pub(super) fn wakeups(&self) -> &Arc<Wakeups> {
+        &self.wakeups
     }
 }
 
 impl Evictable for Link {
     fn idle_since(&self) -> Option<Instant> {
-        let is_idle = self.state() == OPEN && self.sent_frames().is_settled();
-        is_idle.then(|| self.last_activity())
+        let state = self.lock();
+        let is_idle = self.state() == OPEN && state.sent_frames.is_settled();
+        is_idle.then(|| state.last_activity())
     }
 
     fn evict(&self) {
@@ -275,10 +293,6 @@ fn ip_of(addr: &Addr) -> Option<IpAddr> {
         Ok(HostPort::Socket(socket)) => Some(socket.ip()),
         _ => None,
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 /// The longest time that a packet or a dial takes to arrive, except on the slowest networks.

@@ -18,7 +18,7 @@ use crate::{
     peer::{Peer, pause::PAUSE_TIMEOUT},
 };
 
-impl ConnContext<'_> {
+impl ConnContext {
     /// Puts messages into their inbox or into the backlog. Bulk messages wait until either has room.
     pub(super) async fn deliver_or_defer(&self, class: Class, messages: MessageBatch) {
         let inbox = self.endpoint.inbox(class);

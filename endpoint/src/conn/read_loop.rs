@@ -2,19 +2,13 @@
 
 use std::{
     future::{Future, poll_fn},
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering::Relaxed},
-    },
-    task::{Context, Wake, Waker},
+    mem::replace,
+    pin::{Pin, pin},
     time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
-use rumormill_transport_api::{
-    AnyReader, Error as TransportError, Reader, long_buffers, sync::Mutex,
-};
+use rumormill_transport_api::{AnyReader, Error as TransportError, Reader, long_buffers};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
@@ -24,12 +18,13 @@ use crate::{
         coop::CoopBudget,
         input_limiter::InputLimiter,
         link::ABORTED,
+        state::ConnState,
     },
     flow::Arriving,
     frame::{Frame, Lane, opened_frame::OpenedFrame},
     handshake::message::{HandshakeMessage, StatelessReset},
     seal::OpenError,
-    session::{EncryptedHead, Position, Sequence, exchange},
+    session::{CachedKey, EncryptedHead, Sequence, exchange},
     stats::{
         Rejected,
         transport::{ConnFailure, Direction},
@@ -42,18 +37,32 @@ use crate::{
 /// transport shows only whole frames, but it wakes its reader for each part.
 #[derive(Default)]
 struct Arrivals {
-    waker: Arc<CountingWaker>,
+    wake_ups: u32,
     /// When the first of the counted wake-ups was noticed.
     since: Option<Instant>,
 }
 
-#[derive(Default)]
-struct CountingWaker {
-    count: AtomicU32,
-    task: Mutex<Option<Waker>>,
+/// What opens the encrypted frames of a conn.
+struct Decryption {
+    /// The session key of the last frame.
+    key: CachedKey,
+    /// The position of the next frame, if the handshake has agreed on a sequence.
+    sequence: Option<Sequence>,
+    /// A frame is copied here if other messages share its buffer.
+    memory: BytesMut,
 }
 
-impl ConnContext<'_> {
+/// What the acks of a conn need to know of an opened frame.
+struct Received {
+    lane: Lane,
+    counter: u64,
+    len: usize,
+    urgency: AckUrgency,
+    /// Whether its sender has more under way.
+    has_backlog: bool,
+}
+
+impl ConnContext {
     /// Receives frames until the conn ends, is silent for too long, or its peer misbehaves.
     pub(crate) async fn read(
         &self,
@@ -64,21 +73,24 @@ impl ConnContext<'_> {
         let mut budget = CoopBudget::default();
         let cost = self.frame_cost();
         let mut ended = None;
-        let mut memory = BytesMut::new();
-        let mut sequence = self.sequence.clone();
-        let mut arrivals = (!self.is_lossy()).then(Arrivals::default);
+        let mut decryption = Decryption {
+            key: CachedKey::default(),
+            sequence: self.sequence.clone(),
+            memory: BytesMut::new(),
+        };
+        let mut arrivals = Arrivals::default();
         let mut timer = pin!(sleep_until(Instant::now() + IDLE_GRACE_PERIOD));
         loop {
             let bytes = arrived.iter().map(Bytes::len).sum();
             self.counters.moved(Direction::In, arrived.len(), bytes);
-            budget.observe(self.peer.outbox.taken(Lane::Urgent), Instant::now());
+            budget.observe(self.peer.outbox.urgent_taken(), Instant::now());
             budget.consume(bytes).await;
             if arrived.len() > 1 && !self.is_authenticated_by_transport() {
-                memory.reserve(bytes.min(MAX_MEMORY));
+                decryption.memory.reserve(bytes.min(MAX_MEMORY));
             }
             for whole in arrived.drain(..) {
                 let len = whole.len();
-                let handled = self.handle(whole, &mut input_limiter, &mut sequence, &mut memory);
+                let handled = self.handle(whole, &mut input_limiter, &mut decryption);
                 if handled.await.is_err_and(|why| !self.tolerates(why, &mut input_limiter)) {
                     return CloseReason::Broken(ConnFailure::Misbehaved);
                 }
@@ -91,34 +103,36 @@ impl ConnContext<'_> {
                 return ended;
             }
             // A conn that waits holds no buffers.
-            memory = BytesMut::new();
-            let silent = self.link.idle_at(self.endpoint.config.idle) + IDLE_GRACE_PERIOD;
-            let ack_due = self.link.pending_acks().due();
+            decryption.memory = BytesMut::new();
+            let (silent, ack_due) = {
+                let state = self.link.lock();
+                (self.silent_at(&state), state.pending_acks.due())
+            };
             let until = ack_due.unwrap_or(silent);
             // Putting a timer off costs little, and saves a wake-up for an ack that has left with a frame.
             // Bringing it forward costs more, so it is not moved to the idle deadline.
             if ack_due.is_some() || until < timer.deadline() || timer.is_elapsed() {
                 timer.as_mut().reset(until);
             }
-            let received = tokio::select! {
-                biased;
-                received = self.recv(reader, &mut arrived, arrivals.as_mut()) => Ok(received),
-                () = &mut timer => Err(()),
+            let received = async {
+                tokio::select! {
+                    biased;
+                    received = reader.recv(&mut arrived) => Ok(received),
+                    () = &mut timer => Err(()),
+                }
             };
+            let received = arrivals.watch(pin!(received), || self.on_progress()).await;
             match received {
-                Ok(Ok(())) => (),
+                Ok(Ok(())) => arrivals = Arrivals::default(),
                 // Frames that arrived before the end are valid.
                 Ok(Err(error)) => ended = Some(close_reason(&error)),
                 // Frames may have been sent meanwhile.
-                Err(())
-                    if self.link.idle_at(self.endpoint.config.idle) + IDLE_GRACE_PERIOD
-                        <= Instant::now() =>
-                {
+                Err(()) if self.silent_at(&self.link.lock()) <= Instant::now() => {
                     return CloseReason::Broken(ConnFailure::Silent);
                 }
                 Err(()) if Instant::now() < until => (),
                 Err(()) => {
-                    if self.link.pending_acks().make_due() {
+                    if self.link.lock().pending_acks.make_due() {
                         self.link.wake();
                     }
                 }
@@ -126,26 +140,21 @@ impl ConnContext<'_> {
         }
     }
 
-    /// Receives frames. With `arrivals`, the peer gets acks while a long one is under way. Cancel-safe.
-    async fn recv(
-        &self,
-        reader: &mut AnyReader,
-        into: &mut Vec<Bytes>,
-        arrivals: Option<&mut Arrivals>,
-    ) -> Result<(), TransportError> {
-        let Some(arrivals) = arrivals else { return reader.recv(into).await };
-        let on_progress = || {
-            self.link.pending_acks().on_progress(Instant::now());
-            if self.peer.with_conns(|conns| conns.served_by(self.link)).has(Lane::Heavy) {
-                self.endpoint.gossip_flows.on_backlog(
-                    Arriving::Pieces,
-                    usize::MAX,
-                    PROGRESS_INTERVAL,
-                );
-            }
-            self.link.wake();
-        };
-        arrivals.watch(reader.recv(into), on_progress).await
+    /// Returns when the peer would have closed the conn as idle, if it were still there.
+    fn silent_at(&self, state: &ConnState) -> Instant {
+        state.idle_at(self.endpoint.config.idle) + IDLE_GRACE_PERIOD
+    }
+
+    /// Has the peer of a stream get acks while a long frame is under way.
+    fn on_progress(&self) {
+        if self.is_lossy() {
+            return;
+        }
+        self.link.lock().pending_acks.on_progress(Instant::now());
+        if self.link.lanes().has(Lane::Heavy) {
+            self.endpoint.gossip_flows.on_backlog(Arriving::Pieces, usize::MAX, PROGRESS_INTERVAL);
+        }
+        self.link.wake();
     }
 
     /// Counts a refused frame. Returns whether the conn may go on.
@@ -167,14 +176,12 @@ impl ConnContext<'_> {
         &self,
         whole: Bytes,
         input_limiter: &mut InputLimiter,
-        sequence: &mut Option<Sequence>,
-        memory: &mut BytesMut,
+        decryption: &mut Decryption,
     ) -> Result<(), Rejected> {
         if let Some(head) = EncryptedHead::parse(&whole).map_err(|_| Rejected::Malformed)? {
             let number = (head.lane, head.counter);
             let len = whole.len();
-            let opened =
-                self.open_encrypted(head, sequence.as_mut().map(Sequence::advance), whole, memory);
+            let opened = self.open_encrypted(head, whole, decryption);
             if opened.is_ok() {
                 input_limiter.on_opened();
             }
@@ -197,19 +204,18 @@ impl ConnContext<'_> {
         self.on_opened((frame.lane, frame.counter), frame.whole().len(), opened).await
     }
 
-    /// Opens a frame that is encrypted with a session key. A frame is copied into `memory` if other
-    /// messages share its buffer.
+    /// Opens a frame that is encrypted with a session key.
     fn open_encrypted(
         &self,
         head: EncryptedHead,
-        position: Option<Position>,
         whole: Bytes,
-        memory: &mut BytesMut,
+        Decryption { key, sequence, memory }: &mut Decryption,
     ) -> Result<OpenedFrame, Rejected> {
+        let position = sequence.as_mut().map(Sequence::advance);
         let lane = head.lane;
         let counter = head.counter;
         let opener = &self.session.opener;
-        let key = self.session.keys.find(head.key).ok_or(Rejected::Elsewhere)?;
+        let key = self.session.keys.opening(head.key, key).ok_or(Rejected::Elsewhere)?;
         // In a sequence, even a frame that is not needed any more has to be the genuine one.
         if !self.is_sequenced() {
             opener.check_counter(lane, counter)?;
@@ -239,78 +245,102 @@ impl ConnContext<'_> {
         len: usize,
         opened: Result<OpenedFrame, Rejected>,
     ) -> Result<(), Rejected> {
-        let is_retransmit =
-            matches!(opened, Err(Rejected::Replayed)) && self.is_retransmit(lane, counter);
-        let ack = |urgency| self.queue_ack(lane, counter, len, urgency);
-        match &opened {
-            Ok(frame) => {
-                tracing::trace!(?lane, counter, payloads = frame.count, "received a frame");
-                if frame.has_backlog() {
-                    let pause = self.link.pending_acks().on_backlog(Instant::now());
-                    if lane == Lane::Heavy {
-                        self.endpoint.gossip_flows.on_backlog(Arriving::Messages, len, pause);
-                    }
-                }
-                ack(frame.ack_urgency(self.is_lossy()));
-                self.abort_dead_conn(lane);
-                frame.acks().for_each(|ack| self.on_ack(ack, frame.arrivals[ack.lane as usize]));
-            }
-            // The frame has arrived, over this conn or another, and its sender has to know.
-            Err(Rejected::Replayed) => ack(AckUrgency::Again),
-            // Over datagrams, an attacker can have made the frame.
-            Err(Rejected::Old) if !self.is_lossy() => ack(AckUrgency::Again),
-            Err(_) => (),
-        }
-        if is_retransmit {
-            tracing::trace!(?lane, counter, "the frame has arrived over another conn before");
-            return Ok(());
-        }
-        let mut frame = opened?;
-        // The write loop runs in this task, so the ack leaves only after the piece is stored.
-        if let Some(piece) = frame.piece.take() {
-            for message in self.reassemble(lane, piece) {
-                self.deliver(message).await;
-            }
+        let mut frame = match opened {
+            Ok(frame) => frame,
+            Err(why) => return self.on_refused((lane, counter), len, why),
+        };
+        tracing::trace!(?lane, counter, payloads = frame.count, "received a frame");
+        let received = Received {
+            lane,
+            counter,
+            len,
+            urgency: frame.ack_urgency(self.is_lossy()),
+            has_backlog: frame.has_backlog(),
+        };
+        // A piece is stored first. A sender may flush the ack at once, and the peer go on over another conn.
+        let complete = frame.piece.take().map(|piece| self.reassemble(lane, piece));
+        self.abort_dead_conn(lane);
+        self.on_received(received, &frame);
+        for message in complete.into_iter().flatten() {
+            self.deliver(message).await;
         }
         self.deliver(frame).await;
         Ok(())
     }
 
+    /// Notes a frame for its ack, and handles the acks in it.
+    fn on_received(&self, received: Received, frame: &OpenedFrame) {
+        let Received { lane, counter, len, urgency, has_backlog } = received;
+        let mut state = self.link.lock();
+        let now = Instant::now();
+        if has_backlog {
+            let pause = state.pending_acks.on_backlog(now);
+            if lane == Lane::Heavy {
+                self.endpoint.gossip_flows.on_backlog(Arriving::Messages, len, pause);
+            }
+        }
+        if state.pending_acks.on_received(lane, counter, len, urgency, now) {
+            self.link.wake();
+        }
+        for ack in frame.acks() {
+            self.on_ack(&mut state, ack, frame.arrivals[ack.lane as usize], now);
+        }
+    }
+
+    /// Acks a refused frame if it has arrived before, over this conn or another. Its sender has to know that.
+    fn on_refused(
+        &self,
+        (lane, counter): (Lane, u64),
+        len: usize,
+        why: Rejected,
+    ) -> Result<(), Rejected> {
+        // Over datagrams, an attacker can have made a frame that is old.
+        if why != Rejected::Replayed && (why != Rejected::Old || self.is_lossy()) {
+            return Err(why);
+        }
+        let mut state = self.link.lock();
+        let is_retransmit = why == Rejected::Replayed && self.is_retransmit(&state, lane, counter);
+        if state.pending_acks.on_received(lane, counter, len, AckUrgency::Again, Instant::now()) {
+            self.link.wake();
+        }
+        if !is_retransmit {
+            return Err(why);
+        }
+        tracing::trace!(?lane, counter, "the frame has arrived over another conn before");
+        Ok(())
+    }
+
     /// Whether a frame that was opened before comes from the peer itself, which sends unacked frames
     /// again when one conn replaces another. That is no fault, so it is not counted as one.
-    fn is_retransmit(&self, lane: Lane, counter: u64) -> bool {
+    fn is_retransmit(&self, state: &ConnState, lane: Lane, counter: u64) -> bool {
         if self.is_sequenced() || self.is_authenticated_by_transport() {
             return true;
         }
         // A third party can repeat datagrams, too, so only the first of each on a new conn passes.
-        self.is_lossy() && self.link.is_young() && !self.link.pending_acks().has(lane, counter)
-    }
-
-    fn queue_ack(&self, lane: Lane, counter: u64, len: usize, urgency: AckUrgency) {
-        if self.link.pending_acks().on_received(lane, counter, len, urgency, Instant::now()) {
-            self.link.wake();
-        }
+        self.is_lossy() && self.link.is_young() && !state.pending_acks.has(lane, counter)
     }
 
     /// Aborts the conn that this side would use for `lane`, if the peer uses this one instead. The
     /// peer has noticed that the other conn is dead; without this, messages would wait there until
     /// this side notices it, too.
     fn abort_dead_conn(&self, lane: Lane) {
-        let link = self.peer.with_conns(|conns| conns.peer_uses(self.link, lane));
+        if self.link.lanes().has(lane) {
+            return;
+        }
+        let link = self.peer.with_conns(|conns| conns.peer_uses(&self.link, lane));
         if let Some(link) = link {
             tracing::debug!(?lane, dead = %link.remote(), "the peer has left another conn");
             link.abort();
         }
     }
 
-    fn on_ack(&self, ack: &Ack, arrival: Option<u32>) {
-        let mut sent_frames = self.link.sent_frames();
+    fn on_ack(&self, state: &mut ConnState, ack: &Ack, arrival: Option<u32>, now: Instant) {
+        let sent_frames = &mut state.sent_frames;
         let was_full = sent_frames.is_full() || sent_frames.is_window_full();
-        let outcome = sent_frames.on_ack(ack, arrival, &self.ack_timeouts, Instant::now());
+        let outcome = sent_frames.on_ack(ack, arrival, &self.ack_timeouts, now);
         if ack.lane == Lane::Bulk {
             self.peer.outbox.follow(Some(sent_frames.pacer()));
         }
-        drop(sent_frames);
         self.endpoint.counters.carried(outcome.carried);
         self.note_acked_frame(outcome.longest);
         outcome.lost.iter().for_each(|frame| self.peer.give_up_frame(frame));
@@ -341,7 +371,7 @@ impl ConnContext<'_> {
         }
         match message {
             HandshakeMessage::Hello(hello) => {
-                match self.endpoint.challenge(self.info, hello, len) {
+                match self.endpoint.challenge(&self.info, hello, len) {
                     Some(challenge) => self.link.queue_handshake(challenge.encode(0)),
                     None if input_limiter.is_replay(&hello.nonce) => {
                         return Err(Rejected::Replayed);
@@ -356,7 +386,7 @@ impl ConnContext<'_> {
             HandshakeMessage::Stale(StatelessReset { tag, echo })
                 if (*tag == self.session.sealer.tag()
                     || self.session.keys.find(*tag).is_some())
-                    && self.link.sent_frames().on_stateless_reset(echo) =>
+                    && self.link.lock().sent_frames.on_stateless_reset(echo) =>
             {
                 tracing::debug!("the peer has restarted, and cannot open the frames for it");
                 self.link.abort();
@@ -397,47 +427,31 @@ impl From<OpenError> for Rejected {
 
 impl Arrivals {
     /// Runs `recv`, and calls `on_progress` about once a second while it is woken without a result.
-    /// Cancel-safe if `recv` is.
-    async fn watch<T>(&mut self, recv: impl Future<Output = T>, on_progress: impl Fn()) -> T {
-        let mut recv = pin!(recv);
-        let waker = Waker::from(self.waker.clone());
-        let received = poll_fn(|context| {
-            let earlier = self.waker.task.lock().replace(context.waker().clone());
-            drop(earlier);
-            let poll = recv.as_mut().poll(&mut Context::from_waker(&waker));
-            if poll.is_pending() && self.has_progress() {
-                self.reset();
+    /// The read loop is polled only for its own wake-ups.
+    async fn watch<F: Future>(
+        &mut self,
+        mut recv: Pin<&mut F>,
+        on_progress: impl Fn(),
+    ) -> F::Output {
+        let mut is_woken = false;
+        poll_fn(|context| {
+            let poll = recv.as_mut().poll(context);
+            if poll.is_pending() && replace(&mut is_woken, true) && self.on_wake_up() {
+                *self = Self::default();
                 on_progress();
             }
             poll
-        });
-        let received = received.await;
-        self.reset();
-        received
+        })
+        .await
     }
 
-    fn has_progress(&mut self) -> bool {
-        let count = self.waker.count.load(Relaxed);
-        if count == 0 {
-            return false;
-        }
+    /// Counts a wake-up without a frame. Returns whether there were enough to show progress.
+    fn on_wake_up(&mut self) -> bool {
+        self.wake_ups = self.wake_ups.saturating_add(1);
         let passed = self.since.get_or_insert_with(Instant::now).elapsed();
         // A conn that shares a slow link gets few packets, but pings come at longer intervals.
         let least = if passed < 2 * PROGRESS_INTERVAL { 2 } else { MIN_WAKE_UPS };
-        passed >= PROGRESS_INTERVAL && count >= least
-    }
-
-    fn reset(&mut self) {
-        self.waker.count.store(0, Relaxed);
-        self.since = None;
-    }
-}
-
-impl Wake for CountingWaker {
-    fn wake(self: Arc<Self>) {
-        self.count.fetch_add(1, Relaxed);
-        let task = self.task.lock().take();
-        task.into_iter().for_each(Waker::wake);
+        passed >= PROGRESS_INTERVAL && self.wake_ups >= least
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
     peer::conns::ConnRole,
 };
 
-impl ConnContext<'_> {
+impl ConnContext {
     /// Waits until this conn is silent although its peer answers elsewhere. Cancel-safe.
     pub(super) async fn stalled(&self, role: ConnRole) {
         // Datagrams have a short timeout. A peer without pieces is silent while it sends a long frame.
@@ -39,8 +39,10 @@ impl ConnContext<'_> {
     /// Single frames of the peer are no answer: a link may be dead in one direction only.
     async fn overdue(&self, patience: Duration) {
         loop {
-            let expected = self.link.sent_frames().ack_expected_at();
-            let busy = self.link.pending_acks().last_busy();
+            let (expected, busy) = {
+                let state = self.link.lock();
+                (state.sent_frames.ack_expected_at(), state.pending_acks.last_busy())
+            };
             match expected.map(|expected| expected.max(busy) + patience) {
                 None => self.link.ack_awaited().await,
                 Some(overdue) if overdue > Instant::now() => sleep_until(overdue).await,
@@ -55,17 +57,17 @@ impl ConnContext<'_> {
     async fn is_bypassed(&self, role: ConnRole, grace: Duration) -> bool {
         let Self { endpoint, peer, link, .. } = self;
         let since = Instant::now();
-        let is_busy = |link: &Arc<Link>| link.pending_acks().last_busy() >= since;
+        let is_busy = |link: &Arc<Link>| link.lock().pending_acks.last_busy() >= since;
         // Frames that arrive on another conn are no answer: the ack may be queued behind them.
-        let has_answered = |link: &Arc<Link>| link.sent_frames().worked_at() >= since;
+        let has_answered = |link: &Arc<Link>| link.lock().sent_frames.worked_at() >= since;
         // A peer that reads nothing repeats its last ack.
-        let has_acked = || link.sent_frames().last_ack() >= Some(since);
+        let has_acked = || link.lock().sent_frames.last_ack() >= Some(since);
         let others = || {
             let mut links: Vec<_> = peer.with_conns(|conns| conns.links().cloned().collect());
             links.retain(|other| !Arc::ptr_eq(other, link));
             links
         };
-        others().iter().chain([*link]).for_each(|link| link.probe());
+        others().iter().chain([link]).for_each(|link| link.probe());
         endpoint.request_dial(peer, role, DialReason::Doubt);
         if self.may_dial_too(role) {
             endpoint.request_dial(peer, role.substitute(), DialReason::Doubt);

@@ -168,7 +168,7 @@ impl<'a> TestedConn<'a> {
     /// Returns the time until a probe had its ack; `None` if none came.
     async fn measure(&self, padding: usize) -> Result<Option<Duration>, Interrupted> {
         let send = || {
-            let round_trip = self.link.sent_frames().measure(padding);
+            let round_trip = self.link.lock().sent_frames.measure(padding);
             self.link.wake();
             round_trip
         };

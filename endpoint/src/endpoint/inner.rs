@@ -269,6 +269,11 @@ impl EndpointInner {
         self.is_closed.load(SeqCst)
     }
 
+    /// Whether a simulation has stopped the tasks.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.task_gate.as_ref().is_some_and(|gate| gate.is_paused())
+    }
+
     pub(crate) fn close(&self) {
         self.is_closed.store(true, SeqCst);
         self.closing.notify_waiters();

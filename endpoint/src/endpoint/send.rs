@@ -6,6 +6,7 @@ use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
 use crate::{
+    conn::unflushed::{MAX_FLUSHED_BYTES, Unflushed},
     endpoint::{Endpoint, error::SendError, inner::EndpointInner},
     features::Features,
     frame::{Class, Kind, Lane, Payload, piece::MAX_SHORT_MESSAGE},
@@ -99,16 +100,28 @@ impl EndpointInner {
         len: usize,
         push: impl FnOnce(&Outbox) -> Result<Pushed, SendError>,
     ) -> Result<(), SendError> {
+        self.queue_unflushed(peer, lane, class, len, push).map(drop)
+    }
+
+    /// Like [`queue`](Self::queue), but leaves it to the caller to wake or flush the conn, if little is queued.
+    pub(crate) fn queue_unflushed(
+        self: &Arc<Self>,
+        peer: &Arc<Peer>,
+        lane: Lane,
+        class: Class,
+        len: usize,
+        push: impl FnOnce(&Outbox) -> Result<Pushed, SendError>,
+    ) -> Result<Unflushed, SendError> {
         self.check(peer, len)?;
-        let Pushed { count, displaced, is_first } = push(&peer.outbox)?;
+        let Pushed { count, displaced, is_first, queued, unflushed } = push(&peer.outbox)?;
         self.counters.sent(class, count);
         if displaced > 0 {
             self.counters.dropped(class, Dropped::Displaced, displaced);
         }
-        if peer.must_dial(is_first) {
+        if unflushed.is_none() && peer.must_dial(is_first) {
             self.dial_for(peer, lane);
         }
-        Ok(())
+        Ok(unflushed.filter(|_| queued <= MAX_FLUSHED_BYTES).unwrap_or_default())
     }
 
     /// Checks whether a message of `len` bytes can be queued at all.

@@ -41,6 +41,10 @@ impl Endpoint {
 }
 
 impl TaskGate {
+    pub(crate) fn is_paused(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
     pub(crate) fn wrap(self: Arc<Self>, mut task: Task) -> Task {
         Box::pin(poll_fn(move |context| {
             if let Some(woken) = &mut *self.0.lock() {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::long_buffers;
 
@@ -29,6 +29,13 @@ pub(crate) struct EncodedPayloads {
     messages: [u32; 3],
     /// Whether a request was ever in the buffer.
     has_requests: bool,
+}
+
+/// A frame that is being sealed, in the buffer of its payloads.
+pub(crate) struct UnsealedFrame {
+    buffer: Vec<u8>,
+    /// The position of its head.
+    start: usize,
 }
 
 impl EncodedPayloads {
@@ -76,7 +83,10 @@ impl EncodedPayloads {
         len: usize,
         contents: impl IntoIterator<Item = &'a [u8]>,
     ) {
-        self.reserve(PAYLOAD_HEAD + len);
+        // The room for acks was reserved with the messages.
+        if kind.is_message() || self.buffer.is_empty() {
+            self.reserve(PAYLOAD_HEAD + len);
+        }
         let (head, head_len) = PayloadHead { class, kind, len }.encode();
         self.buffer.extend_from_slice(&head[..head_len]);
         contents.into_iter().for_each(|slice| self.buffer.extend_from_slice(slice));
@@ -246,12 +256,28 @@ impl EncodedPayloads {
     }
 
     /// Returns a buffer with `head`, the payloads, and room for the end of the frame.
-    pub(crate) fn into_frame(mut self, head: &[u8]) -> BytesMut {
-        self.reserve(0);
-        let begin = self.start - head.len();
-        self.buffer[begin..self.start].copy_from_slice(head);
-        let mut frame = BytesMut::from(Bytes::from(self.buffer));
-        frame.advance(begin);
+    pub(crate) fn into_frame(mut self, head: &[u8]) -> UnsealedFrame {
+        if self.buffer.is_empty() {
+            self.reserve(0);
+        }
+        let start = self.start - head.len();
+        self.buffer[start..self.start].copy_from_slice(head);
+        UnsealedFrame { buffer: self.buffer, start }
+    }
+}
+
+impl UnsealedFrame {
+    pub(crate) fn as_mut_slice(&mut self) -> &mut [u8] {
+        &mut self.buffer[self.start..]
+    }
+
+    /// Returns the frame, with its signature or tag if it has one.
+    pub(crate) fn finish(mut self, end: &[u8]) -> Bytes {
+        // A buffer that doubled here would be kept until the ack.
+        self.buffer.reserve_exact(end.len());
+        self.buffer.extend_from_slice(end);
+        let mut frame = Bytes::from(self.buffer);
+        frame.advance(self.start);
         frame
     }
 }

@@ -23,7 +23,8 @@ pub(crate) struct OpenedFrame {
     pub(crate) count: usize,
     /// The number of messages and requests in each class, and the length of their contents.
     messages: [(usize, usize); 3],
-    replies: Vec<(u64, Range<usize>)>,
+    /// The payloads from the first reply to the last one.
+    replies: Range<usize>,
     acks: [Option<Ack>; Lane::ALL.len()],
     /// For each lane, when the highest frame of its ack has arrived, in milliseconds of the peer's clock.
     pub(crate) arrivals: [Option<u32>; Lane::ALL.len()],
@@ -38,8 +39,8 @@ impl OpenedFrame {
         let mut frame = Self { count: usize::from(piece.is_some()), piece, ..Self::default() };
         let mut rest = &payloads[..];
         while !rest.is_empty() || frame.count == 0 {
-            let PayloadHead { class, kind, len } = PayloadHead::read_in(lane, &mut rest)?;
             let begin = payloads.len() - rest.len();
+            let PayloadHead { class, kind, len } = PayloadHead::read_in(lane, &mut rest)?;
             let (contents, behind) = rest.split_at(len);
             rest = behind;
             frame.count += 1;
@@ -53,7 +54,10 @@ impl OpenedFrame {
                     frame.count_messages(class, 1 + more, len);
                 }
                 Kind::Request(_) => frame.count_messages(class, 1, len),
-                Kind::Reply(id) => frame.replies.push((id, begin..begin + len)),
+                Kind::Reply(_) => {
+                    let first = if frame.replies.is_empty() { begin } else { frame.replies.start };
+                    frame.replies = first..payloads.len() - rest.len();
+                }
                 Kind::Echo => frame.add_ack(contents)?,
                 Kind::Probe => frame.has_probe = true,
                 Kind::Confirm => (),
@@ -113,7 +117,7 @@ impl OpenedFrame {
         let removed: Vec<_> = all().filter(is_too_long).collect();
         if !removed.is_empty() {
             let kept: Vec<_> = all().filter(|payload| !is_too_long(payload)).collect();
-            let kept = EncodedPayloads::of(kept.iter()).into_frame(&[]).freeze();
+            let kept = EncodedPayloads::of(kept.iter()).into_frame(&[]).finish(&[]);
             // It is an error only that nothing is left.
             *self = Self::read(kept, lane).unwrap_or_default();
         }
@@ -122,7 +126,15 @@ impl OpenedFrame {
 
     /// Returns the replies, each with the id of its request.
     pub(crate) fn replies(&self) -> impl Iterator<Item = (u64, Bytes)> {
-        self.replies.iter().map(|(id, contents)| (*id, self.payloads.slice(contents.clone())))
+        let mut rest = &self.payloads[self.replies.clone()];
+        let payloads = std::iter::from_fn(move || {
+            let head = PayloadHead::read(&mut rest).ok()?;
+            Some((head.kind, rest.split_off(..head.len)?))
+        });
+        payloads.filter_map(|(kind, contents)| match kind {
+            Kind::Reply(id) => Some((id, self.payloads.slice_ref(contents))),
+            _ => None,
+        })
     }
 
     /// Returns the messages and requests of each class.
@@ -169,7 +181,7 @@ mod tests {
                 let contents = if *kind == Kind::Echo { &ack[..] } else { &[] };
                 payloads.push(lane.classes()[0], *kind, contents);
             }
-            let frame = OpenedFrame::read(payloads.into_frame(&[]).freeze(), lane).unwrap();
+            let frame = OpenedFrame::read(payloads.into_frame(&[]).finish(&[]), lane).unwrap();
             assert_eq!(frame.ack_urgency(is_lossy), expected, "{lane:?} {kinds:?}");
         };
         for is_lossy in [false, true] {

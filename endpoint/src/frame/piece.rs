@@ -126,7 +126,7 @@ mod tests {
     fn encode_after(message: &Payload, range: Range<usize>, previous: Option<u64>) -> Bytes {
         let mut payloads = EncodedPayloads::default();
         PieceOf { message: message.clone(), id: 9, range, previous }.put(&mut payloads);
-        payloads.into_frame(&[]).freeze()
+        payloads.into_frame(&[]).finish(&[])
     }
 
     #[test]

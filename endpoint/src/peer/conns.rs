@@ -8,7 +8,10 @@ use std::sync::Arc;
 use rumormill_transport_api::Delivery;
 
 use crate::{
-    conn::link::{Link, Scope},
+    conn::{
+        lanes::Lanes,
+        link::{Link, Scope},
+    },
     frame::Lane,
 };
 
@@ -25,7 +28,8 @@ pub(crate) enum ConnRole {
 
 /// The conns of a peer by role, and which of them are being dialled.
 ///
-/// A role that no route can serve is substituted: the conn of another role carries its lane.
+/// A role that no route can serve is substituted: the conn of another role carries its lane. Each change sets the
+/// [lanes](Link::lanes) of all conns.
 #[derive(Debug, Default)]
 pub(crate) struct PeerConns([ConnSlot; 3]);
 
@@ -40,10 +44,6 @@ struct ConnSlot {
 /// The current conn has precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Declined;
-
-/// A set of lanes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lanes([bool; 3]);
 
 impl ConnRole {
     pub(crate) const ALL: [Self; 3] = [Self::Packets, Self::UrgentStream, Self::Bulk];
@@ -99,27 +99,6 @@ impl ConnRole {
     }
 }
 
-impl Lanes {
-    /// Returns the lanes in the set, the most urgent first.
-    #[cfg(test)]
-    pub(crate) fn iter(self) -> impl Iterator<Item = Lane> {
-        let order = [Lane::Urgent, Lane::Heavy, Lane::Bulk];
-        order.into_iter().filter(move |lane| self.has(*lane))
-    }
-
-    /// Returns the set without the lanes that match.
-    pub(crate) fn without(mut self, is_match: impl Fn(Lane) -> bool) -> Self {
-        for lane in Lane::ALL {
-            self.0[lane as usize] &= !is_match(lane);
-        }
-        self
-    }
-
-    pub(crate) fn has(self, lane: Lane) -> bool {
-        self.0[lane as usize]
-    }
-}
-
 impl PeerConns {
     /// Returns the role whose conn carries `lane` now: its own, or a substitute. Urgent and bulk
     /// messages share a stream only if there is no other conn.
@@ -148,16 +127,6 @@ impl PeerConns {
         self.role_for(lane).is_some()
     }
 
-    /// Returns the lanes that `link` carries now.
-    pub(crate) fn served_by(&self, link: &Arc<Link>) -> Lanes {
-        let mut lanes = Lanes::default();
-        for lane in Lane::ALL {
-            let current = self.role_for(lane).and_then(|role| self.link(role));
-            lanes.0[lane as usize] = current.is_some_and(|current| Arc::ptr_eq(current, link));
-        }
-        lanes
-    }
-
     pub(crate) fn link(&self, role: ConnRole) -> Option<&Arc<Link>> {
         self.0[role as usize].current.as_ref()
     }
@@ -176,6 +145,7 @@ impl PeerConns {
     /// Removes and returns all conns.
     pub(crate) fn clear(&mut self) -> impl Iterator<Item = Arc<Link>> {
         self.clear_substituted();
+        self.links().for_each(|link| link.set_lanes(Lanes::default()));
         self.0.iter_mut().filter_map(|slot| slot.current.take())
     }
 
@@ -198,9 +168,12 @@ impl PeerConns {
             return Err(Declined);
         }
         let before = slot.current.replace(link.clone());
-        before.iter().for_each(|before| before.mark_replaced());
+        if let Some(before) = &before {
+            before.set_lanes(Lanes::default());
+            before.mark_replaced();
+        }
         slot.is_substituted = false;
-        self.wake_all();
+        self.on_change();
         Ok(before)
     }
 
@@ -213,8 +186,9 @@ impl PeerConns {
         let slot = &mut self.0[ConnRole::of(lane) as usize];
         let is_dead = |current: &mut Arc<Link>| !Arc::ptr_eq(current, link) && !current.is_young();
         let dead = slot.current.take_if(is_dead)?;
+        dead.set_lanes(Lanes::default());
         slot.is_substituted = true;
-        self.wake_all();
+        self.on_change();
         Some(dead)
     }
 
@@ -223,17 +197,18 @@ impl PeerConns {
         for slot in &mut self.0 {
             slot.current.take_if(|current| Arc::ptr_eq(current, link));
         }
+        link.set_lanes(Lanes::default());
         if self.links().next().is_none() {
             // There is no conn left that could be a substitute.
             self.clear_substituted();
         }
-        self.wake_all();
+        self.on_change();
     }
 
     /// Lets the conns of other roles carry the lane of `role`.
     pub(crate) fn set_substituted(&mut self, role: ConnRole) {
         self.0[role as usize].is_substituted = true;
-        self.wake_all();
+        self.on_change();
     }
 
     pub(crate) fn is_substituted(&self, role: ConnRole) -> bool {
@@ -243,6 +218,7 @@ impl PeerConns {
     /// Ends all substitutions.
     pub(crate) fn clear_substituted(&mut self) {
         self.0.iter_mut().for_each(|slot| slot.is_substituted = false);
+        self.assign_lanes();
     }
 
     /// Returns the role to dial for `lane`, unless a conn carries it or is being dialled; marks it
@@ -270,11 +246,7 @@ impl PeerConns {
     /// Returns the lanes whose own conn is being dialled. Messages that are too long for a
     /// substitute wait for it.
     pub(crate) fn awaited(&self) -> Lanes {
-        let mut lanes = Lanes::default();
-        for lane in Lane::ALL {
-            lanes.0[lane as usize] = self.is_dialling(ConnRole::of(lane));
-        }
-        lanes
+        Lanes::matching(|lane| self.is_dialling(ConnRole::of(lane)))
     }
 
     /// Returns whether the caller shall look for a better route, and marks the role so that no
@@ -301,7 +273,20 @@ impl PeerConns {
         candidates.into_iter().find(|role| !self.is_substituted(*role)).unwrap_or(own)
     }
 
-    /// Has all conns check again which lanes they carry.
+    fn on_change(&self) {
+        self.assign_lanes();
+        self.wake_all();
+    }
+
+    fn assign_lanes(&self) {
+        for role in ConnRole::ALL {
+            if let Some(link) = self.link(role) {
+                link.set_lanes(Lanes::matching(|lane| self.role_for(lane) == Some(role)));
+            }
+        }
+    }
+
+    /// Has all conns check again what there is to send.
     pub(crate) fn wake_all(&self) {
         self.links().for_each(|link| link.wake());
     }
@@ -323,8 +308,10 @@ mod tests {
         link_in(dialer, Scope::Network)
     }
 
-    fn served(conns: &PeerConns, link: &Arc<Link>) -> Vec<Lane> {
-        conns.served_by(link).iter().collect()
+    /// Returns the lanes of a conn, the most urgent first.
+    fn served(link: &Link) -> Vec<Lane> {
+        let order = [Lane::Urgent, Lane::Heavy, Lane::Bulk];
+        order.into_iter().filter(|lane| link.lanes().has(*lane)).collect()
     }
 
     #[tokio::test]
@@ -334,7 +321,7 @@ mod tests {
         for (role, link) in all.iter().zip(&links) {
             assert!(conns.offer(*role, link).is_ok());
         }
-        let lanes = links.each_ref().map(|link| served(&conns, link));
+        let lanes = links.each_ref().map(|link| served(link));
         assert_eq!(lanes, [[Lane::Urgent], [Lane::Heavy], [Lane::Bulk]]);
     }
 
@@ -342,16 +329,16 @@ mod tests {
     async fn other_conns_substitute_for_a_missing_one() {
         let (mut conns, packets) = (PeerConns::default(), link(1));
         conns.offer(ConnRole::Packets, &packets).unwrap();
-        assert_eq!(served(&conns, &packets), [Lane::Urgent], "a stream may still come");
+        assert_eq!(served(&packets), [Lane::Urgent], "a stream may still come");
         assert_eq!(conns.begin_dialling(Lane::Bulk), Some(ConnRole::Bulk));
         assert_eq!(conns.begin_dialling(Lane::Bulk), None, "it is under way");
         conns.set_substituted(ConnRole::Bulk);
         conns.set_substituted(ConnRole::UrgentStream);
-        assert_eq!(served(&conns, &packets), [Lane::Urgent, Lane::Heavy, Lane::Bulk]);
+        assert_eq!(served(&packets), [Lane::Urgent, Lane::Heavy, Lane::Bulk]);
         let bulk = link(1);
         conns.offer(ConnRole::Bulk, &bulk).unwrap();
-        assert_eq!(served(&conns, &bulk), [Lane::Heavy, Lane::Bulk]);
-        assert_eq!(served(&conns, &packets), [Lane::Urgent]);
+        assert_eq!(served(&bulk), [Lane::Heavy, Lane::Bulk]);
+        assert_eq!(served(&packets), [Lane::Urgent]);
         conns.withdraw(&packets);
         assert_eq!(conns.begin_dialling(Lane::Urgent), Some(ConnRole::Packets));
     }
@@ -365,7 +352,7 @@ mod tests {
         assert_eq!(conns.waiting_for(ConnRole::Packets).count(), 0);
         let stream = link(1);
         conns.offer(ConnRole::UrgentStream, &stream).unwrap();
-        assert_eq!(served(&conns, &stream), [Lane::Urgent, Lane::Heavy]);
+        assert_eq!(served(&stream), [Lane::Urgent, Lane::Heavy]);
         assert_eq!(conns.waiting_for(ConnRole::UrgentStream).count(), 0);
     }
 
@@ -375,9 +362,9 @@ mod tests {
         conns.offer(ConnRole::Bulk, &bulk).unwrap();
         conns.set_substituted(ConnRole::Packets);
         assert_eq!(conns.begin_dialling(Lane::Urgent), Some(ConnRole::UrgentStream));
-        assert_eq!(served(&conns, &bulk), [Lane::Bulk]);
+        assert_eq!(served(&bulk), [Lane::Bulk]);
         conns.set_substituted(ConnRole::UrgentStream);
-        assert_eq!(served(&conns, &bulk), [Lane::Urgent, Lane::Heavy, Lane::Bulk]);
+        assert_eq!(served(&bulk), [Lane::Urgent, Lane::Heavy, Lane::Bulk]);
     }
 
     #[tokio::test]
@@ -423,6 +410,6 @@ mod tests {
         assert!(conns.peer_uses(&packets, Lane::Urgent).is_none());
         assert!(conns.peer_uses(&link(1), Lane::Bulk).is_none(), "an old one");
         assert!(conns.peer_uses(&packets, Lane::Bulk).is_some());
-        assert_eq!(served(&conns, &packets), [Lane::Urgent, Lane::Bulk]);
+        assert_eq!(served(&packets), [Lane::Urgent, Lane::Bulk]);
     }
 }

@@ -49,8 +49,8 @@ impl Peer {
     /// Returns the features of the last handshake, unless its conns have ended and the peer advertises
     /// another session.
     pub(crate) fn features(&self) -> Option<Features> {
-        let is_connected = self.is_connected();
         let state = self.lock();
+        let is_connected = state.conns.links().next().is_some();
         let stated = state.session.as_ref().and_then(|session| {
             let is_current = |(id, _)| id == session.theirs.session;
             let offer = session.offer.get()?;

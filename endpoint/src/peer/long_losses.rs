@@ -55,11 +55,11 @@ impl LongLosses {
     }
 }
 
-impl ConnContext<'_> {
+impl ConnContext {
     /// Notes the frames that have held up a stream, which ends or is replaced by this one.
     pub(crate) fn note_stuck_frames(&self, link: &Link) {
         if !self.is_lossy() {
-            let len = link.sent_frames().longest_overdue(MIN_STUCK_TIME, Instant::now());
+            let len = link.lock().sent_frames.longest_overdue(MIN_STUCK_TIME, Instant::now());
             self.note_lost_frame(len);
         }
     }

@@ -4,20 +4,30 @@ pub(crate) mod long;
 mod queue;
 
 use std::{
+    ops::{Index, IndexMut},
     pin::pin,
-    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
 };
 
+use bytes::Bytes;
 use rumormill_transport_api::{
     Batch, Message,
     sync::{Mutex, MutexGuard},
 };
 use tokio::sync::Notify;
 
-use self::queue::Queue;
 pub(crate) use self::queue::Queued;
+use self::queue::{MAX_COPIED_MESSAGE, Queue};
 use crate::{
-    conn::pacer::Pacer,
+    conn::{
+        lanes::{AtomicLanes, Lanes},
+        link::Link,
+        pacer::Pacer,
+        unflushed::Unflushed,
+    },
     endpoint::error::SendError,
     flow::Flow,
     frame::{Class, Kind, Lane, PAYLOAD_HEAD, Payload, piece::MAX_SHORT_MESSAGE},
@@ -27,8 +37,11 @@ use crate::{
 /// long for packets. Pushing never waits.
 #[derive(Debug)]
 pub(crate) struct Outbox {
-    queues: Mutex<[Queue; 4]>,
-    ready: [Notify; 3],
+    queues: Mutex<Queues>,
+    /// The lanes that may have messages. A conn takes no lock for the others.
+    used_lanes: AtomicLanes,
+    /// How many urgent messages had left their queues when a conn last looked.
+    urgent_taken: AtomicU64,
     /// Notified when bulk messages were taken, and there is room for [more](Outbox::wait_for_room).
     room: Notify,
     limits: QueueLimits,
@@ -37,6 +50,13 @@ pub(crate) struct Outbox {
     ahead: AtomicUsize,
     /// Whether the conn of bulk messages was saturated at its last ack.
     is_saturated: AtomicBool,
+}
+
+/// The queues, by the indexes of [`queues_of`], and the conns that may carry them.
+#[derive(Debug, Default)]
+struct Queues {
+    all: [Queue; 4],
+    conns: Vec<Arc<Link>>,
 }
 
 /// The limits of one queue.
@@ -83,7 +103,7 @@ pub(crate) struct Backlog {
 pub(crate) struct QueuePositions([u64; 4]);
 
 /// The outcome of [`Outbox::push`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct Pushed {
     /// How many messages were queued.
     pub(crate) count: u64,
@@ -91,19 +111,33 @@ pub(crate) struct Pushed {
     pub(crate) displaced: u64,
     /// Whether no other message was queued in the lane.
     pub(crate) is_first: bool,
+    /// The cost of all messages in the queue.
+    pub(crate) queued: usize,
+    /// Wakes the conn of the lane; `None` if no conn carries it.
+    pub(crate) unflushed: Option<Unflushed>,
 }
 
 impl Outbox {
     pub(crate) fn new(limits: QueueLimits) -> Self {
         Self {
             queues: Mutex::default(),
-            ready: Default::default(),
+            used_lanes: AtomicLanes::default(),
+            urgent_taken: AtomicU64::new(0),
             room: Notify::new(),
             limits,
             is_closed: AtomicBool::new(false),
             ahead: AtomicUsize::new(MAX_AHEAD),
             is_saturated: AtomicBool::new(false),
         }
+    }
+
+    /// Adds a conn, which is woken for the messages of its [lanes](Link::lanes).
+    pub(crate) fn add_conn(&self, link: &Arc<Link>) {
+        self.lock().conns.push(link.clone());
+    }
+
+    pub(crate) fn remove_conn(&self, link: &Arc<Link>) {
+        self.lock().conns.retain(|other| !Arc::ptr_eq(other, link));
     }
 
     /// Notes what the conn of bulk messages carries, or that there is none.
@@ -139,6 +173,23 @@ impl Outbox {
         let class = payload.class;
         let len = payload.bytes.len();
         self.push_with(lane, flow, class, len, |queue| queue.push(flow, payload, ends_frame))
+    }
+
+    /// Like [`push_in`](Self::push_in) for a bulk payload that does not end its frame. A short one is copied, so
+    /// its bytes need not be shared.
+    pub(crate) fn push_borrowed(
+        &self,
+        flow: Flow,
+        kind: Kind,
+        bytes: &Bytes,
+    ) -> Result<Pushed, SendError> {
+        self.push_with(Lane::Bulk, flow, Class::Bulk, bytes.len(), |queue| {
+            if bytes.len() <= MAX_COPIED_MESSAGE {
+                queue.push_encoded(flow, kind, bytes.len(), [&bytes[..]]);
+            } else {
+                queue.push(flow, Payload { class: Class::Bulk, kind, bytes: bytes.clone() }, false);
+            }
+        })
     }
 
     /// Adds a copy of a bulk message.
@@ -183,12 +234,12 @@ impl Outbox {
             }
         }
         let count = (queue.len - before) as u64;
-        drop(queues);
         if count == 0 {
             return Err(SendError::Full);
         }
-        self.ready[Lane::Bulk as usize].notify_one();
-        Ok(Pushed { count, displaced: 0, is_first })
+        let queued = queue.cost;
+        let unflushed = self.on_pushed(&queues, Lane::Bulk);
+        Ok(Pushed { count, displaced: 0, is_first, queued, unflushed })
     }
 
     fn push_with(
@@ -217,9 +268,16 @@ impl Outbox {
             displaced += 1;
         }
         push(queue);
-        drop(queues);
-        self.ready[lane as usize].notify_one();
-        Ok(Pushed { count: 1, displaced, is_first })
+        let queued = queue.cost;
+        let unflushed = self.on_pushed(&queues, lane);
+        Ok(Pushed { count: 1, displaced, is_first, queued, unflushed })
+    }
+
+    /// Notes messages in `lane`, and returns what wakes its conn.
+    fn on_pushed(&self, queues: &Queues, lane: Lane) -> Option<Unflushed> {
+        // Set first: a conn that gets the lane just now either is found here, or finds the messages.
+        self.used_lanes.insert(lane);
+        queues.conns.iter().find(|link| link.lanes().has(lane)).map(Unflushed::of)
     }
 
     /// Refuses further messages: the peer was removed.
@@ -297,7 +355,8 @@ impl Outbox {
 
     /// Whether there are bulk messages, and so few that they are hardly worth a frame.
     pub(crate) fn has_little_bulk(&self) -> bool {
-        (1..MIN_WORTHWHILE_BYTES).contains(&self.lock()[Class::Bulk as usize].cost)
+        self.used_lanes().has(Lane::Bulk)
+            && (1..MIN_WORTHWHILE_BYTES).contains(&self.lock()[Class::Bulk as usize].cost)
     }
 
     /// Puts payloads that were taken before back to the front, even if there is no room.
@@ -306,16 +365,14 @@ impl Outbox {
         for payload in payloads.into_iter().rev() {
             queues[payload.class as usize].push_front(Flow::DEFAULT, payload);
         }
+        for lane in [Lane::Urgent, Lane::Bulk] {
+            drop(self.on_pushed(&queues, lane));
+        }
     }
 
-    /// Waits until there may be a message in `lane`. Cancel-safe.
-    pub(crate) async fn ready(&self, lane: Lane) {
-        self.ready[lane as usize].notified().await;
-    }
-
-    /// Wakes the task that waits for `lane`.
-    pub(crate) fn wake(&self, lane: Lane) {
-        self.ready[lane as usize].notify_one();
+    /// Returns the lanes that may have messages. That takes no lock.
+    pub(crate) fn used_lanes(&self) -> Lanes {
+        self.used_lanes.get()
     }
 
     /// Moves messages of `lane` to `into`, the most urgent first, as long as there is room. Returns
@@ -335,6 +392,13 @@ impl Outbox {
                 into.push(next);
             }
             has_long |= is_held_up(queue);
+        }
+        if queues.is_empty(lane) {
+            self.used_lanes.remove(lane);
+        }
+        if lane == Lane::Urgent {
+            let taken = queues_of(lane).iter().map(|queue| queues[*queue].taken).sum();
+            self.urgent_taken.store(taken, Relaxed);
         }
         if !into.is_empty() {
             self.on_taken(lane);
@@ -378,16 +442,15 @@ impl Outbox {
                 has_diverted = true;
             }
         }
-        drop(queues);
         if has_diverted {
-            self.wake(Lane::Heavy);
+            drop(self.on_pushed(&queues, Lane::Heavy));
         }
         has_diverted
     }
 
     /// Returns the current ends of all queues.
     pub(crate) fn positions(&self) -> QueuePositions {
-        QueuePositions(self.lock().each_ref().map(Queue::end))
+        QueuePositions(self.lock().all.each_ref().map(Queue::end))
     }
 
     /// Moves the messages of `lane` that were queued before `positions` was taken to `into`.
@@ -405,10 +468,9 @@ impl Outbox {
         self.on_taken(lane);
     }
 
-    /// Returns how many messages of `lane` were taken out so far.
-    pub(crate) fn taken(&self, lane: Lane) -> u64 {
-        let queues = self.lock();
-        queues_of(lane).iter().map(|queue| queues[*queue].taken).sum()
+    /// Returns how many urgent messages were taken out so far. That takes no lock.
+    pub(crate) fn urgent_taken(&self) -> u64 {
+        self.urgent_taken.load(Relaxed)
     }
 
     /// Returns the length of the message that [`take`](Self::take) would return first; 0 if there is
@@ -419,19 +481,33 @@ impl Outbox {
         queues.find(|queue| queue.len > 0).map_or(0, Queue::first_len)
     }
 
-    /// Whether no message is queued at all.
-    pub(crate) fn has_none(&self) -> bool {
-        self.lock().iter().all(Queue::is_empty)
-    }
-
     /// Whether no message is queued in `lane`.
     pub(crate) fn is_empty(&self, lane: Lane) -> bool {
-        let queues = self.lock();
-        queues_of(lane).iter().all(|queue| queues[*queue].is_empty())
+        self.lock().is_empty(lane)
     }
 
-    fn lock(&self) -> MutexGuard<'_, [Queue; 4]> {
+    fn lock(&self) -> MutexGuard<'_, Queues> {
         self.queues.lock()
+    }
+}
+
+impl Queues {
+    fn is_empty(&self, lane: Lane) -> bool {
+        queues_of(lane).iter().all(|queue| self[*queue].is_empty())
+    }
+}
+
+impl Index<usize> for Queues {
+    type Output = Queue;
+
+    fn index(&self, index: usize) -> &Queue {
+        &self.all[index]
+    }
+}
+
+impl IndexMut<usize> for Queues {
+    fn index_mut(&mut self, index: usize) -> &mut Queue {
+        &mut self.all[index]
     }
 }
 
@@ -462,7 +538,6 @@ pub(crate) const OVERHEAD: usize = 64;
 mod tests {
     use std::collections::VecDeque;
 
-    use super::queue::MAX_COPIED_MESSAGE;
     use super::*;
     use crate::frame::{NAMED_MESSAGE, encoded_payloads::EncodedPayloads};
 
@@ -627,7 +702,7 @@ mod tests {
             outbox.push_in(Lane::Bulk, Flow::named(b"b"), Payload::message(Class::Bulk, "b"), false)
         };
         assert!(other().is_ok());
-        assert_eq!(other(), Err(SendError::Full));
+        assert_eq!(other().err(), Some(SendError::Full));
     }
 
     #[test]
@@ -667,7 +742,7 @@ mod tests {
         let outbox = outbox();
         push(&outbox, Class::Gossip, "a").unwrap();
         let long = Payload::message(Class::Gossip, vec![0; 2000]);
-        assert_eq!(outbox.push(long.class.lane(), long), Err(SendError::Full));
+        assert_eq!(outbox.push(long.class.lane(), long).err(), Some(SendError::Full));
         assert!(!outbox.is_empty(Lane::Urgent));
     }
 }

@@ -5,9 +5,9 @@ use std::{collections::VecDeque, sync::Arc};
 use bytes::Bytes;
 
 use crate::{
-    conn::sent_frames::SentFrame,
+    conn::{lanes::Lanes, sent_frames::SentFrame},
     frame::{Lane, Payload},
-    peer::{conns::Lanes, session::Session},
+    peer::session::Session,
 };
 
 /// The unacked frames of closed conns, in order. They are sent again unchanged, so that a peer that

@@ -64,7 +64,6 @@ impl Peer {
             if self.is_forgotten() {
                 self.drop_waiting(lane, Dropped::Forgotten);
             }
-            self.outbox.wake(lane);
         }
     }
 

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use ring::aead::{self, Aad, LessSafeKey, NONCE_LEN, UnboundKey};
 use rumormill_identity::Side;
 use rumormill_transport_api::sync::Mutex;
@@ -21,7 +21,8 @@ use super::{
 };
 use crate::{
     frame::{
-        Lane, Malformed, Payload, Payloads, Tag, VERSION, array, encoded_payloads::EncodedPayloads,
+        Lane, Malformed, Payload, Payloads, Tag, VERSION, array,
+        encoded_payloads::{EncodedPayloads, UnsealedFrame},
     },
     seal::{OpenError, replay_window::ReplayWindow},
 };
@@ -284,17 +285,17 @@ impl Half {
         &self,
         head: EncryptedHead,
         position: Option<Position>,
-        mut frame: BytesMut,
+        mut frame: UnsealedFrame,
     ) -> Bytes {
-        let number = self.count(frame.len() + TAG_LEN);
-        let (clear, body) = frame.split_at_mut(clear_len(position));
+        let bytes = frame.as_mut_slice();
+        let number = self.count(bytes.len() + TAG_LEN);
+        let (clear, body) = bytes.split_at_mut(clear_len(position));
         if position.is_some() {
             clear[EncryptedHead::LEN..].copy_from_slice(&number.to_be_bytes());
         }
         let (nonce, aad) = self.nonce_and_aad(head, position, clear);
         let tag = self.key.seal_in_place_separate_tag(nonce, aad, body);
-        frame.put_slice(tag.expect("invariant: frames are bounded far below 64 GiB").as_ref());
-        frame.freeze()
+        frame.finish(tag.expect("invariant: frames are bounded far below 64 GiB").as_ref())
     }
 
     /// Replaces a frame by its payloads in the clear.

@@ -5,7 +5,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
     time::Duration,
 };
 
@@ -18,7 +21,19 @@ use crate::frame::Tag;
 /// The keys that two sessions have agreed on. Both may begin exchanges at the same time, and each
 /// key is valid, so they need not agree on an order.
 #[derive(Debug, Default)]
-pub(crate) struct KeyRing(Mutex<Keys>);
+pub(crate) struct KeyRing {
+    keys: Mutex<Keys>,
+    /// How often the keys may have changed.
+    version: AtomicU64,
+}
+
+/// The key that a conn has used last in one direction. It spares the lock until the ring changes.
+#[derive(Debug, Default)]
+pub(crate) struct CachedKey {
+    /// A conn must not keep a key that is over.
+    key: Weak<SessionKey>,
+    version: u64,
+}
 
 #[derive(Debug, Default)]
 struct Keys {
@@ -34,7 +49,7 @@ impl KeyRing {
     /// Adds a key. A dialer seals with it from now on, since the listener has proven to have it; a
     /// listener does so once a frame [was opened](Self::opened), or another conn uses the key.
     pub(crate) fn add(&self, key: &Arc<SessionKey>) {
-        let mut keys = self.lock();
+        let mut keys = self.change();
         if keys.position(key).is_some() {
             drop(keys);
             return self.opened(key);
@@ -53,7 +68,7 @@ impl KeyRing {
         if !key.confirm() {
             return;
         }
-        let mut keys = self.lock();
+        let mut keys = self.change();
         if keys.current.as_ref().and_then(|current| keys.position(current)) < keys.position(key) {
             keys.current = Some(key.clone());
         }
@@ -64,10 +79,24 @@ impl KeyRing {
         self.lock().all.iter().rfind(|key| key.tag() == tag).cloned()
     }
 
+    /// Like [`find`](Self::find), for the next frame of a conn.
+    pub(crate) fn opening(&self, tag: Tag, cached: &mut CachedKey) -> Option<Arc<SessionKey>> {
+        self.cached_or(cached, |key| key.tag() == tag, || self.find(tag))
+    }
+
     /// Returns the key that seals frames; `None` if a new one has to be agreed on first. `own` is
     /// the key of the conn, which the peer has even if no frame has shown that yet. It may have lost
     /// earlier ones.
-    pub(crate) fn sealing(&self, own: &Weak<SessionKey>, now: Moment) -> Option<Arc<SessionKey>> {
+    pub(crate) fn sealing(
+        &self,
+        own: &Weak<SessionKey>,
+        cached: &mut CachedKey,
+        now: Moment,
+    ) -> Option<Arc<SessionKey>> {
+        self.cached_or(cached, |key| key.is_usable(now), || self.choose(own, now))
+    }
+
+    fn choose(&self, own: &Weak<SessionKey>, now: Moment) -> Option<Arc<SessionKey>> {
         let keys = self.lock();
         let own = own.upgrade();
         let age = own.as_ref().and_then(|own| keys.position(own));
@@ -99,18 +128,39 @@ impl KeyRing {
 
     /// Deletes the keys under which no frame can arrive any more.
     pub(crate) fn expire(&self, now: Instant) {
-        let mut keys = self.lock();
+        let mut keys = self.change();
         keys.all.retain(|key| !key.is_over(now));
         keys.current.take_if(|key| key.is_over(now));
     }
 
     /// Deletes all keys.
     pub(crate) fn clear(&self) {
-        *self.lock() = Keys::default();
+        *self.change() = Keys::default();
+    }
+
+    fn cached_or(
+        &self,
+        cached: &mut CachedKey,
+        is_fit: impl Fn(&SessionKey) -> bool,
+        find: impl FnOnce() -> Option<Arc<SessionKey>>,
+    ) -> Option<Arc<SessionKey>> {
+        // Read first, so that a change during the search is noticed the next time.
+        let version = self.version.load(SeqCst);
+        let known = cached.key.upgrade().filter(|key| cached.version == version && is_fit(key));
+        known.or_else(|| {
+            find().inspect(|key| *cached = CachedKey { key: Arc::downgrade(key), version })
+        })
+    }
+
+    /// Takes the lock, and has all conns choose their keys again.
+    fn change(&self) -> MutexGuard<'_, Keys> {
+        let keys = self.lock();
+        self.version.fetch_add(1, SeqCst);
+        keys
     }
 
     fn lock(&self) -> MutexGuard<'_, Keys> {
-        self.0.lock()
+        self.keys.lock()
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A task for each call lets tokio spread handlers over its threads. But waking a thread costs more than
 //! a quick handler, so one task starts those that arrive together. A handler that has to wait moves to a
-//! task of its own, and after a slow one so do all the others.
+//! task of its own, and after a slow one so do all the others. The replies of such a batch share a frame, which
+//! that task writes.
 
 use std::{
     convert::Infallible,
@@ -16,6 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_endpoint::named::Unflushed;
 use rumormill_transport_api::task::Boxed;
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, Span, info_span, warn};
@@ -34,8 +36,12 @@ impl Service {
                 return;
             }
             let mut job = Some(job);
-            let begin =
-                |cx: &mut Context<'_>| service.begin(key, job.take()?, &mut Instant::now(), cx);
+            let begin = |cx: &mut Context<'_>| {
+                let mut unflushed = Unflushed::default();
+                let rest = service.begin(key, job.take()?, &mut Instant::now(), &mut unflushed, cx);
+                unflushed.flush_if_alone();
+                rest
+            };
             if let Some(rest) = poll_once(begin).await {
                 // A call may be queued because this one was runnable. One that has ended has seen to that.
                 service.start_queued(service.state.lock());
@@ -62,10 +68,13 @@ impl Service {
         let mut jobs = take(&mut self.state.lock().batch).into_iter();
         let mut now = Instant::now();
         let until = now + MAX_BATCH_TIME;
+        let mut unflushed = Unflushed::default();
         let begin_all = |cx: &mut Context<'_>| {
             for (key, job) in jobs.by_ref() {
                 let span = self.span(&job);
-                if let Some(rest) = span.in_scope(|| self.begin(key, job, &mut now, cx)) {
+                if let Some(rest) =
+                    span.in_scope(|| self.begin(key, job, &mut now, &mut unflushed, cx))
+                {
                     self.tasks.spawn(self.clone().wait_for(rest).instrument(span));
                 }
                 if now > until {
@@ -75,6 +84,7 @@ impl Service {
         };
         poll_once(begin_all).await;
         jobs.for_each(|(key, job)| self.spawn(key, job));
+        unflushed.flush();
     }
 
     /// Returns the span of a handler. It has no parent: the current span is that of whichever call has started it.
@@ -92,6 +102,7 @@ impl Service {
         key: Key,
         mut job: Job,
         now: &mut Instant,
+        unflushed: &mut Unflushed,
         cx: &mut Context<'_>,
     ) -> Option<Waiting> {
         let has_metadata = !job.metadata.is_empty();
@@ -116,7 +127,7 @@ impl Service {
             Some((Poll::Ready(reply), _)) => reply,
             None => Status::Panicked.encode(),
         };
-        self.finish(key, job, Ok(reply), [start, *now]);
+        self.finish(key, job, Ok(reply), [start, *now], unflushed);
         None
     }
 
@@ -133,7 +144,9 @@ impl Service {
             Box::pin(self.wait_while_watching(key, &job, handling)).await
         };
         if let Some(reply) = self.tasks.until_closed(waiting).await {
-            self.finish(key, job, reply, [start, Instant::now()]);
+            let mut unflushed = Unflushed::default();
+            self.finish(key, job, reply, [start, Instant::now()], &mut unflushed);
+            unflushed.flush_if_alone();
         }
     }
 
@@ -185,13 +198,14 @@ impl Service {
         pending().await
     }
 
-    /// Counts the end of a handler, and sends its reply.
+    /// Counts the end of a handler, and queues its reply.
     fn finish(
         self: &Arc<Self>,
         key: Key,
         job: Job,
         reply: Result<Bytes, Dropped>,
         [start, end]: [Instant; 2],
+        unflushed: &mut Unflushed,
     ) {
         let Job { from, arrival, deadline, reply_to, .. } = job;
         let reply = reply.map(|reply| self.unavailable(key, &reply, &reply_to).unwrap_or(reply));
@@ -206,8 +220,9 @@ impl Service {
         if status == Err(Dropped::Cancelled) {
             reply_to.report_dropped();
         }
-        let unsent =
-            reply.ok().and_then(|reply| reply_to.send(reply, &self.tasks.send_queues, deadline));
+        let unsent = reply
+            .ok()
+            .and_then(|reply| reply_to.send(reply, &self.tasks.send_queues, deadline, unflushed));
         let mut state = self.state.lock();
         state.on_handled(key, status, [arrival, start, end]);
         let (Some((reply_to, mut queued)), Ok((_, len))) = (unsent, status) else {

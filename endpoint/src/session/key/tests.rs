@@ -7,7 +7,10 @@ use rumormill_transport_api::Delivery;
 use super::*;
 use crate::{
     frame::Class,
-    session::{Sequence, ring::KeyRing},
+    session::{
+        Sequence,
+        ring::{CachedKey, KeyRing},
+    },
 };
 
 /// Returns the keys of a dialer and its listener, from the same exchange.
@@ -129,8 +132,10 @@ async fn the_newest_key_that_the_peer_has_seals_and_earlier_ones_open() {
         let [dialer, listener] = pair(Cipher::Aes128Gcm, secret, start);
         (Arc::new(dialer), Arc::new(listener))
     });
-    let sealing =
-        |ring: &KeyRing, own| ring.sealing(&Arc::downgrade(own), start).map(|key| key.tag());
+    let sealing_at = |ring: &KeyRing, own, now| {
+        ring.sealing(&Arc::downgrade(own), &mut CachedKey::default(), now).map(|key| key.tag())
+    };
+    let sealing = |ring: &KeyRing, own| sealing_at(ring, own, start);
     let (dialer, listener) = (KeyRing::default(), KeyRing::default());
     dialer.add(&first.0);
     dialer.add(&second.0);
@@ -149,10 +154,35 @@ async fn the_newest_key_that_the_peer_has_seals_and_earlier_ones_open() {
     assert_eq!(sealing(&listener, &first.1), Some(second.1.tag()), "a late frame");
     assert_eq!(listener.resumable(start).map(|key| key.tag()), Some(second.1.tag()));
     assert!(listener.resumable(later(start, 3000, 0.0)).is_none(), "it needs a new exchange");
-    assert!(listener.sealing(&Arc::downgrade(&first.1), later(start, 3600, 0.0)).is_none());
+    assert!(sealing_at(&listener, &first.1, later(start, 3600, 0.0)).is_none());
     listener.expire(later(start, 4199, 0.0).monotonic);
     assert!(listener.find(first.1.tag()).is_some());
     listener.expire(later(start, 4200, 0.0).monotonic);
     assert!(listener.find(first.1.tag()).is_none() && listener.resumable(start).is_none());
     assert_eq!((Arc::strong_count(&first.1), Arc::strong_count(&second.1)), (1, 1));
+}
+
+#[tokio::test]
+async fn a_cached_key_serves_only_until_the_ring_or_the_clocks_change() {
+    let start = now();
+    let [first, second] = [1, 2].map(|secret| {
+        let [dialer, _] = pair(Cipher::Aes128Gcm, secret, start);
+        Arc::new(dialer)
+    });
+    let ring = KeyRing::default();
+    let mut cached = CachedKey::default();
+    let mut sealing = |now| Some(ring.sealing(&Arc::downgrade(&first), &mut cached, now)?.tag());
+    ring.add(&first);
+    assert_eq!(sealing(start), Some(first.tag()));
+    ring.add(&second);
+    assert_eq!(sealing(start), Some(second.tag()));
+    assert_eq!(sealing(later(start, 1, 60.0)), None, "restored from a snapshot");
+
+    let mut cached = CachedKey::default();
+    let mut opening = |tag| Some(ring.opening(tag, &mut cached)?.tag());
+    for key in [&first, &second, &second] {
+        assert_eq!(opening(key.tag()), Some(key.tag()));
+    }
+    ring.clear();
+    assert_eq!(opening(second.tag()), None);
 }

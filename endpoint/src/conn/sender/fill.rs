@@ -3,9 +3,9 @@
 use rumormill_identity::SIGNATURE_LEN;
 use tokio::time::Instant;
 
-use super::WriteLoop;
+use super::FrameSender;
 use crate::{
-    conn::{context::ConnContext, link::OPEN},
+    conn::{context::ConnContext, lanes::Lanes, link::OPEN},
     features::Features,
     frame::{
         HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
@@ -13,7 +13,7 @@ use crate::{
         piece::{DATAGRAM_PIECE_HEAD, MAX_SHORT_MESSAGE, PIECE_HEAD},
     },
     peer::{
-        conns::{ConnRole, Lanes},
+        conns::ConnRole,
         outbox::{
             Passing, Queued, Room,
             long::{Carrier, Pieces, Turn},
@@ -23,7 +23,7 @@ use crate::{
     stats::Dropped,
 };
 
-impl WriteLoop<'_> {
+impl FrameSender<'_> {
     /// Takes messages for one frame out of the outbox, or a piece of one. Returns their lane.
     pub(super) fn fill(&mut self, now: Instant) -> Option<Lane> {
         let ConnContext { endpoint, peer, .. } = self.context;
@@ -32,10 +32,11 @@ impl WriteLoop<'_> {
         }
         let lanes = self.fitting_lanes();
         let (carrier, bytes, is_window_open) = self.capacity(now);
-        let windowed = self.turns.into_iter().filter(|_| is_window_open);
-        for lane in [Lane::Urgent].into_iter().chain(windowed).filter(|lane| lanes.has(*lane)) {
+        let windowed = self.state.turns.into_iter().filter(|_| is_window_open);
+        let used = lanes.intersection(peer.outbox.used_lanes());
+        for lane in [Lane::Urgent].into_iter().chain(windowed).filter(|lane| used.has(*lane)) {
             // Newer messages must not overtake those that are sent again.
-            if peer.retransmits().has_up_to(lane, self.max_retransmit()) {
+            if peer.has_retransmits() && peer.retransmits().has_up_to(lane, self.max_retransmit()) {
                 continue;
             }
             while self.payloads.is_empty() {
@@ -47,8 +48,8 @@ impl WriteLoop<'_> {
                 }
             }
             if !self.payloads.is_empty() {
-                if lane == self.turns[0] {
-                    self.turns.reverse();
+                if lane == self.state.turns[0] {
+                    self.state.turns.reverse();
                 }
                 if lane == Lane::Heavy {
                     endpoint.gossip_flows.on_taken();
@@ -65,8 +66,8 @@ impl WriteLoop<'_> {
         let is_urgent = lane == Lane::Urgent;
         let max_len = if is_urgent { carrier.max_short } else { carrier.max_whole };
         let room = Room { bytes, count: MAX_PAYLOADS - 4, max_len, passing: Passing::None };
-        let mut taken = Vec::new();
-        if peer.outbox.take(lane, room, &mut taken) && taken.is_empty() {
+        let taken = &mut self.state.taken;
+        if peer.outbox.take(lane, room, taken) && taken.is_empty() {
             if is_urgent {
                 self.divert(max_len);
                 return true;
@@ -82,7 +83,7 @@ impl WriteLoop<'_> {
                     return true;
                 }
                 Turn::Whole(max_len, passing) => {
-                    peer.outbox.take(lane, Room { max_len, passing, ..room }, &mut taken);
+                    peer.outbox.take(lane, Room { max_len, passing, ..room }, taken);
                 }
                 Turn::Withdrawn(request) => {
                     peer.drop_payload(&request, Dropped::Displaced);
@@ -95,28 +96,28 @@ impl WriteLoop<'_> {
         if lane == Lane::Heavy {
             self.watched.extend(taken.iter().filter_map(Queued::single).cloned());
         }
-        self.add(taken);
+        self.add_taken();
         has_taken
     }
 
     /// Returns what the conn carries now, the room for payloads in the next frame, and whether the window
     /// is open.
-    fn capacity(&self, now: Instant) -> (Carrier, usize, bool) {
-        let ConnContext { session, link, info, offer, .. } = self.context;
-        let room = |frame: usize| frame.min(self.max_frame).saturating_sub(HEAD + SIGNATURE_LEN);
+    fn capacity(&mut self, now: Instant) -> (Carrier, usize, bool) {
+        let ConnContext { session, link, info, offer, id, max_frame, .. } = self.context;
+        let room = |frame: usize| frame.min(*max_frame).saturating_sub(HEAD + SIGNATURE_LEN);
         let carrier = |max_short, max_whole, pieces| Carrier {
             session: session.theirs.session,
-            conn: self.id,
+            conn: *id,
             max_short,
             max_whole,
             max_message: offer.max_message,
             pieces,
         };
         let fitting = self.max_message();
-        let mut sent_frames = link.sent_frames();
+        self.state.sent_frames.pacer_at(now);
+        let sent_frames = &self.state.sent_frames;
         // A conn that closes waits for no ack.
         let is_closing = link.state() != OPEN;
-        sent_frames.pacer_at(now);
         let is_open = is_closing || !sent_frames.is_window_full();
         let pacer = sent_frames.pacer();
         // Pieces need their acks.
@@ -129,7 +130,7 @@ impl WriteLoop<'_> {
             let max_whole = if is_unacked { fitting } else { pacer.max_whole(now).min(fitting) };
             return (carrier(fitting, max_whole, Pieces::Datagrams(max_piece)), bytes, is_open);
         }
-        let max_frame = room(self.budget.max_frame());
+        let max_frame = room(self.max_gathered);
         let least = if is_closing { MIN_CLOSING_FRAME } else { 0 };
         let bytes = max_frame.min(pacer.max_frame().max(least));
         let max_piece = max_frame.saturating_sub(PIECE_HEAD + MAX_ACK_BYTES).min(bytes);
@@ -144,7 +145,7 @@ impl WriteLoop<'_> {
     /// Returns the length of a piece that fits a packet; `None` if the peer takes no pieces in datagrams.
     fn max_datagram_piece(&self) -> Option<usize> {
         let ConnContext { info, offer, .. } = self.context;
-        let frame = info.caps.packet.min(self.max_frame).min(MAX_PIECE_FRAME);
+        let frame = info.caps.packet.min(self.context.max_frame).min(MAX_PIECE_FRAME);
         let room = frame.saturating_sub(HEAD + SIGNATURE_LEN + DATAGRAM_PIECE_HEAD);
         (room > 0 && offer.features.contains(Features::PIECES.union(Features::WINDOWS)))
             .then_some(room)
@@ -154,37 +155,39 @@ impl WriteLoop<'_> {
     /// long for packets while a stream for it is being dialled.
     pub(super) fn fitting_lanes(&self) -> Lanes {
         let ConnContext { peer, link, .. } = self.context;
-        let (lanes, awaited) = peer.with_conns(|conns| (conns.served_by(link), conns.awaited()));
-        if !self.is_lossy() || awaited == Lanes::default() {
+        let lanes = link.lanes();
+        if !self.is_lossy() {
             return lanes;
         }
+        let awaited = peer.with_conns(|conns| conns.awaited());
         let max_len = self.max_message();
-        lanes.without(|lane| {
+        Lanes::matching(|lane| {
             let is_too_long = || {
-                self.max_frame < peer.retransmits().next_len(lane)
+                self.context.max_frame < peer.retransmits().next_len(lane)
                     || max_len < peer.outbox.next_len(lane)
             };
-            awaited.has(lane) && is_too_long()
+            lanes.has(lane) && !(awaited.has(lane) && is_too_long())
         })
     }
 
     /// Returns the length of the longest message that fits a frame, and that the peer accepts.
     fn max_message(&self) -> usize {
-        let fitting = self.max_frame.saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
+        let fitting = self.context.max_frame.saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
         fitting.min(self.context.offer.max_message)
     }
 
     /// Returns the length of the longest frame of a closed conn that this one takes over. Over datagrams,
     /// longer ones wait for a stream.
     pub(super) fn max_retransmit(&self) -> usize {
-        if self.is_lossy() { self.max_frame } else { usize::MAX }
+        if self.is_lossy() { self.context.max_frame } else { usize::MAX }
     }
 
-    /// Adds messages to the next frame, except those that are too long for it and withdrawn requests.
-    fn add(&mut self, taken: Vec<Queued>) {
+    /// Adds the taken messages to the next frame, except those that are too long for it and withdrawn requests.
+    fn add_taken(&mut self) {
+        let mut taken = std::mem::take(&mut self.state.taken);
         let max_len = self.max_message();
         let mut rest: usize = taken.iter().map(Queued::len).sum();
-        for queued in taken {
+        for queued in taken.drain(..) {
             // A first buffer of short messages becomes the frame.
             if !self.payloads.is_empty() {
                 self.payloads.reserve(rest);
@@ -200,6 +203,9 @@ impl WriteLoop<'_> {
                 Queued::Encoded(encoded) => self.payloads.append(encoded),
                 Queued::Single(payload) => self.add_payload(&payload, max_len),
             }
+        }
+        if taken.capacity() <= MAX_KEPT_ENTRIES {
+            self.state.taken = taken;
         }
         if self.payloads.has_requests() {
             self.claim_requests();
@@ -226,7 +232,7 @@ impl WriteLoop<'_> {
     }
 
     fn add_payload(&mut self, payload: &Payload, max_len: usize) {
-        let peer = self.context.peer;
+        let peer = &self.context.peer;
         if payload.bytes.len() <= max_len {
             self.payloads.push(payload.class, payload.kind, &payload.bytes);
         } else {
@@ -244,29 +250,22 @@ impl WriteLoop<'_> {
         }
     }
 
-    /// Gives up the long messages of a lane, since a piece never arrives although the conn works.
-    pub(super) fn give_up_pieces(&self, lane: Lane) {
-        let peer = self.context.peer;
-        if self.lanes().has(lane) {
-            tracing::warn!(node = %peer.node, "dropped long messages: the path seems to drop full packets");
-            peer.count_given_up(&peer.outbox.take_long(lane, 0), Dropped::TooLarge);
-        }
-    }
-
     /// Over datagrams, looks for a stream for the messages and frames that are too long, and gives them
     /// up if none comes. A peer that was paused answers datagrams before a stream is dialled again.
     pub(super) fn watch_too_long(&mut self, now: Instant) {
         let ConnContext { endpoint, peer, session, link, .. } = self.context;
-        if !self.accepts_streams && peer.limit_calls_to(link, self.max_message()) {
+        if !self.context.accepts_streams && peer.limit_calls_to(link, self.max_message()) {
             peer.refuse_long_requests(self.max_message());
         }
-        let lanes = self.lanes();
+        let lanes = link.lanes();
         let max_cut = self.max_datagram_piece().map_or(0, |_| self.max_message());
         for lane in [Lane::Heavy, Lane::Bulk] {
             let has_begun =
                 lanes.has(lane).then(|| peer.outbox.has_begun_long(lane, max_cut)).flatten();
-            let has_frames = lanes.has(lane) && peer.retransmits().has_longer(lane, self.max_frame);
-            let deadline = &mut self.stream_deadlines[lane as usize];
+            let has_frames = lanes.has(lane)
+                && peer.has_retransmits()
+                && peer.retransmits().has_longer(lane, self.context.max_frame);
+            let deadline = &mut self.state.stream_deadlines[lane as usize];
             if has_begun.is_none() && !has_frames {
                 *deadline = None;
                 continue;
@@ -288,7 +287,7 @@ impl WriteLoop<'_> {
                 below = u64::MAX;
                 link.wake();
             }
-            let frames = peer.retransmits().take_longer(lane, self.max_frame, below);
+            let frames = peer.retransmits().take_longer(lane, self.context.max_frame, below);
             frames.iter().for_each(|retransmit| peer.give_up_frame(&retransmit.sent_frame));
         }
     }
@@ -296,6 +295,9 @@ impl WriteLoop<'_> {
 
 /// The length of the frames of a closing conn, so that a full outbox needs no more of them than are kept.
 const MIN_CLOSING_FRAME: usize = 32 << 10;
+
+/// The memory for taken messages that a conn keeps between frames.
+const MAX_KEPT_ENTRIES: usize = 4;
 
 /// The longest datagram with a piece, by which its receiver bounds the pieces that arrive early.
 const MAX_PIECE_FRAME: usize = 1500;

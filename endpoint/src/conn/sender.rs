@@ -1,0 +1,354 @@
+//! Seals the next frames of a conn and writes them, under the lock of its state.
+//!
+//! The write loop does that, and so does a sender that [flushes](super::unflushed) its messages.
+
+mod fill;
+
+use std::{
+    pin::pin,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+};
+
+use bytes::Bytes;
+use rumormill_identity::SIGNATURE_LEN;
+use rumormill_transport_api::{Delivery, Writer};
+use tokio::time::Instant;
+
+use crate::{
+    conn::{
+        context::ConnContext,
+        link::{ABORTED, DRAINING, Flush, FlushIf, OPEN, Scope},
+        sent_frames::{NextAction, SentFrame},
+        state::{ConnState, Write},
+        unflushed::MAX_FLUSHED_BYTES,
+    },
+    frame::{
+        Class, HEAD, Kind, Lane, MAX_ACK_BYTES, MESSAGE_HEAD, encoded_payloads::EncodedPayloads,
+        piece::MAX_SHORT_MESSAGE,
+    },
+    peer::{conns::ConnRole, outbox::long::SentPiece, retransmits::Retransmit},
+    session::{Sequence, SessionKey},
+    stats::transport::Direction,
+};
+
+/// Makes one batch of frames.
+pub(super) struct FrameSender<'a> {
+    context: &'a ConnContext,
+    state: &'a mut ConnState,
+    /// The session key that encrypts the frames; `None` if they are signed.
+    sealing: Option<Arc<SessionKey>>,
+    /// The length up to which a frame of a stream gathers messages.
+    max_gathered: usize,
+    /// The payloads of the next frame.
+    payloads: EncodedPayloads,
+    /// The piece among them, if there is one.
+    piece: Option<SentPiece>,
+    /// Those of them whose senders [watch them](crate::Endpoint::send_in_flow).
+    watched: Vec<Bytes>,
+}
+
+impl Flush for ConnContext {
+    fn flush(&self, condition: FlushIf) -> bool {
+        let state = &mut *self.link.lock();
+        let is_idle = state.writer.is_some() && state.last_write == Write::Accepted;
+        if !is_idle
+            || self.link.state() != OPEN
+            || (condition == FlushIf::Alone && !state.has_single_sender())
+            || self.endpoint.is_paused()
+        {
+            return false;
+        }
+        // The sender may be on another runtime, or on none.
+        let _entered = self.runtime.enter();
+        let now = Instant::now();
+        let Some(sender) = FrameSender::new(self, state, MAX_FLUSHED_BYTES, now) else {
+            return false;
+        };
+        sender.send(NextAction::Wait(None), now);
+        match self.after_send(state, now) {
+            Some(NextAction::Wait(due)) => due.is_none_or(|due| due >= state.wakes_at),
+            _ => false,
+        }
+    }
+}
+
+impl ConnContext {
+    /// Counts the last batch, which the transport has accepted.
+    pub(super) fn on_accepted(&self, state: &mut ConnState) {
+        if let Write::Unfinished { frames, bytes } = state.last_write {
+            state.last_write = Write::Accepted;
+            self.counters.moved(Direction::Out, frames, bytes);
+            self.endpoint.counters.carried(state.sent_frames.carried());
+        }
+    }
+
+    /// Returns what the unacked frames need after a batch; `None` if there may be more to send.
+    pub(super) fn after_send(&self, state: &ConnState, now: Instant) -> Option<NextAction> {
+        let Self { peer, link, ack_timeouts, .. } = self;
+        let is_done = state.last_write == Write::Accepted
+            && link.state() == OPEN
+            && link.lanes().intersection(peer.outbox.used_lanes()).is_empty()
+            && !peer.has_retransmits();
+        is_done.then(|| state.sent_frames.next_action(ack_timeouts, now))
+    }
+}
+
+impl<'a> FrameSender<'a> {
+    /// Returns `None` if no session key may be used any more: the handshake of the next conn agrees on another.
+    pub(super) fn new(
+        context: &'a ConnContext,
+        state: &'a mut ConnState,
+        max_gathered: usize,
+        now: Instant,
+    ) -> Option<Self> {
+        let ConnContext { endpoint, peer, session, link, key, lane, .. } = context;
+        let mut sealing = None;
+        if let Some(own) = key {
+            // Each batch reads both clocks, since the machine may have been restored from a snapshot.
+            let now = endpoint.config.clock.moment_at(now);
+            let key = sealing.insert(session.keys.sealing(own, &mut state.key, now)?);
+            let is_dialler = link.dialer() == endpoint.us.node && link.scope() != Scope::Relayed;
+            if is_dialler && key.is_due(now) {
+                endpoint.renew_key(peer, session, ConnRole::of(*lane), now);
+            }
+        }
+        Some(Self {
+            context,
+            state,
+            sealing,
+            max_gathered,
+            payloads: EncodedPayloads::default(),
+            piece: None,
+            watched: Vec::new(),
+        })
+    }
+
+    /// Seals a batch, and writes it if it is short and the transport takes it at once. Returns its bytes; `None`
+    /// if there is nothing to send.
+    pub(super) fn send(mut self, next: NextAction, now: Instant) -> Option<usize> {
+        debug_assert_eq!(self.state.last_write, Write::Accepted);
+        self.gather(next, now);
+        let Self { context, state, .. } = self;
+        if state.batch.is_empty() {
+            return None;
+        }
+        let bytes = state.batch.bytes();
+        state.last_write = Write::Unfinished { frames: state.batch.len(), bytes };
+        if bytes <= MAX_FLUSHED_BYTES
+            && context.link.state() != ABORTED
+            && let Some(writer) = &mut state.writer
+        {
+            // Cancel-safe: the writer keeps the rest, and the write loop resumes it with its own waker.
+            let mut no_task = Context::from_waker(Waker::noop());
+            let written = pin!(writer.send(&mut state.batch)).poll(&mut no_task);
+            match written {
+                Poll::Ready(Ok(())) => context.on_accepted(state),
+                Poll::Ready(Err(_)) => state.last_write = Write::Failed,
+                Poll::Pending => (),
+            }
+        }
+        Some(bytes)
+    }
+
+    /// Fills the batch: handshake messages, unacked frames of other conns, a frame of messages, and
+    /// acks or a probe if they are due.
+    fn gather(&mut self, next: NextAction, now: Instant) {
+        let ConnContext { link, .. } = self.context;
+        let ConnState { batch, handshake_messages, sent_frames, .. } = &mut *self.state;
+        handshake_messages.drain(..).for_each(|message| batch.push(message));
+        if next == NextAction::Retransmit {
+            batch.extend(sent_frames.take_retransmits(now));
+        }
+        self.send_retransmits(now);
+        if let Some(lane) = self.fill(now) {
+            let has_acks = self.has_room() && self.add_acks(lane);
+            let is_ack_eliciting = !(has_acks && lane == Lane::Urgent);
+            self.seal(lane, is_ack_eliciting, now);
+        }
+        if self.is_lossy() {
+            self.watch_too_long(now);
+        }
+        let pending_acks = &mut self.state.pending_acks;
+        let is_due = pending_acks.is_due() || (link.state() == DRAINING && pending_acks.make_due());
+        let is_probe = matches!(next, NextAction::Probe | NextAction::Retransmit);
+        if is_probe {
+            let class = self.context.lane.classes()[0];
+            let sent_frames = &mut self.state.sent_frames;
+            self.payloads.push(class, Kind::Probe, &vec![0; sent_frames.take_padding()]);
+            sent_frames.on_probe_sent(now);
+        }
+        if is_probe || (is_due && self.add_acks(self.context.lane)) {
+            self.seal(self.context.lane, is_probe, now);
+        }
+    }
+
+    /// Adds the pending acks to a frame of `lane`. Returns whether there were any.
+    fn add_acks(&mut self, lane: Lane) -> bool {
+        let features = self.context.offer.features;
+        self.state.pending_acks.take(lane.classes()[0], features, &mut self.payloads)
+    }
+
+    /// Adds a probe to a frame of messages if the window needs its ack. Returns whether the peer acks the
+    /// frame at once.
+    fn ask_for_ack(&mut self, lane: Lane) -> bool {
+        if self.piece.is_some() {
+            return true;
+        }
+        let len = HEAD + self.payloads.len() + MESSAGE_HEAD + SIGNATURE_LEN;
+        let is_needed = lane != Lane::Urgent
+            && self.payloads.messages() != [0; 3]
+            && len <= self.context.max_frame
+            && self.state.sent_frames.pacer().needs_ack(len);
+        if is_needed {
+            self.payloads.push(lane.classes()[0], Kind::Probe, &[]);
+        }
+        is_needed
+    }
+
+    fn seal(&mut self, lane: Lane, is_ack_eliciting: bool, now: Instant) {
+        let ConnContext { endpoint, peer, session, link, .. } = self.context;
+        let sealer = &session.sealer;
+        let is_prompt = self.ask_for_ack(lane);
+        let payloads = std::mem::take(&mut self.payloads);
+        let count = payloads.count();
+        let messages = payloads.messages();
+        if lane == Lane::Bulk {
+            self.state.has_coalesced = messages[Class::Bulk as usize] > 1;
+        }
+        let is_encrypted_by_transport = self.context.is_authenticated_by_transport();
+        let mut position = None;
+        let (counter, frame) = match self.sealing.as_ref().filter(|_| !is_encrypted_by_transport) {
+            Some(key) => {
+                let counter = sealer.next_counter(lane);
+                position = self.state.sequence.as_mut().map(Sequence::advance);
+                let Some(frame) = key.seal_payloads((lane, counter), position, payloads) else {
+                    tracing::warn!(node = %peer.node, "renewing a key that has refused a nonce");
+                    endpoint.counters.uncertain(messages);
+                    key.retire();
+                    return link.abort();
+                };
+                (counter, frame)
+            }
+            None => {
+                let sign = self.sealing.is_none().then_some(&endpoint.key);
+                sealer.seal_payloads(lane, payloads, sign)
+            }
+        };
+        tracing::trace!(?lane, counter, payloads = count, "sending a frame");
+        // A frame that only has acks may get lost.
+        if is_ack_eliciting || messages != [0; 3] {
+            let sent_frame = SentFrame::new(lane, counter, frame.clone(), now)
+                .with(messages, is_ack_eliciting)
+                .with_piece(self.piece.take())
+                .with_prompt_ack(is_prompt)
+                .holding(std::mem::take(&mut self.watched))
+                .sealed_with(&self.sealing, position);
+            self.state.sent_frames.on_sent(sent_frame);
+            link.expect_ack();
+        }
+        self.state.batch.push(frame);
+    }
+
+    /// Sends the unacked frames of closed conns.
+    fn send_retransmits(&mut self, now: Instant) {
+        let ConnContext { endpoint, peer, link, .. } = self.context;
+        if !peer.has_retransmits() {
+            return;
+        }
+        let mut unopened = Vec::new();
+        let mut count = 0;
+        // The write loop is woken when there is room for more.
+        while count < MAX_RETRANSMITS && !self.is_full() {
+            let lanes = self.fitting_lanes();
+            let Some(retransmit) = peer.retransmits().next(lanes, self.max_retransmit()) else {
+                break;
+            };
+            match self.retransmit(retransmit, now) {
+                Some(retransmit) => unopened.push(retransmit),
+                None => count += 1,
+            }
+        }
+        if !unopened.is_empty() {
+            peer.requeue_unopened(&unopened);
+            endpoint.dial_for_all(peer);
+        }
+        if count == MAX_RETRANSMITS {
+            link.wake();
+        } else if count > 0 && self.state.sent_frames.is_window_full() && !peer.has_retransmits() {
+            // These frames were sealed for a larger window, and may not ask for their ack.
+            self.state.sent_frames.request_probe();
+            link.wake();
+        }
+    }
+
+    /// Sends a frame of a closed conn, or gives it up. Returns it if the peer could not open it:
+    /// its messages are then sent in a new frame.
+    fn retransmit(&mut self, retransmit: Retransmit, now: Instant) -> Option<Retransmit> {
+        let ConnContext { peer, session, link, .. } = self.context;
+        let lane = retransmit.sent_frame.lane;
+        let counter = retransmit.sent_frame.counter;
+        if !Arc::ptr_eq(&retransmit.session, session) {
+            if retransmit.is_unopened() {
+                return Some(retransmit);
+            }
+            peer.give_up_frame(&retransmit.sent_frame);
+            return None;
+        }
+        // On a stream, an older frame after newer ones would break their order.
+        let in_order = self.is_lossy() || self.state.sent_frames.is_before(lane, counter);
+        let mut sent_frame = retransmit.sent_frame;
+        let len = sent_frame.len();
+        let is_hopeless =
+            len > MAX_SHORT_MESSAGE && sent_frame.failed_conns >= MAX_LONG_RETRANSMITS;
+        if is_hopeless {
+            tracing::warn!(node = %peer.node, len, "gave up a long frame: no connection has carried it");
+        }
+        let frame = match &self.sealing {
+            _ if !in_order || len > self.context.max_frame || is_hopeless => None,
+            // The transport of its first conn may have encrypted the frame, or a key that the peer lacks.
+            Some(key)
+                if !(self.context.is_authenticated_by_transport() && sent_frame.is_plain()) =>
+            {
+                sent_frame.encrypt(key, self.state.sequence.as_mut())
+            }
+            _ => sent_frame.bytes.clone(),
+        };
+        match frame {
+            Some(frame) => {
+                tracing::trace!(?lane, counter, "sending a frame of another conn again");
+                self.state.sent_frames.on_sent(sent_frame.again(now));
+                link.expect_ack();
+                self.state.batch.push(frame);
+            }
+            None => peer.give_up_frame(&sent_frame),
+        }
+        None
+    }
+
+    /// Whether a stream has to wait for acks before it sends more messages.
+    fn is_full(&self) -> bool {
+        let ConnContext { link, .. } = self.context;
+        !self.is_lossy() && link.state() == OPEN && self.state.sent_frames.is_full()
+    }
+
+    /// Whether the acks fit into the frame with the messages. They do not if a single message is
+    /// already too long for a packet.
+    fn has_room(&self) -> bool {
+        let max_len = match self.context.info.caps.delivery {
+            Delivery::Stream => self.context.max_frame,
+            Delivery::Datagram => self.context.info.caps.packet.min(self.context.max_frame),
+        };
+        self.payloads.is_empty()
+            || HEAD + self.payloads.len() + MAX_ACK_BYTES + SIGNATURE_LEN <= max_len
+    }
+
+    fn is_lossy(&self) -> bool {
+        self.context.is_lossy()
+    }
+}
+
+/// The maximum number of frames of closed conns in a batch.
+const MAX_RETRANSMITS: usize = 256;
+/// How often a long frame is sent again. It begins anew each time, and holds up all frames behind it.
+const MAX_LONG_RETRANSMITS: u8 = 4;
