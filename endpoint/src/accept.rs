@@ -22,7 +22,7 @@ pub(crate) fn accept_conns(
         while let Ok(permit) = accepting.clone().acquire_owned().await {
             let accepted = tokio::select! {
                 biased;
-                () = inner.closed() => return,
+                () = inner.tasks.closed() => return,
                 accepted = accept_next(&mut listener, &mut backoff) => accepted,
             };
             let conn = match accepted {
@@ -36,7 +36,7 @@ pub(crate) fn accept_conns(
             inner.counters.links.accepted.add(1);
             let cloned = inner.clone();
             let runtime = conn.reader.runtime().cloned();
-            inner.spawn_on(runtime.as_ref(), async move {
+            inner.tasks.spawn_on(runtime.as_ref(), async move {
                 let _permit = permit;
                 receive(&cloned, conn).await;
             });

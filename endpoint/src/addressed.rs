@@ -51,7 +51,7 @@ impl Endpoint {
 
     fn send_bytes_to(&self, addr: &Addr, message: Bytes) -> Result<(), SendToError> {
         let inner = &self.inner;
-        if inner.is_closed() {
+        if inner.tasks.is_closed() {
             return Err(SendError::Closed.into());
         }
         if let Some(node) = node_of(addr) {
@@ -77,7 +77,7 @@ impl Endpoint {
         inner.counters.dropped(CLASS, Dropped::Displaced, displaced);
         drop(table);
         if !is_dialling {
-            inner.spawn_until_aborted(AddressDial::new(inner.clone(), addr.clone()).run());
+            inner.tasks.spawn_until_aborted(AddressDial::new(inner.clone(), addr.clone()).run());
         }
         Ok(())
     }

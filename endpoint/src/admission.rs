@@ -90,6 +90,10 @@ pub const MAX_NAME: usize = 64;
 /// The maximum number of revoked tickets of one key. To revoke more, change the key.
 pub const MAX_REVOKED: usize = 1024;
 
+/// Identifies the admission rules that are in force. It changes whenever they are replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RulesVersion(pub(crate) u64);
+
 impl Admission {
     /// Checks whether `node`, which presents `ticket`, may be a member of `cluster` at `now`, in
     /// seconds since 1970. Returns the contents of the ticket if admission is by tickets.

@@ -1,6 +1,8 @@
 //! A conn to an authenticated peer, from its handshake to its end.
+//!
+//! This file reports its beginning and its end to the endpoint. The modules know only the [shared](shared::Shared)
+//! part of that.
 
-pub(crate) mod attach;
 pub(crate) mod context;
 pub(crate) mod coop;
 mod delivery;
@@ -9,11 +11,13 @@ pub(crate) mod input_limiter;
 pub(crate) mod lanes;
 pub(crate) mod limit;
 pub(crate) mod link;
+mod long_frames;
 pub(crate) mod pacer;
 mod read_ahead;
 pub(crate) mod read_loop;
 mod sender;
 pub(crate) mod sent_frames;
+pub(crate) mod shared;
 mod stall;
 mod state;
 pub(crate) mod unflushed;
@@ -95,16 +99,17 @@ async fn run_established(
     let counters = endpoint.counters.transports.counters(info.remote.scheme());
     let peer = &peer;
     let context = Arc::new(ConnContext {
-        endpoint: endpoint.clone(),
+        shared: endpoint.shared.clone(),
         peer: peer.clone(),
         session,
-        id: endpoint.next_request_id(),
+        id: endpoint.shared.next_request_id(),
         lane: role.lane(),
         max_frame: established.max_frame,
         // A conn must not keep a key longer than others may open its frames.
         key: key.map(|key| Arc::downgrade(&key)),
         offer: established.offer,
         sequence: established.sequence,
+        is_dialled: link.dialer() == endpoint.us.node,
         is_invited: endpoint.is_only_invited(peer),
         accepts_streams: endpoint.accepts_streams(),
         runtime: Handle::current(),
@@ -116,14 +121,12 @@ async fn run_established(
         info,
     });
     let info = &context.info;
-    context.begin(role);
+    let conn = Conn { endpoint, context: &context };
+    conn.begin(role);
     let since = Instant::now();
-    let _active = counters.open(if link.dialer() == endpoint.us.node {
-        Opened::Dialled
-    } else {
-        Opened::Accepted
-    });
-    let requeue = RequeueOnDrop(&context);
+    let _active =
+        counters.open(if context.is_dialled { Opened::Dialled } else { Opened::Accepted });
+    let requeue = RequeueOnDrop(&conn);
     let input_limiter = InputLimiter::new(info, established.last_flight);
     let reason = {
         let closed = pin!(async {
@@ -131,45 +134,51 @@ async fn run_established(
                 biased;
                 () = link.aborted() => (),
                 () = endpoint.admission_ended(peer, established.rules, established.expires) => (),
-                never = context.hold_permit(permit, accept_permit.as_ref()) => match never {},
+                never = conn.hold_permit(permit, accept_permit.as_ref()) => match never {},
             }
         });
         let stalled = pin!(context.stalled(role));
         tokio::select! {
             biased;
             () = link.wakeups().part(Part::Close, closed) => CloseReason::LocallyClosed,
-            reason = context.run(reader, writer, input_limiter, arrived) => reason,
+            reason = conn.run(reader, writer, input_limiter, arrived) => reason,
             () = link.wakeups().part(Part::Stall, stalled) => CloseReason::Broken(ConnFailure::Silent),
         }
     };
     tracing::debug!(?reason, is_replaced = link.is_replaced(), after = ?since.elapsed(), "closed");
-    if endpoint.is_closed() && reason == CloseReason::Clean && info.caps.end == End::None {
+    if endpoint.tasks.is_closed() && reason == CloseReason::Clean && info.caps.end == End::None {
         // No ack can arrive any more, but the transport has accepted the frames.
         let missing = link.lock().sent_frames.take_missing();
         missing.iter().for_each(|frame| peer.give_up_frame(frame));
     }
     // A peer that completes the handshake and hangs up, again and again, must not be dialled
     // without a pause. Nor may an attacker that sees the frames cause that with stateless resets.
-    if since.elapsed() < MIN_STABLE_LIFETIME && !link.is_replaced() && !endpoint.is_closed() {
+    if since.elapsed() < MIN_STABLE_LIFETIME && !link.is_replaced() && !endpoint.tasks.is_closed() {
         peer.count_failure();
     }
     if let CloseReason::Broken(why) = reason {
-        context.on_broken(why);
+        conn.on_broken(why);
     }
     peer.withdraw(link);
     if reason == CloseReason::Broken(ConnFailure::Cut) {
-        context.on_cut();
+        conn.on_cut();
     }
     drop(requeue);
     endpoint.ended(peer);
 }
 
-impl ConnContext {
+/// A conn with its whole endpoint.
+struct Conn<'a> {
+    endpoint: &'a Arc<EndpointInner>,
+    context: &'a Arc<ConnContext>,
+}
+
+impl Conn<'_> {
     /// Makes this the conn of its role, unless another one has precedence.
     fn begin(&self, role: ConnRole) {
-        let Self { endpoint, peer, link, .. } = self;
-        peer.on_features_stated(self.session.theirs.session, self.offer.features);
-        let is_dialled = link.dialer() == endpoint.us.node;
+        let endpoint = self.endpoint;
+        let ConnContext { peer, link, session, offer, is_dialled, .. } = &**self.context;
+        peer.on_features_stated(session.theirs.session, offer.features);
         if let Some(addr) = link.route() {
             peer.with_routes(|routes| routes.set_answered(addr, true));
         }
@@ -183,7 +192,7 @@ impl ConnContext {
                 // ones.
                 before.iter().for_each(|before| self.requeue_unacked(before));
                 // Another conn may carry the lane that this one was dialled for.
-                endpoint.dial_for_all(peer);
+                endpoint.shared.dials.dial_for_all(peer);
             }
             Err(Declined) => {
                 tracing::debug!(?role, is_dialled, "not used: the peer has a better conn");
@@ -191,8 +200,8 @@ impl ConnContext {
             }
         }
         // Also for a declined conn: a search for a better route may have dialled it, and goes on.
-        ConnRole::ALL.iter().for_each(|role| endpoint.restore_if_worse(peer, *role));
-        if endpoint.is_closed() {
+        ConnRole::ALL.iter().for_each(|role| endpoint.shared.dials.restore_if_worse(peer, *role));
+        if endpoint.tasks.is_closed() {
             link.drain();
         }
     }
@@ -200,7 +209,8 @@ impl ConnContext {
     /// Holds the permit of the conn, which may be evicted from now on. A provisional permit is replaced
     /// while the conn is in use already; if no idle conn gives way in time, this one is closed.
     async fn hold_permit(&self, mut permit: Permit, accepted: Option<&AcceptPermit>) -> Infallible {
-        let Self { endpoint, link, info, .. } = self;
+        let endpoint = self.endpoint;
+        let ConnContext { link, info, .. } = &**self.context;
         if permit.is_provisional {
             let deadline = Instant::now() + endpoint.config.timeouts.dial;
             if let Ok(regular) = endpoint.conn_limiter.acquire(deadline).await {
@@ -220,8 +230,9 @@ impl ConnContext {
 
     /// Counts the failure of this conn, and of its route unless a new conn uses that.
     fn on_broken(&self, why: ConnFailure) {
-        let Self { endpoint, peer, link, info, .. } = self;
-        self.counters.broke(why);
+        let endpoint = self.endpoint;
+        let ConnContext { peer, link, info, .. } = &**self.context;
+        self.context.counters.broke(why);
         // Over datagrams, a peer dials from the address at which it can be dialled.
         let addr = link.route().unwrap_or(&info.remote);
         let is_successor = |other: &Arc<Link>| other.route() == Some(addr) && other.is_after(link);
@@ -234,11 +245,12 @@ impl ConnContext {
 
     /// Reports that this conn was cut while it was in use, as by the end of the peer's process.
     fn on_cut(&self) {
-        let Self { endpoint, peer, link, info, .. } = self;
+        let endpoint = self.endpoint;
+        let ConnContext { peer, link, info, .. } = &**self.context;
         if link.state() != OPEN {
             return;
         }
-        if self.is_lossy() {
+        if self.context.is_lossy() {
             peer.with_routes(|routes| routes.set_answered(&info.remote, true));
         }
         let is_settled = link.lock().sent_frames.is_settled();
@@ -247,18 +259,19 @@ impl ConnContext {
     }
 
     fn on_peer_ended(&self, end: StreamEnd) {
-        let Self { endpoint, peer, link, .. } = self;
-        if !self.is_lossy() && link.state() == OPEN && link.scope() != Scope::Relayed {
+        let endpoint = self.endpoint;
+        let ConnContext { peer, link, .. } = &**self.context;
+        if !self.context.is_lossy() && link.state() == OPEN && link.scope() != Scope::Relayed {
             endpoint.on_stream_ended(peer, end);
         }
     }
 
     /// Hands the unacked frames of `link` over to the next conn of the peer.
     fn requeue_unacked(&self, link: &Link) {
-        let Self { peer, session, .. } = self;
-        self.note_stuck_frames(link);
+        let ConnContext { peer, session, ack_timeouts, .. } = &**self.context;
+        self.context.note_stuck_frames(link);
         let Unacked { retransmits, lost } =
-            link.lock().sent_frames.take_unacked(&self.ack_timeouts, Instant::now());
+            link.lock().sent_frames.take_unacked(ack_timeouts, Instant::now());
         lost.iter().for_each(|frame| peer.give_up_frame(frame));
         for frame in retransmits.iter().filter(|frame| frame.is_unopened) {
             frame
@@ -274,17 +287,19 @@ impl ConnContext {
 
     /// Runs both loops until both sides have closed the conn, or one has failed.
     async fn run(
-        self: &Arc<Self>,
+        &self,
         mut reader: AnyReader,
         writer: AnyWriter,
         input_limiter: InputLimiter,
         arrived: Vec<Bytes>,
     ) -> CloseReason {
-        let mut write_loop = WriteLoop::new(self, writer);
-        let read = pin!(self.read(&mut reader, input_limiter, arrived));
+        let endpoint = self.endpoint;
+        let ConnContext { peer, link, info, .. } = &**self.context;
+        let mut write_loop = WriteLoop::new(self.context, writer);
+        let read = pin!(self.context.read(&mut reader, input_limiter, arrived));
         let write = pin!(write_loop.run());
-        let mut read = pin!(self.link.wakeups().part(Part::Read, read));
-        let mut write = pin!(self.link.wakeups().part(Part::Write, write));
+        let mut read = pin!(link.wakeups().part(Part::Read, read));
+        let mut write = pin!(link.wakeups().part(Part::Write, write));
         tokio::select! {
             biased;
             sent = &mut write => if sent != CloseReason::Clean {
@@ -295,24 +310,24 @@ impl ConnContext {
                     return received;
                 }
                 // The peer sends no more, but it receives until this side closes, too.
-                self.peer.withdraw(&self.link);
-                self.requeue_unacked(&self.link);
-                self.endpoint.dial_for_all(&self.peer);
+                peer.withdraw(link);
+                self.requeue_unacked(link);
+                endpoint.shared.dials.dial_for_all(peer);
                 self.on_peer_ended(StreamEnd::Closed);
-                self.link.drain();
+                link.drain();
                 return write.await;
             }
         }
         // Messages that are sent from now on need another conn.
-        self.peer.withdraw(&self.link);
-        self.endpoint.dial_for_all(&self.peer);
+        peer.withdraw(link);
+        endpoint.shared.dials.dial_for_all(peer);
         // The peer reads the rest and then closes, too, if the transport has a close.
-        let rest = match self.info.caps.end {
-            End::None if self.endpoint.is_closed() || !self.link.is_replaced() => Duration::ZERO,
+        let rest = match info.caps.end {
+            End::None if endpoint.tasks.is_closed() || !link.is_replaced() => Duration::ZERO,
             End::None => LINGER_TIMEOUT,
-            End::Half | End::Whole => self.endpoint.config.timeouts.read,
+            End::Half | End::Whole => endpoint.config.timeouts.read,
         };
-        match (timeout(rest, read).await, self.info.caps.end) {
+        match (timeout(rest, read).await, info.caps.end) {
             (Ok(received), _) => received,
             (Err(_), End::None) => CloseReason::Clean,
             (Err(_), End::Half | End::Whole) => CloseReason::Broken(ConnFailure::Silent),
@@ -330,11 +345,12 @@ fn broken(why: ConnFailure) -> &'static str {
 }
 
 /// Hands the unacked frames of a conn over to the next one, however it ends.
-struct RequeueOnDrop<'a>(&'a ConnContext);
+struct RequeueOnDrop<'a>(&'a Conn<'a>);
 
 impl Drop for RequeueOnDrop<'_> {
     fn drop(&mut self) {
-        let ConnContext { endpoint, peer, session, link, .. } = self.0;
+        let endpoint = self.0.endpoint;
+        let ConnContext { peer, session, link, .. } = &**self.0.context;
         self.0.requeue_unacked(link);
         endpoint.stalled.lock().add(
             &session.reassembly,

@@ -4,6 +4,7 @@ pub(crate) mod check;
 pub(crate) mod connector;
 pub(crate) mod policy;
 pub(crate) mod race;
+pub(crate) mod requests;
 pub(crate) mod retry;
 pub(crate) mod route_test;
 
@@ -75,7 +76,7 @@ impl EndpointInner {
             if !error.is_own_node() {
                 self.count_failed_dial(addr, error);
             }
-            if !error.is_retryable() || self.is_closed() {
+            if !error.is_retryable() || self.tasks.is_closed() {
                 return None;
             }
             let delay = retry.delay_before(deadline, attempt, &mut *self.rng())?;

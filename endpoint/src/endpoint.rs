@@ -1,17 +1,23 @@
 //! The public handle of an endpoint.
 
 pub(crate) mod admit;
+mod attach;
 mod awaited;
 pub(crate) mod builder;
 pub(crate) mod clock;
 pub(crate) mod error;
+mod flows;
 pub(crate) mod inner;
 pub(crate) mod members;
+mod peer_features;
 pub(crate) mod peer_sender;
 mod peer_table;
 pub(crate) mod request;
 pub(crate) mod send;
+mod simulation;
 mod task_gate;
+pub(crate) mod tasks;
+mod watched;
 
 use std::{collections::BTreeSet, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
@@ -112,11 +118,11 @@ impl Endpoint {
         let (dial_requests, requests) = mpsc::channel(max_dial_requests(&config));
         let inner = EndpointInner::new(registry, key, config, counters, senders, dial_requests);
         let inner = Arc::new(inner);
-        inner.spawn(run_connector(inner.clone(), requests));
+        inner.tasks.spawn(run_connector(inner.clone(), requests));
         let cloned = inner.clone();
-        inner.spawn(async move { cloned.expire_keys_and_tickets().await });
+        inner.tasks.spawn(async move { cloned.expire_keys_and_tickets().await });
         let cloned = inner.clone();
-        inner.spawn(async move { cloned.keep_headroom().await });
+        inner.tasks.spawn(async move { cloned.keep_headroom().await });
         let inboxes = Inboxes { control: control.1, gossip: gossip.1, bulk: bulk.1 };
         Ok((Self { inner, accepting }, inboxes))
     }
@@ -149,13 +155,13 @@ impl Endpoint {
     /// Signs a digest with the node's key, for this purpose and no other. Use it for messages that
     /// other nodes pass on: they sign only their own frames.
     pub fn sign(&self, purpose: Purpose, digest: &[u8; 32]) -> [u8; SIGNATURE_LEN] {
-        self.inner.key.sign(purpose, digest)
+        self.inner.shared.key.sign(purpose, digest)
     }
 
     /// Signs a message of the program with the node's key, as [`SecretKey::sign_message`] does. Use it for
     /// messages that other nodes pass on.
     pub fn sign_message(&self, context: &str, bytes: &[u8]) -> Vec<u8> {
-        self.inner.key.sign_message(context, bytes)
+        self.inner.shared.key.sign_message(context, bytes)
     }
 
     /// Returns the addresses at which this endpoint listens, with the ports that were bound and without
@@ -174,11 +180,14 @@ impl Endpoint {
     pub async fn listen(&self, addr: &Addr) -> Result<Addr, Error> {
         self.check_open()?;
         let transport = self.inner.transport(addr)?;
-        let listener = self.inner.in_runtime(pin!(transport.listen(addr))).await?;
+        let listener = self.inner.tasks.in_runtime(pin!(transport.listen(addr))).await?;
         let bound = listener.addr().clone();
         self.inner.add_listener(bound.clone());
         let accepting = accept_conns(self.inner.clone(), self.accepting.clone(), listener);
-        self.inner.try_spawn(accepting).inspect_err(|_| self.inner.remove_listener(&bound))?;
+        self.inner
+            .tasks
+            .try_spawn(accepting)
+            .inspect_err(|_| self.inner.remove_listener(&bound))?;
         tracing::debug!(addr = %bound, "listening");
         Ok(bound)
     }
@@ -190,7 +199,7 @@ impl Endpoint {
     pub fn set_peer_addrs(&self, node: NodeId, routes: Vec<Addr>) -> Result<(), Error> {
         let peer = self.inner.peer_or_new(node, Vec::new)?;
         peer.set_routes(self.inner.routes(routes));
-        self.inner.dial_for_all(&peer);
+        self.inner.shared.dials.dial_for_all(&peer);
         Ok(())
     }
 
@@ -222,7 +231,7 @@ impl Endpoint {
             excluded.map(|(addr, why)| (addr.clone(), problem(&why.to_string()))).collect(),
         );
         peer.set_advertised_routes(self.inner.routes(allowed));
-        self.inner.dial_for_all(&peer);
+        self.inner.shared.dials.dial_for_all(&peer);
         Ok(refused)
     }
 
@@ -298,7 +307,8 @@ impl Endpoint {
 
     async fn connect_with(&self, addr: &Addr, retry: Retry) -> Result<NodeId, Error> {
         self.check_open()?;
-        let established = self.inner.in_runtime(pin!(self.inner.connect_any(addr, retry))).await?;
+        let established =
+            self.inner.tasks.in_runtime(pin!(self.inner.connect_any(addr, retry))).await?;
         self.run_connected(addr, established)
     }
 
@@ -312,14 +322,14 @@ impl Endpoint {
         self.inner.address_table.lock().insert(addr.for_peers(), established.session.theirs);
         let inner = self.inner.clone();
         let link = established.link(Some(addr.clone().without_options()));
-        self.inner.try_spawn(async move {
+        self.inner.tasks.try_spawn(async move {
             run_connection(&inner, &link, Lane::Urgent, established).await;
         })?;
         Ok(node)
     }
 
     fn check_open(&self) -> Result<(), Error> {
-        if self.inner.is_closed() { Err(Error::Closed) } else { Ok(()) }
+        if self.inner.tasks.is_closed() { Err(Error::Closed) } else { Ok(()) }
     }
 
     /// Clears the back-off of all routes to a peer, so that the next message tries them at once.
@@ -372,7 +382,7 @@ impl Endpoint {
     /// Subscribes to the peers whose conns are open but have [stalled](PeerStatus::is_stalled), from
     /// now on. A relay may reach them. While 256 reports are unread, the oldest ones are dropped.
     pub fn stalled_peers(&self) -> broadcast::Receiver<NodeId> {
-        self.inner.stalled_peers.subscribe()
+        self.inner.shared.stalled_peers.subscribe()
     }
 
     /// Returns the current counters.
@@ -389,11 +399,11 @@ impl Endpoint {
     pub async fn close(&self, deadline: Duration) -> CloseReport {
         let until = saturating_add(Instant::now(), deadline);
         let _guard = AbortOnDrop(&self.inner);
-        self.inner.close();
+        self.inner.tasks.close();
         self.accepting.close();
         let peers = self.inner.peers();
         peers.iter().for_each(|peer| peer.drain());
-        tokio::join!(biased; self.inner.pool.close_idle(until), self.inner.join_tasks(until));
+        tokio::join!(biased; self.inner.pool.close_idle(until), self.inner.tasks.join(until));
         for peer in &peers {
             for lane in Lane::ALL {
                 peer.drop_waiting(lane, Dropped::Closed);

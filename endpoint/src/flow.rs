@@ -5,18 +5,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use bytes::Bytes;
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
     conn::pacer::MIN_BYTES_PER_SECOND,
-    endpoint::{Endpoint, error::SendError},
-    frame::{
-        Class, Lane, Payload,
-        piece::{MAX_SHORT_MESSAGE, Piece},
-    },
-    peer::{Peer, conns::ConnRole},
+    frame::piece::{MAX_SHORT_MESSAGE, Piece},
 };
 
 /// Messages to a peer that keep their order, and take turns with those of other flows. It is not on the wire.
@@ -98,66 +92,27 @@ impl Flow {
     }
 }
 
-impl Endpoint {
-    /// Queues a message of gossip as [`send_over_stream`](Self::send_over_stream) does.
-    ///
-    /// The endpoint keeps `message` until the peer has acked it or it is given up. So its sender can watch
-    /// whether it is under way, by the [owner](Bytes::from_owner) of its bytes.
-    ///
-    /// # Errors
-    /// [`SendError`]; the message was not queued.
-    #[doc(hidden)]
-    pub fn send_in_flow(&self, to: NodeId, flow: Flow, message: Bytes) -> Result<(), SendError> {
-        let peer = self.inner.peer(to).ok_or(SendError::UnknownPeer)?;
-        self.inner.queue(&peer, Lane::Heavy, Class::Gossip, message.len(), |outbox| {
-            outbox.push_in(Lane::Heavy, flow, Payload::message(Class::Gossip, message), false)
-        })
-    }
-
-    /// Returns the state of a flow of gossip; `None` if no conn carries it.
-    #[doc(hidden)]
-    pub fn gossip_status(&self, to: NodeId, flow: Flow) -> Option<FlowStatus> {
-        self.inner.peer(to)?.flow_status(Lane::Heavy, flow)
-    }
-
-    /// Returns how long ago a full conn to a peer has last made progress, in either direction. Short messages,
-    /// such as probes, are late on such a conn, and not lost.
-    #[doc(hidden)]
-    pub fn since_backlog_moved(&self, node: NodeId) -> Option<Duration> {
-        let links: Vec<_> =
-            self.inner.peer(node)?.with_conns(|conns| conns.links().cloned().collect());
-        let moved = links.iter().filter_map(|link| {
-            let state = link.lock();
-            state.pending_acks.last_backlog().max(state.sent_frames.backlog_acked_at())
-        });
-        moved.max().map(|moved| moved.elapsed())
-    }
-
-    /// Waits until a conn has taken a message of such a flow. Only one task may wait. Cancel-safe.
-    #[doc(hidden)]
-    pub async fn gossip_taken(&self) {
-        self.inner.gossip_flows.taken.notified().await;
-    }
-
-    /// Returns what is under way to this node in such flows; `None` if no peer shows a backlog.
-    #[doc(hidden)]
-    pub fn gossip_arriving(&self) -> Option<Arriving> {
-        let flows = &self.inner.gossip_flows;
-        let now = Instant::now();
-        let is_long = |message: &Incomplete| (message.long_from..message.stalled_at).contains(&now);
-        if flows.incomplete.lock().values().any(is_long) {
-            return Some(Arriving::Pieces);
-        }
-        let until = *flows.backlog_until.lock();
-        [Arriving::Pieces, Arriving::Messages]
-            .into_iter()
-            .find(|kind| until[*kind as usize] > Some(now))
-    }
-}
-
 impl GossipFlows {
     pub(crate) fn on_taken(&self) {
         self.taken.notify_one();
+    }
+
+    /// Waits until a conn has taken a message. Only one task may wait. Cancel-safe.
+    pub(crate) async fn taken(&self) {
+        self.taken.notified().await;
+    }
+
+    /// Returns what is under way to this node; `None` if no peer shows a backlog.
+    pub(crate) fn arriving(&self) -> Option<Arriving> {
+        let now = Instant::now();
+        let is_long = |message: &Incomplete| (message.long_from..message.stalled_at).contains(&now);
+        if self.incomplete.lock().values().any(is_long) {
+            return Some(Arriving::Pieces);
+        }
+        let until = *self.backlog_until.lock();
+        [Arriving::Pieces, Arriving::Messages]
+            .into_iter()
+            .find(|kind| until[*kind as usize] > Some(now))
     }
 
     /// Notes a frame that others follow, and the pause before it. The next one may take as long.
@@ -186,38 +141,9 @@ impl GossipFlows {
     }
 }
 
-impl Peer {
-    pub(crate) fn flow_status(&self, lane: Lane, flow: Flow) -> Option<FlowStatus> {
-        let (role, link) = self.with_conns(|conns| {
-            let role = conns.role_for(lane)?;
-            Some((role, conns.link(role)?.clone()))
-        })?;
-        let has_retransmits = self.has_retransmits() && self.retransmits().has(lane);
-        let now = Instant::now();
-        let sent_frames = &mut link.lock().sent_frames;
-        let has_progress = sent_frames.next_ack_at().is_none_or(|at| now < at + PROGRESS_TIMEOUT);
-        let is_recovering = has_retransmits || sent_frames.is_recovering(lane);
-        let pacer = sent_frames.pacer_at(now);
-        let backlog = self.outbox.backlog(lane, flow, pacer.window() / 2);
-        let flight_secs =
-            pacer.capacity().map_or(0.0, |capacity| pacer.unacked() as f64 / capacity.max(1.0));
-        Some(FlowStatus {
-            queued: backlog.bytes,
-            queued_long: backlog.long_bytes,
-            in_flight: pacer.unacked(),
-            window: pacer.window(),
-            max_piece: pacer.max_frame(),
-            has_datagrams: role == ConnRole::Packets,
-            capacity: pacer.capacity().map(|capacity| capacity / (1 + backlog.rivals) as f64),
-            round_trip: pacer.base_delay(),
-            queue_delay: Duration::from_secs_f64(flight_secs).saturating_sub(pacer.base_delay()),
-            has_progress,
-            is_recovering,
-        })
-    }
-}
-
+/// The flow of refusals and of reports on requests. No protocol has an empty name.
+pub(crate) const SIGNALS: Flow = Flow::named(b"");
 /// How much later than its length explains a frame or its ack may come, on a conn that makes progress.
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the next piece of a message may take: as long as a stream may be silent by default.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(5);

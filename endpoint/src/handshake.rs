@@ -29,17 +29,14 @@ use tokio::time::{Duration, Instant};
 
 use crate::{
     accept::limit::AcceptPermit,
-    admission::turns::Turn,
+    admission::{RulesVersion, turns::Turn},
     conn::{
         input_limiter::LastFlight,
         limit::Permit,
         link::{Link, Scope},
     },
     dial::race::begin_confirming,
-    endpoint::{
-        admit::RulesVersion,
-        inner::{EndpointInner, Event},
-    },
+    endpoint::inner::{EndpointInner, Event},
     features::Features,
     frame::{Frame, HEAD, Kind, Lane, PAYLOAD_HEAD, Payload, piece::MAX_SHORT_MESSAGE},
     handshake::{
@@ -220,7 +217,7 @@ impl HandshakeConn<'_> {
     fn confirm(&self, session: &Session, lane: Lane, nonce: &Nonce) -> Bytes {
         let payloads = [Bytes::copy_from_slice(nonce), self.offer().encode()]
             .map(|bytes| Payload { class: lane.classes()[0], kind: Kind::Confirm, bytes });
-        session.sealer.seal(lane, payloads.iter(), Some(&self.endpoint.key))
+        session.sealer.seal(lane, payloads.iter(), Some(&self.endpoint.shared.key))
     }
 
     /// Notes what the authenticated peer has offered. `transcript` is that of a key exchange.

@@ -20,7 +20,7 @@ use crate::{
         members::end_requests_after_leave,
     },
     features::Features,
-    flow::{Flow, FlowStatus},
+    flow::{Flow, FlowStatus, SIGNALS},
     frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload, REPLY_DROPPED},
     peer::{
         Peer,
@@ -67,14 +67,14 @@ impl Endpoint {
     /// Sets what receives the payloads of named protocols. Without it, they are ignored.
     #[doc(hidden)]
     pub fn set_named_receiver(&self, receiver: Weak<dyn NamedReceiver>) {
-        *self.inner.named_receiver.write() = Some(receiver);
-        self.inner.lost_replies.enable();
+        *self.inner.shared.named_receiver.write() = Some(receiver);
+        self.inner.shared.lost_replies.enable();
     }
 
     /// Returns the runtime on which the endpoint was started.
     #[doc(hidden)]
     pub fn runtime(&self) -> &Handle {
-        &self.inner.runtime
+        &self.inner.tasks.runtime
     }
 
     /// Ends all requests with [`RequestFailure::Closed`]. Returns those that a connected peer may be handling.
@@ -169,7 +169,7 @@ impl NamedSender {
 
     /// The length of the longest payload.
     pub fn max_message(&self) -> usize {
-        self.endpoint.max_message_to(&self.peer, usize::MAX).min(self.peer.max_call())
+        self.endpoint.shared.max_message_to(&self.peer, usize::MAX).min(self.peer.max_call())
     }
 
     /// Whether it is the routes to the peer that limit a payload, and not a setting of either node.
@@ -179,7 +179,7 @@ impl NamedSender {
 
     /// Whether a payload of this length can be sent at all. For a short one, that takes no lock.
     pub fn carries(&self, len: usize) -> bool {
-        len <= self.endpoint.max_message_to(&self.peer, len).min(self.peer.max_call())
+        len <= self.endpoint.shared.max_message_to(&self.peer, len).min(self.peer.max_call())
     }
 
     /// Queues a payload. Never waits.
@@ -189,7 +189,7 @@ impl NamedSender {
     pub fn try_send(&self, kind: NamedKind, bytes: Bytes) -> Result<(), SendError> {
         let len = bytes.len();
         let payload = Payload { class: Class::Bulk, kind: kind.on_wire(), bytes };
-        self.endpoint.queue(&self.peer, Lane::Bulk, Class::Bulk, len, |outbox| {
+        self.endpoint.shared.queue(&self.peer, Lane::Bulk, Class::Bulk, len, |outbox| {
             outbox.push_in(Lane::Bulk, self.flow, payload, kind == NamedKind::Flushed)
         })
     }
@@ -206,8 +206,13 @@ impl NamedSender {
     ) -> Result<(), SendError> {
         debug_assert!(matches!(kind, NamedKind::Request | NamedKind::Reply(_)));
         let push = |outbox: &Outbox| outbox.push_borrowed(self.flow, kind.on_wire(), bytes);
-        let queued =
-            self.endpoint.queue_unflushed(&self.peer, Lane::Bulk, Class::Bulk, bytes.len(), push);
+        let queued = self.endpoint.shared.queue_unflushed(
+            &self.peer,
+            Lane::Bulk,
+            Class::Bulk,
+            bytes.len(),
+            push,
+        );
         queued.map(|queued| unflushed.add(queued))
     }
 
@@ -235,7 +240,7 @@ impl NamedSender {
     /// # Errors
     /// Those that it would return.
     pub fn has_room(&self, len: usize) -> Result<bool, SendError> {
-        self.endpoint.check(&self.peer, len)?;
+        self.endpoint.shared.check(&self.peer, len)?;
         self.peer.outbox.is_ready_for(self.flow, len)
     }
 
@@ -250,7 +255,7 @@ impl NamedSender {
         tokio::select! {
             biased;
             result = self.peer.outbox.wait_for_room(self.flow, len) => result,
-            () = self.endpoint.closed() => Err(SendError::Closed),
+            () = self.endpoint.tasks.closed() => Err(SendError::Closed),
         }
     }
 
@@ -276,14 +281,16 @@ impl NamedSender {
     pub async fn session_ended(&self, session: u64, heard: Instant) -> RequestFailure {
         // A request that is never sent ends for just these reasons. The checks find those that came before it.
         let mut open = self.add_request(Attempt::BoundTo(session));
-        if self.endpoint.is_closed() {
+        if self.endpoint.tasks.is_closed() {
             return RequestFailure::Closed;
         }
         if let Some(why) = self.peer.end_of_session(session, heard) {
             return why;
         }
         if self.peer.has_left() {
-            self.endpoint.spawn(end_requests_after_leave(self.endpoint.clone(), self.peer.clone()));
+            self.endpoint
+                .tasks
+                .spawn(end_requests_after_leave(self.endpoint.clone(), self.peer.clone()));
         }
         open.reply().await.err().unwrap_or(RequestFailure::Lost)
     }
@@ -294,7 +301,7 @@ impl NamedSender {
     }
 
     fn add_request(&self, attempt: Attempt) -> OpenRequest<'_> {
-        let id = self.endpoint.next_request_id();
+        let id = self.endpoint.shared.next_request_id();
         let outcome = self.peer.requests.add(id, attempt);
         OpenRequest { peer: &self.peer, id, outcome, ended: None }
     }
@@ -372,6 +379,3 @@ impl Drop for OpenRequest<'_> {
         }
     }
 }
-
-/// No protocol has an empty name.
-pub(crate) const SIGNALS: Flow = Flow::named(b"");

@@ -2,6 +2,7 @@
 
 pub(crate) mod conns;
 mod features;
+mod flow_status;
 pub(crate) mod long_losses;
 pub(crate) mod lost_replies;
 mod only_datagrams;

@@ -44,7 +44,7 @@ impl AddressDial {
         loop {
             // Frequent sends must not cause frequent dials. A close does not wait for that.
             if !pause.is_zero() {
-                timeout(pause, self.endpoint.closed()).await.ok();
+                timeout(pause, self.endpoint.tasks.closed()).await.ok();
             }
             if self.end_unless_needed() {
                 return;
@@ -150,14 +150,14 @@ impl AddressDial {
         debug_assert!(is_removed, "only this task removes the queue");
         drop(table);
         self.has_queue = false;
-        self.endpoint.dial_for_all(peer);
+        self.endpoint.shared.dials.dial_for_all(peer);
     }
 
     /// Moves messages that are counted as sent to the outbox of their peer.
     fn hand_over(&self, messages: Vec<Bytes>, peer: &Peer) {
         let count_dropped = |why, count| self.endpoint.counters.dropped(CLASS, why, count);
         for message in messages {
-            if message.len() > self.endpoint.max_message_to(peer, message.len()) {
+            if message.len() > self.endpoint.shared.max_message_to(peer, message.len()) {
                 count_dropped(Dropped::TooLarge, 1);
                 continue;
             }

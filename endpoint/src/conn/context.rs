@@ -7,8 +7,7 @@ use tokio::runtime::Handle;
 
 use crate::{
     config::Signing,
-    conn::{coop::FrameCost, link::Link, sent_frames::AckTimeouts},
-    endpoint::inner::EndpointInner,
+    conn::{coop::FrameCost, link::Link, sent_frames::AckTimeouts, shared::Shared},
     frame::Lane,
     handshake::offer::Offer,
     peer::{Peer, session::Session},
@@ -19,7 +18,7 @@ use crate::{
 
 /// What does not change while a conn runs. Its loops share it, and so do the senders that flush it.
 pub(crate) struct ConnContext {
-    pub(crate) endpoint: Arc<EndpointInner>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) peer: Arc<Peer>,
     pub(crate) session: Arc<Session>,
     /// Identifies the conn among those of the endpoint.
@@ -35,6 +34,8 @@ pub(crate) struct ConnContext {
     pub(crate) offer: Offer,
     /// The beginning of each direction, if the handshake has agreed on a sequence.
     pub(crate) sequence: Option<Sequence>,
+    /// Whether this node has dialled the conn.
+    pub(crate) is_dialled: bool,
     /// Whether the peer has an invitation in place of a ticket.
     pub(crate) is_invited: bool,
     /// Whether the peer could dial a stream to this node when the conn began.
@@ -83,7 +84,7 @@ impl ConnContext {
         match (self.is_authenticated_by_transport(), &self.key) {
             (true, Some(_)) => Some(Require::Nothing),
             (false, Some(_)) => None,
-            (true, None) if self.endpoint.config.signing == Signing::UnlessSecure => {
+            (true, None) if self.shared.config.signing == Signing::UnlessSecure => {
                 Some(Require::Nothing)
             }
             (_, None) => Some(Require::Signature),

@@ -3,7 +3,6 @@
 use std::{
     future::{Future, poll_fn},
     pin::pin,
-    sync::Weak,
     task::Poll,
 };
 
@@ -32,12 +31,12 @@ impl ConnContext {
             let class = piece.class;
             let len = piece.total;
             if lane == Lane::Heavy {
-                self.endpoint.gossip_flows.on_piece(self.peer.node, &piece);
+                self.shared.gossip_flows.on_piece(self.peer.node, &piece);
             }
-            match reassembly.add(lane as usize, piece, self.endpoint.config.max_message) {
+            match reassembly.add(lane as usize, piece, self.shared.config.max_message) {
                 Reassembled::Complete(payload) => match OpenedFrame::read(payload, lane) {
                     Ok(message) => complete.push(message),
-                    Err(_) => self.endpoint.counters.rejected(Rejected::Malformed),
+                    Err(_) => self.shared.counters.rejected(Rejected::Malformed),
                 },
                 Reassembled::Dropped => self.drop_received(class, len),
                 Reassembled::Pending => (),
@@ -49,13 +48,9 @@ impl ConnContext {
 
     pub(super) async fn deliver(&self, mut frame: OpenedFrame) {
         if self.is_invited {
-            return self.endpoint.deliver_of_invited(
-                self.peer.node,
-                self.session.theirs.session,
-                &frame,
-            );
+            return self.deliver_of_invited(&frame);
         }
-        for payload in frame.remove_longer(self.endpoint.config.max_message) {
+        for payload in frame.remove_longer(self.shared.config.max_message) {
             self.drop_received(payload.class, payload.bytes.len());
             if let Kind::Reply(id) = payload.kind {
                 self.peer.complete_request(id, RequestOutcome::Lost);
@@ -65,10 +60,24 @@ impl ConnContext {
             self.deliver_reply(id, reply);
         }
         for (class, messages) in frame.batches(self.peer.node, &self.via) {
-            if class == Class::Bulk && self.endpoint.inbox(class).is_closed() {
+            if class == Class::Bulk && self.shared.inbox(class).is_closed() {
                 self.refuse_requests(&messages);
             }
             self.deliver_messages(class, messages).await;
+        }
+    }
+
+    /// Passes on the requests in a frame of an invited peer. All else is dropped and counted.
+    fn deliver_of_invited(&self, frame: &OpenedFrame) {
+        let Self { shared, peer, session, .. } = self;
+        let mut requests = frame.replies().filter(|(id, _)| *id == NAMED_REQUEST).peekable();
+        if requests.peek().is_none() && frame.has_messages() {
+            shared.counters.rejected(Rejected::Denied);
+        }
+        if let Some(receiver) = shared.named_receiver() {
+            for (_, request) in requests {
+                receiver.on_invited_request(peer.node, session.theirs.session, request);
+            }
         }
     }
 
@@ -76,29 +85,26 @@ impl ConnContext {
     fn refuse_requests(&self, messages: &MessageBatch) {
         for id in messages.iter().filter_map(|message| message.question) {
             let contents = [&id.to_be_bytes()[..], &[NO_INBOX]].concat();
-            self.endpoint.signal(&self.peer, REPLY_DROPPED, contents.into());
+            self.shared.signal(&self.peer, REPLY_DROPPED, contents.into());
         }
     }
 
     /// Completes a request, or passes on what a reserved id carries.
     fn deliver_reply(&self, id: u64, mut bytes: Bytes) {
-        let ConnContext { endpoint, peer, session, .. } = self;
+        let Self { shared, peer, session, .. } = self;
         match id {
-            NAMED_MESSAGE | NAMED_REQUEST => {
-                let receiver = endpoint.named_receiver.read().as_ref().and_then(Weak::upgrade);
-                match receiver {
-                    Some(receiver) if id == NAMED_REQUEST => {
-                        receiver.on_request(peer.node, session.theirs.session, bytes)
-                    }
-                    Some(receiver) => receiver.on_message(peer.node, bytes),
-                    None => endpoint.counters.overflowed(Class::Bulk, 1),
+            NAMED_MESSAGE | NAMED_REQUEST => match shared.named_receiver() {
+                Some(receiver) if id == NAMED_REQUEST => {
+                    receiver.on_request(peer.node, session.theirs.session, bytes)
                 }
-            }
-            INBOX_PAUSE => peer.pause.begin(endpoint.config.outbox),
+                Some(receiver) => receiver.on_message(peer.node, bytes),
+                None => shared.counters.overflowed(Class::Bulk, 1),
+            },
+            INBOX_PAUSE => peer.pause.begin(shared.config.outbox),
             INBOX_RESUME => peer.pause.end(),
             INBOX_CANCEL => match bytes.try_get_u64() {
-                Ok(id) => endpoint.inbox(Class::Bulk).cancel(peer.node, id),
-                Err(_) => endpoint.counters.rejected(Rejected::Malformed),
+                Ok(id) => shared.inbox(Class::Bulk).cancel(peer.node, id),
+                Err(_) => shared.counters.rejected(Rejected::Malformed),
             },
             REPLY_DROPPED => match bytes.try_get_u64() {
                 Ok(id) => {
@@ -108,7 +114,7 @@ impl ConnContext {
                     };
                     peer.complete_request(id, RequestOutcome::Ended(why));
                 }
-                Err(_) => endpoint.counters.rejected(Rejected::Malformed),
+                Err(_) => shared.counters.rejected(Rejected::Malformed),
             },
             _ => {
                 if let Some(sent_at) = peer.complete_request(id, RequestOutcome::Reply(bytes)) {
@@ -120,9 +126,9 @@ impl ConnContext {
 
     /// Counts a received message that is not delivered, and logs the first one of the conn.
     fn drop_received(&self, class: Class, len: usize) {
-        self.endpoint.counters.overflowed(class, 1);
+        self.shared.counters.overflowed(class, 1);
         let node = self.peer.node;
-        let max = self.endpoint.config.max_message;
+        let max = self.shared.config.max_message;
         self.warned_of_drop.call_once(|| {
             if len > max {
                 tracing::warn!(%node, len, max, "dropped a message longer than max_message");
@@ -140,8 +146,7 @@ impl ConnContext {
         if delivered.await.is_ready() {
             return;
         }
-        let interval =
-            self.endpoint.config.timeouts.read.min(self.endpoint.config.timeouts.write) / 4;
+        let interval = self.shared.config.timeouts.read.min(self.shared.config.timeouts.write) / 4;
         self.link.lock().sent_frames.set_read_paused(true, Instant::now());
         self.link.wake();
         while timeout(interval, &mut delivery).await.is_err() {

@@ -10,8 +10,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 
 use crate::{
-    conn::context::ConnContext,
-    endpoint::inner::EndpointInner,
+    conn::{context::ConnContext, shared::Shared},
     features::Features,
     frame::{Class, INBOX_PAUSE, INBOX_RESUME},
     inbox::{SLOW_INTERVAL, Waiting, message_batch::MessageBatch},
@@ -21,7 +20,7 @@ use crate::{
 impl ConnContext {
     /// Puts messages into their inbox or into the backlog. Bulk messages wait until either has room.
     pub(super) async fn deliver_or_defer(&self, class: Class, messages: MessageBatch) {
-        let inbox = self.endpoint.inbox(class);
+        let inbox = self.shared.inbox(class);
         let mut messages = inbox.undelivered(messages);
         if class == Class::Bulk && self.peer.backlog.is_active() {
             if let Some(permit) = inbox.reserve_backlog(&messages).await {
@@ -43,32 +42,32 @@ impl ConnContext {
     /// Whether anything may follow on the conn that does not need the inbox.
     fn expects_more(&self) -> bool {
         !self.peer.requests.is_empty()
-            || (self.endpoint.has_protocols() && self.offer.features.contains(Features::PROTOCOLS))
+            || (self.shared.has_protocols() && self.offer.features.contains(Features::PROTOCOLS))
     }
 
     fn defer(&self, waiting: Waiting) {
         if self.peer.backlog.push(waiting) {
-            self.endpoint.spawn(deliver_backlog(self.endpoint.clone(), self.peer.clone()));
+            self.shared.tasks.spawn(deliver_backlog(self.shared.clone(), self.peer.clone()));
         }
     }
 }
 
 /// Moves the backlog of a peer to the inbox, and keeps the peer paused meanwhile.
-async fn deliver_backlog(endpoint: Arc<EndpointInner>, peer: Arc<Peer>) {
+async fn deliver_backlog(shared: Arc<Shared>, peer: Arc<Peer>) {
     let mut delivery = pin!(async {
         while let Some((messages, _permit)) = peer.backlog.pop() {
-            endpoint.inbox(Class::Bulk).deliver(messages).await;
+            shared.inbox(Class::Bulk).deliver(messages).await;
         }
     });
-    while !endpoint.is_closed() {
-        endpoint.signal(&peer, INBOX_PAUSE, Bytes::new());
+    while !shared.tasks.is_closed() {
+        shared.signal(&peer, INBOX_PAUSE, Bytes::new());
         let delivered = tokio::select! {
             biased;
             delivered = timeout(PAUSE_TIMEOUT / 4, &mut delivery) => delivered,
-            () = endpoint.closed() => break,
+            () = shared.tasks.closed() => break,
         };
         if delivered.is_ok() {
-            return endpoint.signal(&peer, INBOX_RESUME, Bytes::new());
+            return shared.signal(&peer, INBOX_RESUME, Bytes::new());
         }
     }
     // Dropping the messages counts them.

@@ -142,7 +142,7 @@ impl ConnContext {
 
     /// Returns when the peer would have closed the conn as idle, if it were still there.
     fn silent_at(&self, state: &ConnState) -> Instant {
-        state.idle_at(self.endpoint.config.idle) + IDLE_GRACE_PERIOD
+        state.idle_at(self.shared.config.idle) + IDLE_GRACE_PERIOD
     }
 
     /// Has the peer of a stream get acks while a long frame is under way.
@@ -152,7 +152,7 @@ impl ConnContext {
         }
         self.link.lock().pending_acks.on_progress(Instant::now());
         if self.link.lanes().has(Lane::Heavy) {
-            self.endpoint.gossip_flows.on_backlog(Arriving::Pieces, usize::MAX, PROGRESS_INTERVAL);
+            self.shared.gossip_flows.on_backlog(Arriving::Pieces, usize::MAX, PROGRESS_INTERVAL);
         }
         self.link.wake();
     }
@@ -160,7 +160,7 @@ impl ConnContext {
     /// Counts a refused frame. Returns whether the conn may go on.
     fn tolerates(&self, why: Rejected, input_limiter: &mut InputLimiter) -> bool {
         tracing::trace!(?why, "refused a frame");
-        self.endpoint.counters.rejected(why);
+        self.shared.counters.rejected(why);
         // A frame that is sent again after its conn has broken has its place in the sequence.
         if self.is_sequenced() && !matches!(why, Rejected::Replayed | Rejected::Old) {
             tracing::warn!(
@@ -276,7 +276,7 @@ impl ConnContext {
         if has_backlog {
             let pause = state.pending_acks.on_backlog(now);
             if lane == Lane::Heavy {
-                self.endpoint.gossip_flows.on_backlog(Arriving::Messages, len, pause);
+                self.shared.gossip_flows.on_backlog(Arriving::Messages, len, pause);
             }
         }
         if state.pending_acks.on_received(lane, counter, len, urgency, now) {
@@ -341,12 +341,12 @@ impl ConnContext {
         if ack.lane == Lane::Bulk {
             self.peer.outbox.follow(Some(sent_frames.pacer()));
         }
-        self.endpoint.counters.carried(outcome.carried);
+        self.shared.counters.carried(outcome.carried);
         self.note_acked_frame(outcome.longest);
         outcome.lost.iter().for_each(|frame| self.peer.give_up_frame(frame));
         for piece in &outcome.pieces {
             if let Some(message) = self.peer.outbox.on_piece_acked(ack.lane, *piece) {
-                self.endpoint.counters.carried(message.class.one_message());
+                self.shared.counters.carried(message.class.one_message());
                 self.peer
                     .requests
                     .claim(message.kind.request_id(&message.bytes), self.session.theirs.session);
@@ -371,7 +371,7 @@ impl ConnContext {
         }
         match message {
             HandshakeMessage::Hello(hello) => {
-                match self.endpoint.challenge(&self.info, hello, len) {
+                match self.shared.challenge(&self.info, hello, len) {
                     Some(challenge) => self.link.queue_handshake(challenge.encode(0)),
                     None if input_limiter.is_replay(&hello.nonce) => {
                         return Err(Rejected::Replayed);

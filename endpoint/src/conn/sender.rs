@@ -24,10 +24,11 @@ use crate::{
         unflushed::MAX_FLUSHED_BYTES,
     },
     frame::{
-        Class, HEAD, Kind, Lane, MAX_ACK_BYTES, MESSAGE_HEAD, encoded_payloads::EncodedPayloads,
-        piece::MAX_SHORT_MESSAGE,
+        Class, HEAD, Kind, Lane, MAX_ACK_BYTES, MESSAGE_HEAD,
+        encoded_payloads::EncodedPayloads,
+        piece::{MAX_SHORT_MESSAGE, SentPiece},
     },
-    peer::{conns::ConnRole, outbox::long::SentPiece, retransmits::Retransmit},
+    peer::{conns::ConnRole, retransmits::Retransmit},
     session::{Sequence, SessionKey},
     stats::transport::Direction,
 };
@@ -55,7 +56,7 @@ impl Flush for ConnContext {
         if !is_idle
             || self.link.state() != OPEN
             || (condition == FlushIf::Alone && !state.has_single_sender())
-            || self.endpoint.is_paused()
+            || self.shared.tasks.is_paused()
         {
             return false;
         }
@@ -79,7 +80,7 @@ impl ConnContext {
         if let Write::Unfinished { frames, bytes } = state.last_write {
             state.last_write = Write::Accepted;
             self.counters.moved(Direction::Out, frames, bytes);
-            self.endpoint.counters.carried(state.sent_frames.carried());
+            self.shared.counters.carried(state.sent_frames.carried());
         }
     }
 
@@ -102,15 +103,15 @@ impl<'a> FrameSender<'a> {
         max_gathered: usize,
         now: Instant,
     ) -> Option<Self> {
-        let ConnContext { endpoint, peer, session, link, key, lane, .. } = context;
+        let ConnContext { shared, peer, session, link, key, lane, is_dialled, .. } = context;
         let mut sealing = None;
         if let Some(own) = key {
             // Each batch reads both clocks, since the machine may have been restored from a snapshot.
-            let now = endpoint.config.clock.moment_at(now);
+            let now = shared.config.clock.moment_at(now);
             let key = sealing.insert(session.keys.sealing(own, &mut state.key, now)?);
-            let is_dialler = link.dialer() == endpoint.us.node && link.scope() != Scope::Relayed;
-            if is_dialler && key.is_due(now) {
-                endpoint.renew_key(peer, session, ConnRole::of(*lane), now);
+            let renews_key = *is_dialled && link.scope() != Scope::Relayed;
+            if renews_key && key.is_due(now) {
+                shared.dials.renew_key(peer, session, ConnRole::of(*lane), now);
             }
         }
         Some(Self {
@@ -207,7 +208,7 @@ impl<'a> FrameSender<'a> {
     }
 
     fn seal(&mut self, lane: Lane, is_ack_eliciting: bool, now: Instant) {
-        let ConnContext { endpoint, peer, session, link, .. } = self.context;
+        let ConnContext { shared, peer, session, link, .. } = self.context;
         let sealer = &session.sealer;
         let is_prompt = self.ask_for_ack(lane);
         let payloads = std::mem::take(&mut self.payloads);
@@ -224,14 +225,14 @@ impl<'a> FrameSender<'a> {
                 position = self.state.sequence.as_mut().map(Sequence::advance);
                 let Some(frame) = key.seal_payloads((lane, counter), position, payloads) else {
                     tracing::warn!(node = %peer.node, "renewing a key that has refused a nonce");
-                    endpoint.counters.uncertain(messages);
+                    shared.counters.uncertain(messages);
                     key.retire();
                     return link.abort();
                 };
                 (counter, frame)
             }
             None => {
-                let sign = self.sealing.is_none().then_some(&endpoint.key);
+                let sign = self.sealing.is_none().then_some(&shared.key);
                 sealer.seal_payloads(lane, payloads, sign)
             }
         };
@@ -252,7 +253,7 @@ impl<'a> FrameSender<'a> {
 
     /// Sends the unacked frames of closed conns.
     fn send_retransmits(&mut self, now: Instant) {
-        let ConnContext { endpoint, peer, link, .. } = self.context;
+        let ConnContext { shared, peer, link, .. } = self.context;
         if !peer.has_retransmits() {
             return;
         }
@@ -271,7 +272,7 @@ impl<'a> FrameSender<'a> {
         }
         if !unopened.is_empty() {
             peer.requeue_unopened(&unopened);
-            endpoint.dial_for_all(peer);
+            shared.dials.dial_for_all(peer);
         }
         if count == MAX_RETRANSMITS {
             link.wake();

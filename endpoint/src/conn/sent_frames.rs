@@ -18,9 +18,11 @@ use self::{measurement::Measurement, pieces::DatagramPieces};
 use crate::{
     ack::Ack,
     conn::pacer::{Flight, Pacer, RestartWindow},
-    frame::{Frame, HEAD, Lane, Payload, Payloads, encoded_payloads::EncodedPayloads, is_plain},
+    frame::{
+        Frame, HEAD, Lane, Payload, Payloads, encoded_payloads::EncodedPayloads, is_plain,
+        piece::SentPiece,
+    },
     handshake::message,
-    peer::outbox::long::SentPiece,
     session::{EncryptedHead, Position, Sequence, SessionKey},
 };
 

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{
     conn::{context::ConnContext, link::Link},
-    endpoint::inner::DialReason,
+    dial::requests::DialReason,
     features::Features,
     peer::conns::ConnRole,
 };
@@ -22,7 +22,7 @@ impl ConnContext {
         if self.is_lossy() || !self.offer.features.contains(Features::PIECES) {
             return pending().await;
         }
-        let read = self.endpoint.config.timeouts.read;
+        let read = self.shared.config.timeouts.read;
         loop {
             self.overdue(read * OVERDUE_PERCENT / 100).await;
             // If a new conn has not helped, the link is slow. Only the timeout ends this one.
@@ -55,7 +55,7 @@ impl ConnContext {
     /// otherwise aborts those on which it does not. A peer that resumes after a pause answers on all of
     /// them within `grace`.
     async fn is_bypassed(&self, role: ConnRole, grace: Duration) -> bool {
-        let Self { endpoint, peer, link, .. } = self;
+        let Self { shared, peer, link, .. } = self;
         let since = Instant::now();
         let is_busy = |link: &Arc<Link>| link.lock().pending_acks.last_busy() >= since;
         // Frames that arrive on another conn are no answer: the ack may be queued behind them.
@@ -68,9 +68,9 @@ impl ConnContext {
             links
         };
         others().iter().chain([link]).for_each(|link| link.probe());
-        endpoint.request_dial(peer, role, DialReason::Doubt);
+        shared.dials.request_dial(peer, role, DialReason::Doubt);
         if self.may_dial_too(role) {
-            endpoint.request_dial(peer, role.substitute(), DialReason::Doubt);
+            shared.dials.request_dial(peer, role.substitute(), DialReason::Doubt);
         }
         let mut answered_elsewhere = None;
         while !(has_acked() || is_busy(link)) {
@@ -87,7 +87,7 @@ impl ConnContext {
                 None if others().iter().any(is_busy) => (),
                 None if since.elapsed() >= grace && !link.set_stalled(true) => {
                     // An error means that there is no subscriber.
-                    endpoint.stalled_peers.send(peer.node).ok();
+                    shared.stalled_peers.send(peer.node).ok();
                 }
                 Some(_) | None => (),
             }

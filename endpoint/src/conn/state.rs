@@ -17,7 +17,7 @@ use crate::{
     conn::sent_frames::SentFrames,
     endpoint::clock::saturating_add,
     frame::Lane,
-    peer::outbox::Queued,
+    peer::outbox::queued::Queued,
     session::{CachedKey, Sequence},
 };
 

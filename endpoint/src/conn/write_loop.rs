@@ -157,10 +157,10 @@ impl<'a> WriteLoop<'a> {
 
     /// Handles the frames that are lost, and returns what the others need.
     fn next_action(&self, state: &mut ConnState, now: Instant) -> Result<NextAction, CloseReason> {
-        let ConnContext { endpoint, peer, link, lane, ack_timeouts, .. } = self.context;
+        let ConnContext { shared, peer, link, lane, ack_timeouts, .. } = self.context;
         self.give_up_lost(state, now);
         if link.state() == OPEN {
-            endpoint.report_lost_replies(peer);
+            shared.report_lost_replies(peer);
         }
         if self.context.is_lossy() && link.state() == OPEN && state.sent_frames.has_lost_piece() {
             tracing::debug!("a piece was given up, so the acks of later ones cannot count");
@@ -181,7 +181,7 @@ impl<'a> WriteLoop<'a> {
             && self.keep_alive_at(state).is_some_and(|due| due <= now)
         {
             tracing::trace!("kept alive");
-            endpoint.try_untried_routes(peer, ConnRole::of(*lane));
+            shared.dials.try_untried_routes(peer, ConnRole::of(*lane));
             action = NextAction::Probe;
         }
         Ok(action)
@@ -226,17 +226,17 @@ impl<'a> WriteLoop<'a> {
 
     /// Writes what the writer has kept, and the batch. A peer that does not read, but sends acks, is waited for.
     async fn write(&self, writer: &mut AnyWriter, batch: &mut Batch) -> Result<(), ConnFailure> {
-        let ConnContext { endpoint, link, .. } = self.context;
+        let ConnContext { shared, link, .. } = self.context;
         let mut sending = pin!(writer.send(batch));
         let since = Instant::now();
-        let mut until = since + endpoint.config.timeouts.write;
+        let mut until = since + shared.config.timeouts.write;
         loop {
             if let Ok(sent) = timeout_at(until, &mut sending).await {
                 return sent.map_err(|_| ConnFailure::Cut);
             }
             let sent_frames = &link.lock().sent_frames;
             let progress = sent_frames.last_ack().map_or(since, |ack| ack.max(since));
-            let later = progress + endpoint.config.timeouts.write + sent_frames.transfer_time();
+            let later = progress + shared.config.timeouts.write + sent_frames.transfer_time();
             if later <= until {
                 return Err(ConnFailure::Silent);
             }
@@ -245,9 +245,9 @@ impl<'a> WriteLoop<'a> {
     }
 
     async fn close(&mut self) -> CloseReason {
-        let ConnContext { endpoint, link, .. } = self.context;
+        let ConnContext { shared, link, .. } = self.context;
         let mut writer = take_writer(&mut link.lock());
-        let closed = timeout(endpoint.config.timeouts.write, writer.close()).await;
+        let closed = timeout(shared.config.timeouts.write, writer.close()).await;
         // The writer is dropped with the reader, which may still receive the peer's last frames.
         link.lock().writer = Some(writer);
         match closed {
@@ -264,7 +264,7 @@ impl<'a> WriteLoop<'a> {
         // put off when the conn is idle.
         let until = if take(&mut self.is_timer_over) {
             let latest = now + self.keep_alive_interval();
-            let until = latest.min(state.idle_at(self.context.endpoint.config.idle));
+            let until = latest.min(state.idle_at(self.context.shared.config.idle));
             Some(due.into_iter().chain(self.keep_alive_at(state)).fold(until, Instant::min))
         } else {
             due.filter(|due| *due < state.wakes_at)
@@ -277,7 +277,7 @@ impl<'a> WriteLoop<'a> {
 
     /// Waits until there is something to do. Begins to close a conn that was idle for too long.
     async fn wait(&mut self) {
-        let ConnContext { endpoint, link, .. } = self.context;
+        let ConnContext { shared, link, .. } = self.context;
         let is_timer_over = poll_fn(|context| match link.wakeups().poll_change() {
             Poll::Ready(()) => Poll::Ready(false),
             Poll::Pending => self.timer.as_mut().poll(context).map(|()| true),
@@ -285,7 +285,7 @@ impl<'a> WriteLoop<'a> {
         self.is_timer_over = is_timer_over.await;
         if self.is_timer_over {
             long_buffers::expire();
-            if link.lock().idle_at(endpoint.config.idle) <= Instant::now() {
+            if link.lock().idle_at(shared.config.idle) <= Instant::now() {
                 // Pending acks are sent before the close, or the peer would send its frames again.
                 link.drain();
             }
@@ -295,18 +295,18 @@ impl<'a> WriteLoop<'a> {
     /// Returns when to send a probe so that neither side nor a NAT between them takes the conn for
     /// idle; `None` if the conn may be closed then.
     fn keep_alive_at(&self, state: &ConnState) -> Option<Instant> {
-        let ConnContext { endpoint, peer, link, .. } = self.context;
+        let ConnContext { shared, peer, link, .. } = self.context;
         let interval = if peer.depends_on(link) {
             self.keep_alive_interval()
         } else {
-            peer.is_watched_over(link).then_some(endpoint.config.idle / 2)?
+            peer.is_watched_over(link).then_some(shared.config.idle / 2)?
         };
-        let is_kept = link.state() == OPEN && !endpoint.conn_limiter.is_crowded();
+        let is_kept = link.state() == OPEN && !shared.conn_limiter.is_crowded();
         is_kept.then(|| state.idle_at(interval))
     }
 
     fn keep_alive_interval(&self) -> Duration {
-        KEEP_ALIVE_INTERVAL.min(self.context.endpoint.config.idle / 2)
+        KEEP_ALIVE_INTERVAL.min(self.context.shared.config.idle / 2)
     }
 }
 

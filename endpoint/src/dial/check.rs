@@ -8,12 +8,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
     conn::link::{Link, Scope},
-    dial::race::Race,
-    endpoint::{
-        Endpoint,
-        error::Error,
-        inner::{DialReason, EndpointInner},
-    },
+    dial::{race::Race, requests::DialReason},
+    endpoint::{Endpoint, error::Error, inner::EndpointInner},
     peer::{Peer, conns::ConnRole, watch::StreamEnd},
 };
 
@@ -204,7 +200,7 @@ impl EndpointInner {
         }
         if has_streams && !has_packets && peer.with_routes(|it| it.has(Delivery::Datagram)) {
             // Many networks do not report closed ports, so only an answer counts here.
-            self.request_dial(peer, ConnRole::Packets, DialReason::Doubt);
+            self.shared.dials.request_dial(peer, ConnRole::Packets, DialReason::Doubt);
         }
         let has_answered = peer.with_routes(|routes| {
             let has_answered = refusals.iter().any(|(addr, _)| routes.has_answered_at(addr));
@@ -340,7 +336,7 @@ impl EndpointInner {
         peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
         let endpoint = self.clone();
         let addr = addr.clone();
-        self.spawn(async move { endpoint.run_dialled(established, addr, role).await });
+        self.tasks.spawn(async move { endpoint.run_dialled(established, addr, role).await });
         Ok(())
     }
 

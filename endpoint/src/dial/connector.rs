@@ -12,7 +12,8 @@ use tracing::Instrument;
 
 use crate::{
     conn::run_connection,
-    endpoint::inner::{DialReason, DialRequest, EndpointInner, Event},
+    dial::requests::{DialReason, DialRequest},
+    endpoint::inner::{EndpointInner, Event},
     frame::Lane,
     handshake::Established,
     peer::{Peer, conns::ConnRole, outbox::QueuePositions, route},
@@ -29,12 +30,12 @@ pub(crate) async fn run_connector(
         let request = tokio::select! {
             biased;
             request = requests.recv() => request,
-            () = endpoint.closed() => requests.try_recv().ok(),
+            () = endpoint.tasks.closed() => requests.try_recv().ok(),
         };
         let Some(DialRequest { peer, role, reason }) = request else { return };
         let span = peer.span();
         let dialling = handle_request(endpoint.clone(), peer, role, reason);
-        endpoint.spawn_until_aborted(dialling.instrument(span));
+        endpoint.tasks.spawn_until_aborted(dialling.instrument(span));
     }
 }
 
@@ -97,7 +98,7 @@ async fn connect_peer(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnR
     peer.with_conns(|conns| conns.end_dialling(role));
     // A message may have been queued after the last check, while this task still counted as
     // dialling; or another role has to be dialled.
-    endpoint.dial_for_all(&peer);
+    endpoint.shared.dials.dial_for_all(&peer);
 }
 
 /// Looks for a better route for `role` than the current one, as long as there may be one.
@@ -105,7 +106,7 @@ async fn restore(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRole) 
     // A close must not wait for this.
     let found = tokio::select! {
         biased;
-        () = endpoint.closed() => None,
+        () = endpoint.tasks.closed() => None,
         found = endpoint.dial_better_route(&peer, role) => found,
     };
     peer.with_conns(|conns| conns.end_restoring(role));
@@ -120,7 +121,7 @@ async fn try_routes(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRol
     let addrs = peer.with_routes(|routes| routes.untried(role.delivery()));
     let found = tokio::select! {
         biased;
-        () = endpoint.closed() => None,
+        () = endpoint.tasks.closed() => None,
         found = endpoint.dial_fastest(&addrs, &peer, role, None) => found,
     };
     peer.with_conns(|conns| conns.end_restoring(role));
@@ -153,7 +154,7 @@ async fn dial_watched(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnR
     let addrs = peer.with_routes(|routes| routes.to_search(role.delivery(), Instant::now()));
     let dialled = tokio::select! {
         biased;
-        () = endpoint.closed() => None,
+        () = endpoint.tasks.closed() => None,
         dialled = endpoint.dial_fastest(&addrs, &peer, role, None) => dialled,
     };
     peer.end_watch_dial();
@@ -171,7 +172,7 @@ async fn replace_conn(
 ) {
     let dialled = tokio::select! {
         biased;
-        () = endpoint.closed() => None,
+        () = endpoint.tasks.closed() => None,
         dialled = endpoint.dial_fastest(addrs, peer, role, None) => dialled,
     };
     if let Some((established, addr)) = dialled {
@@ -294,8 +295,8 @@ impl EndpointInner {
             if is_new {
                 tracing::debug!(?role, "other conns carry the messages for now");
             }
-            self.restore_if_worse(peer, role);
-            self.restore_if_worse(peer, other);
+            self.shared.dials.restore_if_worse(peer, role);
+            self.shared.dials.restore_if_worse(peer, other);
         }
         can
     }
@@ -329,7 +330,7 @@ impl EndpointInner {
         while lost_at.elapsed() < self.config.timeouts.dial
             && peer.routes().is_empty()
             && peer.waits_for(role)
-            && !self.is_closed()
+            && !self.tasks.is_closed()
         {
             wait(DIAL_CHECK_INTERVAL).await;
         }

@@ -136,9 +136,9 @@ impl EndpointInner {
         let role = ConnRole::of_conn(caps.delivery, Lane::Urgent);
         let conn = TestedConn::new(self, established.peer.clone(), link.clone(), role);
         let endpoint = self.clone();
-        self.spawn(
-            async move { run_connection(&endpoint, &link, Lane::Urgent, established).await },
-        );
+        self.tasks.spawn(async move {
+            run_connection(&endpoint, &link, Lane::Urgent, established).await
+        });
         Some(conn)
     }
 
@@ -197,7 +197,7 @@ impl Drop for TestedConn<'_> {
     fn drop(&mut self) {
         if self.holds_restoring {
             self.peer.with_conns(|conns| conns.end_restoring(self.role));
-            self.endpoint.restore_if_worse(&self.peer, self.role);
+            self.endpoint.shared.dials.restore_if_worse(&self.peer, self.role);
         }
     }
 }

@@ -7,7 +7,7 @@
 //! passed on, as those of an invited peer.
 
 use std::{
-    sync::{Arc, Weak, atomic::Ordering::SeqCst},
+    sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
 };
 
@@ -17,17 +17,11 @@ use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    admission::{Admission, Denied, Ticket, turns::Turn},
+    admission::{Admission, Denied, RulesVersion, Ticket, turns::Turn},
     endpoint::{Endpoint, clock::saturating_add, inner::EndpointInner},
-    frame::{NAMED_REQUEST, opened_frame::OpenedFrame},
     peer::Peer,
     seal::{Cluster, NodeSession},
-    stats::Rejected,
 };
-
-/// Identifies the admission rules that are in force. It changes whenever they are replaced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RulesVersion(u64);
 
 impl Endpoint {
     /// Like [`admits`](Self::admits), for a ticket whose signature was verified before. It checks what
@@ -141,18 +135,6 @@ impl EndpointInner {
     pub(crate) async fn turn_of(&self, dialer: NodeSession, ticket: &[u8]) -> Option<Arc<Turn>> {
         self.check_invitation(dialer.node, ticket)?;
         Some(self.turns.take(dialer).await)
-    }
-
-    /// Passes on the requests in a frame of an invited peer. All else is dropped and counted.
-    pub(crate) fn deliver_of_invited(&self, from: NodeId, session: u64, frame: &OpenedFrame) {
-        let receiver = self.named_receiver.read().as_ref().and_then(Weak::upgrade);
-        let mut requests = frame.replies().filter(|(id, _)| *id == NAMED_REQUEST).peekable();
-        if requests.peek().is_none() && frame.has_messages() {
-            self.counters.rejected(Rejected::Denied);
-        }
-        if let Some(receiver) = receiver {
-            requests.for_each(|(_, request)| receiver.on_invited_request(from, session, request));
-        }
     }
 
     fn check_invitation(&self, node: NodeId, ticket: &[u8]) -> Option<Ticket> {

@@ -57,7 +57,7 @@ impl Endpoint {
             handshake::initiate(inner, conn, permit, &addr, Some(&peer), lane, deadline).await?;
         inner.counters.links.dialled.add(1);
         let cloned = inner.clone();
-        inner.spawn(async move { run_relayed(&cloned, Some(addr), lane, established).await });
+        inner.tasks.spawn(async move { run_relayed(&cloned, Some(addr), lane, established).await });
         Ok(())
     }
 
@@ -69,7 +69,7 @@ impl Endpoint {
         }
         let inner = self.inner.clone();
         inner.counters.links.accepted.add(1);
-        self.inner.spawn(async move {
+        self.inner.tasks.spawn(async move {
             if let Some((lane, established)) = handshake::respond(&inner, conn).await {
                 run_relayed(&inner, None, lane, established).await;
             }

@@ -18,7 +18,7 @@ impl EndpointInner {
     /// Keeps the peer connected for as long as requests wait for it. Call it after one was added.
     pub(crate) fn await_replies(self: &Arc<Self>, peer: &Arc<Peer>) {
         if peer.requests.begin_watch() {
-            self.spawn(keep_connected(self.clone(), peer.clone()).instrument(peer.span()));
+            self.tasks.spawn(keep_connected(self.clone(), peer.clone()).instrument(peer.span()));
         }
     }
 }
@@ -26,13 +26,13 @@ impl EndpointInner {
 async fn keep_connected(endpoint: Arc<EndpointInner>, peer: Arc<Peer>) {
     let interval =
         (endpoint.config.timeouts.read / CHECKS_PER_READ_TIMEOUT).max(MIN_CHECK_INTERVAL);
-    while timeout(interval, endpoint.closed()).await.is_err() {
+    while timeout(interval, endpoint.tasks.closed()).await.is_err() {
         let Some(since) = peer.requests.oldest_or_end_watch() else { return };
         let is_silent = || peer.status().last_heard.is_none_or(|silence| silence >= 2 * interval);
         if since.elapsed() >= 2 * interval && is_silent() && !peer.has_left() {
             tokio::select! {
                 biased;
-                () = endpoint.closed() => return,
+                () = endpoint.tasks.closed() => return,
                 () = reach(&endpoint, &peer) => (),
             }
         }

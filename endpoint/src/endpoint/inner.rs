@@ -2,15 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    future::{Future, poll_fn},
-    pin::{Pin, pin},
-    sync::{
-        Arc, OnceLock, Weak,
-        atomic::{
-            AtomicBool, AtomicU64,
-            Ordering::{Relaxed, SeqCst},
-        },
-    },
+    sync::{Arc, OnceLock, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -19,15 +11,12 @@ use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr, AnyTransport, EventLimiter, HostPort, Info, NodeId, Transport, long_buffers,
+    Addr, AnyTransport, Delivery, EventLimiter, HostPort, NodeId, Transport, long_buffers,
     sync::{Mutex, MutexGuard, RwLock},
-    task::boxed,
 };
 use tokio::{
-    runtime::Handle,
-    sync::{Notify, Semaphore, broadcast, mpsc},
-    task::JoinSet,
-    time::{Instant, timeout, timeout_at},
+    sync::{Semaphore, broadcast, mpsc},
+    time::{Instant, timeout},
 };
 
 use crate::{
@@ -39,35 +28,37 @@ use crate::{
         headroom::{Counts, Headroom},
         limit::ConnLimiter,
         pacer::RestartWindow,
+        shared::Shared,
     },
-    dial::retry::RetryBudget,
+    dial::{
+        requests::{DialRequest, DialRequests},
+        retry::RetryBudget,
+    },
     endpoint::{
         error::{Error, RequestFailure},
-        task_gate::TaskGate,
+        tasks::Tasks,
     },
     features::Features,
     flow::GossipFlows,
-    frame::{Class, Lane},
-    handshake::message::{CookieKey, HandshakeMessage, Hello, Nonce},
-    inbox::{self, NamedReceiver, reassembly::StalledMessages},
-    peer::{
-        Peer, conns::ConnRole, long_losses, lost_replies::LostReplies, route::Route,
-        session::Session, status::dial_problem,
-    },
+    handshake::message::{CookieKey, Nonce},
+    inbox::{self, reassembly::StalledMessages},
+    peer::{Peer, long_losses, route::Route, session::Session, status::dial_problem},
     pool::{Pool, dialer::Dialer},
     seal::{Cluster, NodeSession},
-    session::{Moment, exchange},
+    session::exchange,
     stats::EndpointCounters,
 };
 
 /// The state that all tasks of an endpoint share.
 pub(crate) struct EndpointInner {
-    pub(crate) config: Config,
+    /// The part that the conns use. It has the same configuration, counters and tasks.
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) config: Arc<Config>,
+    pub(crate) tasks: Arc<Tasks>,
     pub(super) admission: RwLock<Admission>,
     /// How often the admission rules were replaced.
     pub(super) rules_version: AtomicU64,
     ticket: RwLock<Bytes>,
-    pub(crate) key: SecretKey,
     pub(crate) us: NodeSession,
     /// What the handshakes of this node state beside the features of its version.
     pub(crate) role: OnceLock<Features>,
@@ -78,11 +69,9 @@ pub(crate) struct EndpointInner {
     pub(crate) headroom: Headroom,
     pub(crate) pool: Pool,
     pub(crate) refusal_log: RefusalLog,
-    pub(crate) mtu_warnings: Mutex<EventLimiter>,
     pub(super) turns: Turns,
     pub(crate) stalled: Mutex<StalledMessages>,
     registry: Arc<Registry>,
-    inboxes: [Arc<inbox::InboxSender>; 3],
     pub(super) peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     pub(crate) address_table: Mutex<AddressTable>,
     /// The turns to dial an address of that table. Dials that hang must leave conns to the peers.
@@ -90,24 +79,10 @@ pub(crate) struct EndpointInner {
     /// The sessions of removed peers, the latest last.
     pub(super) retired: Mutex<VecDeque<(NodeId, Arc<Session>)>>,
     pub(super) counter_floor: AtomicU64,
-    request_ids: AtomicU64,
-    pub(crate) lost_replies: Arc<LostReplies>,
-    pub(crate) named_receiver: RwLock<Option<Weak<dyn NamedReceiver>>>,
     listeners: Mutex<Vec<Addr>>,
-    /// `None` once the endpoint is aborted.
-    tasks: Mutex<Option<JoinSet<()>>>,
-    /// Only a simulated endpoint can be paused.
-    pub(super) task_gate: Option<Arc<TaskGate>>,
-    cookies: CookieKey,
-    pub(crate) runtime: Handle,
-    is_closed: AtomicBool,
-    closing: Notify,
     events: broadcast::Sender<Event>,
-    dial_requests: mpsc::Sender<DialRequest>,
     stuck_peers: OnceLock<mpsc::Sender<NodeId>>,
-    pub(crate) stalled_peers: broadcast::Sender<NodeId>,
     pub(crate) lost_peers: broadcast::Sender<NodeId>,
-    pub(crate) gossip_flows: GossipFlows,
     pub(crate) restart_window: Arc<RestartWindow>,
     /// How long replies in handshakes with any peer have taken of late.
     pub(crate) handshake_round_trip: Mutex<Duration>,
@@ -124,6 +99,7 @@ impl EndpointInner {
         inboxes: [Arc<inbox::InboxSender>; 3],
         dial_requests: mpsc::Sender<DialRequest>,
     ) -> Self {
+        let config = Arc::new(config);
         let conn_limiter = ConnLimiter::new(config.max_conns);
         let jitter = config.seed.map_or_else(rand::make_rng, |seed| StdRng::seed_from_u64(!seed));
         let dialer =
@@ -133,52 +109,57 @@ impl EndpointInner {
         let accept_limiter = AcceptLimiter::of(config.max_accepted);
         let all = config.max_conns;
         let accepted = config.max_accepted;
+        let us = NodeSession { node: key.node(), session: rng.next_u64() };
+        let tasks = Arc::new(Tasks::new(config.seed.map(|_| Arc::default())));
+        let shared = Shared {
+            config: config.clone(),
+            key,
+            counters: counters.clone(),
+            tasks: tasks.clone(),
+            dials: DialRequests::new(dial_requests, tasks.clone()),
+            conn_limiter: conn_limiter.clone(),
+            inboxes,
+            named_receiver: RwLock::default(),
+            // The highest ids are reserved.
+            request_ids: AtomicU64::new(rng.next_u64() >> 1),
+            lost_replies: Arc::default(),
+            cookies: CookieKey::new(rng.random()),
+            gossip_flows: GossipFlows::default(),
+            stalled_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
+            mtu_warnings: Mutex::new(EventLimiter::new(long_losses::MAX_WARNINGS)),
+        };
         Self {
+            shared: Arc::new(shared),
+            tasks,
             headroom: Headroom::new(Counts {
                 all,
                 accepted,
                 per_source: accept_limiter.max_open(),
             }),
-            us: NodeSession { node: key.node(), session: rng.next_u64() },
+            us,
             role: OnceLock::new(),
             cluster: Cluster::named(&config.cluster),
             accept_limiter,
             rules_version: AtomicU64::new(0),
             admission: RwLock::new(config.admission.clone()),
             ticket: RwLock::new(config.ticket.clone()),
-            task_gate: config.seed.map(|_| Arc::default()),
             address_table: Mutex::new(AddressTable::new(&config)),
             address_dials: Semaphore::new(all.div_ceil(2).min(Semaphore::MAX_PERMITS)),
             config,
-            key,
             counters,
             conn_limiter,
             pool,
             refusal_log: RefusalLog::default(),
-            mtu_warnings: Mutex::new(EventLimiter::new(long_losses::MAX_WARNINGS)),
             turns: Turns::default(),
             stalled: Mutex::default(),
             registry,
-            inboxes,
             peers: RwLock::default(),
             retired: Mutex::default(),
             counter_floor: AtomicU64::new(0),
-            // The highest ids are reserved.
-            request_ids: AtomicU64::new(rng.next_u64() >> 1),
-            lost_replies: Arc::default(),
-            named_receiver: RwLock::default(),
             listeners: Mutex::default(),
-            tasks: Mutex::new(Some(JoinSet::new())),
-            cookies: CookieKey::new(rng.random()),
-            runtime: Handle::current(),
-            is_closed: AtomicBool::new(false),
-            closing: Notify::new(),
             events: broadcast::Sender::new(MAX_EVENTS),
-            dial_requests,
             stuck_peers: OnceLock::new(),
-            stalled_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
             lost_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
-            gossip_flows: GossipFlows::default(),
             restart_window: Arc::default(),
             handshake_round_trip: Mutex::default(),
             retry_budget: Mutex::default(),
@@ -203,7 +184,7 @@ impl EndpointInner {
     /// Deletes the session keys that are over, and removes the peers whose tickets are, again and
     /// again until the endpoint is closed. The system clock may have been set since their handshakes.
     pub(crate) async fn expire_keys_and_tickets(&self) {
-        while timeout(EXPIRY_INTERVAL, self.closed()).await.is_err() {
+        while timeout(EXPIRY_INTERVAL, self.tasks.closed()).await.is_err() {
             let mut peers = self.peers();
             let now = Instant::now();
             self.stalled.lock().expire(now);
@@ -218,22 +199,8 @@ impl EndpointInner {
     pub(crate) async fn keep_headroom(&self) {
         tokio::select! {
             biased;
-            () = self.closed() => (),
+            () = self.tasks.closed() => (),
             () = self.headroom.keep() => (),
-        }
-    }
-
-    /// Requests a conn that replaces the one of `role`, so that its handshake agrees on a new session
-    /// key. All other conns to the peer use that key, too.
-    pub(crate) fn renew_key(
-        &self,
-        peer: &Arc<Peer>,
-        session: &Session,
-        role: ConnRole,
-        now: Moment,
-    ) {
-        if session.keys.begin_renewal(now.monotonic) {
-            self.request_dial(peer, role, DialReason::NewKey);
         }
     }
 
@@ -250,121 +217,17 @@ impl EndpointInner {
         }
     }
 
-    pub(crate) fn inbox(&self, class: Class) -> &inbox::InboxSender {
-        &self.inboxes[class as usize]
-    }
-
     /// The source of all random numbers.
     pub(crate) fn rng(&self) -> MutexGuard<'_, StdRng> {
         self.rng.lock()
     }
 
-    /// Returns a request id that was not used before, for any peer or before a restart. So a late
-    /// reply to an earlier session never matches another request.
-    pub(crate) fn next_request_id(&self) -> u64 {
-        self.request_ids.fetch_add(1, Relaxed) + 1
-    }
-
-    pub(crate) fn is_closed(&self) -> bool {
-        self.is_closed.load(SeqCst)
-    }
-
-    /// Whether a simulation has stopped the tasks.
-    pub(crate) fn is_paused(&self) -> bool {
-        self.task_gate.as_ref().is_some_and(|gate| gate.is_paused())
-    }
-
-    pub(crate) fn close(&self) {
-        self.is_closed.store(true, SeqCst);
-        self.closing.notify_waiters();
-    }
-
     /// Aborts all tasks. Messages that have arrived can still be received.
     pub(crate) fn abort(&self) {
-        self.close();
-        let tasks = self.tasks().take();
-        drop(tasks);
-        self.inboxes.iter().for_each(|inbox| inbox.close());
+        self.tasks.abort();
+        self.shared.inboxes.iter().for_each(|inbox| inbox.close());
         self.peers().iter().for_each(|peer| peer.requests.end_all(RequestFailure::Closed));
         long_buffers::clear();
-    }
-
-    /// Waits until the endpoint is closed. Waiting tasks are woken in order, unlike those of a
-    /// `watch` channel, so that simulated runs are repeatable.
-    pub(crate) async fn closed(&self) {
-        let mut closing = pin!(self.closing.notified());
-        // A close from here on is not missed.
-        closing.as_mut().enable();
-        if !self.is_closed() {
-            closing.await;
-        }
-    }
-
-    /// Runs `task` until it ends or is aborted with the endpoint. Does nothing if the endpoint is
-    /// closed.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        // The caller has nothing to tell about a task that is not needed any more.
-        self.try_spawn(task).ok();
-    }
-
-    /// Like [`spawn`](Self::spawn), with an error if the endpoint is closed.
-    pub(crate) fn try_spawn(
-        &self,
-        task: impl Future<Output = ()> + Send + 'static,
-    ) -> Result<(), Error> {
-        if self.is_closed() {
-            return Err(Error::Closed);
-        }
-        self.spawn_until_aborted(task);
-        Ok(())
-    }
-
-    /// Like [`spawn`](Self::spawn), but also while the endpoint sends its last messages.
-    pub(crate) fn spawn_until_aborted(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.spawn_in(&self.runtime, task);
-    }
-
-    /// Like [`spawn`](Self::spawn), for the task of a conn whose reader names a runtime.
-    pub(crate) fn spawn_on(
-        &self,
-        runtime: Option<&Handle>,
-        task: impl Future<Output = ()> + Send + 'static,
-    ) {
-        if !self.is_closed() {
-            self.spawn_in(runtime.unwrap_or(&self.runtime), task);
-        }
-    }
-
-    /// Polls a future of a caller as if it ran on the endpoint's runtime. The sockets and tasks that it
-    /// creates then outlive the caller's runtime.
-    pub(crate) async fn in_runtime<F: Future>(&self, mut future: Pin<&mut F>) -> F::Output {
-        poll_fn(|context| {
-            let _entered = self.runtime.enter();
-            future.as_mut().poll(context)
-        })
-        .await
-    }
-
-    fn spawn_in(&self, runtime: &Handle, task: impl Future<Output = ()> + Send + 'static) {
-        let task = boxed(task);
-        if let Some(tasks) = &mut *self.tasks() {
-            while tasks.try_join_next().is_some() {}
-            match &self.task_gate {
-                Some(gate) => tasks.spawn_on(gate.clone().wrap(task), runtime),
-                None => tasks.spawn_on(task, runtime),
-            };
-        }
-    }
-
-    /// Waits until all tasks have ended, and aborts those that still run at `deadline`.
-    pub(crate) async fn join_tasks(&self, deadline: Instant) {
-        loop {
-            // A task may spawn another one while it is waited for.
-            let tasks = self.tasks().as_mut().map(std::mem::take);
-            let Some(mut tasks) = tasks.filter(|tasks| !tasks.is_empty()) else { return };
-            while let Ok(Some(_)) = timeout_at(deadline, tasks.join_next()).await {}
-            tasks.shutdown().await;
-        }
     }
 
     /// Makes routes of these addresses, with what their transports can do.
@@ -389,65 +252,6 @@ impl EndpointInner {
         *self.ticket.write() = ticket;
     }
 
-    /// Returns the challenge that replies to a Hello, or `None` if its source address is validated.
-    pub(crate) fn challenge(
-        &self,
-        info: &Info,
-        hello: &Hello,
-        len: usize,
-    ) -> Option<HandshakeMessage> {
-        self.cookies.challenge(info, hello, len, self.config.clock.seconds())
-    }
-
-    /// Requests a conn for `lane`, unless there is one or it is being dialled.
-    pub(crate) fn dial_for(&self, peer: &Arc<Peer>, lane: Lane) {
-        if let Some(role) = peer.begin_dialling(lane) {
-            self.request_dial(peer, role, DialReason::NoConn);
-        }
-    }
-
-    /// Requests a conn for every lane that has something to send.
-    pub(crate) fn dial_for_all(&self, peer: &Arc<Peer>) {
-        for lane in Lane::ALL {
-            if peer.has_work(lane) {
-                self.dial_for(peer, lane);
-            }
-        }
-    }
-
-    /// Requests a better route for `role`, if there may be one.
-    pub(crate) fn restore_if_worse(&self, peer: &Arc<Peer>, role: ConnRole) {
-        let is_worse = !peer.better_routes(role).is_empty();
-        if is_worse && peer.with_conns(|conns| conns.begin_restoring(role)) {
-            self.request_dial(peer, role, DialReason::BetterRoute);
-        }
-    }
-
-    /// Requests a dial of the addresses that were never dialled, if there are any.
-    pub(crate) fn try_untried_routes(&self, peer: &Arc<Peer>, role: ConnRole) {
-        let has_untried = peer.with_routes(|routes| !routes.untried(role.delivery()).is_empty());
-        if has_untried && peer.with_conns(|conns| conns.begin_restoring(role)) {
-            self.request_dial(peer, role, DialReason::UntriedRoutes);
-        }
-    }
-
-    /// Queues a dial for the connector. Does nothing if the endpoint is closed.
-    pub(crate) fn request_dial(&self, peer: &Arc<Peer>, role: ConnRole, reason: DialReason) {
-        let request = DialRequest { peer: peer.clone(), role, reason };
-        if !self.is_closed() && self.dial_requests.try_send(request).is_err() {
-            // Only requests for removed peers can have filled the queue. The next message asks again.
-            peer.miss_dial();
-            if reason == DialReason::Watch {
-                peer.end_watch_dial();
-            }
-            peer.with_conns(|conns| match reason {
-                DialReason::NoConn => conns.end_dialling(role),
-                DialReason::BetterRoute | DialReason::UntriedRoutes => conns.end_restoring(role),
-                DialReason::NewKey | DialReason::Doubt | DialReason::Watch => (),
-            });
-        }
-    }
-
     /// Notes that a conn to `peer` is in use.
     pub(crate) fn connected(&self, peer: &Peer) {
         peer.reset_failures();
@@ -460,7 +264,7 @@ impl EndpointInner {
         if !peer.is_connected() {
             self.emit_event(Event::Disconnected(peer.node));
         }
-        self.dial_for_all(peer);
+        self.shared.dials.dial_for_all(peer);
     }
 
     /// Subscribes to the events of peers, from now on.
@@ -493,6 +297,12 @@ impl EndpointInner {
         self.listeners.lock().clone()
     }
 
+    /// Whether a peer could dial a stream to this node.
+    pub(crate) fn accepts_streams(&self) -> bool {
+        let mut transports = self.listeners().into_iter().flat_map(|addr| self.transport(&addr));
+        transports.any(|transport| transport.caps().delivery == Delivery::Stream)
+    }
+
     pub(crate) fn add_listener(&self, addr: Addr) {
         self.listeners.lock().push(addr);
     }
@@ -508,10 +318,6 @@ impl EndpointInner {
         let listeners = self.listeners.lock();
         listeners.iter().find(|from| can_reach(from, to)).cloned()
     }
-
-    fn tasks(&self) -> MutexGuard<'_, Option<JoinSet<()>>> {
-        self.tasks.lock()
-    }
 }
 
 /// Whether packets from the socket of the listener at `from` can arrive at `to`.
@@ -524,30 +330,6 @@ fn can_reach(from: &Addr, to: &Addr) -> bool {
         && ip(from).zip(ip(to)).is_none_or(|(from, to)| {
             from.is_ipv4() == to.is_ipv4() && (to.is_loopback() || !from.is_loopback())
         })
-}
-
-/// A request to dial a peer, which the connector handles.
-pub(crate) struct DialRequest {
-    pub(crate) peer: Arc<Peer>,
-    pub(crate) role: ConnRole,
-    pub(crate) reason: DialReason,
-}
-
-/// Why a peer is dialled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DialReason {
-    /// Messages wait, and no conn carries them.
-    NoConn,
-    /// There may be a better route than that of the current conn.
-    BetterRoute,
-    /// The session key has to be renewed soon.
-    NewKey,
-    /// The peer has dialled this node, and some of its addresses were never dialled.
-    UntriedRoutes,
-    /// The current conns may be dead, or lead to an earlier session of the peer.
-    Doubt,
-    /// The peer is watched, and this node has dialled no stream to it.
-    Watch,
 }
 
 /// An event of a peer.

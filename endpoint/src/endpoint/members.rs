@@ -8,11 +8,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     conn::link::Scope,
-    endpoint::{
-        Endpoint, PeerInfo,
-        error::RequestFailure,
-        inner::{DialReason, EndpointInner},
-    },
+    dial::requests::DialReason,
+    endpoint::{Endpoint, PeerInfo, error::RequestFailure, inner::EndpointInner},
     peer::{Membership, Peer, Presence, conns::ConnRole},
 };
 
@@ -49,16 +46,16 @@ impl Endpoint {
         match presence {
             // Datagrams have no close, so the next request would go to the session that has ended.
             Presence::Live if has_restarted && has_other_session => {
-                self.inner.request_dial(&peer, ConnRole::Bulk, DialReason::Doubt);
+                self.inner.shared.dials.request_dial(&peer, ConnRole::Bulk, DialReason::Doubt);
             }
             _ if peer.requests.is_empty() => (),
             Presence::Failed if is_changed => peer.requests.end_all(RequestFailure::PeerFailed),
             Presence::Left if is_changed => {
-                self.inner.spawn(end_requests_after_leave(self.inner.clone(), peer));
+                self.inner.tasks.spawn(end_requests_after_leave(self.inner.clone(), peer));
             }
             // A record may be late. A handshake shows which session runs now.
             Presence::Live if has_restarted && peer.live_session() != Some(session) => {
-                self.inner.request_dial(&peer, ConnRole::Bulk, DialReason::Doubt);
+                self.inner.shared.dials.request_dial(&peer, ConnRole::Bulk, DialReason::Doubt);
             }
             Presence::Live | Presence::Failed | Presence::Left => (),
         }
@@ -104,16 +101,16 @@ impl EndpointInner {
     /// Dials a peer at all its addresses, unless it is connected. Returns whether it is connected now.
     pub(super) async fn search(self: &Arc<Self>, peer: &Arc<Peer>) -> bool {
         for role in [ConnRole::UrgentStream, ConnRole::Packets] {
-            if peer.is_connected() || self.is_closed() {
+            if peer.is_connected() || self.tasks.is_closed() {
                 break;
             }
             let addrs =
                 peer.with_routes(|routes| routes.to_search(role.delivery(), Instant::now()));
             let dialling = pin!(self.dial_fastest(&addrs, peer, role, None));
-            if let Some((established, addr)) = self.in_runtime(dialling).await {
+            if let Some((established, addr)) = self.tasks.in_runtime(dialling).await {
                 let inner = self.clone();
                 let run = async move { inner.run_dialled(established, addr, role).await };
-                return self.try_spawn(run).is_ok();
+                return self.tasks.try_spawn(run).is_ok();
             }
         }
         peer.is_connected()
@@ -129,7 +126,7 @@ pub(crate) async fn end_requests_after_leave(endpoint: Arc<EndpointInner>, peer:
         if heard.is_none_or(|heard| endpoint.config.timeouts.read <= heard.elapsed()) {
             return peer.requests.end_all(RequestFailure::PeerLeft);
         }
-        if timeout(LEAVE_CHECK_INTERVAL, endpoint.closed()).await.is_ok() {
+        if timeout(LEAVE_CHECK_INTERVAL, endpoint.tasks.closed()).await.is_ok() {
             return;
         }
     }

@@ -178,7 +178,7 @@ impl PeerSender {
     }
 
     async fn wait_for_room(&self, len: usize) -> Result<(), SendError> {
-        self.endpoint.check(&self.peer, len)?;
+        self.endpoint.shared.check(&self.peer, len)?;
         let Peer { pause, outbox, .. } = &*self.peer;
         if pause.until().is_none() && outbox.is_ready_for(Flow::DEFAULT, len)? {
             return Ok(());
@@ -189,7 +189,7 @@ impl PeerSender {
         };
         tokio::select! {
             biased;
-            () = self.endpoint.closed() => Err(SendError::Closed),
+            () = self.endpoint.tasks.closed() => Err(SendError::Closed),
             has_room = has_room => has_room,
         }
     }
@@ -207,7 +207,7 @@ impl PeerSender {
         len: usize,
         push: impl FnOnce(&Outbox) -> Result<Pushed, SendError>,
     ) -> Result<(), SendError> {
-        self.endpoint.queue(&self.peer, Lane::Bulk, Class::Bulk, len, push)
+        self.endpoint.shared.queue(&self.peer, Lane::Bulk, Class::Bulk, len, push)
     }
 }
 

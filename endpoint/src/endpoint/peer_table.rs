@@ -109,7 +109,7 @@ impl EndpointInner {
                 removed = self.make_room(&mut peers, interest)?;
                 let limits = self.config.outbox;
                 let counters = self.counters.clone();
-                let lost_replies = self.lost_replies.clone();
+                let lost_replies = self.shared.lost_replies.clone();
                 let peer =
                     Arc::new(Peer::new(node, limits, counters, lost_replies, self.revive(node)));
                 peer.set_routes(self.routes(routes()));

@@ -94,13 +94,13 @@ impl Endpoint {
         let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes: reply.into() };
         let sent = self.send_in(to.from, Lane::Bulk, payload);
         let Some(peer) = self.inner.peer(to.from) else {
-            self.inner.lost_replies.add(to.from, id, None, Instant::now());
+            self.inner.shared.lost_replies.add(to.from, id, None, Instant::now());
             return sent;
         };
         match sent {
             Ok(()) => peer.refused_replies.remove(id),
             Err(_) if peer.refused_replies.add(id) => {
-                self.inner.spawn(report_refused_replies(self.inner.clone(), peer));
+                self.inner.tasks.spawn(report_refused_replies(self.inner.clone(), peer));
             }
             Err(_) => (),
         }
@@ -118,14 +118,14 @@ impl Endpoint {
         let endpoint = &self.inner;
         let deadline = saturating_add(Instant::now(), within);
         let peer = endpoint.peer(to).ok_or(SendError::UnknownPeer)?;
-        let guard = CancelOnDrop { endpoint, peer: &peer, id: endpoint.next_request_id() };
+        let guard = CancelOnDrop { endpoint, peer: &peer, id: endpoint.shared.next_request_id() };
         // By then it is known whether a frame was lost over datagrams, be it the request or the reply.
         let reply_timeout = AckTimeouts::of(Delivery::Datagram, endpoint.config.timeouts).silence();
         let mut attempt = 1;
         loop {
             let kind = if attempt == 1 { Attempt::First } else { Attempt::Repeated };
             let mut reply = peer.requests.add(guard.id, kind);
-            if endpoint.has_protocols() {
+            if endpoint.shared.has_protocols() {
                 endpoint.await_replies(&peer);
             }
             let payload = Payload {
@@ -186,13 +186,17 @@ async fn report_refused_replies(endpoint: Arc<EndpointInner>, peer: Arc<Peer>) {
             }
             sleep_until(Instant::now() + REPLY_AGAIN_TIMEOUT).await;
             for id in peer.refused_replies.take_settled(watched) {
-                endpoint.signal(&peer, REPLY_DROPPED, Bytes::copy_from_slice(&id.to_be_bytes()));
+                endpoint.shared.signal(
+                    &peer,
+                    REPLY_DROPPED,
+                    Bytes::copy_from_slice(&id.to_be_bytes()),
+                );
             }
         }
     };
     tokio::select! {
         biased;
-        () = endpoint.closed() => (),
+        () = endpoint.tasks.closed() => (),
         () = report => (),
     }
 }
@@ -213,10 +217,10 @@ impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         let progress = self.peer.requests.withdraw(self.id);
         if progress.is_some_and(|progress| progress != Progress::Queued)
-            && self.endpoint.has_protocols()
+            && self.endpoint.shared.has_protocols()
         {
             let id = Bytes::copy_from_slice(&self.id.to_be_bytes());
-            self.endpoint.signal(self.peer, INBOX_CANCEL, id);
+            self.endpoint.shared.signal(self.peer, INBOX_CANCEL, id);
         }
     }
 }

@@ -44,6 +44,16 @@ pub(crate) const DATAGRAM_PIECE_HEAD: usize = PIECE_HEAD + 8;
 /// The length up to which a message is short: it may pass longer ones.
 pub const MAX_SHORT_MESSAGE: usize = 64 << 10;
 
+/// What the ack of a piece says.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SentPiece {
+    /// Identifies the conn that has sent it.
+    pub(crate) conn: u64,
+    pub(crate) id: u64,
+    pub(crate) end: usize,
+    pub(crate) is_datagram: bool,
+}
+
 impl Piece {
     /// Removes the piece from the beginning of the payloads of a frame in `lane`; `None` if they
     /// begin with something else.

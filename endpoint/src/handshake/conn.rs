@@ -12,11 +12,11 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     admission::{
-        Denied,
+        Denied, RulesVersion,
         refusal::{Refusal, RefusalReason},
         turns::Turn,
     },
-    endpoint::{admit::RulesVersion, error::Error, inner::EndpointInner},
+    endpoint::{error::Error, inner::EndpointInner},
     frame::Frame,
     handshake::{
         message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce},

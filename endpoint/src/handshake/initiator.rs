@@ -138,7 +138,7 @@ impl HandshakeConn<'_> {
                 }
                 // Both sides have dialled at once, and their datagrams form a single conn.
                 HandshakeMessage::Hello(theirs) => {
-                    match self.endpoint.challenge(&self.info, &theirs, whole.len()) {
+                    match self.endpoint.shared.challenge(&self.info, &theirs, whole.len()) {
                         Some(challenge) => self.send(challenge.encode(0), deadline).await?,
                         None => {
                             self.arrived.insert(0, whole);
@@ -197,7 +197,7 @@ impl HandshakeConn<'_> {
         begin_confirming();
         let (_turn, session, known) = endpoint.shared_key(expected, answer, deadline).await?;
         let now = endpoint.config.clock.moment();
-        let keys = (&endpoint.key, session.opener.peer().clone());
+        let keys = (&endpoint.shared.key, session.opener.peer().clone());
         let said = (&endpoint.cluster, hello, answer);
         let (exchange, confirm) =
             DialerExchange::confirm_with(said, (lane, self.offer()), keys, known)?;

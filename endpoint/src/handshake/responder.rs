@@ -57,7 +57,7 @@ pub(crate) async fn respond(
     // A peer that is not authenticated yet must not delay the close.
     let established = tokio::select! {
         biased;
-        () = endpoint.closed() => None,
+        () = endpoint.tasks.closed() => None,
         established = authenticate_dialer(endpoint, conn) => established,
     };
     if established.is_none() {
@@ -178,7 +178,7 @@ impl HandshakeConn<'_> {
         if let Some(exchange) = &mut pending.exchange {
             let endpoint = self.endpoint;
             let now = self.endpoint.config.clock.moment();
-            let keys = (&endpoint.key, pending.session.opener.peer());
+            let keys = (&endpoint.shared.key, pending.session.opener.peer());
             // Another conn may have agreed on a key since the Hello.
             let find = |tag| {
                 let session = self.endpoint.peek_session(pending.session.theirs)?;
@@ -210,7 +210,7 @@ impl HandshakeConn<'_> {
             return rejected(Rejected::Unexpected);
         }
         if self.is_lossy()
-            && let Some(challenge) = self.endpoint.challenge(&self.info, &hello, len)
+            && let Some(challenge) = self.endpoint.shared.challenge(&self.info, &hello, len)
         {
             self.send(challenge.encode(0), deadline).await?;
             // The source address may be forged, so the conn is not kept. A genuine dialer repeats

@@ -1,51 +1,15 @@
 //! What a peer is known to accept.
 
-use rumormill_transport_api::{Delivery, NodeId};
+use rumormill_transport_api::Delivery;
 
 use super::Peer;
-use crate::{
-    endpoint::Endpoint,
-    features::{Features, Unsupported},
-    frame::Lane,
-    stats::Dropped,
-};
-
-impl Endpoint {
-    /// States [`Features::IS_CLIENT`] in all later handshakes.
-    #[doc(hidden)]
-    pub fn declare_client(&self) {
-        self.inner.role.get_or_init(|| Features::IS_CLIENT);
-    }
-
-    /// Notes the features that a peer advertises for one of its sessions, as a member does in its
-    /// record. Does nothing if the peer is not known.
-    ///
-    /// They only stand in for a handshake with that session, which overrules them.
-    pub fn set_advertised_features(&self, node: NodeId, session: u64, features: Features) {
-        if let Some(peer) = self.inner.peer(node) {
-            peer.lock().advertised_features = Some((session, features));
-        }
-    }
-
-    /// Returns the features of a peer; `None` if it has neither stated nor advertised any yet.
-    pub fn peer_features(&self, node: NodeId) -> Option<Features> {
-        self.inner.peer(node)?.features()
-    }
-
-    /// Checks that a peer is not known to lack any of `needed`. A call that sends new kinds of messages
-    /// begins with this, so that it fails at once for a peer of an older version.
-    ///
-    /// # Errors
-    /// [`Unsupported`].
-    pub fn require_features(&self, node: NodeId, needed: Features) -> Result<(), Unsupported> {
-        match needed.difference(self.peer_features(node).unwrap_or(needed)) {
-            Features::NONE => Ok(()),
-            missing => Err(Unsupported { node, missing }),
-        }
-    }
-}
+use crate::{features::Features, frame::Lane, stats::Dropped};
 
 impl Peer {
+    pub(crate) fn set_advertised_features(&self, session: u64, features: Features) {
+        self.lock().advertised_features = Some((session, features));
+    }
+
     /// Returns the features of the last handshake, unless its conns have ended and the peer advertises
     /// another session.
     pub(crate) fn features(&self) -> Option<Features> {

@@ -9,9 +9,6 @@ use std::{
 };
 
 use rumormill_transport_api::{Delivery, Rate};
-use tokio::time::Instant;
-
-use crate::conn::{context::ConnContext, link::Link};
 
 /// The long frames that a peer has not acked, since it last acked one.
 #[derive(Debug, Default)]
@@ -32,7 +29,7 @@ impl LongLosses {
     }
 
     /// Notes that a conn has failed to carry a frame. Returns whether that makes the losses systematic.
-    fn on_lost(&self, len: usize, delivery: Delivery) -> bool {
+    pub(crate) fn on_lost(&self, len: usize, delivery: Delivery) -> bool {
         if len <= MAX_SHORT_LEN || self.are_systematic() {
             return false;
         }
@@ -46,45 +43,12 @@ impl LongLosses {
     }
 
     /// Notes an acked frame. Returns whether that ends systematic losses.
-    fn on_acked(&self, len: usize) -> bool {
+    pub(crate) fn on_acked(&self, len: usize) -> bool {
         if !(1..=len).contains(&self.proving_len.load(Relaxed)) {
             return false;
         }
         self.proving_len.store(0, Relaxed);
         self.weight.swap(0, Relaxed) >= SYSTEMATIC_WEIGHT
-    }
-}
-
-impl ConnContext {
-    /// Notes the frames that have held up a stream, which ends or is replaced by this one.
-    pub(crate) fn note_stuck_frames(&self, link: &Link) {
-        if !self.is_lossy() {
-            let len = link.lock().sent_frames.longest_overdue(MIN_STUCK_TIME, Instant::now());
-            self.note_lost_frame(len);
-        }
-    }
-
-    /// Notes a frame that this conn has failed to carry, and warns once if that happens to all long ones.
-    pub(crate) fn note_lost_frame(&self, len: usize) {
-        if self.peer.long_losses.on_lost(len, self.info.caps.delivery)
-            && let Some(unreported) = self.endpoint.mtu_warnings.lock().admit(Instant::now())
-        {
-            tracing::warn!(
-                node = %self.peer.node,
-                addr = %self.info.remote,
-                len,
-                unreported = (unreported > 0).then_some(unreported),
-                "long messages do not reach a peer, while short ones do; the path probably drops \
-                 long packets, so check the MTU of its links and tunnels, and let ICMP pass"
-            );
-        }
-    }
-
-    /// Notes the longest frame of an ack.
-    pub(crate) fn note_acked_frame(&self, len: usize) {
-        if self.peer.long_losses.on_acked(len) {
-            tracing::info!(node = %self.peer.node, "long messages reach the peer again");
-        }
     }
 }
 
@@ -95,8 +59,6 @@ const ETHERNET_MTU: usize = 1500;
 /// Two streams in a row, of which the second has completed its handshake after the first had stalled; or six
 /// datagrams, which are also lost by chance.
 const SYSTEMATIC_WEIGHT: u32 = 6;
-/// How long a stream has to be without an ack at its end. Otherwise its frames were only in flight.
-const MIN_STUCK_TIME: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

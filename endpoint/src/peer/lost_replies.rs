@@ -8,10 +8,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
+    sync::atomic::{AtomicBool, Ordering::SeqCst},
 };
 
 use bytes::Bytes;
@@ -19,12 +16,7 @@ use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::time::Instant;
 
 use super::{Peer, outbox::OVERHEAD};
-use crate::{
-    endpoint::{error::SendError, inner::EndpointInner},
-    features::Features,
-    frame::{Class, Kind, Lane, Payload, REPLY_DROPPED},
-    named::SIGNALS,
-};
+use crate::frame::{Kind, Payload, REPLY_DROPPED};
 
 /// The lost replies to all peers.
 #[derive(Debug, Default)]
@@ -76,7 +68,7 @@ impl LostReplies {
     }
 
     /// Removes the id of a request, with its reply if that was kept.
-    fn pop(&self, node: NodeId) -> Option<(u64, Option<Bytes>)> {
+    pub(crate) fn pop(&self, node: NodeId) -> Option<(u64, Option<Bytes>)> {
         let mut peers = self.peers.lock();
         let lost = peers.get_mut(&node)?;
         if let Some((id, reply)) = lost.kept.pop() {
@@ -112,38 +104,19 @@ impl Peer {
 
     /// Notes that the peer's request `id` has no reply, which its next write loop reports.
     pub(crate) fn lose_reply(&self, id: u64, reply: Option<&[u8]>) {
-        self.lost_replies.add(self.node, id, reply, Instant::now());
-        self.has_lost_replies.store(true, SeqCst);
+        self.keep_lost_reply(id, reply);
         self.with_conns(|conns| conns.wake_all());
     }
-}
 
-impl EndpointInner {
-    /// Queues the lost replies to a connected peer, or their ids, as far as there is room.
-    pub(crate) fn report_lost_replies(self: &Arc<Self>, peer: &Arc<Peer>) {
-        if !(peer.has_lost_replies.load(SeqCst) && peer.has_lost_replies.swap(false, SeqCst)) {
-            return;
-        }
-        while let Some((id, reply)) = self.lost_replies.pop(peer.node) {
-            tracing::debug!(id, is_kept = reply.is_some(), "reporting a lost reply");
-            let (kind, bytes) = match reply.clone() {
-                Some(reply) => (Kind::Reply(id), reply),
-                None if peer.features().is_some_and(|it| it.contains(Features::PROTOCOLS)) => {
-                    (Kind::Reply(REPLY_DROPPED), Bytes::copy_from_slice(&id.to_be_bytes()))
-                }
-                None => continue,
-            };
-            let len = bytes.len();
-            let payload = Payload { class: Class::Bulk, kind, bytes };
-            let queued = self.queue(peer, Lane::Bulk, Class::Bulk, len, |outbox| {
-                outbox.push_in(Lane::Bulk, SIGNALS, payload, false)
-            });
-            if matches!(queued, Err(SendError::Full | SendError::UnknownPeer)) {
-                // The write loop that makes room comes here again, and so does that of a new conn.
-                self.lost_replies.add(peer.node, id, reply.as_deref(), Instant::now());
-                return peer.has_lost_replies.store(true, SeqCst);
-            }
-        }
+    /// Whether replies may have been lost since the last call.
+    pub(crate) fn take_has_lost_replies(&self) -> bool {
+        self.has_lost_replies.load(SeqCst) && self.has_lost_replies.swap(false, SeqCst)
+    }
+
+    /// Like [`lose_reply`](Self::lose_reply), but wakes no conn.
+    pub(crate) fn keep_lost_reply(&self, id: u64, reply: Option<&[u8]>) {
+        self.lost_replies.add(self.node, id, reply, Instant::now());
+        self.has_lost_replies.store(true, SeqCst);
     }
 }
 

@@ -5,18 +5,10 @@
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use rumormill_transport_api::{Delivery, Transport};
+use rumormill_transport_api::Delivery;
 
 use super::{Peer, PeerState, conns::ConnRole};
-use crate::{conn::link::Link, endpoint::inner::EndpointInner};
-
-impl EndpointInner {
-    /// Whether a peer could dial a stream to this node.
-    pub(crate) fn accepts_streams(&self) -> bool {
-        let mut transports = self.listeners().into_iter().flat_map(|addr| self.transport(&addr));
-        transports.any(|transport| transport.caps().delivery == Delivery::Stream)
-    }
-}
+use crate::conn::link::Link;
 
 impl Peer {
     /// Returns the length of the longest call or reply while only datagrams lead to the peer; otherwise the

@@ -2,6 +2,7 @@
 
 pub(crate) mod long;
 mod queue;
+pub(crate) mod queued;
 
 use std::{
     ops::{Index, IndexMut},
@@ -19,8 +20,10 @@ use rumormill_transport_api::{
 };
 use tokio::sync::Notify;
 
-pub(crate) use self::queue::Queued;
-use self::queue::{MAX_COPIED_MESSAGE, Queue};
+use self::{
+    queue::{MAX_COPIED_MESSAGE, Queue},
+    queued::Queued,
+};
 use crate::{
     conn::{
         lanes::{AtomicLanes, Lanes},
@@ -365,9 +368,15 @@ impl Outbox {
         for payload in payloads.into_iter().rev() {
             queues[payload.class as usize].push_front(Flow::DEFAULT, payload);
         }
-        for lane in [Lane::Urgent, Lane::Bulk] {
-            drop(self.on_pushed(&queues, lane));
-        }
+        drop(queues);
+        self.wake(Lane::Urgent);
+        self.wake(Lane::Bulk);
+    }
+
+    /// Has the conn that carries `lane` look for its messages.
+    fn wake(&self, lane: Lane) {
+        let unflushed = self.on_pushed(&self.lock(), lane);
+        drop(unflushed);
     }
 
     /// Returns the lanes that may have messages. That takes no lock.
@@ -442,8 +451,9 @@ impl Outbox {
                 has_diverted = true;
             }
         }
+        drop(queues);
         if has_diverted {
-            drop(self.on_pushed(&queues, Lane::Heavy));
+            self.wake(Lane::Heavy);
         }
         has_diverted
     }

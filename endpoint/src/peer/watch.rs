@@ -5,16 +5,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_transport_api::{Delivery, NodeId, backoff_delay};
-use tokio::{sync::broadcast, time::Instant};
+use rumormill_transport_api::{Delivery, backoff_delay};
+use tokio::time::Instant;
 
 use super::{Peer, PeerState};
 use crate::{
     conn::link::{Link, Scope},
-    endpoint::{
-        Endpoint,
-        inner::{DialReason, EndpointInner},
-    },
     peer::conns::ConnRole,
 };
 
@@ -37,54 +33,19 @@ pub(crate) enum StreamEnd {
     Closed,
 }
 
-impl Endpoint {
-    /// Sets whether this node keeps a stream to a known peer. Repeat the call now and then: it dials
-    /// if the stream is missing, with a back-off.
-    #[doc(hidden)]
-    pub fn watch_peer(&self, node: NodeId, is_watched: bool) {
-        if let Some(peer) = self.inner.peer(node) {
-            peer.lock().watch.is_watched = is_watched;
-            self.inner.dial_watched(&peer);
-        }
-    }
-
-    /// Subscribes to the peers whose processes may have ended: a conn was cut, a watched peer has closed a
-    /// stream, or a route that worked refuses dials. While 256 reports are unread, the oldest are dropped.
-    #[doc(hidden)]
-    pub fn lost_peers(&self) -> broadcast::Receiver<NodeId> {
-        self.inner.lost_peers.subscribe()
-    }
-}
-
-impl EndpointInner {
-    /// Handles that the other side has ended a stream, which is withdrawn already.
-    pub(crate) fn on_stream_ended(&self, peer: &Arc<Peer>, end: StreamEnd) {
-        let end = peer.recent_end().map_or(end, |earlier| earlier.max(end));
-        let mut state = peer.lock();
-        state.watch.last_end = Some((end, Instant::now()));
-        let is_watched = state.watch.is_watched;
-        drop(state);
-        // Other peers close streams that are idle.
-        if is_watched {
-            self.report_lost(peer);
-            self.dial_watched(peer);
-        }
-    }
-
-    pub(crate) fn report_lost(&self, peer: &Peer) {
-        // An error means that there is no subscriber.
-        self.lost_peers.send(peer.node).ok();
-    }
-
-    fn dial_watched(&self, peer: &Arc<Peer>) {
-        let has_room = self.conn_limiter.has_room() && !self.conn_limiter.is_crowded();
-        if has_room && let Some(role) = peer.begin_watch_dial(Instant::now()) {
-            self.request_dial(peer, role, DialReason::Watch);
-        }
-    }
-}
-
 impl Peer {
+    pub(crate) fn set_watched(&self, is_watched: bool) {
+        self.lock().watch.is_watched = is_watched;
+    }
+
+    /// Notes how the other side has ended a stream. Returns whether the peer is watched.
+    pub(crate) fn on_stream_ended(&self, end: StreamEnd) -> bool {
+        let end = self.recent_end().map_or(end, |earlier| earlier.max(end));
+        let mut state = self.lock();
+        state.watch.last_end = Some((end, Instant::now()));
+        state.watch.is_watched
+    }
+
     /// Whether `link` is the stream that is kept to this peer.
     pub(crate) fn is_watched_over(&self, link: &Arc<Link>) -> bool {
         let state = self.lock();
@@ -102,7 +63,7 @@ impl Peer {
     }
 
     /// Returns the role to dial, if a watched peer lacks its stream and the back-off is over.
-    fn begin_watch_dial(&self, now: Instant) -> Option<ConnRole> {
+    pub(crate) fn begin_watch_dial(&self, now: Instant) -> Option<ConnRole> {
         let mut state = self.lock();
         if !state.watch.is_watched || state.watch.is_dialling {
             return None;

@@ -15,8 +15,9 @@ use crate::{
     peer::{
         conns::ConnRole,
         outbox::{
-            Passing, Queued, Room,
+            Passing, Room,
             long::{Carrier, Pieces, Turn},
+            queued::Queued,
         },
     },
     seal::replay_window,
@@ -26,7 +27,7 @@ use crate::{
 impl FrameSender<'_> {
     /// Takes messages for one frame out of the outbox, or a piece of one. Returns their lane.
     pub(super) fn fill(&mut self, now: Instant) -> Option<Lane> {
-        let ConnContext { endpoint, peer, .. } = self.context;
+        let ConnContext { shared, peer, .. } = self.context;
         if self.is_full() {
             return None;
         }
@@ -52,7 +53,7 @@ impl FrameSender<'_> {
                     self.state.turns.reverse();
                 }
                 if lane == Lane::Heavy {
-                    endpoint.gossip_flows.on_taken();
+                    shared.gossip_flows.on_taken();
                 }
                 return Some(lane);
             }
@@ -62,7 +63,7 @@ impl FrameSender<'_> {
 
     /// Takes up to `bytes` of one lane. Returns false if it has nothing to send now.
     fn fill_from(&mut self, lane: Lane, carrier: &Carrier, bytes: usize, now: Instant) -> bool {
-        let ConnContext { endpoint, peer, .. } = self.context;
+        let ConnContext { shared, peer, .. } = self.context;
         let is_urgent = lane == Lane::Urgent;
         let max_len = if is_urgent { carrier.max_short } else { carrier.max_whole };
         let room = Room { bytes, count: MAX_PAYLOADS - 4, max_len, passing: Passing::None };
@@ -72,7 +73,7 @@ impl FrameSender<'_> {
                 self.divert(max_len);
                 return true;
             }
-            let new_id = || endpoint.next_request_id();
+            let new_id = || shared.next_request_id();
             let claim = |id| peer.requests.claim_long(id);
             let (turn, given_up) = peer.outbox.next_turn(lane, carrier, new_id, claim, now);
             peer.count_given_up(&given_up, Dropped::TooLarge);
@@ -242,18 +243,18 @@ impl FrameSender<'_> {
 
     /// Moves urgent messages that are longer than `max_len` to the lane of streams.
     fn divert(&self, max_len: usize) {
-        let ConnContext { endpoint, peer, .. } = self.context;
+        let ConnContext { shared, peer, .. } = self.context;
         let mut displaced = Vec::new();
         if peer.outbox.divert(max_len, &mut displaced) {
             peer.drop_all(&displaced, Dropped::Displaced);
-            endpoint.dial_for(peer, Lane::Heavy);
+            shared.dials.dial_for(peer, Lane::Heavy);
         }
     }
 
     /// Over datagrams, looks for a stream for the messages and frames that are too long, and gives them
     /// up if none comes. A peer that was paused answers datagrams before a stream is dialled again.
     pub(super) fn watch_too_long(&mut self, now: Instant) {
-        let ConnContext { endpoint, peer, session, link, .. } = self.context;
+        let ConnContext { shared, peer, session, link, .. } = self.context;
         if !self.context.accepts_streams && peer.limit_calls_to(link, self.max_message()) {
             peer.refuse_long_requests(self.max_message());
         }
@@ -271,8 +272,8 @@ impl FrameSender<'_> {
                 continue;
             }
             let until = *deadline.get_or_insert_with(|| {
-                endpoint.restore_if_worse(peer, ConnRole::of(lane));
-                let wait = endpoint.config.timeouts.dial + endpoint.config.timeouts.read;
+                shared.dials.restore_if_worse(peer, ConnRole::of(lane));
+                let wait = shared.config.timeouts.dial + shared.config.timeouts.read;
                 now + if has_begun == Some(true) { BEGUN_WAIT_FACTOR * wait } else { wait }
             });
             // The peer would ack a frame below its replay window without opening it.

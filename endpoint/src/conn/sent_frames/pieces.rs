@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::{SentFrame, SentFrames};
-use crate::{frame::Lane, peer::outbox::long::SentPiece};
+use crate::frame::{Lane, piece::SentPiece};
 
 /// The acked pieces that wait for an earlier one. There are at most as many as an ack reports on.
 #[derive(Debug, Default)]

@@ -11,7 +11,10 @@ use tokio::time::{Duration, Instant};
 use super::{Outbox, Passing, Queue, QueueLimits, queues_of};
 use crate::{
     flow::Flow,
-    frame::{Kind, Lane, NAMED_REQUEST, Payload, piece::PieceOf},
+    frame::{
+        Kind, Lane, NAMED_REQUEST, Payload,
+        piece::{PieceOf, SentPiece},
+    },
     inbox::reassembly::STALL_TIMEOUT,
 };
 
@@ -83,15 +86,6 @@ pub(crate) enum Turn {
     /// Nothing yet. This request was next, and is removed since its caller has stopped waiting.
     Withdrawn(Payload),
     Wait,
-}
-
-/// What the ack of a piece says.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SentPiece {
-    conn: u64,
-    id: u64,
-    end: usize,
-    pub(crate) is_datagram: bool,
 }
 
 /// Messages that were given up, and have to be counted.

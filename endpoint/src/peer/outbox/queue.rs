@@ -7,7 +7,7 @@ use std::{collections::VecDeque, mem::take};
 
 use bytes::Bytes;
 
-use super::{OVERHEAD, QueueLimits, Room, cost, long::LongMessages};
+use super::{OVERHEAD, QueueLimits, Room, cost, long::LongMessages, queued::Queued};
 use crate::{
     flow::Flow,
     frame::{
@@ -34,14 +34,6 @@ pub(super) struct Queue {
     pub(super) taken: u64,
     /// Long messages that were taken out of their flows, and are not acked yet.
     pub(super) long: Option<Box<LongMessages>>,
-}
-
-/// One or several messages that follow each other in a queue.
-#[derive(Debug)]
-pub(crate) enum Queued {
-    /// Short bulk messages.
-    Encoded(EncodedPayloads),
-    Single(Payload),
 }
 
 #[derive(Debug)]
@@ -348,14 +340,6 @@ impl Entry {
 }
 
 impl Queued {
-    /// Returns the message, if it was not copied.
-    pub(crate) fn single(&self) -> Option<&Bytes> {
-        match self {
-            Self::Encoded(_) => None,
-            Self::Single(payload) => Some(&payload.bytes),
-        }
-    }
-
     /// Returns the bytes that a frame gathers from here on, at most.
     fn max_gathered(&self) -> usize {
         match self {
@@ -366,22 +350,6 @@ impl Queued {
                 Kind::Reply(_) | Kind::Request(_) => MAX_CALL_BYTES,
                 _ => usize::MAX,
             },
-        }
-    }
-
-    /// Returns the number of messages.
-    pub(super) fn count(&self) -> usize {
-        match self {
-            Self::Encoded(encoded) => encoded.count(),
-            Self::Single(_) => 1,
-        }
-    }
-
-    /// Returns the length of the messages with their heads, in bytes.
-    pub(crate) fn len(&self) -> usize {
-        match self {
-            Self::Encoded(encoded) => encoded.len(),
-            Self::Single(payload) => PAYLOAD_HEAD + payload.bytes.len(),
         }
     }
 

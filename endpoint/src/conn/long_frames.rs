@@ -1,0 +1,41 @@
+//! Reports what becomes of the long frames of a conn, and [warns](crate::peer::long_losses) if none arrives.
+
+use tokio::time::{Duration, Instant};
+
+use crate::conn::{context::ConnContext, link::Link};
+
+impl ConnContext {
+    /// Notes the frames that have held up a stream, which ends or is replaced by this one.
+    pub(crate) fn note_stuck_frames(&self, link: &Link) {
+        if !self.is_lossy() {
+            let len = link.lock().sent_frames.longest_overdue(MIN_STUCK_TIME, Instant::now());
+            self.note_lost_frame(len);
+        }
+    }
+
+    /// Notes a frame that this conn has failed to carry, and warns once if that happens to all long ones.
+    pub(crate) fn note_lost_frame(&self, len: usize) {
+        if self.peer.long_losses.on_lost(len, self.info.caps.delivery)
+            && let Some(unreported) = self.shared.mtu_warnings.lock().admit(Instant::now())
+        {
+            tracing::warn!(
+                node = %self.peer.node,
+                addr = %self.info.remote,
+                len,
+                unreported = (unreported > 0).then_some(unreported),
+                "long messages do not reach a peer, while short ones do; the path probably drops \
+                 long packets, so check the MTU of its links and tunnels, and let ICMP pass"
+            );
+        }
+    }
+
+    /// Notes the longest frame of an ack.
+    pub(crate) fn note_acked_frame(&self, len: usize) {
+        if self.peer.long_losses.on_acked(len) {
+            tracing::info!(node = %self.peer.node, "long messages reach the peer again");
+        }
+    }
+}
+
+/// How long a stream has to be without an ack at its end. Otherwise its frames were only in flight.
+const MIN_STUCK_TIME: Duration = Duration::from_secs(1);

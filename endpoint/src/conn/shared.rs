@@ -1,0 +1,78 @@
+//! What the conns of an endpoint share.
+
+mod queueing;
+
+use std::sync::{
+    Arc, Weak,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+use rumormill_identity::SecretKey;
+use rumormill_transport_api::{
+    EventLimiter, Info, NodeId,
+    sync::{Mutex, RwLock},
+};
+use tokio::sync::broadcast;
+
+use crate::{
+    config::Config,
+    conn::limit::ConnLimiter,
+    dial::requests::DialRequests,
+    endpoint::tasks::Tasks,
+    flow::GossipFlows,
+    frame::Class,
+    handshake::message::{CookieKey, HandshakeMessage, Hello},
+    inbox::{self, NamedReceiver},
+    peer::lost_replies::LostReplies,
+    stats::EndpointCounters,
+};
+
+/// All that the path of a frame needs of its endpoint. It knows no other peer, no admission and no transport.
+pub(crate) struct Shared {
+    pub(crate) config: Arc<Config>,
+    pub(crate) key: SecretKey,
+    pub(crate) counters: Arc<EndpointCounters>,
+    pub(crate) tasks: Arc<Tasks>,
+    pub(crate) dials: DialRequests,
+    pub(crate) conn_limiter: Arc<ConnLimiter>,
+    pub(crate) inboxes: [Arc<inbox::InboxSender>; 3],
+    pub(crate) named_receiver: RwLock<Option<Weak<dyn NamedReceiver>>>,
+    pub(crate) request_ids: AtomicU64,
+    pub(crate) lost_replies: Arc<LostReplies>,
+    pub(crate) cookies: CookieKey,
+    pub(crate) gossip_flows: GossipFlows,
+    pub(crate) stalled_peers: broadcast::Sender<NodeId>,
+    pub(crate) mtu_warnings: Mutex<EventLimiter>,
+}
+
+impl Shared {
+    pub(crate) fn inbox(&self, class: Class) -> &inbox::InboxSender {
+        &self.inboxes[class as usize]
+    }
+
+    /// Whether the endpoint belongs to a node with named protocols.
+    pub(crate) fn has_protocols(&self) -> bool {
+        self.named_receiver.read().is_some()
+    }
+
+    /// Returns what receives the payloads of those protocols.
+    pub(crate) fn named_receiver(&self) -> Option<Arc<dyn NamedReceiver>> {
+        self.named_receiver.read().as_ref()?.upgrade()
+    }
+
+    /// Returns a request id that was not used before, for any peer or before a restart. So a late
+    /// reply to an earlier session never matches another request.
+    pub(crate) fn next_request_id(&self) -> u64 {
+        self.request_ids.fetch_add(1, Relaxed) + 1
+    }
+
+    /// Returns the challenge that replies to a Hello, or `None` if its source address is validated.
+    pub(crate) fn challenge(
+        &self,
+        info: &Info,
+        hello: &Hello,
+        len: usize,
+    ) -> Option<HandshakeMessage> {
+        self.cookies.challenge(info, hello, len, self.config.clock.seconds())
+    }
+}

@@ -1,0 +1,28 @@
+//! What a simulation does to an endpoint that has a seed.
+
+use rumormill_transport_api::task::Boxed;
+
+use crate::endpoint::Endpoint;
+
+impl Endpoint {
+    /// Stops all tasks of an endpoint that has a seed, and those of [`pausable`](Self::pausable).
+    #[doc(hidden)]
+    pub fn pause_tasks(&self) {
+        self.inner.tasks.gate.iter().for_each(|gate| gate.pause());
+    }
+
+    /// Lets the tasks go on.
+    #[doc(hidden)]
+    pub fn resume_tasks(&self) {
+        self.inner.tasks.gate.iter().for_each(|gate| gate.resume());
+    }
+
+    /// Returns a task that is paused together with those of the endpoint.
+    #[doc(hidden)]
+    pub fn pausable(&self, task: Boxed<()>) -> Boxed<()> {
+        match &self.inner.tasks.gate {
+            Some(gate) => gate.clone().wrap(task),
+            None => task,
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The state of a flow to a peer, as its outbox and its conn have it.
+
+use tokio::time::{Duration, Instant};
+
+use super::{Peer, conns::ConnRole};
+use crate::{
+    flow::{Flow, FlowStatus, PROGRESS_TIMEOUT},
+    frame::Lane,
+};
+
+impl Peer {
+    pub(crate) fn flow_status(&self, lane: Lane, flow: Flow) -> Option<FlowStatus> {
+        let (role, link) = self.with_conns(|conns| {
+            let role = conns.role_for(lane)?;
+            Some((role, conns.link(role)?.clone()))
+        })?;
+        let has_retransmits = self.has_retransmits() && self.retransmits().has(lane);
+        let now = Instant::now();
+        let sent_frames = &mut link.lock().sent_frames;
+        let has_progress = sent_frames.next_ack_at().is_none_or(|at| now < at + PROGRESS_TIMEOUT);
+        let is_recovering = has_retransmits || sent_frames.is_recovering(lane);
+        let pacer = sent_frames.pacer_at(now);
+        let backlog = self.outbox.backlog(lane, flow, pacer.window() / 2);
+        let flight_secs =
+            pacer.capacity().map_or(0.0, |capacity| pacer.unacked() as f64 / capacity.max(1.0));
+        Some(FlowStatus {
+            queued: backlog.bytes,
+            queued_long: backlog.long_bytes,
+            in_flight: pacer.unacked(),
+            window: pacer.window(),
+            max_piece: pacer.max_frame(),
+            has_datagrams: role == ConnRole::Packets,
+            capacity: pacer.capacity().map(|capacity| capacity / (1 + backlog.rivals) as f64),
+            round_trip: pacer.base_delay(),
+            queue_delay: Duration::from_secs_f64(flight_secs).saturating_sub(pacer.base_delay()),
+            has_progress,
+            is_recovering,
+        })
+    }
+}
