@@ -109,6 +109,9 @@ pub struct Dissemination {
     pub pull_timeout: Duration,
 }
 
+/// The bytes of topic messages that an outage of a few seconds leaves behind at the default quota.
+pub(crate) const MAX_BACKLOG_BYTES: usize = 256 << 20;
+
 impl Dissemination {
     /// The longest rumor that is pushed whole, in bytes: the field [`small`](Self::small).
     #[must_use]

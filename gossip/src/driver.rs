@@ -14,6 +14,7 @@ mod peers;
 mod publish_queue;
 mod reachability;
 mod rumor_channel;
+mod subscriber_queue;
 pub(crate) mod subscription;
 pub(crate) mod topic;
 mod topic_hub;
@@ -48,6 +49,7 @@ use tracing::{Instrument, debug_span};
 use crate::{
     Config, Counters, Event, ForgetError, Grant, Incidents, Input, LeaveReport, MAX_METADATA,
     MemberInfo, Profile, ProfileError, Reach, RelayCounters, Signer, Start, Swim, Time, Via,
+    broadcast::tree::wire::is_tree_message,
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
         crash_checks::CrashChecks,
@@ -517,7 +519,7 @@ impl Driver {
         mut endpoint_events: broadcast::Receiver<EndpointEvent>,
         mut rng: StdRng,
     ) {
-        self.deliver_topics();
+        self.deliver_topics(now(&self.clock));
         let hub = Arc::clone(&self.broadcasts.hub);
         let mut timer = pin!(sleep_until(Instant::now()));
         // The deadline of the timer, until it has fired. Most messages leave it as it is.
@@ -562,6 +564,10 @@ impl Driver {
                     None => return,
                 },
                 message = gossip.recv() => match message {
+                    Some(Message { from, bytes, .. }) if is_tree_message(&bytes) => {
+                        self.receive_broadcast(from, bytes, &mut rng);
+                        continue;
+                    }
                     Some(message) => match self.relay.take(message) {
                         None => continue,
                         Some(Message { from, bytes, .. }) => Some(Input::Received { from, bytes }),
@@ -596,6 +602,7 @@ impl Driver {
             self.check_crashes(now, &mut rng);
             self.handle_outputs(now);
             self.check_reachability();
+            hub.trim(now);
         }
     }
 

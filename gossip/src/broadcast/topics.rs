@@ -177,25 +177,33 @@ impl Topics {
         }
     }
 
-    /// Changes the state of an origin, delivers what follows from that, and sets its timer.
+    /// Changes the state of an origin, delivers what follows from that, and sets its timer. `change` sees no
+    /// other origin.
     fn update<T>(
         &mut self,
         node: NodeId,
         now: Time,
         change: impl FnOnce(&mut Self, &mut Origin) -> T,
     ) -> T {
-        let mut origin = self.take(node).unwrap_or_else(|| {
+        if self.origins.len() >= self.origins_max && !self.origins.contains_key(&node) {
             self.make_room(now);
-            Origin::new(node, now)
-        });
-        let result = change(self, &mut origin);
+        }
+        let mut origins = std::mem::take(&mut self.origins);
+        let origin = origins.entry(node).or_insert_with(|| Origin::new(node, now));
+        let result = change(self, origin);
         origin.advance(now, &mut self.sink);
         while self.sink.held_bytes > self.sink.max_bytes && origin.force(now, &mut self.sink) {}
-        if !origin.starts.is_empty() {
-            origin.due = origin.next_due(self.timeouts);
-            self.due.extend(origin.due.map(|due| (due, node)));
-            self.origins.insert(node, origin);
+        let is_empty = origin.starts.is_empty();
+        let due = origin.next_due(self.timeouts).filter(|_| !is_empty);
+        let earlier = std::mem::replace(&mut origin.due, due);
+        if earlier != due {
+            earlier.into_iter().for_each(|earlier| _ = self.due.remove(&(earlier, node)));
+            self.due.extend(due.map(|due| (due, node)));
         }
+        if is_empty {
+            origins.remove(&node);
+        }
+        self.origins = origins;
         if cfg!(debug_assertions) {
             self.assert_invariants(node);
         }
@@ -229,11 +237,8 @@ impl Topics {
         Some(origin)
     }
 
-    /// If the table is full, drops the origin that has been silent longest, a removed one first.
+    /// Drops the origin that has been silent longest, a removed one first.
     fn make_room(&mut self, now: Time) {
-        if self.origins.len() < self.origins_max {
-            return;
-        }
         let others = self.origins.iter().filter(|(node, _)| **node != self.own);
         let oldest = others.min_by_key(|(_, origin)| (!origin.is_removed, origin.last_received));
         if let Some(mut origin) = oldest.map(|(node, _)| *node).and_then(|node| self.take(node)) {

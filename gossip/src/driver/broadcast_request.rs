@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rand::rngs::StdRng;
 use rumormill_endpoint::Clock;
+use rumormill_transport_api::NodeId;
 use tokio::{
     sync::oneshot,
     task::{coop::consume_budget, yield_now},
@@ -11,7 +13,7 @@ use tokio::{
 };
 
 use crate::{
-    BroadcastCounters, BroadcastError, Dissemination, Gossip, RumorId,
+    BroadcastCounters, BroadcastError, Dissemination, Gossip, Input, RumorId, Time,
     driver::{
         Command, Driver, hold::Hold, now, publish_queue::PublishQueue,
         rumor_channel::RumorReceiver, topic_hub::TopicHub,
@@ -89,6 +91,13 @@ impl Driver {
         reply.send(result).ok();
     }
 
+    /// Handles a message of the tree. The chores of membership wait for its own messages and timers.
+    pub(super) fn receive_broadcast(&mut self, from: NodeId, bytes: Bytes, rng: &mut StdRng) {
+        let now = now(&self.clock);
+        self.swim.handle(now, Input::Received { from, bytes }, rng);
+        self.handle_broadcast_outputs(now);
+    }
+
     /// Sends the topic messages of the program, unless they are held. Returns until when they are.
     pub(super) async fn send_topics(&mut self) -> Option<Instant> {
         if self.broadcasts.is_uplink_full {
@@ -131,17 +140,18 @@ impl Driver {
         let now = now(&self.clock);
         if let Some(zone) = zone {
             self.swim.as_dyn().set_zone(now, zone.as_deref());
+            self.handle_outputs(now);
         }
         // The queue is closed before a leave begins, so an error means that another process has the key.
         self.swim.as_dyn().publish(now, entries).ok();
-        self.handle_outputs(now);
+        self.handle_broadcast_outputs(now);
         true
     }
 
     /// Hands topic messages to their subscribers.
-    pub(super) fn deliver_topics(&mut self) {
+    pub(super) fn deliver_topics(&mut self, now: Time) {
         while let Some(delivery) = self.swim.poll_topics() {
-            self.broadcasts.hub.deliver(delivery);
+            self.broadcasts.hub.deliver(delivery, now);
         }
         self.broadcasts.hub.set_awaits_watermarks(self.swim.awaits_watermarks());
         *self.broadcasts.hub.counters.lock() = self.swim.broadcast_counters();

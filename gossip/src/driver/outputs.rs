@@ -21,8 +21,31 @@ use crate::{
     swim::message::{is_check, is_crash_alert},
 };
 
+/// What the outputs of one turn say of the members.
+struct Changes {
+    changed: BTreeSet<NodeId>,
+    events: Vec<Event>,
+}
+
 impl Driver {
+    /// Carries out the outputs, and publishes all that may have changed.
     pub(super) fn handle_outputs(&mut self, now: Time) {
+        let changes = self.carry_out(now);
+        self.publish_members(changes, now);
+        self.publish_counters();
+    }
+
+    /// Carries out the outputs of a broadcast that was sent or received, which changes no member.
+    pub(super) fn handle_broadcast_outputs(&mut self, now: Time) {
+        let Changes { changed, events } = self.carry_out(now);
+        debug_assert!(
+            changed.is_empty() && events.is_empty(),
+            "invariant: broadcasts change no member"
+        );
+        self.publish_counters();
+    }
+
+    fn carry_out(&mut self, now: Time) -> Changes {
         let mut changed = BTreeSet::new();
         let mut events = Vec::new();
         while let Some(output) = self.swim.poll() {
@@ -59,7 +82,11 @@ impl Driver {
                 }
             }
         }
-        self.deliver_topics();
+        self.deliver_topics(now);
+        Changes { changed, events }
+    }
+
+    fn publish_members(&mut self, Changes { changed, events }: Changes, now: Time) {
         // In this order, a degraded member that returns or fails is never shown as ready.
         self.add_degraded(&changed);
         self.member_list.update(&self.swim, &changed, now);
@@ -80,6 +107,9 @@ impl Driver {
             let incidents = self.swim.incidents();
             mem::replace(published, incidents) != incidents
         });
+    }
+
+    fn publish_counters(&self) {
         self.counters_sender.send_if_modified(|published| {
             let counters = self.swim.counters();
             mem::replace(published, counters) != counters

@@ -164,7 +164,7 @@ impl RumorReceiver {
         poll_fn(|context| self.poll_recv(context)).await
     }
 
-    pub(super) fn poll_recv(&mut self, context: &Context<'_>) -> Poll<Option<RumorEvent>> {
+    fn poll_recv(&mut self, context: &Context<'_>) -> Poll<Option<RumorEvent>> {
         let mut state = self.channel.lock();
         let event = state.take(self.id);
         if event.is_some() || state.is_closed {

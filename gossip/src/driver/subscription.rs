@@ -6,25 +6,33 @@ use std::{
     fmt,
     future::poll_fn,
     sync::{Arc, atomic::Ordering::Relaxed},
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    Gap, RumorEvent, RumorReceiver, broadcast::topics::gap_reason::GapReason,
-    driver::topic_hub::TopicHub,
+    broadcast::topics::gap_reason::GapReason,
+    driver::{
+        subscriber_queue::{Item, MAX_QUEUED, Messages, SubscriberQueue},
+        topic_hub::TopicHub,
+    },
 };
 
 /// Receives the messages of a [`Topic`](crate::Topic).
 ///
-/// Up to 16,384 messages or 16 MiB of them are kept for it. A subscriber that is further behind misses
-/// the oldest and gets a gap; it holds up neither publishers nor other subscribers.
+/// Up to 16,384 messages or 16 MiB of them are kept for it, and up to 256 MiB of those of the last two
+/// seconds. A subscriber that is further behind misses the oldest and gets a gap; it holds up neither
+/// publishers nor other subscribers.
 ///
 /// With the feature `stream`, it is a `Stream` of the events.
 pub struct Subscription<T = Bytes> {
-    receiver: RumorReceiver,
+    queue: Arc<SubscriberQueue>,
+    /// The rest of the batch that was taken last.
+    taken: Option<Messages>,
+    /// The messages that were taken since the subscriber has last waited.
+    taken_in_a_row: u64,
     hub: Arc<TopicHub>,
     /// Its second argument is `max_depth`.
     decode: fn(Bytes, u16) -> Option<T>,
@@ -87,66 +95,72 @@ impl TopicGap {
     pub const UNKNOWN_COUNT: u64 = u32::MAX as u64;
 }
 
-/// Stands for any origin in an [`uncertain_gap`].
-const ANY_ORIGIN: NodeId = NodeId([0; 32]);
-
-/// Encodes an uncertain gap for the channel, which has the events of rumors. No message has the number 0.
-pub(super) fn uncertain_gap(origin: Option<NodeId>) -> Gap {
-    Gap { origin: origin.unwrap_or(ANY_ORIGIN), epoch: 0, from: 0, to: 0 }
-}
-
-/// Returns the origin of a gap in the channel and the number of its messages, as far as they are known.
-pub(super) fn origin_and_count(gap: Gap) -> (Option<NodeId>, Option<u64>) {
-    let origin = Some(gap.origin).filter(|origin| *origin != ANY_ORIGIN);
-    (origin, (gap.from > 0).then(|| gap.to - gap.from + 1))
-}
-
 impl<T> Subscription<T> {
     pub(super) fn new(
-        receiver: RumorReceiver,
+        queue: Arc<SubscriberQueue>,
         hub: Arc<TopicHub>,
         decode: fn(Bytes, u16) -> Option<T>,
         max_depth: u16,
     ) -> Self {
-        Self { receiver, hub, decode, max_depth }
+        Self { queue, taken: None, taken_in_a_row: 0, hub, decode, max_depth }
     }
 
     /// Receives the next event. Returns `None` once membership has ended and all events were taken.
     ///
-    /// Cancel-safe: an event leaves the queue in the poll that returns it.
+    /// Cancel-safe: an event leaves the subscription in the poll that returns it.
     pub async fn recv(&mut self) -> Option<TopicEvent<T>> {
         poll_fn(|context| self.poll_recv(context)).await
     }
 
     fn poll_recv(&mut self, context: &Context<'_>) -> Poll<Option<TopicEvent<T>>> {
-        self.receiver.poll_recv(context).map(|event| event.map(|event| self.convert(event)))
+        loop {
+            if let Some(messages) = &mut self.taken
+                && let Some(payload) = messages.take()
+            {
+                let origin = messages.origin;
+                return Poll::Ready(Some(self.decode(origin, payload)));
+            }
+            self.taken = None;
+            let in_a_row = std::mem::take(&mut self.taken_in_a_row);
+            if in_a_row > MAX_QUEUED {
+                // The driver may need this thread to answer probes.
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            match ready!(self.queue.poll_take(context)) {
+                Some(Item::Messages(messages)) => {
+                    self.taken_in_a_row = in_a_row + messages.count;
+                    self.taken = Some(messages);
+                }
+                Some(Item::Gap(gap)) => return Poll::Ready(Some(self.report(gap))),
+                None => return Poll::Ready(None),
+            }
+        }
     }
 
-    fn convert(&self, event: RumorEvent) -> TopicEvent<T> {
-        let (cause, origin, count) = match event {
-            RumorEvent::Rumor(rumor) => match (self.decode)(rumor.bytes, self.max_depth) {
-                Some(value) => {
-                    return TopicEvent::Message(TopicMessage { origin: rumor.origin, value });
-                }
-                None => (GapCause::Undecodable, Some(rumor.origin), 1),
-            },
-            RumorEvent::Gap(gap) => match origin_and_count(gap) {
-                (origin, Some(count)) => (GapCause::Lost, origin, count),
-                (origin, None) => (GapCause::Uncertain, origin, TopicGap::UNKNOWN_COUNT),
-            },
-            RumorEvent::Missed(count) => (GapCause::Slow, None, count),
-        };
-        let own_reason = match cause {
+    fn decode(&self, origin: NodeId, payload: Bytes) -> TopicEvent<T> {
+        match (self.decode)(payload, self.max_depth) {
+            Some(value) => TopicEvent::Message(TopicMessage { origin, value }),
+            None => self.report(TopicGap {
+                cause: GapCause::Undecodable,
+                origin: Some(origin),
+                count: 1,
+            }),
+        }
+    }
+
+    fn report(&self, gap: TopicGap) -> TopicEvent<T> {
+        let own_reason = match gap.cause {
             GapCause::Slow => Some(GapReason::Slow),
             GapCause::Undecodable => Some(GapReason::Undecodable),
             // The hub has recorded these once, for all subscribers.
             GapCause::Lost | GapCause::Uncertain => None,
         };
         if let Some(reason) = own_reason {
-            self.hub.missed.fetch_add(count, Relaxed);
-            self.hub.gaps.record(reason, origin, Some(count));
+            self.hub.missed.fetch_add(gap.count, Relaxed);
+            self.hub.gaps.record(reason, gap.origin, Some(gap.count));
         }
-        TopicEvent::Gap(TopicGap { cause, origin, count })
+        TopicEvent::Gap(gap)
     }
 }
 

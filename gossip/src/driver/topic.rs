@@ -137,8 +137,8 @@ impl Topic {
         decode: fn(Bytes, u16) -> Option<T>,
         max_depth: u16,
     ) -> Subscription<T> {
-        let receiver = self.hub.subscribe(self.name.clone());
-        Subscription::new(receiver, Arc::clone(&self.hub), decode, max_depth)
+        let queue = self.hub.subscribe(self.name.clone());
+        Subscription::new(queue, Arc::clone(&self.hub), decode, max_depth)
     }
 }
 

@@ -3,12 +3,13 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{
             AtomicBool, AtomicU64,
             Ordering::{Relaxed, SeqCst},
         },
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -16,14 +17,14 @@ use rumormill_transport_api::sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::{
-    BroadcastCounters, RumorEvent, RumorReceiver,
+    BroadcastCounters, GapCause, Time, TopicGap,
     broadcast::topics::{Delivery, gap_reason::GapReason},
     driver::{
         gap_log::GapLog,
         publish_queue::PublishQueue,
-        rumor_channel::RumorSender,
-        subscription::{origin_and_count, uncertain_gap},
+        subscriber_queue::{Item, Messages, SubscriberQueue},
     },
+    signed::batch::{Batch, topic_entries},
 };
 
 /// The topics of a node.
@@ -51,10 +52,14 @@ pub(super) struct TopicHub {
 
 #[derive(Debug, Default)]
 struct Subscribers {
-    /// A channel for each topic that this program has subscribed to. Other topics need no memory.
-    channels: BTreeMap<Bytes, RumorSender>,
+    /// The subscribers of each topic that this program has subscribed to. Other topics need no memory.
+    queues: BTreeMap<Bytes, Vec<Weak<SubscriberQueue>>>,
+    next_trim: Time,
     is_closed: bool,
 }
+
+/// How often the queues of subscribers are trimmed, besides when they grow.
+const TRIM_INTERVAL: Duration = Duration::from_secs(1);
 
 impl TopicHub {
     pub(super) fn new(queue: PublishQueue) -> Self {
@@ -73,37 +78,29 @@ impl TopicHub {
         }
     }
 
-    pub(super) fn subscribe(&self, topic: Bytes) -> RumorReceiver {
+    pub(super) fn subscribe(&self, topic: Bytes) -> Arc<SubscriberQueue> {
+        let queue = Arc::<SubscriberQueue>::default();
         let mut subscribers = self.subscribers.lock();
         if subscribers.is_closed {
-            return RumorReceiver::new(&RumorSender(Arc::default()).0);
+            queue.close();
+        } else {
+            subscribers.remove_dropped();
+            subscribers.queues.entry(topic).or_default().push(Arc::downgrade(&queue));
         }
-        subscribers.channels.retain(|_, sender| Arc::strong_count(&sender.0) > 1);
-        let sender =
-            subscribers.channels.entry(topic).or_insert_with(|| RumorSender(Arc::default()));
-        RumorReceiver::new(&sender.0)
+        queue
     }
 
-    pub(super) fn deliver(&self, delivery: Delivery) {
+    pub(super) fn deliver(&self, delivery: Delivery, now: Time) {
         let subscribers = self.subscribers.lock();
-        let (gap, reason) = match delivery {
-            Delivery::Batch { .. } if subscribers.channels.is_empty() => return,
-            Delivery::Batch { batch, after } => {
-                for (topic, rumor) in batch.entries().filter(|(_, rumor)| rumor.number > after) {
-                    if let Some(sender) = subscribers.channels.get(&topic) {
-                        // A copy, or a short message in a slow queue would keep its whole batch.
-                        sender.send(RumorEvent::Rumor(rumor.detached()));
-                    }
-                }
-                return;
-            }
-            Delivery::Gap(gap, reason) => (gap, reason),
-            Delivery::Uncertain(origin, reason) => (uncertain_gap(origin), reason),
+        let (origin, missed, reason) = match delivery {
+            Delivery::Batch { batch, after } => return subscribers.deliver(&batch, after, now),
+            Delivery::Gap(gap, reason) => (Some(gap.origin), Some(gap.to - gap.from + 1), reason),
+            Delivery::Uncertain(origin, reason) => (origin, None, reason),
             Delivery::Skipped if self.is_promised.load(Relaxed) => {
-                (uncertain_gap(None), GapReason::LateJoin)
+                (None, None, GapReason::LateJoin)
             }
             Delivery::SkippedStart(origin) if self.was_promised_early.load(Relaxed) => {
-                (uncertain_gap(Some(origin)), GapReason::LateStart)
+                (Some(origin), None, GapReason::LateStart)
             }
             Delivery::Skipped | Delivery::SkippedStart(_) => return,
             Delivery::Joined => {
@@ -111,12 +108,23 @@ impl TopicHub {
             }
         };
         // A node that only forwards has missed nothing that its program wants.
-        if subscribers.channels.values().any(|sender| Arc::strong_count(&sender.0) > 1) {
-            let (origin, missed) = origin_and_count(gap);
+        if subscribers.all().next().is_some() {
             self.gaps.record(reason, origin, missed);
         }
+        let cause = if missed.is_some() { GapCause::Lost } else { GapCause::Uncertain };
+        let gap = TopicGap { cause, origin, count: missed.unwrap_or(TopicGap::UNKNOWN_COUNT) };
         // The topics of lost messages are not known.
-        subscribers.channels.values().for_each(|sender| sender.send(RumorEvent::Gap(gap)));
+        subscribers.all().for_each(|queue| queue.push(Item::Gap(gap), now));
+    }
+
+    /// Frees what subscribers have not taken of a burst, if that is due.
+    pub(super) fn trim(&self, now: Time) {
+        let mut subscribers = self.subscribers.lock();
+        if now >= subscribers.next_trim {
+            subscribers.next_trim = now + TRIM_INTERVAL;
+            subscribers.remove_dropped();
+            subscribers.all().for_each(|queue| queue.trim(now));
+        }
     }
 
     /// Only the driver calls it, after each publish among other things.
@@ -141,7 +149,9 @@ impl TopicHub {
     /// Ends all subscriptions, those to come included.
     pub(super) fn close(&self) {
         self.queue.close();
-        *self.subscribers.lock() = Subscribers { channels: BTreeMap::new(), is_closed: true };
+        let closed = Subscribers { is_closed: true, ..Subscribers::default() };
+        let subscribers = std::mem::replace(&mut *self.subscribers.lock(), closed);
+        subscribers.all().for_each(|queue| queue.close());
         self.set_awaits_watermarks(false);
     }
 
@@ -151,6 +161,52 @@ impl TopicHub {
             topic_published: self.queue.accepted(),
             topic_missed: self.missed.load(Relaxed),
             ..counters
+        }
+    }
+}
+
+impl Subscribers {
+    fn all(&self) -> impl Iterator<Item = Arc<SubscriberQueue>> {
+        self.queues.values().flatten().filter_map(Weak::upgrade)
+    }
+
+    fn remove_dropped(&mut self) {
+        self.queues.retain(|_, queues| {
+            queues.retain(|queue| queue.strong_count() > 0);
+            !queues.is_empty()
+        });
+    }
+
+    /// Hands out the messages of a batch with numbers above `after`.
+    fn deliver(&self, batch: &Batch, after: u64, now: Time) {
+        let body = batch.body_after(after);
+        let Some(first) = topic_entries(body).next().filter(|_| !self.queues.is_empty()) else {
+            return;
+        };
+        let origin = batch.id.origin;
+        if topic_entries(body).all(|entry| entry.topic == first.topic) {
+            let count = batch.last - after.max(batch.id.first - 1);
+            let entries = batch.whole.slice_ref(body);
+            let messages = Messages { origin, entries, count, buffer_len: batch.whole.len() };
+            return self.push(first.topic, &messages, now);
+        }
+        // Each topic gets a copy, or the messages of the others would count against its subscribers' limit.
+        let mut topics = BTreeMap::<&[u8], (Vec<u8>, u64)>::new();
+        for entry in topic_entries(body).filter(|entry| self.queues.contains_key(entry.topic)) {
+            let (entries, count) = topics.entry(entry.topic).or_default();
+            entries.extend_from_slice(entry.whole);
+            *count += 1;
+        }
+        for (topic, (entries, count)) in topics {
+            let buffer_len = entries.len();
+            let entries = entries.into_boxed_slice().into();
+            self.push(topic, &Messages { origin, entries, count, buffer_len }, now);
+        }
+    }
+
+    fn push(&self, topic: &[u8], messages: &Messages, now: Time) {
+        for queue in self.queues.get(topic).into_iter().flatten().filter_map(Weak::upgrade) {
+            queue.push(Item::Messages(messages.clone()), now);
         }
     }
 }

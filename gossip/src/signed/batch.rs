@@ -74,6 +74,14 @@ pub struct Entry {
     pub(crate) payload: Bytes,
 }
 
+/// A topic message as it is encoded in a batch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RawEntry<'a> {
+    pub(crate) topic: &'a [u8],
+    pub(crate) payload: &'a [u8],
+    pub(crate) whole: &'a [u8],
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum Kind {
@@ -154,6 +162,14 @@ impl Batch {
         })
     }
 
+    /// Its encoded topic messages with numbers above `after`.
+    pub(crate) fn body_after(&self, after: u64) -> &[u8] {
+        let body = body(&self.whole);
+        let skipped = after.saturating_sub(self.id.first - 1).min(self.count());
+        let entries = topic_entries(body).take(skipped as usize);
+        &body[entries.map(|entry| entry.whole.len()).sum()..]
+    }
+
     fn kind(&self) -> Kind {
         let kind = self.whole.first().and_then(|byte| Kind::read(*byte).ok());
         kind.expect("invariant: a batch was signed here, or decoded")
@@ -219,6 +235,15 @@ impl Kind {
         let mut kinds = [Self::Single, Self::Rumors, Self::Topics].into_iter();
         kinds.find(|kind| *kind as u8 == byte).ok_or(Malformed::Unknown)
     }
+}
+
+/// Reads the encoded topic messages of a batch that was accepted.
+pub(crate) fn topic_entries(mut rest: &[u8]) -> impl Iterator<Item = RawEntry<'_>> {
+    std::iter::from_fn(move || {
+        let start = rest;
+        let (topic, payload) = read_entry(Kind::Topics, &mut rest).ok()?;
+        Some(RawEntry { topic, payload, whole: &start[..start.len() - rest.len()] })
+    })
 }
 
 /// Returns the payload of an encoded batch whose only entry is a topic message without a topic.

@@ -170,11 +170,6 @@ impl Rumor {
         Self { origin, epoch, number, whole: bytes.clone(), bytes }
     }
 
-    /// Returns a copy that shares no memory with its batch.
-    pub(crate) fn detached(&self) -> Self {
-        Self::unsigned(self.id(), Bytes::copy_from_slice(&self.bytes))
-    }
-
     pub(super) fn new(RumorId { origin, epoch, number }: RumorId, whole: Bytes) -> Self {
         let end = whole.len().saturating_sub(SIGNATURE_LEN).max(HEAD);
         Self { origin, epoch, number, bytes: whole.slice(HEAD..end), whole }
