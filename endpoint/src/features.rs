@@ -70,6 +70,8 @@ impl Features {
     pub const WINDOWS: Self = Self(1 << 15);
     /// A call may ask not to be queued, and its handler may reply that it is unavailable.
     pub const BALANCING: Self = Self(1 << 16);
+    /// The member accepts topic messages at the default quota of version 0.5.
+    pub const HIGH_QUOTA: Self = Self(1 << 17);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT);
     const KNOWN: Self = {
@@ -147,6 +149,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::LARGE_STATE, "large-state"),
     (Features::WINDOWS, "windows"),
     (Features::BALANCING, "balancing"),
+    (Features::HIGH_QUOTA, "high-quota"),
 ];
 
 #[cfg(test)]

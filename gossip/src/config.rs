@@ -77,8 +77,14 @@ pub struct Config {
 /// The configuration of rumors. All nodes of a cluster should have the same values.
 ///
 /// The quota (`per_second`, `burst` and `bytes_per_second`) applies to rumors, and once more to the
-/// messages of all topics. While a live member lacks the tree, rumors are gossiped, and each of these
-/// values that has its default counts as that of version 0.2: 100, 200 and 1 MiB.
+/// messages of all topics. Each of these values that has its default may count as less:
+///
+/// | | the defaults count as |
+/// |---|---|
+/// | topics | 120,000, 120,000 and 48 MiB |
+/// | topics, while there is no other member, or one is older than 0.5 or has lowered its quota | 5,000, 5,000 and 4 MiB |
+/// | rumors | 5,000, 5,000 and 4 MiB |
+/// | rumors, while a member of 0.1 or 0.2 is alive | 100, 200 and 1 MiB |
 #[derive(Clone, Debug, PartialEq)]
 pub struct Dissemination {
     /// Bytes of a rumor that is pushed whole with member updates, at most, if a packet has room for
@@ -100,7 +106,8 @@ pub struct Dissemination {
     /// How long a rumor is kept for members that have not received it.
     pub kept: Duration,
     /// Bytes of kept rumors, including overhead, at most; beyond it, the oldest are dropped and
-    /// counted.
+    /// counted. Unless it is below its default, topics may take up to 256 MiB for a few seconds: an origin
+    /// keeps its own messages for 10 s, and a member holds those that follow missing ones.
     pub kept_bytes: usize,
     /// How often a node sends a digest of its rumors to a random member, so that losses are found.
     /// It does so only while it keeps rumors; `None` for never.
@@ -109,6 +116,22 @@ pub struct Dissemination {
     pub pull_timeout: Duration,
 }
 
+/// The default quota of some versions.
+#[derive(Clone, Copy)]
+struct DefaultQuota {
+    per_second: usize,
+    burst: usize,
+    bytes_per_second: usize,
+}
+
+const HIGH_QUOTA: DefaultQuota =
+    DefaultQuota { per_second: 120_000, burst: 120_000, bytes_per_second: 48 << 20 };
+/// That of 0.3 and 0.4.
+const LOW_QUOTA: DefaultQuota =
+    DefaultQuota { per_second: 5000, burst: 5000, bytes_per_second: 4 << 20 };
+/// That of 0.1 and 0.2.
+const GOSSIP_QUOTA: DefaultQuota =
+    DefaultQuota { per_second: 100, burst: 200, bytes_per_second: 1 << 20 };
 /// The bytes of topic messages that an outage of a few seconds leaves behind at the default quota.
 pub(crate) const MAX_BACKLOG_BYTES: usize = 256 << 20;
 
@@ -131,15 +154,44 @@ impl Dissemination {
         self.kept
     }
 
+    /// Whether this node accepts what an origin with the default quota publishes.
+    pub(crate) fn has_high_quota(&self) -> bool {
+        self.per_second >= HIGH_QUOTA.per_second
+            && self.burst >= HIGH_QUOTA.burst
+            && self.bytes_per_second >= HIGH_QUOTA.bytes_per_second
+    }
+
+    /// Returns the configuration for rumors, and for topics while a member lacks the feature `HIGH_QUOTA`.
+    pub(crate) fn with_low_quota(&self) -> Self {
+        self.lowered(HIGH_QUOTA, LOW_QUOTA)
+    }
+
     /// Returns the configuration for rumors that are gossiped.
     pub(crate) fn without_tree(&self) -> Self {
-        let default = Self::default();
-        let lowered = |value, default, released| if value == default { released } else { value };
+        self.with_low_quota().lowered(LOW_QUOTA, GOSSIP_QUOTA)
+    }
+
+    fn lowered(&self, from: DefaultQuota, to: DefaultQuota) -> Self {
+        let lowered = |value, from, to| if value == from { to } else { value };
         Self {
-            per_second: lowered(self.per_second, default.per_second, 100),
-            burst: lowered(self.burst, default.burst, 200),
-            bytes_per_second: lowered(self.bytes_per_second, default.bytes_per_second, 1 << 20),
+            per_second: lowered(self.per_second, from.per_second, to.per_second),
+            burst: lowered(self.burst, from.burst, to.burst),
+            bytes_per_second: lowered(
+                self.bytes_per_second,
+                from.bytes_per_second,
+                to.bytes_per_second,
+            ),
             ..self.clone()
+        }
+    }
+
+    /// Bytes of topic messages that are kept for a few seconds, at most: by their origin for repair, and by a
+    /// member behind missing ones. A node that has lowered `kept_bytes` wants to save memory.
+    pub(crate) fn max_backlog(&self) -> usize {
+        if self.kept_bytes < Self::default().kept_bytes {
+            self.kept_bytes
+        } else {
+            self.kept_bytes.max(MAX_BACKLOG_BYTES)
         }
     }
 
@@ -155,9 +207,9 @@ impl Default for Dissemination {
         Self {
             small: 512,
             longest: MAX_RUMOR,
-            per_second: 5000,
-            burst: 5000,
-            bytes_per_second: 4 << 20,
+            per_second: HIGH_QUOTA.per_second,
+            burst: HIGH_QUOTA.burst,
+            bytes_per_second: HIGH_QUOTA.bytes_per_second,
             kept: Duration::from_secs(120),
             kept_bytes: 16 << 20,
             repair_interval: Some(Duration::from_secs(1)),

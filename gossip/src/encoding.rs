@@ -81,6 +81,16 @@ pub fn unpack_features(addresses: &[Bytes]) -> Features {
     entry.map_or(Features::NONE, Features::from_bytes)
 }
 
+/// Removes features from the addresses of a record that has no zone yet.
+pub(crate) fn remove_features(addresses: &mut [Bytes], removed: Features) {
+    for entry in addresses {
+        let features = unpack_features(std::slice::from_ref(entry));
+        if features.contains(removed) {
+            *entry = pack_features(features.difference(removed));
+        }
+    }
+}
+
 /// Adds a zone to the entry with the features, behind the eight bytes that those can take.
 pub(crate) fn pack_zone(addresses: &mut [Bytes], zone: Zone) {
     let entry = addresses.iter_mut().find(|address| address.starts_with(&FEATURES));

@@ -32,12 +32,14 @@ use std::{
 
 use bytes::Bytes;
 use rand::{Rng, RngExt};
+use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{rumors::RumorState, tree::Tree},
     config::Config,
     counters::Counters,
+    encoding::remove_features,
     signed::{
         record::{Profile, ProfileError, Record, RecordHeader, RecordState, Version},
         signer::{ClusterSigner, Signer},
@@ -157,13 +159,14 @@ impl<S: Signer> Swim<S> {
         rng: &mut impl Rng,
     ) -> Result<Self, ProfileError> {
         start.profile.check()?;
+        let profile = with_quota(start.profile, &config);
         let signer = ClusterSigner::new(signer, &start.cluster);
         signer.check()?;
         let version = Version { epoch: start.epoch, n: 1 };
         let session = start.session;
         let issued = signer.unix_seconds(now);
         let header = RecordHeader { session, version, state: RecordState::Alive, issued };
-        let own = Record::sign(header, start.profile.clone(), &signer);
+        let own = Record::sign(header, profile.clone(), &signer);
         let mut swim = Self {
             table: MemberTable::new(&config),
             member_queue: BroadcastQueue::new(config.members_max.saturating_mul(2).max(64)),
@@ -194,7 +197,7 @@ impl<S: Signer> Swim<S> {
             is_over: false,
             config,
             signer,
-            profile: start.profile,
+            profile,
             own,
             metadata: MetadataStore::default(),
         };
@@ -403,7 +406,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     fn set_profile(&mut self, profile: Profile, now: Time) {
         if self.own.state == RecordState::Alive && profile.check().is_ok() {
             let name = profile.name.clone();
-            self.profile = profile;
+            self.profile = with_quota(profile, &self.config);
             self.reissue(RecordState::Alive, now);
             self.check_name(&name, self.node());
         }
@@ -428,6 +431,15 @@ impl<S: Signer + ?Sized> Swim<S> {
     fn queue_own_record(&mut self) {
         self.member_queue.put_record(self.own.node, encode_record(&self.own));
     }
+}
+
+/// Returns the profile for a node's records. Origins would overrun one that has lowered its quota, so its records
+/// lack the feature.
+fn with_quota(mut profile: Profile, config: &Config) -> Profile {
+    if !config.rumors.has_high_quota() {
+        remove_features(&mut profile.addresses, Features::HIGH_QUOTA);
+    }
+    profile
 }
 
 impl Timers {

@@ -4,7 +4,7 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{
-    Admission, Codec, Node, RumorEvent, TopicEvent,
+    Admission, Codec, Node, NodeBuilder, RumorEvent, TopicEvent,
     gossip::{GapCause, Subscription, TopicError, TopicGap},
     testing::{Cluster, Link},
 };
@@ -66,7 +66,11 @@ async fn a_message_reaches_the_subscribers_of_its_topic_and_no_others() {
 #[tokio::test(start_paused = true)]
 async fn publishing_waits_for_the_quota_and_a_slow_subscriber_holds_up_no_other() {
     const COUNT: u32 = 20_000;
-    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    let (mut cluster, [alice]) = start(["alice"]).await;
+    // Alice has the default quota, and must not overrun a member that has kept the value of 0.4.
+    let lowered = |node: NodeBuilder| node.set("gossip.rumors.per_second", "5000");
+    let bob = cluster.start_with("bob", lowered).await.unwrap();
+    cluster.converged().await;
     let topic = |node: &Node| node.topic("numbers").unwrap().typed::<u32>();
     let (mut fast, mut slow, begin) =
         (topic(&bob).subscribe(), topic(&bob).subscribe(), Instant::now());
@@ -86,6 +90,29 @@ async fn publishing_waits_for_the_quota_and_a_slow_subscriber_holds_up_no_other(
     assert_eq!((gap.cause, gap.count), (GapCause::Slow, u64::from(COUNT) - 16_384));
     assert_eq!(value(&mut slow).await, COUNT - 16_384);
     assert_eq!(gap_reasons(&bob), [r#"{reason="slow"} 1"#]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_within_the_default_quota_reaches_a_subscriber_that_pauses_for_a_second() {
+    const COUNT: u32 = 30_000;
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    let topic = |node: &Node, name| node.topic(name).unwrap().typed::<u32>();
+    let mut subscriptions = ["all", "rare"].map(|name| topic(&bob, name).subscribe());
+    let [all, rare] = ["all", "rare"].map(|name| topic(&alice, name));
+    let begin = Instant::now();
+    for number in 0..COUNT {
+        all.publish(&number).await.unwrap();
+        if number % 3000 == 0 {
+            rare.publish(&number).await.unwrap();
+        }
+    }
+    assert!(begin.elapsed() < Duration::from_millis(250), "{:?}", begin.elapsed());
+    sleep_until(Instant::now() + Duration::from_secs(1)).await;
+    for (subscription, step) in subscriptions.iter_mut().zip([1, 3000]) {
+        for number in (0..COUNT).step_by(step) {
+            assert_eq!(value(subscription).await, number);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

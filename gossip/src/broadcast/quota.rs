@@ -18,8 +18,12 @@ use crate::{
 pub(crate) struct Quota {
     rumors: Rate,
     bytes: Rate,
-    /// Signatures, so that an origin cannot make members verify each message of its quota singly.
+    /// Short batches, so that an origin cannot make members handle each message of its quota singly.
     batches: Rate,
+    /// Those of them that are verified.
+    signatures: Rate,
+    /// The length from which a batch is not short. The bytes bound the number of those.
+    min_long_batch: usize,
 }
 
 /// How much of a quota is used.
@@ -28,6 +32,9 @@ pub(crate) struct QuotaUsage {
     rumors: RateUsage<Time>,
     bytes: RateUsage<Time>,
     batches: RateUsage<Time>,
+    signatures: RateUsage<Time>,
+    /// Whether the last batch was long. Between two long messages, an origin has to sign a short batch.
+    was_long: bool,
 }
 
 impl Quota {
@@ -39,16 +46,23 @@ impl Quota {
         // Otherwise the longest rumor would never pass.
         let burst = bytes.max((config.longest.min(MAX_RUMOR) + RUMOR_OVERHEAD) as u64);
         let rumors = Rate::per_second(per_second, scaled(config.burst));
-        // Those of an idle origin, those that are signed singly for older members, and full ones.
-        let batches = [
+        let low = config.with_low_quota();
+        let min_long_batch = config.max_batch().div_ceil(2);
+        // Those of an idle origin, those that are signed singly for older members, and those that are cut short.
+        let signatures = [
             BATCHES_PER_SECOND * times,
             scaled(config.without_tree().per_second),
-            bytes / (config.max_batch() as u64).div_ceil(2),
-            per_second / MAX_ENTRIES as u64,
+            scaled(low.bytes_per_second) / min_long_batch as u64,
+            scaled(low.per_second) / MAX_ENTRIES as u64,
         ];
-        let batches = batches.into_iter().fold(0, u64::saturating_add);
-        let batches = Rate::per_second(batches, batches);
-        Self { rumors, bytes: Rate::per_second(bytes, burst), batches }
+        let signatures = signatures.into_iter().fold(0, u64::saturating_add);
+        Self {
+            rumors,
+            bytes: Rate::per_second(bytes, burst),
+            batches: Rate::per_second(scaled(low.per_second), scaled(low.burst)),
+            signatures: Rate::per_second(signatures, signatures),
+            min_long_batch,
+        }
     }
 }
 
@@ -82,14 +96,22 @@ impl QuotaUsage {
     /// Whether no batch passes now. One that passes may exceed the burst, and later ones pay for that.
     pub(crate) fn is_exceeded(self, proof: Proof, quota: Quota, now: Time) -> bool {
         !self.wait(0, quota, now).is_zero()
-            || (proof == Proof::Signature && !self.batches.wait(1, quota.batches, now).is_zero())
+            || !self.batches.wait(1, quota.batches, now).is_zero()
+            || (proof == Proof::Signature
+                && !self.signatures.wait(1, quota.signatures, now).is_zero())
     }
 
     pub(crate) fn take_batch(&mut self, batch: &Batch, quota: Quota, now: Time) {
         self.rumors.take(batch.count(), quota.rumors, now);
         self.bytes.take(batch.whole.len() as u64, quota.bytes, now);
+        let is_long =
+            batch.whole.len() >= quota.min_long_batch || batch.count() == MAX_ENTRIES as u64;
+        if std::mem::replace(&mut self.was_long, is_long) || is_long {
+            return;
+        }
+        self.batches.take(1, quota.batches, now);
         if batch.proof == Proof::Signature {
-            self.batches.take(1, quota.batches, now);
+            self.signatures.take(1, quota.signatures, now);
         }
     }
 }

@@ -110,6 +110,8 @@ impl RumorState {
         origins_max: usize,
         now: Time,
     ) -> Self {
+        // At a higher rate, the delivery window of an origin would cover less than a second.
+        let config = &config.with_low_quota();
         Self {
             own: LocalOrigin {
                 node,

@@ -47,6 +47,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Topics {
     config: Dissemination,
+    /// The quota of every other origin: twice what it may publish, since batches arrive in bursts.
+    quota: Quota,
     timeouts: Timeouts,
     own: NodeId,
     /// The state of each origin. This node is one, since its subscribers get its own messages.
@@ -128,6 +130,7 @@ impl Topics {
         let origins_max = config.members_max.saturating_add(1);
         Self {
             config: config.rumors.clone(),
+            quota: Quota::new(&config.rumors, 2),
             timeouts: Timeouts { inquiry: pull_timeout, gap, silence: kept },
             own,
             origins: BTreeMap::new(),
@@ -139,7 +142,7 @@ impl Topics {
             reunited_until: Time::default(),
             last: (epoch, 0),
             baseline: Baseline::new(origins_max),
-            sink: Sink::new(kept_bytes),
+            sink: Sink::new(config.rumors.max_backlog(), kept_bytes),
         }
     }
 
@@ -192,7 +195,8 @@ impl Topics {
         let origin = origins.entry(node).or_insert_with(|| Origin::new(node, now));
         let result = change(self, origin);
         origin.advance(now, &mut self.sink);
-        while self.sink.held_bytes > self.sink.max_bytes && origin.force(now, &mut self.sink) {}
+        while self.sink.held_bytes > self.sink.max_held_bytes && origin.force(now, &mut self.sink) {
+        }
         let is_empty = origin.starts.is_empty();
         let due = origin.next_due(self.timeouts).filter(|_| !is_empty);
         let earlier = std::mem::replace(&mut origin.due, due);
@@ -212,8 +216,9 @@ impl Topics {
 
     /// Checks what holds after each change of an origin.
     fn assert_invariants(&self, changed: NodeId) {
-        let Sink { held_bytes, last_bytes, max_bytes, .. } = self.sink;
-        assert!(held_bytes.max(last_bytes) <= max_bytes, "invariant: batches are bounded");
+        let Sink { held_bytes, max_held_bytes, last_bytes, max_last_bytes, .. } = self.sink;
+        assert!(held_bytes <= max_held_bytes, "invariant: held batches are bounded");
+        assert!(last_bytes <= max_last_bytes, "invariant: last batches are bounded");
         assert!(self.origins.len() <= self.origins_max.max(2), "invariant: origins are bounded");
         assert!(self.due.len() <= self.origins.len(), "invariant: an origin has one timer");
         if let Some(origin) = self.origins.get(&changed) {
@@ -320,10 +325,9 @@ impl Topics {
             Some(start) => start.wants(id.first, last),
             None => self.is_owed(id.origin, id.epoch, current_epoch),
         };
-        let quota = Quota::new(&self.config, 2);
         if !is_wanted {
             RumorPrecheck::Stale
-        } else if origin.is_some_and(|it| it.usage.is_exceeded(proof, quota, now)) {
+        } else if origin.is_some_and(|it| it.usage.is_exceeded(proof, self.quota, now)) {
             RumorPrecheck::Excessive
         } else {
             RumorPrecheck::Wanted
@@ -340,7 +344,7 @@ impl Topics {
     pub(crate) fn accept(&mut self, batch: Batch, standing: Option<Standing>, now: Time) -> bool {
         let BatchId { origin: node, epoch, first, .. } = batch.id;
         self.update(node, now, |topics, origin| {
-            origin.usage.take_batch(&batch, Quota::new(&topics.config, 2), now);
+            origin.usage.take_batch(&batch, topics.quota, now);
             origin.last_received = now;
             if let Some(standing) = standing.filter(|_| origin.start(epoch).is_none()) {
                 topics.add_by_batch(origin, batch.id, standing, now);

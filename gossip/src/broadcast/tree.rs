@@ -117,7 +117,7 @@ impl Tree {
             zones: Zones::new(own),
             zone: Zone::NONE,
             direct: Direct::default(),
-            store: BatchStore::new(config.rumors.kept_bytes),
+            store: BatchStore::new(&config.rumors, own),
             forwards: Forwards::new(config),
             claims: Claims::default(),
             copies: Copies::default(),

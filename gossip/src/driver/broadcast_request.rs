@@ -122,11 +122,12 @@ impl Driver {
         None
     }
 
-    /// Lets publishers queue as much as the uplink takes.
+    /// Lets publishers queue as much as the uplink and the members take.
     fn check_uplink(&mut self) {
         let room = self.swim.as_dyn().uplink_room(now(&self.clock));
         self.broadcasts.is_uplink_full = room == 0;
-        self.broadcasts.hub.queue.set_room(room);
+        let has_high_quota = self.swim.as_dyn().may_use_high_quota();
+        self.broadcasts.hub.queue.set_limits(room, has_high_quota);
     }
 
     /// Takes the zone and the topic messages that the program has left in the hub, and sends them. Returns

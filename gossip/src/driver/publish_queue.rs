@@ -21,7 +21,8 @@ use crate::{
 pub(super) struct PublishQueue {
     clock: Clock,
     max_len: usize,
-    quota: Quota,
+    high_quota: Quota,
+    low_quota: Quota,
     queued: Mutex<Queued>,
     /// Publishers take turns, so that all that wait for room get it in order.
     turn: tokio::sync::Mutex<()>,
@@ -38,6 +39,8 @@ struct Queued {
     /// The bytes that the uplink takes at once.
     room: usize,
     usage: QuotaUsage,
+    /// Whether the members of the last batch accept the high quota. The queue bounds what passes after a change.
+    has_high_quota: bool,
     /// The number of all messages that were accepted.
     accepted: u64,
     /// When a publisher has last run.
@@ -73,7 +76,8 @@ impl PublishQueue {
         Self {
             clock,
             max_len: config.longest.min(MAX_RUMOR).saturating_sub(TOPIC_OVERHEAD),
-            quota: Quota::new(config, 1),
+            high_quota: Quota::new(config, 1),
+            low_quota: Quota::new(&config.with_low_quota(), 1),
             queued: Mutex::new(Queued { room: INITIAL_ROOM, ..Queued::default() }),
             turn: tokio::sync::Mutex::default(),
             emptied: Notify::new(),
@@ -123,11 +127,12 @@ impl PublishQueue {
         entries
     }
 
-    /// Sets how many bytes may be queued. At 0, publishers wait.
-    pub(super) fn set_room(&self, room: usize) {
+    /// Sets how many bytes may be queued, and which quota applies. Without room, publishers wait.
+    pub(super) fn set_limits(&self, room: usize, has_high_quota: bool) {
         let mut queued = self.queued.lock();
         let was_full = queued.is_full();
         queued.room = room;
+        queued.has_high_quota = has_high_quota;
         if was_full && !queued.is_full() {
             self.emptied.notify_one();
         }
@@ -154,12 +159,12 @@ impl PublishQueue {
             return Err(TopicError::TooLong { len: entry.payload.len(), max: self.max_len });
         }
         let len = entry.topic.len() + entry.payload.len();
-        let wait =
-            if queued.is_full() { ROOM_TIMEOUT } else { queued.usage.wait(len, self.quota, now) };
+        let quota = if queued.has_high_quota { self.high_quota } else { self.low_quota };
+        let wait = if queued.is_full() { ROOM_TIMEOUT } else { queued.usage.wait(len, quota, now) };
         if !wait.is_zero() {
             return Ok(Attempt::Wait(entry, wait));
         }
-        queued.usage.take(len, self.quota, now);
+        queued.usage.take(len, quota, now);
         queued.entries.push(entry);
         queued.bytes += len;
         queued.accepted += 1;

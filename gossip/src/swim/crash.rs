@@ -17,7 +17,7 @@ use tracing::debug;
 
 use self::{check::Deferred, mass_failure::RecentCrashes};
 use crate::{
-    encoding::{pack_features, unpack_features},
+    encoding::{remove_features, unpack_features},
     signed::{
         record::{Profile, Record, RecordState, Version},
         signer::Signer,
@@ -361,11 +361,8 @@ impl Alert {
 impl Crashes {
     /// Returns the profile for a record, which lacks the feature if this node takes no part.
     pub(super) fn advertised(&self, mut profile: Profile) -> Profile {
-        for entry in profile.addresses.iter_mut().filter(|_| self.is_off) {
-            let features = unpack_features(std::slice::from_ref(entry));
-            if features.contains(Features::CRASHES) {
-                *entry = pack_features(features.difference(Features::CRASHES));
-            }
+        if self.is_off {
+            remove_features(&mut profile.addresses, Features::CRASHES);
         }
         profile
     }

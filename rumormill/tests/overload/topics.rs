@@ -78,6 +78,22 @@ async fn a_topic_catches_up_after_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_outage_that_turns_the_stores_over_causes_no_gap() {
+    let net = Net::start(3, Path::new(1_000_000, 2), |node| node).await;
+    // The outage takes more bytes than the outbox and the store have.
+    let load = Load { origin: 1, len: 16_000, count: 4500, interval: MS };
+    let outage = async {
+        pause(SECOND / 2).await;
+        net.cluster.partition(&["n0"]);
+        pause(3 * SECOND).await;
+        net.cluster.heal();
+    };
+    let ((_, arrivals), ()) = tokio::join!(publish(&net, load), outage);
+    let [cut_off, other] = [0, 2].map(|at| load.lags(&arrivals[at]).max().unwrap());
+    assert!(cut_off <= 10 * SECOND && other < SECOND / 2, "{cut_off:?} and {other:?} behind");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_member_gets_one_copy_and_delays_no_other() {
     // Long messages take the tree, and short ones do not.
     for (size, len, count) in [(5, 4000, 400), (12, 30_000, 60), (8, 200_000, 12)] {

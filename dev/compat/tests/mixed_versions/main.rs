@@ -113,6 +113,11 @@ macro_rules! service_tests {
             }
 
             #[test]
+            fn an_origin_slows_down_for_a_member_that_is_rolled_back_under_load() -> Outcome {
+                topics::check_quota(&Programs::of($release)?)
+            }
+
+            #[test]
             fn tags_cross_between_the_versions() -> Outcome {
                 state::check(&Programs::of($release)?, $release)
             }

@@ -68,7 +68,7 @@ impl fmt::Display for GapReason {
             Self::OriginSilent => "the origin has failed or was removed, and has not returned",
             Self::OriginUnknown => "an origin has come and gone while this node was cut off",
             Self::Overflow => {
-                "too much waited behind missing messages; the limit is gossip.rumors.kept_bytes"
+                "too much waited behind missing messages; the limit follows gossip.rumors.kept_bytes"
             }
             Self::Slow => "a subscriber does not take its messages in time",
             Self::UnconfirmedJoin => {

@@ -81,11 +81,12 @@ pub(super) struct Sink {
     pub(super) deliveries: Option<VecDeque<Delivery>>,
     /// The numbers in all gaps whose size is known.
     pub(super) lost: u64,
-    /// The bytes of all held batches. Beyond `max_bytes`, missing messages are given up at once.
+    /// The bytes of all held batches. Beyond their limit, missing messages are given up at once.
     pub(super) held_bytes: usize,
-    /// The bytes of all last batches. Beyond `max_bytes`, a start keeps none.
+    pub(super) max_held_bytes: usize,
+    /// The bytes of all last batches. Beyond their limit, a start keeps none.
     pub(super) last_bytes: usize,
-    pub(super) max_bytes: usize,
+    pub(super) max_last_bytes: usize,
 }
 
 impl Start {
@@ -159,7 +160,8 @@ impl Start {
     /// Replaces the last batch, if there is room for the new one.
     pub(super) fn keep_last(&mut self, batch: Option<Batch>, sink: &mut Sink) {
         sink.last_bytes -= self.last_bytes();
-        self.last_batch = batch.filter(|batch| sink.last_bytes + cost(batch) <= sink.max_bytes);
+        self.last_batch =
+            batch.filter(|batch| sink.last_bytes + cost(batch) <= sink.max_last_bytes);
         sink.last_bytes += self.last_bytes();
     }
 
@@ -307,8 +309,15 @@ impl Start {
 }
 
 impl Sink {
-    pub(super) fn new(max_bytes: usize) -> Self {
-        Self { deliveries: None, lost: 0, held_bytes: 0, last_bytes: 0, max_bytes }
+    pub(super) fn new(max_held_bytes: usize, max_last_bytes: usize) -> Self {
+        Self {
+            deliveries: None,
+            lost: 0,
+            held_bytes: 0,
+            max_held_bytes,
+            last_bytes: 0,
+            max_last_bytes,
+        }
     }
 
     pub(super) fn emit(&mut self, delivery: Delivery) {

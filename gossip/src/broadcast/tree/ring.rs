@@ -28,6 +28,8 @@ pub(crate) struct Ring {
     children: Vec<u64>,
     /// Whether all members have the feature `FAN_OUT`.
     pub(crate) has_fan_out: bool,
+    /// Whether all members have the feature `HIGH_QUOTA`.
+    pub(crate) has_high_quota: bool,
     /// Whether any member has a zone.
     pub(crate) has_zones: bool,
 }
@@ -62,6 +64,7 @@ impl Ring {
             older: Vec::new(),
             children: Vec::new(),
             has_fan_out: true,
+            has_high_quota: true,
             has_zones: false,
         }
     }
@@ -120,11 +123,14 @@ impl Ring {
         let mut members = Vec::new();
         let mut older = Vec::new();
         self.has_fan_out = true;
+        self.has_high_quota = true;
         self.has_zones = false;
         for record in live {
             if has_tree(record) {
                 members.push(record.node);
                 self.has_fan_out &= has_fan_out(record);
+                self.has_high_quota &=
+                    unpack_features(&record.addresses).contains(Features::HIGH_QUOTA);
                 self.has_zones |= unpack_zone(&record.addresses) != Zone::NONE;
             } else {
                 older.push(record.node);

@@ -1,34 +1,49 @@
 //! Recent batches, kept for members that have not received them.
+//!
+//! At the default quota, one origin turns the store over in less than a second. So it moves its own topic messages to a
+//! *reserve* when they are displaced, and bears the memory for their repair alone.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
     time::Duration,
 };
+
+use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{
         cost,
         tree::{ring::Range, zones::Scope},
     },
-    signed::batch::{Batch, BatchId, Proof},
+    config::Dissemination,
+    signed::batch::{Batch, BatchId, Proof, Sequence},
     time::Time,
 };
 
 /// Batches up to a number of bytes; beyond it, the oldest are removed.
 #[derive(Debug)]
 pub(crate) struct BatchStore {
+    own: NodeId,
     batches: BTreeMap<BatchId, Kept>,
-    oldest: VecDeque<BatchId>,
-    bytes: usize,
-    max_bytes: usize,
+    recent: Queue,
+    reserve: Queue,
     /// Messages that were removed early, because there were too many bytes. The store of rumors counts
     /// those that are signed singly.
     pub(crate) displaced: u64,
 }
 
+/// Batches in the order of their arrival, each with its cost.
+#[derive(Debug)]
+struct Queue {
+    oldest: VecDeque<(BatchId, usize)>,
+    bytes: usize,
+    max_bytes: usize,
+}
+
 #[derive(Debug)]
 struct Kept {
     batch: Batch,
+    is_in_reserve: bool,
     since: Time,
     /// The distance up to which it was passed on to all members.
     served: u64,
@@ -38,14 +53,16 @@ struct Kept {
 
 /// How long a batch is passed on after it has arrived. A later forward is a replay.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
+/// The age up to which a batch stays in the reserve.
+const RESERVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl BatchStore {
-    pub(crate) fn new(max_bytes: usize) -> Self {
+    pub(crate) fn new(config: &Dissemination, own: NodeId) -> Self {
         Self {
+            own,
             batches: BTreeMap::new(),
-            oldest: VecDeque::new(),
-            bytes: 0,
-            max_bytes,
+            recent: Queue::new(config.kept_bytes),
+            reserve: Queue::new(config.max_backlog() - config.kept_bytes),
             displaced: 0,
         }
     }
@@ -62,6 +79,11 @@ impl BatchStore {
         self.batches.get(&id).map(|kept| &kept.batch)
     }
 
+    /// Whether other members have probably dropped a batch of this node.
+    pub(crate) fn is_in_reserve(&self, id: BatchId) -> bool {
+        self.batches.get(&id).is_some_and(|kept| kept.is_in_reserve)
+    }
+
     /// Notes that the signature of a batch is valid.
     pub(crate) fn set_verified(&mut self, id: BatchId) {
         if let Some(kept) = self.batches.get_mut(&id) {
@@ -72,17 +94,28 @@ impl BatchStore {
     /// Adds a batch, unless it is there. The newest one stays even if it exceeds the limit, so that it
     /// can be passed on.
     pub(crate) fn put(&mut self, batch: Batch, now: Time) {
-        if self.contains(batch.id) {
-            return;
-        }
-        self.bytes += cost(&batch);
-        while self.bytes > self.max_bytes
-            && let Some(removed) = self.pop()
+        let Entry::Vacant(entry) = self.batches.entry(batch.id) else { return };
+        self.recent.push(batch.id, cost(&batch));
+        entry.insert(Kept {
+            batch,
+            is_in_reserve: false,
+            since: now,
+            served: 0,
+            served_in_zone: 0,
+        });
+        while self.recent.is_over_limit()
+            && self.recent.oldest.len() > 1
+            && let Some((id, cost)) = self.recent.pop()
         {
-            self.displaced += if removed.is_single() { 0 } else { removed.count() };
+            let is_own = id.origin == self.own && id.sequence == Sequence::Topics;
+            if is_own && let Some(kept) = self.batches.get_mut(&id) {
+                kept.is_in_reserve = true;
+                self.reserve.push(id, cost);
+                self.trim_reserve(now, RESERVE_TIMEOUT);
+            } else {
+                self.displace(id);
+            }
         }
-        self.oldest.push_back(batch.id);
-        self.batches.insert(batch.id, Kept { batch, since: now, served: 0, served_in_zone: 0 });
     }
 
     /// Returns a recent batch, and the range up to `reach` to which it was not passed on yet. The caller
@@ -113,16 +146,48 @@ impl BatchStore {
 
     /// Removes the batches that are older than `age`.
     pub(crate) fn expire(&mut self, now: Time, age: Duration) {
-        while let Some(kept) = self.oldest.front().and_then(|id| self.batches.get(id))
-            && now.since(kept.since) >= age
+        self.trim_reserve(now, age.min(RESERVE_TIMEOUT));
+        while self.is_first_older(&self.recent, age, now)
+            && let Some((id, _)) = self.recent.pop()
         {
-            self.pop();
+            self.batches.remove(&id);
         }
     }
 
-    fn pop(&mut self) -> Option<Batch> {
-        let batch = self.batches.remove(&self.oldest.pop_front()?)?.batch;
-        self.bytes -= cost(&batch);
-        Some(batch)
+    fn trim_reserve(&mut self, now: Time, age: Duration) {
+        while (self.reserve.is_over_limit() || self.is_first_older(&self.reserve, age, now))
+            && let Some((id, _)) = self.reserve.pop()
+        {
+            self.displace(id);
+        }
+    }
+
+    fn is_first_older(&self, queue: &Queue, age: Duration, now: Time) -> bool {
+        let first = queue.oldest.front().and_then(|(id, _)| self.batches.get(id));
+        first.is_some_and(|kept| now.since(kept.since) >= age)
+    }
+
+    fn displace(&mut self, id: BatchId) {
+        let removed = self.batches.remove(&id).filter(|kept| !kept.batch.is_single());
+        self.displaced += removed.map_or(0, |kept| kept.batch.count());
+    }
+}
+
+impl Queue {
+    fn new(max_bytes: usize) -> Self {
+        Self { oldest: VecDeque::new(), bytes: 0, max_bytes }
+    }
+
+    fn is_over_limit(&self) -> bool {
+        self.bytes > self.max_bytes
+    }
+
+    fn push(&mut self, id: BatchId, cost: usize) {
+        self.bytes += cost;
+        self.oldest.push_back((id, cost));
+    }
+
+    fn pop(&mut self) -> Option<(BatchId, usize)> {
+        self.oldest.pop_front().inspect(|(_, cost)| self.bytes -= cost)
     }
 }

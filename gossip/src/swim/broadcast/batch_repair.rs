@@ -32,6 +32,10 @@ use crate::{
     time::Time,
 };
 
+/// No other member has the batches in the reserve, so a peer gets as much of them as from this many members. That
+/// is half of its outbox at once.
+const RESERVE_SHARES: usize = 4;
+
 impl<S: Signer + ?Sized> Swim<S> {
     /// Requests what a peer has and this node lacks, unless it arrives within the timeout of an ack.
     pub(in crate::swim) fn note_claim(&mut self, claim: Claim, now: Time) {
@@ -199,11 +203,27 @@ impl<S: Signer + ?Sized> Swim<S> {
         // The last range of a request covers all that have no room in it.
         ranges.truncate(WantedRange::MAX_COUNT);
         ranges.last_mut().into_iter().for_each(|(_, to)| *to = end);
-        let Claim { peer, sequence, origin, epoch, .. } = claim;
+        let Claim { sequence, origin, epoch, .. } = claim;
+        let peer = if self.needs_reserve(claim, ranges[0]) { origin } else { claim.peer };
         let wanted = |(from, to)| WantedRange { sequence, by: short_id(origin), epoch, from, to };
         let request = TreeMessage::Request(ranges.into_iter().map(wanted).collect());
         self.tree.counters.repair_requests += 1;
         self.send_tree(peer, Via::Stream, &request);
+    }
+
+    /// Whether only the origin is likely to have a missing range: this node has displaced the batch that follows it.
+    fn needs_reserve(&self, claim: Claim, (_, last): NumberRange) -> bool {
+        let Claim { sequence, origin, epoch, .. } = claim;
+        sequence == Sequence::Topics
+            && last < self.tree.topics.received(origin, epoch)
+            && self
+                .tree
+                .store
+                .covering(BatchId { sequence, origin, epoch, first: last + 1 }, last + 1)
+                .next()
+                .is_none()
+            && self.is_alive(origin)
+            && self.standing(origin).is_some_and(|standing| standing.epoch == epoch)
     }
 
     /// Sends the requested batches that are not under way, as far as the limit for this peer allows. Short
@@ -278,7 +298,8 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Adds a batch to a reply, unless it is forged or the peer has reached its limit. Returns whether it
     /// was added.
     fn give_out(&mut self, batch: Batch, peer: NodeId, now: Time, into: &mut Vec<Batch>) -> bool {
-        let is_given = self.may_serve_batches(peer, LOOKUP_COST + batch.whole.len(), now)
+        let sources = if self.tree.store.is_in_reserve(batch.id) { RESERVE_SHARES } else { 1 };
+        let is_given = self.may_serve_batches(peer, LOOKUP_COST + batch.whole.len() / sources, now)
             && self.verify_for(&batch, peer, now);
         into.extend(is_given.then_some(batch));
         is_given

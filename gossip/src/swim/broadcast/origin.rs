@@ -43,6 +43,13 @@ impl<S: Signer + ?Sized> Swim<S> {
         Ok(())
     }
 
+    /// Whether the members accept topic messages at the default quota. A node without any may be about to join
+    /// older ones, which are owed what it publishes now.
+    pub(crate) fn may_use_high_quota(&mut self) -> bool {
+        self.refresh_ring();
+        self.tree.ring.has_high_quota && !self.tree.ring.members().is_empty()
+    }
+
     /// Gives a rumor its number, and sends it now or with the next batch.
     pub(in crate::swim) fn start_rumor(
         &mut self,

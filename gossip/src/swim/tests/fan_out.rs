@@ -57,7 +57,7 @@ impl World {
         crossings
     }
 
-    /// Publishes 5,000 messages a second, which is the default quota.
+    /// Publishes 5,000 messages a second, which is the quota of 0.4.
     fn publish_for(&mut self, seconds: u64) {
         for _ in 0..1000 * seconds {
             self.publish(5);
@@ -154,6 +154,34 @@ fn an_outage_is_repaired_while_the_origin_uses_its_whole_quota() {
     world.check_topics(50_000);
     let signed = world.sum(|it| it.batches_signed);
     assert!(signed < 10 * 900, "repair cannot keep up with {signed} batches in 10 s");
+}
+
+#[test]
+fn the_origin_repairs_what_its_forwarders_have_displaced() {
+    let mut world = World::settled(6);
+    let long = Entry { payload: vec![7; 24_000].into(), ..entry() };
+    for millis in 0..5000 {
+        // Of five members, the last one gets its batches from a forwarder.
+        world.processes[5].is_deaf = (100..2100).contains(&millis);
+        world.call(0, |swim, now| swim.publish(now, [long.clone()])).unwrap();
+        world.pass(MILLI);
+    }
+    world.pass(SECOND);
+    world.check_topics(5000);
+}
+
+#[test]
+fn the_high_quota_needs_members_and_ends_when_one_is_rolled_back() {
+    let is_high = |world: &mut World| world.call(0, |swim, _| swim.may_use_high_quota());
+    let mut world = World::of(&[CURRENT]);
+    assert!(!is_high(&mut world));
+    let older = CURRENT.difference(Features::HIGH_QUOTA);
+    for (at, epoch, features) in [(1, 1, CURRENT), (2, 1, CURRENT), (2, 2, older), (2, 3, CURRENT)]
+    {
+        world.join(at, epoch, features);
+        world.pass(SECOND);
+        assert_eq!(is_high(&mut world), features == CURRENT, "{at} in epoch {epoch}");
+    }
 }
 
 #[test]

@@ -177,18 +177,23 @@ fn an_older_member_gets_the_batches_from_before_the_origin_knew_it() {
 
 #[test]
 fn a_member_bounds_the_messages_and_signatures_of_an_origin_that_floods() {
-    for (per_batch, expected) in [(1, 900..=950), (100, 10_000..=10_100)] {
+    // The bounds are about 900 signatures of short batches, 96 MiB, and 240,000 messages.
+    for (per_batch, len, batches) in
+        [(1, 256, 900..=950), (100, 2000, 495..=505), (1000, 0, 240..=241)]
+    {
+        let entry = Entry { payload: vec![7; len].into(), ..entry() };
         let mut world = World::with_tree(2);
-        for number in 0..2000 {
+        for number in 0..*batches.end() + 100 {
             let first = 1 + number * per_batch as u64;
             let id = BatchId { sequence: Sequence::Topics, origin: node(0), epoch: 1, first };
-            let batch = Batch::sign(id, &vec![entry(); per_batch], &signer(0)).whole;
+            let batch = Batch::sign(id, &vec![entry.clone(); per_batch], &signer(0)).whole;
             let bytes = TreeMessage::Forward { token: 0, bound: 0, batch }.encode();
             world.handle(1, Input::Received { from: node(0), bytes });
         }
 
         let member = &world.processes[1];
-        assert!(expected.contains(&member.topics.len()), "{}", member.topics.len());
-        assert!(member.swim.counters().rumors_excessive > 1000);
+        let accepted = (member.topics.len() / per_batch) as u64;
+        assert!(batches.contains(&accepted), "{accepted} batches of {per_batch}");
+        assert!(member.swim.counters().rumors_excessive >= 100);
     }
 }

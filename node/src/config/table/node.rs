@@ -146,15 +146,15 @@ pub(super) const RUMORS: &[Key<Draft>] = keys! {
     "gossip.rumors.longest", Restart size(0, MAX_RUMOR), |c| c.gossip.rumors.longest,
         "The longest rumor that this node broadcasts. If udp is the only transport, about 65,000 bytes are possible.";
     "gossip.rumors.per_second", Restart integer(1, 1 << 20), |c| c.gossip.rumors.per_second,
-        "Rumors that a node may broadcast in a second, and as many topic messages. Members accept twice as many from one origin. While a member of 0.1 or 0.2 is alive, the default counts as 100 for rumors.";
+        "Topic messages that a node may publish in a second, and as many rumors. Members accept twice as many from one origin. The default counts as 5000 for rumors, and for topics while a member is older than 0.5 or has lowered its quota. While a member of 0.1 or 0.2 is alive, it counts as 100 for rumors.";
     "gossip.rumors.burst", Restart integer(1, 1 << 20), |c| c.gossip.rumors.burst,
-        "Rumors that a node may broadcast in one burst, and as many topic messages. While a member of 0.1 or 0.2 is alive, the default counts as 200 for rumors.";
+        "Topic messages that a node may publish in one burst, and as many rumors. The default counts as 5000 or 200 in the cases that `per_second` names.";
     "gossip.rumors.bytes_per_second", Restart size(1, GIB), |c| c.gossip.rumors.bytes_per_second,
-        "Bytes of rumors that a node may broadcast in a second and in one burst, and as many of topic messages. While a member of 0.1 or 0.2 is alive, the default counts as 1MiB for rumors.";
+        "Bytes of topic messages that a node may publish in a second and in one burst, and as many of rumors. The default counts as 4MiB or 1MiB in the cases that `per_second` names.";
     "gossip.rumors.kept", Restart duration(S, DAY), |c| c.gossip.rumors.kept,
         "How long a rumor is kept for members that have not received it.";
     "gossip.rumors.kept_bytes", Restart size(MIB, GIB), |c| c.gossip.rumors.kept_bytes,
-        "Bytes of rumors and topic messages that are kept; rumors that are signed singly are kept up to this limit once more. Beyond that, the oldest are dropped.";
+        "Bytes of rumors and topic messages that are kept; rumors that are signed singly are kept up to this limit once more. Beyond that, the oldest are dropped. Unless it is below its default, a node keeps up to 256MiB of its own topic messages for 10 s, and holds as much behind missing ones.";
     "gossip.rumors.repair_interval", Restart OrKeyword(OFF, PERIOD), |c| c.gossip.rumors.repair_interval,
         "How often a node tells a random member which rumors it has, while it keeps any.";
     "gossip.rumors.pull_timeout", Restart PERIOD, |c| c.gossip.rumors.pull_timeout,
