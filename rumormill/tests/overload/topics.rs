@@ -94,6 +94,17 @@ async fn an_outage_that_turns_the_stores_over_causes_no_gap() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn full_batches_take_the_tree_over_a_slow_uplink() {
+    for interval in [Duration::ZERO, 300 * MS, 2 * SECOND] {
+        let net = Net::start(17, Path::new(10_000, 30), |node| node).await;
+        publish(&net, Load { origin: 0, len: 30_000, count: 12, interval }).await;
+        let forwarded = net.nodes[0].gossip().broadcast_counters().forwarded;
+        // It has 7 children.
+        assert!(forwarded <= 12 * 8, "{forwarded} copies at an interval of {interval:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_member_gets_one_copy_and_delays_no_other() {
     // Long messages take the tree, and short ones do not.
     for (size, len, count) in [(5, 4000, 400), (12, 30_000, 60), (8, 200_000, 12)] {

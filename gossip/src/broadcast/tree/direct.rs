@@ -1,7 +1,8 @@
 //! How much an origin sends to all members itself, instead of over the tree.
 //!
 //! That saves the hops, and the members verify no signature. But the origin pays for every copy, so it
-//! is for small clusters, and for as many packets and bytes as one node easily sends.
+//! is for small clusters, and for as many packets and bytes as one node easily sends. A slow uplink needs the tree
+//! most, so the higher limits apply only while the uplink is idle.
 
 use std::time::Duration;
 
@@ -16,33 +17,95 @@ pub(crate) struct Direct {
     bytes: RateUsage<Time>,
     /// Whether the last batch had to take the tree.
     was_refused: bool,
+    /// The bytes of all copies of this node's batches, on either path: in the period before, and in this one.
+    sent: [usize; 2],
+    period_start: Time,
+}
+
+/// The members that a batch is for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Audience {
+    pub(crate) members: usize,
+    pub(crate) has_zones: bool,
+}
+
+/// Whether the copies of earlier batches have left this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Uplink {
+    Idle,
+    Busy,
 }
 
 /// The other members that an origin sends to directly, at most.
 const MAX_MEMBERS: usize = 47;
+/// The same while its uplink is idle, unless the tree would save copies between zones.
+const MAX_MEMBERS_IF_IDLE: usize = 63;
 /// Beyond this many batches, messages wait for a common one. Repair has to outrun them: a member gets about
 /// 900 batches of an origin a second from other members. Each one also takes a place in the queues of the
 /// endpoint, and room in the stores.
 const BATCHES: Rate = Rate::per_second(500, 256);
-/// Beyond this many bytes of all copies, batches take the tree. The rate is a quarter of 1 Gbit/s.
-const BYTES: Rate = Rate::per_second(32 << 20, 256 << 10);
+/// Beyond this many bytes of all copies, batches take the tree. It is a quarter of 1 Gbit/s.
+const MAX_BYTES_PER_SECOND: u64 = 32 << 20;
+/// The bytes of all copies at once. An idle uplink gets as many as it has lately carried in one [`PERIOD`], up to
+/// four full batches for each member.
+const MIN_BURST: usize = 256 << 10;
+const MAX_BURST_PER_MEMBER: usize = 128 << 10;
+const PERIOD: Duration = Duration::from_millis(500);
 
 impl Direct {
-    /// How long the next batch for so many members has to wait; `None` if it is likely to take the tree.
-    pub(crate) fn wait(&self, members: usize, now: Time) -> Option<Duration> {
-        let is_likely = members <= MAX_MEMBERS && !self.was_refused;
+    /// How long the next batch has to wait; `None` if it is likely to take the tree.
+    pub(crate) fn wait(&self, audience: Audience, now: Time) -> Option<Duration> {
+        let is_likely = audience.is_small(Uplink::Idle) && !self.was_refused;
         is_likely.then(|| self.batches.wait(1, BATCHES, now))
     }
 
-    /// Whether a batch of `len` bytes goes to so many members directly. If so, it is counted.
-    pub(crate) fn try_take(&mut self, len: usize, members: usize, now: Time) -> bool {
-        let passes =
-            members <= MAX_MEMBERS && self.bytes.try_take((len * members) as u64, BYTES, now);
-        if passes {
-            // A full batch may exceed the rate, and must not delay the next one.
-            self.batches.try_take(1, BATCHES, now);
+    /// Whether a batch of `len` bytes may go to all members directly.
+    pub(crate) fn allows(&self, len: usize, audience: Audience, uplink: Uplink, now: Time) -> bool {
+        let proven = match uplink {
+            Uplink::Idle => self.sent_at(now).into_iter().fold(0, usize::max),
+            Uplink::Busy => 0,
+        };
+        let burst = proven.min(MAX_BURST_PER_MEMBER * audience.members).max(MIN_BURST);
+        let rate = Rate::per_second(MAX_BYTES_PER_SECOND, burst as u64);
+        audience.is_small(uplink)
+            && self.bytes.wait((len * audience.members) as u64, rate, now).is_zero()
+    }
+
+    /// Counts a batch that went to all members, with the bytes of all copies.
+    pub(crate) fn on_sent_directly(&mut self, bytes: usize, now: Time) {
+        self.bytes.take(bytes as u64, Rate::per_second(MAX_BYTES_PER_SECOND, 1), now);
+        // A full batch may exceed the rate, and must not delay the next one.
+        self.batches.try_take(1, BATCHES, now);
+        self.was_refused = false;
+        self.count(bytes, now);
+    }
+
+    /// Counts a batch that took the tree, with the bytes of this node's copies.
+    pub(crate) fn on_sent_over_tree(&mut self, bytes: usize, now: Time) {
+        self.was_refused = true;
+        self.count(bytes, now);
+    }
+
+    fn count(&mut self, bytes: usize, now: Time) {
+        self.sent = self.sent_at(now);
+        if now.since(self.period_start) >= PERIOD {
+            self.period_start = now;
         }
-        self.was_refused = !passes;
-        passes
+        self.sent[1] = self.sent[1].saturating_add(bytes);
+    }
+
+    fn sent_at(&self, now: Time) -> [usize; 2] {
+        match now.since(self.period_start) {
+            age if age < PERIOD => self.sent,
+            age if age < 2 * PERIOD => [self.sent[1], 0],
+            _ => [0; 2],
+        }
+    }
+}
+
+impl Audience {
+    fn is_small(self, uplink: Uplink) -> bool {
+        let is_raised = uplink == Uplink::Idle && !self.has_zones;
+        self.members <= if is_raised { MAX_MEMBERS_IF_IDLE } else { MAX_MEMBERS }
     }
 }

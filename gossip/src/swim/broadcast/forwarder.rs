@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a forwarder has crashed, or is slow | Its ack is overdue after three round trips, and at least a fifth of the probe timeout. The next member of its range takes over. The forwarder gets no range until it has acked again, nor does a suspected member |
 //! | the uplink of a forwarder is full | It neither passes the batch on nor acks it, so the next member takes over. Its own forwards get the time that they are queued |
-//! | a forward is lost | A short one is sent again, unless it is still under way. Members with an empty range are asked for acks only while the network counts as lossy |
+//! | a forward is lost | A short one is sent again, unless it is still under way. Members with an empty range are asked for acks only while the network counts as lossy, and no stream to them makes progress |
 //! | a forwarder acks and withholds, or a view lacks a member | A later batch or a digest shows what is missing. The node waits for one ack timeout, and requests the ranges of numbers from that peer |
 
 use std::collections::BTreeSet;
@@ -176,7 +176,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             range.after = self.tree.ring.distance(to);
             let reach = if is_forwarder { range.reach } else { range.after };
             let mut token = 0;
-            if !is_last || !is_fit || self.tree.forwards.is_lossy(now) {
+            if !is_last || !is_fit || self.may_lose_forward(to, now) {
                 let forward = Forward { to, batch: batch.clone(), scope, reach, skipped };
                 let round_trip = self.round_trip_to(to);
                 token = self.tree.forwards.track(forward, round_trip, now).unwrap_or(0);

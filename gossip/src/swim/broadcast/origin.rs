@@ -7,7 +7,11 @@ use bytes::Bytes;
 use crate::{
     broadcast::{
         topics::marker::Marker,
-        tree::{ring::Range, zones::Scope},
+        tree::{
+            direct::{Audience, Uplink},
+            ring::Range,
+            zones::Scope,
+        },
     },
     signed::{
         batch::{Batch, BatchId, Entry, FORWARD_OVERHEAD, Sequence},
@@ -146,7 +150,18 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.refresh_ring();
         let tree = &self.tree;
         let is_unverified = tree.ring.has_fan_out && !tree.forwards.is_lossy(now);
-        tree.direct.wait(tree.ring.members().len(), now).filter(|_| is_unverified)
+        tree.direct.wait(self.direct_audience(), now).filter(|_| is_unverified)
+    }
+
+    fn direct_audience(&self) -> Audience {
+        let ring = &self.tree.ring;
+        Audience { members: ring.members().len(), has_zones: ring.has_zones }
+    }
+
+    /// Whether a batch of topic messages goes to all members directly. Most need no look at the uplink.
+    fn goes_directly(&self, len: usize, now: Time) -> bool {
+        let allows = |uplink| self.tree.direct.allows(len, self.direct_audience(), uplink, now);
+        allows(Uplink::Busy) || (allows(Uplink::Idle) && self.is_uplink_idle())
     }
 
     fn sign_pending(&mut self, sequence: Sequence, now: Time) {
@@ -188,7 +203,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.refresh_ring();
         let members = self.tree.ring.members().len();
         let is_topics = batch.id.sequence == Sequence::Topics;
-        if is_topics && self.tree.direct.try_take(batch.whole.len(), members, now) {
+        let len = batch.whole.len();
+        if is_topics && self.goes_directly(len, now) {
+            self.tree.direct.on_sent_directly(len * members, now);
             for index in 0..members {
                 let reach = self.tree.ring.distance(self.tree.ring.members()[index]);
                 self.delegate(batch, Scope::All, Range { after: reach - 1, reach }, 0, now);
@@ -201,5 +218,9 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.delegate(batch, Scope::Zone(zone), Range::ALL, 0, now);
         }
         self.pass_on(batch.id, scope, u64::MAX, now);
+        if is_topics {
+            let copies = self.tree.copies.own_receivers().len();
+            self.tree.direct.on_sent_over_tree(len * copies, now);
+        }
     }
 }

@@ -36,6 +36,21 @@ impl<S: Signer + ?Sized> Swim<S> {
         room
     }
 
+    /// Whether the last batch of this node has left for at least half of its members. Slow members are fewer.
+    pub(super) fn is_uplink_idle(&self) -> bool {
+        let receivers = self.tree.copies.own_receivers();
+        let has_backlog = |status: FlowStatus| status.queued > 0 || is_loaded(status);
+        let idle = receivers.iter().filter(|to| !self.forwards_to(**to).is_some_and(has_backlog));
+        let needed = receivers.len().div_ceil(2);
+        idle.take(needed).count() == needed
+    }
+
+    /// Whether a forward to a member may get lost unnoticed. A stream that makes progress loses none.
+    pub(super) fn may_lose_forward(&self, to: NodeId, now: Time) -> bool {
+        self.tree.forwards.is_lossy(now)
+            && self.progress_to(to).is_none_or(|status| status.has_datagrams)
+    }
+
     /// Returns up to how many bytes messages share a batch for these members. A datagram that is longer than
     /// the queue of a slow link never arrives.
     pub(super) fn max_batch_for(&self, members: &[NodeId]) -> usize {
@@ -114,7 +129,11 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     fn progress_to(&self, node: NodeId) -> Option<FlowStatus> {
-        self.signer.traffic()?.forwards_to(node).filter(|status| status.has_progress)
+        self.forwards_to(node).filter(|status| status.has_progress)
+    }
+
+    fn forwards_to(&self, node: NodeId) -> Option<FlowStatus> {
+        self.signer.traffic()?.forwards_to(node)
     }
 }
 

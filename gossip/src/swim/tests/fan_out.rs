@@ -16,7 +16,7 @@ use crate::{
 const CURRENT: Features = Features::SUPPORTED;
 /// The features of version 0.3 that concern topics.
 const RELEASED: Features = Features::TREE;
-/// More members than an origin sends to directly.
+/// More members than an origin sends to directly if there are zones.
 const LARGE: usize = 51;
 
 impl World {
@@ -115,7 +115,7 @@ fn an_origin_bounds_its_batches_and_gives_long_messages_to_the_tree() {
     world.publish(1000);
     world.pass(20 * MILLI);
     world.check_topics(1000);
-    assert!(world.sum(|it| it.batches_signed) < 128 + 10);
+    assert!(world.sum(|it| it.batches_signed) < 256 + 10);
 
     world.pass(SECOND);
     let sent = |world: &World| world.processes[0].swim.broadcast_counters().forwarded;
@@ -168,6 +168,20 @@ fn the_origin_repairs_what_its_forwarders_have_displaced() {
     }
     world.pass(SECOND);
     world.check_topics(5000);
+}
+
+#[test]
+fn long_batches_of_a_busy_origin_go_directly() {
+    let mut world = World::settled(17);
+    let mut verified = Vec::new();
+    for _ in 0..10 {
+        world.call(0, |swim, now| swim.publish(now, vec![entry(); 100])).unwrap();
+        world.pass(50 * MILLI);
+        verified.push(world.sum(|it| it.batches_verified));
+    }
+    world.check_topics(1000);
+    assert!(verified[0] > 0, "nothing is known of the uplink at first");
+    assert_eq!(verified[3], verified[9]);
 }
 
 #[test]
@@ -232,6 +246,13 @@ fn a_member_bounds_the_messages_and_signatures_of_an_origin_that_floods_it_direc
     let member = &world.processes[1];
     assert_eq!(member.topics.len(), 10_000);
     assert!((1..=1024).contains(&member.swim.broadcast_counters().batches_verified));
+}
+
+#[test]
+fn without_zones_a_message_goes_to_more_members_directly() {
+    let mut world = World::of(&[CURRENT; LARGE]);
+    world.publish(1);
+    assert_eq!(world.sum(|it| it.forwarded), LARGE as u64 - 1);
 }
 
 #[test]
