@@ -12,7 +12,7 @@ use tracing::{debug, trace};
 
 pub(crate) use self::restart::RestartWindow;
 use self::{ack_delay::AckDelay, base_delay::BaseDelay, capacity::Capacity};
-use crate::frame::piece::MAX_SHORT_MESSAGE;
+use crate::{ack::MAX_ACK_DELAY, frame::piece::MAX_SHORT_MESSAGE};
 
 /// Measures a conn by its acks, and sizes its window, its frames and their deadlines by the result.
 ///
@@ -93,6 +93,10 @@ impl Pacer {
         if self.window > valid && self.unacked < valid / 2 {
             self.window = valid;
             self.peaks = [0.0; 2];
+        }
+        // If many conns begin at once on a slow link, each would fill its window before the first ack shows that.
+        if self.unacked > 0 && now - self.last_busy > self.base.target() + MAX_ACK_DELAY {
+            self.window = self.window.min(self.unacked.max(MIN_WINDOW));
         }
         if self.unacked == 0 && now - self.last_busy > MAX_PAUSE {
             self.window = self.window();
@@ -455,6 +459,20 @@ mod tests {
         assert_eq!(first_window(start), INITIAL_WINDOW);
         send(4000, 260);
         assert_eq!(first_window(start), INITIAL_WINDOW);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_added_to_a_flight_whose_ack_is_overdue() {
+        let start = Instant::now();
+        let mut pacer = Pacer::new(start);
+        pacer.on_handshake(Duration::from_millis(10), start);
+        for now in (0..30).map(|step| start + Duration::from_millis(50) * step) {
+            pacer.resume(now);
+            if !pacer.is_full() {
+                pacer.on_sent(500, false, now);
+            }
+        }
+        assert_eq!(pacer.unacked(), 4000, "the frames of the first 360 ms");
     }
 
     #[tokio::test(start_paused = true)]
