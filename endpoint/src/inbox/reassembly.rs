@@ -81,15 +81,22 @@ impl Reassembly {
     /// Returns an early piece whose turn has come.
     pub(crate) fn take_next(&mut self, lane: usize) -> Option<Piece> {
         let early = &mut self.early[lane];
-        let first = early.pieces.first_entry()?;
-        // Then the missing piece was discarded or given up, and its message is dropped.
-        let is_in_vain = first.get().id < early.floor || early.cost > MAX_EARLY_BYTES;
-        if !is_in_vain && !self.lanes[lane].is_continued_by(first.get()) {
-            return None;
+        loop {
+            let first = early.pieces.first_entry()?;
+            let is_next = self.lanes[lane].is_continued_by(first.get());
+            // Then the missing piece was discarded or given up, and its message is dropped.
+            let is_passed = first.get().id < early.floor;
+            if !is_next && !is_passed && early.cost <= MAX_EARLY_BYTES {
+                return None;
+            }
+            let piece = first.remove();
+            early.cost -= cost(&piece);
+            // A sender that stops before the end counts the message itself, so only the last piece reports it here.
+            let is_in_middle = piece.offset > 0 && piece.offset + piece.bytes.len() < piece.total;
+            if is_next || !(is_passed && is_in_middle) {
+                return Some(piece);
+            }
         }
-        let piece = first.remove();
-        early.cost -= cost(&piece);
-        Some(piece)
     }
 
     /// Adds a piece of the lane with this index. A new conn repeats the pieces that were not acked, so
@@ -265,6 +272,26 @@ mod tests {
         assert_eq!(receive(&mut reassembly, 1, piece(2, 0, 10)), []);
         let outcomes = receive(&mut reassembly, 0, piece(3, 0, 10));
         assert_eq!(outcomes, [Dropped, Complete(TEXT.into()), Complete(TEXT.into())]);
+    }
+
+    #[test]
+    fn a_message_that_its_sender_has_stopped_is_not_counted_for_a_lost_piece() {
+        for arrived in [&[(0, 2), (4, 6)][..], &[(2, 4), (6, 8)]] {
+            let mut reassembly = Reassembly::default();
+            for &(offset, end) in arrived {
+                assert_eq!(receive(&mut reassembly, 0, piece(1, offset, end)), []);
+            }
+            assert_eq!(receive(&mut reassembly, 0, piece(2, 0, 10)), [Complete(TEXT.into())]);
+            assert_eq!(reassembly.allocated(), 0);
+        }
+    }
+
+    #[test]
+    fn a_message_without_its_beginning_is_counted_once_if_its_end_was_sent() {
+        let mut reassembly = Reassembly::default();
+        assert_eq!(receive(&mut reassembly, 0, piece(1, 2, 6)), []);
+        assert_eq!(receive(&mut reassembly, 0, piece(1, 6, 10)), []);
+        assert_eq!(receive(&mut reassembly, 0, piece(2, 0, 10)), [Dropped, Complete(TEXT.into())]);
     }
 
     #[test]
