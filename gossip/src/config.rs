@@ -82,7 +82,7 @@ pub struct Config {
 /// | | the defaults count as |
 /// |---|---|
 /// | topics | 120,000, 120,000 and 48 MiB |
-/// | topics, while there is no other member, or one is older than 0.5 or has lowered its quota | 5,000, 5,000 and 4 MiB |
+/// | topics, while there is no other member, one is older than 0.5, or any node has lowered its quota | 5,000, 5,000 and 4 MiB |
 /// | rumors | 5,000, 5,000 and 4 MiB |
 /// | rumors, while a member of 0.1 or 0.2 is alive | 100, 200 and 1 MiB |
 #[derive(Clone, Debug, PartialEq)]
@@ -164,6 +164,11 @@ impl Dissemination {
     /// Returns the configuration for rumors, and for topics while a member lacks the feature `HIGH_QUOTA`.
     pub(crate) fn with_low_quota(&self) -> Self {
         self.lowered(HIGH_QUOTA, LOW_QUOTA)
+    }
+
+    /// Returns the highest quota of topics. One value below its default lowers the other defaults, too.
+    pub(crate) fn for_topics(&self) -> Self {
+        if self.has_high_quota() { self.clone() } else { self.with_low_quota() }
     }
 
     /// Returns the configuration for rumors that are gossiped.

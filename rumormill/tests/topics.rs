@@ -93,6 +93,19 @@ async fn publishing_waits_for_the_quota_and_a_slow_subscriber_holds_up_no_other(
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_origin_that_alone_has_lowered_its_rate_gets_the_lower_burst() {
+    let (mut cluster, [_alice]) = start(["alice"]).await;
+    let lowered = |node: NodeBuilder| node.set("gossip.rumors.per_second", "1000");
+    let bob = cluster.start_with("bob", lowered).await.unwrap();
+    cluster.converged().await;
+    let (topic, begin) = (bob.topic("news").unwrap(), Instant::now());
+    for _ in 0..7000 {
+        topic.publish("text").await.unwrap();
+    }
+    assert!((1900..2200).contains(&begin.elapsed().as_millis()), "{:?}", begin.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_burst_within_the_default_quota_reaches_a_subscriber_that_pauses_for_a_second() {
     const COUNT: u32 = 30_000;
     let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;

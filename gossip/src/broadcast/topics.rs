@@ -130,7 +130,7 @@ impl Topics {
         let origins_max = config.members_max.saturating_add(1);
         Self {
             config: config.rumors.clone(),
-            quota: Quota::new(&config.rumors, 2),
+            quota: Quota::new(&config.rumors.for_topics(), 2),
             timeouts: Timeouts { inquiry: pull_timeout, gap, silence: kept },
             own,
             origins: BTreeMap::new(),

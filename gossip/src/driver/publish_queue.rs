@@ -76,7 +76,7 @@ impl PublishQueue {
         Self {
             clock,
             max_len: config.longest.min(MAX_RUMOR).saturating_sub(TOPIC_OVERHEAD),
-            high_quota: Quota::new(config, 1),
+            high_quota: Quota::new(&config.for_topics(), 1),
             low_quota: Quota::new(&config.with_low_quota(), 1),
             queued: Mutex::new(Queued { room: INITIAL_ROOM, ..Queued::default() }),
             turn: tokio::sync::Mutex::default(),

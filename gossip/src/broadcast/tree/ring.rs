@@ -134,6 +134,7 @@ impl Ring {
                 self.has_zones |= unpack_zone(&record.addresses) != Zone::NONE;
             } else {
                 older.push(record.node);
+                self.has_high_quota = false;
             }
         }
         self.older = older;

@@ -190,8 +190,9 @@ fn the_high_quota_needs_members_and_ends_when_one_is_rolled_back() {
     let mut world = World::of(&[CURRENT]);
     assert!(!is_high(&mut world));
     let older = CURRENT.difference(Features::HIGH_QUOTA);
-    for (at, epoch, features) in [(1, 1, CURRENT), (2, 1, CURRENT), (2, 2, older), (2, 3, CURRENT)]
-    {
+    let joins =
+        [(1, 1, CURRENT), (2, 1, CURRENT), (2, 2, older), (2, 3, CURRENT), (2, 4, Features::NONE)];
+    for (at, epoch, features) in joins {
         world.join(at, epoch, features);
         world.pass(SECOND);
         assert_eq!(is_high(&mut world), features == CURRENT, "{at} in epoch {epoch}");

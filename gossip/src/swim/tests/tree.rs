@@ -197,3 +197,18 @@ fn a_member_bounds_the_messages_and_signatures_of_an_origin_that_floods() {
         assert!(member.swim.counters().rumors_excessive >= 100);
     }
 }
+
+#[test]
+fn a_member_with_a_lowered_quota_accepts_no_more_bytes_than_one_of_0_4() {
+    let rumors = Dissemination { per_second: 5000, ..Dissemination::default() };
+    let mut world = World::mixed(&[Features::TREE; 2], rumors);
+    let entry = Entry { payload: vec![7; 200_000].into(), ..entry() };
+    for first in 1..100 {
+        let id = BatchId { sequence: Sequence::Topics, origin: node(0), epoch: 1, first };
+        let batch = Batch::sign(id, std::slice::from_ref(&entry), &signer(0)).whole;
+        let bytes = TreeMessage::Forward { token: 0, bound: 0, batch }.encode();
+        world.handle(1, Input::Received { from: node(0), bytes });
+    }
+    // The last one exceeds 8 MiB.
+    assert_eq!(world.processes[1].topics.len(), 42);
+}
