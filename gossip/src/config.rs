@@ -106,8 +106,9 @@ pub struct Dissemination {
     /// How long a rumor is kept for members that have not received it.
     pub kept: Duration,
     /// Bytes of kept rumors, including overhead, at most; beyond it, the oldest are dropped and
-    /// counted. Unless it is below its default, topics may take up to 256 MiB for a few seconds: an origin
-    /// keeps its own messages for 10 s, and a member holds those that follow missing ones.
+    /// counted. Unless it or the quota is below its default, topics may take up to 96 MiB for a few seconds: an
+    /// origin keeps its own messages for 10 s, a member holds those that follow missing ones, and its subscribers
+    /// share as much for a burst.
     pub kept_bytes: usize,
     /// How often a node sends a digest of its rumors to a random member, so that losses are found.
     /// It does so only while it keeps rumors; `None` for never.
@@ -132,8 +133,8 @@ const LOW_QUOTA: DefaultQuota =
 /// That of 0.1 and 0.2.
 const GOSSIP_QUOTA: DefaultQuota =
     DefaultQuota { per_second: 100, burst: 200, bytes_per_second: 1 << 20 };
-/// The bytes of topic messages that an outage of a few seconds leaves behind at the default quota.
-pub(crate) const MAX_BACKLOG_BYTES: usize = 256 << 20;
+/// Two seconds of the default quota. A node has three such backlogs, which together must fit a container of 512 MB.
+const MAX_BACKLOG_BYTES: usize = 96 << 20;
 
 impl Dissemination {
     /// The longest rumor that is pushed whole, in bytes: the field [`small`](Self::small).
@@ -190,10 +191,11 @@ impl Dissemination {
         }
     }
 
-    /// Bytes of topic messages that are kept for a few seconds, at most: by their origin for repair, and by a
-    /// member behind missing ones. A node that has lowered `kept_bytes` wants to save memory.
+    /// Bytes of topic messages that are kept for a few seconds, at most: by their origin for repair, by a
+    /// member behind missing ones, and for all subscribers of a node. A node that has lowered `kept_bytes` wants to
+    /// save memory, and one that has lowered its quota needs no more.
     pub(crate) fn max_backlog(&self) -> usize {
-        if self.kept_bytes < Self::default().kept_bytes {
+        if self.kept_bytes < Self::default().kept_bytes || !self.has_high_quota() {
             self.kept_bytes
         } else {
             self.kept_bytes.max(MAX_BACKLOG_BYTES)

@@ -129,6 +129,25 @@ async fn a_burst_within_the_default_quota_reaches_a_subscriber_that_pauses_for_a
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_subscribers_of_all_topics_share_the_room_for_a_burst() {
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    let mut subscriptions = Vec::new();
+    // Each topic gets 32 MB, and all get 128 MB within two seconds.
+    for name in ["a", "b", "c", "d"] {
+        subscriptions.push(bob.topic(name).unwrap().subscribe());
+        for _ in 0..160 {
+            alice.topic(name).unwrap().publish(vec![0; 200_000]).await.unwrap();
+        }
+    }
+    sleep_until(Instant::now() + Duration::from_millis(100)).await;
+    let first = next(&mut subscriptions[0]).await;
+    assert!(matches!(first, TopicEvent::Gap(gap) if gap.cause == GapCause::Slow));
+    for _ in 0..160 {
+        value(&mut subscriptions[3]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_gap_is_counted_once_with_its_reason_where_there_are_subscribers() {
     let (mut cluster, [alice, bob, carol]) = start(["alice", "bob", "carol"]).await;
     let mut subscriptions = ["news", "other"].map(|name| bob.topic(name).unwrap().subscribe());

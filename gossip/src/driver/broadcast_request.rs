@@ -170,7 +170,7 @@ impl Driver {
 
 impl Broadcasts {
     pub(super) fn new(config: &Dissemination, clock: Clock) -> Self {
-        let hub = Arc::new(TopicHub::new(PublishQueue::new(config, clock)));
+        let hub = Arc::new(TopicHub::new(PublishQueue::new(config, clock), config.max_backlog()));
         Self { hub, hold: Hold::default(), is_uplink_full: false, requests: 0, yielded_at: 0 }
     }
 

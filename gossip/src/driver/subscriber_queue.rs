@@ -12,11 +12,27 @@ use std::{
 use bytes::{Buf, Bytes};
 use rumormill_transport_api::{NodeId, sync::Mutex};
 
-use crate::{GapCause, Time, TopicGap, config::MAX_BACKLOG_BYTES, signed::batch::topic_entries};
+use crate::{GapCause, Time, TopicGap, signed::batch::topic_entries};
 
 /// What waits for a subscriber.
 #[derive(Debug, Default)]
 pub(super) struct SubscriberQueue(Mutex<State>);
+
+/// The latest arrivals at all queues of a node. Only those may exceed the limits of a queue, so the queues share
+/// one bound for their bursts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Burst {
+    pub(super) end: Arrival,
+    pub(super) max_bytes: u64,
+}
+
+/// When an item has arrived.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Arrival {
+    pub(super) time: Time,
+    /// The cost of all items of the node up to this one.
+    pub(super) offset: u64,
+}
 
 /// What a subscriber takes at once.
 #[derive(Clone, Debug)]
@@ -38,39 +54,41 @@ pub(super) struct Messages {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Each item with the time of its arrival.
-    items: VecDeque<(Time, Item)>,
+    items: VecDeque<(Arrival, Item)>,
     /// The messages and gaps in those, and their memory.
     count: u64,
     bytes: usize,
     /// The messages and gaps that were dropped before the first item.
     missed: u64,
+    /// Whether the subscriber has missed any, and has not caught up since. It gets no room for a burst then.
+    is_slow: bool,
     waker: Option<Waker>,
     is_closed: bool,
 }
 
-/// The messages and bytes that wait for longer than [`BURST_TIMEOUT`], at most. Beyond them, the oldest are dropped.
+/// The messages and bytes in a queue, at most, except for a [`Burst`]. Beyond them, the oldest are dropped.
 pub(super) const MAX_QUEUED: u64 = 16_384;
 const MAX_QUEUED_BYTES: usize = 16 << 20;
-/// How long a subscriber has for more than that, up to [`MAX_BACKLOG_BYTES`]. One origin may fill the queue in a
-/// seventh of a second, and a repair releases the messages of several seconds at once.
+/// How long a subscriber has for more than that. One origin may fill the queue in a seventh of a second, and a
+/// repair releases the messages of several seconds at once.
 const BURST_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl SubscriberQueue {
-    pub(super) fn push(&self, item: Item, now: Time) {
+    /// Adds the item with which the burst ends.
+    pub(super) fn push(&self, item: Item, burst: Burst) {
         let mut state = self.0.lock();
         state.count += item.count();
         state.bytes += item.cost();
-        state.items.push_back((now, item));
-        state.trim(now);
+        state.items.push_back((burst.end, item));
+        state.trim(burst);
         let waker = state.waker.take();
         drop(state);
         waker.into_iter().for_each(Waker::wake);
     }
 
     /// Drops what is left of a burst, even if no further message arrives.
-    pub(super) fn trim(&self, now: Time) {
-        self.0.lock().trim(now);
+    pub(super) fn trim(&self, burst: Burst) {
+        self.0.lock().trim(burst);
     }
 
     /// Ends the queue. Its items can still be taken.
@@ -91,6 +109,7 @@ impl SubscriberQueue {
             return Poll::Ready(Some(Item::Gap(gap)));
         }
         let item = state.pop();
+        state.is_slow &= !state.items.is_empty();
         if item.is_some() || state.is_closed {
             return Poll::Ready(item);
         }
@@ -99,6 +118,22 @@ impl SubscriberQueue {
         drop(state);
         drop(former);
         Poll::Pending
+    }
+}
+
+impl Burst {
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self { end: Arrival::default(), max_bytes: max_bytes as u64 }
+    }
+
+    /// Counts an item once, since the queues that get it share its bytes.
+    pub(super) fn add(&mut self, item: &Item) {
+        self.end.offset += item.cost() as u64;
+    }
+
+    fn contains(self, arrival: Arrival) -> bool {
+        self.end.time.since(arrival.time) < BURST_TIMEOUT
+            && self.end.offset - arrival.offset < self.max_bytes
     }
 }
 
@@ -150,22 +185,24 @@ impl State {
         Some(item)
     }
 
-    fn trim(&mut self, now: Time) {
-        while let Some((arrived, item)) = self.items.front_mut() {
-            let is_old = now.since(*arrived) >= BURST_TIMEOUT;
-            let max_bytes = if is_old { MAX_QUEUED_BYTES } else { MAX_BACKLOG_BYTES };
-            let surplus = if is_old { self.count.saturating_sub(MAX_QUEUED) } else { 0 };
-            if self.bytes > max_bytes || surplus >= item.count() {
-                self.missed += item.count();
-                self.pop();
-                continue;
-            }
-            if let (Item::Messages(messages), 1..) = (item, surplus) {
+    fn trim(&mut self, burst: Burst) {
+        while (self.count > MAX_QUEUED || self.bytes > MAX_QUEUED_BYTES)
+            && let Some((arrival, item)) = self.items.front_mut()
+            && (self.is_slow || !burst.contains(*arrival))
+        {
+            self.is_slow = true;
+            let surplus = self.count.saturating_sub(MAX_QUEUED);
+            if let Item::Messages(messages) = item
+                && self.bytes <= MAX_QUEUED_BYTES
+                && surplus < messages.count
+            {
                 messages.skip(surplus);
                 self.count -= surplus;
                 self.missed += surplus;
+            } else {
+                self.missed += item.count();
+                self.pop();
             }
-            return;
         }
     }
 }
@@ -188,13 +225,27 @@ mod tests {
         }
     }
 
+    fn push(queue: &SubscriberQueue, burst: &mut Burst, items: usize, buffer_len: usize) {
+        for _ in 0..items {
+            let item = messages(buffer_len);
+            burst.add(&item);
+            queue.push(item, *burst);
+        }
+    }
+
+    fn empty_queue() -> (SubscriberQueue, Burst) {
+        (SubscriberQueue::default(), Burst::new(96 << 20))
+    }
+
     #[test]
     fn a_burst_may_exceed_the_limit_for_a_short_time() {
-        let queue = SubscriberQueue::default();
-        (0..200).for_each(|_| queue.push(messages(700), Time::default()));
-        queue.trim(Time(BURST_TIMEOUT / 2));
+        let (queue, mut burst) = empty_queue();
+        push(&queue, &mut burst, 200, 700);
+        burst.end.time = Time(BURST_TIMEOUT / 2);
+        queue.trim(burst);
         assert_eq!(take(&queue).map(|messages| messages.count), Ok(100));
-        queue.trim(Time(BURST_TIMEOUT));
+        burst.end.time = Time(BURST_TIMEOUT);
+        queue.trim(burst);
         assert_eq!(take(&queue).err(), Some(19_900 - MAX_QUEUED));
         let mut rest = take(&queue).unwrap();
         assert!(std::iter::from_fn(|| rest.take()).map(|payload| payload[0]).eq(16..100));
@@ -202,10 +253,20 @@ mod tests {
 
     #[test]
     fn the_whole_buffer_of_a_batch_counts_against_the_limits() {
-        let queue = SubscriberQueue::default();
-        (0..300).for_each(|_| queue.push(messages(1 << 20), Time::default()));
-        assert_eq!(take(&queue).err(), Some(100 * (300 - 255)));
-        queue.trim(Time(BURST_TIMEOUT));
-        assert_eq!(take(&queue).err(), Some(100 * (255 - 15)));
+        let (queue, mut burst) = empty_queue();
+        push(&queue, &mut burst, 96, 1 << 20);
+        assert_eq!(queue.0.lock().missed, 0);
+        push(&queue, &mut burst, 1, 1 << 20);
+        assert_eq!(take(&queue).err(), Some(100 * (97 - 15)));
+    }
+
+    #[test]
+    fn a_slow_subscriber_gets_room_for_a_burst_only_after_it_has_caught_up() {
+        let (queue, mut burst) = empty_queue();
+        push(&queue, &mut burst, 150, 1 << 20);
+        assert_eq!(take(&queue).err(), Some(100 * (150 - 15)));
+        (0..15).for_each(|_| assert!(take(&queue).is_ok()));
+        push(&queue, &mut burst, 50, 1 << 20);
+        assert!(take(&queue).is_ok());
     }
 }

@@ -22,9 +22,9 @@ use crate::{
 
 /// Receives the messages of a [`Topic`](crate::Topic).
 ///
-/// Up to 16,384 messages or 16 MiB of them are kept for it, and up to 256 MiB of those of the last two
-/// seconds. A subscriber that is further behind misses the oldest and gets a gap; it holds up neither
-/// publishers nor other subscribers.
+/// Up to 16,384 messages or 16 MiB of them are kept for it. A burst may exceed that for two seconds, by
+/// up to 96 MiB for all subscribers of the node. A subscriber that is further behind misses the oldest and gets
+/// a gap; it holds up neither publishers nor other subscribers.
 ///
 /// With the feature `stream`, it is a `Stream` of the events.
 pub struct Subscription<T = Bytes> {

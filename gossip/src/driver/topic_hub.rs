@@ -22,7 +22,7 @@ use crate::{
     driver::{
         gap_log::GapLog,
         publish_queue::PublishQueue,
-        subscriber_queue::{Item, Messages, SubscriberQueue},
+        subscriber_queue::{Arrival, Burst, Item, Messages, SubscriberQueue},
     },
     signed::batch::{Batch, topic_entries},
 };
@@ -50,21 +50,25 @@ pub(super) struct TopicHub {
     pub(super) has_undelivered: AtomicBool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Subscribers {
     /// The subscribers of each topic that this program has subscribed to. Other topics need no memory.
     queues: BTreeMap<Bytes, Vec<Weak<SubscriberQueue>>>,
-    next_trim: Time,
+    burst: Burst,
+    /// The end of the burst when all queues were last trimmed.
+    trimmed: Arrival,
     is_closed: bool,
 }
 
 /// How often the queues of subscribers are trimmed, besides when they grow.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
+/// The same in bytes that arrive for any of them.
+const TRIM_INTERVAL_BYTES: u64 = 4 << 20;
 
 impl TopicHub {
-    pub(super) fn new(queue: PublishQueue) -> Self {
+    pub(super) fn new(queue: PublishQueue, max_burst_bytes: usize) -> Self {
         Self {
-            subscribers: Mutex::default(),
+            subscribers: Mutex::new(Subscribers::new(max_burst_bytes)),
             queue,
             new_zone: Mutex::default(),
             counters: Mutex::default(),
@@ -91,9 +95,10 @@ impl TopicHub {
     }
 
     pub(super) fn deliver(&self, delivery: Delivery, now: Time) {
-        let subscribers = self.subscribers.lock();
+        let mut subscribers = self.subscribers.lock();
+        subscribers.advance(now);
         let (origin, missed, reason) = match delivery {
-            Delivery::Batch { batch, after } => return subscribers.deliver(&batch, after, now),
+            Delivery::Batch { batch, after } => return subscribers.deliver(&batch, after),
             Delivery::Gap(gap, reason) => (Some(gap.origin), Some(gap.to - gap.from + 1), reason),
             Delivery::Uncertain(origin, reason) => (origin, None, reason),
             Delivery::Skipped if self.is_promised.load(Relaxed) => {
@@ -113,18 +118,14 @@ impl TopicHub {
         }
         let cause = if missed.is_some() { GapCause::Lost } else { GapCause::Uncertain };
         let gap = TopicGap { cause, origin, count: missed.unwrap_or(TopicGap::UNKNOWN_COUNT) };
+        subscribers.burst.add(&Item::Gap(gap));
         // The topics of lost messages are not known.
-        subscribers.all().for_each(|queue| queue.push(Item::Gap(gap), now));
+        subscribers.all().for_each(|queue| queue.push(Item::Gap(gap), subscribers.burst));
     }
 
     /// Frees what subscribers have not taken of a burst, if that is due.
     pub(super) fn trim(&self, now: Time) {
-        let mut subscribers = self.subscribers.lock();
-        if now >= subscribers.next_trim {
-            subscribers.next_trim = now + TRIM_INTERVAL;
-            subscribers.remove_dropped();
-            subscribers.all().for_each(|queue| queue.trim(now));
-        }
+        self.subscribers.lock().advance(now);
     }
 
     /// Only the driver calls it, after each publish among other things.
@@ -149,7 +150,7 @@ impl TopicHub {
     /// Ends all subscriptions, those to come included.
     pub(super) fn close(&self) {
         self.queue.close();
-        let closed = Subscribers { is_closed: true, ..Subscribers::default() };
+        let closed = Subscribers { is_closed: true, ..Subscribers::new(0) };
         let subscribers = std::mem::replace(&mut *self.subscribers.lock(), closed);
         subscribers.all().for_each(|queue| queue.close());
         self.set_awaits_watermarks(false);
@@ -166,6 +167,27 @@ impl TopicHub {
 }
 
 impl Subscribers {
+    fn new(max_burst_bytes: usize) -> Self {
+        Self {
+            queues: BTreeMap::new(),
+            burst: Burst::new(max_burst_bytes),
+            trimmed: Arrival::default(),
+            is_closed: false,
+        }
+    }
+
+    /// Sets the time of the next arrivals, and trims all queues if that is due.
+    fn advance(&mut self, now: Time) {
+        self.burst.end.time = now;
+        if now.since(self.trimmed.time) >= TRIM_INTERVAL
+            || self.burst.end.offset - self.trimmed.offset >= TRIM_INTERVAL_BYTES
+        {
+            self.trimmed = self.burst.end;
+            self.remove_dropped();
+            self.all().for_each(|queue| queue.trim(self.burst));
+        }
+    }
+
     fn all(&self) -> impl Iterator<Item = Arc<SubscriberQueue>> {
         self.queues.values().flatten().filter_map(Weak::upgrade)
     }
@@ -178,7 +200,7 @@ impl Subscribers {
     }
 
     /// Hands out the messages of a batch with numbers above `after`.
-    fn deliver(&self, batch: &Batch, after: u64, now: Time) {
+    fn deliver(&mut self, batch: &Batch, after: u64) {
         let body = batch.body_after(after);
         let Some(first) = topic_entries(body).next().filter(|_| !self.queues.is_empty()) else {
             return;
@@ -188,7 +210,7 @@ impl Subscribers {
             let count = batch.last - after.max(batch.id.first - 1);
             let entries = batch.whole.slice_ref(body);
             let messages = Messages { origin, entries, count, buffer_len: batch.whole.len() };
-            return self.push(first.topic, &messages, now);
+            return self.push(first.topic, messages);
         }
         // Each topic gets a copy, or the messages of the others would count against its subscribers' limit.
         let mut topics = BTreeMap::<&[u8], (Vec<u8>, u64)>::new();
@@ -200,13 +222,16 @@ impl Subscribers {
         for (topic, (entries, count)) in topics {
             let buffer_len = entries.len();
             let entries = entries.into_boxed_slice().into();
-            self.push(topic, &Messages { origin, entries, count, buffer_len }, now);
+            self.push(topic, Messages { origin, entries, count, buffer_len });
         }
     }
 
-    fn push(&self, topic: &[u8], messages: &Messages, now: Time) {
-        for queue in self.queues.get(topic).into_iter().flatten().filter_map(Weak::upgrade) {
-            queue.push(Item::Messages(messages.clone()), now);
+    fn push(&mut self, topic: &[u8], messages: Messages) {
+        let Some(queues) = self.queues.get(topic) else { return };
+        let item = Item::Messages(messages);
+        self.burst.add(&item);
+        for queue in queues.iter().filter_map(Weak::upgrade) {
+            queue.push(item.clone(), self.burst);
         }
     }
 }

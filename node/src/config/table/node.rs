@@ -154,7 +154,7 @@ pub(super) const RUMORS: &[Key<Draft>] = keys! {
     "gossip.rumors.kept", Restart duration(S, DAY), |c| c.gossip.rumors.kept,
         "How long a rumor is kept for members that have not received it.";
     "gossip.rumors.kept_bytes", Restart size(MIB, GIB), |c| c.gossip.rumors.kept_bytes,
-        "Bytes of rumors and topic messages that are kept; rumors that are signed singly are kept up to this limit once more. Beyond that, the oldest are dropped. Unless it is below its default, a node keeps up to 256MiB of its own topic messages for 10 s, and holds as much behind missing ones.";
+        "Bytes of rumors and topic messages that are kept; rumors that are signed singly are kept up to this limit once more. Beyond that, the oldest are dropped. Unless it or the quota is below its default, topics may take 96MiB for a few seconds: for a node's own messages, behind missing ones, and for a burst to its subscribers.";
     "gossip.rumors.repair_interval", Restart OrKeyword(OFF, PERIOD), |c| c.gossip.rumors.repair_interval,
         "How often a node tells a random member which rumors it has, while it keeps any.";
     "gossip.rumors.pull_timeout", Restart PERIOD, |c| c.gossip.rumors.pull_timeout,
