@@ -105,6 +105,26 @@ async fn full_batches_take_the_tree_over_a_slow_uplink() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_a_late_probe_members_ack_batches_only_over_datagrams() {
+    let path = Path::new(100_000, 2);
+    for (path, has_acks) in [(path, false), (path.with_datagrams(), true)] {
+        let mut net = Net::start(3, path, |node| node).await;
+        net.cluster.power_off("n2").await;
+        net.nodes.pop();
+        pause(10 * SECOND).await;
+        let sent = || {
+            let page = net.nodes[0].prometheus();
+            let lines = page.lines().filter(|it| it.starts_with("rumormill_messages_sent_total"));
+            lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap()).sum::<u32>()
+        };
+        let before = sent();
+        publish(&net, Load { origin: 1, len: 100, count: 200, interval: 20 * MS }).await;
+        let messages = sent() - before;
+        assert_eq!(messages > 100, has_acks, "{messages} messages over {path:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_member_gets_one_copy_and_delays_no_other() {
     // Long messages take the tree, and short ones do not.
     for (size, len, count) in [(5, 4000, 400), (12, 30_000, 60), (8, 200_000, 12)] {
