@@ -2,7 +2,7 @@
 //!
 //! That saves the hops, and the members verify no signature. But the origin pays for every copy, so it
 //! is for small clusters, and for as many packets and bytes as one node easily sends. A slow uplink needs the tree
-//! most, so the higher limits apply only while the uplink is idle.
+//! most, so the higher burst applies only while the uplink is idle.
 
 use std::time::Duration;
 
@@ -22,13 +22,6 @@ pub(crate) struct Direct {
     period_start: Time,
 }
 
-/// The members that a batch is for.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Audience {
-    pub(crate) members: usize,
-    pub(crate) has_zones: bool,
-}
-
 /// Whether the copies of earlier batches have left this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Uplink {
@@ -38,8 +31,6 @@ pub(crate) enum Uplink {
 
 /// The other members that an origin sends to directly, at most.
 const MAX_MEMBERS: usize = 47;
-/// The same while its uplink is idle, unless the tree would save copies between zones.
-const MAX_MEMBERS_IF_IDLE: usize = 63;
 /// Beyond this many batches, messages wait for a common one. Repair has to outrun them: a member gets about
 /// 900 batches of an origin a second from other members. Each one also takes a place in the queues of the
 /// endpoint, and room in the stores.
@@ -53,22 +44,21 @@ const MAX_BURST_PER_MEMBER: usize = 128 << 10;
 const PERIOD: Duration = Duration::from_millis(500);
 
 impl Direct {
-    /// How long the next batch has to wait; `None` if it is likely to take the tree.
-    pub(crate) fn wait(&self, audience: Audience, now: Time) -> Option<Duration> {
-        let is_likely = audience.is_small(Uplink::Idle) && !self.was_refused;
+    /// How long the next batch for so many members has to wait; `None` if it is likely to take the tree.
+    pub(crate) fn wait(&self, members: usize, now: Time) -> Option<Duration> {
+        let is_likely = members <= MAX_MEMBERS && !self.was_refused;
         is_likely.then(|| self.batches.wait(1, BATCHES, now))
     }
 
-    /// Whether a batch of `len` bytes may go to all members directly.
-    pub(crate) fn allows(&self, len: usize, audience: Audience, uplink: Uplink, now: Time) -> bool {
+    /// Whether a batch of `len` bytes may go to so many members directly.
+    pub(crate) fn allows(&self, len: usize, members: usize, uplink: Uplink, now: Time) -> bool {
         let proven = match uplink {
             Uplink::Idle => self.sent_at(now).into_iter().fold(0, usize::max),
             Uplink::Busy => 0,
         };
-        let burst = proven.min(MAX_BURST_PER_MEMBER * audience.members).max(MIN_BURST);
+        let burst = proven.min(MAX_BURST_PER_MEMBER * members).max(MIN_BURST);
         let rate = Rate::per_second(MAX_BYTES_PER_SECOND, burst as u64);
-        audience.is_small(uplink)
-            && self.bytes.wait((len * audience.members) as u64, rate, now).is_zero()
+        members <= MAX_MEMBERS && self.bytes.wait((len * members) as u64, rate, now).is_zero()
     }
 
     /// Counts a batch that went to all members, with the bytes of all copies.
@@ -100,12 +90,5 @@ impl Direct {
             age if age < 2 * PERIOD => [self.sent[1], 0],
             _ => [0; 2],
         }
-    }
-}
-
-impl Audience {
-    fn is_small(self, uplink: Uplink) -> bool {
-        let is_raised = uplink == Uplink::Idle && !self.has_zones;
-        self.members <= if is_raised { MAX_MEMBERS_IF_IDLE } else { MAX_MEMBERS }
     }
 }

@@ -7,11 +7,7 @@ use bytes::Bytes;
 use crate::{
     broadcast::{
         topics::marker::Marker,
-        tree::{
-            direct::{Audience, Uplink},
-            ring::Range,
-            zones::Scope,
-        },
+        tree::{direct::Uplink, ring::Range, zones::Scope},
     },
     signed::{
         batch::{Batch, BatchId, Entry, FORWARD_OVERHEAD, Sequence},
@@ -150,17 +146,13 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.refresh_ring();
         let tree = &self.tree;
         let is_unverified = tree.ring.has_fan_out && !tree.forwards.is_lossy(now);
-        tree.direct.wait(self.direct_audience(), now).filter(|_| is_unverified)
-    }
-
-    fn direct_audience(&self) -> Audience {
-        let ring = &self.tree.ring;
-        Audience { members: ring.members().len(), has_zones: ring.has_zones }
+        tree.direct.wait(tree.ring.members().len(), now).filter(|_| is_unverified)
     }
 
     /// Whether a batch of topic messages goes to all members directly. Most need no look at the uplink.
     fn goes_directly(&self, len: usize, now: Time) -> bool {
-        let allows = |uplink| self.tree.direct.allows(len, self.direct_audience(), uplink, now);
+        let members = self.tree.ring.members().len();
+        let allows = |uplink| self.tree.direct.allows(len, members, uplink, now);
         allows(Uplink::Busy) || (allows(Uplink::Idle) && self.is_uplink_idle())
     }
 

@@ -16,7 +16,7 @@ use crate::{
 const CURRENT: Features = Features::SUPPORTED;
 /// The features of version 0.3 that concern topics.
 const RELEASED: Features = Features::TREE;
-/// More members than an origin sends to directly if there are zones.
+/// More members than an origin sends to directly.
 const LARGE: usize = 51;
 
 impl World {
@@ -247,13 +247,6 @@ fn a_member_bounds_the_messages_and_signatures_of_an_origin_that_floods_it_direc
     let member = &world.processes[1];
     assert_eq!(member.topics.len(), 10_000);
     assert!((1..=1024).contains(&member.swim.broadcast_counters().batches_verified));
-}
-
-#[test]
-fn without_zones_a_message_goes_to_more_members_directly() {
-    let mut world = World::of(&[CURRENT; LARGE]);
-    world.publish(1);
-    assert_eq!(world.sum(|it| it.forwarded), LARGE as u64 - 1);
 }
 
 #[test]
