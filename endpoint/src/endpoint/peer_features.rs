@@ -17,7 +17,7 @@ impl Endpoint {
     /// Notes the features that a peer advertises for one of its sessions, as a member does in its
     /// record. Does nothing if the peer is not known.
     ///
-    /// They only stand in for a handshake with that session, which overrules them.
+    /// They count only until a handshake with that session overrules them.
     pub fn set_advertised_features(&self, node: NodeId, session: u64, features: Features) {
         if let Some(peer) = self.inner.peer(node) {
             peer.set_advertised_features(session, features);

@@ -16,7 +16,7 @@ use crate::{
         conns::ConnRole,
         outbox::{
             Passing, Room,
-            long::{Carrier, Pieces, Turn},
+            long::{ConnCaps, Pieces, Turn},
             queued::Queued,
         },
     },
@@ -32,7 +32,7 @@ impl FrameSender<'_> {
             return None;
         }
         let lanes = self.fitting_lanes();
-        let (carrier, bytes, is_window_open) = self.capacity(now);
+        let (caps, bytes, is_window_open) = self.capacity(now);
         let windowed = self.state.turns.into_iter().filter(|_| is_window_open);
         let used = lanes.intersection(peer.outbox.used_lanes());
         for lane in [Lane::Urgent].into_iter().chain(windowed).filter(|lane| used.has(*lane)) {
@@ -44,7 +44,7 @@ impl FrameSender<'_> {
                 if lane == Lane::Urgent && self.is_lossy() && !lanes.has(Lane::Heavy) {
                     self.divert(bytes.saturating_sub(PAYLOAD_HEAD));
                 }
-                if !self.fill_from(lane, &carrier, bytes, now) {
+                if !self.fill_from(lane, &caps, bytes, now) {
                     break;
                 }
             }
@@ -62,10 +62,10 @@ impl FrameSender<'_> {
     }
 
     /// Takes up to `bytes` of one lane. Returns false if it has nothing to send now.
-    fn fill_from(&mut self, lane: Lane, carrier: &Carrier, bytes: usize, now: Instant) -> bool {
+    fn fill_from(&mut self, lane: Lane, caps: &ConnCaps, bytes: usize, now: Instant) -> bool {
         let ConnContext { shared, peer, .. } = self.context;
         let is_urgent = lane == Lane::Urgent;
-        let max_len = if is_urgent { carrier.max_short } else { carrier.max_whole };
+        let max_len = if is_urgent { caps.max_short } else { caps.max_whole };
         let room = Room { bytes, count: MAX_PAYLOADS - 4, max_len, passing: Passing::None };
         let taken = &mut self.state.taken;
         if peer.outbox.take(lane, room, taken) && taken.is_empty() {
@@ -75,7 +75,7 @@ impl FrameSender<'_> {
             }
             let new_id = || shared.next_request_id();
             let claim = |id| peer.requests.claim_long(id);
-            let (turn, given_up) = peer.outbox.next_turn(lane, carrier, new_id, claim, now);
+            let (turn, given_up) = peer.outbox.next_turn(lane, caps, new_id, claim, now);
             peer.count_given_up(&given_up, Dropped::TooLarge);
             match turn {
                 Turn::Piece(piece, sent) => {
@@ -103,10 +103,10 @@ impl FrameSender<'_> {
 
     /// Returns what the conn carries now, the room for payloads in the next frame, and whether the window
     /// is open.
-    fn capacity(&mut self, now: Instant) -> (Carrier, usize, bool) {
+    fn capacity(&mut self, now: Instant) -> (ConnCaps, usize, bool) {
         let ConnContext { session, link, info, offer, id, max_frame, .. } = self.context;
         let room = |frame: usize| frame.min(*max_frame).saturating_sub(HEAD + SIGNATURE_LEN);
-        let carrier = |max_short, max_whole, pieces| Carrier {
+        let caps = |max_short, max_whole, pieces| ConnCaps {
             session: session.theirs.session,
             conn: *id,
             max_short,
@@ -126,21 +126,21 @@ impl FrameSender<'_> {
         if self.is_lossy() {
             let bytes = room(info.caps.packet);
             let Some(max_piece) = self.max_datagram_piece() else {
-                return (carrier(fitting, fitting, Pieces::NeedStream), bytes, is_open);
+                return (caps(fitting, fitting, Pieces::NeedStream), bytes, is_open);
             };
             let max_whole = if is_unacked { fitting } else { pacer.max_whole(now).min(fitting) };
-            return (carrier(fitting, max_whole, Pieces::Datagrams(max_piece)), bytes, is_open);
+            return (caps(fitting, max_whole, Pieces::Datagrams(max_piece)), bytes, is_open);
         }
         let max_frame = room(self.max_gathered);
         let least = if is_closing { MIN_CLOSING_FRAME } else { 0 };
         let bytes = max_frame.min(pacer.max_frame().max(least));
         let max_piece = max_frame.saturating_sub(PIECE_HEAD + MAX_ACK_BYTES).min(bytes);
         if !offer.features.contains(Features::PIECES) || max_piece == 0 {
-            return (carrier(usize::MAX, usize::MAX, Pieces::Unsupported), bytes, is_open);
+            return (caps(usize::MAX, usize::MAX, Pieces::Unsupported), bytes, is_open);
         }
         let max_short = MAX_SHORT_MESSAGE.min(fitting);
         let max_whole = if is_unacked { max_short } else { pacer.max_whole(now).min(fitting) };
-        (carrier(max_short, max_whole, Pieces::Room(max_piece)), bytes, is_open)
+        (caps(max_short, max_whole, Pieces::Room(max_piece)), bytes, is_open)
     }
 
     /// Returns the length of a piece that fits a packet; `None` if the peer takes no pieces in datagrams.

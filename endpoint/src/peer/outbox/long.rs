@@ -26,7 +26,7 @@ pub(super) struct LongMessages {
     /// The bytes that the conn has not sent yet.
     unsent: usize,
     /// The session of the peer and the conn that pieces were last sent to.
-    carrier: Option<(u64, u64)>,
+    last_conn: Option<(u64, u64)>,
     last_piece: Option<Instant>,
     /// How long pieces have been sent since a short message had its turn.
     busy: Duration,
@@ -50,7 +50,7 @@ struct LongMessage {
 
 /// What a conn can carry now.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Carrier {
+pub(crate) struct ConnCaps {
     /// The session of the peer.
     pub(crate) session: u64,
     /// Identifies the conn.
@@ -103,7 +103,7 @@ impl Outbox {
     pub(crate) fn next_turn(
         &self,
         lane: Lane,
-        carrier: &Carrier,
+        caps: &ConnCaps,
         new_id: impl Fn() -> u64,
         claim: impl Fn(u64) -> bool,
         now: Instant,
@@ -113,7 +113,7 @@ impl Outbox {
         let limits = self.limits;
         let given_up = GivenUp::default();
         let mut scheduler =
-            Scheduler { queue, carrier, limits, new_id: &new_id, claim: &claim, given_up };
+            Scheduler { queue, caps, limits, new_id: &new_id, claim: &claim, given_up };
         let turn = scheduler.next_turn(now);
         let given_up = scheduler.given_up;
         self.on_taken(lane);
@@ -124,7 +124,7 @@ impl Outbox {
     pub(crate) fn on_piece_acked(&self, lane: Lane, piece: SentPiece) -> Option<Payload> {
         let mut queues = self.lock();
         let slot = &mut queues[queues_of(lane)[0]].long;
-        let long = slot.as_mut().filter(|it| it.carrier.is_some_and(|it| it.1 == piece.conn))?;
+        let long = slot.as_mut().filter(|it| it.last_conn.is_some_and(|it| it.1 == piece.conn))?;
         let first = long.messages.front_mut().filter(|first| first.id == piece.id)?;
         first.acked = first.acked.max(piece.end);
         // The lane may have come back to this conn, which has then gone back too far.
@@ -261,7 +261,7 @@ impl Queue {
 /// Decides one turn.
 struct Scheduler<'a> {
     queue: &'a mut Queue,
-    carrier: &'a Carrier,
+    caps: &'a ConnCaps,
     limits: QueueLimits,
     new_id: &'a dyn Fn() -> u64,
     claim: &'a dyn Fn(u64) -> bool,
@@ -270,8 +270,8 @@ struct Scheduler<'a> {
 
 impl Scheduler<'_> {
     fn next_turn(&mut self, now: Instant) -> Turn {
-        let Carrier { session, max_whole, pieces, .. } = *self.carrier;
-        let earlier = self.queue.long.as_ref().and_then(|long| long.carrier);
+        let ConnCaps { session, max_whole, pieces, .. } = *self.caps;
+        let earlier = self.queue.long.as_ref().and_then(|long| long.last_conn);
         if pieces == Pieces::Unsupported || earlier.is_some_and(|(known, _)| known != session) {
             self.begin_again();
         }
@@ -288,10 +288,10 @@ impl Scheduler<'_> {
     }
 
     fn turn_of_datagrams(&mut self, room: usize, now: Instant) -> Turn {
-        let Carrier { max_short, max_whole, .. } = *self.carrier;
+        let ConnCaps { max_short, max_whole, .. } = *self.caps;
         let mut fitting = 0;
         if let Some(long) = &mut self.queue.long {
-            long.resume(self.carrier, now);
+            long.resume(self.caps, now);
             fitting = long.count_up_to(max_short);
         }
         self.requeue_fitting(fitting);
@@ -322,9 +322,9 @@ impl Scheduler<'_> {
     }
 
     fn turn_of_stream(&mut self, room: usize, now: Instant) -> Turn {
-        let Carrier { max_short, max_whole, .. } = *self.carrier;
+        let ConnCaps { max_short, max_whole, .. } = *self.caps;
         if let Some(long) = &mut self.queue.long {
-            long.resume(self.carrier, now);
+            long.resume(self.caps, now);
         }
         while self.queue.long_size().1 == 0 {
             match (self.queue.first_len(), &mut self.queue.long) {
@@ -372,7 +372,7 @@ impl Scheduler<'_> {
             self.queue.long.take_if(|long| long.messages.is_empty());
             return Turn::Withdrawn(request);
         }
-        long.cut(self.carrier, room, self.new_id, now).unwrap_or(Turn::Wait)
+        long.cut(self.caps, room, self.new_id, now).unwrap_or(Turn::Wait)
     }
 
     /// Moves the next message to the long ones, or drops it if the peer accepts none so long. Returns
@@ -384,7 +384,7 @@ impl Scheduler<'_> {
         }
         let Some(flow) = self.queue.first_flow() else { return false };
         let Some(payload) = self.queue.pop() else { return false };
-        if payload.bytes.len() > self.carrier.max_message {
+        if payload.bytes.len() > self.caps.max_message {
             self.given_up.dropped.push(payload);
             return true;
         }
@@ -409,7 +409,7 @@ impl Scheduler<'_> {
         while let Some(long) = &mut self.queue.long
             && long.messages.len() > kept
             && long.messages.back().is_some_and(|last| {
-                last.ends_sent == 0 && last.payload.bytes.len() <= self.carrier.max_short
+                last.ends_sent == 0 && last.payload.bytes.len() <= self.caps.max_short
             })
             && let Some(last) = long.messages.pop_back()
         {
@@ -445,11 +445,11 @@ impl LongMessages {
     }
 
     /// Goes back to the last ack if the conn is another one.
-    fn resume(&mut self, carrier: &Carrier, now: Instant) {
-        if self.carrier.is_none_or(|(_, conn)| conn == carrier.conn) {
+    fn resume(&mut self, caps: &ConnCaps, now: Instant) {
+        if self.last_conn.is_none_or(|(_, conn)| conn == caps.conn) {
             return;
         }
-        self.carrier = Some((carrier.session, carrier.conn));
+        self.last_conn = Some((caps.session, caps.conn));
         let is_discarded = self.last_piece.is_some_and(|last| now - last >= STALL_TIMEOUT / 2);
         for message in &mut self.messages {
             message.acked = if is_discarded { 0 } else { message.acked };
@@ -480,13 +480,13 @@ impl LongMessages {
     /// Returns the next piece, of at most `room` bytes.
     fn cut(
         &mut self,
-        carrier: &Carrier,
+        caps: &ConnCaps,
         room: usize,
         new_id: &dyn Fn() -> u64,
         now: Instant,
     ) -> Option<Turn> {
         let index = self.messages.iter().position(|message| message.sent < message.total)?;
-        let is_datagram = matches!(carrier.pieces, Pieces::Datagrams(_));
+        let is_datagram = matches!(caps.pieces, Pieces::Datagrams(_));
         let previous =
             is_datagram.then(|| index.checked_sub(1).map_or(0, |before| self.messages[before].id));
         let message = &mut self.messages[index];
@@ -502,10 +502,10 @@ impl LongMessages {
         self.unsent -= range.len();
         let pause = self.last_piece.replace(now).map_or(Duration::ZERO, |last| now - last);
         self.busy += pause.min(MAX_COUNTED_PAUSE);
-        self.carrier = Some((carrier.session, carrier.conn));
+        self.last_conn = Some((caps.session, caps.conn));
         self.is_shorts_turn = true;
         let piece = PieceOf { message: message.payload.clone(), id, range, previous };
-        Some(Turn::Piece(piece, SentPiece { conn: carrier.conn, id, end, is_datagram }))
+        Some(Turn::Piece(piece, SentPiece { conn: caps.conn, id, end, is_datagram }))
     }
 }
 
