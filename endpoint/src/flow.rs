@@ -90,6 +90,11 @@ impl Flow {
     pub(crate) fn counterpart(self) -> Self {
         Self(!self.0)
     }
+
+    /// Returns the flow of the messages that pass those of this one.
+    pub(crate) fn passing(self) -> Self {
+        Self(self.0 ^ 1)
+    }
 }
 
 impl GossipFlows {

@@ -114,6 +114,12 @@ impl NamedSender {
         Self { flow: Flow::named(name).counterpart(), ..self }
     }
 
+    /// Returns a sender whose payloads take turns with those of this one, and so may pass them.
+    #[must_use]
+    pub fn passing(&self) -> Self {
+        Self { flow: self.flow.passing(), ..self.clone() }
+    }
+
     /// Returns a sender for refusals, which wait behind the payloads of no protocol.
     #[must_use]
     pub fn for_signals(self) -> Self {

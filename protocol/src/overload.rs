@@ -63,9 +63,9 @@ impl Overload {
         let is_standing = self.is_standing(timeout, arrival);
         // The last tenth is for the way there and back, and for work that takes longer than most. What was taken
         // for a burst must not hold up the recovery from a lasting overload.
-        let tenths = if is_standing { 3 } else { 9 };
+        let percent = if is_standing { 15 } else { 90 };
         let spare = forecast.spare(timeout);
-        let max_wait = (spare * tenths / 10).max(forecast.work.min(spare * 9 / 10));
+        let max_wait = (spare * percent / 100).max(forecast.work.min(spare * 9 / 10));
         let waited = now - arrival + forecast.wait;
         let is_in_time = waited <= max_wait && waited + forecast.transit <= spare * 9 / 10;
         if !is_in_time {

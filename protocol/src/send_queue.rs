@@ -84,6 +84,8 @@ struct SendQueue {
     has_task: bool,
     /// The speed of the link by which the waiting messages were last judged.
     judged_at: Option<f64>,
+    /// The length of the last request that has arrived while the link was saturated.
+    last_len: usize,
 }
 
 struct Waiting {
@@ -109,6 +111,8 @@ impl SendQueues {
         unflushed: &mut Unflushed,
     ) -> Result<Option<Queued>, ErrorKind> {
         let len = message.len();
+        let passing = self.may_pass(sender, &message).then(|| sender.passing());
+        let sender = passing.as_ref().unwrap_or(sender);
         let key = Key::new(sender, len);
         if sender.is_saturated() {
             sender.drop_withdrawn();
@@ -144,8 +148,10 @@ impl SendQueues {
         Ok(Some(Queued { queues: self.clone(), key, number: *last_number, result: receiver }))
     }
 
-    /// Returns what would be sent before a message of this length; `None` unless the link is saturated.
+    /// Returns what would be sent before a reply of this length; `None` unless the link is saturated.
     pub(crate) fn backlog(&self, sender: &NamedSender, len: usize) -> Option<Backlog> {
+        let passing = is_tiny_on_full_link(sender, len).then(|| sender.passing());
+        let sender = passing.as_ref().unwrap_or(sender);
         let backlog = Backlog::of_outbox(sender, len)?;
         let waiting = self.bytes(Key::new(sender, len));
         Some(Backlog { bytes: backlog.bytes + waiting, has_waiting: waiting > 0, ..backlog })
@@ -165,6 +171,19 @@ impl SendQueues {
         queue.refuse_oldest(Backlog::of_outbox(sender, len), now);
     }
 
+    /// Whether a message passes the longer ones of its protocol. What an overload has left behind takes seconds if
+    /// other traffic then takes most of the link. Requests keep their order until some of them are refused.
+    fn may_pass(&self, sender: &NamedSender, message: &Outgoing) -> bool {
+        let is_overloaded = || {
+            let queues = &self.state.lock().queues;
+            queues.get(&Key::new(sender, message.len())).is_some_and(|queue| {
+                queue.last_len > MAX_TINY_MESSAGE && !queue.overload.is_over(Instant::now())
+            })
+        };
+        is_tiny_on_full_link(sender, message.len())
+            && (matches!(message, Outgoing::Reply(..)) || is_overloaded())
+    }
+
     fn admits(&self, key: Key, backlog: Backlog, len: usize, deadline: Instant) -> bool {
         let now = Instant::now();
         let queues = &mut self.state.lock().queues;
@@ -172,6 +191,7 @@ impl SendQueues {
             queues.retain(|_, queue| queue.has_task || !queue.overload.is_over(now));
         }
         let queue = queues.entry(key).or_default();
+        queue.last_len = len;
         queue.refuse_oldest(Some(backlog), now);
         queue.overload.admits(backlog.forecast(queue.bytes, len), deadline - now, now)
     }
@@ -365,8 +385,15 @@ impl Key {
     }
 }
 
+fn is_tiny_on_full_link(sender: &NamedSender, len: usize) -> bool {
+    len <= MAX_TINY_MESSAGE && sender.is_saturated()
+}
+
 /// Returns how much longer the caller of a request that is not sent yet waits.
 pub(crate) fn time_left(deadline: Instant) -> Result<Duration, ErrorKind> {
     let left = deadline.checked_duration_since(Instant::now());
     left.filter(|left| !left.is_zero()).ok_or(ErrorKind::NotSent)
 }
+
+/// The length up to which a message takes next to nothing from those that it passes.
+const MAX_TINY_MESSAGE: usize = 256;

@@ -1,6 +1,6 @@
 //! More calls than a link or the handlers can serve.
 
-use std::{num::NonZeroU64, time::Duration};
+use std::{fmt::Debug, num::NonZeroU64, time::Duration};
 
 use rumormill::{Node, NodeBuilder, Protocol, protocol::ErrorKind, testing::Link};
 use tokio::{
@@ -161,6 +161,40 @@ async fn a_short_call_is_not_refused_for_a_long_one_that_it_passes() {
         call(10).timeout(SECOND).await.unwrap();
     }
     long.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tiny_call_passes_what_an_overload_of_its_protocol_has_left() {
+    let serve = |node: NodeBuilder| node.serve(protocol("work/1", Work::default()));
+    let net = Net::start(2, Path::new(1000, 30), serve).await;
+    let call = |len| net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", vec![0; len]);
+    let mut calls = JoinSet::new();
+    for _ in 0..100 {
+        calls.spawn(call(40_000).into_future());
+        pause(100 * MS).await;
+    }
+    // Other traffic takes most of the link, and each of the admitted calls now needs seconds.
+    net.cluster.set_bandwidth("n0", NonZeroU64::new(16_000));
+    pause(2 * SECOND).await;
+    assert!(time_of(call(10)).await < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tiny_reply_passes_the_longer_ones_of_its_protocol() {
+    let repeat =
+        || Protocol::bytes("repeat/1", (), async |(), _, request| Ok(request.repeat(100).into()));
+    let net = Net::start(2, Path::new(400, 30), |node| node.serve(repeat())).await;
+    let call = |len| net.nodes[1].call_bytes(net.nodes[0].id(), "repeat/1", vec![0; len]);
+    let mut calls = JoinSet::new();
+    (0..6).for_each(|_| _ = calls.spawn(call(500).into_future()));
+    pause(3 * SECOND).await;
+    assert!(time_of(call(1)).await < SECOND / 2);
+}
+
+async fn time_of<T, E: Debug>(call: impl IntoFuture<Output = Result<T, E>>) -> Duration {
+    let start = Instant::now();
+    call.await.unwrap();
+    start.elapsed()
 }
 
 #[tokio::test(start_paused = true)]
