@@ -231,7 +231,6 @@ impl PendingAcks {
 
     /// Notes that a part of a long frame has arrived. The peer's acks are behind it.
     pub(crate) fn on_progress(&mut self, now: Instant) {
-        self.last_busy = now;
         self.last_backlog = Some(now);
         self.repeat_all(now);
     }
@@ -264,9 +263,10 @@ impl PendingAcks {
         self.last_received
     }
 
-    /// Returns when the conn was opened, or so much arrived in a row that acks may be queued behind it.
+    /// Returns when the conn was opened, or acks were last likely to be queued behind other frames: much arrived in
+    /// a row, or the peer had a backlog. Its window lets that go on only while it gets this side's acks.
     pub(crate) fn last_busy(&self) -> Instant {
-        self.last_busy
+        self.last_backlog.map_or(self.last_busy, |backlog| backlog.max(self.last_busy))
     }
 
     /// Appends the pending acks to a frame with payloads of `class`. Returns whether there were

@@ -72,7 +72,7 @@ pub(crate) async fn run_connection(
     lane: Lane,
     established: Established,
 ) {
-    link.lock().sent_frames.share(endpoint.restart_window.clone());
+    link.lock().sent_frames.share(endpoint.restart_window.clone(), Instant::now());
     let node = established.peer.node;
     let remote = link.remote();
     let span = tracing::debug_span!(parent: None, "conn", %node, %remote);
@@ -187,10 +187,13 @@ impl Conn<'_> {
                 let replaced = before.as_ref().map(|before| before.remote());
                 tracing::debug!(?role, is_dialled, scope = ?link.scope(), ?replaced, "in use");
                 endpoint.connected(peer);
+                let relayed = peer.take_bypassed_relay().inspect(|relayed| {
+                    tracing::debug!(relay = %relayed.remote(), "datagrams replace a relayed conn");
+                });
                 peer.substitute_unroutable();
                 // The replaced conn may be dead: its unacked frames are sent again before newer
                 // ones.
-                before.iter().for_each(|before| self.requeue_unacked(before));
+                before.iter().chain(&relayed).for_each(|before| self.requeue_unacked(before));
                 // Another conn may carry the lane that this one was dialled for.
                 endpoint.shared.dials.dial_for_all(peer);
             }
@@ -233,6 +236,9 @@ impl Conn<'_> {
         let endpoint = self.endpoint;
         let ConnContext { peer, link, info, .. } = &**self.context;
         self.context.counters.broke(why);
+        if why == ConnFailure::Silent {
+            link.lock().sent_frames.pacer().on_silent(Instant::now());
+        }
         // Over datagrams, a peer dials from the address at which it can be dialled.
         let addr = link.route().unwrap_or(&info.remote);
         let is_successor = |other: &Arc<Link>| other.route() == Some(addr) && other.is_after(link);

@@ -107,9 +107,7 @@ impl Established {
 
     /// Like [`link`](Self::link), with a scope that the transport does not tell.
     pub(crate) fn link_in(&self, route: Option<Addr>, scope: Scope) -> Arc<Link> {
-        let link = Link::new(self.dialer, &self.info, route, scope);
-        link.lock().sent_frames.on_handshake(self.handshake_time, Instant::now());
-        link
+        Link::new(self.dialer, &self.info, route, scope, self.handshake_time)
     }
 }
 

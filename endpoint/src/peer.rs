@@ -579,6 +579,15 @@ impl Peer {
         state.conns.offer(role, link).inspect(|_| self.on_conns_changed(&mut state))
     }
 
+    /// Removes a relayed conn that is not needed any more, and that no direct stream would ever replace.
+    pub(crate) fn take_bypassed_relay(&self) -> Option<Arc<Link>> {
+        let mut state = self.lock();
+        if state.routes.has(ConnRole::UrgentStream.delivery()) {
+            return None;
+        }
+        state.conns.take_bypassed_relay().inspect(|_| self.on_conns_changed(&mut state))
+    }
+
     /// Marks the roles that no known route can serve as substituted, so that other conns carry
     /// their lanes at once.
     pub(crate) fn substitute_unroutable(&self) {

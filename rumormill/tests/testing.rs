@@ -134,6 +134,29 @@ async fn a_test_keeps_nodes_of_its_own_with_any_preset_and_transport() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn datagrams_take_over_from_a_relay_once_they_reach_the_member() {
+    let mut cluster = Cluster::new(shifted(1)).with_transports(Transports::Datagram);
+    let relay = cluster.start("relay").await.unwrap();
+    cluster.network().partition_both("a", "b");
+    let a = cluster.start("a").await.unwrap();
+    let echo = Protocol::bytes("echo/1", (), async |(), _, request| Ok(request));
+    let b = cluster.start_with("b", |node| node.serve(echo)).await.unwrap();
+    cluster.converged().await;
+    let relayed_bytes = async || {
+        let before = relay.gossip().relay_counters().bytes;
+        a.call_bytes(b.id(), "echo/1", vec![7; 1000]).await.unwrap();
+        relay.gossip().relay_counters().bytes - before
+    };
+    assert!(relayed_bytes().await > 2000);
+    cluster.network().heal_both("a", "b");
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while relayed_bytes().await > 0 {
+        assert!(Instant::now() < deadline, "calls still take the relay");
+        sleep_until(Instant::now() + Duration::from_secs(1)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn calls_and_streams_end_when_their_member_fails() {
     let mut cluster = Cluster::new(shifted(1));
     let a = cluster.start("a").await.unwrap();

@@ -28,6 +28,7 @@ use crate::conn::{
 pub(crate) struct Link {
     dialer: NodeId,
     since: Instant,
+    handshake_time: Duration,
     /// The IP address of this machine that the conn uses, if it is known.
     local_ip: Option<IpAddr>,
     remote: Addr,
@@ -87,11 +88,20 @@ impl Scope {
 }
 
 impl Link {
-    pub(crate) fn new(dialer: NodeId, info: &Info, route: Option<Addr>, scope: Scope) -> Arc<Self> {
+    pub(crate) fn new(
+        dialer: NodeId,
+        info: &Info,
+        route: Option<Addr>,
+        scope: Scope,
+        handshake_time: Duration,
+    ) -> Arc<Self> {
         let now = Instant::now();
+        let mut state = ConnState::new(now);
+        state.sent_frames.on_handshake(handshake_time, now);
         Arc::new(Self {
             dialer,
             since: now,
+            handshake_time,
             local_ip: ip_of(&info.local),
             remote: info.remote.clone(),
             route,
@@ -105,7 +115,7 @@ impl Link {
             aborted: Notify::new(),
             wakeups: Arc::default(),
             flusher: OnceLock::new(),
-            locked: Mutex::new(ConnState::new(now)),
+            locked: Mutex::new(state),
         })
     }
 
@@ -151,6 +161,11 @@ impl Link {
     /// now.
     pub(crate) fn is_young(&self) -> bool {
         self.since.elapsed() < MAX_NETWORK_DELAY
+    }
+
+    /// Whether the dialer of a new conn may not have known this one. A handshake over a full link takes seconds.
+    pub(crate) fn is_unknown_to(&self, other: &Self) -> bool {
+        self.since.elapsed() < other.handshake_time + MAX_NETWORK_DELAY
     }
 
     /// Has the conn closed once nothing is queued for it.

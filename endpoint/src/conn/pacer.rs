@@ -41,6 +41,8 @@ pub(crate) struct Pacer {
     latest: Duration,
     capacity: Capacity,
     restart: Arc<RestartWindow>,
+    /// The number of its last [overflow](RestartWindow::on_overflow).
+    last_overflow: u64,
     unacked: usize,
     /// The bytes that were sent since the last frame that the peer acks at once.
     unasked: usize,
@@ -70,6 +72,7 @@ impl Pacer {
             latest: Duration::ZERO,
             capacity: Capacity::new(now),
             restart: Arc::default(),
+            last_overflow: 0,
             unacked: 0,
             unasked: 0,
             last_busy: now,
@@ -82,7 +85,9 @@ impl Pacer {
     }
 
     /// Lets the conn learn from the other conns of its node, and them from it.
-    pub(crate) fn share(&mut self, restart: Arc<RestartWindow>) {
+    pub(crate) fn share(&mut self, restart: Arc<RestartWindow>, now: Instant) {
+        // Later on, the frames that it takes over from another conn would keep the window from shrinking.
+        self.window = self.window.min(restart.get(now));
         self.restart = restart;
     }
 
@@ -138,7 +143,22 @@ impl Pacer {
             let window = (self.window() / 2).max(MIN_LOSS_WINDOW);
             debug!(window, "a datagram is lost, and the window is halved");
             self.loss_window = Some((window, now));
+            // Many conns with a few datagrams each fill the queue of a slow link, and probes get lost in it.
+            // One conn alone cannot, and has met a longer path with random loss.
+            if window == MIN_LOSS_WINDOW
+                && self.base.has_lasting_delay(now)
+                && self.restart.on_overflow(&mut self.last_overflow, now)
+                && self.base.try_lower(self.latest, now)
+            {
+                debug!("short windows overflow a queue, so the conn yields to any delay");
+                self.window = MIN_WINDOW;
+            }
         }
+    }
+
+    /// Notes that the conn ends for lack of acks. If its burst has overflowed a queue, so would that of the next one.
+    pub(crate) fn on_silent(&self, now: Instant) {
+        self.restart.on_queue(self.unacked.min(INITIAL_WINDOW), now);
     }
 
     /// Notes how long the latest frame of an ack has taken.
@@ -156,7 +176,7 @@ impl Pacer {
             arrival.map_or(Duration::ZERO, |arrival| self.ack_delay.measure(arrival, queued, now));
         let sending = (queued - ack_delay).max(MIN_ROUND_TRIP);
         if is_prompt {
-            self.ack_delay.add(ack_delay);
+            self.ack_delay.add(ack_delay, now);
         }
         // The round trip as it would be without a queue on the way back.
         let own = round_trip - ack_delay.min(self.ack_delay.smoothed());
@@ -269,6 +289,14 @@ impl Pacer {
     /// Returns the bytes per second that the conn carries at most, if it is offered more.
     pub(crate) fn capacity(&self) -> Option<f64> {
         self.capacity.get()
+    }
+
+    /// Returns how long the bytes in flight take, if the conn is saturated.
+    pub(crate) fn flight_time(&self) -> Duration {
+        let Some(capacity) = self.capacity() else { return Duration::ZERO };
+        let time = Duration::from_secs_f64(self.unacked as f64 / capacity.max(1.0));
+        // A window of a frame or two has limited the capacity, and one longer frame takes no more round trips.
+        if self.window() <= 2 * MIN_WINDOW { time.min(self.round_trip()) } else { time }
     }
 
     /// Returns the length of the longest message that is not worth cutting into pieces.
@@ -439,13 +467,12 @@ mod tests {
         let restart = Arc::new(RestartWindow::default());
         let first_window = |now| {
             let mut pacer = Pacer::new(now);
-            pacer.share(restart.clone());
-            pacer.resume(now);
+            pacer.share(restart.clone(), now);
             pacer.window()
         };
         let send = |len, millis| {
             let mut pacer = Pacer::new(start);
-            pacer.share(restart.clone());
+            pacer.share(restart.clone(), start);
             pacer.on_handshake(Duration::from_millis(10), start);
             let flight = pacer.on_sent(len, true, start);
             let round_trip = Duration::from_millis(millis);

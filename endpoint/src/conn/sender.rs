@@ -16,6 +16,7 @@ use rumormill_transport_api::{Delivery, Writer};
 use tokio::time::Instant;
 
 use crate::{
+    conn::lanes::Lanes,
     conn::{
         context::ConnContext,
         link::{ABORTED, DRAINING, Flush, FlushIf, OPEN, Scope},
@@ -261,7 +262,12 @@ impl<'a> FrameSender<'a> {
         let mut count = 0;
         // The write loop is woken when there is room for more.
         while count < MAX_RETRANSMITS && !self.is_full() {
-            let lanes = self.fitting_lanes();
+            let mut lanes = self.fitting_lanes();
+            // The burst that has ended a conn of datagrams would end the next one, too. A stream cannot wait for its
+            // window: the probes in the meantime would have higher counters than the remaining frames.
+            if self.is_lossy() && link.state() == OPEN && self.state.sent_frames.is_window_full() {
+                lanes = Lanes::matching(|lane| lane == Lane::Urgent && lanes.has(lane));
+            }
             let Some(retransmit) = peer.retransmits().next(lanes, self.max_retransmit()) else {
                 break;
             };
@@ -276,7 +282,10 @@ impl<'a> FrameSender<'a> {
         }
         if count == MAX_RETRANSMITS {
             link.wake();
-        } else if count > 0 && self.state.sent_frames.is_window_full() && !peer.has_retransmits() {
+        } else if count > 0
+            && self.state.sent_frames.is_window_full()
+            && (self.is_lossy() || !peer.has_retransmits())
+        {
             // These frames were sealed for a larger window, and may not ask for their ack.
             self.state.sent_frames.request_probe();
             link.wake();
@@ -351,5 +360,5 @@ impl<'a> FrameSender<'a> {
 
 /// The maximum number of frames of closed conns in a batch.
 const MAX_RETRANSMITS: usize = 256;
-/// How often a long frame is sent again. It begins anew each time, and holds up all frames behind it.
+/// How often a long frame is sent again. It begins again each time, and holds up all frames behind it.
 const MAX_LONG_RETRANSMITS: u8 = 4;

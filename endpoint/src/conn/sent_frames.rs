@@ -364,8 +364,8 @@ impl SentFrames {
         self.pacer.on_handshake(time, now);
     }
 
-    pub(crate) fn share(&mut self, restart: Arc<RestartWindow>) {
-        self.pacer.share(restart);
+    pub(crate) fn share(&mut self, restart: Arc<RestartWindow>, now: Instant) {
+        self.pacer.share(restart, now);
     }
 
     pub(crate) fn pacer(&self) -> &Pacer {

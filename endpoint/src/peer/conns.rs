@@ -163,7 +163,7 @@ impl PeerConns {
         let slot = &mut self.0[role as usize];
         if let Some(current) = &slot.current
             && current.precedes(link)
-            && current.is_young()
+            && current.is_unknown_to(link)
         {
             return Err(Declined);
         }
@@ -175,6 +175,18 @@ impl PeerConns {
         slot.is_substituted = false;
         self.on_change();
         Ok(before)
+    }
+
+    /// Removes a relayed conn if datagrams have reached the peer directly since that was dialled.
+    pub(crate) fn take_bypassed_relay(&mut self) -> Option<Arc<Link>> {
+        let direct = self.link(ConnRole::Packets)?.clone();
+        let is_bypassed =
+            |link: &mut Arc<Link>| link.scope() == Scope::Relayed && direct.is_unknown_to(link);
+        let relayed = self.0[ConnRole::UrgentStream as usize].current.take_if(is_bypassed)?;
+        relayed.set_lanes(Lanes::default());
+        relayed.mark_replaced();
+        self.on_change();
+        Some(relayed)
     }
 
     /// Notes that the peer uses `link` for `lane`. If this side has an older conn for that lane,
@@ -294,14 +306,21 @@ impl PeerConns {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use rumormill_transport_api::{Caps, Info, NodeId};
 
     use super::*;
 
     fn link_in(dialer: u8, scope: Scope) -> Arc<Link> {
+        link_after(Duration::ZERO, dialer, scope)
+    }
+
+    fn link_after(handshake_time: Duration, dialer: u8, scope: Scope) -> Arc<Link> {
         let [local, remote] = ["tcp://192.0.2.2:2", "tcp://192.0.2.1:1"]
             .map(|addr| addr.parse().expect("an address"));
-        Link::new(NodeId([dialer; 32]), &Info::new(local, remote, Caps::STREAM), None, scope)
+        let info = Info::new(local, remote, Caps::STREAM);
+        Link::new(NodeId([dialer; 32]), &info, None, scope, handshake_time)
     }
 
     fn link(dialer: u8) -> Arc<Link> {
@@ -323,6 +342,18 @@ mod tests {
         }
         let lanes = links.each_ref().map(|link| served(link));
         assert_eq!(lanes, [[Lane::Urgent], [Lane::Heavy], [Lane::Bulk]]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_relayed_conn_with_a_slow_handshake_replaces_no_direct_one_that_came_meanwhile() {
+        let mut conns = PeerConns::default();
+        conns.offer(ConnRole::UrgentStream, &link(1)).unwrap();
+        let passed = Duration::from_secs(3);
+        tokio::time::advance(passed).await;
+        let mut offer =
+            |time| conns.offer(ConnRole::UrgentStream, &link_after(time, 1, Scope::Relayed));
+        assert!(offer(passed).is_err());
+        assert!(offer(Duration::ZERO).is_ok(), "its dialer has found the direct one dead");
     }
 
     #[tokio::test]
@@ -396,7 +427,7 @@ mod tests {
     async fn a_later_dial_replaces_an_old_conn() {
         let (mut conns, low, high) = (PeerConns::default(), link(1), link(2));
         conns.offer(ConnRole::Bulk, &low).unwrap();
-        tokio::time::advance(std::time::Duration::from_secs(10)).await;
+        tokio::time::advance(Duration::from_secs(10)).await;
         assert!(conns.offer(ConnRole::Bulk, &high).is_ok() && low.is_replaced());
     }
 
@@ -406,7 +437,7 @@ mod tests {
         conns.offer(ConnRole::Packets, &packets).unwrap();
         conns.offer(ConnRole::Bulk, &bulk).unwrap();
         assert!(conns.peer_uses(&packets, Lane::Bulk).is_none(), "it may have come just now");
-        tokio::time::advance(std::time::Duration::from_secs(10)).await;
+        tokio::time::advance(Duration::from_secs(10)).await;
         assert!(conns.peer_uses(&packets, Lane::Urgent).is_none());
         assert!(conns.peer_uses(&link(1), Lane::Bulk).is_none(), "an old one");
         assert!(conns.peer_uses(&packets, Lane::Bulk).is_some());

@@ -1,6 +1,6 @@
 //! The state of a flow to a peer, as its outbox and its conn have it.
 
-use tokio::time::{Duration, Instant};
+use tokio::time::Instant;
 
 use super::{Peer, conns::ConnRole};
 use crate::{
@@ -21,8 +21,6 @@ impl Peer {
         let is_recovering = has_retransmits || sent_frames.is_recovering(lane);
         let pacer = sent_frames.pacer_at(now);
         let backlog = self.outbox.backlog(lane, flow, pacer.window() / 2);
-        let flight_secs =
-            pacer.capacity().map_or(0.0, |capacity| pacer.unacked() as f64 / capacity.max(1.0));
         Some(FlowStatus {
             queued: backlog.bytes,
             queued_long: backlog.long_bytes,
@@ -32,7 +30,7 @@ impl Peer {
             has_datagrams: role == ConnRole::Packets,
             capacity: pacer.capacity().map(|capacity| capacity / (1 + backlog.rivals) as f64),
             round_trip: pacer.base_delay(),
-            queue_delay: Duration::from_secs_f64(flight_secs).saturating_sub(pacer.base_delay()),
+            queue_delay: pacer.flight_time().saturating_sub(pacer.base_delay()),
             has_progress,
             is_recovering,
         })

@@ -167,6 +167,9 @@ async fn accept(conn: RelayedConn) -> Ended {
 async fn dial(inner: Arc<RelayInner>, node: NodeId, attempt: u32) -> Ended {
     let mut candidates = inner.candidates(node, attempt);
     while let Some(conn) = first_accepted(&inner, &mut candidates, node).await {
+        if !inner.needs_relay(node) {
+            break;
+        }
         let endpoint = &inner.endpoint;
         let relay = conn.key.relay;
         let created = relayed_conn(relay, endpoint.node(), endpoint.max_message()).await;
@@ -187,8 +190,10 @@ async fn dial(inner: Arc<RelayInner>, node: NodeId, attempt: u32) -> Ended {
             return Ended::Dialled { node, was_reached };
         }
     }
-    tracing::debug!(%node, "no member relays a conn to this one");
-    Ended::Dialled { node, was_reached: false }
+    // On a full link, the direct dial was only slow.
+    let was_reached = !inner.needs_relay(node);
+    tracing::debug!(%node, was_reached, "no member relays a conn to this one");
+    Ended::Dialled { node, was_reached }
 }
 
 /// Asks the candidates for a conn, a few at a time, and returns the first that is accepted.
@@ -200,6 +205,7 @@ async fn first_accepted(
     let mut requests = JoinSet::new();
     loop {
         while requests.len() < MAX_REQUESTS
+            && inner.needs_relay(node)
             && let Some(relay) = candidates.pop_front()
         {
             requests.spawn(request(inner.clone(), relay, node).in_current_span());

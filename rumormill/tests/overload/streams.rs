@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use rumormill::{Node, Protocol, Stream};
+use rumormill::{Node, Protocol, Stream, testing::Link};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     task::JoinSet,
@@ -61,6 +61,24 @@ async fn a_stream_over_datagrams_slows_down_to_its_link() {
     for millis in [2, 100] {
         check_share(Path::new(1000, millis).with_datagrams(), 0.5).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_path_that_gets_longer_and_loses_datagrams_is_not_taken_for_a_full_link() {
+    let rate_after = async |first_round_trip_ms| {
+        let net =
+            Net::start(2, Path::new(3000, first_round_trip_ms).with_datagrams(), |it| it).await;
+        let mut writers = JoinSet::new();
+        let read = flood(&net.nodes[0], &net.nodes[1], &mut writers).await;
+        pause(SECOND).await;
+        let lossy = Link { latency: SECOND * 15 / 100, loss: 0.05, ..Link::default() };
+        net.cluster.network().set_default_link(lossy);
+        pause(30 * SECOND).await;
+        read.store(0, Relaxed);
+        pause(60 * SECOND).await;
+        read.load(Relaxed)
+    };
+    assert!(rate_after(40).await > rate_after(300).await / 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,6 +11,7 @@ pub(super) struct AckDelay {
     /// The peer's time in the ack that was quickest, and when it arrived here.
     quickest: Option<(u32, Instant)>,
     smoothed: Duration,
+    added_at: Option<Instant>,
 }
 
 impl AckDelay {
@@ -29,8 +30,11 @@ impl AckDelay {
     }
 
     /// Adds the delay of an ack that the peer has sent at once.
-    pub(super) fn add(&mut self, delay: Duration) {
-        self.smoothed = (self.smoothed * 15 + delay) / 16;
+    pub(super) fn add(&mut self, delay: Duration, now: Instant) {
+        // A conn that the delay has cut down to one frame gets few acks, so each has to count for more.
+        let pause = self.added_at.replace(now).map_or(Duration::ZERO, |last| now - last);
+        let weight = pause.div_duration_f64(SMOOTHING_TIME).clamp(1.0 / 16.0, 0.5);
+        self.smoothed = self.smoothed.mul_f64(1.0 - weight) + delay.mul_f64(weight);
     }
 
     pub(super) fn smoothed(&self) -> Duration {
@@ -40,5 +44,7 @@ impl AckDelay {
 
 /// Clocks part by less than one part in so many. What that explains is no delay.
 const MAX_DRIFT_SHARE: u32 = 5000;
+
+const SMOOTHING_TIME: Duration = Duration::from_secs(2);
 
 const RESOLUTION: Duration = Duration::from_millis(2);

@@ -13,6 +13,16 @@ pub(super) struct BaseDelay {
     /// A longer round trip that a smaller window has not shortened, and since when it counts.
     raised: Option<(Duration, Instant)>,
     excess: Option<Excess>,
+    lowered: Option<Lowered>,
+}
+
+/// The last time for which the base was not raised, to find out whether the delay is that of this node's conns.
+#[derive(Clone, Copy, Debug)]
+struct Lowered {
+    until: Instant,
+    /// The round trip before it, and whether a clearly shorter one has followed.
+    level: Duration,
+    has_helped: bool,
 }
 
 /// The time since the target was last met.
@@ -51,11 +61,33 @@ impl BaseDelay {
         if let Some((raised, _)) = &mut self.raised {
             *raised = round_trip.min(*raised);
         }
+        if let Some(lowered) = &mut self.lowered {
+            lowered.has_helped |= now < lowered.until && round_trip < lowered.level * 7 / 8;
+        }
     }
 
     /// Whether all acks of a round trip have missed the target, which jitter does not explain.
     pub(super) fn has_standing_queue(&self, now: Instant) -> bool {
         self.excess.is_some_and(|excess| now - excess.since >= self.target())
+    }
+
+    /// Whether the round trip has been longer than the shortest one for a while, whatever the cause.
+    pub(super) fn has_lasting_delay(&self, now: Instant) -> bool {
+        self.raised.is_some() || self.has_standing_queue(now)
+    }
+
+    /// Goes by the shortest round trip for a while, unless that has lately not shortened the present one. Returns
+    /// whether it does.
+    pub(super) fn try_lower(&mut self, round_trip: Duration, now: Instant) -> bool {
+        match self.lowered {
+            Some(last) if now < last.until => return true,
+            Some(last) if !last.has_helped && now < last.until + LOWERING_BACK_OFF => return false,
+            _ => (),
+        }
+        self.raised = None;
+        self.lowered =
+            Some(Lowered { until: now + LOWERED_TIME, level: round_trip, has_helped: false });
+        true
     }
 
     /// Raises the base if half as many bytes in flight have not shortened the round trip, or if there cannot
@@ -83,7 +115,8 @@ impl BaseDelay {
             excess.level_since = now;
         }
         let is_steady = now - excess.level_since >= round_trip * STEADY_ROUND_TRIPS;
-        if is_steady && (is_least || unacked <= excess.most / 2) {
+        let may_raise = self.lowered.is_none_or(|lowered| now >= lowered.until);
+        if may_raise && is_steady && (is_least || unacked <= excess.most / 2) {
             debug!(?round_trip, unacked, "the window of this conn is not the cause of its delay");
             // An earlier time stays, or two conns that delay each other would raise their bases without end.
             self.raised = Some((round_trip, self.raised.map_or(now, |(_, since)| since)));
@@ -101,5 +134,9 @@ const STEADY_ROUND_TRIPS: u32 = 3;
 
 /// For how many round trips a raised base holds. A full window would hide that the other traffic has ended.
 const RAISED_ROUND_TRIPS: u32 = 64;
+
+/// How long after a loss the delay counts as that of this node's conns.
+const LOWERED_TIME: Duration = Duration::from_secs(20);
+const LOWERING_BACK_OFF: Duration = Duration::from_secs(180);
 
 const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(250);

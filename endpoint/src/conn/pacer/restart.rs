@@ -16,6 +16,8 @@ pub(crate) struct RestartWindow {
     /// Whether there is a limit. While there is none, conns take no lock.
     is_limited: AtomicBool,
     limit: Mutex<Option<Limit>>,
+    /// The number and the time of the last overflow.
+    overflow: Mutex<Option<(u64, Instant)>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +54,18 @@ impl RestartWindow {
         self.is_limited.store(true, Relaxed);
     }
 
+    /// Notes that a conn with a short window has lost a datagram behind a queue. Returns whether another one has
+    /// just done so, too. `own_last` has the number of this conn's last overflow.
+    pub(super) fn on_overflow(&self, own_last: &mut u64, now: Instant) -> bool {
+        self.on_queue(MIN_WINDOW, now);
+        let last = &mut *self.overflow.lock();
+        let is_shared =
+            last.is_some_and(|(number, at)| number != *own_last && now - at < MAX_OVERFLOW_AGE);
+        *own_last = last.map_or(1, |(number, _)| number + 1);
+        *last = Some((*own_last, now));
+        is_shared
+    }
+
     /// Notes by how much so many bytes in flight have lengthened the round trip.
     pub(super) fn on_carried(&self, bytes: usize, delay: Duration, now: Instant) {
         let bytes = bytes.min(MAX_WINDOW);
@@ -78,3 +92,4 @@ const MAX_WINDOW: usize = 32 << 10;
 const MAX_DELAY: Duration = Duration::from_millis(50);
 /// How long a measurement counts for other conns.
 const MAX_AGE: Duration = Duration::from_secs(30);
+const MAX_OVERFLOW_AGE: Duration = Duration::from_secs(5);
