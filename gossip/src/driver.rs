@@ -642,7 +642,13 @@ impl Driver {
                 self.broadcast(request);
                 None
             }
-            Command::Contact(node) => Some(Input::Contact(node)),
+            Command::Contact(node) => {
+                // A node that is ready is owed all that is published from then on.
+                if !self.broadcasts.hub.is_promised.load(Relaxed) {
+                    self.swim.as_dyn().request_late_watermarks(node, now(&self.clock));
+                }
+                Some(Input::Contact(node))
+            }
             Command::Forget(node, reply) => {
                 // An error means that the caller does not wait any more.
                 reply.send(self.swim.as_dyn().forget(now(&self.clock), node)).ok();

@@ -279,6 +279,39 @@ async fn a_message_that_is_published_right_after_ready_reaches_the_joiner() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_joiner_that_another_one_reaches_first_is_not_owed_earlier_messages() {
+    let (cluster, [origin]) = start(["origin"]).await;
+    origin.topic("news").unwrap().publish("earlier").await.unwrap();
+    sleep_until(Instant::now() + Duration::from_secs(15)).await;
+    let far = Link { latency: Duration::from_millis(50), ..Link::default() };
+    cluster.network().set_link("origin", "joiner", far);
+    let builder = |name| cluster.builder(name, Admission::Open).unwrap();
+    let joiner = builder("joiner").join(origin.addresses().remove(0)).start().await.unwrap();
+    let mut subscription = joiner.topic("news").unwrap().subscribe();
+    let _other = builder("other").join(joiner.addresses().remove(0)).start().await.unwrap();
+    joiner.ready().await;
+    origin.topic("news").unwrap().publish("later").await.unwrap();
+    assert_eq!(value(&mut subscription).await, "later");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_founder_that_joins_its_first_member_gets_all_that_this_has_published() {
+    let cluster = Cluster::new(shifted(7));
+    let builder = |name| cluster.builder(name, Admission::Open).unwrap();
+    let founder = builder("founder").start().await.unwrap();
+    let mut subscription = founder.topic("news").unwrap().subscribe();
+    let origin = builder("origin").join(founder.addresses().remove(0)).start().await.unwrap();
+    origin.ready().await;
+    cluster.set_bandwidth("origin", NonZeroU64::new(100_000));
+    for len in [200_000, 1] {
+        origin.topic("news").unwrap().publish(vec![7; len]).await.unwrap();
+        sleep_until(Instant::now() + Duration::from_secs(1)).await;
+        founder.gossip().join(&origin.addresses()[0]).await.unwrap();
+    }
+    assert_eq!(value(&mut subscription).await.len(), 200_000);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leave_over_a_slow_link_delivers_all_that_fits_its_deadline() {
     let (cluster, [cache, origin]) = start(["cache", "origin"]).await;
     let mut subscription = cache.topic("news").unwrap().subscribe();

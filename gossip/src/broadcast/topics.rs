@@ -644,6 +644,18 @@ impl Topics {
         all.into_values().collect()
     }
 
+    /// Stops waiting for the messages below the watermark of an origin that was heard before the request began.
+    pub(crate) fn skip_to_watermark(&mut self, node: NodeId, now: Time) {
+        let by = short_id(node);
+        let Some((epoch, _)) = self.baseline.get(by) else { return };
+        if self.start(node, epoch).is_some() && !self.baseline.is_doubted(by, epoch) {
+            self.update(node, now, |topics, origin| {
+                let promised = topics.baseline.promised(by, epoch);
+                origin.start_mut(epoch).into_iter().for_each(|start| start.promise(promised));
+            });
+        }
+    }
+
     /// Ends the request for watermarks.
     pub(crate) fn finish_baseline(&mut self) {
         self.baseline.finish();

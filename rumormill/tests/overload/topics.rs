@@ -196,9 +196,58 @@ async fn bytes_after_change(before: Path, after: Path) -> f64 {
 
 #[tokio::test(start_paused = true)]
 async fn a_short_message_that_overtakes_a_long_one_causes_no_further_copies() {
+    // On the slower link, the long one takes longer than members wait for a missing message.
     let alone = bytes_of(Path::new(5000, 30), &[100_000]).await;
-    let overtaken = bytes_of(Path::new(5000, 30), &[100_000, 9]).await;
-    assert!(overtaken <= 1.2 * alone, "{overtaken} bytes, but {alone} without the short message");
+    for kbit in [5000, 400] {
+        let overtaken = bytes_of(Path::new(kbit, 30), &[100_000, 9]).await;
+        assert!(overtaken <= 1.2 * alone, "{overtaken} bytes at {kbit} kbit/s, but {alone} alone");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_messages_that_take_a_minute_to_a_slow_member_are_not_fetched_again() {
+    let net = Net::start(8, Path::new(128, 30).with_streams(), |node| node).await;
+    let mut events = net.nodes[0].topic("t").unwrap().subscribe();
+    let before = net.bytes("in");
+    for origin in &net.nodes[1..] {
+        origin.topic("t").unwrap().publish(vec![7; 100_000]).await.unwrap();
+    }
+    for _ in 1..net.nodes.len() {
+        let event = timeout(120 * SECOND, events.recv()).await.unwrap().unwrap();
+        assert!(matches!(event, TopicEvent::Message(_)), "{event:?}");
+    }
+    pause(20 * SECOND).await;
+    let copies = (net.bytes("in") - before) / 700_000.0;
+    assert!(copies <= 1.35, "{copies:.2} copies with framing and probes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_conns_of_datagrams_share_a_slow_uplink_without_overflowing_it() {
+    for size in [6, 8] {
+        let net = Net::start(size, Path::new(160, 30).with_datagrams(), |node| node).await;
+        let load = Load { origin: 0, len: 5000, count: 40, interval: Duration::ZERO };
+        let before = net.bytes("out");
+        publish(&net, load).await;
+        let copies = (net.bytes("out") - before) / load.bytes() / (size - 1) as f64;
+        eprintln!("datagrams to {size} nodes at 160 kbit/s: copies={copies:.2}");
+        assert!(copies <= 1.5);
+        net.assert_no_member_was_dropped();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_streams_that_share_a_slow_uplink_deliver_a_topic_without_a_gap() {
+    let net = Net::start(24, Path::new(128, 30).with_streams(), |node| node).await;
+    let slow = Load { origin: 0, len: 500, count: 60, interval: 50 * MS };
+    let others = async {
+        let topics: Vec<_> = net.nodes[1..].iter().map(|node| node.topic("u").unwrap()).collect();
+        for topic in topics.iter().cycle().take(200) {
+            topic.publish(vec![7; 9]).await.unwrap();
+            pause(100 * MS).await;
+        }
+    };
+    tokio::join!(publish(&net, slow), others);
+    net.assert_no_member_was_dropped();
 }
 
 #[tokio::test(start_paused = true)]
@@ -221,7 +270,7 @@ async fn bytes_of(path: Path, lens: &[usize]) -> f64 {
     }
     for mut events in subscribers {
         for _ in lens {
-            let event = timeout(30 * SECOND, events.recv()).await.unwrap().unwrap();
+            let event = timeout(120 * SECOND, events.recv()).await.unwrap().unwrap();
             assert!(matches!(event, TopicEvent::Message(_)), "{event:?}");
         }
     }

@@ -32,6 +32,9 @@ pub(crate) struct Baseline {
     /// The epochs of the members at the join. One that has just restarted has no watermark of its former start.
     epochs: BTreeMap<ShortId, u64>,
     request: Option<Request>,
+    was_requested: bool,
+    /// Whether the node was a member before its request.
+    pub(crate) is_late: bool,
     capacity: usize,
 }
 
@@ -71,6 +74,8 @@ impl Baseline {
             doubted: BTreeSet::new(),
             epochs: BTreeMap::new(),
             request: None,
+            was_requested: false,
+            is_late: false,
             capacity,
         }
     }
@@ -83,6 +88,11 @@ impl Baseline {
     /// Starts to request watermarks, because this node joins others.
     pub(crate) fn begin(&mut self) {
         self.request.get_or_insert_default();
+        self.was_requested = true;
+    }
+
+    pub(crate) fn was_requested(&self) -> bool {
+        self.was_requested
     }
 
     pub(crate) fn is_requesting(&self) -> bool {

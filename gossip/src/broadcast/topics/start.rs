@@ -110,6 +110,11 @@ impl Start {
         }
     }
 
+    /// Raises the first number that is owed. That has no effect once a message is delivered.
+    pub(super) fn promise(&mut self, first: u64) {
+        self.promised = self.promised.max(first);
+    }
+
     /// Whether further messages can be delivered.
     pub(super) fn is_open(&self) -> bool {
         !matches!(self.phase, Phase::Complete | Phase::Abandoned)

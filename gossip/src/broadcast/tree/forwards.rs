@@ -50,8 +50,6 @@ struct Unacked {
     timeouts: u32,
     /// Whether it was still under way at its last deadline, or may be until the first one.
     was_late: bool,
-    /// The members of its range that have requested the batch meanwhile.
-    deferred: BTreeSet<NodeId>,
 }
 
 /// How often the ack of a forward may be overdue before the member is left to repair.
@@ -118,8 +116,7 @@ impl Forwards {
         self.due.insert((deadline, self.last_token));
         // A long batch may need a second window, and so arrive just at this deadline.
         let was_late = !round_trip.is_zero() && forward.batch.whole.len() >= MIN_LONG_FORWARD;
-        let deferred = BTreeSet::new();
-        let unacked = Unacked { forward, sent: now, deadline, timeouts: 0, was_late, deferred };
+        let unacked = Unacked { forward, sent: now, deadline, timeouts: 0, was_late };
         self.unacked.insert(self.last_token, unacked);
         Some(self.last_token)
     }
@@ -139,24 +136,10 @@ impl Forwards {
         self.unacked.remove(&token);
     }
 
-    /// The forwards of a batch whose ack is not overdue, with their tokens.
-    pub(crate) fn awaited(&self, id: BatchId) -> impl Iterator<Item = (u32, &Forward)> {
-        let awaited = self.unacked.iter().filter(|(_, unacked)| unacked.timeouts == 0);
-        let forwards = awaited.map(|(token, unacked)| (*token, &unacked.forward));
-        forwards.filter(move |(_, forward)| forward.batch.id == id)
-    }
-
-    /// Notes that the request of a member in its range is left to a forward.
-    pub(crate) fn defer(&mut self, token: u32, member: NodeId) {
-        if let Some(unacked) = self.unacked.get_mut(&token) {
-            unacked.deferred.insert(member);
-        }
-    }
-
-    /// Removes the members whose requests were left to the forward that is due first.
-    pub(crate) fn take_deferred(&mut self) -> BTreeSet<NodeId> {
-        let first = self.due.first().and_then(|(_, token)| self.unacked.get_mut(token));
-        first.map(|unacked| std::mem::take(&mut unacked.deferred)).unwrap_or_default()
+    /// The forwards of a batch whose ack is not overdue.
+    pub(crate) fn awaited(&self, id: BatchId) -> impl Iterator<Item = &Forward> {
+        let awaited = self.unacked.values().filter(|unacked| unacked.timeouts == 0);
+        awaited.map(|unacked| &unacked.forward).filter(move |forward| forward.batch.id == id)
     }
 
     pub(crate) fn next_due(&self) -> Option<Time> {

@@ -8,11 +8,19 @@ use std::{collections::BTreeMap, time::Duration};
 use rumormill_transport_api::NodeId;
 
 use super::{Claim, MAX_CLAIMS};
-use crate::{signed::batch::Sequence, time::Time};
+use crate::{
+    signed::batch::{BatchId, Sequence},
+    time::Time,
+};
 
-/// The first missing message of each sequence that has one.
+/// What is known of the messages that have not arrived.
 #[derive(Debug, Default)]
-pub(crate) struct Missing(BTreeMap<(Sequence, NodeId, u64), FirstMissing>);
+pub(crate) struct Missing {
+    /// The first missing message of each sequence that has one.
+    first: BTreeMap<(Sequence, NodeId, u64), FirstMissing>,
+    /// When a member has last reported that it is sending each of these batches to this node.
+    pending: BTreeMap<BatchId, Time>,
+}
 
 /// The message for which all later ones of an origin wait.
 #[derive(Debug)]
@@ -23,26 +31,65 @@ pub(crate) struct FirstMissing {
     /// When it was last requested, and how often.
     requested_at: Option<Time>,
     requests: u32,
+    /// When it was last requested from its origin, in place of a member that has claimed later ones.
+    origin_requested_at: Option<Time>,
 }
 
 impl Missing {
     /// Notes the first missing number of a claim's sequence. If the table is full, another entry gives way,
     /// and its wait begins again.
     pub(crate) fn note(&mut self, claim: Claim, number: u64, now: Time) -> &mut FirstMissing {
-        if self.0.len() >= MAX_CLAIMS {
-            self.0.pop_first();
+        if self.first.len() >= MAX_CLAIMS {
+            self.first.pop_first();
         }
-        let new = || FirstMissing { number, since: now, requested_at: None, requests: 0 };
-        let first = self.0.entry((claim.sequence, claim.origin, claim.epoch)).or_insert_with(new);
+        let new = || FirstMissing {
+            number,
+            since: now,
+            requested_at: None,
+            requests: 0,
+            origin_requested_at: None,
+        };
+        let key = (claim.sequence, claim.origin, claim.epoch);
+        let first = self.first.entry(key).or_insert_with(new);
         if first.number != number {
             *first = new();
         }
         first
     }
 
+    /// Notes that a member has a batch under way. If the table is full, another batch gives way, and may then be
+    /// requested.
+    pub(crate) fn note_pending(&mut self, id: BatchId, now: Time) {
+        if self.pending.len() >= MAX_CLAIMS {
+            self.pending.pop_first();
+        }
+        self.pending.insert(id, now);
+    }
+
+    /// Returns since when later messages wait for a batch; `None` unless it is the first missing one.
+    pub(crate) fn first_since(&self, id: BatchId) -> Option<Time> {
+        let first = self.first.get(&(id.sequence, id.origin, id.epoch))?;
+        (first.number == id.first).then_some(first.since)
+    }
+
+    /// Returns the first number from this one on whose batch was reported as under way within `max_age`.
+    pub(crate) fn next_pending(
+        &self,
+        claim: Claim,
+        number: u64,
+        max_age: Duration,
+        now: Time,
+    ) -> Option<u64> {
+        let Claim { sequence, origin, epoch, .. } = claim;
+        let id = |first| BatchId { sequence, origin, epoch, first };
+        let mut reports = self.pending.range(id(number)..=id(u64::MAX));
+        reports.find(|(_, at)| now.since(**at) < max_age).map(|(id, _)| id.first)
+    }
+
     /// Forgets the messages that no member keeps any more.
     pub(crate) fn expire(&mut self, now: Time, age: Duration) {
-        self.0.retain(|_, first| now.since(first.since) < age);
+        self.first.retain(|_, first| now.since(first.since) < age);
+        self.pending.retain(|_, at| now.since(*at) < age);
     }
 }
 
@@ -68,6 +115,17 @@ impl FirstMissing {
             self.requests = self.requests.saturating_add(1);
         }
         due <= now
+    }
+
+    /// Returns whether the request that is due goes to the origin, and notes that. Members that have only later
+    /// messages send nothing, so the origin is asked when they have had `timeout`, and again after twice that.
+    pub(crate) fn try_origin(&mut self, timeout: Duration, now: Time) -> bool {
+        let due = self.origin_requested_at.map_or(self.since + timeout, |at| at + 2 * timeout);
+        let is_due = self.requests > 1 && due <= now;
+        if is_due {
+            self.origin_requested_at = Some(now);
+        }
+        is_due
     }
 }
 

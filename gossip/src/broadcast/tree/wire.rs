@@ -32,6 +32,9 @@ pub(crate) enum TreeMessage<B> {
     Request(Vec<WantedRange>),
     /// Carries requested batches.
     Batches(Vec<B>),
+    /// States that the long batches with these first numbers are under way: to the receiver, or to its forwarder if
+    /// the last number is 0.
+    Pending(Vec<WantedRange>),
     /// States which topic messages the sender has, and asks for a reply if the receiver has others.
     Digest(Vec<DigestEntry>),
     /// States which topic messages the sender has, in reply to a digest.
@@ -65,15 +68,17 @@ const DIGEST_REPLY: u8 = 53;
 const WATERMARKS_REQUEST: u8 = 54;
 const WATERMARKS: u8 = 55;
 const ZONE_FORWARD: u8 = 56;
+const PENDING: u8 = 57;
 
 pub(crate) fn is_tree_message(whole: &[u8]) -> bool {
-    matches!(whole, [FORMAT, FORWARD..=ZONE_FORWARD, ..])
+    matches!(whole, [FORMAT, FORWARD..=PENDING, ..])
 }
 
 /// The feature that the receiver of a message needs, if that is one of the tree.
 pub(crate) fn required_feature(whole: &[u8]) -> Option<Features> {
     match whole {
         [FORMAT, ZONE_FORWARD, ..] => Some(Features::FAN_OUT),
+        [FORMAT, PENDING, ..] => Some(Features::WINDOWS),
         _ => is_tree_message(whole).then_some(Features::TREE),
     }
 }
@@ -106,6 +111,7 @@ impl<B: AsRef<[u8]>> TreeMessage<B> {
             Self::Ack { .. } => (ACK, 0),
             Self::Request(_) => (REQUEST, 0),
             Self::Batches(batches) => (BATCHES, batches.iter().map(|it| it.as_ref().len()).sum()),
+            Self::Pending(_) => (PENDING, 0),
             Self::Digest(_) => (DIGEST, 0),
             Self::DigestReply(_) => (DIGEST_REPLY, 0),
             Self::WatermarksRequest => (WATERMARKS_REQUEST, 0),
@@ -120,7 +126,7 @@ impl<B: AsRef<[u8]>> TreeMessage<B> {
                 buf.put_slice(batch.as_ref());
             }
             Self::Ack { token } => buf.put_u32(*token),
-            Self::Request(ranges) => put_all(&mut buf, ranges),
+            Self::Request(ranges) | Self::Pending(ranges) => put_all(&mut buf, ranges),
             Self::Batches(batches) => batches.iter().for_each(|it| buf.put_slice(it.as_ref())),
             Self::Digest(entries) | Self::DigestReply(entries) => put_all(&mut buf, entries),
             Self::WatermarksRequest => (),
@@ -162,6 +168,7 @@ impl<'a> TreeMessage<RawBatch<'a>> {
                 }
                 Self::Batches(batches)
             }
+            PENDING => Self::Pending(read_all(rest)?),
             DIGEST => Self::Digest(read_all(rest)?),
             DIGEST_REPLY => Self::DigestReply(read_all(rest)?),
             WATERMARKS_REQUEST => Self::WatermarksRequest,
@@ -253,6 +260,7 @@ mod tests {
             ("end marker", marker(Marker::End, 5)),
             ("moved marker", marker(Marker::Moved { epoch: 0x0101, last: 4 }, 1)),
             ("topic inquiry", TreeMessage::Digest(inquiry)),
+            ("pending batches", TreeMessage::Pending(vec![WantedRange { to: 3, ..wanted }])),
         ];
         messages.into_iter().map(|(name, message)| (name, message.encode())).collect()
     }

@@ -25,7 +25,10 @@ use crate::{
     },
     swim::{
         EXPIRE_EVERY, Swim,
-        broadcast::{DIGEST_COST, LOOKUP_COST, topic_ends::inquired},
+        broadcast::{
+            DIGEST_COST, LOOKUP_COST, forwarder::MAX_RETRANSMITTED, pending_batches::Receiver,
+            topic_ends::inquired,
+        },
         output::Via,
         timers::next_tick,
     },
@@ -67,6 +70,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.tree.store.expire(now, self.config.rumors.kept);
         self.tree.missing.expire(now, self.config.rumors.kept);
         self.tree.copies.expire(now);
+        self.report_late_copies(now);
         self.tree.topics.expire_catch_ups(now);
         if self.config.rumors.repair_interval.is_some() {
             self.send_digests(now, rng);
@@ -150,11 +154,12 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    /// Returns what is missing of a claim and not merely late. If all is late, the claim waits again.
-    fn lost_ranges(&mut self, claim: Claim, now: Time) -> Vec<NumberRange> {
+    /// Returns what is missing of a claim and not merely late, and the member to request it from. If all is
+    /// late, the claim waits again.
+    fn lost_ranges(&mut self, claim: Claim, now: Time) -> Option<(NodeId, Vec<NumberRange>)> {
         let Claim { sequence, origin, epoch, .. } = claim;
         let mut ranges = self.missing_ranges(claim);
-        let Some(&(number, _)) = ranges.first() else { return ranges };
+        let &(number, _) = ranges.first()?;
         // The last messages of a running origin may be queued behind much else. One that later messages have
         // passed is lost, or has taken another path.
         let is_running = self.is_live(origin)
@@ -166,45 +171,54 @@ impl<S: Signer + ?Sized> Swim<S> {
             u64::MAX
         };
         let arriving = self.signer.traffic().and_then(Traffic::arriving);
+        let pull_timeout = self.config.rumors.pull_timeout;
         let max_late = self.config.rumors.kept / 4;
         let late_for = arriving.map(|arriving| match arriving {
-            Arriving::Messages if number < received => self.config.rumors.pull_timeout,
+            Arriving::Messages if number < received => pull_timeout,
             Arriving::Messages | Arriving::Pieces => max_late,
         });
+        // A sender repeats its report, so that of a dropped copy soon expires.
+        let first_under_way = self.tree.missing.next_pending(claim, number, 3 * pull_timeout, now);
 
         let timeout = self.tree.forwards.timeout();
         // A node that forwards nothing has measured no acks, so that timeout may be shorter than a round trip.
         let reply_timeout = timeout.max(2 * self.round_trip_to(claim.peer));
         let first = self.tree.missing.note(claim, number, now);
-        let is_due = first.try_request(late_for, reply_timeout, now);
-        // What is requested after `max_late` needs time, too. A gap gains nothing while members keep the message.
-        let may_be_arriving =
-            arriving == Some(Arriving::Pieces) && now.since(first.since) < 3 * max_late;
-        if is_topics && may_be_arriving {
-            self.tree.topics.note_progress(origin, epoch, now);
+        let since = first.since;
+        // A member may report a batch and withhold it, so others are asked while they still keep it.
+        let first_under_way = first_under_way.filter(|_| now.since(since) < 2 * max_late);
+        let is_under_way = first_under_way == Some(number);
+        let is_due = !is_under_way && first.try_request(late_for, reply_timeout, now);
+        let is_for_origin = is_due && is_running && first.try_origin(pull_timeout, now);
+        if arriving == Some(Arriving::Pieces) {
+            self.put_off_gap(BatchId { sequence, origin, epoch, first: number }, since, now);
         }
         if !is_due {
             self.tree.claims.insert(claim, now + timeout);
-            return Vec::new();
+            return None;
         }
         if arriving.is_some() && number < received {
             ranges.retain(|(from, _)| *from < received);
             ranges.truncate(WantedRange::MAX_COUNT);
         }
-        debug!(peer = %claim.peer, %origin, ?sequence, number, ?arriving, "requesting missing messages");
-        ranges
+        if let Some(end) = first_under_way {
+            ranges.retain(|(from, _)| *from < end);
+            ranges.iter_mut().for_each(|(_, to)| *to = (*to).min(end - 1));
+        }
+        let is_for_origin = is_for_origin || self.needs_reserve(claim, ranges[0]);
+        let peer = if is_for_origin { origin } else { claim.peer };
+        debug!(%peer, %origin, ?sequence, number, ?arriving, "requesting missing messages");
+        Some((peer, ranges))
     }
 
     fn request_batches(&mut self, claim: Claim, now: Time) {
-        let mut ranges = self.lost_ranges(claim, now);
-        let Some((_, end)) = ranges.last().copied().filter(|_| self.has_tree(claim.peer)) else {
-            return;
-        };
+        let lost = self.lost_ranges(claim, now).filter(|_| self.has_tree(claim.peer));
+        let Some((peer, mut ranges)) = lost else { return };
+        let Some(&(_, end)) = ranges.last() else { return };
         // The last range of a request covers all that have no room in it.
         ranges.truncate(WantedRange::MAX_COUNT);
         ranges.last_mut().into_iter().for_each(|(_, to)| *to = end);
         let Claim { sequence, origin, epoch, .. } = claim;
-        let peer = if self.needs_reserve(claim, ranges[0]) { origin } else { claim.peer };
         let wanted = |(from, to)| WantedRange { sequence, by: short_id(origin), epoch, from, to };
         let request = TreeMessage::Request(ranges.into_iter().map(wanted).collect());
         self.tree.counters.repair_requests += 1;
@@ -230,8 +244,11 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// ones share a message.
     pub(super) fn serve_batches(&mut self, now: Time, peer: NodeId, ranges: &[WantedRange]) {
         let under_way = self.tree.copies.under_way(peer);
-        let found: Vec<Batch> =
-            ranges.iter().flat_map(|range| self.requested(now, peer, *range, &under_way)).collect();
+        let mut pending = Vec::new();
+        let requested =
+            |range: &WantedRange| self.requested(now, peer, *range, &under_way, &mut pending);
+        let found: Vec<Batch> = ranges.iter().flat_map(requested).collect();
+        self.report_pending(peer, &pending);
         let max_page = self.max_batch_for(&[peer]);
         let mut page = Vec::new();
         let mut len: usize = 0;
@@ -260,6 +277,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         peer: NodeId,
         range: WantedRange,
         under_way: &BTreeSet<BatchId>,
+        pending: &mut Vec<WantedRange>,
     ) -> Vec<Batch> {
         let WantedRange { sequence, by, epoch, from, to } = range;
         let mut found = Vec::new();
@@ -272,12 +290,19 @@ impl<S: Signer + ?Sized> Swim<S> {
             let mut next = self.tree.store.covering(first, to).next().cloned();
             while let Some(batch) = next {
                 let after = BatchId { first: batch.last + 1, ..first };
-                let may_go_on =
-                    if under_way.contains(&batch.id) || self.defer_request(&batch, peer, now) {
-                        self.may_serve_batches(peer, LOOKUP_COST, now)
-                    } else {
-                        self.give_out(batch, peer, now, &mut found)
-                    };
+                let receiver = if under_way.contains(&batch.id) {
+                    Some(Receiver::Member)
+                } else {
+                    self.is_pending_for(&batch, peer, now).then_some(Receiver::Forwarder)
+                };
+                let may_go_on = if let Some(receiver) = receiver {
+                    if batch.whole.len() > MAX_RETRANSMITTED {
+                        pending.push(receiver.range(batch.id));
+                    }
+                    self.may_serve_batches(peer, LOOKUP_COST, now)
+                } else {
+                    self.give_out(batch, peer, now, &mut found)
+                };
                 if !may_go_on {
                     return found;
                 }

@@ -7,8 +7,6 @@
 //! | a forward is lost | A short one is sent again, unless it is still under way. Members with an empty range are asked for acks only while the network counts as lossy, and no stream to them makes progress |
 //! | a forwarder acks and withholds, or a view lacks a member | A later batch or a digest shows what is missing. The node waits for one ack timeout, and requests the ranges of numbers from that peer |
 
-use std::collections::BTreeSet;
-
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
@@ -20,7 +18,7 @@ use crate::{
             copies::Reason,
             forwards::{Forward, MAX_TIMEOUTS},
             ring::Range,
-            wire::{TreeMessage, WantedRange},
+            wire::TreeMessage,
             zones::Scope,
         },
     },
@@ -123,20 +121,13 @@ impl<S: Signer + ?Sized> Swim<S> {
             // If the next member took over, the whole range would get the batch twice.
             // One that has just arrived has had no time for its ack yet.
             if queued_at.map_or(was_late, |at| self.is_merely_late(forward.to, at, was_late, now)) {
-                let id = forward.batch.id;
-                if queued_at.is_some_and(|at| !self.may_defer(at, now)) {
-                    let deferred = self.tree.forwards.take_deferred();
-                    self.serve_deferred(id, deferred, now);
-                }
                 self.tree.forwards.postpone_first(queued_at.is_some(), now);
                 continue;
             }
-            let deferred = self.tree.forwards.take_deferred();
             let Some((forward, token, timeouts)) = self.tree.forwards.take_overdue(now) else {
                 return;
             };
             let Forward { to, batch, scope, reach, skipped } = forward;
-            self.serve_deferred(batch.id, deferred, now);
             self.refresh_scope(scope);
             let after = self.tree.ring.distance(to);
             let rest = Range { after, reach };
@@ -198,44 +189,6 @@ impl<S: Signer + ?Sized> Swim<S> {
                 return;
             }
             skipped += 1;
-        }
-    }
-
-    /// Leaves the request of a member to the forward of a long batch that is under way to its forwarder. Returns
-    /// whether there is one.
-    ///
-    /// Short batches go to all members directly, and so overtake a long one in the tree. All that wait for it
-    /// then request it, and their copies would share the uplink with the forwards.
-    pub(super) fn defer_request(&mut self, batch: &Batch, member: NodeId, now: Time) -> bool {
-        if batch.whole.len() <= MAX_RETRANSMITTED {
-            return false;
-        }
-        let covers = |&Forward { to, scope, reach, .. }: &Forward| {
-            let rest = Range { after: self.tree.ring.distance(to), reach };
-            self.tree.within(scope, rest).contains(&member)
-                && self
-                    .tree
-                    .copies
-                    .forwarded_at(to, batch.id)
-                    .is_some_and(|at| self.may_defer(at, now))
-        };
-        let covering = self.tree.forwards.awaited(batch.id).find(|(_, forward)| covers(forward));
-        let Some((token, _)) = covering else { return false };
-        self.tree.forwards.defer(token, member);
-        true
-    }
-
-    /// A member that waits for a forward sees no progress, and would give the batch up if that took long.
-    fn may_defer(&self, queued_at: Time, now: Time) -> bool {
-        now.since(queued_at) < self.config.rumors.pull_timeout
-    }
-
-    fn serve_deferred(&mut self, id: BatchId, members: BTreeSet<NodeId>, now: Time) {
-        let BatchId { sequence, origin, epoch, first } = id;
-        let range = WantedRange { sequence, by: short_id(origin), epoch, from: first, to: first };
-        for member in members {
-            debug!(%member, "a forward is late, so a deferred request is served");
-            self.serve_batches(now, member, &[range]);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The watermarks of topics: how a joiner requests them, and what members reply.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use rand::{Rng, seq::IndexedRandom};
@@ -35,6 +35,22 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn want_topic_watermarks(&mut self) {
         if self.process.member_since.is_none() && self.has_tree(self.node()) {
             self.tree.topics.baseline.begin();
+        }
+    }
+
+    /// Requests watermarks from the first node that a joiner has reached, if other joiners have reached this one
+    /// before. It would otherwise take itself for the founder, which is owed all messages that were ever published.
+    pub(crate) fn request_late_watermarks(&mut self, contact: NodeId, now: Time) {
+        let is_new = |since| now.since(since) < self.tree.topics.gap_timeout();
+        if self.process.member_since.is_some_and(is_new)
+            && !self.tree.topics.baseline.was_requested()
+            && self.has_tree(self.node())
+            && contact != self.node()
+        {
+            debug!(%contact, "other nodes have joined this one before its own join");
+            self.tree.topics.baseline.begin();
+            self.tree.topics.baseline.is_late = true;
+            self.request_topic_watermarks(&[contact], now + REPLY_TIMEOUT);
         }
     }
 
@@ -153,6 +169,12 @@ impl<S: Signer + ?Sized> Swim<S> {
         );
     }
 
+    /// Whether a start has begun after this node's, or shortly before.
+    fn has_begun_lately(&self, epoch: u64) -> bool {
+        let earlier = Duration::from_millis(self.own.version.epoch.saturating_sub(epoch));
+        earlier < self.tree.topics.gap_timeout()
+    }
+
     /// The oldest members that were not asked. They are the least likely to be joining themselves.
     fn witnesses(&self) -> Vec<NodeId> {
         let alive = self.table.iter().filter(|member| member.standing == MemberStatus::Alive);
@@ -199,10 +221,16 @@ impl<S: Signer + ?Sized> Swim<S> {
                 && current > epoch
             {
                 self.tree.topics.baseline.skip_to(by, current);
+            } else if self.tree.topics.baseline.is_late && self.has_begun_lately(epoch) {
+                // It may have joined this node, and published since. Members still keep all of that.
+                self.tree.topics.baseline.skip_to(by, epoch);
             }
         }
         let watermarks = self.tree.topics.baseline.watermarks();
         let origins: Vec<NodeId> = watermarks.flat_map(|it| self.table.matching(it.by)).collect();
-        origins.into_iter().for_each(|node| self.review_origin(node, now));
+        for node in origins {
+            self.tree.topics.skip_to_watermark(node, now);
+            self.review_origin(node, now);
+        }
     }
 }
