@@ -29,6 +29,10 @@ const REGRESSION_SEEDS: &[u64] = &[
     1_229_160_290,
     // A node joins through a member that has just restarted, and has not joined again.
     1_229_012,
+    // A node joins behind a partition with the watermark of an origin, but never gets the record of that start.
+    1_229_220_211,
+    // Two nodes join at once, and one reaches the other before that has reached the cluster.
+    1_229_190_653,
     // After a clock was set back, the messages of two starts of an origin arrive out of order.
     20_008,
     20_061,

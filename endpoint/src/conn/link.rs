@@ -168,6 +168,11 @@ impl Link {
         self.since.elapsed() < other.handshake_time + MAX_NETWORK_DELAY
     }
 
+    /// Whether this conn has come up since the handshake of `other` began.
+    pub(crate) fn has_overtaken(&self, other: &Self) -> bool {
+        self.since + other.handshake_time >= other.since
+    }
+
     /// Has the conn closed once nothing is queued for it.
     pub(crate) fn drain(&self) {
         self.state.fetch_max(DRAINING, SeqCst);

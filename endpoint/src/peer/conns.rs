@@ -181,7 +181,7 @@ impl PeerConns {
     pub(crate) fn take_bypassed_relay(&mut self) -> Option<Arc<Link>> {
         let direct = self.link(ConnRole::Packets)?.clone();
         let is_bypassed =
-            |link: &mut Arc<Link>| link.scope() == Scope::Relayed && direct.is_unknown_to(link);
+            |link: &mut Arc<Link>| link.scope() == Scope::Relayed && direct.has_overtaken(link);
         let relayed = self.0[ConnRole::UrgentStream as usize].current.take_if(is_bypassed)?;
         relayed.set_lanes(Lanes::default());
         relayed.mark_replaced();

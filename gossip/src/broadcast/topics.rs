@@ -353,8 +353,12 @@ impl Topics {
             start.hold(batch, now, &mut topics.sink);
             let Some(standing) = standing else { return };
             // An earlier start may have come and gone unnoticed, as did the beginning of this one.
-            let is_met_late =
-                start.is_early(first) && topics.baseline.get(short_id(node)).is_none();
+            let joined_at = topics.baseline.get(short_id(node));
+            let is_met_late = match joined_at {
+                None => start.is_early(first),
+                // The start of the watermark may have gone on behind a partition, without its record.
+                Some((earlier, _)) => earlier < epoch,
+            };
             let is_doubtful = standing.has_restarted || epoch != standing.epoch || is_met_late;
             let is_unasked = start.is_open() && !(start.is_inquired && epoch < standing.epoch);
             if is_unasked && (is_doubtful || now < topics.reunited_until) {
