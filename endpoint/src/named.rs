@@ -136,11 +136,11 @@ impl NamedSender {
         self.peer.flow_status(Lane::Bulk, self.flow)
     }
 
-    /// Drops the first requests of the flow if their callers have stopped waiting. They would not be sent, but
-    /// until their turn they count as its backlog.
-    pub fn drop_withdrawn(&self) {
+    /// Drops the first requests or the replies of the flow if their callers have stopped waiting. Until their turn,
+    /// they would count as its backlog.
+    pub fn drop_abandoned(&self) {
         let is_withdrawn = |id| self.peer.requests.progress(id).is_none();
-        let count = self.peer.outbox.drop_withdrawn(self.flow, is_withdrawn);
+        let count = self.peer.outbox.drop_abandoned(self.flow, is_withdrawn, Instant::now());
         self.peer.counters.dropped(Class::Bulk, Dropped::Displaced, count as u64);
     }
 
@@ -200,7 +200,8 @@ impl NamedSender {
         })
     }
 
-    /// Queues a request or a reply, and adds it to `unflushed` instead of waking its conn. Never waits.
+    /// Queues a request or a reply of a call with this deadline, and adds it to `unflushed` instead of waking its
+    /// conn. Never waits.
     ///
     /// # Errors
     /// [`SendError`].
@@ -208,10 +209,14 @@ impl NamedSender {
         &self,
         kind: NamedKind,
         bytes: &Bytes,
+        deadline: Instant,
         unflushed: &mut Unflushed,
     ) -> Result<(), SendError> {
         debug_assert!(matches!(kind, NamedKind::Request | NamedKind::Reply(_)));
-        let push = |outbox: &Outbox| outbox.push_borrowed(self.flow, kind.on_wire(), bytes);
+        // The caller of a request is here, and withdraws it.
+        let expires = (kind != NamedKind::Request).then_some(deadline);
+        let push =
+            |outbox: &Outbox| outbox.push_borrowed(self.flow, kind.on_wire(), bytes, expires);
         let queued = self.endpoint.shared.queue_unflushed(
             &self.peer,
             Lane::Bulk,

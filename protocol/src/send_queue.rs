@@ -1,6 +1,6 @@
 //! The requests and replies that wait for room in the outbox of a peer.
 //!
-//! An outbox holds little of each protocol, and sends all that it holds. The rest waits here, where its
+//! An outbox holds little of each protocol, and seldom drops any of it. The rest waits here, where its
 //! deadline is known: what cannot meet it is refused, and takes nothing from the link. A task of the queue
 //! moves the messages on, so a caller that is not polled holds up no other.
 
@@ -115,7 +115,7 @@ impl SendQueues {
         let sender = passing.as_ref().unwrap_or(sender);
         let key = Key::new(sender, len);
         if sender.is_saturated() {
-            sender.drop_withdrawn();
+            sender.drop_abandoned();
         }
         let has_room = sender.has_room(len).map_err(ErrorKind::of_send)?;
         // The server has made room for a reply when it admitted the call.
@@ -152,6 +152,9 @@ impl SendQueues {
     pub(crate) fn backlog(&self, sender: &NamedSender, len: usize) -> Option<Backlog> {
         let passing = is_tiny_on_full_link(sender, len).then(|| sender.passing());
         let sender = passing.as_ref().unwrap_or(sender);
+        if sender.is_saturated() {
+            sender.drop_abandoned();
+        }
         let backlog = Backlog::of_outbox(sender, len)?;
         let waiting = self.bytes(Key::new(sender, len));
         Some(Backlog { bytes: backlog.bytes + waiting, has_waiting: waiting > 0, ..backlog })
@@ -327,7 +330,7 @@ impl Outgoing {
             }
             Self::Reply(id, reply) => (id, NamedKind::Reply(id), reply),
         };
-        match sender.try_send_unflushed(kind, &bytes, unflushed) {
+        match sender.try_send_unflushed(kind, &bytes, deadline, unflushed) {
             Ok(()) => Ok(None),
             Err(SendError::Full) if kind == NamedKind::Request => {
                 Ok(Some(Self::Request(id, bytes.into())))

@@ -18,7 +18,7 @@ use rumormill_transport_api::{
     Batch, Message,
     sync::{Mutex, MutexGuard},
 };
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use self::{
     queue::{MAX_COPIED_MESSAGE, Queue},
@@ -179,19 +179,23 @@ impl Outbox {
     }
 
     /// Like [`push_in`](Self::push_in) for a bulk payload that does not end its frame. A short one is copied, so
-    /// its bytes need not be shared.
+    /// its bytes need not be shared. It may be [dropped](Self::drop_abandoned) once it `expires`.
     pub(crate) fn push_borrowed(
         &self,
         flow: Flow,
         kind: Kind,
         bytes: &Bytes,
+        expires: Option<Instant>,
     ) -> Result<Pushed, SendError> {
-        self.push_with(Lane::Bulk, flow, Class::Bulk, bytes.len(), |queue| {
+        let push = |queue: &mut Queue| {
             if bytes.len() <= MAX_COPIED_MESSAGE {
                 queue.push_encoded(flow, kind, bytes.len(), [&bytes[..]]);
             } else {
                 queue.push(flow, Payload { class: Class::Bulk, kind, bytes: bytes.clone() }, false);
             }
+        };
+        self.push_with(Lane::Bulk, flow, Class::Bulk, bytes.len(), |queue| {
+            queue.push_until(flow, expires, push);
         })
     }
 
@@ -323,7 +327,7 @@ impl Outbox {
         let is_short = (1..=MAX_SHORT_MESSAGE).contains(&len);
         let long = if is_short { 0 } else { queue.unsent_long(flow) };
         let (count, cost) = queue.size_of(flow);
-        // The deadline of a call is written when it is queued, and a reply is sent however late it is.
+        // The deadline of a call is written when it is queued, and a late reply is sent while later ones follow it.
         let ahead = if flow == Flow::DEFAULT { MAX_AHEAD } else { self.ahead.load(Relaxed) };
         let is_relaxed =
             count <= self.limits.messages / 2 && cost + long <= ahead.min(self.limits.bytes / 2);
@@ -341,10 +345,18 @@ impl Outbox {
         }
     }
 
-    /// Removes the withdrawn requests with which a flow of bulk messages begins. Returns their number.
-    pub(crate) fn drop_withdrawn(&self, flow: Flow, is_withdrawn: impl Fn(u64) -> bool) -> usize {
+    /// Removes the withdrawn requests with which a flow of bulk messages begins, or all its messages if they have
+    /// expired. Returns their number.
+    pub(crate) fn drop_abandoned(
+        &self,
+        flow: Flow,
+        is_withdrawn: impl Fn(u64) -> bool,
+        now: Instant,
+    ) -> usize {
         let queue = &mut self.lock()[Class::Bulk as usize];
-        let count = std::iter::from_fn(|| queue.pop_request(flow, &is_withdrawn)).count();
+        let pop =
+            || queue.pop_request(flow, &is_withdrawn).or_else(|| queue.pop_expired(flow, now));
+        let count = std::iter::from_fn(pop).count();
         if count > 0 {
             self.on_taken(Lane::Bulk);
         }
@@ -693,6 +705,20 @@ mod tests {
     }
 
     #[test]
+    fn replies_are_dropped_once_the_last_of_them_has_expired() {
+        let outbox = Outbox::new(QueueLimits { messages: 8, bytes: 1 << 20 });
+        let start = Instant::now();
+        let at = |seconds| start + std::time::Duration::from_secs(seconds);
+        let flow = Flow::named(b"replies");
+        let push = |expires| outbox.push_borrowed(flow, Kind::Reply(1), &Bytes::new(), expires);
+        let dropped = |seconds| outbox.drop_abandoned(flow, |_| false, at(seconds));
+        [Some(at(5)), Some(at(3))].into_iter().for_each(|expires| drop(push(expires)));
+        assert_eq!([dropped(4), dropped(5)], [0, 2]);
+        [None, Some(at(3))].into_iter().for_each(|expires| drop(push(expires)));
+        assert_eq!(dropped(100), 0, "one of them has no deadline");
+    }
+
+    #[test]
     fn withdrawn_requests_leave_the_backlog_of_their_flow() {
         let outbox = Outbox::new(QueueLimits { messages: 64, bytes: 1 << 20 });
         for (id, len) in [(11, 100), (12, 9000), (13, 100), (14, 100)] {
@@ -700,7 +726,7 @@ mod tests {
                 Payload { class: Class::Bulk, kind: Kind::Request(id), bytes: vec![0; len].into() };
             outbox.push(Lane::Bulk, payload).unwrap();
         }
-        assert_eq!(outbox.drop_withdrawn(Flow::DEFAULT, |id| id != 13), 2);
+        assert_eq!(outbox.drop_abandoned(Flow::DEFAULT, |id| id != 13, Instant::now()), 2);
         assert_eq!(outbox.backlog(Lane::Bulk, Flow::DEFAULT, 0).bytes, 2 * (PAYLOAD_HEAD + 100));
     }
 

@@ -5,6 +5,8 @@
 
 use std::{collections::VecDeque, mem::take};
 
+use tokio::time::Instant;
+
 use bytes::Bytes;
 
 use super::{OVERHEAD, QueueLimits, Room, cost, long::LongMessages, queued::Queued};
@@ -43,6 +45,8 @@ struct FlowQueue {
     len: usize,
     cost: usize,
     served: u64,
+    /// When the last of its messages becomes useless; `None` if one of them never does.
+    expires: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -123,6 +127,19 @@ impl Queue {
         waiting.push_back(Entry { queued: Queued::Single(payload), position, ends_frame });
     }
 
+    /// Lets `push` add a message to a flow that is useless from `expires` on.
+    pub(super) fn push_until(
+        &mut self,
+        flow: Flow,
+        expires: Option<Instant>,
+        push: impl FnOnce(&mut Self),
+    ) {
+        let earlier = self.index_of(flow).map_or(expires, |index| self.flows[index].expires);
+        push(self);
+        let index = self.index_of(flow).expect("invariant: a message was pushed");
+        self.flows[index].expires = earlier.zip(expires).map(|(earlier, own)| earlier.max(own));
+    }
+
     /// Adds a copy of a bulk message.
     pub(super) fn push_encoded<'a>(
         &mut self,
@@ -195,6 +212,12 @@ impl Queue {
             Queued::Single(payload) => payload.kind.request_id(&payload.bytes),
         };
         if is_match(id?) { self.pop_at(index) } else { None }
+    }
+
+    /// Removes the first message of a flow if all of them have expired.
+    pub(super) fn pop_expired(&mut self, flow: Flow, now: Instant) -> Option<Payload> {
+        let index = self.index_of(flow)?;
+        if self.flows[index].expires? <= now { self.pop_at(index) } else { None }
     }
 
     /// Removes a message that was pushed before the queue had this [end](Self::end).
@@ -288,7 +311,7 @@ impl Queue {
             self.flows.reserve_exact(1);
             let earlier = self.ahead.iter().position(|(other, _)| *other == flow);
             let served = earlier.map_or(self.clock, |index| self.ahead.remove(index).1);
-            self.flows.push(FlowQueue { flow, waiting, len: 0, cost: 0, served });
+            self.flows.push(FlowQueue { flow, waiting, len: 0, cost: 0, served, expires: None });
             self.flows.len() - 1
         });
         self.len += count;
@@ -296,6 +319,7 @@ impl Queue {
         let queue = &mut self.flows[index];
         queue.len += count;
         queue.cost += cost;
+        queue.expires = None;
         &mut queue.waiting
     }
 
