@@ -108,9 +108,18 @@ impl Baseline {
         self.request.as_ref().is_some_and(|request| request.replies.contains_key(&node))
     }
 
-    /// Whether a member that was asked has not replied.
-    pub(crate) fn is_waiting(&self) -> bool {
-        self.replies().any(|(_, reply)| !reply.has_last_page)
+    /// The members that were asked and have not replied.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = NodeId> {
+        self.replies().filter(|(_, reply)| !reply.has_last_page).map(|(node, _)| *node)
+    }
+
+    /// Whether the replies differ on how far a member has come whose own reply is awaited. The lower watermark
+    /// would have this node fetch messages that are still on their way to the others.
+    pub(crate) fn awaits_disputed_origin(&self) -> bool {
+        self.awaited().map(short_id).any(|by| {
+            let mut stated = self.complete_replies().map(|reply| reply.get(&by));
+            stated.next().is_some_and(|first| stated.any(|other| other != first))
+        })
     }
 
     /// Whether a member has sent the watermarks of all origins.

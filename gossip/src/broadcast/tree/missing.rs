@@ -86,10 +86,10 @@ impl Missing {
         reports.find(|(_, at)| now.since(**at) < max_age).map(|(id, _)| id.first)
     }
 
-    /// Forgets the messages that no member keeps any more.
-    pub(crate) fn expire(&mut self, now: Time, age: Duration) {
-        self.first.retain(|_, first| now.since(first.since) < age);
-        self.pending.retain(|_, at| now.since(*at) < age);
+    /// Forgets the messages that no member keeps any more, and the reports that no longer count.
+    pub(crate) fn expire(&mut self, now: Time, kept: Duration, max_report_age: Duration) {
+        self.first.retain(|_, first| now.since(first.since) < kept);
+        self.pending.retain(|_, at| now.since(*at) < max_report_age);
     }
 }
 

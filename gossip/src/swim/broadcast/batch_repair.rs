@@ -59,6 +59,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.config.rumors.repair_interval.unwrap_or(EXPIRE_EVERY)
     }
 
+    /// A sender repeats its report of a pending batch, so that of a dropped copy soon expires.
+    fn max_report_age(&self) -> Duration {
+        3 * self.config.rumors.pull_timeout
+    }
+
     pub(super) fn on_batch_repair_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         while let Some(claim) = self.tree.claims.take_due(now) {
             self.request_batches(claim, now);
@@ -68,7 +73,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         self.tree.repair_at = next_tick(self.tree.repair_at, self.batch_repair_interval(), now);
         self.tree.store.expire(now, self.config.rumors.kept);
-        self.tree.missing.expire(now, self.config.rumors.kept);
+        self.tree.missing.expire(now, self.config.rumors.kept, self.max_report_age());
         self.tree.copies.expire(now);
         self.report_late_copies(now);
         self.tree.topics.expire_catch_ups(now);
@@ -177,8 +182,8 @@ impl<S: Signer + ?Sized> Swim<S> {
             Arriving::Messages if number < received => pull_timeout,
             Arriving::Messages | Arriving::Pieces => max_late,
         });
-        // A sender repeats its report, so that of a dropped copy soon expires.
-        let first_under_way = self.tree.missing.next_pending(claim, number, 3 * pull_timeout, now);
+        let first_under_way =
+            self.tree.missing.next_pending(claim, number, self.max_report_age(), now);
 
         let timeout = self.tree.forwards.timeout();
         // A node that forwards nothing has measured no acks, so that timeout may be shorter than a round trip.

@@ -14,7 +14,12 @@ use crate::{
         wire::{ListItem, Watermark},
     },
     signed::{accusation::short_id, signer::Signer},
-    swim::{Swim, members::member::MemberStatus, output::Via},
+    swim::{
+        Swim,
+        members::member::MemberStatus,
+        message::{Body, encode_body, encode_record},
+        output::Via,
+    },
     time::Time,
 };
 
@@ -123,7 +128,19 @@ impl<S: Signer + ?Sized> Swim<S> {
             let pages_left = u16::try_from(pages_left).unwrap_or(u16::MAX);
             TreeMessage::<Bytes>::Watermarks { pages_left, watermarks }.encode()
         };
-        self.serve(to, (0..count).rev().map(page).collect());
+        let pages = self.awaited_records(to).chain((0..count).rev().map(page));
+        self.serve(to, pages.collect());
+    }
+
+    /// Returns messages with the records of members whose watermarks this node awaits. A joiner may have got
+    /// its state before this node knew them, and would have no member left to ask.
+    fn awaited_records(&self, to: NodeId) -> impl Iterator<Item = Bytes> {
+        let awaited = self.tree.topics.baseline.awaited().filter(move |node| *node != to);
+        awaited.filter_map(|node| self.table.get(node)).take(MAX_WITNESSES).map(|member| {
+            let mut message = encode_body(&Body::Gossip);
+            message.extend_from_slice(&encode_record(&member.record));
+            message.freeze()
+        })
     }
 
     fn request_topic_watermarks(&mut self, members: &[NodeId], deadline: Time) {
@@ -140,9 +157,11 @@ impl<S: Signer + ?Sized> Swim<S> {
             if self.tree.topics.baseline.may_ask_witnesses() {
                 self.request_topic_watermarks(&self.witnesses(), now + self.config.probe_interval);
             }
-            if self.tree.topics.baseline.is_waiting() {
+            if self.tree.topics.baseline.awaited().next().is_some() {
                 return;
             }
+        } else if self.tree.topics.baseline.awaits_disputed_origin() {
+            return;
         }
         self.ask_origins_or_finish(now);
     }
