@@ -203,6 +203,11 @@ impl PendingAcks {
         self.lanes[lane as usize].is_some_and(|ack| ack.acks(counter))
     }
 
+    /// Whether a frame with a higher counter has arrived over the conn.
+    pub(crate) fn has_later(&self, lane: Lane, counter: u64) -> bool {
+        self.lanes[lane as usize].is_some_and(|ack| ack.highest > counter)
+    }
+
     /// Returns when an ack becomes due, unless one is due already.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.since.filter(|_| !self.is_due).map(|since| since + MAX_ACK_DELAY)
@@ -239,6 +244,11 @@ impl PendingAcks {
     pub(crate) fn on_backlog(&mut self, now: Instant) -> Duration {
         self.last_backlog = Some(now);
         now - self.last_received
+    }
+
+    /// Notes a frame behind which the peer's acks may be queued.
+    pub(crate) fn on_busy(&mut self, now: Instant) {
+        self.last_busy = now;
     }
 
     pub(crate) fn last_backlog(&self) -> Option<Instant> {

@@ -64,6 +64,7 @@ mod admission;
 mod peer;
 
 mod accept;
+mod congestion;
 mod conn;
 mod dial;
 #[doc(hidden)]

@@ -242,7 +242,7 @@ impl Swim<dyn Signer + '_> {
                 self.exchange_watermarks(node, now);
             }
             Input::Contact(_) => (),
-            Input::Unreachable(node) => self.prober.prioritize(node),
+            Input::Unreachable(node) => self.prober.on_unreachable(node),
             Input::Changed(profile) => self.set_profile(profile, now),
             Input::Described(metadata) => {
                 let profile = Profile { metadata, ..self.profile.clone() };

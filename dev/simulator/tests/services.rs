@@ -31,6 +31,14 @@ const REGRESSION_SEEDS: &[u64] = &[
     1_229_012,
     // A node joins behind a partition with the watermark of an origin, but never gets the record of that start.
     1_229_220_211,
+    // The members that a joiner asks differ on a slow origin, whose own watermark comes last.
+    1_229_220_482,
+    // A node gets its state from a member that is still joining, and knows no other one.
+    1_229_220_569,
+    // Expired replies wait in the outbox while a topic takes most of the link.
+    1_229_220_658,
+    // A frame arrives over a substitute nine seconds after its sender has returned to the conn of its lane.
+    1_230_001_594,
     // Two nodes join at once, and one reaches the other before that has reached the cluster.
     1_229_190_653,
     // After a clock was set back, the messages of two starts of an origin arrive out of order.

@@ -270,6 +270,11 @@ impl Link {
         (state.pending_acks.last_received(), state.sent_frames.round_trip())
     }
 
+    /// Returns how long an ack takes at present, with all queues; `None` if the conn is relayed.
+    pub(crate) fn direct_round_trip(&self) -> Option<Duration> {
+        (self.scope != Scope::Relayed).then(|| self.lock().sent_frames.pacer().round_trip())
+    }
+
     /// Has the write loop check whether there is anything to send.
     pub(crate) fn wake(&self) {
         self.wakeups.on_change();

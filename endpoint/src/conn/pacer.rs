@@ -324,7 +324,9 @@ impl Pacer {
     pub(crate) fn transfer_time(&self, len: usize) -> Duration {
         let rate = (self.rate / 4.0).max(MIN_BYTES_PER_SECOND);
         // A conn that shares its link with many others is slower than any speed that could be assumed.
-        Duration::from_secs_f64(len as f64 / rate).max(2 * self.latest).min(MAX_TRANSFER_TIME)
+        // The shortest round trip shows that for a new one: it is the time of its handshake.
+        let least = (2 * self.latest).max(self.base.shortest());
+        Duration::from_secs_f64(len as f64 / rate).max(least).min(MAX_TRANSFER_TIME)
     }
 
     /// A peak lasts a few round trips, so that the window outlives a retransmission of the transport.

@@ -23,6 +23,7 @@ use crate::{
     flow::Arriving,
     frame::{Frame, Lane, opened_frame::OpenedFrame},
     handshake::message::{HandshakeMessage, StatelessReset},
+    peer::conns::ConnRole,
     seal::OpenError,
     session::{CachedKey, EncryptedHead, Sequence, exchange},
     stats::{
@@ -259,7 +260,7 @@ impl ConnContext {
         };
         // A piece is stored first. A sender may flush the ack at once, and the peer go on over another conn.
         let complete = frame.piece.take().map(|piece| self.reassemble(lane, piece));
-        self.abort_dead_conn(lane);
+        self.abort_dead_conn(lane, counter);
         self.on_received(received, &frame);
         for message in complete.into_iter().flatten() {
             self.deliver(message).await;
@@ -273,6 +274,7 @@ impl ConnContext {
         let Received { lane, counter, len, urgency, has_backlog } = received;
         let mut state = self.link.lock();
         let now = Instant::now();
+        self.note_arrival(&mut state, now);
         if has_backlog {
             let pause = state.pending_acks.on_backlog(now);
             if lane == Lane::Heavy {
@@ -284,6 +286,13 @@ impl ConnContext {
         }
         for ack in frame.acks() {
             self.on_ack(&mut state, ack, frame.arrivals[ack.lane as usize], now);
+        }
+    }
+
+    /// A new stream begins with all unacked frames of the last one, and the peer's first ack is behind them.
+    fn note_arrival(&self, state: &mut ConnState, now: Instant) {
+        if state.sent_frames.last_ack().is_none() && !self.is_lossy() {
+            state.pending_acks.on_busy(now);
         }
     }
 
@@ -300,6 +309,7 @@ impl ConnContext {
         }
         let mut state = self.link.lock();
         let is_retransmit = why == Rejected::Replayed && self.is_retransmit(&state, lane, counter);
+        self.note_arrival(&mut state, Instant::now());
         if state.pending_acks.on_received(lane, counter, len, AckUrgency::Again, Instant::now()) {
             self.link.wake();
         }
@@ -323,8 +333,13 @@ impl ConnContext {
     /// Aborts the conn that this side would use for `lane`, if the peer uses this one instead. The
     /// peer has noticed that the other conn is dead; without this, messages would wait there until
     /// this side notices it, too.
-    fn abort_dead_conn(&self, lane: Lane) {
+    fn abort_dead_conn(&self, lane: Lane, counter: u64) {
         if self.link.lanes().has(lane) {
+            return;
+        }
+        // On a full link, this frame may be many seconds old, and the peer long back on the other conn.
+        let own = self.peer.with_conns(|conns| conns.link(ConnRole::of(lane)).cloned());
+        if own.is_some_and(|own| own.lock().pending_acks.has_later(lane, counter)) {
             return;
         }
         let link = self.peer.with_conns(|conns| conns.peer_uses(&self.link, lane));
@@ -340,6 +355,10 @@ impl ConnContext {
         let outcome = sent_frames.on_ack(ack, arrival, &self.ack_timeouts, now);
         if ack.lane == Lane::Bulk {
             self.peer.outbox.follow(Some(sent_frames.pacer()));
+        }
+        // Frames that this node does not read have their acks behind them.
+        if let Some(reply) = outcome.reply.filter(|_| !sent_frames.is_read_paused()) {
+            self.shared.congestion.on_reply(self.peer.node, &self.peer.base_round_trip, reply, now);
         }
         self.shared.counters.carried(outcome.carried);
         self.note_acked_frame(outcome.longest);

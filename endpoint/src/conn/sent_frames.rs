@@ -16,7 +16,8 @@ use tokio::time::{Duration, Instant};
 
 use self::{measurement::Measurement, pieces::DatagramPieces};
 use crate::{
-    ack::Ack,
+    ack::{Ack, MAX_ACK_DELAY},
+    congestion::Reply,
     conn::pacer::{Flight, Pacer, RestartWindow},
     frame::{
         Frame, HEAD, Lane, Payload, Payloads, encoded_payloads::EncodedPayloads, is_plain,
@@ -119,6 +120,8 @@ pub(crate) struct AckOutcome {
     pub(crate) pieces: Vec<SentPiece>,
     /// The length of the longest frame that has arrived.
     pub(crate) longest: usize,
+    /// The ack as the reply to its latest frame, if that was measured.
+    pub(crate) reply: Option<Reply>,
 }
 
 /// The unacked frames of a closed conn.
@@ -419,9 +422,10 @@ impl SentFrames {
         // Either the window or the transport has held frames back.
         let was_blocked = self.is_window_full() || self.is_full() || self.fresh > 0;
         let had_backlog = self.pacer.unacked() >= self.pacer.window() / 2;
+        let mut reply = None;
         if self.largest_acked < latest.unwrap_or_default() {
             let is_prompt = self.frames.iter().any(|frame| frame.is_prompt && has_arrived(frame));
-            self.measure_round_trip(latest, is_prompt, arrival, now);
+            reply = self.measure_round_trip(latest, is_prompt, arrival, now);
         }
         self.largest_acked = self.largest_acked.max(latest.unwrap_or_default());
         let mut carried = [0; 3];
@@ -466,7 +470,7 @@ impl SentFrames {
             self.pacer.on_acked(acked, was_blocked, now);
             self.backlog_acked_at = had_backlog.then_some(now).or(self.backlog_acked_at);
         }
-        AckOutcome { carried, lost, pieces, longest }
+        AckOutcome { carried, lost, pieces, longest, reply }
     }
 
     /// Measures the time from the frame with this number to its ack. The peer may have delayed the
@@ -477,10 +481,10 @@ impl SentFrames {
         is_prompt: bool,
         arrival: Option<u32>,
         now: Instant,
-    ) {
+    ) -> Option<Reply> {
         // After a retransmit, it is unknown which of the frames was acked (Karn's algorithm).
         let is_sample = |frame: &&SentFrame| Some(frame.number) == number && !frame.is_retransmit;
-        let Some(frame) = self.frames.iter().rfind(is_sample) else { return };
+        let frame = self.frames.iter().rfind(is_sample)?;
         let sample = now - frame.sent;
         // The ack of another frame waits for the next message, however long that takes.
         if frame.is_ack_eliciting {
@@ -492,6 +496,8 @@ impl SentFrames {
         if self.round_trip.is_none_or(is_better) {
             self.round_trip = Some((sample, now));
         }
+        let max_delay = if is_prompt { Duration::ZERO } else { MAX_ACK_DELAY };
+        frame.is_ack_eliciting.then_some(Reply { sent: frame.sent, max_delay })
     }
 
     /// Returns the latest measured time from a frame to its ack.
@@ -517,6 +523,8 @@ impl SentFrames {
             return NextAction::Silent;
         }
         let Some(interval) = timeouts.probe else { return NextAction::Wait(Some(silent)) };
+        // The probes of many conns could fill a slow link. The timeout grows with the round trip, too.
+        let interval = interval.max(self.pacer.round_trip() * 3 / 4);
         let probe = Some(since).max(self.probed).unwrap_or(since) + self.probe_timeout(interval);
         if probe <= now {
             NextAction::Probe
@@ -571,6 +579,12 @@ impl SentFrames {
     /// Has a probe be the next action.
     pub(crate) fn request_probe(&mut self) {
         self.is_probe_requested = true;
+    }
+
+    /// Returns for how long the oldest frame awaits its ack.
+    pub(crate) fn ack_wait(&self, now: Instant) -> Duration {
+        let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame));
+        oldest.map_or(Duration::ZERO, |oldest| now - oldest.sent)
     }
 
     /// Returns from when on the next ack could arrive; `None` if none is awaited.
@@ -738,10 +752,10 @@ mod tests {
         assert_eq!(sent_frames.next_action(&timeouts, at(5)), NextAction::Silent);
         sent_frames.on_ack(&ack(1, 0), None, &timeouts, at(5));
         assert!(
-            matches!(sent_frames.next_action(&timeouts, at(9)), NextAction::Wait(Some(_))),
-            "it lives"
+            matches!(sent_frames.next_action(&timeouts, at(14)), NextAction::Wait(Some(_))),
+            "it lives, and its round trip of 5 s is added to the timeout"
         );
-        assert_eq!(sent_frames.next_action(&timeouts, at(11)), NextAction::Silent);
+        assert_eq!(sent_frames.next_action(&timeouts, at(16)), NextAction::Silent);
         assert_eq!(sent_frames.take_unacked(&timeouts, start).retransmits.len(), 1);
     }
 

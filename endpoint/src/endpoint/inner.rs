@@ -24,6 +24,7 @@ use crate::{
     addressed::table::AddressTable,
     admission::{Admission, refusal_log::RefusalLog, turns::Turns},
     config::{Config, Signing},
+    congestion::Congestion,
     conn::{
         headroom::{Counts, Headroom},
         limit::ConnLimiter,
@@ -118,6 +119,7 @@ impl EndpointInner {
             tasks: tasks.clone(),
             dials: DialRequests::new(dial_requests, tasks.clone()),
             conn_limiter: conn_limiter.clone(),
+            congestion: Congestion::default(),
             inboxes,
             named_receiver: RwLock::default(),
             // The highest ids are reserved.

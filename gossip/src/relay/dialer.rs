@@ -88,7 +88,9 @@ pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<Rel
                 Ok(_) | Err(RecvError::Lagged(_)) => continue,
             },
         };
-        if inner.needs_relay(stuck) && dials.begin(stuck, Instant::now()) {
+        let now = Instant::now();
+        if inner.needs_relay(stuck) && dials.is_due(stuck, now) && inner.may_open(now) {
+            dials.begin(stuck);
             tasks.spawn(boxed(dial(inner.clone(), stuck, dials.failures(stuck)).in_current_span()));
         }
     }
@@ -208,10 +210,16 @@ async fn first_accepted(
             && inner.needs_relay(node)
             && let Some(relay) = candidates.pop_front()
         {
-            requests.spawn(request(inner.clone(), relay, node).in_current_span());
+            if !inner.is_late(relay) {
+                requests.spawn(request(inner.clone(), relay, node).in_current_span());
+            }
         }
         if let Ok(Some(conn)) = requests.join_next().await? {
             return Some(conn);
+        }
+        // Further members would reply just as late.
+        if inner.endpoint.is_congested() {
+            candidates.clear();
         }
     }
 }
@@ -229,13 +237,13 @@ async fn request(inner: Arc<RelayInner>, relay: NodeId, node: NodeId) -> Option<
 }
 
 impl Dials {
-    /// Notes that an attempt begins, unless there is one or the last has failed not long ago.
-    fn begin(&mut self, node: NodeId, now: Instant) -> bool {
-        let is_due = self.0.get(&node).is_none_or(|dial| dial.next.is_some_and(|next| next <= now));
-        if is_due {
-            self.0.entry(node).or_default().next = None;
-        }
-        is_due
+    /// Whether there is no attempt, and the back-off of the last one is over.
+    fn is_due(&self, node: NodeId, now: Instant) -> bool {
+        self.0.get(&node).is_none_or(|dial| dial.next.is_some_and(|next| next <= now))
+    }
+
+    fn begin(&mut self, node: NodeId) {
+        self.0.entry(node).or_default().next = None;
     }
 
     /// Notes that an attempt has failed, or that its conn has ended.
@@ -259,7 +267,7 @@ impl Dials {
 const MAX_CANDIDATES: usize = 16;
 const MAX_REQUESTS: usize = 3;
 /// How long the reply of a member may take.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A conn that ends sooner counts as a failed attempt.
 const MIN_STABLE_LIFETIME: Duration = Duration::from_secs(5);
 /// The delay after a failed attempt. It doubles each time.
@@ -273,18 +281,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn failed_attempts_are_repeated_with_back_off() {
         let (mut dials, start, node) = (Dials::default(), Instant::now(), NodeId([1; 32]));
-        assert!(dials.begin(node, start) && !dials.begin(node, start + MAX_BACKOFF));
+        assert!(dials.is_due(node, start));
+        dials.begin(node);
+        assert!(!dials.is_due(node, start + MAX_BACKOFF));
         let mut now = start;
         for failures in 0..20 {
             assert_eq!(dials.failures(node), failures);
             dials.end(node, false, now);
-            assert!(!dials.begin(node, now));
+            assert!(!dials.is_due(node, now));
             let delay = (MIN_BACKOFF * (1 << failures.min(9))).min(MAX_BACKOFF);
-            assert!(!dials.begin(node, now + delay - Duration::from_millis(1)));
+            assert!(!dials.is_due(node, now + delay - Duration::from_millis(1)));
             now += delay;
-            assert!(dials.begin(node, now));
+            assert!(dials.is_due(node, now));
+            dials.begin(node);
         }
         dials.end(node, true, now);
-        assert!(dials.begin(node, now), "its conn has ended");
+        assert!(dials.is_due(node, now), "its conn has ended");
     }
 }

@@ -46,8 +46,12 @@ impl BaseDelay {
         self.get() + (self.get() / 2).clamp(MIN_QUEUE, MAX_QUEUE)
     }
 
+    pub(super) fn shortest(&self) -> Duration {
+        self.shortest.unwrap_or_default()
+    }
+
     pub(super) fn beyond_shortest(&self, round_trip: Duration) -> Duration {
-        round_trip.saturating_sub(self.shortest.unwrap_or_default())
+        round_trip.saturating_sub(self.shortest())
     }
 
     pub(super) fn shows_no_queue(&self, round_trip: Duration) -> bool {

@@ -8,7 +8,7 @@
 //! is sometimes reported late, because no member is due to confirm it.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -30,6 +30,8 @@ pub(crate) struct Prober {
     /// Whether the last probe was of an urgent member. The next one is not, so that a member that
     /// is urgent again and again does not keep others from being probed.
     was_urgent: bool,
+    /// The members that were probed because no route led to them, and have not acked by themselves since.
+    unreachable: BTreeSet<NodeId>,
     number: u32,
     /// The probe of this period.
     pub(crate) current: Option<Probe>,
@@ -120,6 +122,7 @@ impl Prober {
             late_acks: LateAcks::default(),
             urgent: None,
             was_urgent: false,
+            unreachable: BTreeSet::new(),
             number: 0,
             current: None,
             indirect: BTreeMap::new(),
@@ -149,6 +152,7 @@ impl Prober {
     /// Removes a member. Probes of it on behalf of others stay open.
     pub(crate) fn remove(&mut self, node: NodeId) {
         self.order.remove(node);
+        self.unreachable.remove(&node);
         self.urgent = self.urgent.filter(|urgent| *urgent != node);
         self.current = self.current.take().filter(|probe| probe.target != node);
     }
@@ -157,6 +161,14 @@ impl Prober {
     pub(crate) fn prioritize(&mut self, node: NodeId) {
         if self.order().contains(&node) {
             self.urgent = Some(node);
+        }
+    }
+
+    /// Probes a member to which no route leads before the others, but only once. The ping finds no route
+    /// either, nor do those of the helpers, so that soon all members would probe it without end.
+    pub(crate) fn on_unreachable(&mut self, node: NodeId) {
+        if self.order().contains(&node) && self.unreachable.insert(node) {
+            self.prioritize(node);
         }
     }
 
@@ -212,6 +224,7 @@ impl Prober {
 
     /// Handles an ack.
     pub(crate) fn on_ack(&mut self, from: NodeId, number: u32) -> AckMatch {
+        self.unreachable.remove(&from);
         if let Some(probe) = &mut self.current
             && probe.number == number
             && (probe.target == from || probe.helpers.contains(&from))
@@ -495,6 +508,18 @@ mod tests {
         let mut seen = BTreeSet::new();
         (0..100).for_each(|_| seen.extend(prober.random_members(1, node(2), &mut rng)));
         assert_eq!(seen.len(), 4);
+    }
+
+    #[test]
+    fn an_unreachable_member_is_prioritized_again_only_after_its_own_ack() {
+        let (mut prober, _) = prober(9);
+        let is_prioritized = |prober: &mut Prober| {
+            prober.on_unreachable(node(1));
+            prober.urgent.take().is_some()
+        };
+        assert!(is_prioritized(&mut prober) && !is_prioritized(&mut prober));
+        prober.on_ack(node(1), 7);
+        assert!(is_prioritized(&mut prober));
     }
 
     #[test]
