@@ -137,8 +137,15 @@ impl RawConn {
 
 impl RawPeer {
     pub(crate) async fn connect(registry: &Registry, at: &str, seed: u8, session: u64) -> Self {
-        let conn = RawConn::dial(registry, at, seed, session).await;
-        conn.handshake(Lane::Urgent).await.expect("an honest greeting")
+        // A raw conn repeats no message, but a datagram of a real socket may get lost.
+        let attempts = if at.starts_with("udp://") { 3 } else { 1 };
+        for _ in 0..attempts {
+            let conn = RawConn::dial(registry, at, seed, session).await;
+            if let Some(peer) = conn.handshake(Lane::Urgent).await {
+                return peer;
+            }
+        }
+        panic!("an honest handshake with {at} has failed");
     }
 
     /// Returns a frame with a rumor.
