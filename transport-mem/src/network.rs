@@ -128,8 +128,8 @@ impl Network {
     /// only behind those of its own conn. Datagrams get at least half of the rate. They share one queue
     /// of 100 ms, at least 15 kB, and are lost when that is full.
     ///
-    /// From the first limit on, each of these conns holds 16 MiB more than its
-    /// [window](crate::Settings::window). So the window neither slows a long link down, nor keeps a
+    /// From the first limit on, each of these conns holds 16 MiB more than
+    /// `Settings::window`. So the window neither slows a long link down, nor keeps a
     /// sender from building up a queue.
     pub fn set_uplink(&self, host: &str, bandwidth: Option<NonZeroU64>) {
         self.set_limit(host, |ports| ports.up, bandwidth);
