@@ -52,6 +52,7 @@ struct State {
 #[derive(Debug)]
 struct LateReplies {
     since: Instant,
+    last: Instant,
     /// By how many they outnumber the quick ones.
     surplus: u32,
     /// The peers whose replies to later messages were late, too.
@@ -119,8 +120,11 @@ impl Default for BaseRoundTrip {
 
 impl State {
     fn on_late(&mut self, from: NodeId, sent: Instant, now: Instant) {
-        let new = LateReplies { since: now, surplus: 0, peers: BTreeSet::new() };
+        // A node with only distant peers gets no quick replies that would end it.
+        self.late.take_if(|late| now - late.last > MAX_LATE_INTERVAL);
+        let new = LateReplies { since: now, last: now, surplus: 0, peers: BTreeSet::new() };
         let late = self.late.get_or_insert(new);
+        late.last = now;
         late.surplus = (late.surplus + 1).min(MAX_SURPLUS);
         if sent >= late.since && late.peers.len() < MIN_LATE_PEERS {
             late.peers.insert(from);
@@ -152,6 +156,8 @@ impl State {
 const MAX_QUEUE_TIME: Duration = Duration::from_millis(400);
 /// After this time, the round trip of late replies becomes the base.
 const MAX_LATE_TIME: Duration = Duration::from_secs(30);
+/// Late replies that are further apart have no common cause.
+const MAX_LATE_INTERVAL: Duration = Duration::from_secs(10);
 const MIN_LATE_PEERS: usize = 3;
 /// So many quick replies in a row always show that the link has room.
 const MAX_SURPLUS: u32 = 8;
@@ -202,6 +208,15 @@ mod tests {
         };
         assert!(is_congested(&until(20), 20_000));
         assert!(!is_congested(&until(40), 40_000), "the paths have become longer");
+    }
+
+    #[test]
+    fn rare_late_replies_of_distant_peers_are_no_full_link() {
+        let late = |(peer, sent): (u8, u64)| (peer, sent, sent + 1500);
+        let rare = [(5, 1000), (5, 20_000), (6, 40_000), (7, 60_000)];
+        assert!(!is_congested(&rare.map(late), 62_000));
+        let frequent = [(5, 1000), (5, 3000), (6, 4000), (7, 5000)];
+        assert!(is_congested(&frequent.map(late), 7000));
     }
 
     #[test]
