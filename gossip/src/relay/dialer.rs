@@ -210,7 +210,9 @@ async fn first_accepted(
             && inner.needs_relay(node)
             && let Some(relay) = candidates.pop_front()
         {
-            if !inner.is_late(relay) {
+            if inner.is_late(relay) {
+                tracing::debug!(%relay, %node, "skipped a relay whose ack is late");
+            } else {
                 requests.spawn(request(inner.clone(), relay, node).in_current_span());
             }
         }

@@ -162,11 +162,15 @@ impl RelayInner {
         }
         let is_connected =
             from != to && self.is_live(from) && self.is_live(to) && self.is_connected(to);
-        if is_connected && !self.is_late(to) {
-            self.carried().open(from, to, id, now)
-        } else {
-            Err(CloseReason::NotConnected)
+        if !is_connected {
+            return Err(CloseReason::NotConnected);
         }
+        if self.is_late(to) {
+            // The wire has no reason for this. Like a missing conn, it makes the dialer try another relay.
+            tracing::debug!(%from, %to, "the conn to the target is too late for a request");
+            return Err(CloseReason::NotConnected);
+        }
+        self.carried().open(from, to, id, now)
     }
 
     /// Handles a message that a relay has passed on to this member.
@@ -216,6 +220,8 @@ impl RelayInner {
         let is_due = last.is_none_or(|last| now - last >= CONGESTED_OPEN_INTERVAL);
         if is_due {
             *last = Some(now);
+        } else {
+            tracing::debug!("no further relayed conn is opened while the link is full");
         }
         is_due
     }
