@@ -102,6 +102,14 @@ impl Features {
         Self(self.0 & !other.0)
     }
 
+    pub(crate) const fn bits(self) -> u64 {
+        self.0
+    }
+
+    pub(crate) const fn from_bits(bits: u64) -> Self {
+        Self(bits)
+    }
+
     /// Encodes the set in as few bytes as possible. The first byte has the bits 0 to 7.
     pub fn to_bytes(self) -> Vec<u8> {
         let len = (u64::BITS - self.0.leading_zeros()).div_ceil(8);

@@ -22,7 +22,7 @@ use std::{
     sync::{
         Arc,
         atomic::{
-            AtomicBool, AtomicU32, AtomicUsize,
+            AtomicBool, AtomicU32, AtomicU64, AtomicUsize,
             Ordering::{Relaxed, SeqCst},
         },
     },
@@ -110,6 +110,8 @@ pub(crate) struct Peer {
     has_missed_dial: AtomicBool,
     /// Whether its membership is [`Presence::Left`], for calls to read without the lock.
     is_reported_left: AtomicBool,
+    /// The bits of its features while it is connected, and otherwise 0.
+    connected_features: AtomicU64,
     routes_changed: Notify,
     /// Held while a dialled conn agrees on a session key, which others can then use.
     pub(crate) exchange: tokio::sync::Mutex<()>,
@@ -213,6 +215,7 @@ impl Peer {
             max_call: AtomicUsize::new(usize::MAX),
             has_missed_dial: AtomicBool::new(false),
             is_reported_left: AtomicBool::new(false),
+            connected_features: AtomicU64::new(0),
             long_losses: long_losses::LongLosses::default(),
             base_round_trip: BaseRoundTrip::default(),
             routes_changed: Notify::new(),
@@ -576,6 +579,7 @@ impl Peer {
                 let is_another = before.is_some();
                 if is_another {
                     state.conns.clear().for_each(|link| link.abort());
+                    self.update_connected_features(&state);
                 }
                 (state.supersede(session, counter_floor), is_another)
             }
@@ -672,6 +676,7 @@ impl Peer {
         let mut state = self.lock();
         state.is_forgotten = true;
         state.conns.clear().for_each(drop);
+        self.update_connected_features(&state);
         state.open.iter().for_each(|link| link.abort());
         state.candidate = None;
         (state.session.take(), std::mem::take(&mut state.former))
@@ -715,6 +720,11 @@ impl Peer {
 
     pub(crate) fn ticket_in_record(&self) -> Option<Bytes> {
         self.lock().membership.as_ref().map(|membership| membership.ticket.clone())
+    }
+
+    fn on_conns_changed(&self, state: &mut PeerState) {
+        self.lift_call_limit(state);
+        self.update_connected_features(state);
     }
 
     fn lock(&self) -> MutexGuard<'_, PeerState> {

@@ -1,8 +1,10 @@
 //! What a peer is known to accept.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use rumormill_transport_api::Delivery;
 
-use super::Peer;
+use super::{Peer, PeerState};
 use crate::{features::Features, frame::Lane, stats::Dropped};
 
 impl Peer {
@@ -11,8 +13,11 @@ impl Peer {
     }
 
     /// Returns the features of the last handshake, unless its conns have ended and the peer advertises
-    /// another session.
+    /// another session. For a connected peer that has any, that takes no lock.
     pub(crate) fn features(&self) -> Option<Features> {
+        if let bits @ 1.. = self.connected_features.load(Relaxed) {
+            return Some(Features::from_bits(bits));
+        }
         let state = self.lock();
         let is_connected = state.conns.links().next().is_some();
         let stated = state.session.as_ref().and_then(|session| {
@@ -22,6 +27,13 @@ impl Peer {
                 .then_some(offer.features)
         });
         stated.or_else(|| state.advertised_features.map(|(_, features)| features))
+    }
+
+    /// Has to follow each change of the conns or of the session.
+    pub(super) fn update_connected_features(&self, state: &PeerState) {
+        let session = state.session.as_ref().filter(|_| state.conns.links().next().is_some());
+        let offer = session.and_then(|session| session.offer.get());
+        self.connected_features.store(offer.map_or(0, |offer| offer.features.bits()), Relaxed);
     }
 
     /// Notes the features of a handshake with `session`. If another session has advertised more, the peer

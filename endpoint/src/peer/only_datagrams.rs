@@ -30,7 +30,7 @@ impl Peer {
     }
 
     /// Lifts the limit after a conn has come or gone.
-    pub(super) fn on_conns_changed(&self, state: &mut PeerState) {
+    pub(super) fn lift_call_limit(&self, state: &mut PeerState) {
         let roles = [ConnRole::UrgentStream, ConnRole::Bulk];
         state.has_had_stream |= roles.into_iter().any(|role| state.conns.link(role).is_some());
         self.max_call.store(usize::MAX, Relaxed);
