@@ -14,6 +14,7 @@ mod peers;
 mod publish_queue;
 mod reachability;
 mod rumor_channel;
+mod sources;
 mod subscriber_queue;
 pub(crate) mod subscription;
 pub(crate) mod topic;
@@ -24,7 +25,7 @@ pub(crate) mod zone;
 
 use std::{
     future::{pending, ready},
-    pin::pin,
+    pin::{Pin, pin},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -34,15 +35,13 @@ use std::{
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
-use rumormill_endpoint::{
-    Clock, Endpoint, Error as EndpointError, Event as EndpointEvent, Inbox, Message,
-};
+use rumormill_endpoint::{Clock, Endpoint, Error as EndpointError, Inbox, Message};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 use tokio::{
     sync::{broadcast, mpsc, oneshot, watch},
     task::{JoinHandle, yield_now},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, Sleep, sleep_until, timeout},
 };
 use tracing::{Instrument, debug_span};
 
@@ -57,6 +56,7 @@ use crate::{
         peers::FormerMembers,
         reachability::Reachability,
         rumor_channel::{RumorChannel, RumorSender},
+        sources::{Sources, Work, when_woken},
     },
     ordered_watch,
     relay::{Relay, RelayHandle},
@@ -243,13 +243,16 @@ impl Gossip {
             unsent: Arc::clone(&unsent),
             degraded: Arc::default(),
             reachability: Reachability::default(),
-            crash_checks: CrashChecks::new(endpoint.clone(), detects_crashes.clone()),
             relay,
             leave_reply: None,
         };
         let topics = Arc::clone(&driver.broadcasts.hub);
         let degraded = Arc::clone(&driver.degraded);
-        let run = driver.run(inboxes, command_receiver, endpoint_events, rng);
+        let [control, gossip] = inboxes;
+        let crash_checks = CrashChecks::new(endpoint.clone(), detects_crashes.clone());
+        let sources =
+            Sources { commands: command_receiver, crash_checks, control, endpoint_events };
+        let run = driver.run(sources, gossip, rng);
         let task = tokio::spawn(endpoint.pausable(Box::pin(run.instrument(span))));
         let task = Mutex::new(Some(task));
         Ok(Self {
@@ -506,91 +509,48 @@ struct Driver {
     unsent: Arc<AtomicU64>,
     degraded: Arc<degraded::Degraded>,
     reachability: Reachability,
-    crash_checks: CrashChecks,
     relay: Relay,
     leave_reply: Option<oneshot::Sender<LeaveReport>>,
 }
 
+/// Wakes the state machine.
+struct Timer {
+    sleep: Pin<Box<Sleep>>,
+    /// The deadline for which it is set, until it has fired. Most messages leave that as it is.
+    deadline: Option<Option<Time>>,
+}
+
 impl Driver {
-    async fn run(
-        mut self,
-        [mut control, mut gossip]: [Inbox; 2],
-        mut commands: mpsc::Receiver<Command>,
-        mut endpoint_events: broadcast::Receiver<EndpointEvent>,
-        mut rng: StdRng,
-    ) {
+    async fn run(mut self, mut sources: Sources, mut gossip: Inbox, mut rng: StdRng) {
         self.deliver_topics(now(&self.clock));
-        let hub = Arc::clone(&self.broadcasts.hub);
-        let mut timer = pin!(sleep_until(Instant::now()));
-        // The deadline of the timer, until it has fired. Most messages leave it as it is.
-        let mut timer_for = None;
+        let mut timer = Timer { sleep: Box::pin(sleep_until(Instant::now())), deadline: None };
         while !self.swim.is_over() {
-            let held_until = self.send_topics().await;
-            self.yield_to_subscribers().await;
-            let deadline = self.swim.deadline();
-            if timer_for.replace(deadline) != Some(deadline) {
-                timer.as_mut().reset(self.next_wake(deadline));
-            }
-            let held = async {
-                match held_until {
-                    Some(until) => sleep_until(until).await,
-                    None => pending().await,
-                }
+            let work = {
+                let next = pin!(sources.next());
+                let next = pin!(when_woken(next));
+                self.carry_broadcasts(next, &mut gossip, &mut timer, &mut rng).await
             };
-            let input = tokio::select! {
-                biased;
-                // First, so that a flood of messages does not keep this node from probing.
-                () = &mut timer => {
-                    timer_for = None;
+            let input = match work {
+                Work::Command(Command::Broadcast(request)) if self.broadcasts.is_quick() => {
+                    self.broadcast(request);
+                    continue;
+                }
+                Work::Command(command) => self.handle_command(command),
+                Work::Connected(node) if self.swim.has_alert(node) => {
+                    self.swim.as_dyn().inform_alerted(node, Via::Stream);
                     None
                 }
-                command = commands.recv() => match command {
-                    Some(Command::Broadcast(request)) if self.broadcasts.is_quick() => {
-                        self.broadcast(request);
-                        continue;
-                    }
-                    Some(command) => self.handle_command(command),
-                    None => return,
-                },
-                event = self.crash_checks.next() => {
-                    self.on_crash_event(event, &mut rng);
+                Work::Connected(_) => continue,
+                Work::Crash(event) => {
+                    self.on_crash_event(&mut sources.crash_checks, event, &mut rng);
                     None
                 }
-                node = self.former_members.next_reached() => Some(Input::Contact(node)),
-                message = control.recv() => match message {
-                    Some(message) => {
-                        Some(Input::Received { from: message.from, bytes: message.bytes })
-                    }
-                    None => return,
-                },
-                message = gossip.recv() => match message {
-                    Some(Message { from, bytes, .. }) if is_tree_message(&bytes) => {
-                        self.receive_broadcast(from, bytes, &mut rng);
-                        continue;
-                    }
-                    Some(message) => match self.relay.take(message) {
-                        None => continue,
-                        Some(Message { from, bytes, .. }) => Some(Input::Received { from, bytes }),
-                    },
-                    None => return,
-                },
-                event = endpoint_events.recv() => match event {
-                    Ok(EndpointEvent::Unreachable(node)) => Some(Input::Unreachable(node)),
-                    Ok(EndpointEvent::Connected(node)) if self.swim.has_alert(node) => {
-                        self.swim.as_dyn().inform_alerted(node, Via::Stream);
-                        None
-                    }
-                    Err(broadcast::error::RecvError::Closed) => return,
-                    // Other events are of no use here, and missed ones are only hints.
-                    Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => continue,
-                },
-                // Last, since each turn takes what is there.
-                () = hub.queue.wake.notified() => continue,
-                () = held => continue,
-                () = self.endpoint.gossip_taken(), if self.broadcasts.is_uplink_full => continue,
+                Work::Input(input) => Some(input),
+                Work::Stop => return,
+                Work::Timer => None,
             };
             if input.is_none() {
-                self.take_arrived(&mut control, &mut rng).await;
+                self.take_arrived(&mut sources.control, &mut rng).await;
             }
             let now = now(&self.clock);
             self.check_clock(now);
@@ -599,10 +559,55 @@ impl Driver {
                 Some(input) => self.swim.handle(now, input, &mut rng),
                 None => self.swim.wake(now, &mut rng),
             }
-            self.check_crashes(now, &mut rng);
+            self.check_crashes(&mut sources.crash_checks, now, &mut rng);
             self.handle_outputs(now);
             self.check_reachability();
-            hub.trim(now);
+            self.broadcasts.hub.trim(now);
+        }
+    }
+
+    /// Sends and receives broadcasts until there is other work.
+    async fn carry_broadcasts(
+        &mut self,
+        mut next: Pin<&mut impl Future<Output = Work>>,
+        gossip: &mut Inbox,
+        timer: &mut Timer,
+        rng: &mut StdRng,
+    ) -> Work {
+        loop {
+            let held_until = self.send_topics().await;
+            self.yield_to_subscribers().await;
+            let deadline = self.swim.deadline();
+            if timer.deadline.replace(deadline) != Some(deadline) {
+                timer.sleep.as_mut().reset(self.next_wake(deadline));
+            }
+            let held = async {
+                match held_until {
+                    Some(until) => sleep_until(until).await,
+                    None => pending().await,
+                }
+            };
+            let message = tokio::select! {
+                biased;
+                // First, so that a flood of messages does not keep this node from probing.
+                () = &mut timer.sleep => {
+                    timer.deadline = None;
+                    return Work::Timer;
+                }
+                work = &mut next => return work,
+                node = self.former_members.next_reached() => return Work::Input(Input::Contact(node)),
+                message = gossip.recv() => message,
+                // Last, since each turn takes what is there.
+                () = self.broadcasts.hub.queue.wake.notified() => continue,
+                () = held => continue,
+                () = self.endpoint.gossip_taken(), if self.broadcasts.is_uplink_full => continue,
+            };
+            let Some(message) = message else { return Work::Stop };
+            if is_tree_message(&message.bytes) {
+                self.receive_broadcast(message.from, message.bytes, rng);
+            } else if let Some(Message { from, bytes, .. }) = self.relay.take(message) {
+                return Work::Input(Input::Received { from, bytes });
+            }
         }
     }
 

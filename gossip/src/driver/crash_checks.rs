@@ -163,19 +163,29 @@ impl Drop for CrashChecks {
 }
 
 impl Driver {
-    pub(super) fn on_crash_event(&mut self, event: CrashEvent, rng: &mut impl Rng) {
+    pub(super) fn on_crash_event(
+        &mut self,
+        checks: &mut CrashChecks,
+        event: CrashEvent,
+        rng: &mut impl Rng,
+    ) {
         match event {
             CrashEvent::Lost(node) => self.swim.request_check(node),
             CrashEvent::Checked { node, version, finding } => {
-                self.crash_checks.running.remove(&node);
+                checks.running.remove(&node);
                 self.swim.as_dyn().on_checked(node, version, finding, now(&self.clock), rng);
             }
         }
     }
 
     /// Starts the checks that the state machine wants, and renews the watches if that is due.
-    pub(super) fn check_crashes(&mut self, now: Time, rng: &mut impl Rng) {
-        let Self { crash_checks: checks, swim, .. } = self;
+    pub(super) fn check_crashes(
+        &mut self,
+        checks: &mut CrashChecks,
+        now: Time,
+        rng: &mut impl Rng,
+    ) {
+        let swim = &mut self.swim;
         swim.as_dyn().set_crash_detection(checks.is_on.load(Relaxed), now);
         if now >= checks.next_watch {
             checks.next_watch = now + MIN_WATCH_INTERVAL;
