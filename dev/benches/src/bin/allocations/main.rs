@@ -1,13 +1,14 @@
 //! Counts the allocations of rumormill's hot path, with a sender and a receiver on a thread each,
-//! and those of an endpoint that queues a message.
+//! those of an endpoint that queues a message, and those of a small call.
 
+mod call;
 mod counting_allocator;
 mod queue;
 
 use std::{iter::repeat_n, process::ExitCode, thread};
 
 use bytes::Bytes;
-use rumormill_benches::{Outcome, run_program};
+use rumormill_benches::{Outcome, report::print_line, run_program};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr, AnyListener, Batch, Error as ConnError, Listener, Reader, Writer,
@@ -18,7 +19,11 @@ use tokio::runtime::Builder;
 use crate::counting_allocator::allocations;
 
 fn main() -> ExitCode {
-    run_program(|_| [64, 1 << 10].into_iter().try_for_each(count).and_then(|()| count_queue()))
+    run_program(|_| {
+        [64, 1 << 10].into_iter().try_for_each(count)?;
+        count_queue()?;
+        count_call()
+    })
 }
 
 /// Prints the allocations for messages of `size` bytes, and fails if there are too many.
@@ -54,6 +59,18 @@ fn count_queue() -> Outcome {
         Ok(())
     } else {
         Err("an endpoint allocates too much to queue messages".into())
+    }
+}
+
+/// Prints the allocations of a typed call of 64 bytes on both nodes, and fails if there are too many.
+fn count_call() -> Outcome {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let allocations = runtime.block_on(call::measure())?;
+    print_line(&format_args!("Node::call: {allocations} allocations on both nodes"))?;
+    if allocations <= MAX_ALLOCATIONS_PER_TYPED_CALL {
+        Ok(())
+    } else {
+        Err(format!("more than {MAX_ALLOCATIONS_PER_TYPED_CALL} allocations for a call").into())
     }
 }
 
@@ -109,6 +126,7 @@ fn print(size: usize, half: &str, cost: &Cost) {
 
 const MESSAGES: u64 = 1 << 20;
 const BATCH: usize = 128;
+const MAX_ALLOCATIONS_PER_TYPED_CALL: u64 = 18;
 /// An endpoint gathers messages in buffers that grow.
 const MAX_ALLOCATIONS_PER_1000_MESSAGES: u64 = 20;
 /// The boxed future of the call, and up to three for a new buffer: the buffer, its reference count,
