@@ -278,3 +278,25 @@ async fn bytes_of(path: Path, lens: &[usize]) -> f64 {
     pause(3 * SECOND).await;
     net.bytes("out") - earlier
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members() {
+    const SIZE: usize = 50;
+    let net = Net::start(SIZE, Path::new(1000, 0), |node| node).await;
+    let copies_of = async |origin: usize| {
+        let forwarded = || net.nodes[origin].gossip().broadcast_counters().forwarded;
+        let before = forwarded();
+        publish(&net, Load { origin, len: 256, count: 1, interval: SECOND }).await;
+        (forwarded() - before) as usize
+    };
+    assert_eq!(copies_of(1).await, SIZE - 1);
+    let of_slow_node = copies_of(0).await;
+    assert!(of_slow_node < SIZE / 2, "{of_slow_node}");
+
+    for node in &net.nodes {
+        node.state().set_tag("zone", "a").unwrap();
+    }
+    pause(5 * SECOND).await;
+    let with_zones = copies_of(1).await;
+    assert!(with_zones < SIZE / 2, "{with_zones}");
+}

@@ -2,7 +2,8 @@
 //!
 //! That saves the hops, and the members verify no signature. But the origin pays for every copy, so it
 //! is for small clusters, and for as many packets and bytes as one node easily sends. A slow uplink needs the tree
-//! most, so the higher burst applies only while the uplink is idle.
+//! most, so the higher burst applies only while the uplink is idle, and the higher number of members only in a
+//! local network.
 
 use std::time::Duration;
 
@@ -30,7 +31,10 @@ pub(crate) enum Uplink {
 }
 
 /// The other members that an origin sends to directly, at most.
-const MAX_MEMBERS: usize = 47;
+pub(crate) const MAX_MEMBERS: usize = 47;
+/// The same if the round trip to a member is shorter than [`MAX_LOCAL_ROUND_TRIP`], which rules out a slow uplink.
+pub(crate) const MAX_LOCAL_MEMBERS: usize = 95;
+pub(crate) const MAX_LOCAL_ROUND_TRIP: Duration = Duration::from_millis(1);
 /// Beyond this many batches, messages wait for a common one. Repair has to outrun them: a member gets about
 /// 900 batches of an origin a second from other members. Each one also takes a place in the queues of the
 /// endpoint, and room in the stores.
@@ -44,13 +48,12 @@ const MAX_BURST_PER_MEMBER: usize = 128 << 10;
 const PERIOD: Duration = Duration::from_millis(500);
 
 impl Direct {
-    /// How long the next batch for so many members has to wait; `None` if it is likely to take the tree.
+    /// How long the next batch for so many members has to wait; `None` if the last one took the tree.
     pub(crate) fn wait(&self, members: usize, now: Time) -> Option<Duration> {
-        let is_likely = members <= MAX_MEMBERS && !self.was_refused;
-        is_likely.then(|| self.batches.wait(1, BATCHES, now))
+        (!self.was_refused).then(|| self.batches.wait(batch_cost(members), BATCHES, now))
     }
 
-    /// Whether a batch of `len` bytes may go to so many members directly.
+    /// Whether the rate of bytes lets a batch of `len` bytes go to so many members directly.
     pub(crate) fn allows(&self, len: usize, members: usize, uplink: Uplink, now: Time) -> bool {
         let proven = match uplink {
             Uplink::Idle => self.sent_at(now).into_iter().fold(0, usize::max),
@@ -58,14 +61,15 @@ impl Direct {
         };
         let burst = proven.min(MAX_BURST_PER_MEMBER * members).max(MIN_BURST);
         let rate = Rate::per_second(MAX_BYTES_PER_SECOND, burst as u64);
-        members <= MAX_MEMBERS && self.bytes.wait((len * members) as u64, rate, now).is_zero()
+        self.bytes.wait((len * members) as u64, rate, now).is_zero()
     }
 
-    /// Counts a batch that went to all members, with the bytes of all copies.
-    pub(crate) fn on_sent_directly(&mut self, bytes: usize, now: Time) {
+    /// Counts a batch of `len` bytes that went to all of so many members.
+    pub(crate) fn on_sent_directly(&mut self, len: usize, members: usize, now: Time) {
+        let bytes = len * members;
         self.bytes.take(bytes as u64, Rate::per_second(MAX_BYTES_PER_SECOND, 1), now);
         // A full batch may exceed the rate, and must not delay the next one.
-        self.batches.try_take(1, BATCHES, now);
+        self.batches.try_take(batch_cost(members), BATCHES, now);
         self.was_refused = false;
         self.count(bytes, now);
     }
@@ -90,5 +94,35 @@ impl Direct {
             age if age < 2 * PERIOD => [self.sent[1], 0],
             _ => [0; 2],
         }
+    }
+}
+
+/// A batch for a larger cluster counts twice, so that its origin sends no more packets than one in a small cluster.
+fn batch_cost(members: usize) -> u64 {
+    if members > MAX_MEMBERS { 2 } else { 1 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the copies that an origin sends in ten seconds, if it always has a short message.
+    fn copies(members: usize) -> usize {
+        let mut direct = Direct::default();
+        let mut copies = 0;
+        for millis in 0..10_000 {
+            let now = Time(Duration::from_millis(1_000_000 + millis));
+            if direct.wait(members, now) == Some(Duration::ZERO) {
+                direct.on_sent_directly(100, members, now);
+                copies += members;
+            }
+        }
+        copies
+    }
+
+    #[test]
+    fn an_origin_sends_about_as_many_copies_in_the_largest_local_cluster_as_in_a_small_one() {
+        let ratio = copies(MAX_LOCAL_MEMBERS) as f64 / copies(MAX_MEMBERS) as f64;
+        assert!((0.9..1.1).contains(&ratio), "{ratio}");
     }
 }

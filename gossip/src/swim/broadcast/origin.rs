@@ -7,7 +7,11 @@ use bytes::Bytes;
 use crate::{
     broadcast::{
         topics::marker::Marker,
-        tree::{direct::Uplink, ring::Range, zones::Scope},
+        tree::{
+            direct::{MAX_LOCAL_MEMBERS, MAX_MEMBERS, Uplink},
+            ring::Range,
+            zones::Scope,
+        },
     },
     signed::{
         batch::{Batch, BatchId, Entry, FORWARD_OVERHEAD, Sequence},
@@ -146,14 +150,26 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.refresh_ring();
         let tree = &self.tree;
         let is_unverified = tree.ring.has_fan_out && !tree.forwards.is_lossy(now);
-        tree.direct.wait(tree.ring.members().len(), now).filter(|_| is_unverified)
+        let wait = tree.direct.wait(tree.ring.members().len(), now);
+        wait.filter(|_| is_unverified && self.is_small_cluster())
     }
 
     /// Whether a batch of topic messages goes to all members directly. Most need no look at the uplink.
     fn goes_directly(&self, len: usize, now: Time) -> bool {
         let members = self.tree.ring.members().len();
         let allows = |uplink| self.tree.direct.allows(len, members, uplink, now);
-        allows(Uplink::Busy) || (allows(Uplink::Idle) && self.is_uplink_idle())
+        self.is_small_cluster()
+            && (allows(Uplink::Busy) || (allows(Uplink::Idle) && self.is_uplink_idle()))
+    }
+
+    /// Whether the members are few enough for direct copies. With zones, the tree also saves copies between them.
+    fn is_small_cluster(&self) -> bool {
+        let ring = &self.tree.ring;
+        let members = ring.members();
+        members.len() <= MAX_MEMBERS
+            || (members.len() <= MAX_LOCAL_MEMBERS
+                && !ring.has_zones
+                && members.iter().any(|member| self.is_local(*member)))
     }
 
     fn sign_pending(&mut self, sequence: Sequence, now: Time) {
@@ -197,7 +213,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let is_topics = batch.id.sequence == Sequence::Topics;
         let len = batch.whole.len();
         if is_topics && self.goes_directly(len, now) {
-            self.tree.direct.on_sent_directly(len * members, now);
+            self.tree.direct.on_sent_directly(len, members, now);
             for index in 0..members {
                 let reach = self.tree.ring.distance(self.tree.ring.members()[index]);
                 self.delegate(batch, Scope::All, Range { after: reach - 1, reach }, 0, now);

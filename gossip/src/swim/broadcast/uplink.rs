@@ -10,7 +10,7 @@ use rumormill_endpoint::flow::FlowStatus;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    broadcast::tree::{copies::Reason, wire::TreeMessage},
+    broadcast::tree::{copies::Reason, direct::MAX_LOCAL_ROUND_TRIP, wire::TreeMessage},
     signed::{batch::BatchId, signer::Signer},
     swim::{Swim, broadcast::forwarder::MAX_RETRANSMITTED, output::Via},
     time::Time,
@@ -87,6 +87,11 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Returns the round trip of the conn to a member, or zero.
     pub(super) fn round_trip_to(&self, to: NodeId) -> Duration {
         self.progress_to(to).map_or(Duration::ZERO, |status| status.round_trip)
+    }
+
+    /// Whether a conn to a member has the round trip of a local network.
+    pub(super) fn is_local(&self, member: NodeId) -> bool {
+        self.progress_to(member).is_some_and(|status| status.round_trip < MAX_LOCAL_ROUND_TRIP)
     }
 
     /// Whether the load of its conn explains why a forward that is under way has no ack yet. If it `was_late`

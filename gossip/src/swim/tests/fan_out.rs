@@ -16,7 +16,7 @@ use crate::{
 const CURRENT: Features = Features::SUPPORTED;
 /// The features of version 0.3 that concern topics.
 const RELEASED: Features = Features::TREE;
-/// More members than an origin sends to directly.
+/// More members than an origin sends to directly, unless it has measured a local network.
 const LARGE: usize = 51;
 
 impl World {
