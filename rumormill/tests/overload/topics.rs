@@ -293,10 +293,18 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
     let of_slow_node = copies_of(0).await;
     assert!(of_slow_node < SIZE / 2, "{of_slow_node}");
 
-    for node in &net.nodes {
-        node.state().set_tag("zone", "a").unwrap();
-    }
+    // The conns of this origin keep their short round trips, and its direct copies need twice the uplink.
+    net.cluster.set_bandwidth("n1", NonZeroU64::new(125_000));
+    let load = Load { origin: 1, len: 256, count: 80, interval: 100 * MS };
+    let (_, arrivals) = publish(&net, load).await;
+    let last = arrivals.iter().flat_map(|arrivals| load.lags(arrivals).last()).max().unwrap();
+    assert!(last < 200 * MS, "{last:?}");
+
+    assert_eq!(copies_of(2).await, SIZE - 1);
+    net.nodes[2].state().set_tag("zone", "a").unwrap();
     pause(5 * SECOND).await;
-    let with_zones = copies_of(1).await;
-    assert!(with_zones < SIZE / 2, "{with_zones}");
+    for origin in [2, 3] {
+        let with_zones = copies_of(origin).await;
+        assert!(with_zones < SIZE / 2, "n{origin}: {with_zones}");
+    }
 }

@@ -28,7 +28,7 @@ pub fn random_scenario(seed: u64) -> Scenario {
     let sizes = match rng.random_range(0..16) {
         // One of these takes as long as forty small ones.
         0 if seed % 4 == 1 => 34..=40,
-        // From 49 members on, topics take the tree.
+        // From 49 members on, topics take the tree, since no link here is that of a local network.
         0 if matches!(seed % 8, 2 | 7) => 49..=60,
         1 => 9..=20,
         2 => 9..=12,

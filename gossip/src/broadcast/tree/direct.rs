@@ -2,12 +2,13 @@
 //!
 //! That saves the hops, and the members verify no signature. But the origin pays for every copy, so it
 //! is for small clusters, and for as many packets and bytes as one node easily sends. A slow uplink needs the tree
-//! most, so the higher burst applies only while the uplink is idle, and the higher number of members only in a
-//! local network.
+//! most, so the higher burst applies only while the uplink is idle. The higher number of members applies only in a
+//! local network, and only while the copies arrive in time.
 
 use std::time::Duration;
 
 use rumormill_transport_api::{Rate, RateUsage};
+use tracing::debug;
 
 use crate::time::Time;
 
@@ -21,6 +22,10 @@ pub(crate) struct Direct {
     /// The bytes of all copies of this node's batches, on either path: in the period before, and in this one.
     sent: [usize; 2],
     period_start: Time,
+    /// Since when each batch has found the copies for most members late.
+    late_since: Option<Time>,
+    /// Until when the higher number of members does not apply, because copies were late.
+    lowered_until: Time,
 }
 
 /// Whether the copies of earlier batches have left this node.
@@ -32,9 +37,14 @@ pub(crate) enum Uplink {
 
 /// The other members that an origin sends to directly, at most.
 pub(crate) const MAX_MEMBERS: usize = 47;
-/// The same if the round trip to a member is shorter than [`MAX_LOCAL_ROUND_TRIP`], which rules out a slow uplink.
-pub(crate) const MAX_LOCAL_MEMBERS: usize = 95;
+/// The same if the round trip to a member is shorter than [`MAX_LOCAL_ROUND_TRIP`]. Few slow uplinks are so quick.
+const MAX_LOCAL_MEMBERS: usize = 95;
 pub(crate) const MAX_LOCAL_ROUND_TRIP: Duration = Duration::from_millis(1);
+/// The age from which an unacked copy is late: twice the time for which a member delays its ack.
+pub(crate) const MAX_LAG: Duration = Duration::from_millis(500);
+const MAX_LATE_TIME: Duration = Duration::from_secs(2);
+/// How long late copies lower the number of members. Each new attempt delays messages on a slow uplink.
+const LOWERED_TIME: Duration = Duration::from_secs(300);
 /// Beyond this many batches, messages wait for a common one. Repair has to outrun them: a member gets about
 /// 900 batches of an origin a second from other members. Each one also takes a place in the queues of the
 /// endpoint, and room in the stores.
@@ -48,6 +58,21 @@ const MAX_BURST_PER_MEMBER: usize = 128 << 10;
 const PERIOD: Duration = Duration::from_millis(500);
 
 impl Direct {
+    /// Returns the other members that an origin in a local network sends to directly, at most.
+    pub(crate) fn max_local_members(&self, now: Time) -> usize {
+        if now < self.lowered_until { MAX_MEMBERS } else { MAX_LOCAL_MEMBERS }
+    }
+
+    /// Notes whether the copies for most members are late.
+    pub(crate) fn observe(&mut self, are_late: bool, now: Time) {
+        self.late_since = are_late.then(|| self.late_since.unwrap_or(now));
+        // The first copies wait for their dials, which says nothing of the uplink.
+        if self.late_since.take_if(|since| now.since(*since) >= MAX_LATE_TIME).is_some() {
+            debug!("the copies for most members stay late, so batches take the tree");
+            self.lowered_until = now + LOWERED_TIME;
+        }
+    }
+
     /// How long the next batch for so many members has to wait; `None` if the last one took the tree.
     pub(crate) fn wait(&self, members: usize, now: Time) -> Option<Duration> {
         (!self.was_refused).then(|| self.batches.wait(batch_cost(members), BATCHES, now))
@@ -118,6 +143,19 @@ mod tests {
             }
         }
         copies
+    }
+
+    #[test]
+    fn only_copies_that_stay_late_lower_the_limit_for_a_while() {
+        let at = |seconds| Time(Duration::from_secs(seconds));
+        let mut direct = Direct::default();
+        for (seconds, are_late) in [(1, true), (2, true), (3, false), (4, true), (5, true)] {
+            direct.observe(are_late, at(seconds));
+            assert_eq!(direct.max_local_members(at(seconds)), MAX_LOCAL_MEMBERS);
+        }
+        direct.observe(true, at(6));
+        assert_eq!(direct.max_local_members(at(300)), MAX_MEMBERS);
+        assert_eq!(direct.max_local_members(at(306)), MAX_LOCAL_MEMBERS);
     }
 
     #[test]

@@ -8,11 +8,12 @@ use crate::{
     broadcast::{
         topics::marker::Marker,
         tree::{
-            direct::{MAX_LOCAL_MEMBERS, MAX_MEMBERS, Uplink},
+            direct::{MAX_LAG, MAX_MEMBERS, Uplink},
             ring::Range,
             zones::Scope,
         },
     },
+    encoding::Zone,
     signed::{
         batch::{Batch, BatchId, Entry, FORWARD_OVERHEAD, Sequence},
         record::RecordState,
@@ -151,25 +152,36 @@ impl<S: Signer + ?Sized> Swim<S> {
         let tree = &self.tree;
         let is_unverified = tree.ring.has_fan_out && !tree.forwards.is_lossy(now);
         let wait = tree.direct.wait(tree.ring.members().len(), now);
-        wait.filter(|_| is_unverified && self.is_small_cluster())
+        wait.filter(|_| is_unverified && self.is_small_cluster(now))
     }
 
     /// Whether a batch of topic messages goes to all members directly. Most need no look at the uplink.
     fn goes_directly(&self, len: usize, now: Time) -> bool {
         let members = self.tree.ring.members().len();
         let allows = |uplink| self.tree.direct.allows(len, members, uplink, now);
-        self.is_small_cluster()
+        self.is_small_cluster(now)
             && (allows(Uplink::Busy) || (allows(Uplink::Idle) && self.is_uplink_idle()))
     }
 
     /// Whether the members are few enough for direct copies. With zones, the tree also saves copies between them.
-    fn is_small_cluster(&self) -> bool {
+    fn is_small_cluster(&self, now: Time) -> bool {
         let ring = &self.tree.ring;
         let members = ring.members();
         members.len() <= MAX_MEMBERS
-            || (members.len() <= MAX_LOCAL_MEMBERS
+            || (members.len() <= self.tree.direct.max_local_members(now)
                 && !ring.has_zones
+                && self.zone() == Zone::NONE
                 && members.iter().any(|member| self.is_local(*member)))
+    }
+
+    /// Returns to the tree if the uplink is slow in spite of its round trip, as behind a traffic shaper.
+    fn check_direct_copies(&mut self, now: Time) {
+        let members = self.tree.ring.members();
+        if members.len() <= MAX_MEMBERS || members.len() > self.tree.direct.max_local_members(now) {
+            return;
+        }
+        let late = members.iter().filter(|to| self.tree.copies.lag(**to, now) >= MAX_LAG).count();
+        self.tree.direct.observe(late > members.len() / 2, now);
     }
 
     fn sign_pending(&mut self, sequence: Sequence, now: Time) {
@@ -209,6 +221,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     fn send_own(&mut self, batch: &Batch, now: Time) {
         self.tree.counters.batches_signed += 1;
         self.refresh_ring();
+        self.check_direct_copies(now);
         let members = self.tree.ring.members().len();
         let is_topics = batch.id.sequence == Sequence::Topics;
         let len = batch.whole.len();
