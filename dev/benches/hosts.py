@@ -389,6 +389,8 @@ class Run:
         async def kill_one() -> None:
             # The pause covers a probe interval, and lets the gossip about the last join end.
             await asyncio.sleep(random.random() + (0.5 if is_silent else 1.5))
+            # While the last node has not joined, no victim is known to all. The first host has the seed, and stays.
+            await cluster.wait(lambda _: any(index > 0 for index in cluster.known_to_all()))
             index = random.choice([index for index in cluster.known_to_all() if index])
             victim = cluster.nodes.pop(index)
             cluster.victims.add(victim.name)
