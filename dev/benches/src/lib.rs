@@ -1,5 +1,6 @@
 //! The harness of the benchmarks in `src/bin/`: options, rounds, statistics, child processes and reports.
 
+pub mod echo;
 pub mod options;
 pub mod rounds;
 pub mod statistics;

@@ -3,12 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill::{
-    Admission, Batch, Call, Inbox, Message, Never, Node, NodeId, Protocol, Secret, ServiceClient,
-};
-use rumormill_benches::Outcome;
+use rumormill::{Admission, Batch, Inbox, Message, Node, NodeId, Protocol, Secret, ServiceClient};
+use rumormill_benches::{Outcome, echo::Echo};
 use rumormill_transport_quic as _;
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
 use crate::load::{sink, write_all};
@@ -18,15 +15,6 @@ pub(crate) struct Client {
     node: Node,
     server: NodeId,
     service: ServiceClient,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Echo(Bytes);
-
-impl Call for Echo {
-    const NAME: &str = "echo/1";
-    type Reply = Bytes;
-    type Error = Never;
 }
 
 pub(crate) async fn serve(listen: &str, secret: &Secret) -> Outcome<Node> {
