@@ -15,6 +15,7 @@ impl Peer {
     /// Returns the features of the last handshake, unless its conns have ended and the peer advertises
     /// another session. For a connected peer that has any, that takes no lock.
     pub(crate) fn features(&self) -> Option<Features> {
+        debug_assert!(self.is_copy_current(&self.lock()), "a change of the conns was not followed");
         if let bits @ 1.. = self.connected_features.load(Relaxed) {
             return Some(Features::from_bits(bits));
         }
@@ -31,9 +32,11 @@ impl Peer {
 
     /// Has to follow each change of the conns or of the session.
     pub(super) fn update_connected_features(&self, state: &PeerState) {
-        let session = state.session.as_ref().filter(|_| state.conns.links().next().is_some());
-        let offer = session.and_then(|session| session.offer.get());
-        self.connected_features.store(offer.map_or(0, |offer| offer.features.bits()), Relaxed);
+        self.connected_features.store(state.connected_features().bits(), Relaxed);
+    }
+
+    fn is_copy_current(&self, state: &PeerState) -> bool {
+        self.connected_features.load(Relaxed) == state.connected_features().bits()
     }
 
     /// Notes the features of a handshake with `session`. If another session has advertised more, the peer
@@ -60,5 +63,14 @@ impl Peer {
         // Without a conn, the peer may have restarted with another limit.
         let offer = state.session.as_ref().filter(|_| is_connected).and_then(|it| it.offer.get());
         offer.map_or(carried, |offer| offer.max_message.min(carried))
+    }
+}
+
+impl PeerState {
+    /// Returns the features of the last handshake while there is a conn, and none otherwise.
+    fn connected_features(&self) -> Features {
+        let session = self.session.as_ref().filter(|_| self.conns.links().next().is_some());
+        let offer = session.and_then(|session| session.offer.get());
+        offer.map_or(Features::NONE, |offer| offer.features)
     }
 }
