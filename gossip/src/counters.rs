@@ -63,6 +63,8 @@ pub struct BroadcastCounters {
     pub received: u64,
     /// Copies of batches that this node has sent to members, without retransmissions.
     pub forwarded: u64,
+    /// Times that this node's topic messages returned to the tree, because its direct copies were late.
+    pub direct_fallbacks: u64,
     /// Ranges that the next member took over, because a forwarder did not ack in time.
     pub takeovers: u64,
     /// Copies that asked for no ack, because too many were unacked.

@@ -150,6 +150,8 @@ pub(crate) const BROADCAST: &[Family<BroadcastCounters>] = families! { |counters
     Counter "rumormill_tree_received_total" => counters.received;
     /// Copies of batches that this node has sent to members.
     Counter "rumormill_tree_forwarded_total" => counters.forwarded;
+    /// Times that this node's topic messages returned to the tree, because its direct copies were late.
+    Counter "rumormill_tree_direct_fallbacks_total" => counters.direct_fallbacks;
     /// Times that the next member took over for a forwarder that did not ack in time.
     Counter "rumormill_tree_takeovers_total" => counters.takeovers;
     /// Copies that asked for no ack, because too many were unacked.

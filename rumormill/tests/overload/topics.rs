@@ -299,6 +299,9 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
     let (_, arrivals) = publish(&net, load).await;
     let last = arrivals.iter().flat_map(|arrivals| load.lags(arrivals).last()).max().unwrap();
     assert!(last < 200 * MS, "{last:?}");
+    let fallbacks =
+        |origin: usize| net.nodes[origin].gossip().broadcast_counters().direct_fallbacks;
+    assert_eq!([fallbacks(0), fallbacks(1)], [0, 1]);
 
     assert_eq!(copies_of(2).await, SIZE - 1);
     net.nodes[2].state().set_tag("zone", "a").unwrap();

@@ -8,7 +8,6 @@
 use std::time::Duration;
 
 use rumormill_transport_api::{Rate, RateUsage};
-use tracing::debug;
 
 use crate::time::Time;
 
@@ -44,7 +43,7 @@ pub(crate) const MAX_LOCAL_ROUND_TRIP: Duration = Duration::from_millis(1);
 pub(crate) const MAX_LAG: Duration = Duration::from_millis(500);
 const MAX_LATE_TIME: Duration = Duration::from_secs(2);
 /// How long late copies lower the number of members. Each new attempt delays messages on a slow uplink.
-const LOWERED_TIME: Duration = Duration::from_secs(300);
+pub(crate) const LOWERED_TIME: Duration = Duration::from_secs(300);
 /// Beyond this many batches, messages wait for a common one. Repair has to outrun them: a member gets about
 /// 900 batches of an origin a second from other members. Each one also takes a place in the queues of the
 /// endpoint, and room in the stores.
@@ -63,14 +62,15 @@ impl Direct {
         if now < self.lowered_until { MAX_MEMBERS } else { MAX_LOCAL_MEMBERS }
     }
 
-    /// Notes whether the copies for most members are late.
-    pub(crate) fn observe(&mut self, are_late: bool, now: Time) {
+    /// Notes whether the copies for most members are late. Returns whether that lowers the number of members.
+    pub(crate) fn observe(&mut self, are_late: bool, now: Time) -> bool {
         self.late_since = are_late.then(|| self.late_since.unwrap_or(now));
         // The first copies wait for their dials, which says nothing of the uplink.
-        if self.late_since.take_if(|since| now.since(*since) >= MAX_LATE_TIME).is_some() {
-            debug!("the copies for most members stay late, so batches take the tree");
+        let is_slow = self.late_since.take_if(|since| now.since(*since) >= MAX_LATE_TIME).is_some();
+        if is_slow {
             self.lowered_until = now + LOWERED_TIME;
         }
+        is_slow
     }
 
     /// How long the next batch for so many members has to wait; `None` if the last one took the tree.
@@ -150,10 +150,10 @@ mod tests {
         let at = |seconds| Time(Duration::from_secs(seconds));
         let mut direct = Direct::default();
         for (seconds, are_late) in [(1, true), (2, true), (3, false), (4, true), (5, true)] {
-            direct.observe(are_late, at(seconds));
+            assert!(!direct.observe(are_late, at(seconds)));
             assert_eq!(direct.max_local_members(at(seconds)), MAX_LOCAL_MEMBERS);
         }
-        direct.observe(true, at(6));
+        assert!(direct.observe(true, at(6)));
         assert_eq!(direct.max_local_members(at(300)), MAX_MEMBERS);
         assert_eq!(direct.max_local_members(at(306)), MAX_LOCAL_MEMBERS);
     }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tracing::warn;
 
 use crate::{
     broadcast::{
         topics::marker::Marker,
         tree::{
-            direct::{MAX_LAG, MAX_MEMBERS, Uplink},
+            direct::{LOWERED_TIME, MAX_LAG, MAX_MEMBERS, Uplink},
             ring::Range,
             zones::Scope,
         },
@@ -181,7 +182,15 @@ impl<S: Signer + ?Sized> Swim<S> {
             return;
         }
         let late = members.iter().filter(|to| self.tree.copies.lag(**to, now) >= MAX_LAG).count();
-        self.tree.direct.observe(late > members.len() / 2, now);
+        if self.tree.direct.observe(late > members.len() / 2, now) {
+            self.tree.counters.direct_fallbacks += 1;
+            warn!(
+                late,
+                members = members.len(),
+                retry_in = ?LOWERED_TIME,
+                "the uplink is too slow for a copy to each member, so topic messages take the tree"
+            );
+        }
     }
 
     fn sign_pending(&mut self, sequence: Sequence, now: Time) {
