@@ -254,6 +254,11 @@ impl Pacer {
         self.unacked
     }
 
+    /// The bytes that fill the window.
+    pub(crate) fn room(&self) -> usize {
+        self.window().saturating_sub(self.unacked)
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.unacked >= self.window()
     }
