@@ -103,12 +103,16 @@ impl Driver {
         if self.broadcasts.is_uplink_full {
             self.check_uplink();
         }
+        let mut were_held = false;
         if self.broadcasts.hub.queue.may_be_held() {
-            let time_left = self.broadcasts.hold.time_left(now(&self.clock));
+            let now = now(&self.clock);
+            let time_left = self.broadcasts.hold.time_left(now);
             if !time_left.is_zero() {
                 return Some(Instant::now() + time_left);
             }
+            were_held = self.broadcasts.hold.has_pause(now);
         }
+        self.swim.set_topics_held(were_held);
         if self.take_from_hub() {
             self.check_uplink();
             let sent = now(&self.clock);

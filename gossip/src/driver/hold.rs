@@ -42,9 +42,14 @@ impl Hold {
         self.until.since(now)
     }
 
+    /// Whether the runtime is saturated, so that there is a pause between batches.
+    pub(super) fn has_pause(&self, now: Time) -> bool {
+        !self.pause.is_zero() && now.since(self.until) <= IDLE_TIMEOUT
+    }
+
     /// Notes that a batch was sent. Returns whether the driver is to yield.
     pub(super) fn on_sent(&mut self, now: Time) -> bool {
-        if now.since(self.until) > IDLE_TIMEOUT {
+        if !self.has_pause(now) {
             self.pause = Duration::ZERO;
         }
         self.until = now + self.pause;
@@ -94,6 +99,16 @@ mod tests {
         assert!(pauses[0] > MAX_PAUSE * 7 / 8, "{pauses:?}");
         assert!(pauses[8] < Duration::from_millis(1), "{pauses:?}");
         assert_eq!(pauses[19], Duration::ZERO);
+    }
+
+    #[test]
+    fn only_a_recent_slow_yield_counts_as_a_pause() {
+        let mut hold = Hold::default();
+        send(&mut hold, MAX_IDLE_DELAY);
+        assert!(!hold.has_pause(hold.until));
+        send(&mut hold, 2 * MAX_IDLE_DELAY);
+        assert!(hold.has_pause(hold.until + IDLE_TIMEOUT));
+        assert!(!hold.has_pause(hold.until + 2 * IDLE_TIMEOUT));
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //!
 //! That saves the hops, and the members verify no signature. But the origin pays for every copy, so it
 //! is for small clusters, and for as many packets and bytes as one node easily sends. A slow uplink needs the tree
-//! most, so the higher burst applies only while the uplink is idle. The higher number of members applies only in a
-//! local network, and only while the copies arrive in time.
+//! most, so a higher burst applies only while the uplink is idle, or to messages that a saturated runtime has held
+//! back. The higher number of members applies only in a local network, and only while the copies arrive in time.
 
 use std::time::Duration;
 
@@ -25,13 +25,17 @@ pub(crate) struct Direct {
     late_since: Option<Time>,
     /// Until when the higher number of members does not apply, because copies were late.
     lowered_until: Time,
+    /// Whether the next batches are long only because the runtime is saturated.
+    pub(crate) are_held: bool,
 }
 
-/// Whether the copies of earlier batches have left this node.
+/// How many bytes of copies may leave at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Uplink {
-    Idle,
-    Busy,
+pub(crate) enum Burst {
+    Least,
+    /// As many as the uplink has lately carried in one [`PERIOD`].
+    Proven,
+    Full,
 }
 
 /// The other members that an origin sends to directly, at most.
@@ -50,8 +54,7 @@ pub(crate) const LOWERED_TIME: Duration = Duration::from_secs(300);
 const BATCHES: Rate = Rate::per_second(500, 256);
 /// Beyond this many bytes of all copies, batches take the tree. It is a quarter of 1 Gbit/s.
 const MAX_BYTES_PER_SECOND: u64 = 32 << 20;
-/// The bytes of all copies at once. An idle uplink gets as many as it has lately carried in one [`PERIOD`], up to
-/// four full batches for each member.
+/// The bounds of a [`Burst`]. The upper one is four full batches.
 const MIN_BURST: usize = 256 << 10;
 const MAX_BURST_PER_MEMBER: usize = 128 << 10;
 const PERIOD: Duration = Duration::from_millis(500);
@@ -79,12 +82,13 @@ impl Direct {
     }
 
     /// Whether the rate of bytes lets a batch of `len` bytes go to so many members directly.
-    pub(crate) fn allows(&self, len: usize, members: usize, uplink: Uplink, now: Time) -> bool {
-        let proven = match uplink {
-            Uplink::Idle => self.sent_at(now).into_iter().fold(0, usize::max),
-            Uplink::Busy => 0,
+    pub(crate) fn allows(&self, len: usize, members: usize, burst: Burst, now: Time) -> bool {
+        let bytes = match burst {
+            Burst::Least => 0,
+            Burst::Proven => self.sent_at(now).into_iter().fold(0, usize::max),
+            Burst::Full => usize::MAX,
         };
-        let burst = proven.min(MAX_BURST_PER_MEMBER * members).max(MIN_BURST);
+        let burst = bytes.min(MAX_BURST_PER_MEMBER * members).max(MIN_BURST);
         let rate = Rate::per_second(MAX_BYTES_PER_SECOND, burst as u64);
         self.bytes.wait((len * members) as u64, rate, now).is_zero()
     }

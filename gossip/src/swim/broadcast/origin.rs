@@ -9,7 +9,7 @@ use crate::{
     broadcast::{
         topics::marker::Marker,
         tree::{
-            direct::{LOWERED_TIME, MAX_LAG, MAX_MEMBERS, Uplink},
+            direct::{Burst, LOWERED_TIME, MAX_LAG, MAX_MEMBERS},
             ring::Range,
             zones::Scope,
         },
@@ -47,6 +47,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         self.sign_if_due(Sequence::Topics, now);
         Ok(())
+    }
+
+    /// Sets whether the next topic messages have waited for each other only because the runtime is saturated.
+    pub(crate) fn set_topics_held(&mut self, are_held: bool) {
+        self.tree.direct.are_held = are_held;
     }
 
     /// Whether the members accept topic messages at the default quota. A node without any may be about to join
@@ -157,11 +162,15 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     /// Whether a batch of topic messages goes to all members directly. Most need no look at the uplink.
-    fn goes_directly(&self, len: usize, now: Time) -> bool {
+    fn goes_directly(&self, batch: &Batch, now: Time) -> bool {
         let members = self.tree.ring.members().len();
-        let allows = |uplink| self.tree.direct.allows(len, members, uplink, now);
+        let allows = |burst| self.tree.direct.allows(batch.whole.len(), members, burst, now);
+        // Without the hold, its messages would have gone directly one by one. The tree would make each member verify
+        // them, just when processor time is scarce.
+        let is_held = self.tree.direct.are_held && batch.count() > 1;
         self.is_small_cluster(now)
-            && (allows(Uplink::Busy) || (allows(Uplink::Idle) && self.is_uplink_idle()))
+            && (allows(if is_held { Burst::Full } else { Burst::Least })
+                || (allows(Burst::Proven) && self.is_uplink_idle()))
     }
 
     /// Whether the members are few enough for direct copies. With zones, the tree also saves copies between them.
@@ -234,7 +243,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let members = self.tree.ring.members().len();
         let is_topics = batch.id.sequence == Sequence::Topics;
         let len = batch.whole.len();
-        if is_topics && self.goes_directly(len, now) {
+        if is_topics && self.goes_directly(batch, now) {
             self.tree.direct.on_sent_directly(len, members, now);
             for index in 0..members {
                 let reach = self.tree.ring.distance(self.tree.ring.members()[index]);
