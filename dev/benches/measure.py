@@ -72,9 +72,13 @@ def program(name: str) -> list[str | Path]:
     return [build("--manifest-path", "dev/benches/Cargo.toml", "--features", "tarpc", f"--bin={name}") / name]
 
 
+def processor() -> str:
+    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    return f"{len(os.sched_getaffinity(0))} cores of {model[1] if model else platform.machine()}"
+
+
 def machine() -> str:
     """Returns a table of the processor and the versions."""
-    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     packages = tomllib.loads((ROOT / "dev/benches/Cargo.lock").read_text())["package"]
     peers = [f"{it['name']} {it['version']}" for it in packages if it["name"] in PEER_CRATES]
     for name, option in [("nats-server", "--version"), ("serf", "version")]:
@@ -84,7 +88,7 @@ def machine() -> str:
         [
             "| machine | |",
             "|---|---|",
-            f"| processor | {len(os.sched_getaffinity(0))} cores of {model[1] if model else platform.machine()} |",
+            f"| processor | {processor()} |",
             f"| system | Linux {version_in(platform.release())}, Rust {version_in(output('rustc', '--version'))} |",
             f"| build | the release profile{incremental} |",
             f"| peers | {', '.join(peers)} |",
@@ -123,7 +127,9 @@ def replace_output(page: str, command: str, tables: list[str]) -> str:
     start = [command_in(paragraph) for paragraph in paragraphs].index(command)
     rest = dropwhile(lambda paragraph: paragraph.startswith("|"), paragraphs[start + 1 :])
     version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-    heading = f"`$ {command}`, measured on {date.today()} with version {version}:"
+    is_usual = command == "machine" or f"| processor | {processor()} |" in page
+    where = "" if is_usual else f" on {processor()}"
+    heading = f"`$ {command}`, measured on {date.today()} with version {version}{where}:"
     return "\n\n".join([*paragraphs[:start], heading, *tables, *rest]) + "\n"
 
 
