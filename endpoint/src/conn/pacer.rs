@@ -254,11 +254,6 @@ impl Pacer {
         self.unacked
     }
 
-    /// The bytes that fill the window.
-    pub(crate) fn room(&self) -> usize {
-        self.window().saturating_sub(self.unacked)
-    }
-
     pub(crate) fn is_full(&self) -> bool {
         self.unacked >= self.window()
     }
@@ -317,6 +312,15 @@ impl Pacer {
         quick.min(2 * self.recent_flight(now)).max(self.max_frame()).max(MIN_UNCUT)
     }
 
+    /// The same for a stream. Pieces that all fit the window leave at once, so nothing could pass them. They would
+    /// only cost packets and acks, and a peer that is short of processor time would look ever slower for that.
+    pub(crate) fn max_whole_on_stream(&self, now: Instant) -> usize {
+        let room = self.window().saturating_sub(self.unacked).min(MAX_SHORT_MESSAGE);
+        // If many conns begin at once on a slow link, only the acks of pieces come in time.
+        let proven = (2 * self.recent_flight(now)).max(MAX_UNPROVEN_WHOLE);
+        self.max_whole(now).max(room.min(proven))
+    }
+
     /// Returns the length of a piece, and that up to which messages are gathered in one frame.
     pub(crate) fn max_frame(&self) -> usize {
         let window = self.window();
@@ -363,6 +367,8 @@ const MIN_WINDOW: usize = MIN_FRAME;
 const MIN_LOSS_WINDOW: usize = 2 * PACKET;
 /// Shorter messages are never cut.
 const MIN_UNCUT: usize = 4 << 10;
+/// The longest message that a stream sends whole without a comparable flight before it.
+const MAX_UNPROVEN_WHOLE: usize = INITIAL_WINDOW / 2;
 const MAX_WINDOW: usize = 32 << 20;
 const FRAMES_PER_WINDOW: usize = 8;
 const ROUND_TRIPS_PER_PERIOD: u32 = 3;
@@ -493,6 +499,26 @@ mod tests {
         assert_eq!(first_window(start), INITIAL_WINDOW);
         send(4000, 260);
         assert_eq!(first_window(start), INITIAL_WINDOW);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_to_a_busy_peer_cuts_only_what_exceeds_its_window_or_its_recent_flights() {
+        let start = Instant::now();
+        let mut pacer = Pacer::new(start);
+        pacer.on_handshake(Duration::from_millis(1), start);
+        assert_eq!(pacer.max_whole_on_stream(start), MAX_UNPROVEN_WHOLE);
+
+        let round_trip = Duration::from_millis(90);
+        let now = start + round_trip;
+        let flight = pacer.on_sent(9000, true, start);
+        pacer.on_removed(flight);
+        pacer.on_sample(flight, round_trip, true, None, now);
+        assert!(pacer.max_whole(now) < 9000);
+        assert_eq!(pacer.max_whole_on_stream(now), INITIAL_WINDOW);
+        assert_eq!(pacer.max_whole_on_stream(now + 2 * MAX_PAUSE), MAX_UNPROVEN_WHOLE);
+
+        pacer.on_sent(9000, true, now);
+        assert_eq!(pacer.max_whole_on_stream(now), INITIAL_WINDOW - 9000);
     }
 
     #[tokio::test(start_paused = true)]

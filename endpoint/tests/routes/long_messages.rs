@@ -98,22 +98,6 @@ async fn long_messages_cross_a_slow_link_in_both_directions_and_all_classes() {
     close_and_check(a, b).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn only_a_message_that_exceeds_the_window_of_an_unmeasured_stream_is_cut() {
-    for (len, is_cut) in [(7_000, false), (12_000, false), (20_000, true)] {
-        let (a, b) = two_in(&slow_network(1000), &["tcp"]).await;
-        a.request(&b, "first").await;
-        pause(SECOND).await;
-        let frames = || a.endpoint.snapshot().transport("tcp").expect("it is linked").frames_out;
-        let before = frames();
-        a.send_long(&b, Class::Bulk, "long", len);
-        arrival(&a, &b, "long").await;
-        let frames = frames() - before;
-        assert_eq!(frames > 1, is_cut, "{len} bytes in {frames} frames");
-        close_and_check(a, b).await;
-    }
-}
-
 /// Pieces cost their receiver a copy, and an ack each.
 #[tokio::test(start_paused = true)]
 async fn a_fast_link_carries_messages_of_a_megabyte_whole_and_all_in_order() {

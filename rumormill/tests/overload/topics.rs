@@ -105,6 +105,22 @@ async fn full_batches_take_the_tree_over_a_slow_uplink() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_first_message_to_many_members_crosses_a_very_slow_uplink_once() {
+    // The first length is sent whole, and the second one in pieces.
+    for len in [8000, 15_000] {
+        // The link turns slow after the join, whose traffic would count otherwise.
+        let net = Net::start(16, Path::new(10_000, 30), |node| node).await;
+        net.cluster.set_bandwidth("n0", NonZeroU64::new(16_000));
+        let load = Load { origin: 0, len, count: 1, interval: SECOND };
+        let before = net.bytes("out");
+        publish(&net, load).await;
+        let copies = (net.bytes("out") - before) / load.bytes() / 15.0;
+        assert!(copies < 1.2, "{len} bytes: {copies}");
+        net.assert_no_member_was_dropped();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn after_a_late_probe_members_ack_batches_only_over_datagrams() {
     let path = Path::new(100_000, 2);
     for (path, has_acks) in [(path, false), (path.with_datagrams(), true)] {
@@ -302,6 +318,14 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
     let fallbacks =
         |origin: usize| net.nodes[origin].gossip().broadcast_counters().direct_fallbacks;
     assert_eq!([fallbacks(0), fallbacks(1)], [0, 1]);
+
+    let outage = async {
+        net.cluster.partition(&["n2"]);
+        pause(3 * SECOND).await;
+        net.cluster.heal();
+    };
+    tokio::join!(publish(&net, Load { origin: 2, count: 60, ..load }), outage);
+    assert_eq!(fallbacks(2), 0, "an outage shows no slow uplink");
 
     assert_eq!(copies_of(2).await, SIZE - 1);
     net.nodes[2].state().set_tag("zone", "a").unwrap();

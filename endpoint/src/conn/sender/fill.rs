@@ -139,10 +139,8 @@ impl FrameSender<'_> {
             return (caps(usize::MAX, usize::MAX, Pieces::Unsupported), bytes, is_open);
         }
         let max_short = MAX_SHORT_MESSAGE.min(fitting);
-        // Pieces that all fit the window leave at once, so nothing could pass them. They would only cost packets and
-        // acks, and a busy peer would look ever slower for that.
-        let max_uncut = pacer.max_whole(now).max(pacer.room().min(max_short));
-        let max_whole = if is_unacked { max_short } else { max_uncut.min(fitting) };
+        let max_whole =
+            if is_unacked { max_short } else { pacer.max_whole_on_stream(now).min(fitting) };
         (caps(max_short, max_whole, Pieces::Room(max_piece)), bytes, is_open)
     }
 

@@ -55,7 +55,7 @@ const BATCHES: Rate = Rate::per_second(500, 256);
 /// Beyond this many bytes of all copies, batches take the tree. It is a quarter of 1 Gbit/s.
 const MAX_BYTES_PER_SECOND: u64 = 32 << 20;
 /// The bounds of a [`Burst`]. The upper one is four full batches.
-const MIN_BURST: usize = 256 << 10;
+pub(crate) const MIN_BURST: usize = 256 << 10;
 const MAX_BURST_PER_MEMBER: usize = 128 << 10;
 const PERIOD: Duration = Duration::from_millis(500);
 

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use rumormill_transport_api::NodeId;
 use tracing::warn;
 
 use crate::{
     broadcast::{
         topics::marker::Marker,
         tree::{
-            direct::{Burst, LOWERED_TIME, MAX_LAG, MAX_MEMBERS},
+            direct::{Burst, LOWERED_TIME, MAX_LAG, MAX_MEMBERS, MIN_BURST},
             ring::Range,
             zones::Scope,
         },
@@ -167,9 +168,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         let allows = |burst| self.tree.direct.allows(batch.whole.len(), members, burst, now);
         // Without the hold, its messages would have gone directly one by one. The tree would make each member verify
         // them, just when processor time is scarce.
-        let is_held = self.tree.direct.are_held && batch.count() > 1;
+        let is_held = self.tree.direct.are_held
+            && batch.whole.len() / batch.count() as usize * members <= MIN_BURST;
         self.is_small_cluster(now)
-            && (allows(if is_held { Burst::Full } else { Burst::Least })
+            && (allows(Burst::Least)
+                || (is_held && allows(Burst::Full) && self.is_uplink_keeping_up())
                 || (allows(Burst::Proven) && self.is_uplink_idle()))
     }
 
@@ -187,10 +190,10 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Returns to the tree if the uplink is slow in spite of its round trip, as behind a traffic shaper.
     fn check_direct_copies(&mut self, now: Time) {
         let members = self.tree.ring.members();
-        if members.len() <= MAX_MEMBERS || members.len() > self.tree.direct.max_local_members(now) {
-            return;
-        }
-        let late = members.iter().filter(|to| self.tree.copies.lag(**to, now) >= MAX_LAG).count();
+        // During an outage no conn makes progress, so no member counts as local, and late copies count for nothing.
+        let is_above_limit = members.len() > MAX_MEMBERS && self.is_small_cluster(now);
+        let is_late = |to: &&NodeId| self.tree.copies.lag(**to, now) >= MAX_LAG;
+        let late = if is_above_limit { members.iter().filter(is_late).count() } else { 0 };
         if self.tree.direct.observe(late > members.len() / 2, now) {
             self.tree.counters.direct_fallbacks += 1;
             warn!(

@@ -38,8 +38,16 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Whether the last batch of this node has left for at least half of its members. Slow members are fewer.
     pub(super) fn is_uplink_idle(&self) -> bool {
+        self.is_half_without(|status| status.queued > 0 || is_loaded(status))
+    }
+
+    /// The same, except that the batch may be in flight. A saturated runtime delays its acks on any uplink.
+    pub(super) fn is_uplink_keeping_up(&self) -> bool {
+        self.is_half_without(|status| status.queued > 0)
+    }
+
+    fn is_half_without(&self, has_backlog: fn(FlowStatus) -> bool) -> bool {
         let receivers = self.tree.copies.own_receivers();
-        let has_backlog = |status: FlowStatus| status.queued > 0 || is_loaded(status);
         let idle = receivers.iter().filter(|to| !self.forwards_to(**to).is_some_and(has_backlog));
         let needed = receivers.len().div_ceil(2);
         idle.take(needed).count() == needed

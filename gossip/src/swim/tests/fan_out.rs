@@ -185,18 +185,19 @@ fn long_batches_of_a_busy_origin_go_directly() {
 }
 
 #[test]
-fn a_hold_keeps_short_messages_on_the_direct_path_and_a_long_one_on_the_tree() {
-    let long = Entry { payload: vec![7; 100_000].into(), ..entry() };
+fn a_hold_keeps_short_messages_on_the_direct_path_and_long_ones_on_the_tree() {
+    let long = Entry { payload: vec![7; 12_000].into(), ..entry() };
     let copies = |are_held, entries: Vec<Entry>| {
-        let mut world = World::settled(17);
+        let mut world = World::settled(25);
         world.processes[0].swim.set_topics_held(are_held);
         world.call(0, |swim, now| swim.publish(now, entries)).unwrap();
         world.pass(5 * MILLI);
         world.processes[0].swim.broadcast_counters().forwarded
     };
-    assert_eq!(copies(false, vec![entry(); 100]), 7, "its children");
-    assert_eq!(copies(true, vec![entry(); 100]), 16);
-    assert_eq!(copies(true, vec![long]), 7);
+    let children = copies(false, vec![entry(); 100]);
+    assert!(children < 12, "{children}");
+    assert_eq!(copies(true, vec![entry(); 100]), 24);
+    assert_eq!(copies(true, vec![long; 2]), children);
 }
 
 #[test]
