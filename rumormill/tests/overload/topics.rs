@@ -319,14 +319,6 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
         |origin: usize| net.nodes[origin].gossip().broadcast_counters().direct_fallbacks;
     assert_eq!([fallbacks(0), fallbacks(1)], [0, 1]);
 
-    let outage = async {
-        net.cluster.partition(&["n2"]);
-        pause(3 * SECOND).await;
-        net.cluster.heal();
-    };
-    tokio::join!(publish(&net, Load { origin: 2, count: 60, ..load }), outage);
-    assert_eq!(fallbacks(2), 0, "an outage shows no slow uplink");
-
     assert_eq!(copies_of(2).await, SIZE - 1);
     net.nodes[2].state().set_tag("zone", "a").unwrap();
     pause(5 * SECOND).await;
@@ -334,4 +326,12 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
         let with_zones = copies_of(origin).await;
         assert!(with_zones < SIZE / 2, "n{origin}: {with_zones}");
     }
+
+    let outage = async {
+        net.cluster.partition(&["n2"]);
+        pause(4 * SECOND).await;
+        net.cluster.heal();
+    };
+    tokio::join!(publish(&net, Load { origin: 2, count: 60, ..load }), outage);
+    assert_eq!(fallbacks(2), 0, "it was on the tree already");
 }

@@ -65,6 +65,10 @@ impl Direct {
         if now < self.lowered_until { MAX_MEMBERS } else { MAX_LOCAL_MEMBERS }
     }
 
+    pub(crate) fn has_late_copies(&self) -> bool {
+        self.late_since.is_some()
+    }
+
     /// Notes whether the copies for most members are late. Returns whether that lowers the number of members.
     pub(crate) fn observe(&mut self, are_late: bool, now: Time) -> bool {
         self.late_since = are_late.then(|| self.late_since.unwrap_or(now));

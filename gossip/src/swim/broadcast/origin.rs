@@ -190,17 +190,18 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Returns to the tree if the uplink is slow in spite of its round trip, as behind a traffic shaper.
     fn check_direct_copies(&mut self, now: Time) {
         let members = self.tree.ring.members();
-        // During an outage no conn makes progress, so no member counts as local, and late copies count for nothing.
-        let is_above_limit = members.len() > MAX_MEMBERS && self.is_small_cluster(now);
+        // While its acks are overdue, a member does not count as local. So only the first late copies ask for that.
+        let is_watched = members.len() > MAX_MEMBERS
+            && (self.tree.direct.has_late_copies() || self.is_small_cluster(now));
         let is_late = |to: &&NodeId| self.tree.copies.lag(**to, now) >= MAX_LAG;
-        let late = if is_above_limit { members.iter().filter(is_late).count() } else { 0 };
+        let late = if is_watched { members.iter().filter(is_late).count() } else { 0 };
         if self.tree.direct.observe(late > members.len() / 2, now) {
             self.tree.counters.direct_fallbacks += 1;
             warn!(
                 late,
                 members = members.len(),
                 retry_in = ?LOWERED_TIME,
-                "the uplink is too slow for a copy to each member, so topic messages take the tree"
+                "topic messages take the tree: the uplink is down, or too slow for direct copies"
             );
         }
     }
