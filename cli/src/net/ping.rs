@@ -225,6 +225,7 @@ impl Session {
 
 /// A build without endpoints cannot find that out.
 #[cfg(not(feature = "endpoint"))]
+#[expect(clippy::unused_async, reason = "it stands in for a function that waits")]
 async fn is_node(_: &rumormill_transport_api::Addr, _: Timeouts) -> bool {
     false
 }
