@@ -42,6 +42,19 @@ pub fn own_skips(file: &File) -> Vec<Finding> {
     skips.map(|(number, line)| Finding::new(&file.path, number, line.trim(), remedy)).collect()
 }
 
+/// Returns a finding for each `select!` that polls its branches in a random order, except in tests and docs.
+pub fn unbiased_selects(file: &File) -> Vec<Finding> {
+    let remedy = "begin it with `biased;`, so that a seed repeats a simulation";
+    let source = file.text.split("\nmod tests {").next().unwrap_or_default();
+    let lines = (1..).zip(source.lines().map(str::trim));
+    let code: Vec<_> = lines.filter(|(_, line)| !line.starts_with("//")).collect();
+    let pairs = code.iter().zip(code.iter().skip(1));
+    pairs
+        .filter(|((_, line), (_, next))| line.ends_with("select! {") && *next != "biased;")
+        .map(|((number, line), _)| Finding::new(&file.path, *number, *line, remedy))
+        .collect()
+}
+
 /// Returns the lines of `use` statements that import everything, except for `use super::*` and
 /// deprecated names: to name one is a warning.
 fn glob_imports(file: &File) -> Vec<usize> {
@@ -109,5 +122,13 @@ mod tests {
     fn skips_past_the_shared_function_are_reported() {
         let text = "eprintln!(\"skipped: a\");\nenv::var(\"CI\");\nskip(\"there is no a\");";
         assert_eq!(own_skips(&File::new("a/tests/b.rs", text)).len(), 2);
+    }
+
+    #[test]
+    fn only_a_select_without_a_fixed_order_is_found() {
+        let count = |text| unbiased_selects(&File::new("a/src/b.rs", text)).len();
+        assert_eq!(count("tokio::select! {\n    a = b => (),\n}"), 1);
+        assert_eq!(count("tokio::select! {\n    // Why.\n    biased;\n}"), 0);
+        assert_eq!(count("/// tokio::select! {\n/// }\nfn a() {}"), 0);
     }
 }

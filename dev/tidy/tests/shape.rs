@@ -18,3 +18,13 @@ fn tests_are_skipped_in_one_way() {
     let others = files.iter().filter(|file| !file.path.starts_with("dev/"));
     assert_clean(others.flat_map(shape::own_skips));
 }
+
+#[test]
+fn simulated_nodes_poll_in_a_fixed_order() {
+    let crates = ["discovery", "endpoint", "gossip", "node", "protocol", "state", "transport-mem"];
+    let files = tree::files("rs");
+    let sources = files.iter().filter(|file| {
+        file.path.split_once("/src/").is_some_and(|(folder, _)| crates.contains(&folder))
+    });
+    assert_clean(sources.flat_map(shape::unbiased_selects));
+}

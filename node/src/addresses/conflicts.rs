@@ -51,6 +51,10 @@ impl AddressConflicts {
         self.note_all();
         loop {
             tokio::select! {
+                biased;
+                // First, so that a flood of events does not put the checks off.
+                _ = checks.tick(), if self.is_waiting() => self.check(),
+                Ok(()) = advertised.changed() => self.note_all(),
                 event = events.recv() => match event {
                     Ok(Event::Joined(node) | Event::Returned(node) | Event::Updated(node)) => {
                         self.changed.insert(node);
@@ -59,8 +63,6 @@ impl AddressConflicts {
                     Err(RecvError::Lagged(_)) => self.note_all(),
                     Err(RecvError::Closed) => return,
                 },
-                Ok(()) = advertised.changed() => self.note_all(),
-                _ = checks.tick(), if self.is_waiting() => self.check(),
             }
         }
     }

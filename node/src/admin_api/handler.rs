@@ -224,6 +224,7 @@ impl Request<'_> {
 /// only if its client reads. Ends with the conn.
 async fn close_when_revoked(mut grant: Grant, conn_deadline: watch::Sender<Option<Instant>>) {
     tokio::select! {
+        biased;
         () = grant.revoked() => {
             conn_deadline.send_replace(Some(Instant::now() + END_TIMEOUT));
         }

@@ -38,6 +38,7 @@ impl Node {
         async move {
             loop {
                 let changed = tokio::select! {
+                    biased;
                     changed = others.changed() => changed,
                     changed = own.changed() => changed,
                     Some(changed) = async { Some(peers.as_mut()?.changed().await) } => changed,
