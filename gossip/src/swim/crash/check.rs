@@ -11,7 +11,7 @@ use rumormill_endpoint::{Evidence, Identify};
 use rumormill_transport_api::{Delivery, NodeId};
 use tracing::debug;
 
-use super::Confirmation;
+use super::{Confirmation, Crashes};
 use crate::{
     encoding::FEATURES,
     signed::{record::Version, signer::Signer},
@@ -121,6 +121,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             debug!(%node, "a member refuses dials, and no other accepts one");
             let hold = self.config.probe_interval.saturating_mul(HOLD_INTERVALS);
             self.crashes.deferred.held_until = now + hold;
+            self.crashes.defer_counted_refusals();
         }
         match finding {
             Finding::Answers(Delivery::Stream) => self.inform_alerted(node, Via::Stream),
@@ -198,6 +199,20 @@ impl<S: Signer + ?Sized> Swim<S> {
         let mut addresses =
             self.table.iter().filter(is_settled).flat_map(|other| &other.record.addresses);
         addresses.any(|it| !it.starts_with(&FEATURES) && member.record.addresses.contains(it))
+    }
+}
+
+impl Crashes {
+    /// Defers the refusals that have had a witness, whose firewall may just have closed later. Their members cannot
+    /// refute meanwhile, and would fail as soon as the first firewall opens.
+    fn defer_counted_refusals(&mut self) {
+        for (node, alert) in self.alerts.iter_mut().filter(|(_, alert)| alert.refused_at.is_some())
+        {
+            alert.withdraw_refusal();
+            let evidence = if alert.is_closed { Evidence::Closed } else { Evidence::Refused };
+            self.deferred.refusals.insert(*node, (alert.version, evidence));
+            self.deferred.needs_checks = true;
+        }
     }
 }
 

@@ -137,6 +137,22 @@ fn a_refusal_without_a_witness_is_kept_for_a_later_check() {
 }
 
 #[test]
+fn a_refusal_without_a_witness_defers_the_earlier_ones_of_other_members() {
+    let mut local = local();
+    end_check(&mut local, Finding::Refuses(Evidence::Closed));
+    let unwitnessed = Finding::Unwitnessed(Evidence::None);
+    local.swim.on_checked(node(6), FIRST, unwitnessed, local.now, &mut local.rng);
+    local.now = local.swim.next_alert_due().unwrap();
+    local.swim.on_alert_timer(local.now);
+    assert_eq!(next_check(&mut local).map(|it| (it.node, it.is_last)), Some((node(5), false)));
+
+    let refuses = Finding::Refuses(Evidence::None);
+    local.swim.on_checked(node(5), FIRST, refuses, local.now, &mut local.rng);
+    let time_to_refute = local.swim.next_alert_due().unwrap().since(local.now);
+    assert!(time_to_refute > 3600 * SECOND, "a probe interval, not {time_to_refute:?}");
+}
+
+#[test]
 fn another_node_at_an_address_counts_unless_members_have_long_shared_it() {
     let mut local = local();
     for byte in [5, 6] {
