@@ -319,6 +319,17 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
         |origin: usize| net.nodes[origin].gossip().broadcast_counters().direct_fallbacks;
     assert_eq!([fallbacks(0), fallbacks(1)], [0, 1]);
 
+    let publish_through_outage = async |origin: usize| {
+        let outage = async {
+            net.cluster.partition(&[&format!("n{origin}")]);
+            pause(4 * SECOND).await;
+            net.cluster.heal();
+        };
+        tokio::join!(publish(&net, Load { origin, count: 60, ..load }), outage);
+    };
+    publish_through_outage(4).await;
+    assert_eq!(fallbacks(4), 1);
+
     assert_eq!(copies_of(2).await, SIZE - 1);
     net.nodes[2].state().set_tag("zone", "a").unwrap();
     pause(5 * SECOND).await;
@@ -327,11 +338,6 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
         assert!(with_zones < SIZE / 2, "n{origin}: {with_zones}");
     }
 
-    let outage = async {
-        net.cluster.partition(&["n2"]);
-        pause(4 * SECOND).await;
-        net.cluster.heal();
-    };
-    tokio::join!(publish(&net, Load { origin: 2, count: 60, ..load }), outage);
+    publish_through_outage(2).await;
     assert_eq!(fallbacks(2), 0, "it was on the tree already");
 }

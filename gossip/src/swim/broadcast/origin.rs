@@ -190,7 +190,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Returns to the tree if the uplink is slow in spite of its round trip, as behind a traffic shaper.
     fn check_direct_copies(&mut self, now: Time) {
         let members = self.tree.ring.members();
-        // While its acks are overdue, a member does not count as local. So only the first late copies ask for that.
+        // While its acks are overdue, a member does not count as local. So that is checked only until copies are late.
         let is_watched = members.len() > MAX_MEMBERS
             && (self.tree.direct.has_late_copies() || self.is_small_cluster(now));
         let is_late = |to: &&NodeId| self.tree.copies.lag(**to, now) >= MAX_LAG;

@@ -123,12 +123,16 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.crashes.deferred.held_until = now + hold;
             self.crashes.defer_counted_refusals();
         }
+        let earlier = earlier.map(|(_, evidence)| evidence);
         match finding {
             Finding::Answers(Delivery::Stream) => self.inform_alerted(node, Via::Stream),
             Finding::Answers(Delivery::Datagram) => self.inform_alerted(node, Via::Packet),
             Finding::Refuses(evidence) | Finding::Unwitnessed(evidence) => {
-                let earlier = earlier.map(|(_, evidence)| evidence);
                 self.weigh_refusal(node, version, evidence, earlier, now, rng);
+            }
+            // The refusal was deferred while this check ran, so it is not the last one.
+            Finding::StillRefuses if earlier.is_some() => {
+                self.weigh_refusal(node, version, Evidence::None, earlier, now, rng);
             }
             Finding::StillRefuses | Finding::Unknown => (),
         }
@@ -209,8 +213,8 @@ impl Crashes {
         for (node, alert) in self.alerts.iter_mut().filter(|(_, alert)| alert.refused_at.is_some())
         {
             alert.withdraw_refusal();
-            let evidence = if alert.is_closed { Evidence::Closed } else { Evidence::Refused };
-            self.deferred.refusals.insert(*node, (alert.version, evidence));
+            // Only another node may have seen a close, so that is no evidence of this one.
+            self.deferred.refusals.insert(*node, (alert.version, Evidence::Refused));
             self.deferred.needs_checks = true;
         }
     }

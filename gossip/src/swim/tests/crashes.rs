@@ -142,6 +142,8 @@ fn a_refusal_without_a_witness_defers_the_earlier_ones_of_other_members() {
     end_check(&mut local, Finding::Refuses(Evidence::Closed));
     let unwitnessed = Finding::Unwitnessed(Evidence::None);
     local.swim.on_checked(node(6), FIRST, unwitnessed, local.now, &mut local.rng);
+    // A last check may have been under way.
+    local.swim.on_checked(node(5), FIRST, Finding::StillRefuses, local.now, &mut local.rng);
     local.now = local.swim.next_alert_due().unwrap();
     local.swim.on_alert_timer(local.now);
     assert_eq!(next_check(&mut local).map(|it| (it.node, it.is_last)), Some((node(5), false)));
