@@ -38,7 +38,8 @@ pub struct Config {
     /// Raising it needs no other change: long messages travel over streams in pieces, whatever the limit
     /// of the transport is, and an outbox with the default limit grows to take one of them.
     pub max_message: usize,
-    /// The limits of each queue of messages to a peer. There is one for each class.
+    /// The limits of each queue of messages to a peer. There is one for each class. By default, only its bytes
+    /// limit it.
     pub outbox: QueueLimits,
     /// The limits of each inbox, for all peers together. While that of bulk messages is full and slowly
     /// read, as many bytes again may wait before it, so that replies and named protocols pass.
@@ -101,7 +102,7 @@ impl Config {
             signing: Signing::UnlessSecure,
             confidential: false,
             max_message: 10 << 20,
-            outbox: QueueLimits { messages: 4096, bytes: OUTBOX_BYTES },
+            outbox: QueueLimits { messages: OUTBOX_BYTES / OVERHEAD, bytes: OUTBOX_BYTES },
             inbox: QueueLimits { messages: 4096, bytes: 64 << 20 },
             max_peers: 16_384,
             max_conns: 1000,

@@ -12,7 +12,6 @@ pub(crate) mod lanes;
 pub(crate) mod limit;
 pub(crate) mod link;
 mod long_frames;
-pub(crate) mod pacer;
 mod read_ahead;
 pub(crate) mod read_loop;
 mod sender;
@@ -22,6 +21,7 @@ mod stall;
 mod state;
 pub(crate) mod unflushed;
 mod wakeups;
+pub(crate) mod window;
 pub(crate) mod write_loop;
 
 use std::{
@@ -72,7 +72,6 @@ pub(crate) async fn run_connection(
     lane: Lane,
     established: Established,
 ) {
-    link.lock().sent_frames.share(endpoint.restart_window.clone(), Instant::now());
     let node = established.peer.node;
     let remote = link.remote();
     let span = tracing::debug_span!(parent: None, "conn", %node, %remote);
@@ -236,9 +235,6 @@ impl Conn<'_> {
         let endpoint = self.endpoint;
         let ConnContext { peer, link, info, .. } = &**self.context;
         self.context.counters.broke(why);
-        if why == ConnFailure::Silent {
-            link.lock().sent_frames.pacer().on_silent(Instant::now());
-        }
         // Over datagrams, a peer dials from the address at which it can be dialled.
         let addr = link.route().unwrap_or(&info.remote);
         let is_successor = |other: &Arc<Link>| other.route() == Some(addr) && other.is_after(link);

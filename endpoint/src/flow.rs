@@ -9,7 +9,7 @@ use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
-    conn::pacer::MIN_BYTES_PER_SECOND,
+    conn::window::MIN_BYTES_PER_SECOND,
     frame::piece::{MAX_SHORT_MESSAGE, Piece},
 };
 
@@ -33,11 +33,11 @@ pub struct FlowStatus {
     pub max_piece: usize,
     /// Whether the conn carries datagrams. It cannot cut a longer message, and loses it with any fragment.
     pub has_datagrams: bool,
-    /// The bytes per second that the flow gets at most; `None` unless the conn is saturated.
-    pub capacity: Option<f64>,
+    /// The bytes per second that the flow gets at most, as the window has it now.
+    pub capacity: f64,
     /// The round trip without a queue.
     pub round_trip: Duration,
-    /// What the bytes in flight add to that, if the conn is saturated.
+    /// What the bytes in flight add to that.
     pub queue_delay: Duration,
     /// Whether no ack is overdue.
     pub has_progress: bool,
@@ -89,11 +89,6 @@ impl Flow {
     /// Returns another flow that belongs to the same name.
     pub(crate) fn counterpart(self) -> Self {
         Self(!self.0)
-    }
-
-    /// Returns the flow of the messages that pass those of this one.
-    pub(crate) fn passing(self) -> Self {
-        Self(self.0 ^ 1)
     }
 }
 

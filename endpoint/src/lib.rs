@@ -64,7 +64,6 @@ mod admission;
 mod peer;
 
 mod accept;
-mod congestion;
 mod conn;
 mod dial;
 #[doc(hidden)]

@@ -114,12 +114,6 @@ impl NamedSender {
         Self { flow: Flow::named(name).counterpart(), ..self }
     }
 
-    /// Returns a sender whose payloads take turns with those of this one, and so may pass them.
-    #[must_use]
-    pub fn passing(&self) -> Self {
-        Self { flow: self.flow.passing(), ..self.clone() }
-    }
-
     /// Returns a sender for refusals, which wait behind the payloads of no protocol.
     #[must_use]
     pub fn for_signals(self) -> Self {
@@ -153,7 +147,7 @@ impl NamedSender {
         }
     }
 
-    /// Whether the [capacity](FlowStatus::capacity) may be known. That takes no lock.
+    /// Whether the last ack has shown a queue on the path. That takes no lock.
     pub fn is_saturated(&self) -> bool {
         self.peer.outbox.is_saturated()
     }

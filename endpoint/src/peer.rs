@@ -39,7 +39,6 @@ use rumormill_transport_api::{
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
-    congestion::BaseRoundTrip,
     conn::{
         link::{DRAINING, Link, Scope},
         sent_frames::SentFrame,
@@ -93,7 +92,6 @@ pub(crate) struct Peer {
     pub(crate) pause: Pause,
     pub(crate) backlog: Backlog,
     pub(crate) long_losses: long_losses::LongLosses,
-    pub(crate) base_round_trip: BaseRoundTrip,
     state: Mutex<PeerState>,
     retransmits: Mutex<Retransmits>,
     /// False only if there are none, which spares each frame that lock.
@@ -126,8 +124,6 @@ struct PeerState {
     last_heard: Option<Instant>,
     /// When a conn was closed last because it had stalled.
     last_stall: Option<Instant>,
-    /// The round trip of the direct conn that has ended last, and when it has.
-    last_round_trip: Option<(Duration, Instant)>,
     /// When a conn was closed last because it had no usable key.
     key_lost_at: Option<Instant>,
     /// The session in which the peer was authenticated.
@@ -217,7 +213,6 @@ impl Peer {
             is_reported_left: AtomicBool::new(false),
             connected_features: AtomicU64::new(0),
             long_losses: long_losses::LongLosses::default(),
-            base_round_trip: BaseRoundTrip::default(),
             routes_changed: Notify::new(),
             exchange: tokio::sync::Mutex::default(),
         }
@@ -304,16 +299,6 @@ impl Peer {
         }
     }
 
-    /// Returns how long a reply takes at present over the quickest direct conn, or lately took over the last one.
-    pub(crate) fn round_trip(&self) -> Duration {
-        let state = self.lock();
-        let links: Vec<Arc<Link>> = state.conns.links().cloned().collect();
-        let last = state.last_round_trip.filter(|(_, at)| at.elapsed() < MAX_ROUND_TRIP_AGE);
-        drop(state);
-        let current = links.iter().filter_map(|link| link.direct_round_trip()).min();
-        current.or_else(|| last.map(|(round_trip, _)| round_trip)).unwrap_or_default()
-    }
-
     /// Returns when a conn was closed last because it had stalled.
     pub(crate) fn last_stall(&self) -> Option<Instant> {
         self.lock().last_stall
@@ -334,10 +319,8 @@ impl Peer {
     /// Notes that the conn of `link` has ended.
     pub(crate) fn withdraw(&self, link: &Arc<Link>) {
         let (heard, _) = link.health();
-        let round_trip = link.direct_round_trip().map(|time| (time, Instant::now()));
         let mut state = self.lock();
         state.last_heard = state.last_heard.max(Some(heard));
-        state.last_round_trip = round_trip.or(state.last_round_trip);
         state.conns.withdraw(link);
         self.on_conns_changed(&mut state);
         if !state.conns.carries(Lane::Bulk) {
@@ -763,8 +746,6 @@ const MAX_FORMER: usize = 16;
 /// The range of [`dial_head_start`](Peer::dial_head_start) if no route is known to work.
 const MIN_HEAD_START: Duration = Duration::from_millis(100);
 const MAX_HEAD_START: Duration = Duration::from_millis(250);
-/// For how long the round trip of a conn counts after its end.
-const MAX_ROUND_TRIP_AGE: Duration = Duration::from_secs(30);
 /// The longest cool-down after a peer could not be reached.
 const MAX_COOL_DOWN: Duration = Duration::from_secs(1);
 

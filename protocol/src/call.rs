@@ -30,7 +30,7 @@ use crate::{
 /// A call that is made when it is awaited. `T` is its reply, and `E` the error of its handler.
 ///
 /// It waits for room in the queue to the other node, and then for the reply. If the link is too full for
-/// its timeout, it fails early with [`Busy`](ErrorKind::Busy).
+/// its timeout, it fails with [`Busy`](ErrorKind::Busy).
 ///
 /// # Cancel safety
 /// If the future is dropped, the call is removed from the queue in which it waits, at either node. A handler
@@ -234,12 +234,18 @@ pub(crate) fn decode_reply<T, E>(
     })
 }
 
-/// Adds the limit to the error of a request that is too long.
+/// Adds the cause to an error that this node has found.
 pub(crate) fn explain(dispatcher: &Dispatcher, to: NodeId, kind: ErrorKind) -> Failure {
     if kind == ErrorKind::TooLarge
         && let Ok(Link::Remote(sender)) = dispatcher.link(to)
     {
         return Failure::new(kind, too_long("request", &sender));
+    }
+    if kind == ErrorKind::Busy {
+        return Failure::new(
+            kind,
+            "the send queue of this node, the caller, is full: its link to that node does not carry the requests in time; send less, or try again later",
+        );
     }
     kind.into()
 }
@@ -279,7 +285,6 @@ async fn exchange(
     };
     let mut sent = SentRequest { sender, open: sender.open_request(), has_reply: false };
     Span::current().record("call", sent.open.id());
-    let len = request.len();
     let replying = async {
         let request = Outgoing::Request(sent.open.id(), request);
         let mut unflushed = Unflushed::default();
@@ -300,9 +305,6 @@ async fn exchange(
     };
     let reply = reply?;
     sent.has_reply = true;
-    if Status::of_reply(&reply) == Some(Status::Busy) {
-        dispatcher.tasks.send_queues.on_busy(sender, len);
-    }
     Status::decode(reply).ok_or(ErrorKind::InvalidReply)
 }
 

@@ -279,8 +279,14 @@ impl Dispatcher {
         if tracked.as_ref().is_some_and(|tracked| !tracked.is_awaited) && from.node != self.node {
             return Status::Busy.with_body(LEAVING);
         }
-        let Ok(link) = self.link(from.node) else { return Status::Busy.encode() };
-        let Some(slot) = slots.take(from, id).map(Arc::new) else { return Status::Busy.encode() };
+        let Ok(link) = self.link(from.node) else {
+            return Status::Busy.with_body(b"it has just dropped this node; try again");
+        };
+        let Some(slot) = slots.take(from, id).map(Arc::new) else {
+            return Status::Busy.with_body(
+                b"it is busy: it has as many streams as the concurrency of the protocol allows",
+            );
+        };
         let Some(driver) = self.streams.add(from.node, id, link.for_protocol(name)) else {
             return Status::Ok.encode();
         };

@@ -10,7 +10,7 @@ use rumormill_transport_api::{NodeId, excerpt};
 
 use crate::{
     metadata::MetadataError,
-    wire::{LEAVING, MAX_NAME, Status},
+    wire::{LEAVING, LINK_FULL, MAX_NAME, Status},
 };
 
 /// Why a call has no reply. `E` is the error of the handler.
@@ -39,7 +39,8 @@ pub struct Error {
 #[non_exhaustive]
 pub enum ErrorKind {
     /// The call would wait too long for a handler or for the link, the protocol has as many streams as it may,
-    /// or its node is [leaving](Error::is_leaving). The handler has not run.
+    /// or its node is [leaving](Error::is_leaving). The [reason](Error::reason) says which queue was full, and at
+    /// which node. The handler has not run.
     #[error("it is busy; try again later, or try another node")]
     Busy,
     /// This node has left. The handler may have run.
@@ -277,7 +278,11 @@ impl Failure {
 
     /// Returns the failure that a reply reports. Its body is the cause, if it has one.
     pub(crate) fn of_reply(status: Status, body: &[u8]) -> Self {
-        let text = String::from_utf8_lossy(&body[..body.len().min(MAX_CAUSE)]);
+        let text = match (status, body) {
+            (Status::Busy, b"") => HANDLERS_BUSY.into(),
+            (Status::Busy, LINK_FULL) => REPLIES_BUSY.into(),
+            _ => String::from_utf8_lossy(&body[..body.len().min(MAX_CAUSE)]),
+        };
         let cause = (!text.is_empty()).then(|| Cause::new(text));
         Self { kind: ErrorKind::of_status(status), cause }
     }
@@ -346,6 +351,11 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+const HANDLERS_BUSY: &str = "it is busy: the queue for its handlers is full; try again later, try another node, \
+    or raise the concurrency of the protocol";
+const REPLIES_BUSY: &str = "it is busy: its send queue is full, since its link does not carry the replies in time; \
+    try again later, or try another node";
 
 /// The bytes of a cause, which has to fit a datagram. The rest is cut off.
 const MAX_CAUSE: usize = 400;

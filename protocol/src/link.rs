@@ -1,6 +1,6 @@
 //! The way to one node: through the endpoint, or directly if it is this node.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
@@ -161,19 +161,20 @@ impl ReplyTo {
         }
     }
 
-    /// Sends the reply of a handler. If it has to wait for room, returns its place in the queue.
+    /// Sends the reply to a call with this arrival and deadline. If it has to wait for room, returns its place in the queue.
     pub(crate) fn send(
         self,
         reply: Bytes,
         queues: &Arc<SendQueues>,
-        deadline: Instant,
+        call: Range<Instant>,
         unflushed: &mut Unflushed,
     ) -> Option<(Self, Queued)> {
         let Self::Remote(sender, id) = &self else {
             self.send_now(reply);
             return None;
         };
-        let sent = queues.send(sender, Outgoing::Reply(*id, reply), deadline, unflushed);
+        let sent =
+            queues.send(sender, Outgoing::Reply(*id, reply, call.start), call.end, unflushed);
         // A peer that was removed may return, and still wait.
         let queued = sent.inspect_err(|_| self.report_dropped()).ok()??;
         Some((self, queued))

@@ -1,186 +1,176 @@
-//! Decides whether a call may join a queue: that for a handler, or that for the link. Pure.
+//! Decides whether the first call of a queue is still worth its turn, for a handler or for the link. Pure.
 //!
-//! As in CoDel, a queue may absorb a burst, but must not stand. A call may wait for most of the time that it
-//! can spare, until refusals go on for a second. From then on waiting gains no throughput, and only delays the
-//! recovery, so the queue is kept short until the refusals end.
+//! A burst, a pause and a slow database all leave a long queue that then shrinks, and its calls are served. In an
+//! overload the queue does not shrink, and each call would be served just too late. So a queue refuses calls only
+//! after it has failed to shrink while they were about to miss their deadlines. It then refuses those that have
+//! waited for a third of their timeout. At 70 % load, such a queue is gone about one timeout after the overload.
+//!
+//! As in CoDel, a call is judged at its turn. A queue that stands still says nothing about the speed of its service.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tracing::{debug, trace};
+use tracing::debug;
 
-/// Whether a queue has had to refuse calls of late.
+/// Whether a queue gets more calls than it can serve.
 #[derive(Debug, Default)]
-pub(crate) struct Overload {
-    /// The timeout that the queue could not meet, and until when it is kept short.
-    refused: Option<(Duration, Instant)>,
-    /// When these refusals began, and whether they have gone on for longer than a burst does.
-    since: Option<Instant>,
-    is_lasting: bool,
+pub(crate) struct Overload(Option<Episode>);
+
+/// The first call of a queue.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Head {
+    pub(crate) arrival: Instant,
+    pub(crate) deadline: Instant,
+    pub(crate) remaining: Remaining,
+    /// The number of calls behind it.
+    pub(crate) followers: usize,
 }
 
-/// What a call has to expect.
+/// The time that a call needs after its turn.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Forecast {
-    /// The time until its turn.
+pub(crate) struct Remaining {
+    /// The time behind the messages that the link has yet to carry.
     pub(crate) wait: Duration,
-    /// The time behind what is in flight. Other protocols share that, so this queue cannot keep it short.
-    pub(crate) transit: Duration,
-    /// The time from its turn to its end.
+    /// The time that it would also need alone.
     pub(crate) work: Duration,
-    /// The time between two turns.
-    pub(crate) step: Duration,
+}
+
+/// A time in which calls are late.
+#[derive(Clone, Copy, Debug)]
+struct Episode {
+    /// It is over when a call that has arrived after this has its turn: the queue was emptied without a late call.
+    until: Instant,
+    /// The longest timeout of the late calls.
+    timeout: Duration,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The queue has to be shorter than `len` by this time.
+    Watching {
+        len: usize,
+        due: Instant,
+    },
+    Refusing,
 }
 
 impl Overload {
-    /// Decides on a call that arrives.
-    pub(crate) fn admits(&mut self, forecast: Forecast, timeout: Duration, now: Instant) -> bool {
-        let spare = forecast.spare(timeout);
-        if forecast.delay() > spare * 4 / 5 {
-            self.on_refused(forecast, timeout, now);
-            return false;
+    /// Returns whether a call gets its turn, instead of `Busy`.
+    pub(crate) fn admits(&mut self, head: Head, now: Instant) -> bool {
+        let timeout = head.deadline - head.arrival;
+        let waited = now - head.arrival;
+        self.0.take_if(|episode| head.arrival > episode.until);
+
+        // Work that takes longer than the whole timeout is that of other calls, such as long polls.
+        let spare = timeout.checked_sub(head.remaining.work).unwrap_or(timeout);
+        let wait = waited + head.remaining.wait;
+        // Hasty callers do not shorten the queue for patient ones.
+        let is_kept_short =
+            self.is_refusing() && self.0.is_some_and(|episode| timeout <= episode.timeout * 2);
+        // The other half is for what this queue cannot see, such as the handler of a request that waits for the link.
+        let is_short = waited <= timeout / 3 && wait <= timeout / 2;
+        if wait <= spare * 4 / 5 && (is_short || !is_kept_short) {
+            return true;
         }
-        let Some(missed) = self.missed(timeout, now) else { return true };
-        // All calls get the same limit, or patient ones would keep the queue too long for the others.
-        let max_wait = (forecast.spare(timeout.max(missed)) / 10).min(MAX_STANDING_WAIT);
-        let is_short = forecast.wait <= max_wait.max(forecast.step);
-        if !is_short {
-            self.on_refused(forecast, timeout.min(missed), now);
-        }
-        is_short
+        self.on_late(head, now);
+        // With the last tenth, the caller would probably get `Timeout`, after which it cannot repeat the call.
+        !self.is_refusing() && waited <= timeout * 9 / 10
     }
 
-    /// Decides on a call that has waited since `arrival`. It may have come before there was a forecast.
-    pub(crate) fn keeps(
-        &mut self,
-        forecast: Forecast,
-        arrival: Instant,
-        deadline: Instant,
-        now: Instant,
-    ) -> bool {
-        let timeout = deadline - arrival;
-        // The refusals end with the arrivals, but what has piled up until then is still there.
-        let is_standing = self.is_standing(timeout, arrival);
-        // The last tenth is for the way there and back, and for work that takes longer than most. What was taken
-        // for a burst must not hold up the recovery from a lasting overload.
-        let percent = if is_standing { 15 } else { 90 };
-        let spare = forecast.spare(timeout);
-        let max_wait = (spare * percent / 100).max(forecast.work.min(spare * 9 / 10));
-        let waited = now - arrival + forecast.wait;
-        let is_in_time = waited <= max_wait && waited + forecast.transit <= spare * 9 / 10;
-        if !is_in_time {
-            self.on_refused(forecast, timeout, now);
-        }
-        is_in_time
+    pub(crate) fn is_refusing(&self) -> bool {
+        self.0.is_some_and(|episode| episode.phase == Phase::Refusing)
     }
 
-    /// Whether the queue is kept short for calls with this timeout.
-    pub(crate) fn is_standing(&self, timeout: Duration, now: Instant) -> bool {
-        self.missed(timeout, now).is_some()
-    }
-
-    /// Whether the refusals have ended so long ago that the next one begins another overload. As in CoDel, a
-    /// lasting one is remembered: a full link brings its calls in bursts.
+    /// Whether a call that arrives now is judged as in a new queue.
     pub(crate) fn is_over(&self, now: Instant) -> bool {
-        self.refused.is_none_or(|(missed, until)| {
-            let memory = if self.is_lasting { missed.min(MAX_MEMORY) } else { Duration::ZERO };
-            until + memory <= now
-        })
+        self.0.is_none_or(|episode| now > episode.until)
     }
 
-    /// Returns the timeout that the queue could not meet, if that concerns a call with this one. Hasty callers
-    /// do not shorten the queue for patient ones.
-    fn missed(&self, timeout: Duration, now: Instant) -> Option<Duration> {
-        let (missed, until) = self.refused?;
-        (self.is_lasting && now < until && timeout <= missed * 2).then_some(missed)
-    }
-
-    pub(crate) fn on_refused(&mut self, forecast: Forecast, timeout: Duration, now: Instant) {
-        let missed = self.refused.filter(|_| !self.is_over(now)).map(|(missed, _)| missed);
-        if missed.is_none() {
-            self.since = Some(now);
-            debug!(?forecast, ?timeout, "a queue is too long for a call");
-        }
-        trace!(?forecast, ?timeout, is_lasting = self.is_lasting, "refused a call");
-        let missed = missed.unwrap_or_default();
-        if timeout >= missed / 2 {
-            self.is_lasting = self.since.is_some_and(|since| now - since >= MAX_STANDING_WAIT);
-            let until = now + MAX_STANDING_WAIT + forecast.work.min(timeout) * 2;
-            self.refused = Some((missed.max(timeout), until));
-        }
-    }
-}
-
-impl Forecast {
-    pub(crate) fn delay(self) -> Duration {
-        self.wait.saturating_add(self.transit)
-    }
-
-    /// Returns how long a call can wait. Work that takes longer than its whole timeout is that of other
-    /// calls, such as long polls.
-    fn spare(self, timeout: Duration) -> Duration {
-        timeout.checked_sub(self.work).unwrap_or(timeout / 2)
+    fn on_late(&mut self, head: Head, now: Instant) {
+        let timeout = head.deadline - head.arrival;
+        let interval = timeout / 10;
+        let phase = match self.0.map(|episode| episode.phase) {
+            Some(Phase::Watching { len, due }) if now >= due && head.followers >= len => {
+                debug!(
+                    ?head,
+                    "a queue is too long for its calls and does not shrink, so it refuses some"
+                );
+                Phase::Refusing
+            }
+            Some(phase @ Phase::Watching { due, .. }) if now < due => phase,
+            Some(Phase::Refusing) => Phase::Refusing,
+            // The remaining time is an estimate, which a pause distorts. So the queue must really stand for a while.
+            Some(Phase::Watching { .. }) | None => {
+                let due = now.max(head.arrival + timeout / 2) + interval;
+                Phase::Watching { len: head.followers, due }
+            }
+        };
+        // What the link has yet to carry is part of the queue, too.
+        let until = now + interval + head.remaining.wait.min(timeout / 2);
+        let timeout = self.0.map_or(timeout, |episode| episode.timeout.max(timeout));
+        self.0 = Some(Episode { until, timeout, phase });
     }
 }
-
-/// How long calls wait while others are refused, unless a single one takes longer.
-const MAX_STANDING_WAIT: Duration = Duration::from_secs(1);
-/// How long after a lasting overload a single refusal resumes it, unless its calls had a shorter timeout.
-const MAX_MEMORY: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
+
     use super::*;
 
-    const SECOND: Duration = Duration::from_secs(1);
+    const TICK: Duration = Duration::from_millis(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
-    fn wait(millis: u64) -> Forecast {
-        Forecast { wait: Duration::from_millis(millis), ..Forecast::default() }
-    }
-
-    #[test]
-    fn a_burst_may_wait_and_a_standing_queue_is_short() {
-        let now = Instant::now();
-        let mut overload = Overload::default();
-        let mut admits =
-            |at, millis| overload.admits(wait(millis), 10 * SECOND, now + SECOND * at / 2);
-        assert_eq!([admits(0, 7000), admits(0, 9000), admits(0, 7000)], [true, false, true]);
-        assert_eq!([admits(1, 9000), admits(2, 9000)], [false, false]);
-        assert_eq!([admits(2, 2000), admits(2, 900), admits(4, 7000)], [false, true, true]);
-    }
-
-    #[test]
-    fn only_a_lasting_overload_takes_back_what_was_admitted() {
+    /// Serves a call in each tick from `first_turn` on, for a minute. Returns the number of refusals, and how long
+    /// the last call has waited.
+    fn run(first_turn: u32, arrivals: impl Fn(u32) -> u32) -> (u32, Duration) {
         let start = Instant::now();
         let mut overload = Overload::default();
-        let kept = [0, 1, 2].map(|halves| {
-            let now = start + SECOND * halves / 2;
-            assert!(!overload.admits(wait(9000), 10 * SECOND, now));
-            overload.keeps(wait(5000), start, start + 10 * SECOND, now)
-        });
-        assert_eq!(kept, [true, true, false]);
-    }
-
-    #[test]
-    fn a_lasting_overload_holds_for_its_calls_and_resumes_after_a_pause() {
-        let start = Instant::now();
-        let at = |seconds| start + SECOND * seconds / 2;
-        let mut overload = Overload::default();
-        (0..3).for_each(|halves| assert!(!overload.admits(wait(9000), 10 * SECOND, at(halves))));
-        assert!(!overload.keeps(wait(0), at(2), at(22), at(10)), "it has waited for 4 s");
-        assert!(overload.admits(wait(7000), 10 * SECOND, at(16)));
-        assert!(!overload.admits(wait(9000), 10 * SECOND, at(16)));
-        assert!(!overload.admits(wait(7000), 10 * SECOND, at(16)));
-        assert!(overload.is_over(at(40)));
-    }
-
-    #[test]
-    fn a_short_deadline_refuses_no_patient_call() {
-        let now = Instant::now();
-        let mut overload = Overload::default();
-        for now in (0..5).map(|halves| now + SECOND * halves / 2) {
-            assert!(!overload.admits(wait(3000), SECOND, now));
-            assert!(overload.admits(wait(3000), 10 * SECOND, now));
+        let mut queue = VecDeque::new();
+        let mut refused = 0;
+        let mut last_wait = Duration::ZERO;
+        for tick in 0..6000 {
+            let now = start + TICK * tick;
+            queue.extend((0..arrivals(tick)).map(|_| now));
+            while tick >= first_turn
+                && let Some(arrival) = queue.pop_front()
+            {
+                let deadline = arrival + TIMEOUT;
+                let head = Head {
+                    arrival,
+                    deadline,
+                    remaining: Remaining::default(),
+                    followers: queue.len(),
+                };
+                if overload.admits(head, now) {
+                    last_wait = now - arrival;
+                    break;
+                }
+                assert!(now - arrival > TIMEOUT / 3);
+                refused += 1;
+            }
         }
+        (refused, last_wait)
+    }
+
+    #[test]
+    fn a_queue_that_shrinks_refuses_nothing() {
+        assert_eq!(run(0, |tick| if tick == 0 { 890 } else { tick % 2 }).0, 0, "a burst");
+        assert_eq!(run(890, |tick| tick % 2).0, 0, "a stall");
+    }
+
+    #[test]
+    fn an_overload_keeps_the_queue_short() {
+        for load in [2, 10] {
+            assert!(run(0, |_| load).1 <= TIMEOUT / 3);
+        }
+    }
+
+    #[test]
+    fn an_overload_is_forgotten_with_its_queue() {
+        let overload = |tick| if tick < 2000 { 10 } else { 0 };
+        let with_burst = |tick| if tick == 2500 { 890 } else { overload(tick) };
+        assert_eq!(run(0, with_burst).0, run(0, overload).0);
     }
 }

@@ -89,10 +89,11 @@ impl Protocol {
         self
     }
 
-    /// Sets how many calls may wait for a handler; 4,096 by default, with at most 64 MiB.
+    /// Sets how many calls may wait for a handler. By default, only their bytes limit them: at most 64 MiB
+    /// wait, and each call counts for 256 bytes more than its length.
     ///
     /// Nodes take turns. When the queue is full, the node with most calls in it gets
-    /// [`Busy`](crate::ErrorKind::Busy), and so does a call that would wait for over half of its time.
+    /// [`Busy`](crate::ErrorKind::Busy). In a lasting overload, so does a call that has waited for a third of its time.
     pub fn queue(mut self, calls: usize) -> Self {
         self.queue = calls;
         self
@@ -207,7 +208,7 @@ impl Protocol {
             handler,
             allow: None,
             concurrency: 256,
-            queue: 4096,
+            queue: usize::MAX,
             cancellation: Cancellation::WhenEvicted,
             is_reserved: false,
         }

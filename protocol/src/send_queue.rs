@@ -1,7 +1,7 @@
 //! The requests and replies that wait for room in the outbox of a peer.
 //!
 //! An outbox holds little of each protocol, and seldom drops any of it. The rest waits here, where its
-//! deadline is known: what cannot meet it is refused, and takes nothing from the link. A task of the queue
+//! deadline is known: what is [too late](crate::overload) is refused, and takes nothing from the link. A task of the queue
 //! moves the messages on, so a caller that is not polled holds up no other.
 
 use std::{
@@ -25,7 +25,7 @@ use tokio::{runtime::Handle, sync::oneshot, time::Instant};
 
 use crate::{
     error::ErrorKind,
-    overload::{Forecast, Overload},
+    overload::{Head, Overload, Remaining},
     wire::Request,
 };
 
@@ -41,7 +41,8 @@ pub(crate) struct SendQueues {
 pub(crate) enum Outgoing {
     /// It gets its id and the time that is left when it leaves.
     Request(u64, Vec<u8>),
-    Reply(u64, Bytes),
+    /// With the time at which its call has arrived.
+    Reply(u64, Bytes, Instant),
 }
 
 /// A message in its queue. Dropping this removes it.
@@ -58,8 +59,6 @@ pub(crate) struct Backlog {
     bytes: usize,
     round_trip: Duration,
     transit: Duration,
-    /// Whether any of the bytes are not in the outbox yet.
-    pub(crate) has_waiting: bool,
     pub(crate) bytes_per_second: f64,
 }
 
@@ -82,10 +81,6 @@ struct SendQueue {
     bytes: usize,
     overload: Overload,
     has_task: bool,
-    /// The speed of the link by which the waiting messages were last judged.
-    judged_at: Option<f64>,
-    /// The length of the last request that has arrived while the link was saturated.
-    last_len: usize,
 }
 
 struct Waiting {
@@ -111,21 +106,20 @@ impl SendQueues {
         unflushed: &mut Unflushed,
     ) -> Result<Option<Queued>, ErrorKind> {
         let len = message.len();
-        let passing = self.may_pass(sender, &message).then(|| sender.passing());
-        let sender = passing.as_ref().unwrap_or(sender);
         let key = Key::new(sender, len);
         if sender.is_saturated() {
             sender.drop_abandoned();
         }
         let has_room = sender.has_room(len).map_err(ErrorKind::of_send)?;
-        // The server has made room for a reply when it admitted the call.
-        if let Outgoing::Request(..) = message
-            && let Some(backlog) = Backlog::of_outbox(sender, len)
-            && !self.admits(key, backlog, len, deadline)
-        {
-            return Err(ErrorKind::Busy);
-        }
         if has_room && self.bytes(key) == 0 {
+            // A timeout may be shorter than the wait in the outbox and the window. The server has seen to that for
+            // a reply when it started the handler.
+            if let Outgoing::Request(..) = message
+                && let Some(backlog) = Backlog::of_outbox(sender, len)
+                && !self.admits(key, backlog.remaining(0, len), deadline)
+            {
+                return Err(ErrorKind::Busy);
+            }
             match message.try_send(sender, deadline, unflushed)? {
                 Some(refused) => message = refused,
                 None => return Ok(None),
@@ -135,6 +129,8 @@ impl SendQueues {
         let arrival = Instant::now();
         let State { queues, last_number } = &mut *self.state.lock();
         let queue = queues.entry(key).or_default();
+        // Behind a long message, the turn of the late ones is seconds away.
+        while queue.overload.is_refusing() && queue.refuse_first(arrival) {}
         *last_number += 1;
         let (result, receiver) = oneshot::channel();
         queue.insert(
@@ -150,53 +146,22 @@ impl SendQueues {
 
     /// Returns what would be sent before a reply of this length; `None` unless the link is saturated.
     pub(crate) fn backlog(&self, sender: &NamedSender, len: usize) -> Option<Backlog> {
-        let passing = is_tiny_on_full_link(sender, len).then(|| sender.passing());
-        let sender = passing.as_ref().unwrap_or(sender);
         if sender.is_saturated() {
             sender.drop_abandoned();
         }
         let backlog = Backlog::of_outbox(sender, len)?;
         let waiting = self.bytes(Key::new(sender, len));
-        Some(Backlog { bytes: backlog.bytes + waiting, has_waiting: waiting > 0, ..backlog })
+        Some(Backlog { bytes: backlog.bytes + waiting, ..backlog })
     }
 
-    /// Notes that the peer has refused a request of this length. If that goes on, its queue here is kept short:
-    /// those behind it would wait for the link, only to be refused as well.
-    pub(crate) fn on_busy(&self, sender: &NamedSender, len: usize) {
-        if self.active.load(Relaxed) == 0 {
-            return;
-        }
-        let queues = &mut self.state.lock().queues;
-        let Some(queue) = queues.get_mut(&Key::new(sender, len)) else { return };
-        let Some((_, first)) = queue.waiting.first_key_value() else { return };
-        let now = Instant::now();
-        queue.overload.on_refused(Forecast::default(), first.deadline - first.arrival, now);
-        queue.refuse_oldest(Backlog::of_outbox(sender, len), now);
-    }
-
-    /// Whether a message passes the longer ones of its protocol. What an overload has left behind takes seconds if
-    /// other traffic then takes most of the link. Requests keep their order until some of them are refused.
-    fn may_pass(&self, sender: &NamedSender, message: &Outgoing) -> bool {
-        let is_overloaded = || {
-            let queues = &self.state.lock().queues;
-            queues.get(&Key::new(sender, message.len())).is_some_and(|queue| {
-                queue.last_len > MAX_TINY_MESSAGE && !queue.overload.is_over(Instant::now())
-            })
-        };
-        is_tiny_on_full_link(sender, message.len())
-            && (matches!(message, Outgoing::Reply(..)) || is_overloaded())
-    }
-
-    fn admits(&self, key: Key, backlog: Backlog, len: usize, deadline: Instant) -> bool {
+    fn admits(&self, key: Key, remaining: Remaining, deadline: Instant) -> bool {
         let now = Instant::now();
         let queues = &mut self.state.lock().queues;
         if !queues.contains_key(&key) {
             queues.retain(|_, queue| queue.has_task || !queue.overload.is_over(now));
         }
-        let queue = queues.entry(key).or_default();
-        queue.last_len = len;
-        queue.refuse_oldest(Some(backlog), now);
-        queue.overload.admits(backlog.forecast(queue.bytes, len), deadline - now, now)
+        let head = Head { arrival: now, deadline, remaining, followers: 0 };
+        queues.entry(key).or_default().overload.admits(head, now)
     }
 
     fn bytes(&self, key: Key) -> usize {
@@ -237,25 +202,14 @@ impl SendQueue {
         loop {
             let (&number, first) = self.waiting.first_key_value()?;
             let len = first.message.len();
-            let backlog = Backlog::of_outbox(&first.sender, len);
-            if let Some(backlog) = backlog
-                && self.judged_at.replace(backlog.bytes_per_second)
-                    != Some(backlog.bytes_per_second)
-            {
-                self.refuse_late(backlog, now);
-                continue;
-            }
             if first.sender.has_room(len) == Ok(false) {
                 return Some((first.sender.clone(), len));
             }
+            if self.refuse_first(now) {
+                continue;
+            }
             let first = self.remove(number)?;
-            let forecast = backlog.map(|backlog| backlog.forecast(0, len)).unwrap_or_default();
-            let sent = if first.is_in_time(&mut self.overload, forecast, now) {
-                first.message.try_send(&first.sender, first.deadline, &mut Unflushed::default())
-            } else {
-                Err(ErrorKind::Busy)
-            };
-            match sent {
+            match first.message.try_send(&first.sender, first.deadline, &mut Unflushed::default()) {
                 // Another protocol has taken the room.
                 Ok(Some(message)) => self.insert(number, Waiting { message, ..first }),
                 sent => _ = first.result.send(sent.map(drop)),
@@ -263,28 +217,25 @@ impl SendQueue {
         }
     }
 
-    /// Refuses the first messages while they are too late. On a slow link their turn is seconds away, and a new
-    /// one must not be refused for them.
-    fn refuse_oldest(&mut self, backlog: Option<Backlog>, now: Instant) {
-        let forecast = |len| backlog.map(|backlog| backlog.forecast(0, len)).unwrap_or_default();
-        while let Some((&number, first)) = self.waiting.first_key_value()
-            && !first.is_in_time(&mut self.overload, forecast(first.message.len()), now)
-        {
-            self.remove(number);
-        }
-    }
-
-    /// Refuses the messages that would be too late, while their callers can still try another member.
-    fn refuse_late(&mut self, backlog: Backlog, now: Instant) {
-        self.bytes = 0;
+    /// Removes the first message if it is too late. Returns whether it was.
+    fn refuse_first(&mut self, now: Instant) -> bool {
+        let Some((&number, first)) = self.waiting.first_key_value() else { return false };
+        let Waiting { arrival, deadline, .. } = *first;
+        let len = first.message.len();
+        let backlog = Backlog::of_outbox(&first.sender, len);
+        let remaining = backlog.map(|backlog| backlog.remaining(0, len)).unwrap_or_default();
+        let is_late = match first.message {
+            Outgoing::Request(..) => {
+                let followers = self.waiting.len() - 1;
+                !self.overload.admits(Head { arrival, deadline, remaining, followers }, now)
+            }
+            // Its handler has run, so no estimate drops it while its call has half of its time left.
+            Outgoing::Reply(.., began) => {
+                deadline - now < (remaining.wait + remaining.work).min(now - began)
+            }
+        };
         // The dropped sender of the result stands for `Busy`.
-        self.waiting.retain(|_, waiting| {
-            let len = waiting.message.len();
-            let is_kept =
-                waiting.is_in_time(&mut self.overload, backlog.forecast(self.bytes, len), now);
-            self.bytes += if is_kept { PAYLOAD_HEAD + len } else { 0 };
-            is_kept
-        });
+        is_late && self.remove(number).is_some()
     }
 
     fn insert(&mut self, number: u64, waiting: Waiting) {
@@ -299,20 +250,11 @@ impl SendQueue {
     }
 }
 
-impl Waiting {
-    fn is_in_time(&self, overload: &mut Overload, forecast: Forecast, now: Instant) -> bool {
-        match self.message {
-            Outgoing::Request(..) => overload.keeps(forecast, self.arrival, self.deadline, now),
-            Outgoing::Reply(..) => now + forecast.delay() + forecast.work < self.deadline,
-        }
-    }
-}
-
 impl Outgoing {
     fn len(&self) -> usize {
         match self {
             Self::Request(_, request) => request.len(),
-            Self::Reply(_, reply) => reply.len(),
+            Self::Reply(_, reply, _) => reply.len(),
         }
     }
 
@@ -323,20 +265,24 @@ impl Outgoing {
         deadline: Instant,
         unflushed: &mut Unflushed,
     ) -> Result<Option<Self>, ErrorKind> {
-        let (id, kind, bytes) = match self {
+        let mut send = |kind, bytes: &Bytes| match sender
+            .try_send_unflushed(kind, bytes, deadline, unflushed)
+        {
+            Ok(()) => Ok(true),
+            Err(SendError::Full) => Ok(false),
+            Err(error) => Err(ErrorKind::of_send(error)),
+        };
+        match self {
             Self::Request(id, mut request) => {
                 Request::stamp(&mut request, id, time_left(deadline)?);
-                (id, NamedKind::Request, long_buffers::keep_after_use(request.into()))
+                let bytes = long_buffers::keep_after_use(request.into());
+                let is_sent = send(NamedKind::Request, &bytes)?;
+                Ok((!is_sent).then(|| Self::Request(id, bytes.into())))
             }
-            Self::Reply(id, reply) => (id, NamedKind::Reply(id), reply),
-        };
-        match sender.try_send_unflushed(kind, &bytes, deadline, unflushed) {
-            Ok(()) => Ok(None),
-            Err(SendError::Full) if kind == NamedKind::Request => {
-                Ok(Some(Self::Request(id, bytes.into())))
+            Self::Reply(id, ref reply, _) => {
+                let is_sent = send(NamedKind::Reply(id), reply)?;
+                Ok((!is_sent).then_some(self))
             }
-            Err(SendError::Full) => Ok(Some(Self::Reply(id, bytes))),
-            Err(error) => Err(ErrorKind::of_send(error)),
         }
     }
 }
@@ -359,25 +305,26 @@ impl Drop for Queued {
 impl Backlog {
     fn of_outbox(sender: &NamedSender, len: usize) -> Option<Self> {
         let status = sender.is_saturated().then(|| sender.status())??;
+        // The queue that the last ack has shown may be gone, or that ack was only delayed.
+        if status.queued == 0 && status.queue_delay.is_zero() {
+            return None;
+        }
         let passed = if len > MAX_SHORT_MESSAGE { 0 } else { status.queued_long };
         Some(Self {
             bytes: status.queued - passed,
             round_trip: status.round_trip,
             transit: status.queue_delay,
-            has_waiting: false,
-            bytes_per_second: status.capacity?,
+            bytes_per_second: status.capacity,
         })
     }
 
-    /// Returns the forecast for a message of `len` bytes, with `ahead` more bytes before it.
-    pub(crate) fn forecast(self, ahead: usize, len: usize) -> Forecast {
+    /// Returns the time of a message of `len` bytes, with `ahead` more bytes before it.
+    pub(crate) fn remaining(self, ahead: usize, len: usize) -> Remaining {
         let time =
             |bytes: usize| Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1.0));
-        Forecast {
-            wait: time(self.bytes.saturating_add(ahead)),
-            transit: self.transit,
+        Remaining {
+            wait: time(self.bytes.saturating_add(ahead)) + self.transit,
             work: self.round_trip + time(len),
-            step: time(len),
         }
     }
 }
@@ -388,15 +335,8 @@ impl Key {
     }
 }
 
-fn is_tiny_on_full_link(sender: &NamedSender, len: usize) -> bool {
-    len <= MAX_TINY_MESSAGE && sender.is_saturated()
-}
-
 /// Returns how much longer the caller of a request that is not sent yet waits.
 pub(crate) fn time_left(deadline: Instant) -> Result<Duration, ErrorKind> {
     let left = deadline.checked_duration_since(Instant::now());
     left.filter(|left| !left.is_zero()).ok_or(ErrorKind::NotSent)
 }
-
-/// The length up to which a message takes next to nothing from those that it passes.
-const MAX_TINY_MESSAGE: usize = 256;

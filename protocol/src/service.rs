@@ -30,11 +30,11 @@ use crate::{
     handlers::{Cancellation, Handlers, Key, Origin, Phase},
     link::ReplyTo,
     metadata::{Metadata, Propagation},
-    overload::{Forecast, Overload},
+    overload::{Head, Overload},
     send_queue::Backlog,
     stats::ProtocolStats,
     tasks::Tasks,
-    wire::{LEAVING, RESERVED, Status},
+    wire::{LEAVING, LINK_FULL, RESERVED, Status},
 };
 
 /// Handles the body of a call. Returns the encoded reply.
@@ -48,7 +48,7 @@ pub(crate) struct Service {
     limits: Limits,
     pub(crate) tasks: Arc<Tasks>,
     propagation: Propagation,
-    turns: Turns,
+    turns: Arc<Turns>,
     state: Mutex<State>,
 }
 
@@ -93,6 +93,8 @@ struct Unsent {
     count: usize,
     bytes: usize,
     max_bytes: usize,
+    /// What each running handler counts for, if the link is saturated: the usual length of a reply.
+    reserved: usize,
 }
 
 /// Why the future of a handler was dropped.
@@ -122,7 +124,7 @@ impl Service {
             stats: ProtocolStats::default(),
         });
         let id = ServiceId(NEXT_SERVICE.fetch_add(1, Relaxed));
-        let turns = Turns::new(&tasks.runtime);
+        let turns = Turns::new(tasks.clone());
         let service =
             Arc::new(Self { id, name, handler, limits, tasks, propagation, turns, state });
         SERVICES.lock().insert(id, Arc::downgrade(&service));
@@ -141,7 +143,7 @@ impl Service {
             return Self::refuse_with(state, vec![job], &Status::Busy.with_body(LEAVING));
         }
         let from = job.from.node;
-        let is_ready = state.handlers.has_room_for(job.from) && !is_blocked(&state.unsent, from);
+        let is_ready = is_ready(&state.handlers, &state.unsent, job.from);
         // Room for a turn belongs to the calls that wait for one.
         let can_start = is_ready && self.turns.room() > state.queue.len();
         if !can_start && !job.may_queue {
@@ -149,16 +151,12 @@ impl Service {
             drop(state);
             return job.reply_to.send_now(Status::Busy.encode());
         }
-        let ahead = if can_start { 0 } else { state.queue.ahead_of(from) };
-        // A call that would wait too long is refused now, while its caller can still try another node.
-        // Otherwise an overloaded node would finish each call just too late.
-        let forecast = self.forecast(&state, &job, ahead);
-        if !forecast.delay().is_zero()
-            && !state.overload.admits(forecast, job.deadline - job.arrival, job.arrival)
-        {
-            return Self::refuse(state, vec![job]);
-        }
         if can_start {
+            // It waits for no handler, but its reply may wait for the link.
+            let head = self.head(&state, &job);
+            if !head.remaining.wait.is_zero() && !state.overload.admits(head, job.arrival) {
+                return state.refuse_late(job, head);
+            }
             state.handlers.make_room(job.arrival);
             let key = state.handlers.add(job.from, job.id);
             return self.start(state, [(key, job)]);
@@ -171,27 +169,37 @@ impl Service {
         let unused =
             if is_ready { self.limits.concurrency.saturating_sub(state.handlers.len()) } else { 0 };
         state.queue.set_max_len(self.limits.queue.saturating_add(unused));
-        let len = job.body.len() + job.metadata.encoded().len();
-        let now = job.arrival;
-        let refused = state.queue.push(from, job, len);
-        if let Some(job) = refused.first() {
-            state.overload.on_refused(forecast, job.deadline - job.arrival, now);
-        }
+        let cost = job.body.len() + job.metadata.encoded().len() + CALL_OVERHEAD;
+        self.shed(&mut state, from, job.arrival);
+        let refused = state.queue.push(from, job.id, job, cost);
         Self::refuse(state, refused);
         if is_ready {
             self.start_queued(self.state.lock());
         }
     }
 
-    /// Returns what a call behind `ahead` queued ones has to expect: of the handlers, or of the link for its
-    /// reply if that is slower.
-    fn forecast(&self, state: &State, job: &Job, ahead: usize) -> Forecast {
-        let of_handlers = state.pace.of_handlers(ahead, self.limits.concurrency);
-        let Some(backlog) = self.backlog(state, &job.reply_to) else { return of_handlers };
-        let replies =
-            state.handlers.len_of(job.from) + ahead.min(state.queue.len_of(job.from.node));
-        let of_link = state.pace.of_link(backlog, replies);
-        if of_link.delay() > of_handlers.wait { of_link } else { of_handlers }
+    /// Refuses the late calls of a peer during an overload. Behind slow handlers, their turn is seconds away.
+    fn shed(&self, state: &mut State, peer: NodeId, now: Instant) {
+        while state.overload.is_refusing()
+            && let Some((id, head)) =
+                state.queue.first_of(peer).map(|job| (job.id, self.head(state, job)))
+            && !state.overload.admits(head, now)
+            && let Some(job) = state.queue.remove(peer, id)
+        {
+            state.refuse_late(job, head);
+        }
+    }
+
+    /// Describes a call whose turn it is.
+    fn head(&self, state: &State, job: &Job) -> Head {
+        let backlog = self.backlog(state, &job.reply_to);
+        let running = backlog.map_or(0, |_| state.handlers.len_of(job.from));
+        Head {
+            arrival: job.arrival,
+            deadline: job.deadline,
+            remaining: state.pace.remaining(backlog, running),
+            followers: state.queue.len(),
+        }
     }
 
     fn backlog(&self, state: &State, reply_to: &ReplyTo) -> Option<Backlog> {
@@ -203,7 +211,7 @@ impl Service {
     /// was there.
     pub(crate) fn cancel(self: &Arc<Self>, from: NodeId, id: u64) -> bool {
         let mut state = self.state.lock();
-        if state.queue.remove(from, |job| job.id == id).is_some() {
+        if state.queue.remove(from, id).is_some() {
             state.stats.cancelled += 1;
             self.start_queued(state);
             return true;
@@ -254,8 +262,7 @@ impl Service {
     fn on_caller_ended(self: &Arc<Self>, key: Key, from: Origin) {
         let mut state = self.state.lock();
         state.handlers.orphan(key, Instant::now());
-        let jobs: Vec<_> =
-            from_fn(|| state.queue.remove(from.node, |job| job.from == from)).collect();
+        let jobs = state.queue.remove_all(from.node, |job| job.from == from);
         state.stats.cancelled += jobs.len() as u64;
         self.start_queued(state);
         // A member that was taken for failed may still wait.
@@ -315,26 +322,15 @@ impl Service {
             && let Some(job) = state.pop_ready()
         {
             let now = Instant::now();
-            let forecast = self.forecast(&state, &job, 0);
-            // The time of other handlers is only a guess for this one, so it runs unless others need its place.
-            let is_contended = !forecast.wait.is_zero()
-                || (state.queue.len() > 0
-                    && state.overload.is_standing(job.deadline - job.arrival, job.arrival));
+            let head = self.head(&state, &job);
             if job.deadline <= now {
                 state.stats.expired += 1;
-            } else if !is_contended
-                || state.overload.keeps(forecast, job.arrival, job.deadline, now)
-            {
+            } else if state.overload.admits(head, now) {
                 state.handlers.make_room(now);
                 jobs.push((state.handlers.add(job.from, job.id), job));
-                state.pace.on_dequeued(self.turns.are_needed(), now);
             } else {
-                state.stats.busy += 1;
-                job.reply_to.send_now(Status::Busy.encode());
+                state.refuse_late(job, head);
             }
-        }
-        if jobs.len() < room {
-            state.pace.on_drained();
         }
         if state.handlers.len() == 0 {
             self.tasks.on_idle();
@@ -367,9 +363,14 @@ impl State {
     /// Takes the next queued call for which there is a handler, and room for the reply.
     fn pop_ready(&mut self) -> Option<Job> {
         let Self { handlers, queue, unsent, .. } = self;
-        let is_ready =
-            |job: &Job| !is_blocked(unsent, job.from.node) && handlers.has_room_for(job.from);
-        handlers.has_room().then(|| queue.pop(is_ready))?
+        handlers.has_room().then(|| queue.pop(|job| is_ready(handlers, unsent, job.from)))?
+    }
+
+    fn refuse_late(&mut self, job: Job, head: Head) {
+        self.stats.busy += 1;
+        let is_link_full =
+            !head.remaining.wait.is_zero() || self.unsent.contains_key(&job.from.node);
+        job.reply_to.send_now(Status::Busy.with_body(if is_link_full { LINK_FULL } else { b"" }));
     }
 
     /// Counts the end of a handler, with the status and the length of its reply.
@@ -392,26 +393,40 @@ impl State {
     fn add_unsent(&mut self, peer: NodeId, len: usize, backlog: Option<Backlog>) {
         let unsent = self.unsent.entry(peer).or_default();
         unsent.count += 1;
-        unsent.bytes += len + UNSENT_OVERHEAD;
+        unsent.bytes += len + CALL_OVERHEAD;
         // The link must not run empty while the next handlers run.
         // More would delay new calls, and only a call that has not run can still be refused.
-        let time = self.pace.handling_time.max(MIN_UNSENT_TIME).as_secs_f64();
+        let time = (2 * self.pace.handling_time).max(MIN_UNSENT_TIME).as_secs_f64();
         let meanwhile = backlog.map(|backlog| (backlog.bytes_per_second * time) as usize);
         unsent.max_bytes = meanwhile.unwrap_or(UNMEASURED_UNSENT_BYTES).min(MAX_QUEUED_BYTES);
+        unsent.reserved = backlog.map_or(0, |_| self.pace.reply_len);
     }
 
-    fn remove_unsent(&mut self, peer: NodeId, len: usize) {
+    /// Notes that a reply waits no more. Returns whether it was the last one.
+    fn on_sent(&mut self, peer: NodeId, len: usize) -> bool {
+        let unsent = self.unsent.get_mut(&peer).expect("invariant: the reply was added");
+        unsent.bytes -= len + CALL_OVERHEAD;
+        unsent.bytes == 0
+    }
+
+    fn remove_unsent(&mut self, peer: NodeId) {
         let unsent = self.unsent.get_mut(&peer).expect("invariant: the reply was added");
         unsent.count -= 1;
-        unsent.bytes -= len + UNSENT_OVERHEAD;
         if unsent.count == 0 {
             self.unsent.remove(&peer);
         }
     }
 }
 
-fn is_blocked(unsent: &BTreeMap<NodeId, Unsent>, peer: NodeId) -> bool {
-    unsent.get(&peer).is_some_and(|unsent| unsent.bytes > unsent.max_bytes)
+/// Whether there is a handler for a call, and room for its reply.
+fn is_ready(handlers: &Handlers, unsent: &BTreeMap<NodeId, Unsent>, from: Origin) -> bool {
+    let has_room = |unsent: &Unsent| {
+        let room = unsent.max_bytes.checked_sub(unsent.bytes);
+        room.is_some_and(|room| {
+            unsent.reserved == 0 || handlers.len_of(from) <= room / unsent.reserved
+        })
+    };
+    handlers.has_room_for(from) && unsent.get(&from.node).is_none_or(has_room)
 }
 
 /// The services that exist in this process. Only a [`Caller`] reads this.
@@ -423,9 +438,10 @@ static NEXT_SERVICE: AtomicU64 = AtomicU64::new(0);
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// For how long the waiting replies keep a saturated link busy, at least.
 const MIN_UNSENT_TIME: Duration = Duration::from_millis(50);
-/// The bytes of replies that may wait for a link of unknown speed, and what each counts for beyond its length.
+/// The bytes of replies that may wait for a link of unknown speed.
 const UNMEASURED_UNSENT_BYTES: usize = 64 << 10;
-const UNSENT_OVERHEAD: usize = 256;
+/// What a waiting call or reply counts for beyond its length.
+const CALL_OVERHEAD: usize = 256;
 const MAX_COPIED_BODY: usize = 32 << 10;
 const MAX_QUICK_TIME: Duration = Duration::from_micros(50);
 const MIN_QUICK_CALLS: u64 = 32;

@@ -104,6 +104,9 @@ pub(crate) const RESERVED: &str = "rumormill/";
 pub(crate) const NO_QUEUE: &str = "rumormill/no-queue";
 /// The text after [`Status::Busy`] by which a node says that it is leaving. Older callers only show it.
 pub(crate) const LEAVING: &[u8] = b"it is leaving";
+/// The same if replies wait for the link. It is short, since refusals share that link. Without a text, the calls
+/// wait for handlers.
+pub(crate) const LINK_FULL: &[u8] = b"link full";
 /// The protocol by which nodes ask an issuer for tickets. It is the only one that an invited peer can call.
 #[doc(hidden)]
 pub const TICKETS_PROTOCOL: &str = "rumormill/tickets/1";

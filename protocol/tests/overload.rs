@@ -37,7 +37,7 @@ async fn load(
 }
 
 #[tokio::test(start_paused = true)]
-async fn twice_the_capacity_is_half_served_and_half_refused_at_once() {
+async fn twice_the_capacity_is_half_served_and_half_refused() {
     let (a, b) = pair(&network(), "stream").await;
     // 200 calls a second.
     b.serve(echo("work/1", 10 * MS).concurrency(2));
@@ -147,4 +147,32 @@ async fn handlers_that_hold_their_thread_let_other_tasks_run_between_them() {
         }
         assert!(most <= 5, "{most} handlers ran in a row after waiting for {wait:?}");
     }
+}
+
+#[tokio::test]
+async fn handlers_that_hold_their_thread_get_their_share_beside_busy_tasks() {
+    let compute = |polls: &AtomicUsize| {
+        let start = Instant::now();
+        while start.elapsed() < MS {}
+        polls.fetch_add(1, Relaxed);
+    };
+    let node = Peer::start(&network(), 1, "stream").await;
+    let handler = move |ran: Arc<AtomicUsize>, _, bytes| async move {
+        compute(&ran);
+        Ok(bytes)
+    };
+    node.serve(Protocol::bytes("work/1", Arc::default(), handler));
+    let polls = Arc::new(AtomicUsize::new(0));
+    let busy = |polls: Arc<AtomicUsize>| async move {
+        loop {
+            compute(&polls);
+            yield_now().await;
+        }
+    };
+    let _tasks: JoinSet<()> = vec![polls.clone(); 30].into_iter().map(busy).collect();
+    let call = |_| node.protocols.call_bytes(node.id, "work/1", "").timeout(600 * SECOND);
+    let calls: JoinSet<_> = (0..200).map(call).map(IntoFuture::into_future).collect();
+    assert!(calls.join_all().await.iter().all(Result::is_ok));
+    // With one handler in each round, there would be 30 for each call.
+    assert!(polls.load(Relaxed) < 10 * 200, "{polls:?}");
 }

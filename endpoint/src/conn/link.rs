@@ -96,8 +96,7 @@ impl Link {
         handshake_time: Duration,
     ) -> Arc<Self> {
         let now = Instant::now();
-        let mut state = ConnState::new(now);
-        state.sent_frames.on_handshake(handshake_time, now);
+        let state = ConnState::new(info.caps.delivery, handshake_time, now);
         Arc::new(Self {
             dialer,
             since: now,
@@ -267,12 +266,7 @@ impl Link {
     /// Returns when a frame of the peer arrived last, and the latest measured round trip.
     pub(crate) fn health(&self) -> (Instant, Option<Duration>) {
         let state = self.lock();
-        (state.pending_acks.last_received(), state.sent_frames.round_trip())
-    }
-
-    /// Returns how long an ack takes at present, with all queues; `None` if the conn is relayed.
-    pub(crate) fn direct_round_trip(&self) -> Option<Duration> {
-        (self.scope != Scope::Relayed).then(|| self.lock().sent_frames.pacer().round_trip())
+        (state.pending_acks.last_received(), state.sent_frames.window().rtt().recent_min())
     }
 
     /// Has the write loop check whether there is anything to send.

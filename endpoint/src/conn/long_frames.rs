@@ -1,15 +1,17 @@
 //! Reports what becomes of the long frames of a conn, and [warns](crate::peer::long_losses) if none arrives.
 
-use tokio::time::{Duration, Instant};
+use tokio::time::Instant;
 
 use crate::conn::{context::ConnContext, link::Link};
 
 impl ConnContext {
     /// Notes the frames that have held up a stream, which ends or is replaced by this one.
     pub(crate) fn note_stuck_frames(&self, link: &Link) {
-        if !self.is_lossy() {
-            let len = link.lock().sent_frames.longest_overdue(MIN_STUCK_TIME, Instant::now());
-            self.note_lost_frame(len);
+        let stuck = link.lock().sent_frames.stuck(Instant::now());
+        if let Some(stuck) = stuck.filter(|_| !self.is_lossy())
+            && self.peer.long_losses.is_new_evidence(stuck)
+        {
+            self.note_lost_frame(stuck.len);
         }
     }
 
@@ -36,6 +38,3 @@ impl ConnContext {
         }
     }
 }
-
-/// How long a stream has to be without an ack at its end. Otherwise its frames were only in flight.
-const MIN_STUCK_TIME: Duration = Duration::from_secs(1);

@@ -354,11 +354,7 @@ impl ConnContext {
         let was_full = sent_frames.is_full() || sent_frames.is_window_full();
         let outcome = sent_frames.on_ack(ack, arrival, &self.ack_timeouts, now);
         if ack.lane == Lane::Bulk {
-            self.peer.outbox.follow(Some(sent_frames.pacer()));
-        }
-        // Frames that this node does not read have their acks behind them.
-        if let Some(reply) = outcome.reply.filter(|_| !sent_frames.is_read_paused()) {
-            self.shared.congestion.on_reply(self.peer.node, &self.peer.base_round_trip, reply, now);
+            self.peer.outbox.follow(Some(sent_frames.window()));
         }
         self.shared.counters.carried(outcome.carried);
         self.note_acked_frame(outcome.longest);

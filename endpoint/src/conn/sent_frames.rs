@@ -16,14 +16,15 @@ use tokio::time::{Duration, Instant};
 
 use self::{measurement::Measurement, pieces::DatagramPieces};
 use crate::{
-    ack::{Ack, MAX_ACK_DELAY},
-    congestion::Reply,
-    conn::pacer::{Flight, Pacer, RestartWindow},
+    ack::Ack,
+    conn::window::{AckTiming, Flight, MAX_WINDOW, SendWindow},
+    flow::PROGRESS_TIMEOUT,
     frame::{
         Frame, HEAD, Lane, Payload, Payloads, encoded_payloads::EncodedPayloads, is_plain,
         piece::SentPiece,
     },
     handshake::message,
+    peer::long_losses::Stuck,
     session::{EncryptedHead, Position, Sequence, SessionKey},
 };
 
@@ -43,8 +44,6 @@ pub(crate) struct SentFrames {
     last_ack: Option<Instant>,
     /// When the latest acked frame was sent, or the conn was opened.
     worked_at: Instant,
-    /// The latest measured round trip, and when it was measured.
-    round_trip: Option<(Duration, Instant)>,
     probed: Option<Instant>,
     /// The probes since the last ack.
     probes: u8,
@@ -56,7 +55,7 @@ pub(crate) struct SentFrames {
     last_activity: Instant,
     /// When a frame was last acked while half of the window was used.
     backlog_acked_at: Option<Instant>,
-    pacer: Pacer,
+    window: SendWindow,
     /// `None` until a piece is sent as a datagram.
     datagram_pieces: Option<Box<DatagramPieces>>,
 }
@@ -120,8 +119,6 @@ pub(crate) struct AckOutcome {
     pub(crate) pieces: Vec<SentPiece>,
     /// The length of the longest frame that has arrived.
     pub(crate) longest: usize,
-    /// The ack as the reply to its latest frame, if that was measured.
-    pub(crate) reply: Option<Reply>,
 }
 
 /// The unacked frames of a closed conn.
@@ -292,7 +289,7 @@ impl SentFrame {
 }
 
 impl SentFrames {
-    pub(crate) fn new(now: Instant) -> Self {
+    pub(crate) fn new(delivery: Delivery, handshake_time: Duration, now: Instant) -> Self {
         Self {
             frames: VecDeque::new(),
             bytes: 0,
@@ -301,7 +298,6 @@ impl SentFrames {
             largest_acked: 0,
             last_ack: None,
             worked_at: now,
-            round_trip: None,
             probed: None,
             is_probe_requested: false,
             measurement: None,
@@ -310,7 +306,7 @@ impl SentFrames {
             highest: [0; 3],
             last_activity: now,
             backlog_acked_at: None,
-            pacer: Pacer::new(now),
+            window: SendWindow::new(delivery, handshake_time, now),
             datagram_pieces: None,
         }
     }
@@ -322,7 +318,7 @@ impl SentFrames {
         let flight = match frame.lane {
             Lane::Urgent => Flight::default(),
             Lane::Bulk | Lane::Heavy => {
-                self.pacer.on_sent(frame.len(), frame.is_prompt, frame.sent)
+                self.window.on_sent(frame.len(), frame.is_prompt, frame.sent)
             }
         };
         let is_datagram_piece = frame.has_datagram_piece();
@@ -354,32 +350,24 @@ impl SentFrames {
 
     fn on_removed(&mut self, frame: &SentFrame) {
         self.bytes -= frame.len();
-        self.pacer.on_removed(frame.flight);
+        self.window.on_removed(frame.flight);
     }
 
-    /// Returns the pacer as it is after the pause that may have passed.
-    pub(crate) fn pacer_at(&mut self, now: Instant) -> &Pacer {
-        self.pacer.resume(now);
-        &self.pacer
+    /// Returns the window as it is after the pause that may have passed.
+    pub(crate) fn window_at(&mut self, now: Instant) -> &SendWindow {
+        self.window.resume(now);
+        &self.window
     }
 
-    pub(crate) fn on_handshake(&mut self, time: Duration, now: Instant) {
-        self.pacer.on_handshake(time, now);
-    }
-
-    pub(crate) fn share(&mut self, restart: Arc<RestartWindow>, now: Instant) {
-        self.pacer.share(restart, now);
-    }
-
-    pub(crate) fn pacer(&self) -> &Pacer {
-        &self.pacer
+    pub(crate) fn window(&self) -> &SendWindow {
+        &self.window
     }
 
     /// Returns how long the next ack may take because of the bytes that have to arrive before it. Each ack
     /// is progress, so only the oldest frame counts.
     pub(crate) fn transfer_time(&self) -> Duration {
         let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame));
-        self.pacer.transfer_time(oldest.map_or(0, |oldest| oldest.wire_len))
+        self.window.transfer_time(oldest.map_or(0, |oldest| oldest.wire_len))
     }
 
     /// Whether all frames sent in `lane` have lower counters.
@@ -419,13 +407,10 @@ impl SentFrames {
         self.end_measurement(ack, is_lossy, now);
         let is_far_back = |frame: &SentFrame| frame.lane == ack.lane && ack.acks(frame.counter);
         let latest = self.frames.iter().rfind(|frame| has_arrived(frame)).map(|frame| frame.number);
-        // Either the window or the transport has held frames back.
-        let was_blocked = self.is_window_full() || self.is_full() || self.fresh > 0;
-        let had_backlog = self.pacer.unacked() >= self.pacer.window() / 2;
-        let mut reply = None;
+        let had_backlog = self.window.unacked() >= self.window.size() / 2;
         if self.largest_acked < latest.unwrap_or_default() {
             let is_prompt = self.frames.iter().any(|frame| frame.is_prompt && has_arrived(frame));
-            reply = self.measure_round_trip(latest, is_prompt, arrival, now);
+            self.measure_round_trip(latest, is_prompt, arrival, now);
         }
         self.largest_acked = self.largest_acked.max(latest.unwrap_or_default());
         let mut carried = [0; 3];
@@ -452,7 +437,7 @@ impl SentFrames {
                 frame.bytes.into_iter().for_each(long_buffers::keep);
             } else if is_lossy && is_far_back(&frame) {
                 if frame.flight.len > 0 {
-                    self.pacer.on_lost(frame.last_sent, now);
+                    self.window.on_lost(frame.last_sent, now);
                 }
                 self.on_given_up(&frame);
                 lost.push(frame);
@@ -467,42 +452,31 @@ impl SentFrames {
         self.probed = None;
         self.probes = 0;
         if acked > 0 {
-            self.pacer.on_acked(acked, was_blocked, now);
+            self.window.on_acked(acked, now);
             self.backlog_acked_at = had_backlog.then_some(now).or(self.backlog_acked_at);
         }
-        AckOutcome { carried, lost, pieces, longest, reply }
+        AckOutcome { carried, lost, pieces, longest }
     }
 
-    /// Measures the time from the frame with this number to its ack. The peer may have delayed the
-    /// ack, so that a longer time replaces a shorter one only if that is old.
+    /// Measures the time from the frame with this number to its ack.
     fn measure_round_trip(
         &mut self,
         number: Option<u64>,
         is_prompt: bool,
         arrival: Option<u32>,
         now: Instant,
-    ) -> Option<Reply> {
+    ) {
         // After a retransmit, it is unknown which of the frames was acked (Karn's algorithm).
         let is_sample = |frame: &&SentFrame| Some(frame.number) == number && !frame.is_retransmit;
-        let frame = self.frames.iter().rfind(is_sample)?;
-        let sample = now - frame.sent;
-        // The ack of another frame waits for the next message, however long that takes.
-        if frame.is_ack_eliciting {
-            self.pacer.on_sample(frame.flight, sample, is_prompt, arrival, now);
-        }
-        let is_better = |(known, measured): (Duration, Instant)| {
-            sample <= known || MAX_ROUND_TRIP_AGE <= now - measured
+        let Some(frame) = self.frames.iter().rfind(is_sample) else { return };
+        let timing = if !frame.is_ack_eliciting {
+            AckTiming::Unbounded
+        } else if is_prompt {
+            AckTiming::Prompt
+        } else {
+            AckTiming::Delayed
         };
-        if self.round_trip.is_none_or(is_better) {
-            self.round_trip = Some((sample, now));
-        }
-        let max_delay = if is_prompt { Duration::ZERO } else { MAX_ACK_DELAY };
-        frame.is_ack_eliciting.then_some(Reply { sent: frame.sent, max_delay })
-    }
-
-    /// Returns the latest measured time from a frame to its ack.
-    pub(crate) fn round_trip(&self) -> Option<Duration> {
-        self.round_trip.map(|(round_trip, _)| round_trip)
+        self.window.on_sample(frame.flight, now - frame.sent, timing, arrival, now);
     }
 
     /// Returns what to do at `now`.
@@ -524,7 +498,7 @@ impl SentFrames {
         }
         let Some(interval) = timeouts.probe else { return NextAction::Wait(Some(silent)) };
         // The probes of many conns could fill a slow link. The timeout grows with the round trip, too.
-        let interval = interval.max(self.pacer.round_trip() * 3 / 4);
+        let interval = interval.max(self.window.rtt().latest() * 3 / 4);
         let probe = Some(since).max(self.probed).unwrap_or(since) + self.probe_timeout(interval);
         if probe <= now {
             NextAction::Probe
@@ -560,7 +534,7 @@ impl SentFrames {
     /// Whether only urgent frames may be sent until an ack arrives.
     pub(crate) fn is_window_full(&self) -> bool {
         // A program that sends before it reads its full inbox would wait for its own acks for ever.
-        !self.is_read_paused && (self.pacer.is_full() || self.is_ack_range_full())
+        !self.is_read_paused && (self.window.is_full() || self.is_ack_range_full())
     }
 
     /// Whether a stream must wait for acks before it sends more. Messages of frames that are not
@@ -581,12 +555,6 @@ impl SentFrames {
         self.is_probe_requested = true;
     }
 
-    /// Returns for how long the oldest frame awaits its ack.
-    pub(crate) fn ack_wait(&self, now: Instant) -> Duration {
-        let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame));
-        oldest.map_or(Duration::ZERO, |oldest| now - oldest.sent)
-    }
-
     /// Returns from when on the next ack could arrive; `None` if none is awaited.
     pub(crate) fn next_ack_at(&self) -> Option<Instant> {
         let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame))?;
@@ -601,13 +569,12 @@ impl SentFrames {
         self.next_ack_at().filter(|_| oldest.bytes.is_some() || oldest.piece.is_some())
     }
 
-    /// Returns the length of the longest unacked frame if the next ack is overdue by `late`, and otherwise 0.
-    pub(crate) fn longest_overdue(&self, late: Duration, now: Instant) -> usize {
-        let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame));
-        if oldest.is_none_or(|oldest| now < oldest.sent + self.transfer_time() + late) {
-            return 0;
-        }
-        self.frames.iter().map(|frame| frame.wire_len).max().unwrap_or_default()
+    /// Describes the unacked frames if the next ack is overdue. Otherwise they are only in flight.
+    pub(crate) fn stuck(&self, now: Instant) -> Option<Stuck> {
+        let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame))?;
+        let overdue_at = oldest.sent + self.transfer_time() + PROGRESS_TIMEOUT;
+        let len = self.frames.iter().map(|frame| frame.wire_len).max()?;
+        (now >= overdue_at).then_some(Stuck { len, worked_at: self.worked_at, overdue_at })
     }
 
     /// Notes that the peer has received the frame that ends with `token`, and could not open it.
@@ -660,7 +627,7 @@ impl SentFrames {
         let mut retransmits = VecDeque::new();
         let mut lost = Vec::new();
         for frame in std::mem::take(&mut self.frames) {
-            self.pacer.on_removed(frame.flight);
+            self.window.on_removed(frame.flight);
             let is_open = frame.is_ack_eliciting && self.largest_acked < frame.number;
             let is_recent = now - frame.last_sent <= timeouts.silence;
             match timeouts.probe.is_none() || !frame.is_carried || is_open || is_recent {
@@ -702,11 +669,10 @@ fn add(messages: &mut [u32; 3], frame: &SentFrame) {
 const MAX_FRAMES: usize = 1024;
 /// The room that is left for the frames of a batch.
 const MAX_BATCH: usize = 4;
-/// The maximum number of bytes that are kept for a conn. The oldest frames beyond it are kept
-/// without their bytes, and cannot be sent again.
-const MAX_BYTES: usize = 4 << 20;
-/// How long a measured round trip is kept if later acks take longer.
-const MAX_ROUND_TRIP_AGE: Duration = Duration::from_secs(60);
+/// The maximum number of bytes that are kept for a conn: the largest window, and the frame that exceeds it. Only a
+/// conn that closes or does not read sends more. Its oldest frames then lose their bytes, and cannot be sent again.
+pub(crate) const MAX_BYTES: usize = MAX_WINDOW + (16 << 20);
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -728,7 +694,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn acked_frames_are_removed() {
         let (mut now, timeouts) = (Instant::now(), timeouts(Delivery::Stream));
-        let mut sent_frames = SentFrames::new(now);
+        let mut sent_frames = SentFrames::new(Delivery::Stream, Duration::ZERO, now);
         assert_eq!(sent_frames.next_action(&timeouts, now), NextAction::Wait(None));
         (1..4).for_each(|counter| sent_frames.on_sent(frame(counter, now)));
         assert_eq!(sent_frames.carried(), [0, 3, 0]);
@@ -744,7 +710,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_stream_without_acks_is_silent() {
         let (start, timeouts) = (Instant::now(), timeouts(Delivery::Stream));
-        let mut sent_frames = SentFrames::new(start);
+        let mut sent_frames = SentFrames::new(Delivery::Stream, Duration::ZERO, start);
         sent_frames.on_sent(frame(1, start));
         sent_frames.on_sent(frame(2, start + Duration::from_secs(3)));
         let at = |seconds: u64| start + Duration::from_millis(seconds * 1000 + 10);
@@ -752,17 +718,17 @@ mod tests {
         assert_eq!(sent_frames.next_action(&timeouts, at(5)), NextAction::Silent);
         sent_frames.on_ack(&ack(1, 0), None, &timeouts, at(5));
         assert!(
-            matches!(sent_frames.next_action(&timeouts, at(14)), NextAction::Wait(Some(_))),
-            "it lives, and its round trip of 5 s is added to the timeout"
+            matches!(sent_frames.next_action(&timeouts, at(19)), NextAction::Wait(Some(_))),
+            "it lives, and twice its round trip of 5 s is added to the timeout"
         );
-        assert_eq!(sent_frames.next_action(&timeouts, at(16)), NextAction::Silent);
+        assert_eq!(sent_frames.next_action(&timeouts, at(21)), NextAction::Silent);
         assert_eq!(sent_frames.take_unacked(&timeouts, start).retransmits.len(), 1);
     }
 
     #[tokio::test(start_paused = true)]
     async fn probes_are_sent_before_a_datagram_conn_is_silent() {
         let (start, timeouts) = (Instant::now(), timeouts(Delivery::Datagram));
-        let mut sent_frames = SentFrames::new(start);
+        let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, start);
         sent_frames.on_sent(frame(1, start));
         let mut probes = Vec::new();
         let mut now = start;
@@ -783,7 +749,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn bulk_datagrams_are_sent_again() {
         let (start, timeouts) = (Instant::now(), timeouts(Delivery::Datagram));
-        let mut sent_frames = SentFrames::new(start);
+        let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::from_millis(40), start);
         sent_frames.on_sent(frame(1, start));
         sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(2, start) });
         sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(3, start) });
@@ -804,9 +770,9 @@ mod tests {
         sent_frames.on_sent(frame(4, due));
         let due = due + Duration::from_millis(40);
         sent_frames.on_ack(&ack(4, u64::MAX), None, &timeouts, due);
-        let window = sent_frames.pacer.window();
+        let window = sent_frames.window.size();
         assert!(sent_frames.take_lost(&timeouts, due).is_empty());
-        assert_eq!(sent_frames.pacer.window(), window / 2);
+        assert_eq!(sent_frames.window.size(), window / 2);
         assert_eq!(sent_frames.next_action(&timeouts, due), NextAction::Retransmit);
         assert_eq!(sent_frames.take_retransmits(due), [vec![2; 100]]);
         sent_frames.take_lost(&timeouts, half);
@@ -823,7 +789,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_datagram_that_later_ones_overtook_is_lost() {
         let (start, timeouts) = (Instant::now(), timeouts(Delivery::Datagram));
-        let mut sent_frames = SentFrames::new(start);
+        let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, start);
         sent_frames.on_sent(frame(1, start));
         let later = start + Duration::from_secs(3);
         sent_frames.on_sent(frame(2, later));
@@ -838,7 +804,7 @@ mod tests {
         let (start, timeouts) = (Instant::now(), timeouts(Delivery::Datagram));
         let later = start + Duration::from_secs(90);
         for follow_up in [FollowUp::Nothing, FollowUp::FarBack] {
-            let mut sent_frames = SentFrames::new(start);
+            let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, start);
             (1..=2).for_each(|counter| sent_frames.on_sent(frame(counter, start)));
             sent_frames.carried();
             sent_frames.on_ack(&ack(2, 0), None, &timeouts, start);
@@ -863,7 +829,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_overtaken_datagram_is_lost_without_further_acks() {
         let (start, timeouts) = (Instant::now(), timeouts(Delivery::Datagram));
-        let mut sent_frames = SentFrames::new(start);
+        let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, start);
         sent_frames.on_sent(frame(1, start));
         sent_frames.on_sent(frame(2, start));
         assert!(
@@ -876,24 +842,37 @@ mod tests {
         assert_eq!(sent_frames.next_action(&timeouts, due), NextAction::Wait(None));
     }
 
+    #[test]
+    fn the_frames_of_the_largest_window_can_be_sent_again() {
+        let now = Instant::now();
+        let mut sent_frames = SentFrames::new(Delivery::Stream, Duration::ZERO, now);
+        let bytes = Bytes::from(vec![0; 1 << 20]);
+        for counter in 0..=MAX_WINDOW / bytes.len() {
+            sent_frames.on_sent(SentFrame::new(Lane::Bulk, counter as u64, bytes.clone(), now));
+        }
+        let retransmits = sent_frames.take_unacked(&timeouts(Delivery::Stream), now).retransmits;
+        assert!(retransmits.iter().map(SentFrame::len).sum::<usize>() > MAX_WINDOW);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn unacked_frames_are_bounded() {
         let now = Instant::now();
-        let mut sent_frames = SentFrames::new(now);
+        let mut sent_frames = SentFrames::new(Delivery::Stream, Duration::ZERO, now);
+        let bytes = Bytes::from(vec![0; 64 << 10]);
         for counter in 1..=2 * MAX_FRAMES as u64 {
-            sent_frames.on_sent(SentFrame::new(LANE, counter, vec![0; 8 << 10].into(), now));
+            sent_frames.on_sent(SentFrame::new(LANE, counter, bytes.clone(), now));
             sent_frames.carried();
         }
         let retransmits = sent_frames.take_unacked(&timeouts(Delivery::Stream), now).retransmits;
         let whole = retransmits.iter().filter(|frame| frame.bytes.is_some()).count();
-        assert_eq!((retransmits.len(), whole), (MAX_FRAMES, MAX_BYTES / (8 << 10)));
+        assert_eq!((retransmits.len(), whole), (MAX_FRAMES, MAX_BYTES / bytes.len()));
         assert!(retransmits.back().is_some_and(|youngest| youngest.bytes.is_some()));
     }
 
     #[tokio::test(start_paused = true)]
     async fn frames_that_a_restarted_peer_could_not_open_are_marked() {
         let now = Instant::now();
-        let mut sent_frames = SentFrames::new(now);
+        let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, now);
         sent_frames.on_sent(frame(1, now));
         sent_frames.on_sent(frame(2, now));
         sent_frames.on_sent(frame(3, now).again(now));

@@ -16,7 +16,6 @@ use tokio::sync::broadcast;
 
 use crate::{
     config::Config,
-    congestion::Congestion,
     conn::limit::ConnLimiter,
     dial::requests::DialRequests,
     endpoint::tasks::Tasks,
@@ -36,7 +35,6 @@ pub(crate) struct Shared {
     pub(crate) tasks: Arc<Tasks>,
     pub(crate) dials: DialRequests,
     pub(crate) conn_limiter: Arc<ConnLimiter>,
-    pub(crate) congestion: Congestion,
     pub(crate) inboxes: [Arc<inbox::InboxSender>; 3],
     pub(crate) named_receiver: RwLock<Option<Weak<dyn NamedReceiver>>>,
     pub(crate) request_ids: AtomicU64,

@@ -9,7 +9,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
-use rumormill_transport_api::{AnyWriter, Batch};
+use rumormill_transport_api::{AnyWriter, Batch, Delivery};
 use tokio::time::Instant;
 
 use crate::{
@@ -66,9 +66,9 @@ pub(super) enum Write {
 }
 
 impl ConnState {
-    pub(super) fn new(now: Instant) -> Self {
+    pub(super) fn new(delivery: Delivery, handshake_time: Duration, now: Instant) -> Self {
         Self {
-            sent_frames: SentFrames::new(now),
+            sent_frames: SentFrames::new(delivery, handshake_time, now),
             pending_acks: PendingAcks::new(now),
             handshake_messages: VecDeque::new(),
             writer: None,

@@ -243,7 +243,6 @@ impl EndpointInner {
         role: ConnRole,
     ) -> Option<(Box<Established>, Addr)> {
         let mut attempt = 0;
-        let mut last_dial = Instant::now();
         loop {
             attempt += 1;
             let has_worked = peer.with_routes(|routes| routes.has_worked(role.delivery()));
@@ -261,19 +260,11 @@ impl EndpointInner {
             if !self.conn_limiter.has_room() || peer.with_conns(|conns| conns.is_dialling(role)) {
                 continue;
             }
-            // Behind a full link, the handshakes of all members that search would keep it full.
-            let queue_time = peer.base_round_trip.excess_of(peer.round_trip());
-            if last_dial.elapsed()
-                < queue_time.min(self.config.timeouts.dial) * QUEUE_TIMES_PER_SEARCH
-            {
-                continue;
-            }
             // All together get the time of one dial.
             let until = Some(Instant::now() + self.config.timeouts.dial);
             if let Some((established, addr)) = self.dial_fastest(&better, peer, role, until).await {
                 return Some((Box::new(established), addr));
             }
-            last_dial = Instant::now();
         }
         None
     }
@@ -393,8 +384,6 @@ impl EndpointInner {
     }
 }
 
-/// Two searches for a better route are at least this many times as far apart as the peer's replies are late.
-const QUEUE_TIMES_PER_SEARCH: u32 = 8;
 /// How often to check whether another conn can carry the messages that wait for a dial.
 const DIAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a dial may take before the peer is reported as stuck.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill_transport_api::NodeId;
-use tokio::time::Instant;
 
 use crate::{
     endpoint::{Endpoint, error::SendError},
@@ -45,20 +44,6 @@ impl Endpoint {
             state.pending_acks.last_backlog().max(state.sent_frames.backlog_acked_at())
         });
         moved.max().map(|moved| moved.elapsed())
-    }
-
-    /// Returns for how long the conn that carries the flows of gossip awaits an ack; `None` if there is none.
-    #[doc(hidden)]
-    pub fn gossip_ack_wait(&self, to: NodeId) -> Option<Duration> {
-        let peer = self.inner.peer(to)?;
-        let link = peer.with_conns(|conns| conns.link(conns.role_for(Lane::Heavy)?).cloned())?;
-        Some(link.lock().sent_frames.ack_wait(Instant::now()))
-    }
-
-    /// Whether the replies of most peers have lately been late, because the link of this node is full.
-    #[doc(hidden)]
-    pub fn is_congested(&self) -> bool {
-        self.inner.shared.congestion.is_congested(Instant::now())
     }
 
     /// Waits until a conn has taken a message of such a flow. Only one task may wait. Cancel-safe.

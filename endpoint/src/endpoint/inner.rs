@@ -24,11 +24,9 @@ use crate::{
     addressed::table::AddressTable,
     admission::{Admission, refusal_log::RefusalLog, turns::Turns},
     config::{Config, Signing},
-    congestion::Congestion,
     conn::{
         headroom::{Counts, Headroom},
         limit::ConnLimiter,
-        pacer::RestartWindow,
         shared::Shared,
     },
     dial::{
@@ -84,7 +82,6 @@ pub(crate) struct EndpointInner {
     events: broadcast::Sender<Event>,
     stuck_peers: OnceLock<mpsc::Sender<NodeId>>,
     pub(crate) lost_peers: broadcast::Sender<NodeId>,
-    pub(crate) restart_window: Arc<RestartWindow>,
     /// How long replies in handshakes with any peer have taken of late.
     pub(crate) handshake_round_trip: Mutex<Duration>,
     pub(crate) retry_budget: Mutex<RetryBudget>,
@@ -119,7 +116,6 @@ impl EndpointInner {
             tasks: tasks.clone(),
             dials: DialRequests::new(dial_requests, tasks.clone()),
             conn_limiter: conn_limiter.clone(),
-            congestion: Congestion::default(),
             inboxes,
             named_receiver: RwLock::default(),
             // The highest ids are reserved.
@@ -162,7 +158,6 @@ impl EndpointInner {
             events: broadcast::Sender::new(MAX_EVENTS),
             stuck_peers: OnceLock::new(),
             lost_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
-            restart_window: Arc::default(),
             handshake_round_trip: Mutex::default(),
             retry_budget: Mutex::default(),
             rng: Mutex::new(rng),

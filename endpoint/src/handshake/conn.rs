@@ -16,7 +16,6 @@ use crate::{
         refusal::{Refusal, RefusalReason},
         turns::Turn,
     },
-    congestion::Reply,
     endpoint::{error::Error, inner::EndpointInner},
     frame::Frame,
     handshake::{
@@ -24,7 +23,6 @@ use crate::{
         offer::Offer,
         refusal_message::RefusalMessage,
     },
-    peer::Peer,
     seal::NodeSession,
     session::{
         EncryptedHead, Sequence,
@@ -58,12 +56,6 @@ pub(crate) struct HandshakeConn<'a> {
     /// The turn of a dialer that has presented an invitation.
     pub(crate) turn: Option<Arc<Turn>>,
     pub(crate) began: Instant,
-    /// The peer that was dialled, if it is known.
-    pub(crate) expected: Option<Arc<Peer>>,
-    /// The round trip to the peer, as far as earlier conns and replies have shown it.
-    pub(crate) round_trip: Duration,
-    /// The shortest time until a Hello is repeated, as long as no reply has come.
-    pub(crate) back_off: Duration,
     /// The bytes received so far.
     received_bytes: usize,
 }
@@ -154,9 +146,6 @@ impl<'a> HandshakeConn<'a> {
             rules: endpoint.rules_version(),
             turn: None,
             began: Instant::now(),
-            expected: None,
-            round_trip: Duration::ZERO,
-            back_off: Duration::ZERO,
             received_bytes: 0,
         }
     }
@@ -193,13 +182,9 @@ impl<'a> HandshakeConn<'a> {
         let is_lossy = self.is_lossy();
         // Behind a slow link, all handshakes of a node wait in one queue, and a repetition only adds to it.
         let endpoint = self.endpoint;
-        // The link of the peer may be the slow one. A message is still repeated once within a dial.
-        let least =
-            self.back_off.max(self.round_trip * 5 / 4).min(endpoint.config.timeouts.dial / 2);
         let first_timeout = || {
             (*endpoint.handshake_round_trip.lock() * 3)
                 .clamp(MIN_RETRANSMIT_TIMEOUT, MAX_FIRST_RETRANSMIT_TIMEOUT)
-                .max(least)
         };
         let mut repetitions = 0_u32;
         let mut first_sent = None;
@@ -241,12 +226,6 @@ impl<'a> HandshakeConn<'a> {
     /// Measures the reply to a message that was sent at these times.
     fn on_reply(&mut self, first_sent: Instant, last_sent: Instant) {
         let now = Instant::now();
-        if let Some(peer) = &self.expected {
-            let reply = Reply { sent: first_sent, max_delay: Duration::ZERO };
-            self.endpoint.shared.congestion.on_reply(peer.node, &peer.base_round_trip, reply, now);
-        }
-        self.back_off = Duration::ZERO;
-        self.round_trip = self.round_trip.max(now - last_sent);
         let mut known = self.endpoint.handshake_round_trip.lock();
         // After a repetition, the round trip may have been longer than it seems (Karn's algorithm).
         let least = if last_sent > first_sent { *known } else { *known * 3 / 4 };

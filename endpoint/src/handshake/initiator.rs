@@ -51,14 +51,6 @@ pub(crate) async fn initiate(
 ) -> Result<Established, Error> {
     let after = endpoint.config.timeouts.dial;
     let mut conn = HandshakeConn::new(endpoint, conn, Some(addr.clone().without_options()));
-    if let Some(peer) = expected {
-        conn.expected = Some(peer.clone());
-        conn.round_trip = peer.round_trip();
-        // The other members dial a silent peer, too, and together their Hellos can fill a slow link.
-        if peer.with_routes(|routes| routes.keeps_failing(addr)) {
-            conn.back_off = BACK_OFF_PER_PEER.mul_f64(endpoint.peer_count() as f64);
-        }
-    }
     let span = debug_span!("handshake", %addr, ?lane);
     let error = match conn.run_initiator(expected, lane, deadline).instrument(span).await {
         Ok(data) => {
@@ -277,8 +269,6 @@ const SPEAKS_TLS: &str =
     "it speaks TLS; dial it by tls://, or give the source the option scheme=tls";
 const UNENCRYPTED: &str = "it does not encrypt its messages, and this endpoint is confidential; update it, or use tls or quic";
 const FORGED: HandshakeError = HandshakeError::Rejected(Rejected::Forged);
-/// The time in which 128 kbit/s carry a Hello.
-const BACK_OFF_PER_PEER: Duration = Duration::from_millis(40);
 /// How long a conn waits for the session key of another one, before it agrees on one itself.
 const MAX_EXCHANGE_WAIT: Duration = Duration::from_millis(100);
 /// The maximum number of Hellos that a dialer sends in one handshake, repetitions not counted.

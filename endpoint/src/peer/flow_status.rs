@@ -19,18 +19,18 @@ impl Peer {
         let sent_frames = &mut link.lock().sent_frames;
         let has_progress = sent_frames.next_ack_at().is_none_or(|at| now < at + PROGRESS_TIMEOUT);
         let is_recovering = has_retransmits || sent_frames.is_recovering(lane);
-        let pacer = sent_frames.pacer_at(now);
-        let backlog = self.outbox.backlog(lane, flow, pacer.window() / 2);
+        let window = sent_frames.window_at(now);
+        let backlog = self.outbox.backlog(lane, flow, window.size() / 2);
         Some(FlowStatus {
             queued: backlog.bytes,
             queued_long: backlog.long_bytes,
-            in_flight: pacer.unacked(),
-            window: pacer.window(),
-            max_piece: pacer.max_frame(),
+            in_flight: window.unacked(),
+            window: window.size(),
+            max_piece: window.max_frame(),
             has_datagrams: role == ConnRole::Packets,
-            capacity: pacer.capacity().map(|capacity| capacity / (1 + backlog.rivals) as f64),
-            round_trip: pacer.base_delay(),
-            queue_delay: pacer.flight_time().saturating_sub(pacer.base_delay()),
+            capacity: window.capacity() / (1 + backlog.rivals) as f64,
+            round_trip: window.rtt().base(),
+            queue_delay: window.queue_delay(),
             has_progress,
             is_recovering,
         })

@@ -8,7 +8,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{Delivery, Rate};
+use rumormill_transport_api::{Delivery, Rate, sync::Mutex};
+use tokio::time::Instant;
 
 /// The long frames that a peer has not acked, since it last acked one.
 #[derive(Debug, Default)]
@@ -17,6 +18,18 @@ pub(crate) struct LongLosses {
     weight: AtomicU32,
     /// The length of a frame whose ack shows that long packets pass; 0 without a loss.
     proving_len: AtomicUsize,
+    /// When the ack of the last stream that was counted became overdue.
+    last_overdue: Mutex<Option<Instant>>,
+}
+
+/// A stream that ends while its ack is overdue.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stuck {
+    /// The length of its longest unacked frame.
+    pub(crate) len: usize,
+    /// When its handshake or its last acked frame got through.
+    pub(crate) worked_at: Instant,
+    pub(crate) overdue_at: Instant,
 }
 
 /// The warnings about all peers together.
@@ -26,6 +39,17 @@ impl LongLosses {
     /// Whether the losses are too many for chance.
     pub(crate) fn are_systematic(&self) -> bool {
         self.weight.load(Relaxed) >= SYSTEMATIC_WEIGHT
+    }
+
+    /// Whether a stream has carried short packets after the last one got stuck. An outage or a pause stops all
+    /// streams to a peer at once, and must count as one loss.
+    pub(crate) fn is_new_evidence(&self, stuck: Stuck) -> bool {
+        let mut last_overdue = self.last_overdue.lock();
+        let is_new = stuck.len > MAX_SHORT_LEN && *last_overdue <= Some(stuck.worked_at);
+        if is_new {
+            *last_overdue = Some(stuck.overdue_at);
+        }
+        is_new
     }
 
     /// Notes that a conn has failed to carry a frame. Returns whether that makes the losses systematic.

@@ -57,7 +57,7 @@ impl LostReplies {
         let lost = peers.entry(node).or_insert(empty);
         lost.last_loss = now;
         match reply {
-            Some(reply) if reply.len() <= MAX_KEPT_REPLY && lost.cost < MAX_KEPT_BYTES => {
+            Some(reply) if lost.may_keep(reply) => {
                 lost.cost += reply.len() + OVERHEAD;
                 // A slice would keep its whole frame.
                 lost.kept.push((id, Bytes::copy_from_slice(reply)));
@@ -80,6 +80,16 @@ impl LostReplies {
             peers.remove(&node);
         }
         id.map(|id| (id, None))
+    }
+}
+
+impl Lost {
+    fn may_keep(&self, reply: &[u8]) -> bool {
+        // A refusal is hardly longer than the report of its loss, after which the call could not be repeated.
+        if reply.len() <= MAX_REFUSAL {
+            return self.kept.len() < MAX_DROPPED;
+        }
+        reply.len() <= MAX_KEPT_REPLY && self.cost < MAX_KEPT_BYTES
     }
 }
 
@@ -120,6 +130,8 @@ impl Peer {
     }
 }
 
+/// The length of a reply that has only a status and a few words.
+const MAX_REFUSAL: usize = 16;
 /// The longest reply that is sent again. It fits a packet, so its length is not why it was lost.
 const MAX_KEPT_REPLY: usize = 1024;
 /// The replies that are kept for one peer. Their callers may have gone, so they take only a first window.

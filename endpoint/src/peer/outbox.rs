@@ -28,8 +28,8 @@ use crate::{
     conn::{
         lanes::{AtomicLanes, Lanes},
         link::Link,
-        pacer::Pacer,
         unflushed::Unflushed,
+        window::SendWindow,
     },
     endpoint::error::SendError,
     flow::Flow,
@@ -144,9 +144,9 @@ impl Outbox {
     }
 
     /// Notes what the conn of bulk messages carries, or that there is none.
-    pub(crate) fn follow(&self, pacer: Option<&Pacer>) {
-        self.ahead.store(pacer.map_or(MAX_AHEAD, Pacer::window).min(MAX_AHEAD), Relaxed);
-        self.is_saturated.store(pacer.and_then(Pacer::capacity).is_some(), Relaxed);
+    pub(crate) fn follow(&self, window: Option<&SendWindow>) {
+        self.ahead.store(window.map_or(MAX_AHEAD, SendWindow::size).min(MAX_AHEAD), Relaxed);
+        self.is_saturated.store(window.is_some_and(SendWindow::has_queue), Relaxed);
     }
 
     pub(crate) fn is_saturated(&self) -> bool {

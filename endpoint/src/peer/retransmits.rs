@@ -5,7 +5,10 @@ use std::{collections::VecDeque, sync::Arc};
 use bytes::Bytes;
 
 use crate::{
-    conn::{lanes::Lanes, sent_frames::SentFrame},
+    conn::{
+        lanes::Lanes,
+        sent_frames::{self, SentFrame},
+    },
     frame::{Lane, Payload},
     peer::session::Session,
 };
@@ -129,4 +132,4 @@ impl Retransmits {
 /// The maximum number of frames of a peer that wait to be sent again, and of their bytes. The
 /// oldest ones beyond it are given up as uncertain.
 const MAX_RETRANSMITS: usize = 2048;
-const MAX_BYTES: usize = 8 << 20;
+const MAX_BYTES: usize = 2 * sent_frames::MAX_BYTES;

@@ -233,12 +233,6 @@ impl Routes {
         self.0.iter().any(|route| route.addr == *addr && route.is_working)
     }
 
-    /// Whether the route with this address has failed again since it last worked. The first failure may be the
-    /// end of a conn.
-    pub(crate) fn keeps_failing(&self, addr: &Addr) -> bool {
-        self.0.iter().any(|route| route.addr == *addr && route.failures > 1)
-    }
-
     /// Returns the addresses with this delivery, each with whether it speaks for the peer. A configured
     /// address that the peer does not advertise may be that of a load balancer.
     pub(crate) fn to_check(&self, delivery: Delivery) -> Vec<(Addr, bool)> {

@@ -172,8 +172,4 @@ impl Traffic for Endpoint {
     fn since_backlog_moved(&self, node: NodeId) -> Option<Duration> {
         Self::since_backlog_moved(self, node)
     }
-
-    fn is_congested(&self) -> bool {
-        Self::is_congested(self)
-    }
 }

@@ -89,7 +89,7 @@ pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<Rel
             },
         };
         let now = Instant::now();
-        if inner.needs_relay(stuck) && dials.is_due(stuck, now) && inner.may_open(now) {
+        if inner.needs_relay(stuck) && dials.is_due(stuck, now) {
             dials.begin(stuck);
             tasks.spawn(boxed(dial(inner.clone(), stuck, dials.failures(stuck)).in_current_span()));
         }
@@ -210,18 +210,10 @@ async fn first_accepted(
             && inner.needs_relay(node)
             && let Some(relay) = candidates.pop_front()
         {
-            if inner.is_late(relay) {
-                tracing::debug!(%relay, %node, "skipped a relay whose ack is late");
-            } else {
-                requests.spawn(request(inner.clone(), relay, node).in_current_span());
-            }
+            requests.spawn(request(inner.clone(), relay, node).in_current_span());
         }
         if let Ok(Some(conn)) = requests.join_next().await? {
             return Some(conn);
-        }
-        // Further members would reply just as late.
-        if inner.endpoint.is_congested() {
-            candidates.clear();
         }
     }
 }
@@ -269,7 +261,7 @@ impl Dials {
 const MAX_CANDIDATES: usize = 16;
 const MAX_REQUESTS: usize = 3;
 /// How long the reply of a member may take.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A conn that ends sooner counts as a failed attempt.
 const MIN_STABLE_LIFETIME: Duration = Duration::from_secs(5);
 /// The delay after a failed attempt. It doubles each time.

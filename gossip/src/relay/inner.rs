@@ -6,7 +6,6 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    time::Duration,
 };
 
 use rumormill_endpoint::{Class, Endpoint, Message, SendError};
@@ -21,7 +20,6 @@ use crate::{
     relay::{
         any_conn::SCHEME,
         carried::{CarriedConns, Verdict},
-        dialer::REQUEST_TIMEOUT,
         message::{Body, CloseReason, RelayMessage, Step},
     },
 };
@@ -38,8 +36,6 @@ pub(super) struct RelayInner {
     /// Takes the conns that other members have dialled.
     accepted: mpsc::Sender<RelayedConn>,
     last_id: AtomicU64,
-    /// When this member has last asked for a conn or accepted one while its link was full.
-    opened_when_congested: Mutex<Option<Instant>>,
     stats: RelayStats,
 }
 
@@ -85,7 +81,6 @@ impl RelayInner {
             is_enabled: AtomicBool::new(true),
             carried: Mutex::new(CarriedConns::new(Instant::now())),
             conns: Mutex::default(),
-            opened_when_congested: Mutex::default(),
             accepted,
             stats: RelayStats::default(),
         }
@@ -165,11 +160,6 @@ impl RelayInner {
         if !is_connected {
             return Err(CloseReason::NotConnected);
         }
-        if self.is_late(to) {
-            // The wire has no reason for this. Like a missing conn, it makes the dialer try another relay.
-            tracing::debug!(%from, %to, "the conn to the target is too late for a request");
-            return Err(CloseReason::NotConnected);
-        }
         self.carried().open(from, to, id, now)
     }
 
@@ -200,30 +190,11 @@ impl RelayInner {
         if !self.is_live(key.node) {
             return Err(CloseReason::NotConnected);
         }
-        if !self.may_open(Instant::now()) {
-            return Err(CloseReason::Full);
-        }
         let conn = self.add(key).ok_or(CloseReason::Full)?;
         conn.send(Body::Accept);
         // A conn for which there is no room is closed when it is dropped.
         drop(self.accepted.try_send(conn));
         Ok(())
-    }
-
-    /// Whether this member may ask for a conn, or accept one. A relayed conn passes its link, too, so it
-    /// seldom helps while that is full. A member behind a NAT needs one all the same.
-    pub(super) fn may_open(&self, now: Instant) -> bool {
-        if !self.endpoint.is_congested() {
-            return true;
-        }
-        let mut last = self.opened_when_congested.lock();
-        let is_due = last.is_none_or(|last| now - last >= CONGESTED_OPEN_INTERVAL);
-        if is_due {
-            *last = Some(now);
-        } else {
-            tracing::debug!("no further relayed conn is opened while the link is full");
-        }
-        is_due
     }
 
     /// Returns the id of a new conn.
@@ -275,11 +246,6 @@ impl RelayInner {
         let members = self.members.borrow();
         let index = members.binary_search_by_key(&node, |member| member.node).ok()?;
         Some(members[index].status())
-    }
-
-    /// Whether a request for a conn would reach `node` too late. It would only lengthen the queue that delays it.
-    pub(super) fn is_late(&self, node: NodeId) -> bool {
-        self.endpoint.gossip_ack_wait(node).is_some_and(|time| time >= REQUEST_TIMEOUT)
     }
 
     /// Whether this member has a conn to `node` that no other member relays.
@@ -395,8 +361,6 @@ impl RelayStats {
 const MAX_CONNS: usize = 256;
 /// The same for the conns to one member. One is in use; more exist while others close.
 const MAX_CONNS_WITH_NODE: usize = 8;
-/// The time between two new conns while the link of this member is full.
-const CONGESTED_OPEN_INTERVAL: Duration = Duration::from_secs(5);
 /// The messages of a conn that have arrived and were not handled yet, at most. Further ones are
 /// dropped, and sent again by the other end.
 const MAX_ARRIVED: usize = 64;

@@ -81,9 +81,6 @@ pub trait Traffic {
 
     /// How long ago a full conn to a member has last made progress.
     fn since_backlog_moved(&self, node: NodeId) -> Option<Duration>;
-
-    /// Whether the replies of most members are late, because the link of this node is full.
-    fn is_congested(&self) -> bool;
 }
 
 /// Whether a node may be a member.

@@ -56,11 +56,6 @@ impl<S: Signer + ?Sized> Swim<S> {
         moved.is_some_and(|ago| ago < self.config.probe_interval)
     }
 
-    /// Whether the replies of most members are late, because the link of this node is full.
-    pub(super) fn is_congested(&self) -> bool {
-        self.signer.traffic().is_some_and(|traffic| traffic.is_congested())
-    }
-
     /// Suspects a member in this node's name, unless that changes nothing.
     pub(super) fn accuse(&mut self, node: NodeId, now: Time) {
         let accusation = self.accusation(AccusationKind::Suspect, node);

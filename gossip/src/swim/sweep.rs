@@ -41,10 +41,6 @@ impl<S: Signer + ?Sized> Swim<S> {
         let Some(mut sweep) = self.sweeper.current.take_if(|sweep| now >= sweep.round_end) else {
             return self.maybe_sweep(now, rng);
         };
-        if self.is_congested() {
-            debug!("the link of this node is full, so the sweep ends without a result");
-            return;
-        }
         sweep.excuse(|node| self.has_moving_backlog(node));
         let outcome = sweep.end_round(now + interval);
         match outcome {
@@ -83,10 +79,6 @@ impl<S: Signer + ?Sized> Swim<S> {
             || (self.sweeper.has_doubt(suspected, live) && !self.is_busy_joining(now));
         // With one other member, there is no witness.
         if !is_allowed || live < 2 || !has_reason || !self.sweeper.may_begin(now) {
-            return;
-        }
-        // The members may only be late, and their handshakes would keep the link full.
-        if self.is_congested() {
             return;
         }
         let survivor = self.sweeper.last_acked.filter(|node| self.is_live(*node));

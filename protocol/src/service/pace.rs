@@ -1,11 +1,10 @@
-//! How fast a protocol serves its calls, and what another one therefore has to expect. Pure.
+//! How long the handlers of a protocol take, and how long their replies are. Pure.
 
 use std::time::Duration;
 
 use rumormill_endpoint::frame::piece::MAX_SHORT_MESSAGE;
-use tokio::time::Instant;
 
-use crate::{overload::Forecast, send_queue::Backlog};
+use crate::{overload::Remaining, send_queue::Backlog};
 
 /// The moving averages of a protocol's calls.
 #[derive(Debug, Default)]
@@ -20,9 +19,6 @@ pub(super) struct Pace {
     short_for: u32,
     /// The samples so far, up to [`SAMPLES`].
     samples: u32,
-    /// The time between two starts while calls wait for a thread, and the last of these starts.
-    turn_interval: Duration,
-    last_turn: Option<Instant>,
 }
 
 impl Pace {
@@ -56,44 +52,17 @@ impl Pace {
         }
     }
 
-    /// Notes that a queued call starts, and whether the next one waits for a thread.
-    pub(super) fn on_dequeued(&mut self, is_held_back: bool, now: Instant) {
-        if let Some(last) = self.last_turn {
-            self.turn_interval = (self.turn_interval * (SAMPLES - 1) + (now - last)) / SAMPLES;
-        }
-        self.last_turn = is_held_back.then_some(now);
-    }
-
-    /// Notes that no call waits for a thread.
-    pub(super) fn on_drained(&mut self) {
-        self.last_turn = None;
-    }
-
-    /// Returns the forecast of a call behind `ahead` others.
-    pub(super) fn of_handlers(&self, ahead: usize, concurrency: usize) -> Forecast {
-        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        let of_threads = self.last_turn.map_or(Duration::ZERO, |_| self.turn_interval);
-        let step = of_threads.max(self.handling_time / count(concurrency));
+    /// Returns the time of a call that starts now. Its reply follows the backlog, and those of `running` handlers.
+    pub(super) fn remaining(&self, backlog: Option<Backlog>, running: usize) -> Remaining {
         // After a stall, the average is far too long for a while.
-        let work = self.handling_time.min(self.last_handling_time);
-        Forecast { wait: step.saturating_mul(count(ahead)), transit: Duration::ZERO, work, step }
-    }
-
-    /// Returns the forecast of a call whose reply follows the backlog, and the replies to `ahead` other calls.
-    pub(super) fn of_link(&self, backlog: Backlog, ahead: usize) -> Forecast {
-        // One call may find out whether its reply is a short one.
-        if ahead == 0 && !backlog.has_waiting && self.reply_len > MAX_SHORT_MESSAGE {
-            return Forecast::default();
-        }
-        let Forecast { wait, transit, work, step } =
-            backlog.forecast(ahead.saturating_mul(self.reply_len), self.reply_len);
+        let handling = self.handling_time.min(self.last_handling_time);
+        let reply = backlog
+            .map(|backlog| {
+                backlog.remaining(running.saturating_mul(self.reply_len), self.reply_len)
+            })
+            .unwrap_or_default();
         // The link goes on while the handler runs.
-        Forecast {
-            wait: wait.saturating_sub(self.handling_time),
-            transit,
-            work: work + self.handling_time,
-            step,
-        }
+        Remaining { wait: reply.wait.saturating_sub(handling), work: reply.work + handling }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The calls that wait for a handler, with a fair share for each peer. Pure.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     ops::Bound::{Excluded, Unbounded},
 };
 
@@ -11,7 +11,9 @@ use rumormill_transport_api::NodeId;
 #[derive(Debug)]
 pub(crate) struct FairQueue<T> {
     /// No queue is empty.
-    peers: BTreeMap<NodeId, VecDeque<(T, usize)>>,
+    peers: BTreeMap<NodeId, PeerQueue<T>>,
+    /// The number of items that were pushed so far.
+    pushed: u64,
     /// The peer whose item was taken last.
     last: Option<NodeId>,
     len: usize,
@@ -20,17 +22,24 @@ pub(crate) struct FairQueue<T> {
     max_bytes: usize,
 }
 
+#[derive(Debug)]
+struct PeerQueue<T> {
+    /// The items with their bytes.
+    items: BTreeMap<Position, (T, usize)>,
+    bytes: usize,
+}
+
+/// The id of a call, by which a cancel finds it in a long queue. A caller's ids rise; the number of the push keeps
+/// equal ones apart.
+type Position = (u64, u64);
+
 impl<T> FairQueue<T> {
     pub(crate) fn new(max_len: usize, max_bytes: usize) -> Self {
-        Self { peers: BTreeMap::new(), last: None, len: 0, bytes: 0, max_len, max_bytes }
+        Self { peers: BTreeMap::new(), pushed: 0, last: None, len: 0, bytes: 0, max_len, max_bytes }
     }
 
     pub(crate) fn len(&self) -> usize {
         self.len
-    }
-
-    pub(crate) fn len_of(&self, peer: NodeId) -> usize {
-        self.peers.get(&peer).map_or(0, VecDeque::len)
     }
 
     /// Sets the limit for the next push. The items that are there stay.
@@ -38,27 +47,28 @@ impl<T> FairQueue<T> {
         self.max_len = max_len.max(self.len);
     }
 
-    /// Returns at most how many items would be taken before another one of `peer`.
-    pub(crate) fn ahead_of(&self, peer: NodeId) -> usize {
-        self.len.min((self.len_of(peer) + 1) * self.peers.len())
-    }
-
     /// Adds an item. If that exceeds a limit, removes the newest items of the peer that has most, and
     /// returns them. A single item may exceed the limit of bytes.
-    pub(crate) fn push(&mut self, peer: NodeId, item: T, bytes: usize) -> Vec<T> {
-        self.peers.entry(peer).or_default().push_back((item, bytes));
+    pub(crate) fn push(&mut self, peer: NodeId, id: u64, item: T, bytes: usize) -> Vec<T> {
+        let queue = self
+            .peers
+            .entry(peer)
+            .or_insert_with(|| PeerQueue { items: BTreeMap::new(), bytes: 0 });
+        queue.items.insert((id, self.pushed), (item, bytes));
+        queue.bytes += bytes;
+        self.pushed += 1;
         self.len += 1;
         self.bytes += bytes;
         let mut displaced = Vec::new();
         while self.len > self.max_len || (self.bytes > self.max_bytes && self.len > 1) {
             let is_count = self.len > self.max_len;
-            let size = |items: &VecDeque<(T, usize)>| {
-                if is_count { items.len() } else { items.iter().map(|(_, bytes)| bytes).sum() }
-            };
+            let size =
+                |queue: &PeerQueue<T>| if is_count { queue.items.len() } else { queue.bytes };
             // Among equals, the newcomer gives way.
-            let largest = self.peers.iter().max_by_key(|(id, items)| (size(items), **id == peer));
-            let Some((&largest, items)) = largest else { break };
-            displaced.extend(self.remove_at(largest, items.len() - 1));
+            let largest = self.peers.iter().max_by_key(|(id, queue)| (size(queue), **id == peer));
+            let Some((&largest, queue)) = largest else { break };
+            let (&newest, _) = queue.items.last_key_value().expect("invariant: no queue is empty");
+            displaced.extend(self.remove_at(largest, newest));
         }
         displaced
     }
@@ -66,23 +76,37 @@ impl<T> FairQueue<T> {
     /// Takes the oldest item of the next peer in turn, among those items for which `is_ready` holds.
     pub(crate) fn pop(&mut self, is_ready: impl Fn(&T) -> bool) -> Option<T> {
         let later = self.peers.range((self.last.map_or(Unbounded, Excluded), Unbounded));
-        let mut peers = later.chain(&self.peers);
-        let (&peer, _) =
-            peers.find(|(_, items)| items.front().is_some_and(|(item, _)| is_ready(item)))?;
+        let (peer, position) = later.chain(&self.peers).find_map(|(peer, queue)| {
+            let (position, (item, _)) = queue.items.first_key_value()?;
+            is_ready(item).then_some((*peer, *position))
+        })?;
         self.last = Some(peer);
-        self.remove_at(peer, 0)
+        self.remove_at(peer, position)
     }
 
-    /// Removes the first item of `peer` for which `is_it` holds.
-    pub(crate) fn remove(&mut self, peer: NodeId, is_it: impl Fn(&T) -> bool) -> Option<T> {
-        let index = self.peers.get(&peer)?.iter().position(|(item, _)| is_it(item))?;
-        self.remove_at(peer, index)
+    /// Returns the oldest item of `peer`.
+    pub(crate) fn first_of(&self, peer: NodeId) -> Option<&T> {
+        self.peers.get(&peer)?.items.values().next().map(|(item, _)| item)
     }
 
-    fn remove_at(&mut self, peer: NodeId, index: usize) -> Option<T> {
-        let items = self.peers.get_mut(&peer)?;
-        let (item, bytes) = items.remove(index)?;
-        if items.is_empty() {
+    pub(crate) fn remove(&mut self, peer: NodeId, id: u64) -> Option<T> {
+        let (&position, _) = self.peers.get(&peer)?.items.range((id, 0)..=(id, u64::MAX)).next()?;
+        self.remove_at(peer, position)
+    }
+
+    /// Removes the items of `peer` that match.
+    pub(crate) fn remove_all(&mut self, peer: NodeId, is_match: impl Fn(&T) -> bool) -> Vec<T> {
+        let items = self.peers.get(&peer).into_iter().flat_map(|queue| &queue.items);
+        let matches: Vec<_> =
+            items.filter(|(_, (item, _))| is_match(item)).map(|(position, _)| *position).collect();
+        matches.into_iter().filter_map(|position| self.remove_at(peer, position)).collect()
+    }
+
+    fn remove_at(&mut self, peer: NodeId, position: Position) -> Option<T> {
+        let queue = self.peers.get_mut(&peer)?;
+        let (item, bytes) = queue.items.remove(&position)?;
+        queue.bytes -= bytes;
+        if queue.items.is_empty() {
             self.peers.remove(&peer);
         }
         self.len -= 1;
@@ -105,7 +129,7 @@ mod tests {
         let mut queue = FairQueue::new(4, usize::MAX);
         let displaced: Vec<_> = [(A, 1), (A, 2), (A, 3), (A, 4), (A, 5), (B, 6), (B, 7), (B, 8)]
             .into_iter()
-            .flat_map(|(peer, item)| queue.push(peer, item, 1))
+            .flat_map(|(peer, item)| queue.push(peer, item, item, 1))
             .collect();
         assert_eq!(displaced, [5, 4, 3, 8]);
         assert_eq!(from_fn(|| queue.pop(|_| true)).collect::<Vec<_>>(), [1, 6, 2, 7]);
@@ -114,10 +138,10 @@ mod tests {
     #[test]
     fn bytes_are_bounded_too() {
         let mut queue = FairQueue::new(9, 100);
-        assert_eq!(queue.push(A, "long", 500), [""; 0]);
-        assert_eq!(queue.push(B, "short", 1), ["long"]);
+        assert_eq!(queue.push(A, 1, "long", 500), [""; 0]);
+        assert_eq!(queue.push(B, 2, "short", 1), ["long"]);
         assert_eq!(queue.pop(|item| *item != "short"), None);
-        assert_eq!(queue.remove(B, |item| *item == "short"), Some("short"));
+        assert_eq!(queue.remove(B, 2), Some("short"));
         assert_eq!((queue.len, queue.bytes, queue.peers.len()), (0, 0, 0));
     }
 }

@@ -18,12 +18,15 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_endpoint::named::Unflushed;
-use rumormill_transport_api::task::Boxed;
+use rumormill_transport_api::{NodeId, task::Boxed};
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, Span, info_span, warn};
 
 use super::{Dropped, Job, Service};
-use crate::{caller::Caller, error::ErrorKind, handlers::Key, link::ReplyTo, wire::Status};
+use crate::{
+    caller::Caller, error::ErrorKind, handlers::Key, link::ReplyTo, send_queue::Queued,
+    wire::Status,
+};
 
 impl Service {
     /// Runs a job in a task of its own.
@@ -220,12 +223,12 @@ impl Service {
         if status == Err(Dropped::Cancelled) {
             reply_to.report_dropped();
         }
-        let unsent = reply
-            .ok()
-            .and_then(|reply| reply_to.send(reply, &self.tasks.send_queues, deadline, unflushed));
+        let unsent = reply.ok().and_then(|reply| {
+            reply_to.send(reply, &self.tasks.send_queues, arrival..deadline, unflushed)
+        });
         let mut state = self.state.lock();
         state.on_handled(key, status, [arrival, start, end]);
-        let (Some((reply_to, mut queued)), Ok((_, len))) = (unsent, status) else {
+        let (Some((reply_to, queued)), Ok((_, len))) = (unsent, status) else {
             return self.start_queued(state);
         };
         let backlog = self.backlog(&state, &reply_to);
@@ -234,17 +237,38 @@ impl Service {
 
         let service = self.clone();
         self.tasks.spawn(async move {
-            let sending = timeout_at(deadline, queued.sent());
-            let Some(sent) = service.tasks.until_closed(sending).await else { return };
-            let is_too_late = sent == Ok(Err(ErrorKind::Busy));
-            if matches!(sent, Ok(Err(_))) {
-                reply_to.report_dropped();
-            }
-            let mut state = service.state.lock();
-            state.stats.expired += u64::from(is_too_late || sent.is_err());
-            state.remove_unsent(from.node, len);
-            service.start_queued(state);
+            let sending = service.wait_until_sent(from.node, &reply_to, queued, len, deadline);
+            service.tasks.until_closed(sending).await;
         });
+    }
+
+    /// Waits for a reply in the send queue, and starts the calls for whose replies that makes room.
+    async fn wait_until_sent(
+        self: &Arc<Self>,
+        to: NodeId,
+        reply_to: &ReplyTo,
+        mut queued: Queued,
+        len: usize,
+        deadline: Instant,
+    ) {
+        let sent = timeout_at(deadline, queued.sent()).await;
+        drop(queued);
+        if matches!(sent, Ok(Err(_))) {
+            reply_to.report_dropped();
+        }
+        let is_last = {
+            let mut state = self.state.lock();
+            state.stats.expired += u64::from(matches!(sent, Ok(Err(ErrorKind::Busy)) | Err(_)));
+            state.on_sent(to, len)
+        };
+        // The link may be as full as before. Without its limit, all queued calls would run at once.
+        if is_last && let ReplyTo::Remote(sender, _) = reply_to {
+            self.start_queued(self.state.lock());
+            _ = timeout_at(deadline, sender.wait_for_room(len)).await;
+        }
+        let mut state = self.state.lock();
+        state.remove_unsent(to);
+        self.start_queued(state);
     }
 }
 

@@ -1,24 +1,39 @@
-//! Keeps handlers that compute from starving the other tasks of their runtime.
+//! Shares the threads of the runtime between handlers that compute and all other tasks.
 //!
 //! tokio looks at its sockets and timers when a thread runs out of tasks, or after 61 of them. With hundreds of
 //! runnable handlers of some milliseconds each, a probe would take seconds, and the node would be declared
-//! failed. So such a handler yields before each poll, which lets all other work go first, and only one for
-//! each thread does so at a time. Nothing is held while a handler runs or waits.
+//! failed. So each poll of such a handler needs a permit, and a task that yields adds permits after each look.
+//!
+//! If other tasks keep the runtime busy, such a round takes long anyway, and one poll in each would starve the
+//! handlers. So they get as much time in a round as the other tasks take, which at most doubles the wait of a probe.
 
 use std::{
-    sync::atomic::{
-        AtomicU32, AtomicUsize,
-        Ordering::{Relaxed, SeqCst},
+    sync::{
+        Arc,
+        atomic::{
+            AtomicU32, AtomicUsize,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
     time::Duration,
 };
 
-use tokio::{runtime::Handle, sync::Semaphore, task::yield_now};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    task::yield_now,
+    time::Instant,
+};
+
+use crate::tasks::Tasks;
 
 /// The turns of one protocol's handlers on the threads of the runtime.
 pub(super) struct Turns {
+    tasks: Arc<Tasks>,
     threads: usize,
-    yielding: Semaphore,
+    /// A permit for each poll that may begin now.
+    polls: Semaphore,
+    /// Limits the tasks that add those to one for each thread.
+    refillers: Arc<Semaphore>,
     /// The moving average of the time of a poll, in microseconds.
     poll_micros: AtomicU32,
     /// The handlers that are spawned or woken, and have not had their turn.
@@ -29,14 +44,16 @@ pub(super) struct Turns {
 struct Runnable<'a>(&'a AtomicUsize);
 
 impl Turns {
-    pub(super) fn new(runtime: &Handle) -> Self {
-        let threads = runtime.metrics().num_workers();
-        Self {
+    pub(super) fn new(tasks: Arc<Tasks>) -> Arc<Self> {
+        let threads = tasks.runtime.metrics().num_workers();
+        Arc::new(Self {
+            tasks,
             threads,
-            yielding: Semaphore::new(threads),
+            polls: Semaphore::new(0),
+            refillers: Arc::new(Semaphore::new(threads)),
             poll_micros: AtomicU32::new(0),
             runnable: AtomicUsize::new(0),
-        }
+        })
     }
 
     /// Whether the handlers hold their threads for so long that they take turns.
@@ -48,7 +65,8 @@ impl Turns {
     /// callers and knows their deadlines.
     pub(super) fn room(&self) -> usize {
         if self.are_needed() {
-            (2 * self.threads).saturating_sub(self.runnable.load(SeqCst))
+            (2 * self.threads + self.polls.available_permits())
+                .saturating_sub(self.runnable.load(SeqCst))
         } else {
             usize::MAX
         }
@@ -58,6 +76,9 @@ impl Turns {
         let micros = time.min(MAX_COUNTED_POLL).as_micros() as u32;
         // A sample that another thread overwrites is not missed.
         self.poll_micros.store((self.poll_micros.load(Relaxed) * 15 + micros) / 16, Relaxed);
+        if micros > MAX_QUICK_MICROS {
+            self.tasks.handler_micros.fetch_add(time.as_micros() as u64, Relaxed);
+        }
     }
 
     /// Counts a handler that is about to [take](Self::take) its turn.
@@ -65,16 +86,63 @@ impl Turns {
         self.runnable.fetch_add(1, SeqCst);
     }
 
-    /// Waits until a runnable handler may be polled. Returns whether it had to.
-    pub(super) async fn take(&self) -> bool {
+    /// Waits until a runnable handler may be polled. Returns whether it had to take a turn.
+    pub(super) async fn take(self: &Arc<Self>) -> bool {
         let _runnable = Runnable(&self.runnable);
         let is_needed = self.are_needed();
         if is_needed {
-            let _permit = self.yielding.acquire().await;
-            // In a task of its own, since a second poll of this one would end a yield early.
-            _ = tokio::spawn(yield_now()).await;
+            // Boxed, since the future of each handler is moved, and few of them get here.
+            Box::pin(self.wait_for_permit()).await;
         }
         is_needed
+    }
+
+    async fn wait_for_permit(self: &Arc<Self>) {
+        // A refill takes a round, so it begins before the permits run out.
+        let mut refiller = self.refillers.clone().try_acquire_owned().ok();
+        loop {
+            if let Some(refiller) = refiller {
+                self.tasks.spawn(self.clone().refill(refiller));
+            }
+            tokio::select! {
+                biased;
+                permit = self.polls.acquire() => return permit.expect("invariant: it is never closed").forget(),
+                // The last refiller may have ended just before this handler began to wait.
+                free = self.refillers.clone().acquire_owned() => refiller = free.ok(),
+            }
+        }
+    }
+
+    /// Adds permits after each round of the runtime, until they are no longer used.
+    async fn refill(self: Arc<Self>, _refiller: OwnedSemaphorePermit) {
+        let mut last = self.time_of_others().await;
+        // A single long round may be a pause of the whole process.
+        self.top_up(0);
+        loop {
+            let others = self.time_of_others().await;
+            if !self.top_up(others.min(last)) {
+                return;
+            }
+            last = others;
+        }
+    }
+
+    /// Yields for a round, and returns the microseconds of it in which no handler has held this thread.
+    async fn time_of_others(&self) -> u64 {
+        let start = Instant::now();
+        let before = self.tasks.handler_micros.load(Relaxed);
+        yield_now().await;
+        let handlers = (self.tasks.handler_micros.load(Relaxed) - before) / self.threads as u64;
+        (start.elapsed().as_micros() as u64).saturating_sub(handlers)
+    }
+
+    /// Adds the permits of one thread: one, and those for so much time. Returns whether any were missing.
+    fn top_up(&self, micros: u64) -> bool {
+        let poll_micros = self.poll_micros.load(Relaxed).max(MAX_QUICK_MICROS);
+        let share = 1 + (micros / u64::from(poll_micros)) as usize;
+        let missing = (share * self.threads).saturating_sub(self.polls.available_permits());
+        self.polls.add_permits(share.min(missing));
+        missing > 0
     }
 }
 

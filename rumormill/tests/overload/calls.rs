@@ -1,6 +1,6 @@
 //! More calls than a link or the handlers can serve.
 
-use std::{fmt::Debug, num::NonZeroU64, time::Duration};
+use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{Node, NodeBuilder, Protocol, protocol::ErrorKind, testing::Link};
 use tokio::{
@@ -23,10 +23,12 @@ struct Work {
 struct Outcome {
     began: Duration,
     ended: Duration,
-    error: Option<ErrorKind>,
+    error: Option<(ErrorKind, String)>,
 }
 
 const CONCURRENCY: usize = 32;
+/// The default timeout of a call.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn protocol(name: &str, work: Work) -> Protocol {
     let handler = async |work: Work, _, _| {
@@ -50,11 +52,12 @@ async fn overload(path: Path, work: Work, load: f64) {
     let start = Instant::now();
     let mut calls = JoinSet::new();
     let mut began = Duration::ZERO;
-    while began < measured.end + 10 * SECOND {
+    while began < measured.end + TIMEOUT + 5 * SECOND {
         sleep_until(start + began).await;
         let call = net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", vec![0; work.request]);
         calls.spawn(async move {
-            let error = call.await.err().map(|error| error.kind().unwrap());
+            let error = call.await.err();
+            let error = error.map(|error| (error.kind().unwrap(), error.to_string()));
             Outcome { began, ended: start.elapsed(), error }
         });
         began += step.div_f64(if began < measured.end { load } else { 0.5 });
@@ -72,21 +75,27 @@ async fn overload(path: Path, work: Work, load: f64) {
         "{path:?} {work:?} at {load}: share={share:.2} recovery={:.1}",
         recovery.as_secs_f64()
     );
-    assert!(share >= 0.8 && recovery <= 5 * SECOND);
-    for call in calls.iter().filter(|call| call.error.is_some() && call.began >= measured.start) {
-        assert!(
-            call.error == Some(ErrorKind::Busy) && call.ended - call.began < SECOND,
-            "{call:?}"
-        );
+    assert!(share >= 0.8 && recovery <= TIMEOUT + 2 * SECOND);
+    let queue = match work {
+        Work { request: 1.., .. } => "the send queue of this node",
+        Work { reply: 1.., .. } => "its send queue",
+        _ => "the queue for its handlers",
+    };
+    for call in calls.iter().filter(|call| call.began >= measured.start) {
+        let Some((kind, text)) = &call.error else { continue };
+        assert!(*kind == ErrorKind::Busy && text.contains(queue), "{call:?}");
     }
     net.assert_no_member_was_dropped();
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_beyond_the_link_are_refused_early() {
-    for (kbit, request, load) in
-        [(2000, 16_000, 10.0), (10_000, 1_000_000, 2.0), (500, 60_000, 2.0)]
-    {
+async fn requests_beyond_the_link_are_refused() {
+    for (kbit, request, load) in [
+        (2000, 16_000, 10.0),
+        (10_000, 1_000_000, 2.0),
+        (1000, 60_000, 10.0),
+        (1000, 500_000, 10.0),
+    ] {
         overload(Path::new(kbit, 30), Work { request, ..Work::default() }, load).await;
     }
     let work = Work { request: 4000, ..Work::default() };
@@ -95,16 +104,20 @@ async fn requests_beyond_the_link_are_refused_early() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_whose_replies_exceed_the_link_are_refused_early() {
-    for (kbit, reply, millis, load) in
-        [(2000, 16_000, 0, 10.0), (10_000, 1_000_000, 0, 2.0), (2000, 16_000, 1000, 2.0)]
-    {
+async fn calls_whose_replies_exceed_the_link_are_refused() {
+    for (kbit, reply, millis, load) in [
+        (2000, 16_000, 0, 10.0),
+        (10_000, 1_000_000, 0, 2.0),
+        (2000, 16_000, 1000, 2.0),
+        (1000, 60_000, 5, 10.0),
+        (1000, 4000, 0, 10.0),
+    ] {
         overload(Path::new(kbit, 30), Work { reply, time: millis * MS, request: 0 }, load).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_beyond_the_handlers_are_refused_early() {
+async fn calls_beyond_the_handlers_are_refused() {
     for (millis, load) in [(1000, 2.0), (3500, 2.0), (3500, 10.0)] {
         overload(Path::new(100_000, 2), Work { time: millis * MS, ..Work::default() }, load).await;
     }
@@ -152,49 +165,15 @@ async fn a_small_call_passes_the_backlog_of_another_protocol() {
 
 #[tokio::test(start_paused = true)]
 async fn a_short_call_is_not_refused_for_a_long_one_that_it_passes() {
-    let net = Net::start(2, Path::new(256, 30), |node| node.serve(echo())).await;
+    let net = Net::start(2, Path::new(1000, 30), |node| node.serve(echo())).await;
     let call = |len| net.nodes[1].call_bytes(net.nodes[0].id(), "echo/1", vec![0; len]);
-    let long = tokio::spawn(call(300_000).timeout(60 * SECOND).into_future());
+    let long = tokio::spawn(call(1_200_000).timeout(60 * SECOND).into_future());
     // First the long request is under way, and then its reply.
     for _ in 0..14 {
         pause(SECOND).await;
         call(10).timeout(SECOND).await.unwrap();
     }
     long.await.unwrap().unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_tiny_call_passes_what_an_overload_of_its_protocol_has_left() {
-    let serve = |node: NodeBuilder| node.serve(protocol("work/1", Work::default()));
-    let net = Net::start(2, Path::new(1000, 30), serve).await;
-    let call = |len| net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", vec![0; len]);
-    let mut calls = JoinSet::new();
-    for _ in 0..100 {
-        calls.spawn(call(40_000).into_future());
-        pause(100 * MS).await;
-    }
-    // Other traffic takes most of the link, and each of the admitted calls now needs seconds.
-    net.cluster.set_bandwidth("n0", NonZeroU64::new(16_000));
-    pause(2 * SECOND).await;
-    assert!(time_of(call(10)).await < SECOND);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_tiny_reply_passes_the_longer_ones_of_its_protocol() {
-    let repeat =
-        || Protocol::bytes("repeat/1", (), async |(), _, request| Ok(request.repeat(100).into()));
-    let net = Net::start(2, Path::new(400, 30), |node| node.serve(repeat())).await;
-    let call = |len| net.nodes[1].call_bytes(net.nodes[0].id(), "repeat/1", vec![0; len]);
-    let mut calls = JoinSet::new();
-    (0..6).for_each(|_| _ = calls.spawn(call(500).into_future()));
-    pause(3 * SECOND).await;
-    assert!(time_of(call(1)).await < SECOND / 2);
-}
-
-async fn time_of<T, E: Debug>(call: impl IntoFuture<Output = Result<T, E>>) -> Duration {
-    let start = Instant::now();
-    call.await.unwrap();
-    start.elapsed()
 }
 
 #[tokio::test(start_paused = true)]
@@ -221,22 +200,6 @@ async fn the_rest_of_an_expired_call_is_not_sent() {
             assert!(reply.await.unwrap() == request);
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn requests_do_not_pile_up_for_a_member_that_refuses_them() {
-    let work = Work { request: 1000, time: 3 * SECOND, reply: 0 };
-    let net = Net::start(2, Path::new(400, 30), |node| node.serve(protocol("work/1", work))).await;
-    let mut calls = JoinSet::new();
-    // The link carries about 45 calls a second, and the handlers 10. So the queue for the link grows slowly.
-    for number in 0..1500 {
-        let call = net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", vec![0; work.request]);
-        let began = Instant::now();
-        calls.spawn(async move { (call.await.is_err() && number >= 900).then(|| began.elapsed()) });
-        pause(18 * MS).await;
-    }
-    let longest = calls.join_all().await.into_iter().flatten().max().unwrap();
-    assert!(longest < 2 * SECOND, "a refusal has taken {longest:?}");
 }
 
 #[tokio::test(start_paused = true)]

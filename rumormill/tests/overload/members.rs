@@ -21,7 +21,7 @@ async fn recovery_time(size: usize, path: Path) -> Duration {
     let bytes = || net.bytes("in") + net.bytes("out");
     let window = 5 * SECOND;
     let mut recovered = Duration::ZERO;
-    while healed.elapsed() < 45 * SECOND {
+    while healed.elapsed() < 25 * SECOND {
         let before = bytes();
         pause(window).await;
         let is_quiet = bytes() - before < path.bytes_per_second() * window.as_secs_f64() / 4.0;
@@ -35,11 +35,11 @@ async fn recovery_time(size: usize, path: Path) -> Duration {
 
 #[tokio::test(start_paused = true)]
 async fn dials_and_probes_do_not_keep_a_slow_link_full_after_an_outage() {
-    let path = Path::new(128, 2);
+    let path = Path::new(1000, 2);
     for (size, path) in [(12, path), (16, path.with_streams()), (24, path.with_datagrams())] {
         let time = recovery_time(size, path).await;
         eprintln!("{size} members after an outage, {path:?}: quiet after {time:?}");
-        assert!(time <= 35 * SECOND);
+        assert!(time <= 15 * SECOND);
     }
 }
 

@@ -115,12 +115,12 @@ impl FrameSender<'_> {
             pieces,
         };
         let fitting = self.max_message();
-        self.state.sent_frames.pacer_at(now);
+        self.state.sent_frames.window_at(now);
         let sent_frames = &self.state.sent_frames;
         // A conn that closes waits for no ack.
         let is_closing = link.state() != OPEN;
         let is_open = is_closing || !sent_frames.is_window_full();
-        let pacer = sent_frames.pacer();
+        let window = sent_frames.window();
         // Pieces need their acks.
         let is_unacked = is_closing || sent_frames.is_read_paused();
         if self.is_lossy() {
@@ -128,19 +128,18 @@ impl FrameSender<'_> {
             let Some(max_piece) = self.max_datagram_piece() else {
                 return (caps(fitting, fitting, Pieces::NeedStream), bytes, is_open);
             };
-            let max_whole = if is_unacked { fitting } else { pacer.max_whole(now).min(fitting) };
+            let max_whole = if is_unacked { fitting } else { window.max_whole(now).min(fitting) };
             return (caps(fitting, max_whole, Pieces::Datagrams(max_piece)), bytes, is_open);
         }
         let max_frame = room(self.max_gathered);
         let least = if is_closing { MIN_CLOSING_FRAME } else { 0 };
-        let bytes = max_frame.min(pacer.max_frame().max(least));
+        let bytes = max_frame.min(window.max_frame().max(least));
         let max_piece = max_frame.saturating_sub(PIECE_HEAD + MAX_ACK_BYTES).min(bytes);
         if !offer.features.contains(Features::PIECES) || max_piece == 0 {
             return (caps(usize::MAX, usize::MAX, Pieces::Unsupported), bytes, is_open);
         }
         let max_short = MAX_SHORT_MESSAGE.min(fitting);
-        let max_whole =
-            if is_unacked { max_short } else { pacer.max_whole_on_stream(now).min(fitting) };
+        let max_whole = if is_unacked { max_short } else { window.max_whole(now).min(fitting) };
         (caps(max_short, max_whole, Pieces::Room(max_piece)), bytes, is_open)
     }
 

@@ -32,8 +32,8 @@ impl SentFrames {
             }
             frame.is_lost = true;
             if !is_urgent {
-                self.pacer.on_removed(take(&mut frame.flight));
-                self.pacer.on_lost(frame.last_sent, now);
+                self.window.on_removed(take(&mut frame.flight));
+                self.window.on_lost(frame.last_sent, now);
             }
             let least = if frame.piece.is_some() { MIN_PIECE_RETRANSMITS } else { MIN_RETRANSMITS };
             let is_hopeless = frame.retransmits >= least && now - frame.sent >= timeouts.silence;
@@ -48,10 +48,10 @@ impl SentFrames {
     pub(crate) fn take_retransmits(&mut self, now: Instant) -> Vec<Bytes> {
         let mut frames = Vec::new();
         for frame in self.frames.iter_mut().filter(|frame| frame.is_lost) {
-            if self.pacer.is_full() {
+            if self.window.is_full() {
                 break;
             }
-            frame.flight = self.pacer.on_sent(frame.len(), true, now);
+            frame.flight = self.window.on_sent(frame.len(), true, now);
             frame.is_lost = false;
             frame.is_retransmit = true;
             frame.retransmits = frame.retransmits.saturating_add(1);
@@ -68,12 +68,12 @@ impl SentFrames {
     }
 
     pub(super) fn may_retransmit(&self) -> bool {
-        !self.pacer.is_full() && self.overtaken().any(|frame| frame.is_lost)
+        !self.window.is_full() && self.overtaken().any(|frame| frame.is_lost)
     }
 
     /// Whether another frame would move the oldest one out of the range on which an ack reports.
     pub(super) fn is_ack_range_full(&self) -> bool {
-        let has_losses = self.pacer.has_losses();
+        let has_losses = self.window.has_losses();
         let is_far_back = |frame: &SentFrame| {
             frame.lane != Lane::Urgent
                 && (has_losses || frame.piece.is_some())
@@ -89,12 +89,12 @@ impl SentFrames {
 
     /// Returns how long an ack may take before a probe asks for it. That doubles up to `max`.
     pub(super) fn probe_timeout(&self, max: Duration) -> Duration {
-        if self.pacer.unacked() == 0 {
+        if self.window.unacked() == 0 {
             return max;
         }
-        let is_prompt = self.pacer.has_asked() || self.probes > 0;
+        let is_prompt = self.window.has_asked() || self.probes > 0;
         let ack_delay = if is_prompt { Duration::ZERO } else { MAX_ACK_DELAY };
-        (backed_off(2 * self.pacer.round_trip(), self.probes) + ack_delay).min(max)
+        (backed_off(2 * self.window.rtt().latest(), self.probes) + ack_delay).min(max)
     }
 
     /// The unacked frames that were first sent before one that is acked.
@@ -108,7 +108,8 @@ impl SentFrames {
         let wait = match frame.lane {
             Lane::Urgent => timeouts.silence,
             Lane::Bulk | Lane::Heavy => {
-                backed_off(self.pacer.round_trip() * 5 / 4 + MAX_JITTER, frame.retransmits).min(max)
+                backed_off(self.window.rtt().latest() * 5 / 4 + MAX_JITTER, frame.retransmits)
+                    .min(max)
             }
         };
         (!frame.is_lost && frame.last_number < self.largest_acked).then(|| frame.last_sent + wait)

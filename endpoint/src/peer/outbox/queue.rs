@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::{OVERHEAD, QueueLimits, Room, cost, long::LongMessages, queued::Queued};
 use crate::{
-    flow::Flow,
+    flow::{Flow, SIGNALS},
     frame::{
         Class, Kind, NAMED_MESSAGE, PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads,
         piece::MAX_SHORT_MESSAGE,
@@ -73,6 +73,8 @@ impl Queue {
         let is_entitled = class == Class::Bulk && flow != Flow::DEFAULT && len <= MAX_SHORT_MESSAGE;
         self.has_room(len + OVERHEAD, limits)
             || (is_entitled && self.flows.len() < MAX_EXTRA_FLOWS && self.index_of(flow).is_none())
+            // Without its refusal, a caller could not know that its call has not run.
+            || (flow == SIGNALS && self.size_of(flow).1 + len < MAX_SIGNAL_BYTES)
     }
 
     pub(super) fn has_room(&self, cost: usize, limits: QueueLimits) -> bool {
@@ -395,3 +397,5 @@ const MAX_ENCODED_BYTES: usize = 64 << 10;
 const MAX_CALL_BYTES: usize = 240 << 10;
 /// The flows up to which a full queue takes a message of a new one. Further ones wait for room.
 const MAX_EXTRA_FLOWS: usize = 64;
+/// The refusals and cancels that a full queue still takes. Further refusals count as lost replies.
+const MAX_SIGNAL_BYTES: usize = 16 << 20;

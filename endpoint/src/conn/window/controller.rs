@@ -1,0 +1,245 @@
+//! Decides how many bytes a conn may have in flight. Pure.
+
+use tokio::time::{Duration, Instant};
+use tracing::debug;
+
+use super::{
+    Flight, MIN_FRAME,
+    rtt::{RttEstimator, RttSample},
+};
+
+/// Keeps the window at what the path carries in its round trip and a short queue.
+///
+/// | acks show | the window |
+/// |---|---|
+/// | no queue | grows to twice what was in flight |
+/// | a queue below the target | grows to what the path carries in the target time |
+/// | a longer queue, once | stays: a pause of either node or a retransmission of the transport looks the same |
+/// | a longer queue that stands | shrinks to what the path has carried meanwhile |
+/// | a lost datagram | is halved, and grows by a packet in each round trip, as in RFC 9002 |
+#[derive(Debug)]
+pub(super) struct Controller {
+    /// The bytes that may be unacked, going by the delay.
+    window: usize,
+    /// The same going by losses, and when it was last halved; `None` if they are no limit.
+    loss_window: Option<(usize, Instant)>,
+    /// The bytes per second of the path while it had a queue, or more if it has carried that since.
+    rate: f64,
+    queue: Option<LongQueue>,
+}
+
+/// A time in which all acks miss the target.
+#[derive(Debug)]
+struct LongQueue {
+    /// When the first of them came or the window last shrank, and the bytes that were acked afterwards.
+    since: Instant,
+    acked: usize,
+    /// The most bytes in flight.
+    max_flight: usize,
+    /// About the shortest round trip, and since when it has not fallen.
+    level: Duration,
+    level_since: Instant,
+}
+
+impl Controller {
+    pub(super) fn new() -> Self {
+        Self { window: INITIAL_WINDOW, loss_window: None, rate: 0.0, queue: None }
+    }
+
+    pub(super) fn window(&self) -> usize {
+        self.loss_window.map_or(self.window, |(window, _)| window.min(self.window))
+    }
+
+    pub(super) fn rate(&self) -> f64 {
+        self.rate
+    }
+
+    pub(super) fn has_losses(&self) -> bool {
+        self.loss_window.is_some()
+    }
+
+    /// Notes the round trip of the latest frame of an ack.
+    pub(super) fn on_sample(
+        &mut self,
+        flight: Flight,
+        sample: RttSample,
+        rtt: &mut RttEstimator,
+        now: Instant,
+    ) {
+        let rate = flight.unacked as f64 / sample.total.max(MIN_ROUND_TRIP).as_secs_f64();
+        self.rate = self.rate.max(rate);
+        if sample.adjusted > target(rtt) {
+            if sample.is_exact {
+                self.on_late(flight, sample, rate, rtt, now);
+            }
+            return;
+        }
+        self.queue = None;
+        let mut grown = 2 * flight.unacked + MIN_WINDOW;
+        if shows_queue(sample, rtt) {
+            // Acks that queue on their way back need a larger window for the same speed.
+            grown = grown.min((rate * (target(rtt) + rtt.ack_delay()).as_secs_f64()) as usize);
+            // A short flight shows the latency of the path, and not its speed.
+            if sample.is_exact && flight.unacked >= self.window / 2 {
+                self.rate = rate;
+            }
+        }
+        self.window = grown.clamp(self.window, MAX_WINDOW);
+    }
+
+    /// Notes the bytes of an ack, and those that are still in flight.
+    pub(super) fn on_acked(&mut self, bytes: usize, unacked: usize, now: Instant) {
+        // The bytes of the first late ack have arrived at some time during the silence before it.
+        if let Some(queue) = self.queue.as_mut().filter(|queue| now > queue.since) {
+            queue.acked += bytes;
+        }
+        // The queue has run empty, and no window has held anything back. The next late ack has a cause of its own.
+        self.queue.take_if(|queue| unacked == 0 && queue.max_flight < self.window);
+        if let Some((window, _)) = &mut self.loss_window {
+            *window += PACKET.saturating_mul(bytes.min(*window)).div_ceil(*window);
+        }
+        self.loss_window.take_if(|(window, _)| *window >= 2 * self.window);
+    }
+
+    /// Halves the window for a lost datagram, once for all that were in flight together.
+    pub(super) fn on_lost(&mut self, sent: Instant, now: Instant) {
+        if self.loss_window.is_none_or(|(_, halved)| sent >= halved) {
+            let window = (self.window() / 2).max(MIN_LOSS_WINDOW);
+            debug!(window, "a datagram is lost, and the window is halved");
+            self.loss_window = Some((window, now));
+        }
+    }
+
+    /// Forgets the queue and the losses from before an idle time. The window keeps its size, and may double again.
+    pub(super) fn on_idle(&mut self) {
+        self.window = self.window();
+        self.loss_window = None;
+        self.queue = None;
+    }
+
+    /// Forgets the part of the window beyond `max`, and the speed that it stood for.
+    pub(super) fn limit(&mut self, max: usize) {
+        let max = max.max(MIN_WINDOW);
+        if self.window > max {
+            self.rate *= max as f64 / self.window as f64;
+            self.window = max;
+        }
+    }
+
+    fn on_late(
+        &mut self,
+        flight: Flight,
+        sample: RttSample,
+        rate: f64,
+        rtt: &mut RttEstimator,
+        now: Instant,
+    ) {
+        let round_trip = sample.adjusted;
+        let new =
+            LongQueue { since: now, acked: 0, max_flight: 0, level: round_trip, level_since: now };
+        let queue = self.queue.get_or_insert(new);
+        queue.max_flight = queue.max_flight.max(flight.unacked);
+        if queue.is_foreign(flight, round_trip, now) {
+            debug!(?round_trip, "the window of this conn is not the cause of its delay");
+            rtt.raise_base(round_trip, now);
+            self.queue = None;
+            return;
+        }
+        // After a pause, the late acks come all at once. From a slow link, they keep coming.
+        let time = now - queue.since;
+        if time < target(rtt) {
+            return;
+        }
+        self.rate = rate.max(queue.acked as f64 / time.as_secs_f64());
+        queue.since = now;
+        queue.acked = 0;
+        // This aims below the target, so that all conns on the link see it met.
+        let aim = (target(rtt) + rtt.ack_delay()) * 4 / 5;
+        self.window = ((self.rate * aim.as_secs_f64()) as usize).clamp(MIN_WINDOW, self.window);
+        debug!(?round_trip, window = self.window, "a queue stands, and the window shrinks");
+    }
+}
+
+impl LongQueue {
+    /// Whether half as many bytes in flight have not shortened the round trip, or there cannot be fewer.
+    ///
+    /// That needs several round trips. Other conns on the link back off in that time, and if each took the queue
+    /// of the others for its base, they would lengthen it in turns.
+    fn is_foreign(&mut self, flight: Flight, round_trip: Duration, now: Instant) -> bool {
+        if round_trip < self.level * 7 / 8 {
+            // The queue is draining.
+            self.level = round_trip;
+            self.level_since = now;
+        }
+        // The last frame exceeds the window, which can keep a few frames from ever becoming fewer.
+        let is_least = flight.unacked < flight.len + 2 * PACKET;
+        now - self.level_since >= round_trip * STEADY_ROUND_TRIPS
+            && (is_least || flight.unacked <= self.max_flight / 2)
+    }
+}
+
+/// Returns the round trip with the queue that keeps the link busy. A long path needs more to stay full.
+pub(super) fn target(rtt: &RttEstimator) -> Duration {
+    rtt.base() + (rtt.base() / 2).clamp(TARGET_QUEUE, 2 * TARGET_QUEUE)
+}
+
+/// Whether an ack is later than jitter explains.
+pub(super) fn shows_queue(sample: RttSample, rtt: &RttEstimator) -> bool {
+    sample.total >= rtt.base() + TARGET_QUEUE / 4
+}
+
+/// About that of TCP (RFC 6928).
+pub(super) const INITIAL_WINDOW: usize = 16 << 10;
+/// One frame, since many conns may share a slow link.
+const MIN_WINDOW: usize = MIN_FRAME;
+pub(crate) const MAX_WINDOW: usize = 32 << 20;
+const MIN_LOSS_WINDOW: usize = 2 * PACKET;
+/// The bytes by which a window grows in each round trip after a loss.
+const PACKET: usize = 1200;
+
+/// How long the frames in flight may make another one wait, as in LEDBAT (RFC 6817).
+const TARGET_QUEUE: Duration = Duration::from_millis(100);
+/// Shorter round trips count as this long: a slow link may let a burst pass at full speed.
+pub(super) const MIN_ROUND_TRIP: Duration = Duration::from_millis(5);
+/// For how many round trips a delay has to last without falling, to count as that of other traffic.
+const STEADY_ROUND_TRIPS: u32 = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// Returns the window of 1 MB after 20 frames of 10 kB are acked, the first after 500 ms.
+    fn window_after_late_acks(interval: Duration) -> usize {
+        let start = Instant::now();
+        let mut rtt = RttEstimator::new(10 * MS);
+        let mut controller = Controller { window: 1_000_000, ..Controller::new() };
+        for index in 0..20 {
+            let total = 500 * MS + interval * index;
+            let flight = Flight { len: 10_000, unacked: 10_000 * (index as usize + 1) };
+            let sample = RttSample { total, adjusted: total, is_exact: true };
+            controller.on_sample(flight, sample, &mut rtt, start + total);
+            controller.on_acked(flight.len, 200_000 - flight.unacked, start + total);
+        }
+        controller.window()
+    }
+
+    #[test]
+    fn a_slow_link_shrinks_the_window_and_a_pause_does_not() {
+        assert_eq!(window_after_late_acks(MS), 1_000_000);
+        // That is 1 MB/s, for about the target of 110 ms.
+        assert!((70_000..110_000).contains(&window_after_late_acks(10 * MS)));
+    }
+
+    #[test]
+    fn the_losses_of_one_flight_halve_the_window_once() {
+        let start = Instant::now();
+        let mut controller = Controller::new();
+        controller.on_lost(start, start + MS);
+        controller.on_lost(start, start + 2 * MS);
+        assert_eq!(controller.window(), INITIAL_WINDOW / 2);
+        controller.on_acked(INITIAL_WINDOW / 2, 0, start + 3 * MS);
+        assert_eq!(controller.window(), INITIAL_WINDOW / 2 + PACKET);
+    }
+}
