@@ -102,7 +102,7 @@ impl Config {
             signing: Signing::UnlessSecure,
             confidential: false,
             max_message: 10 << 20,
-            outbox: QueueLimits { messages: OUTBOX_BYTES / OVERHEAD, bytes: OUTBOX_BYTES },
+            outbox: QueueLimits { messages: OUTBOX_MESSAGES, bytes: OUTBOX_BYTES },
             inbox: QueueLimits { messages: 4096, bytes: 64 << 20 },
             max_peers: 16_384,
             max_conns: 1000,
@@ -127,3 +127,5 @@ impl Config {
 
 /// The default limit of each queue to a peer.
 const OUTBOX_BYTES: usize = 32 << 20;
+/// As many empty messages as fit those bytes, so that this limit is never the first.
+pub(crate) const OUTBOX_MESSAGES: usize = OUTBOX_BYTES / OVERHEAD;

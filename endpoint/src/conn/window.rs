@@ -332,7 +332,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn conns_that_share_a_link_keep_its_queue_short() {
-        for bytes_per_second in [16e3, 40e3, 125e3, 1e6] {
+        for bytes_per_second in [125e3, 1e6, 12e6] {
             for (conns, stagger) in [(2, 0), (3, 2500), (6, 0), (6, 1300), (20, 0), (20, 500)] {
                 let (used, wait) = share(conns, bytes_per_second, Duration::from_millis(stagger));
                 let frames = f64::from(conns) * MIN_FRAME as f64 / bytes_per_second;

@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{endpoint::error::SendError, peer::outbox::QueueLimits};
+use crate::{config::OUTBOX_MESSAGES, endpoint::error::SendError, peer::outbox::QueueLimits};
 
 /// Whether a peer has asked for a pause of the messages to its inbox.
 #[derive(Debug, Default)]
@@ -38,7 +38,9 @@ impl Pause {
     pub(crate) fn begin(&self, outbox: QueueLimits) {
         let mut state = self.state.lock();
         let until = Instant::now() + PAUSE_TIMEOUT;
-        let room = QueueLimits { bytes: outbox.bytes.div_ceil(2), ..outbox };
+        let is_default = outbox.messages == OUTBOX_MESSAGES;
+        let messages = if is_default { MAX_MESSAGES } else { outbox.messages };
+        let room = QueueLimits { messages, bytes: outbox.bytes.div_ceil(2) };
         state.get_or_insert(Paused { until, room }).until = until;
         self.is_set.store(true, Relaxed);
     }
@@ -90,5 +92,8 @@ impl Pause {
     }
 }
 
+/// The messages that a pause admits by default. They wait at the peer, which stops reading calls, too, once all its
+/// senders together have filled its room for them.
+const MAX_MESSAGES: usize = 4096;
 /// How long a pause lasts unless it is renewed.
 pub(crate) const PAUSE_TIMEOUT: Duration = Duration::from_secs(4);

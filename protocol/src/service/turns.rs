@@ -5,7 +5,7 @@
 //! failed. So each poll of such a handler needs a permit, and a task that yields adds permits after each look.
 //!
 //! If other tasks keep the runtime busy, such a round takes long anyway, and one poll in each would starve the
-//! handlers. So they get as much time in a round as the other tasks take, which at most doubles the wait of a probe.
+//! handlers. So they get as much time in a round as the other tasks take, which about doubles the wait of a probe.
 
 use std::{
     sync::{
@@ -115,15 +115,17 @@ impl Turns {
 
     /// Adds permits after each round of the runtime, until they are no longer used.
     async fn refill(self: Arc<Self>, _refiller: OwnedSemaphorePermit) {
-        let mut last = self.time_of_others().await;
-        // A single long round may be a pause of the whole process.
-        self.top_up(0);
-        loop {
-            let others = self.time_of_others().await;
-            if !self.top_up(others.min(last)) {
-                return;
+        let mut rounds = [0; 4];
+        let mut is_used = true;
+        while std::mem::take(&mut is_used) {
+            for index in 0..rounds.len() {
+                rounds[index] = self.time_of_others().await;
+                // The longest round may be a pause of the whole process, and tokio ends some yields at once.
+                let mut sorted = rounds;
+                sorted.sort_unstable();
+                let [.., second_longest, _] = sorted;
+                is_used |= self.top_up(second_longest);
             }
-            last = others;
         }
     }
 
