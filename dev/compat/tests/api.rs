@@ -17,6 +17,7 @@ mod fixtures {
     mod v0_2;
     mod v0_3;
     mod v0_4;
+    mod v0_5;
 }
 
 /// Compiles while a field has the type that is named.

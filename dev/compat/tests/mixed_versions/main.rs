@@ -120,8 +120,8 @@ macro_rules! service_tests {
             }
 
             #[test]
-            fn an_origin_slows_down_for_a_member_that_is_rolled_back_under_load() -> Outcome {
-                topics::check_quota(&Programs::of($release)?)
+            fn an_origin_keeps_the_quota_of_a_member_that_is_rolled_back_under_load() -> Outcome {
+                topics::check_quota(&Programs::of($release)?, $release)
             }
 
             #[test]

@@ -83,9 +83,9 @@ pub(crate) fn check_both_directions(programs: &Programs) -> Outcome {
     check_nothing_is_malformed(&released, "rumormill_")
 }
 
-/// An origin publishes more than a released node accepts, until a member is rolled back. It then keeps to the
+/// An origin publishes more than a node before 0.5 accepts, until a member is rolled back. It then keeps to the
 /// released quota, and its messages reach that member.
-pub(crate) fn check_quota(programs: &Programs) -> Outcome {
+pub(crate) fn check_quota(programs: &Programs, release: &str) -> Outcome {
     let folder = tempdir()?;
     let member =
         Node::create(programs, Current, &folder.path().join("member"), "tcp://127.0.0.1:0", None)?;
@@ -114,7 +114,9 @@ pub(crate) fn check_quota(programs: &Programs) -> Outcome {
             topic.publish("load").await?;
         }
         // The burst and a full queue pass at once.
-        assert!(begin.elapsed() > Duration::from_millis(1500), "{:?}", begin.elapsed());
+        if release < "0.5" {
+            assert!(begin.elapsed() > Duration::from_millis(1500), "{:?}", begin.elapsed());
+        }
         origin.topic("news")?.publish("last").await
     })?;
     events.wait_for(&json!({ "payload": { "text": "last", "base64": null } }))?;
