@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use rumormill_discovery::{self as discovery, AnySource, Candidate, Source};
 use rumormill_gossip::Signer;
 use rumormill_identity::{Purpose, SIGNATURE};
-use rumormill_protocol::{Call, Metadata, Never, Propagator, StreamCall};
+use rumormill_protocol::{
+    Call, Denial, Incoming, Interceptor, Metadata, Never, Propagator, StreamCall,
+};
 use rumormill_state::Merge;
 use rumormill_transport_api::{AnyTransport, Caps, Error, Factory, NodeId, submit};
 use rumormill_transport_conformance::{Fixture, suite};
@@ -49,6 +51,12 @@ impl Gate for Own {
 impl Merge for Own {
     fn merge(&mut self, _other: Self) -> bool {
         false
+    }
+}
+
+impl Interceptor for Own {
+    fn admit(&self, _request: &Incoming<'_>) -> Result<(), Denial> {
+        Ok(())
     }
 }
 
