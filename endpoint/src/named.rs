@@ -152,6 +152,11 @@ impl NamedSender {
         self.peer.outbox.is_saturated()
     }
 
+    /// The round trip without a queue, as of the last ack. That takes no lock.
+    pub fn base_round_trip(&self) -> Duration {
+        self.peer.outbox.base_round_trip()
+    }
+
     /// Whether the peer is known to run a version without named protocols.
     pub fn is_unsupported(&self) -> bool {
         self.lacks(Features::PROTOCOLS)

@@ -128,6 +128,14 @@ impl Link {
 }
 
 impl ReplyTo {
+    /// Returns the time of a call's way here and back, which its deadline at this node leaves out.
+    pub(crate) fn round_trip(&self) -> Duration {
+        match self {
+            Self::Local(_) => Duration::ZERO,
+            Self::Remote(sender, _) => sender.base_round_trip(),
+        }
+    }
+
     /// Sends a short reply without waiting. If the queue to the peer is full, the endpoint sends it later.
     pub(crate) fn send_now(self, reply: Bytes) {
         match self {

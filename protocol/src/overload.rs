@@ -2,8 +2,9 @@
 //!
 //! A burst, a pause and a slow database all leave a long queue that then shrinks, and its calls are served. In an
 //! overload the queue does not shrink, and each call would be served just too late. So a queue refuses calls only
-//! after it has failed to shrink while they were about to miss their deadlines. It then refuses those that have
-//! waited for a third of their timeout. At 70 % load, such a queue is gone about one timeout after the overload.
+//! after it has failed to shrink while they were about to miss their deadlines. It then refuses those that wait for
+//! over half of their timeout, which leaves the other half to the work, or to another member. A lower limit would
+//! recover sooner, but its own refusals would keep it in force for workers whose calls always wait that long.
 //!
 //! As in CoDel, a call is judged at its turn. A queue that stands still says nothing about the speed of its service.
 
@@ -40,8 +41,6 @@ pub(crate) struct Remaining {
 struct Episode {
     /// It is over when a call that has arrived after this has its turn: the queue was emptied without a late call.
     until: Instant,
-    /// The longest timeout of the late calls.
-    timeout: Duration,
     phase: Phase,
 }
 
@@ -64,13 +63,11 @@ impl Overload {
 
         // Work that takes longer than the whole timeout is that of other calls, such as long polls.
         let spare = timeout.checked_sub(head.remaining.work).unwrap_or(timeout);
-        let wait = waited + head.remaining.wait;
-        // Hasty callers do not shorten the queue for patient ones.
-        let is_kept_short =
-            self.is_refusing() && self.0.is_some_and(|episode| timeout <= episode.timeout * 2);
-        // The other half is for what this queue cannot see, such as the handler of a request that waits for the link.
-        let is_short = waited <= timeout / 3 && wait <= timeout / 2;
-        if wait <= spare * 4 / 5 && (is_short || !is_kept_short) {
+        let mut max_wait = spare * 4 / 5;
+        if self.is_refusing() {
+            max_wait = max_wait.min(timeout / 2);
+        }
+        if waited + head.remaining.wait <= max_wait {
             return true;
         }
         self.on_late(head, now);
@@ -108,8 +105,7 @@ impl Overload {
         };
         // What the link has yet to carry is part of the queue, too.
         let until = now + interval + head.remaining.wait.min(timeout / 2);
-        let timeout = self.0.map_or(timeout, |episode| episode.timeout.max(timeout));
-        self.0 = Some(Episode { until, timeout, phase });
+        self.0 = Some(Episode { until, phase });
     }
 }
 
@@ -147,7 +143,7 @@ mod tests {
                     last_wait = now - arrival;
                     break;
                 }
-                assert!(now - arrival > TIMEOUT / 3);
+                assert!(now - arrival > TIMEOUT / 2);
                 refused += 1;
             }
         }
@@ -163,14 +159,14 @@ mod tests {
     #[test]
     fn an_overload_keeps_the_queue_short() {
         for load in [2, 10] {
-            assert!(run(0, |_| load).1 <= TIMEOUT / 3);
+            assert!(run(0, |_| load).1 <= TIMEOUT / 2);
         }
     }
 
     #[test]
     fn an_overload_is_forgotten_with_its_queue() {
         let overload = |tick| if tick < 2000 { 10 } else { 0 };
-        let with_burst = |tick| if tick == 2500 { 890 } else { overload(tick) };
+        let with_burst = |tick| if tick == 2700 { 890 } else { overload(tick) };
         assert_eq!(run(0, with_burst).0, run(0, overload).0);
     }
 }

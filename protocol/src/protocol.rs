@@ -93,7 +93,7 @@ impl Protocol {
     /// wait, and each call counts for 256 bytes more than its length.
     ///
     /// Nodes take turns. When the queue is full, the node with most calls in it gets
-    /// [`Busy`](crate::ErrorKind::Busy). In a lasting overload, so does a call that has waited for a third of its time.
+    /// [`Busy`](crate::ErrorKind::Busy). In a lasting overload, so does a call that has waited for half of its time.
     pub fn queue(mut self, calls: usize) -> Self {
         self.queue = calls;
         self

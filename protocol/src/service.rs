@@ -124,7 +124,7 @@ impl Service {
             stats: ProtocolStats::default(),
         });
         let id = ServiceId(NEXT_SERVICE.fetch_add(1, Relaxed));
-        let turns = Turns::new(tasks.clone());
+        let turns = Turns::new(&tasks.runtime);
         let service =
             Arc::new(Self { id, name, handler, limits, tasks, propagation, turns, state });
         SERVICES.lock().insert(id, Arc::downgrade(&service));
@@ -197,7 +197,7 @@ impl Service {
         Head {
             arrival: job.arrival,
             deadline: job.deadline,
-            remaining: state.pace.remaining(backlog, running),
+            remaining: state.pace.remaining(job.reply_to.round_trip(), backlog, running),
             followers: state.queue.len(),
         }
     }
@@ -394,18 +394,14 @@ impl State {
         let unsent = self.unsent.entry(peer).or_default();
         unsent.count += 1;
         unsent.bytes += len + CALL_OVERHEAD;
-        // The link must not run empty while the next handlers run.
-        // More would delay new calls, and only a call that has not run can still be refused.
-        let time = (2 * self.pace.handling_time).max(MIN_UNSENT_TIME).as_secs_f64();
-        let meanwhile = backlog.map(|backlog| (backlog.bytes_per_second * time) as usize);
-        unsent.max_bytes = meanwhile.unwrap_or(UNMEASURED_UNSENT_BYTES).min(MAX_QUEUED_BYTES);
-        unsent.reserved = backlog.map_or(0, |_| self.pace.reply_len);
+        unsent.set_limit(&self.pace, backlog);
     }
 
     /// Notes that a reply waits no more. Returns whether it was the last one.
-    fn on_sent(&mut self, peer: NodeId, len: usize) -> bool {
+    fn on_sent(&mut self, peer: NodeId, len: usize, backlog: Option<Backlog>) -> bool {
         let unsent = self.unsent.get_mut(&peer).expect("invariant: the reply was added");
         unsent.bytes -= len + CALL_OVERHEAD;
+        unsent.set_limit(&self.pace, backlog);
         unsent.bytes == 0
     }
 
@@ -415,6 +411,17 @@ impl State {
         if unsent.count == 0 {
             self.unsent.remove(&peer);
         }
+    }
+}
+
+impl Unsent {
+    fn set_limit(&mut self, pace: &Pace, backlog: Option<Backlog>) {
+        // The link must not run empty while the next handlers run.
+        // More would delay new calls, and only a call that has not run can still be refused.
+        let time = (2 * pace.handling_time).max(MIN_UNSENT_TIME).as_secs_f64();
+        let meanwhile = backlog.map(|backlog| (backlog.bytes_per_second * time) as usize);
+        self.max_bytes = meanwhile.unwrap_or(UNMEASURED_UNSENT_BYTES).min(MAX_QUEUED_BYTES);
+        self.reserved = backlog.map_or(0, |_| pace.reply_len);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst},
+    atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
 };
 
 use rumormill_transport_api::sync::Mutex;
@@ -15,8 +15,6 @@ pub(crate) struct Tasks {
     /// The runtime of the node. That of a caller may end with its call.
     pub(crate) runtime: Handle,
     pub(crate) send_queues: Arc<SendQueues>,
-    /// The time for which the handlers of all protocols have held threads in long polls.
-    pub(crate) handler_micros: AtomicU64,
     is_closed: AtomicBool,
     /// Wakes the tasks in order. A `watch` would not, and a simulation would not repeat.
     on_close: Notify,
@@ -46,7 +44,6 @@ impl Tasks {
         Self {
             send_queues: SendQueues::new(runtime.clone()),
             runtime,
-            handler_micros: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
             on_close: Notify::new(),
             is_draining: AtomicBool::new(false),

@@ -104,7 +104,7 @@ impl SendWindow {
     /// Notes the bytes of an ack, once its frames are removed.
     pub(crate) fn on_acked(&mut self, bytes: usize, now: Instant) {
         self.last_busy = now;
-        self.controller.on_acked(bytes, self.unacked, now);
+        self.controller.on_acked(bytes, now);
     }
 
     /// Notes that a datagram is lost.

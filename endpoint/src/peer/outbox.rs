@@ -18,7 +18,10 @@ use rumormill_transport_api::{
     Batch, Message,
     sync::{Mutex, MutexGuard},
 };
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::Notify,
+    time::{Duration, Instant},
+};
 
 use self::{
     queue::{MAX_COPIED_MESSAGE, Queue},
@@ -53,6 +56,8 @@ pub(crate) struct Outbox {
     ahead: AtomicUsize,
     /// Whether the conn of bulk messages was saturated at its last ack.
     is_saturated: AtomicBool,
+    /// Its round trip at that time, in microseconds.
+    base_micros: AtomicU64,
 }
 
 /// The queues, by the indexes of [`queues_of`], and the conns that may carry them.
@@ -131,6 +136,7 @@ impl Outbox {
             is_closed: AtomicBool::new(false),
             ahead: AtomicUsize::new(MAX_AHEAD),
             is_saturated: AtomicBool::new(false),
+            base_micros: AtomicU64::new(0),
         }
     }
 
@@ -147,6 +153,12 @@ impl Outbox {
     pub(crate) fn follow(&self, window: Option<&SendWindow>) {
         self.ahead.store(window.map_or(MAX_AHEAD, SendWindow::size).min(MAX_AHEAD), Relaxed);
         self.is_saturated.store(window.is_some_and(SendWindow::has_queue), Relaxed);
+        self.base_micros
+            .store(window.map_or(0, |window| window.rtt().base().as_micros() as u64), Relaxed);
+    }
+
+    pub(crate) fn base_round_trip(&self) -> Duration {
+        Duration::from_micros(self.base_micros.load(Relaxed))
     }
 
     pub(crate) fn is_saturated(&self) -> bool {
@@ -708,7 +720,7 @@ mod tests {
     fn replies_are_dropped_once_the_last_of_them_has_expired() {
         let outbox = Outbox::new(QueueLimits { messages: 8, bytes: 1 << 20 });
         let start = Instant::now();
-        let at = |seconds| start + std::time::Duration::from_secs(seconds);
+        let at = |seconds| start + Duration::from_secs(seconds);
         let flow = Flow::named(b"replies");
         let push = |expires| outbox.push_borrowed(flow, Kind::Reply(1), &Bytes::new(), expires);
         let dropped = |seconds| outbox.drop_abandoned(flow, |_| false, at(seconds));

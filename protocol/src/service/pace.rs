@@ -53,14 +53,19 @@ impl Pace {
     }
 
     /// Returns the time of a call that starts now. Its reply follows the backlog, and those of `running` handlers.
-    pub(super) fn remaining(&self, backlog: Option<Backlog>, running: usize) -> Remaining {
+    pub(super) fn remaining(
+        &self,
+        round_trip: Duration,
+        backlog: Option<Backlog>,
+        running: usize,
+    ) -> Remaining {
         // After a stall, the average is far too long for a while.
         let handling = self.handling_time.min(self.last_handling_time);
         let reply = backlog
             .map(|backlog| {
                 backlog.remaining(running.saturating_mul(self.reply_len), self.reply_len)
             })
-            .unwrap_or_default();
+            .unwrap_or(Remaining { wait: Duration::ZERO, work: round_trip });
         // The link goes on while the handler runs.
         Remaining { wait: reply.wait.saturating_sub(handling), work: reply.work + handling }
     }

@@ -259,7 +259,8 @@ impl Service {
         let is_last = {
             let mut state = self.state.lock();
             state.stats.expired += u64::from(matches!(sent, Ok(Err(ErrorKind::Busy)) | Err(_)));
-            state.on_sent(to, len)
+            let backlog = self.backlog(&state, reply_to);
+            state.on_sent(to, len, backlog)
         };
         // The link may be as full as before. Without its limit, all queued calls would run at once.
         if is_last && let ReplyTo::Remote(sender, _) = reply_to {

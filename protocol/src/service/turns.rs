@@ -8,6 +8,7 @@
 //! handlers. So they get as much time in a round as the other tasks take, which about doubles the wait of a probe.
 
 use std::{
+    cell::Cell,
     sync::{
         Arc,
         atomic::{
@@ -15,20 +16,25 @@ use std::{
             Ordering::{Relaxed, SeqCst},
         },
     },
+    thread,
     time::Duration,
 };
 
 use tokio::{
+    runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore},
     task::yield_now,
     time::Instant,
 };
 
-use crate::tasks::Tasks;
+thread_local! {
+    /// The time for which the handlers of all nodes and protocols have held this thread. If they took each other for
+    /// other tasks, each would match the time of the others, and the rounds would grow without end.
+    static HANDLER_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
 
 /// The turns of one protocol's handlers on the threads of the runtime.
 pub(super) struct Turns {
-    tasks: Arc<Tasks>,
     threads: usize,
     /// A permit for each poll that may begin now.
     polls: Semaphore,
@@ -44,10 +50,9 @@ pub(super) struct Turns {
 struct Runnable<'a>(&'a AtomicUsize);
 
 impl Turns {
-    pub(super) fn new(tasks: Arc<Tasks>) -> Arc<Self> {
-        let threads = tasks.runtime.metrics().num_workers();
+    pub(super) fn new(runtime: &Handle) -> Arc<Self> {
+        let threads = runtime.metrics().num_workers();
         Arc::new(Self {
-            tasks,
             threads,
             polls: Semaphore::new(0),
             refillers: Arc::new(Semaphore::new(threads)),
@@ -76,9 +81,7 @@ impl Turns {
         let micros = time.min(MAX_COUNTED_POLL).as_micros() as u32;
         // A sample that another thread overwrites is not missed.
         self.poll_micros.store((self.poll_micros.load(Relaxed) * 15 + micros) / 16, Relaxed);
-        if micros > MAX_QUICK_MICROS {
-            self.tasks.handler_micros.fetch_add(time.as_micros() as u64, Relaxed);
-        }
+        HANDLER_TIME.set(HANDLER_TIME.get() + time);
     }
 
     /// Counts a handler that is about to [take](Self::take) its turn.
@@ -102,7 +105,7 @@ impl Turns {
         let mut refiller = self.refillers.clone().try_acquire_owned().ok();
         loop {
             if let Some(refiller) = refiller {
-                self.tasks.spawn(self.clone().refill(refiller));
+                tokio::spawn(self.clone().refill(refiller));
             }
             tokio::select! {
                 biased;
@@ -132,10 +135,14 @@ impl Turns {
     /// Yields for a round, and returns the microseconds of it in which no handler has held this thread.
     async fn time_of_others(&self) -> u64 {
         let start = Instant::now();
-        let before = self.tasks.handler_micros.load(Relaxed);
+        let thread = thread::current().id();
+        let before = HANDLER_TIME.get();
         yield_now().await;
-        let handlers = (self.tasks.handler_micros.load(Relaxed) - before) / self.threads as u64;
-        (start.elapsed().as_micros() as u64).saturating_sub(handlers)
+        // Another thread has taken this task, so that one had nothing to do.
+        if thread::current().id() != thread {
+            return 0;
+        }
+        start.elapsed().saturating_sub(HANDLER_TIME.get() - before).as_micros() as u64
     }
 
     /// Adds the permits of one thread: one, and those for so much time. Returns whether any were missing.

@@ -296,3 +296,33 @@ async fn long_calls_over_datagrams_pass_a_slow_link_that_loses_and_reorders() {
     callers.map(call).collect::<JoinSet<_>>().join_all().await;
     net.assert_no_member_was_dropped();
 }
+
+#[tokio::test(start_paused = true)]
+async fn overloaded_handlers_leave_time_for_a_long_path() {
+    let work = Work { time: 100 * MS, ..Work::default() };
+    let net = Net::start(2, Path::new(100_000, 600), |node| {
+        node.serve(protocol("work/1", work).concurrency(2))
+    })
+    .await;
+    let mut calls = JoinSet::new();
+    // The handlers serve 100 calls in the last five seconds.
+    for number in 0..1000 {
+        let call = net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", "").timeout(SECOND);
+        calls.spawn(async move { usize::from(call.await.is_ok() && number >= 500) });
+        pause(10 * MS).await;
+    }
+    assert!(calls.join_all().await.into_iter().sum::<usize>() >= 80);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_runs_few_handlers_whose_replies_cannot_leave() {
+    let get = || Protocol::bytes("get/1", (), async |(), _, _| Ok(vec![0; 16_000].into()));
+    let net = Net::start(2, Path::new(2000, 2), |node| node.serve(get())).await;
+    let call = |_| net.nodes[1].call_bytes(net.nodes[0].id(), "get/1", "").into_future();
+    // Until the link is known to be slow, all that the concurrency allows may start.
+    let mut calls: JoinSet<_> = (0..50).map(call).collect();
+    pause(10 * MS).await;
+    calls.extend((0..350).map(call));
+    let errors = calls.join_all().await.into_iter().filter_map(Result::err);
+    assert!(errors.filter(|error| error.may_have_run()).count() < 10);
+}

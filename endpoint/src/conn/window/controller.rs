@@ -34,6 +34,8 @@ struct LongQueue {
     /// When the first of them came or the window last shrank, and the bytes that were acked afterwards.
     since: Instant,
     acked: usize,
+    /// When the last of them came.
+    last: Instant,
     /// The most bytes in flight.
     max_flight: usize,
     /// About the shortest round trip, and since when it has not fallen.
@@ -87,14 +89,12 @@ impl Controller {
         self.window = grown.clamp(self.window, MAX_WINDOW);
     }
 
-    /// Notes the bytes of an ack, and those that are still in flight.
-    pub(super) fn on_acked(&mut self, bytes: usize, unacked: usize, now: Instant) {
+    /// Notes the bytes of an ack.
+    pub(super) fn on_acked(&mut self, bytes: usize, now: Instant) {
         // The bytes of the first late ack have arrived at some time during the silence before it.
         if let Some(queue) = self.queue.as_mut().filter(|queue| now > queue.since) {
             queue.acked += bytes;
         }
-        // The queue has run empty, and no window has held anything back. The next late ack has a cause of its own.
-        self.queue.take_if(|queue| unacked == 0 && queue.max_flight < self.window);
         if let Some((window, _)) = &mut self.loss_window {
             *window += PACKET.saturating_mul(bytes.min(*window)).div_ceil(*window);
         }
@@ -135,9 +135,24 @@ impl Controller {
         now: Instant,
     ) {
         let round_trip = sample.adjusted;
-        let new =
-            LongQueue { since: now, acked: 0, max_flight: 0, level: round_trip, level_since: now };
+        // This frame is late only for the silence since the last ack, so that was another pause. Behind a full
+        // window, a longer path looks the same, and has to be found out.
+        self.queue.take_if(|queue| {
+            let silence = now - queue.last;
+            silence > target(rtt)
+                && round_trip <= silence + target(rtt)
+                && queue.max_flight < self.window
+        });
+        let new = LongQueue {
+            since: now,
+            acked: 0,
+            last: now,
+            max_flight: 0,
+            level: round_trip,
+            level_since: now,
+        };
         let queue = self.queue.get_or_insert(new);
+        queue.last = now;
         queue.max_flight = queue.max_flight.max(flight.unacked);
         if queue.is_foreign(flight, round_trip, now) {
             debug!(?round_trip, "the window of this conn is not the cause of its delay");
@@ -220,7 +235,7 @@ mod tests {
             let flight = Flight { len: 10_000, unacked: 10_000 * (index as usize + 1) };
             let sample = RttSample { total, adjusted: total, is_exact: true };
             controller.on_sample(flight, sample, &mut rtt, start + total);
-            controller.on_acked(flight.len, 200_000 - flight.unacked, start + total);
+            controller.on_acked(flight.len, start + total);
         }
         controller.window()
     }
@@ -239,7 +254,7 @@ mod tests {
         controller.on_lost(start, start + MS);
         controller.on_lost(start, start + 2 * MS);
         assert_eq!(controller.window(), INITIAL_WINDOW / 2);
-        controller.on_acked(INITIAL_WINDOW / 2, 0, start + 3 * MS);
+        controller.on_acked(INITIAL_WINDOW / 2, start + 3 * MS);
         assert_eq!(controller.window(), INITIAL_WINDOW / 2 + PACKET);
     }
 }
