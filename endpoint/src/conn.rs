@@ -185,6 +185,13 @@ impl Conn<'_> {
             Ok(before) => {
                 let replaced = before.as_ref().map(|before| before.remote());
                 tracing::debug!(?role, is_dialled, scope = ?link.scope(), ?replaced, "in use");
+                // A pause of two seconds is enough to replace a stream, and the path is the same as before.
+                if let Some(before) =
+                    before.as_ref().filter(|before| before.scope() == link.scope())
+                {
+                    let size = before.lock().sent_frames.window().size();
+                    link.lock().sent_frames.inherit_window(size);
+                }
                 endpoint.connected(peer);
                 let relayed = peer.take_bypassed_relay().inspect(|relayed| {
                     tracing::debug!(relay = %relayed.remote(), "datagrams replace a relayed conn");

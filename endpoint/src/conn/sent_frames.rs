@@ -359,6 +359,10 @@ impl SentFrames {
         &self.window
     }
 
+    pub(crate) fn inherit_window(&mut self, size: usize) {
+        self.window.inherit(size);
+    }
+
     pub(crate) fn window(&self) -> &SendWindow {
         &self.window
     }

@@ -52,13 +52,20 @@ impl SendWindow {
         Self {
             delivery,
             rtt: RttEstimator::new(handshake_time),
-            controller: Controller::new(),
+            controller: Controller::new(INITIAL_WINDOW),
             unacked: 0,
             unasked: 0,
             last_busy: now,
             has_queue: false,
             max_uncut: INITIAL_WINDOW + MIN_UNCUT,
             recent_flight: (0, now),
+        }
+    }
+
+    /// Lets a new stream begin with the window of the one that it replaces.
+    pub(crate) fn inherit(&mut self, size: usize) {
+        if self.delivery == Delivery::Stream {
+            self.controller = Controller::new(size);
         }
     }
 

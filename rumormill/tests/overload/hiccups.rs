@@ -57,6 +57,9 @@ async fn a_burst_takes_one_round_trip_after_an_idle_time_after_pauses_and_beside
     tokio::join!(trickle, stutter(&net, 2, 700 * MS, 100 * MS));
     assert!(time().await < 120 * MS, "after pauses");
 
+    tokio::join!(stutter(&net, 1, 2 * SECOND, SECOND), burst(&caller, &server, 1, 500));
+    assert!(time().await < 120 * MS, "after a pause that replaces the stream");
+
     burst(&caller, &dead, 1, 30_000).await;
     net.cluster.power_off("n2").await;
     caller.call_bytes(dead.id(), "put/1", [0; 3000]).await.unwrap_err();

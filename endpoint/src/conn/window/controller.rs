@@ -44,8 +44,8 @@ struct LongQueue {
 }
 
 impl Controller {
-    pub(super) fn new() -> Self {
-        Self { window: INITIAL_WINDOW, loss_window: None, rate: 0.0, queue: None }
+    pub(super) fn new(window: usize) -> Self {
+        Self { window, loss_window: None, rate: 0.0, queue: None }
     }
 
     pub(super) fn window(&self) -> usize {
@@ -229,7 +229,7 @@ mod tests {
     fn window_after_late_acks(interval: Duration) -> usize {
         let start = Instant::now();
         let mut rtt = RttEstimator::new(10 * MS);
-        let mut controller = Controller { window: 1_000_000, ..Controller::new() };
+        let mut controller = Controller::new(1_000_000);
         for index in 0..20 {
             let total = 500 * MS + interval * index;
             let flight = Flight { len: 10_000, unacked: 10_000 * (index as usize + 1) };
@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn the_losses_of_one_flight_halve_the_window_once() {
         let start = Instant::now();
-        let mut controller = Controller::new();
+        let mut controller = Controller::new(INITIAL_WINDOW);
         controller.on_lost(start, start + MS);
         controller.on_lost(start, start + 2 * MS);
         assert_eq!(controller.window(), INITIAL_WINDOW / 2);
