@@ -20,6 +20,7 @@ mod loopback;
 mod no_listener;
 mod node;
 mod one_machine;
+mod ordinary_days;
 mod overload;
 mod pool;
 #[cfg(feature = "default")]
