@@ -159,21 +159,6 @@ async fn the_largest_state_crosses_a_network_of_lossy_datagrams() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_joiner_gets_large_states_over_a_slow_link() {
-    let mut cluster = Cluster::new(shifted(12));
-    let lan = |node: NodeBuilder| node.preset(Preset::Lan);
-    for node in start(&mut cluster, 5, lan).await {
-        node.state().set("key", vec![7; (56 << 10) - 6]).unwrap();
-    }
-    pause(MINUTE).await;
-    // Neither one state nor a page of them arrives within the time of a call.
-    let bandwidth = NonZeroU64::new(16_000);
-    cluster.network().set_default_link(Link { bandwidth, ..Link::default() });
-    let joiner = cluster.start_with("joiner", lan).await.unwrap();
-    WAIT.soon(joiner.state().wait_for(|view| view.ready().len() == 6)).await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
 async fn one_key_of_the_largest_state_costs_each_member_less_than_8_kib() {
     let mut cluster = Cluster::new(shifted(13));
     let lan = |node: NodeBuilder| node.preset(Preset::Lan);

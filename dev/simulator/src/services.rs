@@ -10,7 +10,8 @@
 //!
 //! A scenario that has only slow links, floods and joins is *loaded*. In it no member may be dropped, and the
 //! nodes have to recover while the links are still slow. It runs a second time on quick links, which shows
-//! the bytes and the time that its work needs.
+//! the bytes and the time that its work needs. A link below 1 Mbit/s counts as a fault instead: no data may be
+//! wrong, and the cluster has to recover once the link does.
 
 mod runner;
 

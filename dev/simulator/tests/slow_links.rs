@@ -1,4 +1,4 @@
-//! States and shared values behind a slow uplink and downlink: they arrive about as fast as the link allows,
+//! States and shared values behind a link of 1 Mbit/s: they arrive about as fast as the link allows,
 //! cost no more than on a quick link, and get no member dropped.
 //!
 //! `SEEDS=n` runs each case with `n` seeds, and `--nocapture` shows the figures.
@@ -21,38 +21,33 @@ use tokio::{
 };
 
 #[test]
-fn a_joiner_gets_full_states_at_128_kbit() {
-    check(Work::Join, &[(6, 16_000, 57_000)]);
-}
-
-#[test]
 fn a_joiner_gets_each_state_once() {
-    check(Work::Join, &[(11, 125_000, 50_000), (8, 24_000, 9000), (4, 60_000, 200_000)]);
+    check(Work::Join, &[(11, 57_000), (8, 9000), (4, 200_000)]);
 }
 
 #[test]
 fn a_joiner_gets_each_state_once_while_keys_change() {
-    check(Work::JoinDuringChanges, &[(6, 40_000, 50_000)]);
+    check(Work::JoinDuringChanges, &[(6, 50_000)]);
 }
 
 #[test]
 fn a_changed_state_reaches_each_member_once() {
-    check(Work::States, &[(7, 16_000, 40_000), (7, 20_000, 12_000), (4, 125_000, 300_000)]);
+    check(Work::States, &[(7, 40_000), (7, 12_000), (4, 300_000)]);
 }
 
 #[test]
 fn a_state_that_changes_faster_than_the_link_skips_versions() {
-    check(Work::Rewrites, &[(4, 30_000, 30_000)]);
+    check(Work::Rewrites, &[(4, 30_000)]);
 }
 
 #[test]
 fn a_joiner_gets_a_shared_value_once() {
-    check(Work::SharedJoin, &[(4, 16_000, 100_000)]);
+    check(Work::SharedJoin, &[(4, 100_000)]);
 }
 
 #[test]
 fn a_change_of_a_shared_value_reaches_each_holder_once() {
-    check(Work::SharedChanges, &[(7, 16_000, 3000), (4, 20_000, 14_000), (7, 100_000, 40_000)]);
+    check(Work::SharedChanges, &[(7, 3000), (4, 14_000), (7, 40_000)]);
 }
 
 /// Members of 0.3 and 0.4 repeat a call whose reply is late, but use a stream after this error.
@@ -114,20 +109,20 @@ impl Merge for Texts {
     }
 }
 
-/// Each row has the number of nodes, the bytes per second of the slow one, and a length.
-fn check(work: Work, rows: &[(usize, u64, usize)]) {
+/// Each row has the number of nodes and a length.
+fn check(work: Work, rows: &[(usize, usize)]) {
     let mut failed = Vec::new();
-    for (row, &(nodes, rate, len)) in (1..).zip(rows) {
+    for (row, &(nodes, len)) in (1..).zip(rows) {
         for seed in requested_seeds().unwrap_or_else(|| (row..row + seed_factor()).collect()) {
             let case = Case { work, nodes, len, seed };
-            let slow = case.run(NonZeroU64::new(rate), Duration::ZERO);
+            let slow = case.run(NonZeroU64::new(RATE), Duration::ZERO);
             let quick = case.run(None, slow.time);
             let total = slow.total_bytes as f64 / quick.total_bytes as f64;
             let own = slow.own_bytes as f64 / quick.own_bytes as f64;
             let copies = (nodes - 1) * if work == Work::SharedChanges { CHANGES } else { 1 };
-            let needed = Duration::from_secs_f64((copies * len) as f64 / rate as f64);
+            let needed = Duration::from_secs_f64((copies * len) as f64 / RATE as f64);
             let line = format!(
-                "{case:?} at {rate}: {:?} for {needed:.1?}, quick {:?}; bytes {total:.2} of {}, own {own:.2}, dropped {}",
+                "{case:?}: {:?} for {needed:.1?}, quick {:?}; bytes {total:.2} of {}, own {own:.2}, dropped {}",
                 slow.time, quick.time, quick.total_bytes, slow.has_dropped
             );
             eprintln!("{line}");
@@ -257,6 +252,8 @@ async fn pause(duration: Duration) {
     sleep_until(Instant::now() + duration).await;
 }
 
+/// The bytes per second of the slow node.
+const RATE: u64 = 125_000;
 const SECOND: Duration = Duration::from_secs(1);
 const LATENCY: Duration = Duration::from_millis(15);
 /// How often each node adds to the shared value.

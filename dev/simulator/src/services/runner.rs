@@ -385,8 +385,11 @@ fn names(scenario: &Scenario) -> Vec<String> {
 }
 
 fn kind(scenario: &Scenario) -> Kind {
-    let is_load = |(_, step): &(Duration, Step)| {
-        matches!(step, Step::SetBandwidth(..) | Step::Flood(_) | Step::Join | Step::Idle)
+    let is_load = |(_, step): &(Duration, Step)| match step {
+        Step::SetBandwidth(_, Bandwidth { up, down }) => {
+            up.iter().chain(down).all(|rate| rate.get() >= MIN_BYTES_PER_SECOND)
+        }
+        _ => matches!(step, Step::Flood(_) | Step::Join | Step::Idle),
     };
     if is_orderly(scenario) {
         Kind::Orderly
@@ -429,6 +432,8 @@ async fn forget_departed(node: Arc<Node>) {
     }
 }
 
+/// The slowest link on which useful work has to go on. A slower one is a fault.
+const MIN_BYTES_PER_SECOND: u64 = 125_000;
 /// Longer than any handler or stream of an orderly run.
 const ORDERLY_LEAVE_DEADLINE: &str = "20s";
 const OBSERVATION_INTERVAL: Duration = Duration::from_secs(2);

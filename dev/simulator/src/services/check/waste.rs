@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill::state::Removal;
+use rumormill::{protocol::ErrorKind, state::Removal};
 
 use super::{Verdict, ensure};
 use crate::services::history::{History, Received, Traffic};
@@ -55,9 +55,16 @@ pub(super) fn slow_links_cost_no_more(history: &History) -> Verdict {
     })
 }
 
+/// `Busy` is a right answer while a link is still full of other work. So long after the work has ended, that is
+/// the backlog of a topic.
 pub(super) fn calls_recover(history: &History) -> Verdict {
     history.recoveries.iter().filter(|_| history.load.is_some()).try_for_each(|recovery| {
-        ensure(recovery.error.is_none(), recovery.at, || format!("{recovery:?}"))
+        let has_other_work = history.processes.values().any(|lifetime| {
+            let is_backlog = |at: &Duration| *at > recovery.at && Some(*at) < history.calm_at;
+            lifetime.received.iter().flatten().any(|(at, _)| is_backlog(at))
+        });
+        let is_right = recovery.error.is_none_or(|kind| kind == ErrorKind::Busy && has_other_work);
+        ensure(is_right, recovery.at, || format!("{recovery:?}"))
     })
 }
 

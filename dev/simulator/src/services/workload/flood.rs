@@ -73,6 +73,7 @@ const HANDLER_MS: u64 = 500;
 /// The time between calls at which all handlers are just busy.
 pub(crate) const HANDLER_INTERVAL: Duration =
     Duration::from_millis(HANDLER_MS / CONCURRENCY as u64);
-/// So long after a flood, a short call has to succeed within the timeout.
-const RECOVERY_TIME: Duration = Duration::from_secs(5);
+/// So long after a flood, a short call has to succeed within the timeout. It is 2 s more than the timeout of
+/// the flood's calls, which may be queued until then.
+const RECOVERY_TIME: Duration = Duration::from_secs(12);
 const RECOVERED_TIMEOUT: Duration = Duration::from_secs(2);
