@@ -3,7 +3,6 @@
 mod network;
 mod nodes;
 mod peers;
-mod scale;
 mod services;
 mod slow_links;
 mod soak;

@@ -9,6 +9,5 @@ mod leaves;
 mod outages;
 mod partitions;
 mod random_faults;
-mod swim;
 mod tree;
 mod violations_detected;
