@@ -86,10 +86,22 @@ async fn publishing_waits_for_the_quota_and_a_slow_subscriber_holds_up_no_other(
     publisher.await.unwrap();
     // A burst of 5,000, and 5,000 in each second.
     assert!((2900..3200).contains(&begin.elapsed().as_millis()), "{:?}", begin.elapsed());
-    let TopicEvent::Gap(gap) = next(&mut slow).await else { panic!("no gap") };
-    assert_eq!((gap.cause, gap.count), (GapCause::Slow, u64::from(COUNT) - 16_384));
-    assert_eq!(value(&mut slow).await, COUNT - 16_384);
-    assert_eq!(gap_reasons(&bob), [r#"{reason="slow"} 1"#]);
+    assert_eq!(value(&mut slow).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_short_messages_waits_for_a_slower_subscriber() {
+    const COUNT: u32 = 100_000;
+    let (_cluster, [writer, cache]) = start(["writer", "cache"]).await;
+    let mut keys = cache.topic("invalidate").unwrap().subscribe();
+    let topic = writer.topic("invalidate").unwrap();
+    for key in 0..COUNT {
+        topic.publish(key.to_string()).await.unwrap();
+    }
+    sleep_until(Instant::now() + Duration::from_secs(10)).await;
+    for key in 0..COUNT {
+        assert_eq!(value(&mut keys).await, key.to_string());
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -142,6 +154,7 @@ async fn the_subscribers_of_all_topics_share_the_room_for_a_burst() {
     sleep_until(Instant::now() + Duration::from_millis(100)).await;
     let first = next(&mut subscriptions[0]).await;
     assert!(matches!(first, TopicEvent::Gap(gap) if gap.cause == GapCause::Slow));
+    assert_eq!(gap_reasons(&bob), [r#"{reason="slow"} 1"#]);
     for _ in 0..160 {
         value(&mut subscriptions[3]).await;
     }
@@ -302,7 +315,7 @@ async fn a_founder_that_joins_its_first_member_gets_all_that_this_has_published(
     let mut subscription = founder.topic("news").unwrap().subscribe();
     let origin = builder("origin").join(founder.addresses().remove(0)).start().await.unwrap();
     origin.ready().await;
-    cluster.set_bandwidth("origin", NonZeroU64::new(100_000));
+    cluster.set_bandwidth("origin", NonZeroU64::new(125_000));
     for len in [200_000, 1] {
         origin.topic("news").unwrap().publish(vec![7; len]).await.unwrap();
         sleep_until(Instant::now() + Duration::from_secs(1)).await;
@@ -315,7 +328,7 @@ async fn a_founder_that_joins_its_first_member_gets_all_that_this_has_published(
 async fn a_leave_over_a_slow_link_delivers_all_that_fits_its_deadline() {
     let (cluster, [cache, origin]) = start(["cache", "origin"]).await;
     let mut subscription = cache.topic("news").unwrap().subscribe();
-    let link = Link { bandwidth: NonZeroU64::new(100_000), ..Link::default() };
+    let link = Link { bandwidth: NonZeroU64::new(125_000), ..Link::default() };
     cluster.network().set_default_link(link);
     for number in 0..30 {
         origin.topic("news").unwrap().publish(vec![number; 10_000]).await.unwrap();

@@ -15,7 +15,7 @@ use crate::{Gap, Rumor};
 
 /// Receives the rumors of other members. Each receiver gets all that arrive after its creation.
 ///
-/// Up to 16,384 rumors or 16 MiB of them, whichever is less, are kept for slow receivers. A receiver
+/// Up to 16 MiB of rumors are kept for slow receivers. A receiver
 /// that is slower misses the oldest, and learns how many.
 ///
 /// With the feature `stream`, it is a `Stream` of them, which ends when [`recv`](Self::recv) returns
@@ -64,8 +64,7 @@ struct ReceiverState {
     waker: Option<Waker>,
 }
 
-/// Events that are queued, and their bytes, at most.
-const MAX_QUEUED: usize = 16_384;
+/// The memory of the queued events, at most. Beyond it, the oldest are dropped.
 const MAX_QUEUED_BYTES: usize = 16 << 20;
 
 impl RumorSender {
@@ -105,7 +104,7 @@ impl ChannelState {
         }
         self.bytes += cost(&event);
         self.queue.push_back(event);
-        while self.queue.len() > MAX_QUEUED || self.bytes > MAX_QUEUED_BYTES {
+        while self.bytes > MAX_QUEUED_BYTES {
             self.pop();
         }
     }
@@ -142,8 +141,8 @@ impl ChannelState {
 
 fn cost(event: &RumorEvent) -> usize {
     match event {
-        RumorEvent::Rumor(rumor) => rumor.whole().len(),
-        RumorEvent::Gap(_) | RumorEvent::Missed(_) => 0,
+        RumorEvent::Rumor(rumor) => size_of::<RumorEvent>() + rumor.whole().len(),
+        RumorEvent::Gap(_) | RumorEvent::Missed(_) => size_of::<RumorEvent>(),
     }
 }
 
@@ -241,12 +240,14 @@ mod tests {
         let channel = Arc::<RumorChannel>::default();
         let sender = RumorSender(Arc::clone(&channel));
         let mut slow = RumorReceiver::new(&channel);
-        (0..20_000).for_each(|number| sender.send(event(number, 0)));
-        assert_eq!(slow.recv().await, Some(RumorEvent::Missed(20_000 - MAX_QUEUED as u64)));
-        assert_eq!(slow.recv().await, Some(event(20_000 - MAX_QUEUED as u64, 0)));
+        let short = event(0, 0);
+        (0..20_000).for_each(|_| sender.send(short.clone()));
+        assert_eq!(slow.recv().await, Some(short));
         (0..100).for_each(|number| sender.send(event(number, 200_000)));
         assert!(channel.held().1 <= MAX_QUEUED_BYTES);
-        assert!(matches!(slow.recv().await, Some(RumorEvent::Missed(_))));
+        // 83 of the long ones fit.
+        assert_eq!(slow.recv().await, Some(RumorEvent::Missed(19_999 + 17)));
+        assert_eq!(slow.recv().await, Some(event(17, 200_000)));
         drop(slow);
         assert_eq!(channel.held(), (0, 0));
     }

@@ -55,8 +55,7 @@ pub(super) struct Messages {
 #[derive(Debug, Default)]
 struct State {
     items: VecDeque<(Arrival, Item)>,
-    /// The messages and gaps in those, and their memory.
-    count: u64,
+    /// The memory of those.
     bytes: usize,
     /// The messages and gaps that were dropped before the first item.
     missed: u64,
@@ -66,10 +65,9 @@ struct State {
     is_closed: bool,
 }
 
-/// The messages and bytes in a queue, at most, except for a [`Burst`]. Beyond them, the oldest are dropped.
-pub(super) const MAX_QUEUED: u64 = 16_384;
+/// The bytes in a queue, at most, except for a [`Burst`]. Beyond them, the oldest items are dropped.
 const MAX_QUEUED_BYTES: usize = 16 << 20;
-/// How long a subscriber has for more than that. One origin may fill the queue in a seventh of a second, and a
+/// How long a subscriber has for more than that. One origin may fill the queue in a third of a second, and a
 /// repair releases the messages of several seconds at once.
 const BURST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -77,7 +75,6 @@ impl SubscriberQueue {
     /// Adds the item with which the burst ends.
     pub(super) fn push(&self, item: Item, burst: Burst) {
         let mut state = self.0.lock();
-        state.count += item.count();
         state.bytes += item.cost();
         state.items.push_back((burst.end, item));
         state.trim(burst);
@@ -151,13 +148,6 @@ impl Messages {
         self.count -= 1;
         Some(payload)
     }
-
-    fn skip(&mut self, count: u64) {
-        let skipped = topic_entries(&self.entries).take(count as usize);
-        let len = skipped.map(|entry| entry.whole.len()).sum();
-        self.entries.advance(len);
-        self.count -= count;
-    }
 }
 
 impl Item {
@@ -179,30 +169,19 @@ impl Item {
 impl State {
     fn pop(&mut self) -> Option<Item> {
         let (_, item) = self.items.pop_front()?;
-        self.count -= item.count();
         self.bytes -= item.cost();
-        debug_assert_eq!(self.items.is_empty(), self.count == 0, "invariant: no item is empty");
+        debug_assert_eq!(self.items.is_empty(), self.bytes == 0, "invariant: each item has a cost");
         Some(item)
     }
 
     fn trim(&mut self, burst: Burst) {
-        while (self.count > MAX_QUEUED || self.bytes > MAX_QUEUED_BYTES)
-            && let Some((arrival, item)) = self.items.front_mut()
+        while self.bytes > MAX_QUEUED_BYTES
+            && let Some((arrival, item)) = self.items.front()
             && (self.is_slow || !burst.contains(*arrival))
         {
             self.is_slow = true;
-            let surplus = self.count.saturating_sub(MAX_QUEUED);
-            if let Item::Messages(messages) = item
-                && self.bytes <= MAX_QUEUED_BYTES
-                && surplus < messages.count
-            {
-                messages.skip(surplus);
-                self.count -= surplus;
-                self.missed += surplus;
-            } else {
-                self.missed += item.count();
-                self.pop();
-            }
+            self.missed += item.count();
+            self.pop();
         }
     }
 }
@@ -240,15 +219,15 @@ mod tests {
     #[test]
     fn a_burst_may_exceed_the_limit_for_a_short_time() {
         let (queue, mut burst) = empty_queue();
-        push(&queue, &mut burst, 200, 700);
+        push(&queue, &mut burst, 20, 1 << 20);
         burst.end.time = Time(BURST_TIMEOUT / 2);
         queue.trim(burst);
         assert_eq!(take(&queue).map(|messages| messages.count), Ok(100));
         burst.end.time = Time(BURST_TIMEOUT);
         queue.trim(burst);
-        assert_eq!(take(&queue).err(), Some(19_900 - MAX_QUEUED));
+        assert_eq!(take(&queue).err(), Some(100 * (19 - 15)));
         let mut rest = take(&queue).unwrap();
-        assert!(std::iter::from_fn(|| rest.take()).map(|payload| payload[0]).eq(16..100));
+        assert!(std::iter::from_fn(|| rest.take()).map(|payload| payload[0]).eq(0..100));
     }
 
     #[test]

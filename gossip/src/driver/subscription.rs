@@ -15,14 +15,17 @@ use rumormill_transport_api::NodeId;
 use crate::{
     broadcast::topics::gap_reason::GapReason,
     driver::{
-        subscriber_queue::{Item, MAX_QUEUED, Messages, SubscriberQueue},
+        subscriber_queue::{Item, Messages, SubscriberQueue},
         topic_hub::TopicHub,
     },
 };
 
+/// After so many messages without a wait, a subscriber yields to other tasks.
+const MAX_IN_A_ROW: u64 = 16_384;
+
 /// Receives the messages of a [`Topic`](crate::Topic).
 ///
-/// Up to 16,384 messages or 16 MiB of them are kept for it. A burst may exceed that for two seconds, by
+/// Up to 16 MiB of messages are kept for it. A burst may exceed that for two seconds, by
 /// up to 96 MiB for all subscribers of the node. A subscriber that is further behind misses the oldest and gets
 /// a gap; it holds up neither publishers nor other subscribers.
 ///
@@ -122,7 +125,7 @@ impl<T> Subscription<T> {
             }
             self.taken = None;
             let in_a_row = std::mem::take(&mut self.taken_in_a_row);
-            if in_a_row > MAX_QUEUED {
+            if in_a_row > MAX_IN_A_ROW {
                 // The driver may need this thread to answer probes.
                 context.waker().wake_by_ref();
                 return Poll::Pending;
