@@ -8,13 +8,14 @@ mod mixes;
 use std::{collections::BTreeSet, ops::Range, time::Duration};
 
 use rumormill::{
-    Node, NodeBuilder, NodeId, Owners, Placement, Preset, Protocol,
+    Node, NodeBuilder, NodeId, Owners, Placement, Preset, Protocol, Readiness,
     gossip::Event,
     identity::SecretKey,
     testing::{Cluster, Transports},
 };
 use tokio::{
     sync::broadcast::Receiver,
+    task::JoinSet,
     time::{Instant, sleep_until},
 };
 
@@ -274,8 +275,7 @@ async fn degraded_members_serve_only_if_no_other_can() {
     let hosts = Hosts::start(6, Transports::Both).await;
     let caller = hosts.node(5);
     let placement = Placement::new("keys").partitions(16).among("n0".parse().unwrap());
-    let strict = caller.owners(placement.clone());
-    let lenient = caller.owners(placement.fall_back_to_degraded());
+    let owners = caller.owners(placement);
     for _ in 0..2 {
         hosts.cluster.pause("n0");
         pass(5 * SECOND).await;
@@ -284,14 +284,50 @@ async fn degraded_members_serve_only_if_no_other_can() {
     }
     let degraded = hosts.node(0).id();
     assert_eq!(caller.gossip().degraded_members(), [degraded]);
-    assert_eq!(strict.current().owner("key"), None);
-    assert_eq!(lenient.current().owner("key"), Some(degraded));
+    assert_eq!(owners.current().owner("key"), Some(degraded));
     caller.service("n0".parse().unwrap()).call_bytes(ECHO, "x").await.unwrap();
 
     hosts.cluster.pause("n0");
     let service = caller.service("role=db".parse().unwrap());
     for _ in 0..20 {
         service.call_bytes(ECHO, "x").timeout(100 * MS).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_its_program_has_degraded_owns_keys_only_if_the_placement_says_so() {
+    let hosts = Hosts::start(2, Transports::Both).await;
+    let placement = Placement::new("keys").partitions(16).among("n0".parse().unwrap());
+    let strict = hosts.node(1).owners(placement.clone());
+    let lenient = hosts.node(1).owners(placement.fall_back_to_degraded());
+    hosts.node(0).state().set_readiness(Readiness::Degraded).unwrap();
+    pass(3 * SECOND).await;
+    assert_eq!(strict.current().owner("key"), None);
+    assert_eq!(lenient.current().owner("key"), Some(hosts.node(0).id()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_no_other_can_replace_serves_on_after_two_stalls() {
+    let hosts = Hosts::start(5, Transports::Stream).await;
+    let caller = hosts.node(4);
+    let placement = Placement::new("keys").partitions(16);
+    let only = caller.owners(placement.clone().among("n0".parse().unwrap()));
+    let just_enough = caller.owners(placement.min_members(5));
+    let service = caller.service("n0".parse().unwrap());
+    let mut calls = JoinSet::new();
+    for second in 0..45_u8 {
+        match second {
+            1 | 19 => hosts.cluster.pause("n0"),
+            4 | 22 => hosts.cluster.resume("n0"),
+            _ => (),
+        }
+        calls.spawn(only.call_bytes([second], ECHO, "x").into_future());
+        calls.spawn(just_enough.call_bytes([second], ECHO, "x").into_future());
+        calls.spawn(service.call_bytes(ECHO, "x").into_future());
+        pass(SECOND).await;
+    }
+    for outcome in calls.join_all().await {
+        outcome.unwrap();
     }
 }
 

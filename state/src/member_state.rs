@@ -26,7 +26,7 @@ pub const MAX_TAG_VALUE: usize = 255;
 #[derive(Clone, Default)]
 pub struct MemberState(Pages);
 
-/// Whether a member wants work. Only ready members own keys, and `/readyz` follows it.
+/// Whether a member wants work. The owners of keys and `/readyz` follow it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Readiness {
@@ -37,7 +37,7 @@ pub enum Readiness {
     Ready,
     /// It takes no new work, and hands over what it has before it leaves.
     Draining,
-    /// It loses most of its traffic or stalls often, and takes no work until that has ended. A ready node finds that out,
+    /// It loses most of its traffic or stalls often, and leaves its work to others meanwhile. A ready node finds that out,
     /// and recovers, by itself. If the program sets it, it lasts until the program sets another readiness.
     Degraded,
 }

@@ -88,7 +88,8 @@ impl Mirror {
             }
         }
         let mut state = self.0.state.lock();
-        state.view = View { members: Arc::new(members), departed: Arc::new(departed) };
+        state.view =
+            View { members: Arc::new(members), departed: Arc::new(departed), ..View::default() };
         state.changes += 1;
         drop(state);
         self.0.changed.notify();

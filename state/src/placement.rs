@@ -124,10 +124,11 @@ impl Placement {
         Self { min_members, ..self }
     }
 
-    /// Lets [degraded](crate::Readiness::Degraded) members be candidates while there are too few ready ones:
-    /// none, or fewer than [`min_members`](Self::min_members). By default, no member owns anything then.
+    /// Lets all [degraded](crate::Readiness::Degraded) members be candidates while there are too few ready ones:
+    /// none, or fewer than [`min_members`](Self::min_members). By default, that holds only for members that have
+    /// found themselves degraded, and not for those whose program has set that readiness.
     ///
-    /// Nodes of 0.4 and earlier lack this step, and see no owners in that case.
+    /// Nodes of 0.5 fall back only with this step, and earlier ones never. They see no owners in that case.
     pub fn fall_back_to_degraded(self) -> Self {
         Self { has_degraded_fallback: true, ..self }
     }
@@ -141,11 +142,14 @@ impl Placement {
     /// Returns the candidates, by id.
     pub(crate) fn candidates(&self, view: &View) -> Vec<Candidate> {
         let ready = self.candidates_among(view, Member::is_ready);
-        if ready.is_empty() && self.has_degraded_fallback {
-            self.candidates_among(view, |member| member.is_ready() || member.is_degraded())
-        } else {
-            ready
+        if !ready.is_empty() {
+            return ready;
         }
+        // A member stays degraded long after its trouble. That pays only if another one can take its keys.
+        self.candidates_among(view, |member| {
+            let may_fall_back = self.has_degraded_fallback || view.degraded.contains(&member.id());
+            member.is_ready() || (member.is_degraded() && may_fall_back)
+        })
     }
 
     /// Returns the candidates for the node `own`; none if it reaches fewer of them than the minimum.
@@ -161,7 +165,11 @@ impl Placement {
         if self.min_members > 1 && reached < self.min_members { Vec::new() } else { candidates }
     }
 
-    fn candidates_among(&self, view: &View, wants_work: fn(&Member) -> bool) -> Vec<Candidate> {
+    fn candidates_among(
+        &self,
+        view: &View,
+        wants_work: impl Fn(&Member) -> bool,
+    ) -> Vec<Candidate> {
         let mut groups = BTreeMap::new();
         let ready =
             view.iter().filter(|member| wants_work(member) && member.matches(&self.selector));

@@ -18,6 +18,8 @@ pub struct View {
     pub(crate) members: Arc<Vec<Member>>,
     /// The members that are listed as failed or left, by id.
     pub(crate) departed: Arc<Vec<Departed>>,
+    /// The members that have found themselves degraded, by id. Others have that readiness from their program.
+    pub(crate) degraded: Arc<[NodeId]>,
 }
 
 /// A live member with its state. Cheap to clone.
@@ -87,7 +89,7 @@ impl View {
     #[must_use]
     pub fn filter(&self, mut keep: impl FnMut(&Member) -> bool) -> Self {
         let members = self.iter().filter(|member| keep(member)).cloned().collect();
-        Self { members: Arc::new(members), departed: self.departed.clone() }
+        Self { members: Arc::new(members), ..self.clone() }
     }
 
     pub(crate) fn index(&self, node: NodeId) -> Option<usize> {

@@ -57,7 +57,7 @@ struct Rules {
     /// Hash names, and count each name once
     #[arg(long)]
     one_per_name: bool,
-    /// Let degraded members own keys while too few are ready
+    /// While too few are ready, also use members that their program has degraded
     #[arg(long)]
     fall_back_to_degraded: bool,
 }

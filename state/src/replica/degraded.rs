@@ -26,6 +26,8 @@ impl Replica {
     /// Takes the degraded members, by id.
     pub(crate) fn set_degraded(&mut self, now: Duration, members: &[NodeId]) {
         let old = mem::replace(&mut self.degraded.members, members.to_vec());
+        self.view.degraded = members.into();
+        self.has_view_changed |= old != members;
         let recovered = old.iter().filter(|node| members.binary_search(node).is_err());
         let new = members.iter().filter(|node| old.binary_search(node).is_err());
         for &node in recovered.chain(new) {

@@ -55,7 +55,11 @@ impl Replica {
                 None => self.new_member(info, &has_feature),
             }));
         }
-        self.view = View { members: Arc::new(members), departed: Arc::new(departed(others)) };
+        self.view = View {
+            members: Arc::new(members),
+            departed: Arc::new(departed(others)),
+            degraded: old.degraded,
+        };
         self.has_view_changed = true;
         for gone in old.departed.iter().filter(|gone| self.view.departed(gone.node) != Some(**gone))
         {
