@@ -321,10 +321,6 @@ impl Driver {
         let now = self.now();
         self.apply_membership(locked, now);
         let replica = &mut locked.replica;
-        replica.retain_pushes(|from, agreed_at| {
-            let begun_by = agreed_at + self.timeout;
-            now < begun_by || self.exchange.is_arriving(from, self.start + begun_by)
-        });
         let result = change(replica, now);
         if replica.take_view_change() {
             self.view_changes.fetch_add(1, SeqCst);

@@ -29,8 +29,8 @@ pub(crate) struct Exchange {
     max_len: usize,
     /// The streams that are served at a time. Further ones are refused.
     max_streams: usize,
-    /// The sender and the start of each stream whose request is being read, the oldest first.
-    arriving: Arc<Mutex<Vec<(NodeId, Instant)>>>,
+    /// When each stream began whose request is being read, the oldest first.
+    arriving: Arc<Mutex<Vec<Instant>>>,
 }
 
 /// The member that gets a request.
@@ -48,8 +48,8 @@ pub(crate) struct Callee<'a> {
 
 /// Lists a stream as arriving until it is dropped.
 struct Arrival<'a> {
-    arriving: &'a Mutex<Vec<(NodeId, Instant)>>,
-    entry: (NodeId, Instant),
+    arriving: &'a Mutex<Vec<Instant>>,
+    since: Instant,
 }
 
 impl Exchange {
@@ -96,12 +96,7 @@ impl Exchange {
     #[cfg(feature = "typed")]
     pub(crate) fn arriving(&self) -> (usize, Duration) {
         let arriving = self.arriving.lock();
-        (arriving.len(), arriving.first().map(|(_, since)| since.elapsed()).unwrap_or_default())
-    }
-
-    /// Whether a request of a member is arriving on a stream that has begun by then.
-    pub(crate) fn is_arriving(&self, from: NodeId, begun_by: Instant) -> bool {
-        self.arriving.lock().iter().any(|(sender, since)| *sender == from && *since <= begun_by)
+        (arriving.len(), arriving.first().map(Instant::elapsed).unwrap_or_default())
     }
 
     /// Sends a request, and returns its reply.
@@ -144,7 +139,7 @@ impl Exchange {
         stream: &mut Stream,
         handler: impl Fn(NodeId, Bytes) -> Option<Bytes>,
     ) -> io::Result<()> {
-        let arrival = Arrival::new(&self.arriving, stream.peer());
+        let arrival = Arrival::new(&self.arriving);
         let request = read(&mut *stream, self.max_len).await?;
         // Until a change is merged, repair must not take it for lost.
         let reply = handler(stream.peer(), request).ok_or(io::ErrorKind::InvalidData)?;
@@ -180,17 +175,17 @@ impl Callee<'_> {
 }
 
 impl<'a> Arrival<'a> {
-    fn new(arriving: &'a Mutex<Vec<(NodeId, Instant)>>, from: NodeId) -> Self {
-        let entry = (from, Instant::now());
-        arriving.lock().push(entry);
-        Self { arriving, entry }
+    fn new(arriving: &'a Mutex<Vec<Instant>>) -> Self {
+        let since = Instant::now();
+        arriving.lock().push(since);
+        Self { arriving, since }
     }
 }
 
 impl Drop for Arrival<'_> {
     fn drop(&mut self) {
         let mut arriving = self.arriving.lock();
-        if let Some(index) = arriving.iter().position(|entry| *entry == self.entry) {
+        if let Some(index) = arriving.iter().position(|since| *since == self.since) {
             arriving.remove(index);
         }
     }
@@ -222,12 +217,7 @@ async fn write(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {
 
 /// Returns how long the transfer of so many bytes may take.
 fn allowance(len: usize) -> Duration {
-    IDLE_TIMEOUT + slowest_time(len)
-}
-
-/// Returns the whole seconds that so many bytes take at the lowest rate that counts as progress.
-pub(crate) fn slowest_time(len: usize) -> Duration {
-    Duration::from_secs((len / MIN_BYTES_PER_SECOND) as u64)
+    IDLE_TIMEOUT + Duration::from_secs((len / MIN_BYTES_PER_SECOND) as u64)
 }
 
 /// The longest request or reply of a call. It travels as one frame, which shows no progress.

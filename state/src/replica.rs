@@ -192,7 +192,7 @@ impl Replica {
 
     /// Whether a member is known to have signed a state, and so replies to requests.
     pub(crate) fn has_signed(&self, node: NodeId) -> bool {
-        self.last_summary(node).is_some() || self.incoming.is_pushed(node)
+        self.last_summary(node).is_some()
     }
 
     pub(crate) fn local(&self) -> &MemberState {
@@ -275,12 +275,6 @@ impl Replica {
         if !mem::replace(&mut self.is_wanted, true) {
             self.has_unsigned |= self.store.get(self.own).is_none();
         }
-    }
-
-    /// Lets repair bring the states whose agreed push cannot arrive any more. `can_arrive` gets the sender
-    /// and the time of the agreement.
-    pub(crate) fn retain_pushes(&mut self, can_arrive: impl Fn(NodeId, Duration) -> bool) {
-        self.incoming.retain_pushes(can_arrive);
     }
 
     /// When [`wake`](Self::wake) has something to do.
@@ -376,7 +370,6 @@ impl Replica {
     /// Stores a version that is genuine and newer than the known one.
     fn keep(&mut self, now: Duration, head: Head, state: MemberState, delta: Option<Bytes>) {
         let node = head.node;
-        self.incoming.end_push(&head);
         let displaced = self.store.insert(head, state, delta, self.own);
         displaced.into_iter().chain([node]).for_each(|node| self.reconcile(now, node));
         self.repair.schedule.on_change(now);

@@ -1,4 +1,4 @@
-//! The states that are on their way to this node, so that it gets no second copy of them.
+//! The states that this node has requested, so that it gets no second copy of them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
 use super::{Call, Step};
-use crate::wire::{Head, Version, range_of};
+use crate::wire::{Head, range_of};
 
 #[derive(Debug, Default)]
 pub(super) struct Incoming {
@@ -19,43 +19,22 @@ pub(super) struct Incoming {
     fetched: Option<(BTreeSet<NodeId>, Duration)>,
     /// The members that were asked for their own state, and when.
     asked: BTreeMap<NodeId, Duration>,
-    /// The long pushes that this node has agreed to, by origin.
-    pushes: BTreeMap<NodeId, AgreedPush>,
     /// The deltas that have overtaken a requested state, with their senders, in the order of their arrival.
     deltas: Vec<(NodeId, Head, Bytes)>,
 }
 
-#[derive(Debug)]
-struct AgreedPush {
-    from: NodeId,
-    version: Version,
-    at: Duration,
-}
-
 impl Incoming {
-    /// Whether a reply or a push may bring the state of a member.
+    /// Whether a reply may bring the state of a member.
     pub(super) fn has(&self, node: NodeId) -> bool {
-        self.is_requested(node) || self.is_pushed(node)
-    }
-
-    pub(super) fn is_pushed(&self, node: NodeId) -> bool {
-        self.pushes.contains_key(&node)
-    }
-
-    pub(super) fn is_requested(&self, node: NodeId) -> bool {
         self.ranges.is_some_and(|(ranges, _)| is_in(ranges, node))
             || self.fetched.as_ref().is_some_and(|(nodes, _)| nodes.contains(&node))
-            || self.is_asked(node)
+            || self.asked.contains_key(&node)
     }
 
-    pub(super) fn is_asked(&self, node: NodeId) -> bool {
-        self.asked.contains_key(&node)
-    }
-
-    /// Returns a bit for each range in which a state is fetched, asked for or pushed.
+    /// Returns a bit for each range in which a state is fetched or asked for.
     pub(super) fn busy_ranges(&self) -> u64 {
         let fetched = self.fetched.iter().flat_map(|(nodes, _)| nodes);
-        let nodes = fetched.chain(self.asked.keys()).chain(self.pushes.keys());
+        let nodes = fetched.chain(self.asked.keys());
         nodes.fold(0, |ranges, node| ranges | 1 << range_of(*node))
     }
 
@@ -89,24 +68,6 @@ impl Incoming {
         }
     }
 
-    pub(super) fn start_push(&mut self, now: Duration, from: NodeId, head: &Head) {
-        if self.pushes.len() < MAX_PUSHES {
-            self.pushes.insert(head.node, AgreedPush { from, version: head.version, at: now });
-        }
-    }
-
-    /// Notes that a version has arrived.
-    pub(super) fn end_push(&mut self, head: &Head) {
-        if self.pushes.get(&head.node).is_some_and(|push| push.version <= head.version) {
-            self.pushes.remove(&head.node);
-        }
-    }
-
-    /// Keeps the pushes that can still arrive, by their sender and the time of the agreement.
-    pub(super) fn retain_pushes(&mut self, can_arrive: impl Fn(NodeId, Duration) -> bool) {
-        self.pushes.retain(|_, push| can_arrive(push.from, push.at));
-    }
-
     pub(super) fn keep_delta(&mut self, from: NodeId, head: Head, delta: &[u8]) {
         if self.deltas.len() < MAX_DELTAS {
             // Copied, or the delta would keep the whole frame in which it arrived.
@@ -117,7 +78,7 @@ impl Incoming {
     /// Returns the deltas for whose state no request is open any more.
     pub(super) fn take_deltas(&mut self) -> Vec<(NodeId, Head, Bytes)> {
         let all = std::mem::take(&mut self.deltas).into_iter();
-        let (waiting, due) = all.partition(|(_, head, _)| self.is_requested(head.node));
+        let (waiting, due) = all.partition(|(_, head, _)| self.has(head.node));
         self.deltas = waiting;
         due
     }
@@ -128,6 +89,5 @@ pub(super) fn is_in(ranges: u64, node: NodeId) -> bool {
     ranges >> range_of(node) & 1 == 1
 }
 
-/// The pushes and the deltas that are remembered. Beyond that, a state may arrive twice.
-const MAX_PUSHES: usize = 1024;
+/// The deltas that are remembered. Beyond that, a state may arrive twice.
 const MAX_DELTAS: usize = 1024;

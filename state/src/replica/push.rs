@@ -70,7 +70,7 @@ impl Replica {
             // Only genuine versions count, or any member could use up the quota of another.
             Ok(()) => self.store.get_mut(origin).into_iter().for_each(|entry| entry.quota = quota),
             Err(Refusal::Known) => (),
-            Err(Refusal::Behind) => return self.on_behind(now, from, head, &contents),
+            Err(Refusal::Behind) => return self.on_behind(from, head, &contents),
             Err(Refusal::Forged | Refusal::Unwanted) => return Message::Done,
         }
         if let Some(changes) = changes {
@@ -167,25 +167,12 @@ impl Replica {
     }
 
     /// Asks for the whole state in place of a delta, unless that is long and repair may be bringing it.
-    fn on_behind(
-        &mut self,
-        now: Duration,
-        from: NodeId,
-        head: Head,
-        contents: &Contents,
-    ) -> Message {
+    fn on_behind(&mut self, from: NodeId, head: Head, contents: &Contents) -> Message {
         let (Contents::Delta(delta) | Contents::Whole(delta)) = contents;
         if usize::from(head.len) <= MAX_DELTA || delta.len() > MAX_DELTA {
             return Message::Behind;
         }
-        let is_requested = self.incoming.is_requested(head.node);
-        // A member sends its first state even if that is declined.
-        let is_first = from == head.node && self.incoming.is_asked(from);
-        // A forged head would keep repair from fetching the state.
-        if (is_first || !is_requested) && head.is_genuine(&self.cluster) {
-            self.incoming.start_push(now, from, &head);
-        }
-        if is_requested {
+        if self.incoming.has(head.node) {
             self.incoming.keep_delta(from, head, delta);
             Message::Declined
         } else {

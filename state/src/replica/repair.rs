@@ -39,19 +39,13 @@ pub(super) struct Repair {
     /// A member that has shown newer versions of long states, and is the partner of the next round.
     partner: Option<NodeId>,
     next_asks: Option<Duration>,
-    /// How many members are asked at a time besides one. It grows while replies come quickly.
-    further_asks: usize,
     /// Whether the last reply with states was too long for a call, or has not arrived.
     expects_long: bool,
     has_fetched_first: bool,
 }
 
+#[cfg(test)]
 impl Repair {
-    fn widen_asks(&mut self) {
-        self.further_asks = (self.further_asks * 4 + 3).min(MAX_ASKS - 1);
-    }
-
-    #[cfg(test)]
     pub(super) fn suspend(&mut self) {
         self.is_round_open = true;
     }
@@ -182,13 +176,6 @@ impl Replica {
         let is_slow = self.incoming.end(call).is_some_and(|start| now > start + MIN_INTERVAL)
             && bytes > MAX_DELTA;
         self.repair.expects_long = count >= MIN_FULL_FETCH || bytes > MAX_SHORT;
-        if is_slow {
-            self.repair.further_asks = 0;
-        } else if bytes > MAX_DELTA || has_more {
-            self.repair.widen_asks();
-        } else {
-            self.repair.further_asks = MAX_ASKS - 1;
-        }
         let mut has_news = false;
         for (head, state) in states {
             let is_live = self.view.get(head.node).is_some();
@@ -225,11 +212,7 @@ impl Replica {
     /// Ends a step of repair that has brought no states.
     pub(super) fn on_no_states(&mut self, now: Duration, call: Call, has_reply: bool) {
         self.repair.expects_long |= self.incoming.end(call).is_some();
-        if has_reply {
-            self.repair.further_asks = MAX_ASKS - 1;
-        } else if call.step == Step::Ask {
-            self.repair.widen_asks();
-        } else {
+        if !has_reply && call.step != Step::Ask {
             self.repair.schedule.on_incomplete();
         }
         self.end_request(now, call, false);
@@ -255,7 +238,7 @@ impl Replica {
 
     pub(super) fn ask_members(&mut self, now: Duration) {
         let missing = self.missing.keys().copied().filter(|node| !self.incoming.has(*node));
-        for to in missing.sample(&mut self.rng, 1 + self.repair.further_asks) {
+        for to in missing.sample(&mut self.rng, MAX_ASKS) {
             self.incoming.start_ask(now, to);
             self.calls.push((Call { to, step: Step::Ask }, Message::Fetch(vec![to])));
         }

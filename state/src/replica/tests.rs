@@ -145,7 +145,6 @@ impl Network {
     }
 
     fn wake(&mut self, from: usize) {
-        self.expire_pushes(from);
         self.nodes[from].wake(self.now);
         for (call, message) in self.nodes[from].take_calls() {
             let is_older = self.older.iter().any(|at| *at == from || self.id(*at) == call.to);
@@ -160,10 +159,6 @@ impl Network {
             let (epoch, bytes) = (self.epochs[from], message.encode());
             self.schedule(HOP, Event::Request { from, epoch, call, bytes });
         }
-    }
-
-    fn expire_pushes(&mut self, at: usize) {
-        self.nodes[at].retain_pushes(|_, agreed_at| self.now < agreed_at + SECOND);
     }
 
     fn deliver(&mut self) {
@@ -192,7 +187,6 @@ impl Network {
 
     fn request(&mut self, at: usize, from: usize, request: Message) -> Message {
         let from = self.id(from);
-        self.expire_pushes(at);
         let reply = self.nodes[at].on_request(self.now, from, request).unwrap();
         self.check(at);
         reply

@@ -215,10 +215,7 @@ impl<T: Merge> Holder<T> {
     fn status(&self, digest: [u8; 32]) -> Status {
         let is_syncing = self.sync.lock().is_none();
         let summary = Some(self.summary()).filter(|summary| summary.digest() != digest);
-        let now = self.driver.now();
-        let awaits_pushes = self.offers(|offers| {
-            offers.wanted() > 0 || (summary.is_some() && offers.may_be_queued(now))
-        });
+        let awaits_pushes = self.offers(|offers| offers.wanted() > 0);
         Status {
             is_synced: self.is_synced(),
             is_busy: is_syncing || self.is_receiving() || awaits_pushes,

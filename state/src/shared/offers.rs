@@ -1,9 +1,8 @@
-//! The changes that were offered to a holder, or may be queued for it, and have not arrived yet. Pure.
+//! The long changes that were offered to a holder, and have not arrived yet. Pure.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use super::journal::{ChangeId, MAX_SOURCES};
-use crate::exchange::slowest_time;
 
 /// The changes that are on their way, so that repair need not bring them. Its times count from any fixed
 /// moment.
@@ -12,8 +11,6 @@ pub(super) struct Offers {
     open: BTreeMap<ChangeId, Offer>,
     /// For each source, the number of the first change that is missing, and since when that is known.
     gaps: BTreeMap<u64, (u64, Duration)>,
-    /// By when a push that is queued behind the latest one arrives.
-    next_push: Duration,
 }
 
 struct Offer {
@@ -35,23 +32,13 @@ impl Offers {
         is_wanted
     }
 
-    /// Notes that a push of `len` bytes has arrived.
-    pub(super) fn on_push(&mut self, now: Duration, len: usize, timeout: Duration) {
-        self.next_push = self.next_push.max(now + slowest_time(len).min(timeout));
-    }
-
-    /// Whether pushes arrive at a rate that can fill a slow link.
-    pub(super) fn may_be_queued(&self, now: Duration) -> bool {
-        now < self.next_push
-    }
-
-    /// Whether a push may still bring the first missing change of a source. While other changes arrive, it
-    /// is probably queued behind them at another holder, so it gets `timeout` to arrive or be offered.
+    /// Whether a push may still bring the first missing change of a source. While long changes arrive, it
+    /// is probably queued behind them at another holder, so it gets `timeout` to be offered.
     pub(super) fn is_on_its_way(&mut self, now: Duration, id: ChangeId, timeout: Duration) -> bool {
         if self.open.contains_key(&id) {
             return true;
         }
-        if self.wanted() == 0 && !self.may_be_queued(now) {
+        if self.wanted() == 0 {
             return false;
         }
         if self.gaps.len() > MAX_SOURCES {
@@ -117,17 +104,6 @@ mod tests {
         assert!(offers.is_on_its_way(START, id(1), TIMEOUT));
         let later = [1, 2, 3].map(|number| offers.is_on_its_way(TIMEOUT, id(number), TIMEOUT));
         assert_eq!(later, [false, true, true]);
-    }
-
-    #[test]
-    fn a_change_may_be_queued_only_behind_pushes_that_can_fill_a_link() {
-        let mut offers = Offers::default();
-        offers.on_push(START, 100, TIMEOUT);
-        assert!(!offers.is_on_its_way(START, id(1), TIMEOUT));
-        offers.on_push(START, 10_000, TIMEOUT);
-        assert!(offers.is_on_its_way(START, id(1), TIMEOUT));
-        offers.on_push(TIMEOUT, 10_000, TIMEOUT);
-        assert!(!offers.is_on_its_way(TIMEOUT, id(1), TIMEOUT));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use super::{Failure, Holder, MAX_DEFERRAL, OFFER_TIMEOUTS};
+use super::{Failure, Holder, MAX_DEFERRAL};
 use crate::{
     exchange::MAX_SHORT,
     ring::{Forwarded, Hop},
@@ -80,8 +80,6 @@ impl<T: Merge> Holder<T> {
     /// Merges a change, and passes it on. A failure is reported only if the change is for no further
     /// holder, since the sender would serve those once more.
     pub(super) fn on_push(&self, bound: NodeId, change: Change) -> Result<Message, Failure> {
-        let timeout = self.driver.timeout * OFFER_TIMEOUTS;
-        self.offers.lock().on_push(self.driver.now(), change.bytes.len(), timeout);
         let merged = self.merge_changes(std::slice::from_ref(&change));
         if merged.is_err() && self.holders().hops(bound).is_empty() {
             return Err(Failure::Refused);
