@@ -240,10 +240,9 @@ impl PendingAcks {
         self.repeat_all(now);
     }
 
-    /// Notes a frame behind which the peer has more. Returns the time since the frame before it.
-    pub(crate) fn on_backlog(&mut self, now: Instant) -> Duration {
+    /// Notes a frame behind which the peer has more.
+    pub(crate) fn on_backlog(&mut self, now: Instant) {
         self.last_backlog = Some(now);
-        now - self.last_received
     }
 
     /// Notes a frame behind which the peer's acks may be queued.

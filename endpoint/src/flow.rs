@@ -8,10 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{sync::Notify, time::Instant};
 
-use crate::{
-    conn::window::MIN_BYTES_PER_SECOND,
-    frame::piece::{MAX_SHORT_MESSAGE, Piece},
-};
+use crate::frame::piece::Piece;
 
 /// Messages to a peer that keep their order, and take turns with those of other flows. It is not on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +48,7 @@ pub struct FlowStatus {
 pub enum Arriving {
     /// Short messages, each of which shows progress.
     Messages,
-    /// The pieces of a message that is long, or takes long on its link.
+    /// The pieces of a long message.
     Pieces,
 }
 
@@ -59,17 +56,11 @@ pub enum Arriving {
 #[derive(Debug, Default)]
 pub(crate) struct GossipFlows {
     taken: Notify,
-    /// Until when further frames of a peer's backlog are expected, for each kind of [`Arriving`].
-    backlog_until: Mutex<[Option<Instant>; 2]>,
-    /// The message of each peer of which some pieces have arrived. Stalled ones are removed when one is added.
-    incomplete: Mutex<BTreeMap<NodeId, Incomplete>>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Incomplete {
-    /// From when on it counts as a long message.
-    long_from: Instant,
-    stalled_at: Instant,
+    /// Until when further frames of a peer's backlog are expected.
+    backlog_until: Mutex<Option<Instant>>,
+    /// The peers of whose message a part has arrived, and until when the next part is expected. Stalled ones are
+    /// removed when one is added.
+    incomplete: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl Flow {
@@ -105,39 +96,33 @@ impl GossipFlows {
     /// Returns what is under way to this node; `None` if no peer shows a backlog.
     pub(crate) fn arriving(&self) -> Option<Arriving> {
         let now = Instant::now();
-        let is_long = |message: &Incomplete| (message.long_from..message.stalled_at).contains(&now);
-        if self.incomplete.lock().values().any(is_long) {
+        if self.incomplete.lock().values().any(|until| now < *until) {
             return Some(Arriving::Pieces);
         }
-        let until = *self.backlog_until.lock();
-        [Arriving::Pieces, Arriving::Messages]
-            .into_iter()
-            .find(|kind| until[*kind as usize] > Some(now))
+        (*self.backlog_until.lock() > Some(now)).then_some(Arriving::Messages)
     }
 
-    /// Notes a frame that others follow, and the pause before it. The next one may take as long.
-    pub(crate) fn on_backlog(&self, kind: Arriving, len: usize, pause: Duration) {
-        let transfer_time = pause.min(Duration::from_secs_f64(len as f64 / MIN_BYTES_PER_SECOND));
-        let until = &mut self.backlog_until.lock()[kind as usize];
-        *until = (*until).max(Some(Instant::now() + transfer_time + PROGRESS_TIMEOUT));
+    /// Notes a frame that others follow.
+    pub(crate) fn on_backlog(&self) {
+        *self.backlog_until.lock() = Some(Instant::now() + BACKLOG_TIMEOUT);
     }
 
     /// Notes a piece. Unless it is the last one, the rest is under way, however many conns share the link.
     pub(crate) fn on_piece(&self, from: NodeId, piece: &Piece) {
-        let incomplete = &mut *self.incomplete.lock();
-        let earlier = incomplete.remove(&from).filter(|_| piece.offset > 0);
         if piece.offset + piece.bytes.len() == piece.total {
-            return;
+            self.incomplete.lock().remove(&from);
+        } else {
+            self.on_part(from, Duration::ZERO);
         }
+    }
+
+    /// Notes a part of a message, whose next part is not reported before `pause` has passed.
+    pub(crate) fn on_part(&self, from: NodeId, pause: Duration) {
         let now = Instant::now();
-        let long_from = match earlier {
-            Some(earlier) => earlier.long_from,
-            None => {
-                incomplete.retain(|_, message| now < message.stalled_at);
-                if piece.total > MAX_SHORT_MESSAGE { now } else { now + PROGRESS_TIMEOUT }
-            }
-        };
-        incomplete.insert(from, Incomplete { long_from, stalled_at: now + PIECE_TIMEOUT });
+        let mut incomplete = self.incomplete.lock();
+        if incomplete.insert(from, now + pause + PROGRESS_TIMEOUT).is_none() {
+            incomplete.retain(|_, until| now < *until);
+        }
     }
 }
 
@@ -145,5 +130,6 @@ impl GossipFlows {
 pub(crate) const SIGNALS: Flow = Flow::named(b"");
 /// How much later than its length explains a frame or its ack may come, on a conn that makes progress.
 pub(crate) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the next piece of a message may take: as long as a stream may be silent by default.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a backlog counts after its last frame. Frames on a full link follow each other sooner. Repair waits
+/// for a backlog, so a longer time would let each burst on a quick link hold it up.
+const BACKLOG_TIMEOUT: Duration = Duration::from_millis(200);

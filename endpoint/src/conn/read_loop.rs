@@ -20,7 +20,6 @@ use crate::{
         link::ABORTED,
         state::ConnState,
     },
-    flow::Arriving,
     frame::{Frame, Lane, opened_frame::OpenedFrame},
     handshake::message::{HandshakeMessage, StatelessReset},
     peer::conns::ConnRole,
@@ -153,7 +152,7 @@ impl ConnContext {
         }
         self.link.lock().pending_acks.on_progress(Instant::now());
         if self.link.lanes().has(Lane::Heavy) {
-            self.shared.gossip_flows.on_backlog(Arriving::Pieces, usize::MAX, PROGRESS_INTERVAL);
+            self.shared.gossip_flows.on_part(self.peer.node, PROGRESS_INTERVAL);
         }
         self.link.wake();
     }
@@ -276,9 +275,9 @@ impl ConnContext {
         let now = Instant::now();
         self.note_arrival(&mut state, now);
         if has_backlog {
-            let pause = state.pending_acks.on_backlog(now);
+            state.pending_acks.on_backlog(now);
             if lane == Lane::Heavy {
-                self.shared.gossip_flows.on_backlog(Arriving::Messages, len, pause);
+                self.shared.gossip_flows.on_backlog();
             }
         }
         if state.pending_acks.on_received(lane, counter, len, urgency, now) {

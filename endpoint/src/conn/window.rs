@@ -266,7 +266,7 @@ const MAX_FRAME_TIME: Duration = Duration::from_millis(15);
 const MIN_FRAME: usize = 1 << 10;
 
 /// The speed that is assumed until a higher one is measured: 128 kbit/s.
-pub(crate) const MIN_BYTES_PER_SECOND: f64 = (16 << 10) as f64;
+const MIN_BYTES_PER_SECOND: f64 = (16 << 10) as f64;
 /// By default, a receiver closes a conn as idle if a frame takes longer.
 const MAX_TRANSFER_TIME: Duration = Duration::from_secs(90);
 
