@@ -438,7 +438,8 @@ async fn a_long_list_arrives_over_a_slow_link() {
         node.state().update(tags).unwrap();
     }
     pause(5 * SECOND).await;
-    let link = Link { latency: SECOND / 10, bandwidth: NonZeroU64::new(125_000), ..Link::default() };
+    let link =
+        Link { latency: SECOND / 10, bandwidth: NonZeroU64::new(125_000), ..Link::default() };
     cluster.network().set_link("a", "client", link);
     let builder = cluster.builder("client", Admission::Open).unwrap();
     let client = builder.join("mem://a:1").start_client().await.unwrap();

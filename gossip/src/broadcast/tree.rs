@@ -76,7 +76,7 @@ pub(crate) struct Tree {
     pending: [Pending; 2],
 }
 
-/// The claims that wait, oldest first.
+/// The claims that wait, in the order in which they are due.
 #[derive(Debug, Default)]
 pub(crate) struct Claims {
     waiting: BTreeMap<ClaimKey, Claim>,
@@ -172,7 +172,7 @@ impl Claims {
         let key = (claim.peer, claim.sequence, claim.origin, claim.epoch);
         let has_room = self.due.len() < MAX_CLAIMS;
         if has_room && self.waiting.insert(key, claim).is_none() {
-            self.due.push_back((due, key));
+            self.due.insert(self.due.partition_point(|(other, _)| *other <= due), (due, key));
         }
         has_room
     }

@@ -7,7 +7,6 @@ mod uplink;
 mod zones;
 
 mod batch_repair;
-mod pending_batches;
 mod rumor_repair;
 
 mod topic_ends;
@@ -146,7 +145,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             TreeMessage::Ack { token } => self.tree.forwards.ack(from, token, now),
             TreeMessage::Request(ranges) => self.serve_batches(now, from, &ranges),
             TreeMessage::Batches(batches) => self.handle_batches(now, from, &batches),
-            TreeMessage::Pending(ranges) => self.handle_pending(now, from, &ranges),
+            TreeMessage::Pending(_) => (),
             TreeMessage::Digest(entries) => {
                 if self.compare_topic_digest(now, from, &entries) {
                     self.reply_topic_digest(now, from, &entries, rng);

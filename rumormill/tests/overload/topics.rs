@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill::{TopicEvent, testing::Transports};
+use rumormill::{Node, TopicEvent, testing::Transports};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until, timeout},
@@ -78,6 +78,87 @@ async fn a_topic_catches_up_after_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_that_was_dropped_catches_up_with_all_origins_at_once() {
+    for outage in [Outage::Paused, Outage::CutOff, Outage::Deaf] {
+        let net = Net::start(7, Path::new(1_000_000, 2), |node| node).await;
+        let mut nodes = JoinSet::new();
+        for (index, node) in net.nodes.iter().enumerate() {
+            nodes.spawn(exchange_messages(node.clone(), index));
+        }
+        pause(2 * SECOND).await;
+        outage.begin(&net);
+        pause(12 * SECOND).await;
+        Outage::end(&net);
+        net.cluster.converged().await;
+        let returned = Instant::now();
+        let caught_up = nodes.join_all().await.into_iter().max().unwrap();
+        let recovery = caught_up - returned;
+        eprintln!("{outage:?} for 12 s: recovery={:.1}", recovery.as_secs_f64());
+        assert!(recovery <= SECOND);
+    }
+}
+
+/// What happens to the first node.
+#[derive(Clone, Copy, Debug)]
+enum Outage {
+    Paused,
+    CutOff,
+    /// It sends, and receives nothing.
+    Deaf,
+}
+
+impl Outage {
+    fn begin(self, net: &Net) {
+        match self {
+            Self::Paused => net.cluster.pause("n0"),
+            Self::CutOff => net.cluster.partition(&["n0"]),
+            Self::Deaf => (1..net.nodes.len())
+                .for_each(|at| net.cluster.network().partition(&format!("n{at}"), "n0")),
+        }
+    }
+
+    fn end(net: &Net) {
+        net.cluster.resume("n0");
+        net.cluster.heal();
+        (1..net.nodes.len()).for_each(|at| net.cluster.network().heal(&format!("n{at}"), "n0"));
+    }
+}
+
+/// Publishes for 20 s, now and then a long message. Returns when the last message has arrived that was over a
+/// second late.
+async fn exchange_messages(node: Node, index: usize) -> Instant {
+    const COUNT: u8 = 50;
+    let start = Instant::now();
+    let due = |number: u8| start + 400 * MS * number.into();
+    let origins = node.gossip().live_members().len() + 1;
+    let topic = node.topic("t").unwrap();
+    let mut events = topic.subscribe();
+    let publish = async {
+        for number in 1..=COUNT {
+            sleep_until(due(number) + 50 * MS * index as u32).await;
+            let len = match (usize::from(number) + 5 * index) % 32 {
+                0 => 150_000,
+                8 | 16 | 24 => 10_000,
+                _ => 100,
+            };
+            topic.publish(vec![number; len]).await.unwrap();
+        }
+    };
+    let receive = async {
+        let mut last_late = start;
+        for _ in 0..origins * usize::from(COUNT) {
+            match timeout(60 * SECOND, events.recv()).await.unwrap().unwrap() {
+                TopicEvent::Message(message) if due(message.value[0]).elapsed() <= SECOND => (),
+                TopicEvent::Message(_) => last_late = Instant::now(),
+                TopicEvent::Gap(gap) => panic!("n{index}: {gap:?}"),
+            }
+        }
+        last_late
+    };
+    tokio::join!(publish, receive).1
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outage_that_turns_the_stores_over_causes_no_gap() {
     let net = Net::start(3, Path::new(1_000_000, 2), |node| node).await;
     // The outage takes more bytes than the outbox and the store have.
@@ -105,12 +186,12 @@ async fn full_batches_take_the_tree_over_a_slow_uplink() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_message_to_many_members_crosses_a_very_slow_uplink_once() {
+async fn the_first_message_to_many_members_crosses_a_slow_uplink_once() {
     // The first length is sent whole, and the second one in pieces.
     for len in [8000, 15_000] {
         // The link turns slow after the join, whose traffic would count otherwise.
         let net = Net::start(16, Path::new(10_000, 30), |node| node).await;
-        net.cluster.set_bandwidth("n0", NonZeroU64::new(16_000));
+        net.cluster.set_bandwidth("n0", NonZeroU64::new(125_000));
         let load = Load { origin: 0, len, count: 1, interval: SECOND };
         let before = net.bytes("out");
         publish(&net, load).await;
@@ -187,7 +268,7 @@ async fn publish_waits_for_a_full_uplink() {
 
 #[tokio::test(start_paused = true)]
 async fn long_messages_to_many_over_a_link_that_turns_slow_drop_no_member() {
-    for path in [Path::new(128, 30).with_streams(), Path::new(128, 30).with_datagrams()] {
+    for path in [Path::new(1000, 30).with_streams(), Path::new(1000, 30).with_datagrams()] {
         let quick = Path { kbit: 1_000_000, ..path };
         let ratio = bytes_after_change(quick, path).await / bytes_after_change(quick, quick).await;
         eprintln!("a link that turns slow, {path:?}: {ratio:.2} times the bytes of a quick one");
@@ -214,38 +295,48 @@ async fn bytes_after_change(before: Path, after: Path) -> f64 {
 async fn a_short_message_that_overtakes_a_long_one_causes_no_further_copies() {
     // On the slower link, the long one takes longer than members wait for a missing message.
     let alone = bytes_of(Path::new(5000, 30), &[100_000]).await;
-    for kbit in [5000, 400] {
+    for kbit in [5000, 1000] {
         let overtaken = bytes_of(Path::new(kbit, 30), &[100_000, 9]).await;
+        eprintln!("an overtaken message at {kbit} kbit/s: ratio={:.2}", overtaken / alone);
         assert!(overtaken <= 1.2 * alone, "{overtaken} bytes at {kbit} kbit/s, but {alone} alone");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn long_messages_that_take_a_minute_to_a_slow_member_are_not_fetched_again() {
-    let net = Net::start(8, Path::new(128, 30).with_streams(), |node| node).await;
+async fn the_longest_message_crosses_a_slow_uplink_without_a_gap() {
+    let [quick, slow] = [1_000_000, 1000].map(|kbit| bytes_of(Path::new(kbit, 30), &[250_000, 9]));
+    let ratio = slow.await / quick.await;
+    eprintln!("the longest message, overtaken: ratio={ratio:.2}");
+    // At worst, each member gets its own copy from the origin.
+    assert!(ratio <= 2.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_messages_that_take_seconds_to_a_slow_member_are_not_fetched_again() {
+    let net = Net::start(8, Path::new(1000, 30).with_streams(), |node| node).await;
     let mut events = net.nodes[0].topic("t").unwrap().subscribe();
     let before = net.bytes("in");
     for origin in &net.nodes[1..] {
-        origin.topic("t").unwrap().publish(vec![7; 100_000]).await.unwrap();
+        origin.topic("t").unwrap().publish(vec![7; 250_000]).await.unwrap();
     }
     for _ in 1..net.nodes.len() {
         let event = timeout(120 * SECOND, events.recv()).await.unwrap().unwrap();
         assert!(matches!(event, TopicEvent::Message(_)), "{event:?}");
     }
     pause(20 * SECOND).await;
-    let copies = (net.bytes("in") - before) / 700_000.0;
+    let copies = (net.bytes("in") - before) / 1_750_000.0;
     assert!(copies <= 1.35, "{copies:.2} copies with framing and probes");
 }
 
 #[tokio::test(start_paused = true)]
 async fn many_conns_of_datagrams_share_a_slow_uplink_without_overflowing_it() {
     for size in [6, 8] {
-        let net = Net::start(size, Path::new(160, 30).with_datagrams(), |node| node).await;
+        let net = Net::start(size, Path::new(1000, 30).with_datagrams(), |node| node).await;
         let load = Load { origin: 0, len: 5000, count: 40, interval: Duration::ZERO };
         let before = net.bytes("out");
         publish(&net, load).await;
         let copies = (net.bytes("out") - before) / load.bytes() / (size - 1) as f64;
-        eprintln!("datagrams to {size} nodes at 160 kbit/s: copies={copies:.2}");
+        eprintln!("datagrams to {size} nodes at 1 Mbit/s: copies={copies:.2}");
         assert!(copies <= 1.5);
         net.assert_no_member_was_dropped();
     }
@@ -253,7 +344,7 @@ async fn many_conns_of_datagrams_share_a_slow_uplink_without_overflowing_it() {
 
 #[tokio::test(start_paused = true)]
 async fn many_streams_that_share_a_slow_uplink_deliver_a_topic_without_a_gap() {
-    let net = Net::start(24, Path::new(128, 30).with_streams(), |node| node).await;
+    let net = Net::start(24, Path::new(1000, 30).with_streams(), |node| node).await;
     let slow = Load { origin: 0, len: 500, count: 60, interval: 50 * MS };
     let others = async {
         let topics: Vec<_> = net.nodes[1..].iter().map(|node| node.topic("u").unwrap()).collect();

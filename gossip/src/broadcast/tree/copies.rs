@@ -47,8 +47,6 @@ struct Sent {
     /// For each [`Reason`], the oldest first.
     copies: [VecDeque<SentCopy>; 2],
     last_forward: Option<Time>,
-    /// When copies were last found to be late.
-    late_at: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -56,7 +54,6 @@ struct SentCopy {
     id: BatchId,
     sent: Time,
     message: Weak<Bytes>,
-    is_long: bool,
 }
 
 /// The owner of the bytes of a message.
@@ -90,7 +87,6 @@ impl Copies {
             id,
             sent: now,
             message: Arc::downgrade(&message),
-            is_long: message.len() >= MIN_LONG_FORWARD,
         }));
         Bytes::from_owner(Watched(message))
     }
@@ -125,31 +121,6 @@ impl Copies {
             .chain(self.of(to, Reason::Repair))
             .map(|copy| copy.id)
             .collect()
-    }
-
-    /// Returns the first long batches that have been under way for half of `interval`, by member. A member is
-    /// returned once in that interval.
-    pub(crate) fn take_late(
-        &mut self,
-        interval: Duration,
-        now: Time,
-    ) -> Vec<(NodeId, Vec<BatchId>)> {
-        let is_late = |copy: &&SentCopy| {
-            copy.is_long && copy.is_under_way() && now.since(copy.sent) >= interval / 2
-        };
-        let mut late = Vec::new();
-        for (member, sent) in &mut self.members {
-            if sent.late_at.is_some_and(|at| now.since(at) < interval) {
-                continue;
-            }
-            let first = sent.copies.iter().flat_map(|it| it.iter().filter(is_late).take(MAX_LATE));
-            let ids: Vec<_> = first.map(|copy| copy.id).collect();
-            if !ids.is_empty() {
-                sent.late_at = Some(now);
-                late.push((*member, ids));
-            }
-        }
-        late
     }
 
     /// Returns when the forward of a batch was queued, if it is under way.
@@ -215,7 +186,5 @@ impl AsRef<[u8]> for Watched {
 
 /// How long before the last forward another one may lie, for its queue to say something of the uplink.
 const MAX_RECEIVER_AGE: Duration = Duration::from_secs(1);
-/// The late copies of one reason that are returned for a member. Later ones wait behind them.
-const MAX_LATE: usize = 8;
 /// The length from which the forwards of one batch can fill an uplink, while the conns to other members are idle.
 pub(super) const MIN_LONG_FORWARD: usize = 16 << 10;

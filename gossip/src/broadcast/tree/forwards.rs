@@ -24,7 +24,7 @@ pub(crate) struct Forwards {
     silent: BTreeSet<NodeId>,
     /// The smoothed time until an ack.
     round_trip: Duration,
-    min_timeout: Duration,
+    pub(crate) min_timeout: Duration,
     max_timeout: Duration,
     /// Until when members without a range are asked for acks, too.
     lossy_until: Time,

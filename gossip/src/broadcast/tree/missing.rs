@@ -8,18 +8,13 @@ use std::{collections::BTreeMap, time::Duration};
 use rumormill_transport_api::NodeId;
 
 use super::{Claim, MAX_CLAIMS};
-use crate::{
-    signed::batch::{BatchId, Sequence},
-    time::Time,
-};
+use crate::{signed::batch::Sequence, time::Time};
 
 /// What is known of the messages that have not arrived.
 #[derive(Debug, Default)]
 pub(crate) struct Missing {
     /// The first missing message of each sequence that has one.
     first: BTreeMap<(Sequence, NodeId, u64), FirstMissing>,
-    /// When a member has last reported that it is sending each of these batches to this node.
-    pending: BTreeMap<BatchId, Time>,
 }
 
 /// The message for which all later ones of an origin wait.
@@ -57,39 +52,9 @@ impl Missing {
         first
     }
 
-    /// Notes that a member has a batch under way. If the table is full, another batch gives way, and may then be
-    /// requested.
-    pub(crate) fn note_pending(&mut self, id: BatchId, now: Time) {
-        if self.pending.len() >= MAX_CLAIMS {
-            self.pending.pop_first();
-        }
-        self.pending.insert(id, now);
-    }
-
-    /// Returns since when later messages wait for a batch; `None` unless it is the first missing one.
-    pub(crate) fn first_since(&self, id: BatchId) -> Option<Time> {
-        let first = self.first.get(&(id.sequence, id.origin, id.epoch))?;
-        (first.number == id.first).then_some(first.since)
-    }
-
-    /// Returns the first number from this one on whose batch was reported as under way within `max_age`.
-    pub(crate) fn next_pending(
-        &self,
-        claim: Claim,
-        number: u64,
-        max_age: Duration,
-        now: Time,
-    ) -> Option<u64> {
-        let Claim { sequence, origin, epoch, .. } = claim;
-        let id = |first| BatchId { sequence, origin, epoch, first };
-        let mut reports = self.pending.range(id(number)..=id(u64::MAX));
-        reports.find(|(_, at)| now.since(**at) < max_age).map(|(id, _)| id.first)
-    }
-
-    /// Forgets the messages that no member keeps any more, and the reports that no longer count.
-    pub(crate) fn expire(&mut self, now: Time, kept: Duration, max_report_age: Duration) {
+    /// Forgets the messages that no member keeps any more.
+    pub(crate) fn expire(&mut self, now: Time, kept: Duration) {
         self.first.retain(|_, first| now.since(first.since) < kept);
-        self.pending.retain(|_, at| now.since(*at) < max_report_age);
     }
 }
 

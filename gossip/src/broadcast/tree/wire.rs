@@ -32,8 +32,7 @@ pub(crate) enum TreeMessage<B> {
     Request(Vec<WantedRange>),
     /// Carries requested batches.
     Batches(Vec<B>),
-    /// States that the long batches with these first numbers are under way: to the receiver, or to its forwarder if
-    /// the last number is 0.
+    /// Members of 0.5 report with it that long batches are under way. It is accepted and ignored.
     Pending(Vec<WantedRange>),
     /// States which topic messages the sender has, and asks for a reply if the receiver has others.
     Digest(Vec<DigestEntry>),

@@ -14,6 +14,8 @@ use crate::{
         tree::{
             Claim,
             copies::Reason,
+            forwards::Forward,
+            ring::Range,
             wire::{TreeMessage, WantedRange},
         },
         wire::{DigestEntry, ListItem},
@@ -25,10 +27,7 @@ use crate::{
     },
     swim::{
         EXPIRE_EVERY, Swim,
-        broadcast::{
-            DIGEST_COST, LOOKUP_COST, forwarder::MAX_RETRANSMITTED, pending_batches::Receiver,
-            topic_ends::inquired,
-        },
+        broadcast::{DIGEST_COST, LOOKUP_COST, forwarder::MAX_RETRANSMITTED, topic_ends::inquired},
         output::Via,
         timers::next_tick,
     },
@@ -59,11 +58,6 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.config.rumors.repair_interval.unwrap_or(EXPIRE_EVERY)
     }
 
-    /// A sender repeats its report of a pending batch, so that of a dropped copy soon expires.
-    fn max_report_age(&self) -> Duration {
-        3 * self.config.rumors.pull_timeout
-    }
-
     pub(super) fn on_batch_repair_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         while let Some(claim) = self.tree.claims.take_due(now) {
             self.request_batches(claim, now);
@@ -73,9 +67,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         self.tree.repair_at = next_tick(self.tree.repair_at, self.batch_repair_interval(), now);
         self.tree.store.expire(now, self.config.rumors.kept);
-        self.tree.missing.expire(now, self.config.rumors.kept, self.max_report_age());
+        self.tree.missing.expire(now, self.config.rumors.kept);
         self.tree.copies.expire(now);
-        self.report_late_copies(now);
         self.tree.topics.expire_catch_ups(now);
         if self.config.rumors.repair_interval.is_some() {
             self.send_digests(now, rng);
@@ -182,33 +175,26 @@ impl<S: Signer + ?Sized> Swim<S> {
             Arriving::Messages if number < received => pull_timeout,
             Arriving::Messages | Arriving::Pieces => max_late,
         });
-        let first_under_way =
-            self.tree.missing.next_pending(claim, number, self.max_report_age(), now);
 
         let timeout = self.tree.forwards.timeout();
         // A node that forwards nothing has measured no acks, so that timeout may be shorter than a round trip.
         let reply_timeout = timeout.max(2 * self.round_trip_to(claim.peer));
         let first = self.tree.missing.note(claim, number, now);
         let since = first.since;
-        // A member may report a batch and withhold it, so others are asked while they still keep it.
-        let first_under_way = first_under_way.filter(|_| now.since(since) < 2 * max_late);
-        let is_under_way = first_under_way == Some(number);
-        let is_due = !is_under_way && first.try_request(late_for, reply_timeout, now);
+        let is_due = first.try_request(late_for, reply_timeout, now);
         let is_for_origin = is_due && is_running && first.try_origin(pull_timeout, now);
-        if arriving == Some(Arriving::Pieces) {
-            self.put_off_gap(BatchId { sequence, origin, epoch, first: number }, since, now);
+        // The missing batch may be the one that is arriving. A gap gains nothing while members keep it, and what is
+        // requested after a long wait needs time, too.
+        if is_topics && arriving == Some(Arriving::Pieces) && now.since(since) < 3 * max_late {
+            self.tree.topics.note_progress(origin, epoch, now);
         }
         if !is_due {
-            self.tree.claims.insert(claim, now + timeout);
+            self.tree.claims.insert(claim, now + self.tree.forwards.min_timeout);
             return None;
         }
         if arriving.is_some() && number < received {
             ranges.retain(|(from, _)| *from < received);
             ranges.truncate(WantedRange::MAX_COUNT);
-        }
-        if let Some(end) = first_under_way {
-            ranges.retain(|(from, _)| *from < end);
-            ranges.iter_mut().for_each(|(_, to)| *to = (*to).min(end - 1));
         }
         let is_for_origin = is_for_origin || self.needs_reserve(claim, ranges[0]);
         let peer = if is_for_origin { origin } else { claim.peer };
@@ -249,12 +235,9 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// ones share a message.
     pub(super) fn serve_batches(&mut self, now: Time, peer: NodeId, ranges: &[WantedRange]) {
         let under_way = self.tree.copies.under_way(peer);
-        let mut pending = Vec::new();
-        let requested =
-            |range: &WantedRange| self.requested(now, peer, *range, &under_way, &mut pending);
+        let requested = |range: &WantedRange| self.requested(now, peer, *range, &under_way);
         let found: Vec<Batch> = ranges.iter().flat_map(requested).collect();
-        self.report_pending(peer, &pending);
-        let max_page = self.max_batch_for(&[peer]);
+        let max_page = self.config.rumors.max_batch();
         let mut page = Vec::new();
         let mut len: usize = 0;
         for batch in found {
@@ -282,7 +265,6 @@ impl<S: Signer + ?Sized> Swim<S> {
         peer: NodeId,
         range: WantedRange,
         under_way: &BTreeSet<BatchId>,
-        pending: &mut Vec<WantedRange>,
     ) -> Vec<Batch> {
         let WantedRange { sequence, by, epoch, from, to } = range;
         let mut found = Vec::new();
@@ -295,15 +277,9 @@ impl<S: Signer + ?Sized> Swim<S> {
             let mut next = self.tree.store.covering(first, to).next().cloned();
             while let Some(batch) = next {
                 let after = BatchId { first: batch.last + 1, ..first };
-                let receiver = if under_way.contains(&batch.id) {
-                    Some(Receiver::Member)
-                } else {
-                    self.is_pending_for(&batch, peer, now).then_some(Receiver::Forwarder)
-                };
-                let may_go_on = if let Some(receiver) = receiver {
-                    if batch.whole.len() > MAX_RETRANSMITTED {
-                        pending.push(receiver.range(batch.id));
-                    }
+                let is_under_way =
+                    under_way.contains(&batch.id) || self.awaits_forwarder(&batch, peer, now);
+                let may_go_on = if is_under_way {
                     self.may_serve_batches(peer, LOOKUP_COST, now)
                 } else {
                     self.give_out(batch, peer, now, &mut found)
@@ -323,6 +299,21 @@ impl<S: Signer + ?Sized> Swim<S> {
             }
         }
         found
+    }
+
+    /// Whether a member that requests a batch has to wait for the copy that is under way to its forwarder.
+    ///
+    /// Short batches go to all members directly, and so overtake a long one in the tree. All that wait for it
+    /// then request it, and their copies would share the uplink with the forwards. They see no progress meanwhile,
+    /// so the wait ends with their second request to the origin, before they give the batch up.
+    fn awaits_forwarder(&self, batch: &Batch, member: NodeId, now: Time) -> bool {
+        let is_recent = |queued_at| now.since(queued_at) < 3 * self.config.rumors.pull_timeout;
+        let covers = |&Forward { to, scope, reach, .. }: &Forward| {
+            let rest = Range { after: self.tree.ring.distance(to), reach };
+            self.tree.within(scope, rest).contains(&member)
+                && self.tree.copies.forwarded_at(to, batch.id).is_some_and(is_recent)
+        };
+        batch.whole.len() > MAX_RETRANSMITTED && self.tree.forwards.awaited(batch.id).any(covers)
     }
 
     /// Adds a batch to a reply, unless it is forged or the peer has reached its limit. Returns whether it

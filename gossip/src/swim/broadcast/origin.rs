@@ -40,11 +40,10 @@ impl<S: Signer + ?Sized> Swim<S> {
             return Err(BroadcastError::Over);
         }
         self.handle_pause(now);
-        let max_bytes = self.max_batch_for(self.tree.copies.own_receivers());
         for entry in entries {
             let id = self.tree.topics.next_number();
             self.tree.counters.topic_published += 1;
-            self.enqueue(Sequence::Topics, entry, id, max_bytes, now);
+            self.enqueue(Sequence::Topics, entry, id, now);
         }
         self.sign_if_due(Sequence::Topics, now);
         Ok(())
@@ -72,13 +71,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let (epoch, number) = self.rumors.reserve_number(payload.len(), lowered, now)?;
         if self.is_tree_enough() {
             let entry = Entry { topic: Bytes::new(), payload };
-            self.enqueue(
-                Sequence::Rumors,
-                entry,
-                (epoch, number),
-                self.config.rumors.max_batch(),
-                now,
-            );
+            self.enqueue(Sequence::Rumors, entry, (epoch, number), now);
             self.sign_if_due(Sequence::Rumors, now);
         } else {
             self.sign_pending(Sequence::Rumors, now);
@@ -136,15 +129,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    fn enqueue(
-        &mut self,
-        sequence: Sequence,
-        entry: Entry,
-        id: (u64, u64),
-        max_bytes: usize,
-        now: Time,
-    ) {
-        if !self.tree.pending(sequence).has_room(&entry, max_bytes) {
+    fn enqueue(&mut self, sequence: Sequence, entry: Entry, id: (u64, u64), now: Time) {
+        if !self.tree.pending(sequence).has_room(&entry, self.config.rumors.max_batch()) {
             self.sign_pending(sequence, now);
         }
         let is_first = self.tree.pending(sequence).due().is_none();

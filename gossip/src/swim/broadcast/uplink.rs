@@ -59,20 +59,6 @@ impl<S: Signer + ?Sized> Swim<S> {
             && self.progress_to(to).is_none_or(|status| status.has_datagrams)
     }
 
-    /// Returns up to how many bytes messages share a batch for these members. A datagram that is longer than
-    /// the queue of a slow link never arrives.
-    pub(super) fn max_batch_for(&self, members: &[NodeId]) -> usize {
-        let max = self.config.rumors.max_batch();
-        let mut longest = None;
-        for status in members.iter().filter_map(|to| self.progress_to(*to)) {
-            if !status.has_datagrams || status.max_piece >= max {
-                return max;
-            }
-            longest = longest.max(Some(status.max_piece));
-        }
-        longest.unwrap_or(max)
-    }
-
     /// Returns how long forwards are queued for the quickest member.
     pub(super) fn uplink_delay(&self, now: Time) -> Duration {
         let mut least = None;
