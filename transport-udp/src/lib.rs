@@ -28,7 +28,7 @@
 //!   on all interfaces replies from the address that the peer's first message was sent to, which is
 //!   also the connection's `Info::local`, if an interface has this address. Otherwise, for example after
 //!   a broadcast, the system chooses the address. A dial to such a listener's address goes to the
-//!   loopback.
+//!   loopback. A peer that sends to several addresses of the machine has a connection for each.
 //! - **Dropping a listener** while its connections live leaves them its socket, so its address stays in
 //!   use until the last of them is dropped. Datagrams of new peers are rejected.
 //!

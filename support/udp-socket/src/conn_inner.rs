@@ -13,7 +13,7 @@ use rumormill_transport_api::Result;
 use crate::{
     Settings,
     conn_table::Id,
-    demux::ConnEntry,
+    demux::{ConnEntry, ConnKey},
     inbox::Inbox,
     path::{self, Path},
     socket::Socket,
@@ -26,6 +26,7 @@ pub(crate) struct ConnInner {
     pub(crate) remote: SocketAddr,
     /// The source address of messages, unless the system chooses it.
     pub(crate) local_ip: Option<IpAddr>,
+    key: ConnKey,
     id: Id,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) path: Path,
@@ -44,7 +45,7 @@ impl ConnInner {
         path: Path,
         limits: Settings,
     ) -> Result<Self> {
-        let entry = socket.demux().dial(to, limits)?;
+        let entry = socket.demux().dial(to, path.local.ip(), limits)?;
         Ok(Self::new(socket, entry, path, limits))
     }
 
@@ -61,14 +62,14 @@ impl ConnInner {
                 |ip: &IpAddr| local.ip().is_unspecified() && path::is_local_unicast(*ip);
             entry.local_ip = entry.local_ip.filter(is_usable);
             local.set_ip(entry.local_ip.unwrap_or_else(|| local.ip()));
-            let path = Path::find(local, entry.remote).unwrap_or_else(|_| Path::unknown(local));
+            let path = Path::find(local, entry.key.0).unwrap_or_else(|_| Path::unknown(local));
             Self::new(socket.clone(), entry, path, limits)
         })
     }
 
     fn new(socket: Arc<Socket>, entry: ConnEntry, path: Path, limits: Settings) -> Self {
-        let ConnEntry { remote, id, inbox, local_ip } = entry;
-        Self { socket, remote, local_ip, id, inbox, path, limits }
+        let ConnEntry { key, id, inbox, local_ip } = entry;
+        Self { socket, remote: key.0, local_ip, key, id, inbox, path, limits }
     }
 
     /// Sends a datagram that may be lost, without waiting.
@@ -89,7 +90,7 @@ impl DatagramSender {
 
 impl Drop for ConnInner {
     fn drop(&mut self) {
-        self.socket.demux().remove_conn(self.remote, self.id);
+        self.socket.demux().remove_conn(self.key, self.id);
     }
 }
 

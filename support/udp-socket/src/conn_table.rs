@@ -3,20 +3,20 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    net::SocketAddr,
+    hash::Hash,
 };
 
-/// The conns of one socket, at most one for each remote address.
+/// The conns of one socket, at most one for each key.
 ///
 /// It holds at most `peers` conns, and at most `backlog` of them that have not been accepted. Every
 /// operation takes time logarithmic in their number, except for the two that remove many. The
 /// hashes of the map have a random key, so that an attacker cannot choose addresses that collide.
-pub(crate) struct ConnTable<T> {
-    rows: HashMap<SocketAddr, Row<T>>,
+pub(crate) struct ConnTable<K, T> {
+    rows: HashMap<K, Row<T>>,
     /// Conns that were not dialled, ordered by when their peer was last heard from.
-    by_last_heard: BTreeMap<Tick, SocketAddr>,
+    by_last_heard: BTreeMap<Tick, K>,
     /// Conns that have not been accepted, in the order of their arrival.
-    waiting: BTreeMap<Tick, SocketAddr>,
+    waiting: BTreeMap<Tick, K>,
     now: Tick,
     peers: usize,
     backlog: usize,
@@ -49,7 +49,7 @@ pub(crate) enum DialError {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Full;
 
-impl<T> ConnTable<T> {
+impl<K: Copy + Eq + Hash, T> ConnTable<K, T> {
     pub(crate) fn new(peers: usize, backlog: usize) -> Self {
         Self {
             rows: HashMap::new(),
@@ -61,10 +61,16 @@ impl<T> ConnTable<T> {
         }
     }
 
+    pub(crate) fn get(&self, key: K) -> Option<&T> {
+        self.rows.get(&key).map(|row| &row.conn)
+    }
+
     /// Returns the conn with `from`, and records that its peer was heard from now.
-    pub(crate) fn touch(&mut self, from: SocketAddr) -> Option<&T> {
+    pub(crate) fn touch(&mut self, from: K) -> Option<&T> {
         let row = self.rows.get_mut(&from)?;
-        if let Some(last_heard) = &mut row.last_heard {
+        if let Some(last_heard) = &mut row.last_heard
+            && *last_heard != self.now
+        {
             self.now += 1;
             self.by_last_heard.remove(last_heard);
             self.by_last_heard.insert(self.now, from);
@@ -74,7 +80,7 @@ impl<T> ConnTable<T> {
     }
 
     /// Adds a conn for a new peer that was not dialled. Returns the conn that was evicted for it.
-    pub(crate) fn insert_incoming(&mut self, from: SocketAddr, conn: T) -> Result<Option<T>, Full> {
+    pub(crate) fn insert_incoming(&mut self, from: K, conn: T) -> Result<Option<T>, Full> {
         let evicted = match self.waiting.first_key_value() {
             Some((_, oldest)) if self.backlog <= self.waiting.len() => self.take(*oldest),
             _ => self.make_room()?,
@@ -87,11 +93,7 @@ impl<T> ConnTable<T> {
 
     /// Adds a conn for a peer that is dialled. Returns its id, and the conn that was evicted for
     /// it.
-    pub(crate) fn insert_dialled(
-        &mut self,
-        to: SocketAddr,
-        conn: T,
-    ) -> Result<(Id, Option<T>), DialError> {
+    pub(crate) fn insert_dialled(&mut self, to: K, conn: T) -> Result<(Id, Option<T>), DialError> {
         if self.rows.contains_key(&to) {
             return Err(DialError::Known);
         }
@@ -100,26 +102,26 @@ impl<T> ConnTable<T> {
     }
 
     /// Accepts the conn that has waited longest.
-    pub(crate) fn accept(&mut self) -> Option<(SocketAddr, Id, &T)> {
+    pub(crate) fn accept(&mut self) -> Option<(K, Id, &T)> {
         let (_, from) = self.waiting.pop_first()?;
         let row = self.rows.get(&from).expect("invariant: who waits has a row");
         Some((from, row.id, &row.conn))
     }
 
     /// Removes a conn if it is still there. Another conn with the same peer stays.
-    pub(crate) fn remove(&mut self, remote: SocketAddr, id: Id) -> Option<T> {
+    pub(crate) fn remove(&mut self, remote: K, id: Id) -> Option<T> {
         self.rows.get(&remote).filter(|row| row.id == id)?;
         self.take(remote)
     }
 
     /// Removes the conn with this peer, whatever its id.
-    pub(crate) fn remove_peer(&mut self, remote: SocketAddr) -> Option<T> {
+    pub(crate) fn remove_peer(&mut self, remote: K) -> Option<T> {
         self.take(remote)
     }
 
     /// Removes all conns that have not been accepted.
     pub(crate) fn remove_unaccepted(&mut self) -> Vec<T> {
-        let waiting: Vec<SocketAddr> = self.waiting.values().copied().collect();
+        let waiting: Vec<K> = self.waiting.values().copied().collect();
         waiting.into_iter().filter_map(|from| self.take(from)).collect()
     }
 
@@ -138,14 +140,14 @@ impl<T> ConnTable<T> {
         Ok(self.take(*oldest))
     }
 
-    fn insert(&mut self, remote: SocketAddr, conn: T, last_heard: Option<Tick>) -> Id {
+    fn insert(&mut self, remote: K, conn: T, last_heard: Option<Tick>) -> Id {
         self.now += 1;
         let id = Id(self.now);
         self.rows.insert(remote, Row { conn, id, last_heard });
         id
     }
 
-    fn take(&mut self, remote: SocketAddr) -> Option<T> {
+    fn take(&mut self, remote: K) -> Option<T> {
         let Row { conn, id, last_heard } = self.rows.remove(&remote)?;
         self.waiting.remove(&id.0);
         if let Some(last_heard) = last_heard {
@@ -157,6 +159,8 @@ impl<T> ConnTable<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
     use super::*;
 
     fn peer(number: u16) -> SocketAddr {
@@ -164,22 +168,22 @@ mod tests {
     }
 
     /// Returns a table whose conns are the numbers of their peers.
-    fn table(peers: usize, backlog: usize) -> ConnTable<u16> {
+    fn table(peers: usize, backlog: usize) -> ConnTable<SocketAddr, u16> {
         ConnTable::new(peers, backlog)
     }
 
-    fn arrive(table: &mut ConnTable<u16>, number: u16) -> Option<u16> {
+    fn arrive(table: &mut ConnTable<SocketAddr, u16>, number: u16) -> Option<u16> {
         let evicted = table.insert_incoming(peer(number), number).unwrap();
         check(table);
         evicted
     }
 
-    fn dial(table: &mut ConnTable<u16>, number: u16) -> Id {
+    fn dial(table: &mut ConnTable<SocketAddr, u16>, number: u16) -> Id {
         table.insert_dialled(peer(number), number).unwrap().0
     }
 
     /// Checks the invariants of the table.
-    fn check(table: &ConnTable<u16>) {
+    fn check(table: &ConnTable<SocketAddr, u16>) {
         assert!(table.rows.len() <= table.peers && table.waiting.len() <= table.backlog);
         let ticks = table.rows.values().filter_map(|row| row.last_heard);
         assert_eq!(ticks.count(), table.by_last_heard.len());

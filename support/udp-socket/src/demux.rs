@@ -55,14 +55,18 @@ struct DemuxState {
     /// closed and its port is free as soon as its last user takes the receiver out. `None` also if
     /// the driver has ended.
     receiver: Option<BatchReceiver>,
-    table: ConnTable<PeerEntry>,
+    table: ConnTable<ConnKey, PeerEntry>,
     accept: AcceptState,
 }
+
+/// The remote address of a conn. A peer that sends to several addresses of this machine expects the replies from
+/// each of them, so it has a conn for each. The keys of all but the first one have that local address.
+pub(crate) type ConnKey = (SocketAddr, Option<IpAddr>);
 
 /// The state of a peer.
 struct PeerEntry {
     inbox: Arc<Inbox>,
-    /// The local address that its first datagram was sent to, if the peer was not dialled.
+    /// The local address that its first datagram was sent to, or from which it was dialled.
     local_ip: Option<IpAddr>,
 }
 
@@ -80,7 +84,7 @@ pub(crate) enum AcceptState {
 
 /// An entry of the table, of which the caller makes a conn.
 pub(crate) struct ConnEntry {
-    pub(crate) remote: SocketAddr,
+    pub(crate) key: ConnKey,
     pub(crate) id: Id,
     pub(crate) inbox: Arc<Inbox>,
     /// The local address that its first datagram was sent to, if the peer was not dialled and the
@@ -138,10 +142,10 @@ impl Demux {
     /// Waits for a conn to accept.
     pub(crate) fn poll_accept(&self, cx: &Context<'_>) -> Poll<Result<ConnEntry>> {
         let mut state = self.state();
-        if let Some((remote, id, peer)) = state.table.accept() {
+        if let Some((key, id, peer)) = state.table.accept() {
             let PeerEntry { inbox, local_ip } = peer;
             return Poll::Ready(Ok(ConnEntry {
-                remote,
+                key,
                 id,
                 inbox: inbox.clone(),
                 local_ip: *local_ip,
@@ -160,7 +164,12 @@ impl Demux {
     }
 
     /// Adds a conn for a peer that is dialled.
-    pub(crate) fn dial(&self, remote: SocketAddr, limits: Settings) -> Result<ConnEntry> {
+    pub(crate) fn dial(
+        &self,
+        remote: SocketAddr,
+        source: IpAddr,
+        limits: Settings,
+    ) -> Result<ConnEntry> {
         let inbox = Arc::new(Inbox::new(limits, self.limiter.clone()));
         let mut wakes = WakeList::default();
         let mut state = self.state();
@@ -173,20 +182,23 @@ impl Demux {
             }
             None => drop(inbox.cut(CloseReason::Lost)),
         }
-        let dialled =
-            state.table.insert_dialled(remote, PeerEntry { inbox: inbox.clone(), local_ip: None });
+        let local_ip = Some(source).filter(|ip| !ip.is_unspecified());
+        let key = Some((remote, local_ip))
+            .filter(|key| state.table.get(*key).is_some())
+            .unwrap_or((remote, None));
+        let dialled = state.table.insert_dialled(key, PeerEntry { inbox: inbox.clone(), local_ip });
         drop(state);
         if let Ok((_, Some(evicted))) = &dialled {
             self.evict(&evicted.inbox, &mut wakes);
         }
         wakes.wake();
         let (id, _) = dialled.map_err(|error| busy(remote, error))?;
-        Ok(ConnEntry { remote, id, inbox, local_ip: None })
+        Ok(ConnEntry { key, id, inbox, local_ip: None })
     }
 
     /// Removes a conn whose halves are dropped.
-    pub(crate) fn remove_conn(&self, remote: SocketAddr, id: Id) {
-        let removed = self.state().table.remove(remote, id);
+    pub(crate) fn remove_conn(&self, key: ConnKey, id: Id) {
+        let removed = self.state().table.remove(key, id);
         drop(removed);
     }
 
@@ -237,14 +249,14 @@ impl Demux {
         datagrams: &CoalescedDatagrams<'_>,
         wakes: &mut WakeList,
     ) -> usize {
-        let from = canonical(datagrams.from);
+        let key = state.key_of(canonical(datagrams.from), datagrams.local_ip);
         let mut count = 0;
         for messages in datagrams.segments() {
             count += messages.count();
-            match state.table.touch(from).map(|peer| peer.inbox.push(messages)) {
+            match state.table.touch(key).map(|peer| peer.inbox.push(messages)) {
                 Some(Pushed::Queued(reader)) => wakes.extend(reader),
                 Some(Pushed::Dropped) => (),
-                None => self.add_incoming(state, from, datagrams.local_ip, messages, wakes),
+                None => self.add_incoming(state, key, datagrams.local_ip, messages, wakes),
             }
         }
         count
@@ -253,12 +265,13 @@ impl Demux {
     fn add_incoming(
         &self,
         state: &mut DemuxState,
-        from: SocketAddr,
+        key: ConnKey,
         local_ip: Option<IpAddr>,
         messages: Segments<'_>,
         wakes: &mut WakeList,
     ) {
         let counters = self.counters();
+        let (from, _) = key;
         // Port 0 cannot be replied to.
         let (AcceptState::Open { listener, gate }, 1..) = (&mut state.accept, from.port()) else {
             counters.messages_rejected.add(messages.count() as u64);
@@ -278,7 +291,7 @@ impl Demux {
         }
         let inbox = Arc::new(Inbox::new(self.settings, self.limiter.clone()));
         let Pushed::Queued(_) = inbox.push(messages) else { return };
-        match state.table.insert_incoming(from, PeerEntry { inbox, local_ip }) {
+        match state.table.insert_incoming(key, PeerEntry { inbox, local_ip }) {
             Ok(evicted) => {
                 wakes.extend(listener.take());
                 evicted.iter().for_each(|peer| self.evict(&peer.inbox, wakes));
@@ -304,7 +317,7 @@ impl Demux {
             self.counters().messages_unsent.add(1);
             tracing::debug!(answer = ?error, "the network did not deliver a datagram");
             if error.is_refusal
-                && let Some(peer) = state.table.remove_peer(canonical(error.to))
+                && let Some(peer) = state.table.remove_peer((canonical(error.to), None))
             {
                 wakes.extend(peer.inbox.cut(CloseReason::Refused));
             }
@@ -313,6 +326,16 @@ impl Demux {
 
     fn state(&self) -> MutexGuard<'_, DemuxState> {
         self.state.lock()
+    }
+}
+
+impl DemuxState {
+    /// Returns the key of the conn for datagrams between these addresses, which may not exist yet.
+    fn key_of(&self, from: SocketAddr, to: Option<IpAddr>) -> ConnKey {
+        let first = self.table.get((from, None)).and_then(|peer| peer.local_ip);
+        let may_open = first.is_some() && matches!(self.accept, AcceptState::Open { .. });
+        let is_further = first != to && (may_open || self.table.get((from, to)).is_some());
+        (from, to.filter(|_| is_further))
     }
 }
 
