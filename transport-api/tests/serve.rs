@@ -114,6 +114,20 @@ async fn no_conn_is_accepted_beyond_max_conns() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_conn_that_was_idle_longest_gives_way_to_a_new_one() {
+    let (dialer, _server) = start(Limits { max_conns: 2, ..Limits::default() });
+    let mut conns = Vec::new();
+    for _ in 0..3 {
+        let mut conn = dial(&dialer).await;
+        timeout(Duration::from_millis(1), request(&mut conn, "a")).await.unwrap().unwrap();
+        conns.push(conn);
+        tokio::time::advance(Duration::from_secs(10)).await;
+    }
+    assert!(request(&mut conns[0], "b").await.is_err());
+    request(&mut conns[1], "b").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_idle_conn_is_cut_off_after_the_idle_timeout() {
     let (dialer, server) = start(Limits { idle: Duration::from_secs(10), ..Limits::default() });
     let (mut conn, before) = (dial(&dialer).await, Instant::now());

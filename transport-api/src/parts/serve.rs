@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use tokio::{
     runtime::Handle,
-    sync::watch,
+    sync::{Semaphore, watch},
     task::{JoinHandle, JoinSet},
     time::{Instant, Sleep, sleep_until, timeout, timeout_at},
 };
@@ -26,13 +26,15 @@ pub use self::{
 };
 use crate::{
     Addr, Batch, Conn, End, Error, Info, Listener, Rate, Reader, Result, Timeouts, Writer,
+    task::Boxed,
 };
 
 /// Limits of a [`Server`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The maximum number of conns that are served at once. While it is reached, no further conn is
-    /// accepted, and dialers wait in the backlog of the transport. It does not apply to conns
+    /// The maximum number of conns that are served at once. While it is reached, a new conn takes the
+    /// place of one that has been idle for two seconds, and further dialers wait in the backlog of the transport.
+    /// It does not apply to conns
     /// without an end ([`End::None`]): the transport bounds these itself and drops the one that has
     /// been silent longest, while this limit would let dialers that send a single message block all
     /// others.
@@ -61,7 +63,7 @@ pub struct ServerStats {
     pub messages: u64,
     /// Messages that arrived after the stop and were discarded.
     pub discarded: u64,
-    /// Conns that were cut off because of a timeout.
+    /// Conns that were cut off because of a timeout, or while idle to make room for a new one.
     pub stalled: u64,
     /// Conns that were cut off because they had not ended by the deadline of the stop. Their
     /// messages are not in the other counters.
@@ -142,23 +144,34 @@ where
     let mut backoff = Backoff::default();
     let mut conns = JoinSet::new();
     let mut max_conns = limits.max_conns;
+    // The conn that has been idle longest takes a permit, and ends.
+    let evictions = Arc::new(Semaphore::new(0));
+    let mut waiting = None;
     loop {
         tokio::select! {
             biased;
             _ = stopped.changed() => break,
             Some(stats) = conns.join_next() => total.add(stats.unwrap_or_default()),
-            conn = accept_next(&mut listener, &mut backoff), if conns.len() < max_conns => {
+            conn = accept_next(&mut listener, &mut backoff), if waiting.is_none() => {
                 let Ok(conn) = conn else { break };
                 total.accepted += 1;
                 if conn.info.caps.end == End::None {
                     max_conns = usize::MAX;
                 }
-                let runtime = conn.reader.runtime().cloned().unwrap_or_else(Handle::current);
-                let served = serve_conn(conn, limits, handler.clone(), stopped.clone());
-                conns.spawn_on(served, &runtime);
+                evictions.add_permits(usize::from(conns.len() >= max_conns));
+                waiting = Some(conn);
             }
         }
+        if let Some(conn) = waiting.take_if(|_| conns.len() < max_conns) {
+            // Another conn may have ended by itself.
+            evictions.forget_permits(1);
+            let runtime = conn.reader.runtime().cloned().unwrap_or_else(Handle::current);
+            let served =
+                serve_conn(conn, limits, handler.clone(), stopped.clone(), evictions.clone());
+            conns.spawn_on(served, &runtime);
+        }
     }
+    drop(waiting);
     total.failed_accepts = backoff.failures();
     drop(listener);
     drain(conns, total, stopped).await
@@ -199,6 +212,7 @@ async fn serve_conn<R, W, H, F>(
     limits: Limits,
     handler: Arc<H>,
     stopped: StopReceiver,
+    evictions: Arc<Semaphore>,
 ) -> ServerStats
 where
     R: Reader,
@@ -210,7 +224,7 @@ where
     let mut conn = ServedConn { info: Arc::new(info), reader, writer, arrived: Vec::new() };
     let mut stats = ServerStats::default();
     let idle = limits.idle.min(MAX_IDLE);
-    let mut interrupts = Interrupts::new(wait_for_stop(stopped.clone()), idle);
+    let mut interrupts = Interrupts::new(wait_for_stop(stopped.clone()), idle, evictions);
     // A stop also ends a conn whose messages never cease, and which never waits.
     while matches!(stopped.has_changed(), Ok(false)) {
         let received = {
@@ -221,6 +235,8 @@ where
             })
             .await
         };
+        // A conn whose handler runs must not be given an eviction.
+        interrupts.end = None;
         // Both allocations end with the batch, so that an idle conn has none.
         let mut replies = Batch::default();
         for message in mem::take(&mut conn.arrived) {
@@ -236,7 +252,7 @@ where
             return stats;
         }
         match received {
-            Some(Ok(())) => interrupts.renew(idle),
+            Some(Ok(())) => interrupts.renew(),
             Some(Err(_)) => break,
             None if matches!(stopped.has_changed(), Ok(true)) => break,
             None => {
@@ -265,6 +281,13 @@ struct ServedConn<R, W> {
 async fn wait_for_stop(mut stopped: StopReceiver) {
     // An error means that the server was dropped, which aborts this task.
     let _ = stopped.wait_for(Option::is_some).await;
+}
+
+async fn wait_for_eviction(evictions: Arc<Semaphore>, until: Instant) {
+    if let Ok(Ok(permit)) = timeout_at(until, evictions.acquire()).await {
+        tracing::debug!("an idle conn is cut off to make room for a new one");
+        permit.forget();
+    }
 }
 
 async fn write(
@@ -320,8 +343,12 @@ struct Interrupts<S> {
     timer: Pin<Box<Sleep>>,
     /// When the timer fires, which may be before `deadline`.
     timer_fires: Instant,
-    /// When the conn has been silent for too long.
+    /// From when on the conn may be evicted.
     deadline: Instant,
+    idle: Duration,
+    evictions: Arc<Semaphore>,
+    /// After the deadline, waits for an eviction or for the rest of `idle`.
+    end: Option<Boxed<()>>,
     /// Whether both waits were polled, so that they wake the task.
     is_registered: bool,
     /// Whether a message was handled before the timer fired, and the waits were not polled since.
@@ -330,9 +357,12 @@ struct Interrupts<S> {
 
 impl<S: Future<Output = ()>> Interrupts<S> {
     /// The first message has the time `idle`.
-    fn new(stop: S, idle: Duration) -> Self {
-        let deadline = Instant::now() + idle;
+    fn new(stop: S, idle: Duration, evictions: Arc<Semaphore>) -> Self {
+        let deadline = Instant::now() + idle.min(MIN_EVICTED_IDLE);
         Self {
+            idle,
+            evictions,
+            end: None,
             stop: Box::pin(stop),
             timer: Box::pin(sleep_until(deadline)),
             timer_fires: deadline,
@@ -343,10 +373,10 @@ impl<S: Future<Output = ()>> Interrupts<S> {
     }
 
     /// Notes that a message was handled, and that the next one has the time `idle`.
-    fn renew(&mut self, idle: Duration) {
+    fn renew(&mut self) {
         let now = Instant::now();
         self.is_renewed = self.is_registered && now < self.timer_fires;
-        self.deadline = now + idle;
+        self.deadline = now + self.idle.min(MIN_EVICTED_IDLE);
     }
 
     /// Polls after a poll for messages. The caller checks for a stop before that one.
@@ -362,7 +392,11 @@ impl<S: Future<Output = ()>> Interrupts<S> {
         loop {
             ready!(self.timer.as_mut().poll(cx));
             if self.deadline <= self.timer_fires {
-                return Poll::Ready(());
+                let until = self.deadline + self.idle.saturating_sub(MIN_EVICTED_IDLE);
+                let end = self.end.get_or_insert_with(|| {
+                    Box::pin(wait_for_eviction(self.evictions.clone(), until))
+                });
+                return end.as_mut().poll(cx);
             }
             self.timer_fires = self.deadline;
             self.timer.as_mut().reset(self.deadline);
@@ -372,6 +406,8 @@ impl<S: Future<Output = ()>> Interrupts<S> {
 
 /// The size of the pending replies at which they are sent, in bytes.
 const MAX_REPLY_BATCH_BYTES: usize = 256 << 10;
+/// A conn that was used more recently does not give way, since its next request may be under way.
+const MIN_EVICTED_IDLE: Duration = Duration::from_secs(2);
 /// A century, beyond which the time of a deadline could overflow.
 const MAX_IDLE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// How often a failure that goes on is logged.
