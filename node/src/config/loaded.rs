@@ -226,6 +226,12 @@ impl ConfigKind for Draft {
         if !checks.locations.contains_key(loopback::KEY) {
             checks.draft.reach.loopback |= loopback::is_only_on_loopback(&checks.draft.settings);
         }
+        if !checks.locations.contains_key("reach.directories")
+            && checks.draft.reach.directories.is_empty()
+        {
+            checks.draft.reach.directories =
+                loopback::private_directories(&checks.draft.settings.config.listen);
+        }
         checks.check_node();
     }
 

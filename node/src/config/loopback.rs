@@ -1,4 +1,6 @@
-//! The default of `reach.loopback`, which follows from the addresses of a node.
+//! The defaults of `reach.loopback` and `reach.directories`, which follow from the addresses of a node.
+
+use std::path::{Path, PathBuf};
 
 use rumormill_transport_api::{Addr, HostPort};
 
@@ -20,6 +22,29 @@ pub(super) fn is_only_on_loopback(Settings { config, discover, .. }: &Settings) 
     !hosts.is_empty() && hosts.iter().chain(&advertised).all(is_loopback)
 }
 
+/// Returns the private directories of the node's socket files, unless it also listens in a network. Its members
+/// then run on this machine, and can reach all sockets there by themselves.
+pub(super) fn private_directories(listen: &[Addr]) -> Vec<PathBuf> {
+    if !hosts_of(listen).iter().all(is_loopback) {
+        return Vec::new();
+    }
+    let directories = listen.iter().filter_map(|addr| Path::new(addr.rest()).parent());
+    directories.filter(|path| path.is_absolute() && is_private(path)).map(PathBuf::from).collect()
+}
+
+/// Whether only the owner and the group have any access.
+#[cfg(unix)]
+fn is_private(directory: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt;
+
+    directory.metadata().is_ok_and(|metadata| metadata.mode() & 0o007 == 0)
+}
+
+#[cfg(not(unix))]
+fn is_private(_directory: &Path) -> bool {
+    false
+}
+
 /// Leaves out addresses without a host, such as socket files.
 fn hosts_of(addrs: &[Addr]) -> Vec<HostPort> {
     addrs.iter().filter_map(|addr| HostPort::parse(addr).ok()).collect()
@@ -29,5 +54,27 @@ fn is_loopback(host: &HostPort) -> bool {
     match host {
         HostPort::Name { host, .. } => host.eq_ignore_ascii_case("localhost"),
         HostPort::Socket(socket) => socket.ip().to_canonical().is_loopback(),
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::{fs, os::unix::fs::PermissionsExt};
+
+    use super::*;
+
+    #[test]
+    fn only_a_private_directory_of_a_local_node_is_dialled() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = format!("unix://{}/node", folder.path().display());
+        for (mode, other, count) in [
+            (0o700, "tcp://127.0.0.1:1", 1),
+            (0o755, "tcp://127.0.0.1:1", 0),
+            (0o700, "tcp://0.0.0.0:1", 0),
+        ] {
+            fs::set_permissions(&folder, fs::Permissions::from_mode(mode)).unwrap();
+            let listen = [socket.parse().unwrap(), other.parse().unwrap()];
+            assert_eq!(private_directories(&listen), vec![folder.path(); count]);
+        }
     }
 }
