@@ -1,9 +1,8 @@
 //! Messages to addresses instead of node ids, for gossip protocols of other crates.
 //!
-//! An address stands for the node that has proved itself there, and only while that session of the node
-//! is connected. After that, the next message dials the address and accepts any admitted node. So a
-//! restart, a new key and a move need no case of their own. Once the node is known, a message takes the
-//! same path as one of [`Endpoint::send`].
+//! Each address that the program sends to has a [channel](crate::peer::channel), which the connector dials
+//! like any peer. That dial accepts any admitted node, so a restart, a new key and a move need no case of
+//! their own.
 
 mod dial;
 pub(crate) mod inbox;
@@ -14,28 +13,37 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::{Addr, AddrUse, Caps, Delivery, NodeId, Transport};
+use tokio::sync::broadcast;
 
-use self::{dial::AddressDial, table::AddressTable};
 use crate::{
     endpoint::{
         Endpoint,
         error::{Error, SendError, SendToError},
-        inner::EndpointInner,
+        inner::{EndpointInner, MAX_EVENTS},
     },
-    frame::{Class, HEAD, PAYLOAD_HEAD},
+    frame::{Class, HEAD, Lane, PAYLOAD_HEAD, Payload},
     peer::{Peer, outbox::OVERHEAD},
-    seal::NodeSession,
-    stats::Dropped,
 };
+
+/// An address at which all attempts of a dial have failed. The messages that waited for it were dropped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnreachableAddr {
+    /// The address that [`Endpoint::send_to`] was given, without its options.
+    pub addr: Addr,
+    /// Why the last attempt has failed.
+    pub problem: Box<str>,
+}
 
 impl Endpoint {
     /// Queues a message for the node at an address, whichever admitted node that is. Never waits.
     ///
-    /// Without a conn, the endpoint dials the address, and retries as [`Config::retry`] says. All
-    /// messages to one node share its conns. The message has [`Class::Gossip`]: it arrives at most once,
-    /// and displaces the oldest ones if the queue is full. `Ok` does not mean that it arrives:
-    /// [`snapshot`](Self::snapshot) counts what is dropped, and [`connect`](Self::connect) returns why
-    /// a dial fails.
+    /// The message leaves over a conn that was dialled to this address, or that came from it. Without one,
+    /// the endpoint dials the address, and retries as [`Config::retry`] says. The message has
+    /// [`Class::Gossip`]: it arrives at most once, and displaces the oldest ones if the queue is full.
+    /// [`wait_for_room`](Self::wait_for_room) avoids that. `Ok` does not mean that it arrives:
+    /// [`snapshot`](Self::snapshot) counts what is dropped, and
+    /// [`unreachable_addrs`](Self::unreachable_addrs) reports failed dials.
     ///
     /// The address may have come from a peer. So its options are ignored, and one that starts a program
     /// is refused. [`Config::reach`] does not apply.
@@ -46,75 +54,82 @@ impl Endpoint {
     /// [`Config::retry`]: crate::Config::retry
     /// [`Config::reach`]: crate::Config::reach
     pub fn send_to(&self, addr: &Addr, message: impl Into<Bytes>) -> Result<(), SendToError> {
-        self.send_bytes_to(addr, message.into())
+        self.inner.send_to(addr, message.into())
     }
 
-    fn send_bytes_to(&self, addr: &Addr, message: Bytes) -> Result<(), SendToError> {
-        let inner = &self.inner;
-        if inner.tasks.is_closed() {
-            return Err(SendError::Closed.into());
-        }
-        if let Some(node) = node_of(addr) {
-            return Ok(self.send(node, CLASS, message)?);
-        }
-        if !addr.options().is_empty() {
-            return self.send_bytes_to(&addr.for_peers(), message);
-        }
-        let transport = inner.transport(addr)?;
-        inner.check_length(message.len(), transport.caps())?;
-
-        let mut table = inner.address_table.lock();
-        let is_dialling = table.is_dialling(addr);
-        if !is_dialling {
-            if let Some(peer) = inner.peer_at(&mut table, addr) {
-                drop(table);
-                return Ok(self.send(peer.node, CLASS, message)?);
+    /// Waits until less than a mebibyte is queued for an address, and nothing has been queued for long.
+    ///
+    /// A task that calls this before each [`send_to`](Self::send_to) sends as fast as the link carries, and
+    /// displaces no message. The wait also ends when the queue is dropped, or the endpoint is closed.
+    ///
+    /// # Cancel safety
+    /// Dropping the future changes nothing.
+    pub async fn wait_for_room(&self, addr: &Addr) {
+        while let Some(peer) = self.inner.peer_without_room(addr) {
+            tokio::select! {
+                biased;
+                () = self.inner.tasks.closed() => return,
+                () = peer.outbox.wait_for_addressed_room() => (),
             }
-            transport.check_addr(addr, AddrUse::DialReceived).map_err(Error::from)?;
         }
-        let displaced = table.push(addr, message)?;
-        inner.counters.sent(CLASS, 1);
-        inner.counters.dropped(CLASS, Dropped::Displaced, displaced);
-        drop(table);
-        if !is_dialling {
-            inner.tasks.spawn_until_aborted(AddressDial::new(inner.clone(), addr.clone()).run());
-        }
-        Ok(())
+    }
+
+    /// Subscribes to the addresses that [`send_to`](Self::send_to) could not reach, from now on. An address
+    /// is reported each time that its messages are dropped. A slow subscriber loses the oldest events, and
+    /// gets their number.
+    pub fn unreachable_addrs(&self) -> broadcast::Receiver<UnreachableAddr> {
+        self.inner.unreachable_addrs.get_or_init(|| broadcast::Sender::new(MAX_EVENTS)).subscribe()
     }
 }
 
 impl EndpointInner {
-    /// Returns the peer that has proved itself at `addr`, if it is still connected in that session.
-    fn peer_at(&self, table: &mut AddressTable, addr: &Addr) -> Option<Arc<Peer>> {
-        let NodeSession { node, session } = table.node_at(addr)?;
-        self.peer(node).filter(|peer| peer.live_session() == Some(session))
-    }
-
-    /// Returns an address at which [`Endpoint::send_to`] reaches a node whose conn has the remote
-    /// address `via`. That is `via` itself, unless it does not tell this node from others.
-    fn reply_addr(&self, node: NodeId, via: &Addr) -> Addr {
-        let via = via.for_peers();
-        let mut table = self.address_table.lock();
-        match self.peer_at(&mut table, &via) {
-            Some(peer) if peer.node == node => via,
-            None if self.can_dial(&via) => {
-                let Some(peer) = self.peer(node) else { return via };
-                let Some(session) = peer.live_session() else { return via };
-                // The node may have moved while its message was in the inbox.
-                if !peer.has_conn_to(&via) {
-                    return addr_of(node);
-                }
-                table.insert(via.clone(), NodeSession { node, session });
-                via
-            }
-            // The dialers of a Unix socket have no address, and those behind a proxy may share one.
-            Some(_) | None => addr_of(node),
+    fn send_to(&self, addr: &Addr, message: Bytes) -> Result<(), SendToError> {
+        self.shared.check_open()?;
+        if !addr.options().is_empty() {
+            return self.send_to(&addr.for_peers(), message);
         }
+        // With the lock, the queue does not move to another peer before the message is in it.
+        if let Some((peer, lane)) = self.address_table.read().find(addr) {
+            return self.queue_addressed(peer, lane, message);
+        }
+        if let Some(node) = node_of(addr) {
+            // This message must not move to another node with the address of a channel.
+            let peer = self.peer(node).ok_or(SendError::UnknownPeer)?;
+            return Ok(self.shared.queue(&peer, Lane::Heavy, CLASS, message.len(), |outbox| {
+                outbox.push(Lane::Heavy, Payload::message(CLASS, message))
+            })?);
+        }
+        let transport = self.transport(addr)?;
+        self.check_length(message.len(), transport.caps())?;
+        transport.check_addr(addr, AddrUse::DialReceived).map_err(Error::from)?;
+
+        let mut table = self.address_table.write();
+        if let Some((peer, lane)) = table.find(addr) {
+            return self.queue_addressed(peer, lane, message);
+        }
+        let limit = self.config.max_peers;
+        let peer = self.new_channel(addr).map_err(|_| SendToError::TooManyAddresses { limit })?;
+        table.insert(addr.clone(), &peer, None, None);
+        self.queue_addressed(&peer, Lane::Heavy, message)
     }
 
-    fn can_dial(&self, addr: &Addr) -> bool {
-        let transport = self.transport(addr);
-        transport.is_ok_and(|transport| transport.check_addr(addr, AddrUse::DialReceived).is_ok())
+    fn queue_addressed(
+        &self,
+        peer: &Arc<Peer>,
+        lane: Lane,
+        message: Bytes,
+    ) -> Result<(), SendToError> {
+        Ok(self.shared.queue(peer, lane, CLASS, message.len(), |outbox| {
+            outbox.push_addressed(lane, message, self.config.timeouts.read)
+        })?)
+    }
+
+    fn peer_without_room(&self, addr: &Addr) -> Option<Arc<Peer>> {
+        if !addr.options().is_empty() {
+            return self.peer_without_room(&addr.for_peers());
+        }
+        let peer = self.address_table.read().find(addr).map(|(peer, _)| peer.clone());
+        peer.or_else(|| self.peer(node_of(addr)?)).filter(|peer| !peer.outbox.has_addressed_room())
     }
 
     /// Checks the limits that are known without a peer.

@@ -34,7 +34,7 @@ pub enum Admission {
 #[derive(Clone, Debug)]
 pub struct Tickets {
     /// The public keys of the cluster. There are several while a new key replaces an old one.
-    issuers: Vec<PublicKey>,
+    pub(crate) issuers: Vec<PublicKey>,
     revoked: Vec<Revocations>,
 }
 

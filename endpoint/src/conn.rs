@@ -211,7 +211,7 @@ impl Conn<'_> {
         // Also for a declined conn: a search for a better route may have dialled it, and goes on.
         ConnRole::ALL.iter().for_each(|role| endpoint.shared.dials.restore_if_worse(peer, *role));
         if endpoint.tasks.is_closed() {
-            link.drain();
+            peer.drain_conn(link);
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 pub(crate) mod connector;
+pub(crate) mod open;
 pub(crate) mod policy;
 pub(crate) mod race;
 pub(crate) mod requests;
@@ -19,6 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::{
     conn::limit::LimitReached,
     dial::{
+        open::open_conn,
         policy::DialDenied,
         race::{ATTEMPT_DELAY, Race},
         retry::{Retry, repeat},
@@ -70,7 +72,21 @@ impl EndpointInner {
         retry: Retry,
     ) -> BoxFuture<'a, Result<Established, Error>> {
         let deadline = Instant::now() + self.config.timeouts.dial;
-        let attempt = move || self.dial_and_authenticate(addr, None, Lane::Urgent, deadline);
+        let dial = move |addr: Addr| async move {
+            self.dial_and_authenticate(&addr, None, Lane::Urgent, deadline).await
+        };
+        let attempt = move || async move {
+            let dialled = dial(addr.clone()).await;
+            if dialled.as_ref().is_err_and(Error::is_own_node) {
+                // That is only one of the addresses of a name.
+                for other in self.look_up(addr).await.unwrap_or_default() {
+                    if let Ok(established) = dial(other).await {
+                        return Ok(established);
+                    }
+                }
+            }
+            dialled
+        };
         let delay = move |attempt, error: &Error| {
             // The addresses to join often include the node's own, and that is no failure.
             if !error.is_own_node() {
@@ -97,7 +113,7 @@ impl EndpointInner {
         let transport = self.transport(addr)?;
         let caps = transport.caps();
         let mut target = Target::new(addr.clone());
-        if let Some(peer) = expected.filter(|_| caps.secure) {
+        if let Some(peer) = expected.filter(|peer| caps.secure && peer.channel.is_none()) {
             target.expect = Expect::Node(peer.node);
         }
         // Where a transport has no connections, the peer recognizes this node by its address alone.
@@ -111,14 +127,7 @@ impl EndpointInner {
         let busy = |LimitReached { limit }| Error::Busy { limit };
         let permit = self.conn_limiter.acquire(deadline).await.map_err(busy)?;
         let dialling = async {
-            match transport.dial(&target).await {
-                // There is a conn from that address to the peer already, or another task is
-                // dialling one. Or a name has turned out to be of another family than the listener.
-                Err(TransportError::Busy { .. } | TransportError::Unsupported { .. })
-                    if target.from.is_some() =>
-                {
-                    transport.dial(&Target { from: None, ..target.clone() }).await
-                }
+            match open_conn(&transport, &target).await {
                 Err(error @ TransportError::Unsupported { .. }) if target.expect != Expect::Any => {
                     dial_web_server(&transport, addr).await?.ok_or(error)
                 }
@@ -128,8 +137,10 @@ impl EndpointInner {
         let conn = timeout_at(deadline, dialling).await.map_err(|_| timed_out())??;
         let dialled = Instant::now();
         counters.record_latency(Latency::Dial, dialled - since);
-        let established =
+        let mut established =
             handshake::initiate(self, conn, permit, addr, expected, lane, deadline).await?;
+        established.instead_of =
+            expected.filter(|peer| !Arc::ptr_eq(peer, &established.peer)).cloned();
         counters.record_latency(Latency::Handshake, dialled.elapsed());
         self.counters.links.dialled.add(1);
         Ok(established)
@@ -197,8 +208,8 @@ impl EndpointInner {
                 let problem = format!("no answer within {after:?}, and {addr} was quicker");
                 routes.on_failure(slow, problem.into(), Instant::now(), &mut *rng);
             }
-            routes.on_success(addr, established.info.caps);
         });
+        established.peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
     }
 
     /// Counts and logs a failed dial.
@@ -213,7 +224,10 @@ impl EndpointInner {
         let problem = dial_problem(error);
         // A reached limit of conns says nothing about the route.
         if !matches!(error, Error::Busy { .. }) {
-            if peer.with_routes(|routes| routes.works(addr)) && self.is_refusal(addr, error) {
+            if peer.channel.is_none()
+                && peer.with_routes(|routes| routes.works(addr))
+                && self.is_refusal(addr, error)
+            {
                 self.report_lost(peer);
             }
             let stranger = Stranger::of(error);

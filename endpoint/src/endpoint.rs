@@ -275,7 +275,7 @@ impl Endpoint {
     /// Closes the conns that use one of these IP addresses, which this machine has no more: no reply
     /// can arrive there. Their unacked messages are sent again over other conns.
     pub fn close_conns_at(&self, lost: &[IpAddr]) {
-        self.inner.peers().iter().for_each(|peer| peer.abort_conns_at(lost));
+        self.inner.all_peers().iter().for_each(|peer| peer.abort_conns_at(lost));
     }
 
     /// Closes all conns to a peer and drops the messages queued for it. Returns whether the peer
@@ -316,12 +316,17 @@ impl Endpoint {
     fn run_connected(&self, addr: &Addr, established: Established) -> Result<NodeId, Error> {
         let node = established.peer.node;
         established.peer.mark_wanted();
-        if established.peer.routes().is_empty() {
-            established.peer.set_routes(self.inner.routes(self.inner.reached_at(addr)));
-        }
-        self.inner.address_table.lock().insert(addr.for_peers(), established.session.theirs);
+
         let inner = self.inner.clone();
         let link = established.link(Some(addr.clone().without_options()));
+        let mut table = self.inner.address_table.write();
+        if table
+            .connected_at(&addr.for_peers())
+            .is_none_or(|peer| peer.node != node || peer.channel.is_none())
+        {
+            table.insert(addr.for_peers(), &established.peer, Some(&link), None);
+        }
+        drop(table);
         self.inner.tasks.try_spawn(async move {
             run_connection(&inner, &link, Lane::Urgent, established).await;
         })?;
@@ -401,10 +406,10 @@ impl Endpoint {
         let _guard = AbortOnDrop(&self.inner);
         self.inner.tasks.close();
         self.accepting.close();
-        let peers = self.inner.peers();
-        peers.iter().for_each(|peer| peer.drain());
+        self.inner.all_peers().iter().for_each(|peer| peer.drain());
         tokio::join!(biased; self.inner.pool.close_idle(until), self.inner.tasks.join(until));
-        for peer in &peers {
+        // A dial may have found further peers meanwhile.
+        for peer in self.inner.all_peers() {
             for lane in Lane::ALL {
                 peer.drop_waiting(lane, Dropped::Closed);
             }

@@ -72,6 +72,8 @@ impl Features {
     pub const BALANCING: Self = Self(1 << 16);
     /// The member accepts topic messages at the default quota of version 0.5.
     pub const HIGH_QUOTA: Self = Self(1 << 17);
+    /// A handshake may name a channel, so that several conns of one kind serve a pair of nodes.
+    pub const CHANNELS: Self = Self(1 << 18);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT);
     const KNOWN: Self = {
@@ -158,6 +160,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::WINDOWS, "windows"),
     (Features::BALANCING, "balancing"),
     (Features::HIGH_QUOTA, "high-quota"),
+    (Features::CHANNELS, "channels"),
 ];
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ use crate::{
         message::{Nonce, PeerClaims},
         offer::Offer,
     },
-    peer::{Peer, session::Session},
+    peer::{Peer, channel::ChannelId, session::Session},
     seal::NodeSession,
     session::{Sequence, SessionKey},
     stats::Rejected,
@@ -56,6 +56,8 @@ pub(crate) use responder::respond;
 /// A conn whose peer is authenticated, with everything that belongs to it.
 pub(crate) struct Established {
     pub(crate) peer: Arc<Peer>,
+    /// The peer that was dialled, if another one has answered.
+    pub(crate) instead_of: Option<Arc<Peer>>,
     pub(crate) session: Arc<Session>,
     /// The session key; `None` if either side can agree on none.
     pub(crate) key: Option<Arc<SessionKey>>,
@@ -125,7 +127,7 @@ impl HandshakeConn<'_> {
     /// dialer confirms the handshake next.
     fn session_for(&self, theirs: NodeSession) -> Option<Arc<Session>> {
         begin_confirming();
-        match self.endpoint.peer(theirs.node) {
+        match self.endpoint.main_peer(theirs.node) {
             Some(peer) => peer.session_for(&self.endpoint.cluster, self.endpoint.us, theirs),
             None => Session::new(&self.endpoint.cluster, self.endpoint.us, theirs).map(Arc::new),
         }
@@ -134,7 +136,17 @@ impl HandshakeConn<'_> {
     /// Makes `session`, which was just verified, the current one of its peer. Returns the session
     /// to continue with, or `None` if the peer was removed meanwhile.
     fn adopt(&self, peer: &Peer, session: Arc<Session>) -> Option<Arc<Session>> {
-        let (session, is_another) = peer.adopt(session, self.endpoint.counter_floor())?;
+        let (session, mut is_another) = peer.adopt(session, self.endpoint.counter_floor())?;
+        // A restart also ends the conns of the node's other channels, and is reported only once.
+        for other in self.endpoint.peers_of(peer.node) {
+            if other.known_session(session.theirs).is_none() {
+                let adopted = other.adopt(
+                    self.endpoint.new_session(session.theirs)?,
+                    self.endpoint.counter_floor(),
+                );
+                is_another |= adopted.is_some_and(|(_, is_another)| is_another);
+            }
+        }
         self.endpoint.counters.links.verified.add(1);
         if is_another {
             tracing::debug!(node = %peer.node, "the peer has restarted");
@@ -152,19 +164,31 @@ impl HandshakeConn<'_> {
         session: Arc<Session>,
         expected: Option<&Arc<Peer>>,
         claims: &PeerClaims,
+        channel: Option<ChannelId>,
     ) -> HandshakeResult<(Arc<Peer>, Arc<Session>)> {
         let node = session.theirs.node;
         if self.rules != self.endpoint.rules_version() {
             self.check(claims)?;
         }
+        let endpoint = self.endpoint;
         let peer = match (expected, &self.dialled) {
-            (Some(peer), _) => Ok(peer.clone()),
-            (None, Some(addr)) => self.endpoint.found_peer(node, addr),
-            (None, None) => self.endpoint.inbound_peer(node),
+            (Some(peer), _) if peer.node == node && peer.channel == channel => Ok(peer.clone()),
+            (_, Some(addr)) => endpoint.found_peer(node, channel, addr, expected),
+            (_, None) => endpoint.inbound_peer(node, channel),
         };
         let peer = peer.map_err(HandshakeError::NoRoom)?;
-        let session = self.adopt(&peer, session).ok_or(HandshakeError::Forgotten)?;
-        peer.set_ticket(claims.ticket.clone());
+        if channel.is_some() && self.dialled.is_none() {
+            // Only the source of datagrams can be dialled in turn.
+            let addr = self.is_lossy().then(|| self.info.remote.for_peers());
+            peer.set_address(addr.clone(), endpoint.routes(Vec::from_iter(addr)));
+        }
+        // `session` may be that of the main peer, whose counters and keys a channel must not share.
+        let session =
+            if channel.is_some() { endpoint.new_session(session.theirs) } else { Some(session) };
+        let session = session
+            .and_then(|session| self.adopt(&peer, session))
+            .ok_or(HandshakeError::Forgotten)?;
+        endpoint.peers_of(node).iter().for_each(|peer| peer.set_ticket(claims.ticket.clone()));
         Ok((peer, session))
     }
 
@@ -207,6 +231,7 @@ impl HandshakeConn<'_> {
         Offer {
             features: Features::SUPPORTED.union(role),
             max_message: self.endpoint.config.max_message,
+            channel: None,
         }
     }
 
@@ -236,6 +261,7 @@ impl HandshakeConn<'_> {
         self.early.extend(self.arrived);
         Established {
             peer: data.peer,
+            instead_of: None,
             session: data.session,
             key: data.key,
             offer: self.peer_offer,
@@ -260,14 +286,19 @@ impl EndpointInner {
     /// Returns the session of a node that claims to be `theirs` and has not proven it: the known
     /// session, or a new one that is not stored.
     fn peek_session(&self, theirs: NodeSession) -> Option<Arc<Session>> {
-        let known = self.peer(theirs.node).and_then(|peer| peer.known_session(theirs));
-        known.or_else(|| Session::new(&self.cluster, self.us, theirs).map(Arc::new))
+        let known = self.main_peer(theirs.node).and_then(|peer| peer.known_session(theirs));
+        known.or_else(|| self.new_session(theirs))
+    }
+
+    fn new_session(&self, theirs: NodeSession) -> Option<Arc<Session>> {
+        Session::new(&self.cluster, self.us, theirs).map(Arc::new)
     }
 }
 
 fn check_expected(expected: Option<&Arc<Peer>>, node: NodeId) -> HandshakeResult<()> {
     match expected {
-        Some(peer) if peer.node != node => rejected(Rejected::Unproven),
+        // A channel leads to whichever node is at its address.
+        Some(peer) if peer.node != node && peer.channel.is_none() => rejected(Rejected::Unproven),
         _ => Ok(()),
     }
 }

@@ -88,7 +88,10 @@ pub mod session;
 
 mod deprecated;
 
-pub use addressed::inbox::{AddressedInbox, AddressedMessage};
+pub use addressed::{
+    UnreachableAddr,
+    inbox::{AddressedInbox, AddressedMessage},
+};
 #[doc(hidden)]
 pub use admission::text;
 pub use admission::{

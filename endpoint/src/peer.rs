@@ -1,5 +1,6 @@
 //! The state of one peer.
 
+pub(crate) mod channel;
 pub(crate) mod conns;
 mod features;
 mod flow_status;
@@ -43,12 +44,13 @@ use crate::{
         link::{DRAINING, Link, Scope},
         sent_frames::SentFrame,
     },
-    dial::retry::Retry,
+    dial::retry::{Retry, RetryBudget},
     endpoint::error::RequestFailure,
     features::Features,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
     inbox::Backlog,
     peer::{
+        channel::ChannelId,
         conns::{ConnRole, Declined, PeerConns},
         lost_replies::LostReplies,
         outbox::{Outbox, QueueLimits},
@@ -81,10 +83,16 @@ pub enum Presence {
 /// A peer: its queues, sessions, routes and conns.
 #[derive(Debug)]
 pub(crate) struct Peer {
+    /// For a channel at whose address no node has answered yet, this is the id of this node itself.
     pub(crate) node: NodeId,
+    /// `None` for the main peer of its node.
+    pub(crate) channel: Option<ChannelId>,
+    /// Pays for the retries of a channel, so that a dead address takes none from others.
+    pub(crate) retry_budget: Mutex<RetryBudget>,
     pub(crate) outbox: Outbox,
     pub(crate) counters: Arc<EndpointCounters>,
-    pub(crate) requests: Requests,
+    /// All peers of a node share them, since a reply may take another channel than its request.
+    pub(crate) requests: Arc<Requests>,
     pub(crate) refused_replies: RefusedReplies,
     /// The table of the endpoint, and whether it may have replies to this peer.
     lost_replies: Arc<LostReplies>,
@@ -117,6 +125,8 @@ pub(crate) struct Peer {
 
 #[derive(Debug, Default)]
 struct PeerState {
+    /// The address of a channel, which may be a name for its routes.
+    address: Option<Addr>,
     routes: Routes,
     /// The advertised addresses that are never dialled, each with the reason.
     excluded: Vec<(Addr, Box<str>)>,
@@ -193,10 +203,12 @@ impl Peer {
     ) -> Self {
         Self {
             node,
+            channel: None,
+            retry_budget: Mutex::default(),
             outbox: Outbox::new(limits),
             counters,
             state: Mutex::new(PeerState { session, ..PeerState::default() }),
-            requests: Requests::default(),
+            requests: Arc::default(),
             refused_replies: RefusedReplies::default(),
             lost_replies,
             // It may have been a peer before.
@@ -229,6 +241,11 @@ impl Peer {
 
     pub(crate) fn set_routes(&self, routes: Vec<Route>) {
         self.replace_routes(|known| known.replaced_by(routes));
+    }
+
+    /// Adds the route on which a dial of an address has found the peer.
+    pub(crate) fn add_found_route(&self, route: Route) {
+        self.replace_routes(|known| known.with_found(route));
     }
 
     /// Replaces the routes that were advertised.
@@ -423,9 +440,9 @@ impl Peer {
         })
     }
 
-    /// Whether an open conn has this remote address, apart from its options.
-    pub(crate) fn has_conn_to(&self, remote: &Addr) -> bool {
-        self.lock().open.iter().any(|link| link.remote().for_peers() == *remote)
+    /// Returns the latest open conn that has this remote address.
+    pub(crate) fn conn_to(&self, remote: &Addr) -> Option<Arc<Link>> {
+        self.lock().open.iter().rfind(|link| link.remote() == remote).cloned()
     }
 
     /// Returns the conns over which a reply may still arrive.
@@ -605,6 +622,10 @@ impl Peer {
 
     /// Returns the role to dial for `lane`, if a conn is needed, and marks it as being dialled.
     pub(crate) fn begin_dialling(&self, lane: Lane) -> Option<ConnRole> {
+        if self.channel.is_some() {
+            // It has one transport, so no dial has to find out which kind of conn it gets.
+            self.substitute_unroutable();
+        }
         let mut state = self.lock();
         if state.is_forgotten { None } else { state.conns.begin_dialling(lane) }
     }
@@ -613,7 +634,7 @@ impl Peer {
     /// carries its lane.
     pub(crate) fn better_routes(&self, role: ConnRole) -> Vec<Addr> {
         let state = self.lock();
-        if state.is_forgotten || !state.conns.carries(role.lane()) {
+        if state.is_forgotten || self.channel.is_some() || !state.conns.carries(role.lane()) {
             return Vec::new();
         }
         let routes = &state.routes;
@@ -674,7 +695,13 @@ impl Peer {
     /// Has all conns close once the queued messages are sent.
     pub(crate) fn drain(&self) {
         let state = self.lock();
-        state.conns.links().for_each(|link| link.drain());
+        state.conns.links().for_each(|link| self.drain_conn(link));
+    }
+
+    /// Has a conn of a closed endpoint end. One that drains ignores its window and waits for no ack, so after
+    /// `send_to` that is left to its write loop.
+    pub(crate) fn drain_conn(&self, link: &Link) {
+        if self.outbox.is_addressed() { link.wake() } else { link.drain() }
     }
 
     /// Returns how long to wait after the peer could not be reached, so that frequent sends do not
@@ -694,6 +721,7 @@ impl Peer {
 
     pub(crate) fn reset_failures(&self) {
         self.failures.store(0, Relaxed);
+        *self.retry_budget.lock() = RetryBudget::default();
     }
 
     /// Resolves a request, if it is still pending. Returns when it was sent.

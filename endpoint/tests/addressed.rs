@@ -1,5 +1,8 @@
 //! Tests of the builder, and of messages to addresses.
 
+mod links;
+mod scenarios;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use rumormill_endpoint::{

@@ -1,190 +1,92 @@
-//! Dials an address for which messages wait, and hands them to the node that answers.
+//! What the connector does differently for a channel: it looks a name up, and accepts any node.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, future::pending, sync::Arc};
 
-use bytes::Bytes;
-use rumormill_transport_api::Addr;
-use tokio::time::{Instant, timeout};
+use rumormill_transport_api::{Addr, HostPort, Transport, race};
+use tokio::time::timeout;
 use tracing::{debug, info};
 
-use super::CLASS;
+use super::{CLASS, UnreachableAddr};
 use crate::{
-    dial::connector::wait,
-    endpoint::{
-        error::{Error, SendError},
-        inner::EndpointInner,
-    },
-    frame::{Lane, Payload},
-    handshake::Established,
-    peer::{Peer, conns::ConnRole, cool_down, status::dial_problem},
-    stats::Dropped,
+    conn::link::Link, dial::connector::wait, endpoint::inner::EndpointInner, frame::Lane,
+    handshake::Established, peer::Peer, stats::Dropped,
 };
 
-/// The task that owns the queue of one address. If it is aborted, it counts the messages as dropped.
-pub(super) struct AddressDial {
-    endpoint: Arc<EndpointInner>,
-    addr: Addr,
-    /// Once the queue is removed, a later one for this address belongs to another task.
-    has_queue: bool,
-}
-
-impl AddressDial {
-    pub(super) fn new(endpoint: Arc<EndpointInner>, addr: Addr) -> Self {
-        Self { endpoint, addr, has_queue: true }
+impl EndpointInner {
+    /// Returns the addresses that a host name stands for; `None` for any other address, or if the look-up fails.
+    ///
+    /// They are sorted, so that all hosts with one seed name meet at the same host. In the resolver's order,
+    /// which prefers near addresses, they could form several clusters.
+    pub(crate) async fn look_up(&self, addr: &Addr) -> Option<Vec<Addr>> {
+        let name = self.host_name(addr)?;
+        let mut found = timeout(self.config.timeouts.dial, name.resolve_all()).await.ok()?.ok()?;
+        found.sort();
+        race::order(found).into_iter().map(|socket| addr.resolved_to(socket).ok()).collect()
     }
 
-    /// Dials as long as messages wait, and runs the conn.
-    pub(super) async fn run(mut self) {
-        // The conn of a `connect` is put into use only by its task, which may have run since the send.
-        if self.end_unless_needed() {
-            return;
-        }
-        let mut pause = self.cool_down_of_last_node();
-        let mut failures = 0_u32;
-        loop {
-            // Frequent sends must not cause frequent dials. A close does not wait for that.
-            if !pause.is_zero() {
-                timeout(pause, self.endpoint.tasks.closed()).await.ok();
-            }
-            if self.end_unless_needed() {
-                return;
-            }
-            match self.dial_with_retries().await {
-                Ok(established) => return self.run_conn(established).await,
-                Err(error) if failures == 0 => {
-                    info!(addr = %self.addr, problem = %dial_problem(&error), "no peer at the address");
-                }
-                Err(_) => (),
-            }
-            failures = failures.saturating_add(1);
-            pause = cool_down(&self.endpoint.config.retry, failures, &mut *self.endpoint.rng());
-        }
+    fn host_name(&self, addr: &Addr) -> Option<HostPort> {
+        let is_local = self.transport(addr).ok()?.caps().local_only;
+        HostPort::parse(addr).ok().filter(|host| !is_local && matches!(host, HostPort::Name { .. }))
     }
 
-    /// Returns the pause that a node has earned here, for example by hanging up right after its handshake.
-    fn cool_down_of_last_node(&self) -> Duration {
-        let endpoint = &self.endpoint;
-        let last = endpoint.address_table.lock().remove(&self.addr);
-        let peer = last.and_then(|last| endpoint.peer(last.node));
-        peer.map(|peer| peer.cool_down(&endpoint.config.retry, &mut *endpoint.rng()))
-            .unwrap_or_default()
-    }
-
-    /// Removes the queue if it is empty, or if the node has dialled from this address meanwhile. Returns
-    /// whether it did.
-    fn end_unless_needed(&mut self) -> bool {
-        let mut table = self.endpoint.address_table.lock();
-        if table.remove_queue_if_empty(&self.addr) {
-            self.has_queue = false;
-        } else if let Some(peer) = self.endpoint.peer_at(&mut table, &self.addr) {
-            drop(table);
-            self.end_at(&peer);
-        }
-        !self.has_queue
-    }
-
-    /// If all attempts fail, drops the messages that were queued when the last one began.
-    async fn dial_with_retries(&self) -> Result<Established, Error> {
-        let Self { endpoint, addr, .. } = self;
-        let mut attempt = 0;
-        endpoint.retry_budget.lock().earn();
-        loop {
-            // Each attempt queues again, so dead addresses delay a living one, but never keep it out.
-            let turn = endpoint.address_dials.acquire().await;
-            let queued = endpoint.address_table.lock().position(addr);
-            debug!(%addr, attempt, "dialling");
-            let error = match endpoint.connect(addr, None, Lane::Urgent).await {
-                Ok(established) => return Ok(established),
-                Err(error) => error,
-            };
-            drop(turn);
-            endpoint.count_failed_dial(addr, &error);
-            if let Error::Refused { refusal, .. } = &error {
-                endpoint.refusal_log.refused_by(addr, refusal, Instant::now());
-            }
-            attempt += 1;
-            let delay = if is_final(&error) { None } else { endpoint.retry_delay(attempt) };
-            let Some(delay) = delay else {
-                let dropped = endpoint.address_table.lock().drop_until(addr, queued);
-                endpoint.counters.dropped(CLASS, Dropped::Unreachable, dropped);
-                return Err(error);
-            };
-            wait(delay).await;
-        }
-    }
-
-    async fn run_conn(mut self, established: Established) {
-        let endpoint = self.endpoint.clone();
-        let addr = self.addr.clone();
-        let peer = established.peer.clone();
-        let theirs = established.session.theirs;
-        debug!(%addr, node = %peer.node, "found a peer at the address");
-        self.add_route(&peer);
-        peer.with_routes(|routes| routes.on_success(&addr, established.info.caps));
-        endpoint.address_table.lock().insert(addr.clone(), theirs);
-        // A closing endpoint ends a conn as soon as it finds nothing queued.
-        let waiting = endpoint.address_table.lock().take_waiting(&addr);
-        self.hand_over(waiting, &peer);
-        let role = ConnRole::of_conn(established.info.caps.delivery, Lane::Urgent);
-        // The first poll puts the conn into use. A message that found no queue before that would dial again.
-        tokio::join!(biased; endpoint.run_dialled(established, addr, role), async { self.end_at(&peer) });
-    }
-
-    /// Makes the address the peer's route over its transport, so that unacked messages survive a broken
-    /// conn. Routes that the program or gossip has set stay as they are.
-    fn add_route(&self, peer: &Peer) {
-        if peer.is_inbound_only() {
-            let mut addrs = peer.routes();
-            addrs.retain(|known| known.scheme() != self.addr.scheme());
-            addrs.insert(0, self.addr.clone());
-            peer.set_routes(self.endpoint.routes(addrs));
-        }
-    }
-
-    /// Hands the waiting messages to a connected peer, and removes the queue.
-    fn end_at(&mut self, peer: &Arc<Peer>) {
-        let mut table = self.endpoint.address_table.lock();
-        // With the lock, no later message overtakes these.
-        self.hand_over(table.take_waiting(&self.addr), peer);
-        let is_removed = table.remove_queue_if_empty(&self.addr);
-        debug_assert!(is_removed, "only this task removes the queue");
-        drop(table);
-        self.has_queue = false;
-        self.endpoint.shared.dials.dial_for_all(peer);
-    }
-
-    /// Moves messages that are counted as sent to the outbox of their peer.
-    fn hand_over(&self, messages: Vec<Bytes>, peer: &Peer) {
-        let count_dropped = |why, count| self.endpoint.counters.dropped(CLASS, why, count);
-        for message in messages {
-            if message.len() > self.endpoint.shared.max_message_to(peer, message.len()) {
-                count_dropped(Dropped::TooLarge, 1);
+    /// Closes the conn of a channel once its name leads elsewhere. A conn in use would never end by itself.
+    pub(crate) async fn follow_name(&self, peer: &Peer, link: &Arc<Link>) -> Infallible {
+        let interval = self.config.timeouts.read;
+        let first = peer.routes().into_iter().next();
+        while let Some(addr) = peer.address().filter(|addr| self.host_name(addr).is_some()) {
+            wait(interval).await;
+            if link.lock().last_message.elapsed() > interval {
                 continue;
             }
-            match peer.outbox.push(CLASS.lane(), Payload::message(CLASS, message)) {
-                Ok(pushed) => count_dropped(Dropped::Displaced, pushed.displaced),
-                Err(SendError::Full) => count_dropped(Dropped::Displaced, 1),
-                Err(_) => count_dropped(Dropped::Forgotten, 1),
+            if let Some(found) = self.look_up(&addr).await
+                && (found.first() != first.as_ref()
+                    || !found.iter().any(|addr| link.leads_to(addr)))
+            {
+                debug!(%addr, ?found, "the name has other addresses now");
+                peer.withdraw(link);
+                link.mark_replaced();
+                break;
             }
         }
+        pending().await
     }
-}
 
-impl Drop for AddressDial {
-    fn drop(&mut self) {
-        if self.has_queue {
-            let mut table = self.endpoint.address_table.lock();
-            let dropped = table.drop_until(&self.addr, u64::MAX);
-            table.remove_queue_if_empty(&self.addr);
-            self.endpoint.counters.dropped(CLASS, Dropped::Closed, dropped);
+    /// Hands the address of a channel and its messages to another peer, which has answered there.
+    pub(crate) fn hand_over(&self, from: &Arc<Peer>, to: &Established, link: &Arc<Link>) {
+        let Some(addr) = from.address() else { return self.shared.dials.dial_for_all(from) };
+        let peer = &to.peer;
+        debug!(%addr, node = %peer.node, "found a peer at the address");
+        // Without channels, the conns to two addresses of a node would replace each other for ever.
+        let session = peer.channel.is_none().then_some(to.session.theirs.session);
+        // The same session may have opened a frame before it lost its conn.
+        let unopened = if from.known_session(to.session.theirs).is_none() {
+            from.take_unopened()
+        } else {
+            Vec::new()
+        };
+        // With the lock, no later message overtakes these.
+        let mut table = self.address_table.write();
+        table.insert(addr, peer, Some(link), session);
+        for message in unopened.into_iter().chain(from.outbox.take_addressed()) {
+            match peer.outbox.push_addressed(Lane::Heavy, message, self.config.timeouts.read) {
+                Ok(pushed) => self.counters.dropped(CLASS, Dropped::Displaced, pushed.displaced),
+                Err(_) => self.counters.dropped(CLASS, Dropped::Forgotten, 1),
+            }
+        }
+        self.remove_channel(from);
+    }
+
+    /// Reports that all attempts to dial the address of a channel have failed.
+    pub(crate) fn report_unreachable(&self, peer: &Peer, addr: Addr) {
+        // Only the limit of conns fails a dial without a problem of its route.
+        let failure = peer.status().failures.pop();
+        let problem = failure.map_or_else(|| "max_conns are open".into(), |(_, problem)| problem);
+        if !peer.has_failed() {
+            info!(%addr, %problem, "no peer at the address");
+        }
+        if let Some(subscribers) = self.unreachable_addrs.get() {
+            // An error means that they are gone.
+            subscribers.send(UnreachableAddr { addr, problem }).ok();
         }
     }
-}
-
-/// Whether a node has answered, and would give the same answer again.
-fn is_final(error: &Error) -> bool {
-    matches!(error, Error::Denied { .. })
-        || error.is_not_admitted()
-        || error.is_other_cluster()
-        || error.is_own_node()
 }

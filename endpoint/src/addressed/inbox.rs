@@ -3,10 +3,11 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::{Addr, AddrUse, Delivery, NodeId, Transport};
 
 use super::addr_of;
 use crate::{
+    conn::link::Link,
     endpoint::{Inboxes, inner::EndpointInner},
     inbox::message_batch::Message,
 };
@@ -21,6 +22,8 @@ pub struct AddressedInbox {
     inboxes: Inboxes,
     /// An inbox must not keep the sockets of the transports open.
     endpoint: Weak<EndpointInner>,
+    /// The remote address of the last message, its conn and its reply address. Most messages come in runs.
+    last: Option<(Arc<Addr>, Weak<Link>, Addr)>,
 }
 
 /// A received message, the node that has verifiably sent it, and an address to reply to.
@@ -42,7 +45,7 @@ pub struct AddressedMessage {
 
 impl AddressedInbox {
     pub(crate) fn new(inboxes: Inboxes, endpoint: &Arc<EndpointInner>) -> Self {
-        Self { inboxes, endpoint: Arc::downgrade(endpoint) }
+        Self { inboxes, endpoint: Arc::downgrade(endpoint), last: None }
     }
 
     /// Waits for a message. Returns `None` if the endpoint is closed and all messages were taken.
@@ -60,11 +63,47 @@ impl AddressedInbox {
         Some(self.with_reply_addr(message))
     }
 
-    fn with_reply_addr(&self, Message { from, via, bytes, .. }: Message) -> AddressedMessage {
-        let reply_to = match self.endpoint.upgrade() {
-            Some(endpoint) => endpoint.reply_addr(from, &via),
-            None => addr_of(from),
+    fn with_reply_addr(&mut self, Message { from, via, bytes, .. }: Message) -> AddressedMessage {
+        self.last.take_if(|(last, link, _)| !Arc::ptr_eq(last, &via) || link.strong_count() == 0);
+        let (.., reply_to) = self.last.get_or_insert_with(|| {
+            let found =
+                self.endpoint.upgrade().and_then(|endpoint| endpoint.reply_addr(from, &via));
+            let (link, addr) = found.unwrap_or_else(|| (Weak::new(), addr_of(from)));
+            (via, link, addr)
+        });
+        AddressedMessage { from, reply_to: reply_to.clone(), bytes }
+    }
+}
+
+impl EndpointInner {
+    /// Returns the conn of `node` that has the remote address `via`, and an address that leads back over it.
+    /// That is `via` itself, unless it does not tell this node from others.
+    fn reply_addr(&self, node: NodeId, via: &Addr) -> Option<(Weak<Link>, Addr)> {
+        let addr = via.for_peers();
+        let transport = self.transport(&addr).ok()?;
+        let peers = self.peers_of(node);
+        let mut table = self.address_table.write();
+        let holder = table.connected_at(&addr).map(|peer| peer.node);
+        // The dialers of a Unix socket have no address, and those behind a proxy may share one.
+        let is_distinct = holder.map_or_else(
+            || transport.check_addr(&addr, AddrUse::DialReceived).is_ok(),
+            |holder| holder == node,
+        );
+        let Some((peer, link)) = peers.iter().find_map(|peer| Some((peer, peer.conn_to(via)?)))
+        else {
+            // The node may have moved while its message was in the inbox.
+            let has_moved = holder.is_none() && peers.iter().any(|peer| peer.is_connected());
+            return (is_distinct && !has_moved).then(|| (Weak::new(), addr));
         };
-        AddressedMessage { from, reply_to, bytes }
+        let addr = if is_distinct { addr } else { addr_of(node) };
+        if holder != Some(node) {
+            // Nothing listens at the port from which a stream was dialled, so its successor takes the replies.
+            let is_accepted_stream =
+                link.route().is_none() && transport.caps().delivery == Delivery::Stream;
+            let session =
+                peer.live_session().filter(|_| is_accepted_stream || peer.channel.is_none());
+            table.insert(addr.clone(), peer, Some(&link), session);
+        }
+        Some((Arc::downgrade(&link), addr))
     }
 }

@@ -170,7 +170,11 @@ impl ConnLimiter {
     /// Whether so many links are open that idle ones should be closed as usual, even if they are the
     /// only way to their peer.
     pub(crate) fn is_crowded(&self) -> bool {
-        self.limit / 4 * 3 <= self.in_use().saturating_sub(self.usage.pooled.load(SeqCst))
+        self.limit / 4 * 3 <= self.link_count()
+    }
+
+    pub(crate) fn link_count(&self) -> usize {
+        self.in_use().saturating_sub(self.usage.pooled.load(SeqCst))
     }
 
     /// Returns a permit, if one is free. Evicts nothing.

@@ -40,6 +40,7 @@ struct Arrivals {
     wake_ups: u32,
     /// When the first of the counted wake-ups was noticed.
     since: Option<Instant>,
+    last: Option<Instant>,
 }
 
 /// What opens the encrypted frames of a conn.
@@ -147,7 +148,9 @@ impl ConnContext {
 
     /// Has the peer of a stream get acks while a long frame is under way.
     fn on_progress(&self) {
-        if self.is_lossy() {
+        // Frequent pings of a transport look like a frame that never ends.
+        let is_endless = self.link.lock().last_frame.elapsed() / 2 > self.shared.config.idle;
+        if self.is_lossy() || is_endless {
             return;
         }
         self.link.lock().pending_acks.on_progress(Instant::now());
@@ -274,6 +277,9 @@ impl ConnContext {
         let mut state = self.link.lock();
         let now = Instant::now();
         self.note_arrival(&mut state, now);
+        if urgency != AckUrgency::No {
+            state.last_frame = now;
+        }
         if has_backlog {
             state.pending_acks.on_backlog(now);
             if lane == Lane::Heavy {
@@ -366,8 +372,12 @@ impl ConnContext {
                     .claim(message.kind.request_id(&message.bytes), self.session.theirs.session);
             }
         }
-        // There may be room for more frames, or some of the earlier ones are lost.
-        if was_full || self.is_lossy() || !outcome.pieces.is_empty() {
+        // There may be room for more frames, a close may wait for this ack, or earlier frames are lost.
+        if was_full
+            || self.shared.tasks.is_closed()
+            || self.is_lossy()
+            || !outcome.pieces.is_empty()
+        {
             self.link.wake();
         }
     }
@@ -461,6 +471,11 @@ impl Arrivals {
 
     /// Counts a wake-up without a frame. Returns whether there were enough to show progress.
     fn on_wake_up(&mut self) -> bool {
+        // Wake-ups so far apart are pings of the transport, and must not add up.
+        if self.last.is_some_and(|last| last.elapsed() > 3 * PROGRESS_INTERVAL) {
+            *self = Self::default();
+        }
+        self.last = Some(Instant::now());
         self.wake_ups = self.wake_ups.saturating_add(1);
         let passed = self.since.get_or_insert_with(Instant::now).elapsed();
         // A conn that shares a slow link gets few packets, but pings come at longer intervals.
@@ -477,3 +492,18 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Fewer may be pings of the transport, which must not keep an idle conn open.
 const MIN_WAKE_UPS: u32 = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn pings_of_the_transport_are_no_progress() {
+        let mut arrivals = Arrivals::default();
+        for _ in 0..20 {
+            tokio::time::advance(Duration::from_secs(4)).await;
+            // The timer, the peer's ping, and the pong.
+            assert!((0..3).all(|_| !arrivals.on_wake_up()));
+        }
+    }
+}

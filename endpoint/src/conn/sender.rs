@@ -91,7 +91,8 @@ impl ConnContext {
         let is_done = state.last_write == Write::Accepted
             && link.state() == OPEN
             && link.lanes().intersection(peer.outbox.used_lanes()).is_empty()
-            && !peer.has_retransmits();
+            && !peer.has_retransmits()
+            && !self.shared.tasks.is_closed();
         is_done.then(|| state.sent_frames.next_action(ack_timeouts, now))
     }
 }
@@ -164,6 +165,7 @@ impl<'a> FrameSender<'a> {
         }
         self.send_retransmits(now);
         if let Some(lane) = self.fill(now) {
+            self.state.last_message = now;
             let has_acks = self.has_room() && self.add_acks(lane);
             let is_ack_eliciting = !(has_acks && lane == Lane::Urgent);
             self.seal(lane, is_ack_eliciting, now);
@@ -247,6 +249,7 @@ impl<'a> FrameSender<'a> {
                 .holding(std::mem::take(&mut self.watched))
                 .sealed_with(&self.sealing, position);
             self.state.sent_frames.on_sent(sent_frame);
+            self.state.last_frame = now;
             link.expect_ack();
         }
         self.state.batch.push(frame);

@@ -51,6 +51,10 @@ pub(crate) struct ConnState {
     pub(super) stream_deadlines: [Option<Instant>; 3],
     /// When the write loop takes its next step at the latest.
     pub(super) wakes_at: Instant,
+    /// When a message or a piece of one was last sent.
+    pub(crate) last_message: Instant,
+    /// When a frame with more than acks was last sent or received.
+    pub(super) last_frame: Instant,
 }
 
 /// How far the transport has come with a batch.
@@ -81,6 +85,8 @@ impl ConnState {
             has_coalesced: false,
             stream_deadlines: [None; 3],
             wakes_at: now,
+            last_message: now,
+            last_frame: now,
         }
     }
 

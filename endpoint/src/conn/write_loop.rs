@@ -5,7 +5,7 @@
 
 use std::{
     future::poll_fn,
-    mem::take,
+    mem::{replace, take},
     pin::{Pin, pin},
     sync::Arc,
     task::Poll,
@@ -39,6 +39,8 @@ pub(crate) struct WriteLoop<'a> {
     /// Ends the wait for something to do.
     timer: Pin<Box<Sleep>>,
     is_timer_over: bool,
+    /// Whether a probe has asked for the last acks before a close.
+    has_probed_for_close: bool,
 }
 
 /// What follows a step, without the lock.
@@ -71,6 +73,7 @@ impl<'a> WriteLoop<'a> {
             budget: CoopBudget::default(),
             timer: Box::pin(sleep_until(state.wakes_at)),
             is_timer_over: true,
+            has_probed_for_close: false,
         }
     }
 
@@ -119,6 +122,9 @@ impl<'a> WriteLoop<'a> {
         }
         let now = Instant::now();
         self.budget.observe(peer.outbox.urgent_taken(), now);
+        if context.shared.tasks.is_closed() && link.state() == OPEN {
+            self.drain_once_acked(state);
+        }
         let action = match self.next_action(state, now) {
             Ok(action) => action,
             Err(reason) => return Next::End(reason),
@@ -145,6 +151,22 @@ impl<'a> WriteLoop<'a> {
                 self.set_timer(state, due, now);
                 Next::Wait
             }
+        }
+    }
+
+    /// Drains the conn of a closed endpoint when the peer has all messages of `send_to`.
+    fn drain_once_acked(&mut self, state: &mut ConnState) {
+        let ConnContext { peer, link, .. } = self.context;
+        let sent_frames = &mut state.sent_frames;
+        if link.lanes().has(Lane::Heavy) && peer.has_work(Lane::Heavy) {
+            return;
+        }
+        let is_acked =
+            sent_frames.pacer().unacked() == 0 && !sent_frames.is_recovering(Lane::Heavy);
+        if is_acked || !peer.outbox.is_addressed() {
+            link.drain();
+        } else if !replace(&mut self.has_probed_for_close, true) {
+            sent_frames.request_probe();
         }
     }
 
@@ -299,10 +321,21 @@ impl<'a> WriteLoop<'a> {
         let interval = if peer.depends_on(link) {
             self.keep_alive_interval()
         } else {
-            peer.is_watched_over(link).then_some(shared.config.idle / 2)?
+            (peer.is_watched_over(link) || self.awaits_turn(state))
+                .then_some(shared.config.idle / 2)?
         };
         let is_kept = link.state() == OPEN && !shared.conn_limiter.is_crowded();
         is_kept.then(|| state.idle_at(interval))
+    }
+
+    /// Whether `send_to` is likely to need the conn again. Gossip visits its peers in turn, so the pauses of
+    /// each conn grow with their number.
+    fn awaits_turn(&self, state: &ConnState) -> bool {
+        let ConnContext { shared, peer, is_dialled, .. } = self.context;
+        let periods = (shared.conn_limiter.link_count() / CONNS_PER_IDLE_PERIOD) as u32;
+        *is_dialled
+            && peer.outbox.is_addressed()
+            && state.last_message.elapsed() < shared.config.idle.saturating_mul(periods)
     }
 
     fn keep_alive_interval(&self) -> Duration {
@@ -323,3 +356,6 @@ fn take_writer(state: &mut ConnState) -> AnyWriter {
 
 /// How long the only conn to a peer may be idle. Many NATs forget a UDP mapping after 30 s.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(25);
+/// For so many open conns, those of `send_to` are kept one idle period longer. By default that covers two rounds of
+/// probes that are 5 s apart.
+const CONNS_PER_IDLE_PERIOD: usize = 8;

@@ -211,6 +211,14 @@ impl EndpointInner {
     /// Dials the routes that suit `role`. If none leads to the peer, and there may be another kind
     /// of conn, that one becomes the substitute.
     async fn dial_routes(self: &Arc<Self>, peer: &Arc<Peer>, role: ConnRole) -> DialOutcome {
+        let mut _turn = None;
+        if let Some(addr) = peer.address() {
+            // Each attempt queues again, so dead addresses delay a living one, but never keep it out.
+            _turn = self.address_dials.acquire().await.ok();
+            // A proxy may know a name that this host does not.
+            let found = self.look_up(&addr).await.unwrap_or_else(|| vec![addr.clone()]);
+            peer.set_address(Some(addr), self.routes(found));
+        }
         let now = Instant::now();
         let own = role.delivery();
         let other = role.substitute().delivery();
@@ -304,7 +312,7 @@ impl EndpointInner {
     /// Runs a conn that was dialled for `role`.
     pub(crate) async fn run_dialled(
         self: &Arc<Self>,
-        established: Established,
+        mut established: Established,
         addr: Addr,
         role: ConnRole,
     ) {
@@ -314,7 +322,14 @@ impl EndpointInner {
         if ConnRole::of_conn(established.info.caps.delivery, role.handshake_lane()) != role {
             peer.with_conns(|conns| conns.set_substituted(role));
         }
-        run_connection(self, &link, role.handshake_lane(), established).await;
+        if let Some(dialled) = established.instead_of.take() {
+            self.hand_over(&dialled, &established, &link);
+        }
+        tokio::select! {
+            biased;
+            () = run_connection(self, &link, role.handshake_lane(), established) => (),
+            never = Box::pin(self.follow_name(&peer, &link)), if peer.channel.is_some() => match never {},
+        }
     }
 
     /// Waits until the cool-down of the peer is over.
@@ -338,19 +353,19 @@ impl EndpointInner {
 
     /// Returns the delay before this attempt, or `None` if there must be no further one.
     fn next_delay(&self, peer: &Peer, attempt: u32) -> Option<Duration> {
+        let delay = self.config.retry.delay(attempt, &mut *self.rng())?;
         // A peer without addresses is not dialled. It must not use up the retry budget of the
         // others.
         if peer.routes().is_empty() {
-            return self.config.retry.delay(attempt, &mut *self.rng());
+            return Some(delay);
         }
-        self.retry_delay(attempt)
-    }
-
-    /// Returns the delay before this attempt of a dial, or `None` if the attempts or the retry budget
-    /// are used up.
-    pub(crate) fn retry_delay(&self, attempt: u32) -> Option<Duration> {
-        let delay = self.config.retry.delay(attempt, &mut *self.rng())?;
-        let mut retry_budget = self.retry_budget.lock();
+        let is_channel = peer.channel.is_some();
+        // A node that has refused this one would do so again.
+        if is_channel && attempt > 0 && peer.with_routes(|routes| routes.is_refused()) {
+            return None;
+        }
+        let mut retry_budget =
+            if is_channel { &peer.retry_budget } else { &self.retry_budget }.lock();
         if attempt == 0 {
             retry_budget.earn();
         } else if retry_budget.spend() {
@@ -364,7 +379,9 @@ impl EndpointInner {
     /// Drops the messages that were queued when the last attempt began. Later ones had no attempt
     /// yet.
     fn give_up(&self, peer: &Peer, role: ConnRole, until: &QueuePositions) {
-        if !peer.has_failed() {
+        if let Some(addr) = peer.address() {
+            self.report_unreachable(peer, addr);
+        } else if !peer.has_failed() {
             let failures = peer.status().failures;
             tracing::info!(node = %peer.node, ?failures, "no route leads to the peer");
         }
@@ -380,7 +397,12 @@ impl EndpointInner {
             peer.drop_all(&waiting, Dropped::Unreachable);
             peer.give_up_retransmits(lane);
         }
-        self.emit_event(Event::Unreachable(peer.node));
+        // One address says nothing about a node that has other routes.
+        if peer.channel.is_none()
+            || self.peer(peer.node).is_some_and(|used| used.channel == peer.channel)
+        {
+            self.emit_event(Event::Unreachable(peer.node));
+        }
     }
 }
 

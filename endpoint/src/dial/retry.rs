@@ -64,6 +64,8 @@ impl Default for Retry {
 impl Retry {
     /// Runs `operation` until it succeeds or the attempts are used up, and waits between them.
     ///
+    /// An operation that needs `&mut client` locks a `tokio::sync::Mutex::new(&mut client)` in each attempt.
+    ///
     /// # Errors
     /// The error of the last attempt.
     ///
@@ -212,6 +214,21 @@ mod tests {
 
     fn millis(ms: u64) -> Duration {
         Duration::from_millis(ms)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_spawned_operation_may_borrow_mutably() {
+        let task = tokio::spawn(async {
+            let mut attempts = Vec::new();
+            let attempts = tokio::sync::Mutex::new(&mut attempts);
+            let failing = || async {
+                let mut attempts = attempts.lock().await;
+                attempts.push(Instant::now());
+                Err::<(), _>(attempts.len())
+            };
+            Retry::default().run(failing).await
+        });
+        assert_eq!(task.await.unwrap(), Err(3));
     }
 
     #[test]

@@ -107,7 +107,10 @@ impl EndpointInner {
         checked: RulesVersion,
         expires: Option<Instant>,
     ) {
-        let admit = || self.admit(peer.node, &peer.ticket()?).ok();
+        // The ticket in a record reaches only the main peer.
+        let ticket =
+            || self.main_peer(peer.node).and_then(|main| main.ticket()).or_else(|| peer.ticket());
+        let admit = || self.admit(peer.node, &ticket()?).ok();
         let mut admitted = if checked == self.rules_version() { Some(expires) } else { admit() };
         while let Some(expires) = admitted {
             match expires {

@@ -81,6 +81,16 @@ impl EndpointBuilder {
         self
     }
 
+    /// Also admits the nodes that have this secret, while the cluster moves from one secret to another. It has
+    /// no effect unless the endpoint admits by a secret or by tickets.
+    pub fn also_admit(mut self, secret: Secret) -> Self {
+        if let Admission::Tickets(tickets) = &mut self.config.admission {
+            let issuer = PublicKey::of(secret.issuer(&self.config.cluster).node());
+            Arc::make_mut(tickets).issuers.extend(issuer);
+        }
+        self
+    }
+
     /// Adds an address to listen at, such as `"quic://0.0.0.0:7946"`. Its scheme selects the transport.
     /// An endpoint that does not listen can still send, and receive replies.
     pub fn listen(mut self, addr: impl Display) -> Self {

@@ -199,8 +199,8 @@ pub enum SendToError {
     /// of a reply address was removed.
     #[error(transparent)]
     NotSent(#[from] SendError),
-    /// Messages already wait for the dials of [`max_peers`](crate::Config::max_peers) other addresses.
-    #[error("{limit} other addresses are being dialled; send to fewer, or raise max_peers")]
+    /// The endpoint has [`max_peers`](crate::Config::max_peers) other addresses and peers in use.
+    #[error("{limit} other addresses are in use; send to fewer, or raise max_peers")]
     TooManyAddresses {
         /// The limit.
         limit: usize,

@@ -21,7 +21,7 @@ use tokio::{
 
 use crate::{
     accept::limit::AcceptLimiter,
-    addressed::table::AddressTable,
+    addressed::{UnreachableAddr, table::AddressTable},
     admission::{Admission, refusal_log::RefusalLog, turns::Turns},
     config::{Config, Signing},
     conn::{
@@ -35,6 +35,7 @@ use crate::{
     },
     endpoint::{
         error::{Error, RequestFailure},
+        peer_table::PeerKey,
         tasks::Tasks,
     },
     features::Features,
@@ -71,12 +72,13 @@ pub(crate) struct EndpointInner {
     pub(super) turns: Turns,
     pub(crate) stalled: Mutex<StalledMessages>,
     registry: Arc<Registry>,
-    pub(super) peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
-    pub(crate) address_table: Mutex<AddressTable>,
+    pub(super) peers: RwLock<BTreeMap<PeerKey, Arc<Peer>>>,
+    pub(crate) address_table: RwLock<AddressTable>,
+    pub(crate) unreachable_addrs: OnceLock<broadcast::Sender<UnreachableAddr>>,
     /// The turns to dial an address of that table. Dials that hang must leave conns to the peers.
     pub(crate) address_dials: Semaphore,
     /// The sessions of removed peers, the latest last.
-    pub(super) retired: Mutex<VecDeque<(NodeId, Arc<Session>)>>,
+    pub(super) retired: Mutex<VecDeque<(PeerKey, Arc<Session>)>>,
     pub(super) counter_floor: AtomicU64,
     listeners: Mutex<Vec<Addr>>,
     events: broadcast::Sender<Event>,
@@ -141,7 +143,8 @@ impl EndpointInner {
             rules_version: AtomicU64::new(0),
             admission: RwLock::new(config.admission.clone()),
             ticket: RwLock::new(config.ticket.clone()),
-            address_table: Mutex::new(AddressTable::new(&config)),
+            address_table: RwLock::default(),
+            unreachable_addrs: OnceLock::new(),
             address_dials: Semaphore::new(all.div_ceil(2).min(Semaphore::MAX_PERMITS)),
             config,
             counters,
@@ -185,7 +188,7 @@ impl EndpointInner {
             let mut peers = self.peers();
             let now = Instant::now();
             self.stalled.lock().expire(now);
-            peers.iter().for_each(|peer| peer.expire_keys(now));
+            self.all_peers().iter().for_each(|peer| peer.expire_keys(now));
             self.retired.lock().iter().for_each(|(_, session)| session.keys.expire(now));
             peers.retain(|peer| peer.is_connected());
             self.remove_denied(peers);
@@ -258,7 +261,7 @@ impl EndpointInner {
     /// Notes that a conn to `peer` has ended. If messages are queued, another one is dialled.
     pub(crate) fn ended(&self, peer: &Arc<Peer>) {
         self.counters.links.ended.add(1);
-        if !peer.is_connected() {
+        if !self.peers_of(peer.node).iter().any(|peer| peer.is_connected()) {
             self.emit_event(Event::Disconnected(peer.node));
         }
         self.shared.dials.dial_for_all(peer);
@@ -283,6 +286,7 @@ impl EndpointInner {
     /// Reports that messages wait for `peer` and no dial has reached it yet, unless there is a conn.
     pub(crate) fn report_stuck(&self, peer: &Peer) {
         if let Some(stuck_peers) = self.stuck_peers.get()
+            && peer.channel.is_none()
             && !peer.is_connected()
         {
             // If there is no room, the next attempt reports the peer again.
@@ -345,6 +349,6 @@ pub enum Event {
 /// How often session keys and tickets are checked for their end.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 /// The capacity of the channel of events. A subscriber that is slower loses the oldest ones.
-const MAX_EVENTS: usize = 1024;
+pub(crate) const MAX_EVENTS: usize = 1024;
 /// The maximum number of unread reports of stuck peers, of stalled ones, and of lost ones.
 const MAX_STUCK_PEERS: usize = 256;

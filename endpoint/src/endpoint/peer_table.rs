@@ -5,7 +5,8 @@ use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
 };
 
-use rumormill_transport_api::{Addr, NodeId};
+use rand::RngExt;
+use rumormill_transport_api::{Addr, Delivery, NodeId};
 use tokio::time::Instant;
 
 use crate::{
@@ -14,11 +15,13 @@ use crate::{
         inner::EndpointInner,
     },
     frame::Lane,
-    peer::{Peer, session::Session},
+    peer::{Peer, channel::ChannelId, session::Session},
     stats::Dropped,
 };
 
-type Peers = BTreeMap<NodeId, Arc<Peer>>;
+/// A node, and one of its channels or its main peer.
+pub(super) type PeerKey = (NodeId, Option<ChannelId>);
+type Peers = BTreeMap<PeerKey, Arc<Peer>>;
 
 /// Which side wants a peer to be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +30,8 @@ enum Interest {
     Wanted,
     /// This node has dialled an address, and the peer has answered there.
     Found,
+    /// The same for the address of a channel, whose place the peer takes.
+    Successor,
     /// The peer has connected by itself.
     Inbound,
 }
@@ -43,11 +48,46 @@ enum Dispensable {
 }
 
 impl EndpointInner {
+    /// Returns the peer that takes the messages for a node's id.
     pub(crate) fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.peers.read().get(&node).cloned()
+        let peers = self.peers.read();
+        let main = peers.get(&(node, None));
+        if node == self.us.node
+            || main.is_some_and(|main| !main.is_inbound_only() || main.is_connected())
+        {
+            return main.cloned();
+        }
+        // The node may be known only by `send_to`.
+        let rank = |peer: &&Arc<Peer>| {
+            let routes = peer.with_routes(|routes| {
+                [Delivery::Stream, Delivery::Datagram].map(|kind| routes.may_work(kind))
+            });
+            (peer.is_connected(), peer.is_connected() && !routes[1], routes)
+        };
+        of_node(&peers, node).max_by_key(rank).cloned()
     }
 
+    pub(crate) fn main_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
+        self.peers.read().get(&(node, None)).cloned()
+    }
+
+    /// Returns the main peer of a node, and its channels.
+    pub(crate) fn peers_of(&self, node: NodeId) -> Vec<Arc<Peer>> {
+        of_node(&self.peers.read(), node).cloned().collect()
+    }
+
+    /// Returns [one peer](Self::peer) for each node.
     pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
+        let all = self.all_peers();
+        let choose = |peers: &[Arc<Peer>]| match peers {
+            [only] if only.channel.is_none() => Some(only.clone()),
+            _ => self.peer(peers[0].node),
+        };
+        all.chunk_by(|one, next| one.node == next.node).filter_map(choose).collect()
+    }
+
+    /// Returns all main peers and channels.
+    pub(crate) fn all_peers(&self) -> Vec<Arc<Peer>> {
         self.peers.read().values().cloned().collect()
     }
 
@@ -61,35 +101,75 @@ impl EndpointInner {
         node: NodeId,
         routes: impl FnOnce() -> Vec<Addr>,
     ) -> Result<Arc<Peer>, Error> {
-        self.find_or_add(node, Interest::Wanted, routes)
+        self.find_or_add((node, None), Interest::Wanted, routes)
+    }
+
+    /// Adds a channel for an address at which no node is known yet.
+    pub(crate) fn new_channel(&self, addr: &Addr) -> Result<Arc<Peer>, Error> {
+        let channel = self.rng().random();
+        let peer = self.find_or_add((self.us.node, Some(channel)), Interest::Found, Vec::new)?;
+        peer.set_address(Some(addr.clone()), self.routes(vec![addr.clone()]));
+        Ok(peer)
     }
 
     /// Returns the peer that has answered at `addr`, and adds it if it is not known. It is not marked as
     /// wanted, so it gives way once it is idle: each restart at that address may bring a new key.
-    pub(crate) fn found_peer(&self, node: NodeId, addr: &Addr) -> Result<Arc<Peer>, Error> {
-        self.find_or_add(node, Interest::Found, || self.reached_at(addr))
+    pub(crate) fn found_peer(
+        &self,
+        node: NodeId,
+        channel: Option<ChannelId>,
+        addr: &Addr,
+        dialled_for: Option<&Arc<Peer>>,
+    ) -> Result<Arc<Peer>, Error> {
+        let former = dialled_for.filter(|peer| peer.channel.is_some());
+        let interest = if former.is_some() { Interest::Successor } else { Interest::Found };
+        let peer = self.find_or_add((node, channel), interest, Vec::new)?;
+        match former.filter(|_| channel.is_some()) {
+            Some(former) => peer.set_address(former.address(), self.routes(former.routes())),
+            None => self
+                .routes(self.reached_at(addr))
+                .into_iter()
+                .for_each(|route| peer.add_found_route(route)),
+        }
+        Ok(peer)
     }
 
     /// Returns the peer, which has connected by itself and is authenticated, and adds it if there is
     /// room. Such peers get at most half of the table, so that they cannot keep out the peers that
     /// this node wants.
-    pub(crate) fn inbound_peer(&self, node: NodeId) -> Result<Arc<Peer>, Error> {
-        self.peer(node).map_or_else(|| self.find_or_add(node, Interest::Inbound, Vec::new), Ok)
+    pub(crate) fn inbound_peer(
+        &self,
+        node: NodeId,
+        channel: Option<ChannelId>,
+    ) -> Result<Arc<Peer>, Error> {
+        self.find_or_add((node, channel), Interest::Inbound, Vec::new)
     }
 
     /// Removes a peer, closes its conns and drops its messages. Returns whether it was known.
     pub(crate) fn remove_peer(&self, node: NodeId) -> bool {
         let mut peers = self.peers.write();
-        let removed = self.take_peer(&mut peers, node);
+        let removed: Vec<_> = of_node(&peers, node).cloned().collect();
+        for peer in &removed {
+            self.take_peer(&mut peers, (node, peer.channel));
+        }
         drop(peers);
         removed.iter().for_each(|removed| self.drop_work(removed));
-        removed.is_some()
+        !removed.is_empty()
+    }
+
+    /// Like [`remove_peer`](Self::remove_peer), for one channel of a node.
+    pub(crate) fn remove_channel(&self, peer: &Peer) {
+        self.take_peer(&mut self.peers.write(), (peer.node, peer.channel));
+        self.drop_work(peer);
     }
 
     /// Ends the requests to a peer that is removed, and drops its messages.
     fn drop_work(&self, peer: &Peer) {
-        peer.requests.end_all(RequestFailure::PeerRemoved);
-        self.pool.evict(peer.node);
+        let is_shared = |other: &Arc<Peer>| Arc::ptr_eq(&other.requests, &peer.requests);
+        if !of_node(&self.peers.read(), peer.node).any(is_shared) {
+            peer.requests.end_all(RequestFailure::PeerRemoved);
+            self.pool.evict(peer.node);
+        }
         for lane in Lane::ALL {
             peer.drop_waiting(lane, Dropped::Forgotten);
         }
@@ -97,24 +177,31 @@ impl EndpointInner {
 
     fn find_or_add(
         &self,
-        node: NodeId,
+        key: PeerKey,
         interest: Interest,
         routes: impl FnOnce() -> Vec<Addr>,
     ) -> Result<Arc<Peer>, Error> {
         let mut peers = self.peers.write();
         let mut removed = None;
-        let peer = match peers.get(&node) {
+        let (node, channel) = key;
+        let peer = match peers.get(&key) {
             Some(known) => known.clone(),
             None => {
-                removed = self.make_room(&mut peers, interest)?;
+                removed = self.make_room(&mut peers, key, interest)?;
                 let limits = self.config.outbox;
                 let counters = self.counters.clone();
                 let lost_replies = self.shared.lost_replies.clone();
-                let peer =
-                    Arc::new(Peer::new(node, limits, counters, lost_replies, self.revive(node)));
+                let mut peer = Peer::new(node, limits, counters, lost_replies, self.revive(key));
+                peer.channel = channel;
+                if let Some(other) = of_node(&peers, node).next() {
+                    peer.requests = other.requests.clone();
+                    // A change of the admission rules judges a node by any one of its peers.
+                    other.ticket().into_iter().for_each(|ticket| peer.set_ticket(ticket));
+                }
+                let peer = Arc::new(peer);
                 peer.set_routes(self.routes(routes()));
-                peers.insert(node, peer.clone());
-                tracing::debug!(%node, "a new peer");
+                peers.insert(key, peer.clone());
+                tracing::debug!(%node, channel, "a new peer");
                 peer
             }
         };
@@ -127,7 +214,24 @@ impl EndpointInner {
     }
 
     /// Takes a peer out of the table if that is necessary to add another one.
-    fn make_room(&self, peers: &mut Peers, interest: Interest) -> Result<Option<Arc<Peer>>, Error> {
+    fn make_room(
+        &self,
+        peers: &mut Peers,
+        key: PeerKey,
+        interest: Interest,
+    ) -> Result<Option<Arc<Peer>>, Error> {
+        let (node, channel) = key;
+        if interest == Interest::Successor {
+            return Ok(None);
+        }
+        if interest == Interest::Inbound
+            && channel.is_some()
+            && of_node(peers, node).count() >= MAX_CHANNELS
+        {
+            let idle = of_node(peers, node).find(|peer| peer.is_idle_inbound());
+            let idle = idle.ok_or(Error::TooManyPeers { limit: MAX_CHANNELS })?.channel;
+            return Ok(self.take_peer(peers, (node, idle)));
+        }
         let limit = self.config.max_peers;
         let share = self.config.max_peers.div_ceil(2);
         let has_its_share = interest == Interest::Inbound
@@ -137,22 +241,23 @@ impl EndpointInner {
             return Ok(None);
         }
         let candidates = peers.values().filter(|peer| !has_its_share || peer.is_inbound_only());
-        let ranked = candidates.filter_map(|peer| Some((Dispensable::of(peer)?, peer.node)));
-        let (_, node) = ranked.min().ok_or(Error::TooManyPeers { limit })?;
-        Ok(self.take_peer(peers, node))
+        let ranked =
+            candidates.filter_map(|peer| Some((Dispensable::of(peer)?, (peer.node, peer.channel))));
+        let (_, key) = ranked.min().ok_or(Error::TooManyPeers { limit })?;
+        Ok(self.take_peer(peers, key))
     }
 
     /// Takes a peer out of the table, and closes its conns.
-    fn take_peer(&self, peers: &mut Peers, node: NodeId) -> Option<Arc<Peer>> {
-        let peer = peers.remove(&node)?;
-        tracing::debug!(%node, "removed the peer");
+    fn take_peer(&self, peers: &mut Peers, key: PeerKey) -> Option<Arc<Peer>> {
+        let peer = peers.remove(&key)?;
+        tracing::debug!(node = %peer.node, channel = peer.channel, "removed the peer");
         let (current, former) = peer.forget();
         for session in current.iter().chain(&former) {
             // Conns that are being aborted may still seal some frames.
             let next = session.sealer.highest_counter().saturating_add(COUNTER_MARGIN);
             self.counter_floor.fetch_max(next, SeqCst);
         }
-        current.into_iter().for_each(|session| self.retire(session));
+        current.into_iter().for_each(|session| self.retire(key, session));
         Some(peer)
     }
 
@@ -164,18 +269,18 @@ impl EndpointInner {
 
     /// Keeps the replay windows of a removed peer, so that its old frames are still refused if it
     /// comes back in the same session. The next handshake agrees on a new key.
-    fn retire(&self, session: Arc<Session>) {
+    fn retire(&self, key: PeerKey, session: Arc<Session>) {
         session.keys.clear();
         let mut retired = self.retired.lock();
         if self.config.max_peers.min(MAX_RETIRED) <= retired.len() {
             retired.pop_front();
         }
-        retired.push_back((session.theirs.node, session));
+        retired.push_back((key, session));
     }
 
-    fn revive(&self, node: NodeId) -> Option<Arc<Session>> {
+    fn revive(&self, key: PeerKey) -> Option<Arc<Session>> {
         let mut retired = self.retired.lock();
-        let index = retired.iter().position(|(retired, _)| *retired == node)?;
+        let index = retired.iter().position(|(retired, _)| *retired == key)?;
         retired.remove(index).map(|(_, session)| session)
     }
 }
@@ -190,6 +295,12 @@ impl Dispensable {
     }
 }
 
+fn of_node(peers: &Peers, node: NodeId) -> impl Iterator<Item = &Arc<Peer>> {
+    peers.range((node, None)..=(node, Some(ChannelId::MAX))).map(|(_, peer)| peer)
+}
+
+/// The channels that one node may open. A further one displaces an idle one, or is refused.
+const MAX_CHANNELS: usize = 64;
 /// The number of removed peers whose replay windows are kept, unless `max_peers` is lower. The
 /// oldest gives way.
 const MAX_RETIRED: usize = 4096;

@@ -241,6 +241,11 @@ impl EncodedPayloads {
         self.largest
     }
 
+    /// Whether no payload was removed.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.start == HEAD
+    }
+
     /// Returns the number of payloads.
     pub(crate) fn count(&self) -> usize {
         self.count

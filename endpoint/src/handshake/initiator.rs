@@ -27,6 +27,7 @@ use crate::{
         error::{Error, NO_LISTENER, OTHER_CLUSTER, OTHER_NODE, OWN_NODE, SAME_KEY},
         inner::EndpointInner,
     },
+    features::Features,
     frame::{Frame, Lane},
     peer::{Peer, session::Session},
     session::{
@@ -166,7 +167,7 @@ impl HandshakeConn<'_> {
         let confirm = self.confirm(&session, lane, &reply.challenge);
         let is_reply = |_: &Self, whole: &_| is_confirmed(&session, whole, &nonce);
         let confirmed = Frame::parse(self.request_reply(confirm, deadline, is_reply).await?);
-        let (peer, session) = self.register_peer(session, expected, &reply.claim)?;
+        let (peer, session) = self.register_peer(session, expected, &reply.claim, None)?;
         self.on_offer(&session, confirmed.map_or(Offer::NONE, |frame| offer_in(&frame)), None);
         let dialer = self.endpoint.us.node;
         let peer_max = reply.claim.max_frame;
@@ -195,14 +196,23 @@ impl HandshakeConn<'_> {
         self.claimed = None;
         check_expected(expected, theirs.node)?;
         begin_confirming();
-        let (_turn, session, known) = endpoint.shared_key(expected, answer, deadline).await?;
+        let has_channels = answer.offer().features.contains(Features::CHANNELS);
+        let channel = expected.and_then(|peer| peer.channel).filter(|_| has_channels);
+        let main = expected.filter(|peer| peer.channel.is_none());
+        let (_turn, session, known) = endpoint.shared_key(main, answer, deadline).await?;
+        // Under a shared key, a frame of one channel could be replayed on another.
+        let known = known.filter(|_| channel.is_none());
         let now = endpoint.config.clock.moment();
         let keys = (&endpoint.shared.key, session.opener.peer().clone());
         let said = (&endpoint.cluster, hello, answer);
-        let (exchange, confirm) =
-            DialerExchange::confirm_with(said, (lane, self.offer()), keys, known)?;
+        let (exchange, confirm) = DialerExchange::confirm_with(
+            said,
+            (lane, Offer { channel, ..self.offer() }),
+            keys,
+            known,
+        )?;
         self.request_reply(confirm, deadline, |_, whole| Ok(exchange.is_confirmed(whole)?)).await?;
-        let (peer, session) = self.register_peer(session, expected, claim)?;
+        let (peer, session) = self.register_peer(session, expected, claim, channel)?;
         let key = exchange.key(now);
         session.keys.add(&key);
         self.on_offer(&session, answer.offer(), Some(exchange.transcript()));

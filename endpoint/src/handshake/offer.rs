@@ -2,7 +2,9 @@
 
 use bytes::{Buf, Bytes};
 
-use crate::{features::Features, frame::Malformed, handshake::message::Nonce};
+use crate::{
+    features::Features, frame::Malformed, handshake::message::Nonce, peer::channel::ChannelId,
+};
 
 /// What a node accepts. Its signature or proof covers the offer, so no third party can alter it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,16 +12,23 @@ pub(crate) struct Offer {
     pub(crate) features: Features,
     /// The length of the longest message that it receives.
     pub(crate) max_message: usize,
+    /// The channel for which a dialer opens the conn.
+    pub(crate) channel: Option<ChannelId>,
 }
 
 impl Offer {
     /// Stands for the offer of a node that makes none.
-    pub(crate) const NONE: Self = Self { features: Features::NONE, max_message: usize::MAX };
+    pub(crate) const NONE: Self =
+        Self { features: Features::NONE, max_message: usize::MAX, channel: None };
 
     /// Encodes the offer, with a byte of length before it.
     pub(crate) fn encode(self) -> Bytes {
         let max_message = u32::try_from(self.max_message).unwrap_or(u32::MAX).to_be_bytes();
-        let features = self.features.to_bytes();
+        let mut features = self.features.to_bytes();
+        if let Some(channel) = self.channel {
+            features.resize(FEATURES_LEN, 0);
+            features.extend(channel.get().to_be_bytes());
+        }
         [&[(max_message.len() + features.len()) as u8][..], &max_message, &features].concat().into()
     }
 
@@ -28,7 +37,9 @@ impl Offer {
         let len = usize::from(rest.try_get_u8()?);
         let mut offer = rest.split_off(..len).ok_or(Malformed::Short)?;
         let max_message = offer.try_get_u32()? as usize;
-        Ok(Self { features: Features::from_bytes(offer), max_message })
+        let channel =
+            offer.get(FEATURES_LEN..).and_then(|mut rest| ChannelId::new(rest.try_get_u64().ok()?));
+        Ok(Self { features: Features::from_bytes(offer), max_message, channel })
     }
 }
 
@@ -43,3 +54,19 @@ pub(crate) fn asks_for_offer(nonce: &Nonce) -> bool {
 }
 
 const MARK: [u8; 4] = *b"offr";
+/// The length of the features before a channel.
+const FEATURES_LEN: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_channel_follows_the_padded_features() {
+        let channel = ChannelId::new(7);
+        let offer = Offer { features: Features::CHANNELS, max_message: 10 << 20, channel };
+        let bytes = [20, 0, 0xa0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7];
+        assert_eq!(offer.encode(), bytes[..]);
+        assert_eq!(Offer::read(&mut &bytes[..]), Ok(offer));
+    }
+}

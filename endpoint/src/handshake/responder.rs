@@ -286,7 +286,9 @@ impl HandshakeConn<'_> {
         }
         let turn = timeout_at(deadline, self.endpoint.turn_of(session.theirs, &hello.claim.ticket));
         self.turn = turn.await.map_err(|_| HandshakeError::Silent)?;
-        let (peer, session) = self.register_peer(session, expected, &hello.claim)?;
+        // Signed frames are bound to no channel, so they could be replayed on another.
+        let channel = offer.channel.filter(|_| matches!(proof, DialerProof::Exchange(..)));
+        let (peer, session) = self.register_peer(session, expected, &hello.claim, channel)?;
         let (lane, key, reply, confirm) = match proof {
             DialerProof::Frame(frame) => {
                 self.on_offer(&session, offer, None);

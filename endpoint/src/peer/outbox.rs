@@ -1,5 +1,6 @@
 //! The queues of messages to one peer.
 
+mod addressed;
 pub(crate) mod long;
 mod queue;
 pub(crate) mod queued;
@@ -46,6 +47,7 @@ pub(crate) struct Outbox {
     queues: Mutex<Queues>,
     /// The lanes that may have messages. A conn takes no lock for the others.
     used_lanes: AtomicLanes,
+    is_addressed: AtomicBool,
     /// How many urgent messages had left their queues when a conn last looked.
     urgent_taken: AtomicU64,
     /// Notified when bulk messages were taken, and there is room for [more](Outbox::wait_for_room).
@@ -130,6 +132,7 @@ impl Outbox {
         Self {
             queues: Mutex::default(),
             used_lanes: AtomicLanes::default(),
+            is_addressed: AtomicBool::new(false),
             urgent_taken: AtomicU64::new(0),
             room: Notify::new(),
             limits,
@@ -415,6 +418,7 @@ impl Outbox {
         let mut has_long = false;
         for queue in queues_of(lane) {
             let queue = &mut queues[*queue];
+            queue.update_lateness();
             let is_held_up =
                 |queue: &Queue| !queue.may_pass(room.passing) || queue.first_len() > room.max_len;
             while !is_held_up(queue)
@@ -441,7 +445,7 @@ impl Outbox {
 
     /// Wakes the tasks that wait for room.
     fn on_taken(&self, lane: Lane) {
-        if lane == Lane::Bulk {
+        if lane != Lane::Urgent {
             self.room.notify_waiters();
         }
     }

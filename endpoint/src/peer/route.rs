@@ -19,6 +19,8 @@ pub(crate) struct Route {
     caps: Option<Caps>,
     /// Whether the address was only advertised.
     is_advertised: bool,
+    /// Whether the peer was only found there, by a dial of the address.
+    is_found: bool,
     /// Whether the peer advertises the address, which may be configured as well.
     is_own: bool,
     /// Whether the last dial has led to the peer, and no conn has broken since.
@@ -74,6 +76,7 @@ impl Route {
             addr,
             caps,
             is_advertised: false,
+            is_found: false,
             is_own: false,
             is_working: false,
             has_worked: false,
@@ -158,6 +161,21 @@ impl Routes {
             }
         }
         self.replaced_by(routes)
+    }
+
+    /// Adds a route on which the peer was found. It replaces the last such route of its transport, since the
+    /// peer may have moved. A peer that advertises its addresses needs none.
+    pub(crate) fn with_found(&self, found: Route) -> Self {
+        let mut routes = self.0.clone();
+        if !routes.iter().any(|known| known.is_own || known.addr == found.addr) {
+            routes.retain(|known| !known.is_found || known.addr.scheme() != found.addr.scheme());
+            routes.push(Route { is_found: true, ..found });
+        }
+        self.replaced_by(routes)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
     }
 
     pub(crate) fn addrs(&self) -> Vec<Addr> {

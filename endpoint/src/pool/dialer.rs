@@ -11,7 +11,10 @@ use rumormill_transport_api::{
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    dial::retry::{Retry, RetryBudget},
+    dial::{
+        open::open_conn,
+        retry::{Retry, RetryBudget},
+    },
     pool::{error::Error, open_conn::OpenConn},
     stats::transport::{DialFailure, Latency, TransportStats},
 };
@@ -92,7 +95,7 @@ impl Dialer {
         if let Some(request) = early {
             return open_with_request(&transport, target, request, after).await;
         }
-        match timeout(after, transport.dial(target)).await {
+        match timeout(after, open_conn(&transport, target)).await {
             Ok(Ok(conn)) if conn.info.caps.delivery == Delivery::Datagram => {
                 Err(Error::Datagram { addr: addr() })
             }

@@ -93,7 +93,9 @@ pub(super) enum Release {
     Keep,
     /// Nothing has failed, but a reply may still be due.
     Close,
-    /// Its use has failed or was cancelled.
+    /// Its user has stopped waiting, which says nothing about the peer.
+    Cancel,
+    /// Its use has failed.
     Drop(Ended),
 }
 
@@ -320,6 +322,7 @@ impl CheckoutPermit {
         match release {
             Release::Keep => pool.keep_conn(active),
             Release::Close => pool.close_active(active, Ended::Dirty),
+            Release::Cancel => pool.drop_conn(active, Ended::Dirty),
             Release::Drop(why) => {
                 let reused_at = active.reused_at;
                 pool.drop_conn(active, why);

@@ -46,7 +46,9 @@ enum UseState {
     Reusable,
     /// By `send`, `recv` or `conn`: only the user can tell.
     Manual,
-    /// For a use that has failed or is not finished.
+    /// For a use that is not finished, or was cancelled.
+    Unfinished,
+    /// For a use that has failed.
     Broken(Ended),
 }
 
@@ -210,8 +212,9 @@ impl PooledConn {
             open.counters.moved(Direction::Out, messages, bytes);
             open.conn.reader.recv(&mut arrived).await
         };
-        // Cancel-safe: the state is `Broken` until the one reply has arrived.
+        // Cancel-safe: the state is `Unfinished` until the one reply has arrived.
         let result = timeout_at(deadline, exchange).await;
+        self.state = UseState::Broken(Ended::Dirty);
         let was_sent = batch.is_empty();
         self.count_arrived(&arrived);
         match (arrived.pop(), result) {
@@ -250,7 +253,7 @@ impl PooledConn {
 
     /// Checks that no message has arrived which would be taken for the reply to the next request.
     fn check_silent(&mut self) -> Result<(), Error> {
-        if matches!(self.state, UseState::Broken(_)) {
+        if matches!(self.state, UseState::Unfinished | UseState::Broken(_)) {
             return Err(Error::Broken);
         }
         let has_more = self.arrived.len() > 0;
@@ -264,14 +267,11 @@ impl PooledConn {
         }
     }
 
-    /// Sets the state to `Broken` until the use has succeeded. Returns the state before.
+    /// Sets the state to `Unfinished` until the use has succeeded. Returns the state before.
     fn begin(&mut self) -> Result<UseState, Error> {
-        match mem::replace(&mut self.state, UseState::Broken(Ended::Dirty)) {
-            UseState::Broken(why) => {
-                self.state = UseState::Broken(why);
-                Err(Error::Broken)
-            }
-            before => Ok(before),
+        match self.state {
+            UseState::Unfinished | UseState::Broken(_) => Err(Error::Broken),
+            _ => Ok(mem::replace(&mut self.state, UseState::Unfinished)),
         }
     }
 
@@ -328,7 +328,8 @@ impl Drop for PooledConn {
         let Some(active) = self.conn_in_use.take() else { return };
         let release = match self.state {
             UseState::Broken(why) => Release::Drop(why),
-            _ if thread::panicking() => Release::Drop(Ended::Dirty),
+            UseState::Unfinished => Release::Cancel,
+            _ if thread::panicking() => Release::Cancel,
             UseState::Manual => Release::Close,
             UseState::Reusable => Release::Keep,
         };

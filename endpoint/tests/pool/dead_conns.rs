@@ -178,7 +178,7 @@ async fn one_dead_conn_evicts_the_others_of_its_target() {
 
 /// A firewall has forgotten the idle conns, and drops their packets. New conns work.
 #[tokio::test(start_paused = true)]
-async fn one_silent_conn_evicts_those_that_were_idle_as_long() {
+async fn a_silent_conn_evicts_those_that_were_idle_as_long_unless_its_request_is_cancelled() {
     for is_cancelled in [false, true] {
         let fixture = Fixture::new();
         let mut listener = fixture.listen("mem://peer:1").await;
@@ -197,7 +197,11 @@ async fn one_silent_conn_evicts_those_that_were_idle_as_long() {
             send_request(&pool, &peer, "?"),
         );
         assert!(!matches!(reply.await, Ok(Ok(_))));
-        assert_eq!(send_request(&pool, &peer, "?").await.unwrap(), "?");
+        if is_cancelled {
+            assert_eq!(pool.snapshot().idle, 19);
+        } else {
+            assert_eq!(send_request(&pool, &peer, "?").await.unwrap(), "?");
+        }
         close(pool).await;
     }
 }

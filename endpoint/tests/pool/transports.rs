@@ -12,6 +12,27 @@ use crate::pool::fixture::{
     Fixture, SECOND, WAIT, accept, close, recv_one, send_reply, send_request, target_of,
 };
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_burst_over_unix_waits_for_a_full_backlog() {
+    let folder = tempfile::tempdir().unwrap();
+    let fixture = Fixture::new();
+    let listener =
+        fixture.listen(&format!("unix://{}/socket?backlog=4", folder.path().display())).await;
+    let pool = fixture.pool(Limits { dial: 30 * SECOND, ..Limits::default() });
+    let mut requests = JoinSet::new();
+    for _ in 0..30 {
+        let pool = pool.clone();
+        let target = Target::new(listener.addr().clone());
+        requests.spawn(async move {
+            pool.request(&target, "?", Idempotency::Idempotent, 30 * SECOND).await
+        });
+    }
+    rumormill_testkit::until(|| pool.snapshot().created > 0).await;
+    let _server = serve(listener, Default::default(), async |_, request| Some(request));
+    assert!(requests.join_all().await.iter().all(Result::is_ok));
+}
+
 macro_rules! over {
     ($($(#[$attribute:meta])* $scheme:ident),*) => {$(
         $(#[$attribute])*

@@ -34,8 +34,9 @@ impl FrameSender<'_> {
         let lanes = self.fitting_lanes();
         let (caps, bytes, is_window_open) = self.capacity(now);
         let windowed = self.state.turns.into_iter().filter(|_| is_window_open);
-        let used = lanes.intersection(peer.outbox.used_lanes());
-        for lane in [Lane::Urgent].into_iter().chain(windowed).filter(|lane| used.has(*lane)) {
+        // An urgent message that is too long moves to another lane within this loop.
+        let is_used = |lane: &Lane| lanes.intersection(peer.outbox.used_lanes()).has(*lane);
+        for lane in [Lane::Urgent].into_iter().chain(windowed).filter(is_used) {
             // Newer messages must not overtake those that are sent again.
             if peer.has_retransmits() && peer.retransmits().has_up_to(lane, self.max_retransmit()) {
                 continue;
@@ -66,6 +67,9 @@ impl FrameSender<'_> {
         let ConnContext { shared, peer, .. } = self.context;
         let is_urgent = lane == Lane::Urgent;
         let max_len = if is_urgent { caps.max_short } else { caps.max_whole };
+        // Urgent frames pass the window, so it must not keep them short either.
+        let least = if is_urgent && !self.is_lossy() { MIN_URGENT_FRAME } else { 0 };
+        let bytes = bytes.max(least.min(self.max_message()));
         let room = Room { bytes, count: MAX_PAYLOADS - 4, max_len, passing: Passing::None };
         let taken = &mut self.state.taken;
         if peer.outbox.take(lane, room, taken) && taken.is_empty() {
@@ -297,6 +301,8 @@ impl FrameSender<'_> {
 /// The length of the frames of a closing conn, so that a full outbox needs no more of them than are kept.
 const MIN_CLOSING_FRAME: usize = 32 << 10;
 
+/// The length up to which a stream gathers urgent messages, however small its window is.
+const MIN_URGENT_FRAME: usize = 16 << 10;
 /// The memory for taken messages that a conn keeps between frames.
 const MAX_KEPT_ENTRIES: usize = 4;
 

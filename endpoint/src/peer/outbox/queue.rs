@@ -3,13 +3,19 @@
 //! The flow that was served the fewest bytes goes next, as in start-time fair queueing. So a message of an
 //! idle flow passes the backlog of the others.
 
-use std::{collections::VecDeque, mem::take};
+use std::{collections::VecDeque, mem::take, time::Duration};
 
 use tokio::time::Instant;
 
 use bytes::Bytes;
 
-use super::{OVERHEAD, QueueLimits, Room, cost, long::LongMessages, queued::Queued};
+use super::{
+    OVERHEAD, QueueLimits, Room,
+    addressed::{ADDRESSED, PASSING},
+    cost,
+    long::{LongMessages, MAX_BUSY},
+    queued::Queued,
+};
 use crate::{
     flow::{Flow, SIGNALS},
     frame::{
@@ -34,6 +40,10 @@ pub(super) struct Queue {
     pub(super) cost: usize,
     /// The number of messages that were taken out so far.
     pub(super) taken: u64,
+    /// Whether a message of `send_to` had waited long when a conn last looked. Until then, they keep their order.
+    pub(super) is_late: bool,
+    /// Whether a message was ever pushed that is not of `send_to`.
+    pub(super) has_had_others: bool,
     /// Long messages that were taken out of their flows, and are not acked yet.
     pub(super) long: Option<Box<LongMessages>>,
 }
@@ -55,6 +65,8 @@ struct Entry {
     /// The number of messages that were pushed before its first one, at least.
     position: u64,
     ends_frame: bool,
+    /// When its first message was queued, if that is one of `send_to`.
+    since: Option<Instant>,
 }
 
 impl Queue {
@@ -120,13 +132,70 @@ impl Queue {
     }
 
     pub(super) fn push(&mut self, flow: Flow, payload: Payload, ends_frame: bool) {
+        self.has_had_others = true;
         let Payload { class, kind, bytes } = &payload;
         if *class == Class::Bulk && bytes.len() <= MAX_COPIED_MESSAGE && !ends_frame {
             return self.push_encoded(flow, *kind, bytes.len(), [&bytes[..]]);
         }
         let position = self.end();
         let waiting = self.add(flow, 1, cost(&payload));
-        waiting.push_back(Entry { queued: Queued::Single(payload), position, ends_frame });
+        waiting.push_back(Entry {
+            queued: Queued::Single(payload),
+            position,
+            ends_frame,
+            since: None,
+        });
+    }
+
+    /// Adds a message of `send_to`. Short ones that follow each other share a buffer.
+    pub(super) fn push_addressed(&mut self, flow: Flow, message: Bytes) {
+        let position = self.end();
+        let len = PAYLOAD_HEAD + message.len();
+        let waiting = self.add(flow, 1, message.len() + OVERHEAD);
+        let mut capacity = len;
+        let queued = if message.len() > MAX_COPIED_MESSAGE {
+            Queued::Single(Payload::message(Class::Gossip, message))
+        } else {
+            // A buffer that is filled while a conn takes from it would grow and age for ever.
+            if let Some(Entry { queued: Queued::Encoded(last), position: first, .. }) =
+                waiting.back_mut()
+                && *first + last.count() as u64 == position
+                && last.is_whole()
+            {
+                if last.len() + len <= MAX_ENCODED_BYTES {
+                    return last.push(Class::Gossip, Kind::Message, &message);
+                }
+                capacity = MAX_ENCODED_BYTES;
+            }
+            let mut encoded = EncodedPayloads::with_capacity(capacity);
+            encoded.push(Class::Gossip, Kind::Message, &message);
+            Queued::Encoded(encoded)
+        };
+        waiting.push_back(Entry { since: Some(Instant::now()), ..Entry::new(queued, position) });
+    }
+
+    /// Returns the flow of the oldest message of `send_to`.
+    pub(super) fn first_addressed(&self) -> Option<Flow> {
+        let addressed =
+            self.flows.iter().filter(|queue| [ADDRESSED, PASSING].contains(&queue.flow));
+        addressed.min_by_key(|queue| queue.waiting[0].position).map(|queue| queue.flow)
+    }
+
+    /// Returns how long the first message of a flow of `send_to` has waited.
+    pub(super) fn wait_of(&self, flow: Flow, now: Instant) -> Duration {
+        let since = self.index_of(flow).and_then(|index| self.flows[index].waiting[0].since);
+        since.map_or(Duration::ZERO, |since| now - since)
+    }
+
+    pub(super) fn update_lateness(&mut self) {
+        self.is_late = self
+            .first_addressed()
+            .is_some_and(|flow| self.wait_of(flow, Instant::now()) >= MAX_BUSY);
+    }
+
+    /// Removes the first message of a flow.
+    pub(super) fn pop_of(&mut self, flow: Flow) -> Option<Payload> {
+        self.pop_at(self.index_of(flow)?)
     }
 
     /// Lets `push` add a message to a flow that is useless from `expires` on.
@@ -233,7 +302,7 @@ impl Queue {
         let Room { bytes, count, max_len, .. } = room;
         let index = self.next()?;
         let waiting = &mut self.flows[index].waiting;
-        let Entry { queued, position, ends_frame } = waiting.front_mut()?;
+        let Entry { queued, position, ends_frame, .. } = waiting.front_mut()?;
         let max_gathered = if *ends_frame { 0 } else { queued.max_gathered() };
         let fits = queued.len() <= bytes && queued.count() <= count;
         let may_exceed = must_take && count > 0;
@@ -280,7 +349,10 @@ impl Queue {
             let FlowQueue { flow, waiting, served, .. } = &self.flows[*index];
             let can_pass =
                 waiting[0].queued.single().is_none_or(|bytes| bytes.len() <= max_passing);
-            (is_cutting && self.unsent_long(*flow) > 0, is_cutting && !can_pass, *served)
+            // Longer messages of `send_to` never pass shorter ones.
+            let keeps_order = *flow == ADDRESSED || (*flow == PASSING && !self.is_late);
+            let is_behind = keeps_order && self.first_addressed() != Some(*flow);
+            (is_behind, is_cutting && self.unsent_long(*flow) > 0, is_cutting && !can_pass, *served)
         })
     }
 
@@ -290,13 +362,16 @@ impl Queue {
 
     fn pop_at(&mut self, index: usize) -> Option<Payload> {
         let waiting = &mut self.flows[index].waiting;
-        let Entry { queued, position, .. } = waiting.pop_front()?;
+        let Entry { queued, position, since, .. } = waiting.pop_front()?;
         let payload = match queued {
             Queued::Single(payload) => payload,
             Queued::Encoded(mut encoded) => {
                 let payload = encoded.pop()?;
                 if !encoded.is_empty() {
-                    waiting.push_front(Entry::new(Queued::Encoded(encoded), position + 1));
+                    waiting.push_front(Entry {
+                        since,
+                        ..Entry::new(Queued::Encoded(encoded), position + 1)
+                    });
                 }
                 payload
             }
@@ -361,7 +436,7 @@ impl Queue {
 
 impl Entry {
     fn new(queued: Queued, position: u64) -> Self {
-        Self { queued, position, ends_frame: false }
+        Self { queued, position, ends_frame: false, since: None }
     }
 }
 

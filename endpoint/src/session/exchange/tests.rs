@@ -220,7 +220,7 @@ fn vectors_with_offers(dialer: &Share, share: Share, shared: &[u8]) -> String {
     let (mut hello, cipher) = (hello(), Cipher::ChaCha20Poly1305);
     ask_for_offer(&mut hello.nonce);
     let features = Features::PIECES.union(Features::SEQUENCE);
-    let offer = Offer { features, max_message: 10 << 20 }.encode();
+    let offer = Offer { features, max_message: 10 << 20, channel: None }.encode();
     let head = new_key_head(cipher, Lane::Urgent, dialer, &offer);
     let (claim, nonce, known) = (claim(2, 22), hello.nonce, Tag::default());
     let answer = KeyAnswer { claim, nonce, has_aes: false, known, share, offer }.encode();

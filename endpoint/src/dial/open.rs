@@ -1,0 +1,42 @@
+//! Opens a conn of a transport whose listener or socket may be busy.
+
+use rumormill_transport_api::{
+    Addr, AnyConn, AnyTransport, Delivery, End, Error, Listener, Target, Transport, backoff_delay,
+};
+
+use crate::dial::{connector::wait, race::ATTEMPT_DELAY};
+
+/// Dials `target`. The caller sets the deadline.
+pub(crate) async fn open_conn(transport: &AnyTransport, target: &Target) -> Result<AnyConn, Error> {
+    let caps = transport.caps();
+    let mut target = target.clone();
+    let mut failures = 0;
+    loop {
+        match transport.dial(&target).await {
+            // There is a conn from that listener to the peer already, or another task is dialling one. Or a name
+            // has turned out to be of another family than the listener.
+            Err(Error::Busy { .. } | Error::Unsupported { .. })
+                if target.from.is_some() && caps.end == End::None =>
+            {
+                target.from = None
+            }
+            Err(busy @ Error::Busy { .. }) if caps.end == End::None && !caps.local_only => {
+                return dial_from_new_socket(transport, target).await.ok_or(busy);
+            }
+            // The listener's backlog is full. Over TCP the kernel would try again.
+            Err(Error::Busy { .. }) if caps.delivery == Delivery::Stream && caps.local_only => {
+                wait(backoff_delay(ATTEMPT_DELAY / 64, ATTEMPT_DELAY, failures)).await;
+                failures += 1;
+            }
+            dialled => return dialled,
+        }
+    }
+}
+
+/// A socket has one conn for each remote address, so a further one needs its own. It outlives its listener.
+async fn dial_from_new_socket(transport: &AnyTransport, mut target: Target) -> Option<AnyConn> {
+    let any = if target.addr.rest().starts_with('[') { "[::]:0" } else { "0.0.0.0:0" };
+    let listener = transport.listen(&Addr::new(target.addr.scheme(), any).ok()?).await.ok()?;
+    target.from = Some(listener.addr().clone());
+    transport.dial(&target).await.ok()
+}
