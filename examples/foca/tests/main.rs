@@ -29,6 +29,11 @@ async fn a_killed_member_returns_over_tls() {
     kill_and_restart(|_| "tls://127.0.0.1:0".into()).await;
 }
 
+#[tokio::test]
+async fn a_killed_member_returns_over_udp_beside_tcp() {
+    kill_and_restart(|_| "udp://127.0.0.1:0,tcp://127.0.0.1:0".into()).await;
+}
+
 #[cfg(unix)]
 #[tokio::test]
 async fn a_killed_member_returns_over_unix() {
@@ -76,7 +81,10 @@ impl Member {
 
     /// Waits until the process prints exactly these members.
     async fn sees<const N: usize>(&mut self, others: [&Self; N]) {
-        let expected = format!("members: {:?}", BTreeSet::from(others.map(|other| &other.addr)));
+        let expected = format!(
+            "members: {:?}",
+            BTreeSet::from(others.map(|other| other.addr.split(',').next().unwrap_or_default()))
+        );
         soon(async { while next_line(&mut self.lines).await != expected {} }).await;
     }
 }
