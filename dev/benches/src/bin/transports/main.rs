@@ -11,6 +11,7 @@ mod lanes;
 mod many;
 mod peer;
 mod rivals;
+mod table;
 
 mod bare_transport;
 mod own_message;
@@ -45,7 +46,8 @@ fn start(args: &[String]) -> Outcome {
         [first, rest @ ..] if first == "many-peer" => runtime.block_on(many::run_peer(rest)),
         [first, rest @ ..] if first == "many-client" => runtime.block_on(many::run_client(rest)),
         [first, rest @ ..] if first == "many" => runtime.block_on(many::compare(rest)),
-        [first, ..] if first == "--help" || first == "-h" => print_line(&options::USAGE),
+        [first, rest @ ..] if first == "table" => runtime.block_on(table::print(rest)),
+[first, ..] if first == "--help" || first == "-h" => print_line(&options::USAGE),
         _ => runtime.block_on(compare(&Options::parse(args)?)),
     }
 }

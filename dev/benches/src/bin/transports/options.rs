@@ -49,12 +49,13 @@ impl Options {
 }
 
 pub(crate) const USAGE: &str = "\
-usage: transports [idle [udp] | lanes | many [CONNS]] [--only FILTER] [--rival NAME] [--rounds N] [--ms SPAN] [--quick] [--json]
+usage: transports [idle [udp] | lanes | many [CONNS] | table] [--only FILTER] [--rival NAME] [--rounds N] [--ms SPAN] [--quick] [--json]
 
   idle       measure the memory of idle conns instead of speed, on tcp or udp
   lanes      measure round trips of Control messages beside Bulk, with --quick or without
   many       measure the CPU time of messages and the memory on 1,000 and 10,000 conns, or on as many as
              given: 100000 are divided among several processes if one may not have so many descriptors
+  table      compare all transports in one table, alone and under send_to
   --only     cases whose name contains FILTER: tcp/64B, tcp/1KiB, unix/round-trip, udp/1200B, ...
              In those with own- the sender makes each message and the receiver reads it; in the others
              all messages share their bytes

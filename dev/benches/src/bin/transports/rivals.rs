@@ -4,7 +4,7 @@ mod bare;
 mod buffered;
 mod datagram;
 pub(crate) mod endpoint;
-mod ours;
+pub(crate) mod ours;
 mod web_socket;
 
 use std::{fmt::Display, path::Path, time::Duration};
