@@ -162,7 +162,7 @@ impl<'a> WriteLoop<'a> {
             return;
         }
         let is_acked =
-            sent_frames.pacer().unacked() == 0 && !sent_frames.is_recovering(Lane::Heavy);
+            sent_frames.window().unacked() == 0 && !sent_frames.is_recovering(Lane::Heavy);
         if is_acked || !peer.outbox.is_addressed() {
             link.drain();
         } else if !replace(&mut self.has_probed_for_close, true) {

@@ -12,6 +12,7 @@ use crate::{
     admission::{Admission, Ticket, Tickets, secret::Secret},
     config::Config,
     endpoint::{Endpoint, error::Error},
+    peer::outbox::OVERHEAD,
     seal::Cluster,
 };
 
@@ -68,7 +69,9 @@ impl Endpoint {
                 (Admission::Tickets(Tickets::by(issuer).into()), Some(secret))
             }
         };
-        let config = Config::new(cluster, admission);
+        let mut config = Config::new(cluster, admission);
+        // A burst of short messages arrives in a few frames, before the program can take any.
+        config.inbox.messages = config.inbox.bytes / OVERHEAD;
         EndpointBuilder { config, secret, key: None, registry: None, listen: Vec::new() }
     }
 }
