@@ -47,7 +47,7 @@ fn start(args: &[String]) -> Outcome {
         [first, rest @ ..] if first == "many-client" => runtime.block_on(many::run_client(rest)),
         [first, rest @ ..] if first == "many" => runtime.block_on(many::compare(rest)),
         [first, rest @ ..] if first == "table" => runtime.block_on(table::print(rest)),
-[first, ..] if first == "--help" || first == "-h" => print_line(&options::USAGE),
+        [first, ..] if first == "--help" || first == "-h" => print_line(&options::USAGE),
         _ => runtime.block_on(compare(&Options::parse(args)?)),
     }
 }

@@ -17,7 +17,8 @@ use rumormill_benches::{
 use rumormill_endpoint::{AddressedInbox, Endpoint, Secret};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr, AnyConn, AnyListener, Batch, Delivery, End, Idempotent, Listener, Reader, ReceivedBatch, Target, Transport, Writer,
+    Addr, AnyConn, AnyListener, Batch, Delivery, End, Idempotent, Listener, Reader, ReceivedBatch,
+    Target, Transport, Writer,
 };
 use rumormill_transport_dtls as _;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -31,14 +32,17 @@ use crate::{
 pub(crate) async fn print(args: &[String]) -> Outcome {
     let options = Options { rivals: vec![Rival::Bare, Rival::Ours], ..Options::parse(args)? };
     let temp_dir = TempDir::create()?;
-    print_head("transport | round trip, µs | messages/s of 1 KiB | ÷ the layer beneath | connect, µs | with 0-RTT | bytes for a probe")?;
+    print_head(
+        "transport | round trip, µs | messages/s of 1 KiB | ÷ the layer beneath | connect, µs | with 0-RTT | bytes for a probe",
+    )?;
     for scheme in ["udp", "dtls", "tcp", "tls", "quic", "unix", "ws", "wss", "wt"] {
         let at = listen_addr_on(scheme, temp_dir.path())?;
         let mut rounds = Rounds::default();
         for _ in 0..options.rounds {
             let limit = ROUND_TIMEOUT + 10 * options.span;
             rounds.add(Rival::Ours, timeout(limit, Box::pin(bare(&at, options.span))).await??);
-            rounds.add(Rival::Endpoint, timeout(limit, Box::pin(send_to(&at, options.span))).await??);
+            rounds
+                .add(Rival::Endpoint, timeout(limit, Box::pin(send_to(&at, options.span))).await??);
         }
         let mut to_library = f64::NAN;
         if let Some(case) = Case::named(&format!("{scheme}/1KiB")) {
@@ -46,9 +50,18 @@ pub(crate) async fn print(args: &[String]) -> Outcome {
             to_library = rounds.ratio(Rival::Bare, Rival::Ours, |sample| sample.cpu);
         }
         let to_transport = rounds.ratio(Rival::Endpoint, Rival::Ours, |row| row.rate);
-        for (rival, layer, ratio) in [(Rival::Ours, "", to_library), (Rival::Endpoint, ", `send_to`", to_transport)] {
+        for (rival, layer, ratio) in
+            [(Rival::Ours, "", to_library), (Rival::Endpoint, ", `send_to`", to_transport)]
+        {
             let cell = |figure: fn(&Row) -> f64| grouped(rounds.median(rival, figure));
-            let cells = [cell(|row| row.round_trip), cell(|row| row.rate), decimal(ratio), cell(|row| row.connect), cell(|row| row.early), cell(|row| row.probe)];
+            let cells = [
+                cell(|row| row.round_trip),
+                cell(|row| row.rate),
+                decimal(ratio),
+                cell(|row| row.connect),
+                cell(|row| row.early),
+                cell(|row| row.probe),
+            ];
             print_row(&format!("`{scheme}`{layer} | {}", cells.join(" | ")))?;
         }
     }
@@ -80,7 +93,8 @@ async fn bare(at: &Addr, span: Duration) -> Outcome<Row> {
     let round_trip = time(span, &mut ping).await?;
     let probe = traffic(at, span, &mut ping).await?;
     let count = burst(here.info.caps.delivery);
-    let send = async || carry(&mut here, &mut there, &MESSAGE, count, &mut batch, &mut received).await;
+    let send =
+        async || carry(&mut here, &mut there, &MESSAGE, count, &mut batch, &mut received).await;
     let rate = 1e6 * count as f64 / time(span, send).await?;
     let connect = connect_and_close(&registry()?, &target, &mut listener).await?;
 
@@ -97,7 +111,11 @@ async fn bare(at: &Addr, span: Duration) -> Outcome<Row> {
 }
 
 /// Returns both ends of a new conn, and the time until its first reply.
-async fn open(client: &Registry, target: &Target, listener: &mut AnyListener) -> Outcome<(AnyConn, AnyConn, f64)> {
+async fn open(
+    client: &Registry,
+    target: &Target,
+    listener: &mut AnyListener,
+) -> Outcome<(AnyConn, AnyConn, f64)> {
     let transport = client.transport(target.addr.scheme())?;
     let meter = Meter::start();
     let dial = async {
@@ -113,7 +131,11 @@ async fn open(client: &Registry, target: &Target, listener: &mut AnyListener) ->
     Ok((here, there, micros(&meter)))
 }
 
-async fn connect_and_close(client: &Registry, target: &Target, listener: &mut AnyListener) -> Outcome<f64> {
+async fn connect_and_close(
+    client: &Registry,
+    target: &Target,
+    listener: &mut AnyListener,
+) -> Outcome<f64> {
     let (here, there, time) = open(client, target, listener).await?;
     let close = async |mut conn: AnyConn| {
         // The other end may have closed first.
@@ -124,7 +146,14 @@ async fn connect_and_close(client: &Registry, target: &Target, listener: &mut An
     Ok(time)
 }
 
-async fn carry(from: &mut AnyConn, to: &mut AnyConn, message: &[u8], mut count: usize, batch: &mut Batch, received: &mut ReceivedBatch) -> Outcome {
+async fn carry(
+    from: &mut AnyConn,
+    to: &mut AnyConn,
+    message: &[u8],
+    mut count: usize,
+    batch: &mut Batch,
+    received: &mut ReceivedBatch,
+) -> Outcome {
     (0..count).for_each(|_| _ = batch.push_slice(message));
     let receive = async {
         while count > 0 {
@@ -140,10 +169,12 @@ async fn carry(from: &mut AnyConn, to: &mut AnyConn, message: &[u8], mut count: 
 
 async fn send_to(at: &Addr, span: Duration) -> Outcome<Row> {
     let secret = Secret::generate();
-    let (server, mut requests) = Endpoint::builder("table", secret.clone()).listen(at).start().await?;
+    let (server, mut requests) =
+        Endpoint::builder("table", secret.clone()).listen(at).start().await?;
     let (client, mut replies) = Endpoint::builder("table", secret).start().await?;
     let to = server.addresses().remove(0);
-    let recv = async |inbox: &mut AddressedInbox| inbox.recv().await.ok_or("the endpoint is closed");
+    let recv =
+        async |inbox: &mut AddressedInbox| inbox.recv().await.ok_or("the endpoint is closed");
     let mut ping = async || {
         client.send_to(&to, &PING[..])?;
         server.send_to(&recv(&mut requests).await?.reply_to, &PING[..])?;
@@ -181,7 +212,11 @@ async fn time(span: Duration, mut operation: impl AsyncFnMut() -> Outcome) -> Ou
 }
 
 /// Returns the bytes on the loopback for one probe on a quiet conn, with the acks that follow within `span`.
-async fn traffic(at: &Addr, span: Duration, mut ping: impl AsyncFnMut() -> Outcome) -> Outcome<f64> {
+async fn traffic(
+    at: &Addr,
+    span: Duration,
+    mut ping: impl AsyncFnMut() -> Outcome,
+) -> Outcome<f64> {
     sleep_until(Instant::now() + span).await;
     let (before, _) = loopback_traffic()?;
     ping().await?;
