@@ -9,39 +9,36 @@ use rumormill_registry::Registry;
 use rumormill_testkit::soon;
 use rumormill_transport_api::Context;
 use rumormill_transport_mem::{Link, Network};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{addr, recv, registry, start};
 
 #[tokio::test(start_paused = true)]
 async fn probes_are_not_late_behind_old_data_and_the_link_is_not_flooded() {
     for delivery in DELIVERIES {
-        for (data, probe, max_delay) in [(30_000, 1, 2), (1000, 300, 2), (1000, 900, 8)] {
+        for (data, probe, max_delay) in [(30_000, 1, 2), (1000, 300, 2), (1000, 900, 7)] {
             let (sender, _receiver, mut inbox) = slow_pair(delivery).await;
             let since = Instant::now();
+            let to = addr(RECEIVER);
             let send = async {
-                for second in 0..20 {
-                    sender.send_to(&addr(RECEIVER), vec![second; probe]).unwrap();
-                    (0..2 * RATE / data)
-                        .for_each(|_| sender.send_to(&addr(RECEIVER), vec![0; data]).unwrap());
+                for second in 0..12 {
+                    sender.send_to(&to, vec![second; probe]).unwrap();
+                    (0..4 * RATE / data).for_each(|_| sender.send_to(&to, vec![0; data]).unwrap());
                     pass(SECOND).await;
                 }
                 let sent = sender.snapshot().transport("mem").unwrap().bytes_out as usize;
-                assert!((15 * RATE..22 * RATE).contains(&sent), "{delivery}, {data}: {sent}");
+                assert!((9 * RATE..13 * RATE).contains(&sent), "{delivery}, {data}: {sent}");
             };
             let receive = async {
                 let mut probes = 0;
-                while let Ok(Some(message)) = timeout(5 * SECOND, inbox.recv()).await {
+                while let Ok(Some(message)) = timeout_at(since + 12 * SECOND, inbox.recv()).await {
                     if message.bytes.len() == probe {
                         let delay = since.elapsed() - SECOND * message.bytes[0].into();
-                        assert!(
-                            since.elapsed() > 21 * SECOND || delay < SECOND * max_delay,
-                            "{delivery}, {data}: {delay:?}"
-                        );
+                        assert!(delay < SECOND * max_delay, "{delivery}, {data}: {delay:?}");
                         probes += 1;
                     }
                 }
-                assert!(probes == 20 || 2 * probe > data, "{delivery}, {data}: {probes}");
+                assert!(probes == 12 || 2 * probe > data, "{delivery}, {data}: {probes}");
             };
             tokio::join!(send, receive);
         }
