@@ -21,6 +21,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/reference/performance.md"
 README = ROOT / "README.md"
+CHOICE = ROOT / "docs/guide/choosing-a-transport.md"
+TRANSPORTS_HEAD = "| transport | round trip"
 SUMMARY_HEAD = "| summary | rumormill | peer |"
 KILL = "`kill -9`, until all have dropped it"
 SILENCE = "a silent host, until all have dropped it"
@@ -149,10 +151,12 @@ def summary(page: str) -> str:
 
 
 def write_summaries() -> None:
-    table = summary(PAGE.read_text())
-    for path in PAGE, README:
+    page = PAGE.read_text()
+    copies = [(path, SUMMARY_HEAD, summary(page)) for path in (PAGE, README)]
+    copies += [(CHOICE, TRANSPORTS_HEAD, table) for table in tables_of(page) if table.startswith(TRANSPORTS_HEAD)]
+    for path, head, table in copies:
         paragraphs = path.read_text().split("\n\n")
-        path.write_text("\n\n".join(table if text.startswith(SUMMARY_HEAD) else text for text in paragraphs))
+        path.write_text("\n\n".join(table if text.startswith(head) else text for text in paragraphs))
 
 
 def main() -> None:
