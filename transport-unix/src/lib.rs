@@ -9,7 +9,8 @@
 //! - **Access**: processes that may write to the file may connect. [`Settings::mode`] sets its
 //!   permissions, whatever the umask, and defaults to 0660. The file never has more permissions
 //!   than these, and no process can connect before it has all of them.
-//! - **Directory**: it must exist and belong to this process's user or to root. No other user may
+//! - **Directory**: a listener creates it with the mode 0755 if its parent exists.
+//!   It must belong to this process's user or to root. No other user may
 //!   be able to write to it, unless its sticky bit keeps users from replacing each other's files,
 //!   as in `/tmp`. The directories above it are up to the operator. A path has at most 107 bytes
 //!   (103 outside of Linux). Relative paths and abstract sockets (`@name`) are refused: they mean

@@ -24,8 +24,9 @@ pub struct UnixListener {
 impl UnixListener {
     pub(crate) fn bind(at: &Addr, settings: Settings, counters: Arc<Counters>) -> Result<Self> {
         let backlog = i32::try_from(settings.backlog).unwrap_or(i32::MAX);
-        let (file, socket) = SocketFile::create(path::parse(at)?, settings.permissions(), backlog)
-            .map_err(|error| failure(at, error))?;
+        let (file, socket) =
+            SocketFile::create_with_directory(path::parse(at)?, settings.permissions(), backlog)
+                .map_err(|error| failure(at, error))?;
         let socket = net::UnixListener::from_std(socket)
             .map_err(|source| Error::io(format!("listening at {at}"), source))?;
         let addr = at.clone().without_options();

@@ -15,7 +15,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{Mode, fchmod},
+    fs::{Mode, OFlags, fchmod, fstat, mkdir, open},
     io::Errno,
     process::geteuid,
 };
@@ -64,6 +64,27 @@ impl SocketFile {
         Ok((file, socket.into()))
     }
 
+    /// Like [`create`](Self::create), but first creates the directory of the socket if only that is
+    /// missing. It gets the mode 0755, so that `mode` alone decides who may connect, and is never
+    /// removed.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn create_with_directory(
+        path: &Path,
+        mode: u32,
+        backlog: i32,
+    ) -> Result<(Self, UnixListener)> {
+        if let Some(directory) = path.parent()
+            && SockAddr::unix(path).is_ok()
+            // If this fails, `create` says what is wrong with the directory.
+            && mkdir(directory, DIRECTORY_MODE).is_ok()
+        {
+            undo_umask(directory).map_err(|source| listen_error(path, source))?;
+        }
+        Self::create(path, mode, backlog)
+    }
+
     /// The absolute path of the file.
     pub fn path(&self) -> &Path {
         &self.path
@@ -80,6 +101,19 @@ impl Drop for SocketFile {
     fn drop(&mut self) {
         self.id.remove(&self.path);
     }
+}
+
+/// Gives a new directory the permissions that the umask has taken from it.
+fn undo_umask(directory: &Path) -> io::Result<()> {
+    // In a shared volume, another user may have replaced it with a symlink.
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let directory = open(directory, flags, Mode::empty())?;
+    let mode = Mode::from_raw_mode(fstat(&directory)?.st_mode);
+    // A needless change could clear the inherited setgid bit, which gives the socket its group.
+    if !mode.contains(DIRECTORY_MODE) {
+        fchmod(&directory, mode | DIRECTORY_MODE)?;
+    }
+    Ok(())
 }
 
 /// Creates a socket that is bound and does not listen yet, so that all connections are refused.
@@ -200,7 +234,7 @@ fn check_directory(path: &Path) -> Result<()> {
         Some(ReplaceableBy::Writers) => Err(Error::path(format!(
             "lies in {shown}, where others can write (mode {:04o}) and could replace the socket; \
              take that from them (chmod go-w {shown}), or let them replace only what is theirs \
-             (chmod +t {shown})",
+             (chmod +t {shown}), or choose a path in a new directory below it",
             metadata.mode() & 0o7777
         ))),
     }
@@ -238,6 +272,7 @@ fn replaceable_by(owner: u32, mode: u32, own_uid: u32) -> Option<ReplaceableBy> 
 /// Whether the system refuses connections only where no process listens. macOS and BSD also refuse
 /// them if the backlog of a listener is full.
 const IS_REFUSAL_PROOF: bool = cfg!(any(target_os = "android", target_os = "linux"));
+const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o755);
 const ROOT: u32 = 0;
 const STICKY: u32 = 0o1000;
 const WRITABLE_BY_OTHERS: u32 = 0o022;

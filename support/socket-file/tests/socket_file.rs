@@ -195,3 +195,18 @@ fn a_failed_create_leaves_no_file() {
     assert!(matches!(create(&missing), Err(Error::Path { .. })));
     assert_eq!(entries(&path), []);
 }
+
+#[test]
+fn a_socket_below_a_shared_volume_gets_its_own_directory() {
+    let (volume, path) = socket_path();
+    fs::set_permissions(&volume, fs::Permissions::from_mode(0o777)).unwrap();
+    let error = SocketFile::create_with_directory(&path, 0o660, 16).unwrap_err().to_string();
+    assert!(error.contains("a new directory below it"), "{error}");
+    let directory = volume.path().join("own");
+    for _start in 0..2 {
+        let (file, _listener) =
+            SocketFile::create_with_directory(&directory.join("socket"), 0o660, 16).unwrap();
+        UnixStream::connect(file.path()).unwrap();
+        assert_eq!(fs::metadata(&directory).unwrap().mode() & 0o777, 0o755);
+    }
+}
