@@ -24,6 +24,7 @@ mod outbox;
 mod subscriptions;
 
 mod inbox;
+mod prefetch;
 mod publish_ack;
 mod topic_queue;
 
@@ -323,7 +324,8 @@ impl Client {
 
     /// Closes the client. It accepts no more messages and sends those that wait. Then it waits for
     /// the receipts that are still missing, and until the broker has read everything else.
-    /// Subscriptions end; messages that they have received can still be taken.
+    /// Subscriptions end; messages of fanout topics that they have received can still be taken.
+    /// Prefetched messages of queues go to other consumers.
     ///
     /// A message that was published without a receipt can still be lost after this, if its topic
     /// blocks publishers and has no room for it within the broker's [`idle`](crate::Limits::idle)

@@ -73,9 +73,10 @@ pub struct TopicConfig {
     /// How long one subscriber may block a topic before it is disconnected; 5 s by default.
     pub block_timeout: Duration,
     /// How long a consumer of a queue may take to ack a message before it is redelivered to another
-    /// one; 30 s by default.
+    /// one, from when its program takes the message; 30 s by default.
     pub ack_timeout: Duration,
-    /// How often a message of a queue is delivered at most, 1 to 255; 5 by default.
+    /// How often programs may take a message of a queue before it is given up, 1 to 255; 5 by
+    /// default.
     pub max_deliveries: u8,
     /// The topic of this broker that gets messages after their last delivery. With `None`, the
     /// default, they are dropped and counted.
@@ -154,7 +155,7 @@ pub enum Principal {
     Name(Box<str>),
     /// A process of this user, over a Unix socket.
     Uid(u32),
-    /// A process of this group, over a Unix socket.
+    /// A process with this primary group, over a Unix socket.
     Gid(u32),
 }
 

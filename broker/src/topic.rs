@@ -11,6 +11,7 @@
 //! A subscription's window opens when its program has processed messages, so a stuck subscriber is
 //! visible here and not hidden in a kernel's buffers.
 
+mod attempts;
 mod consumer;
 mod context;
 mod fanout;
@@ -25,6 +26,7 @@ mod routing;
 mod slab;
 mod subscriber;
 mod trouble;
+mod unacked;
 
 #[cfg(test)]
 mod tests;
@@ -34,6 +36,7 @@ use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
 use self::{
+    consumer::Flow,
     context::TopicContext,
     limits::{Capacity, FetchRemaining},
     publishers::{Admitted, Publishers},
@@ -49,7 +52,7 @@ use crate::{
     OverflowPolicy, Retention, Routing, TopicConfig, TopicName,
     memory::MemoryLimiter,
     stats::{TopicStats, UndeliveredRange, UndeliveredState},
-    wire::{AckKind, Block, EndReason, RefusedWhy, Resume, lengths},
+    wire::{AckKind, Block, EndReason, Pull, RefusedWhy, Resume, lengths},
 };
 
 /// A topic with its subscribers and publishers.
@@ -264,6 +267,35 @@ impl Topic {
         }
     }
 
+    /// Does the same for a client that pulls the messages of queues.
+    pub(crate) fn subscribe_with_pulls(
+        &mut self,
+        now: Instant,
+        conn: ConnId,
+        window: u32,
+        resume: Option<Resume>,
+        out: &mut Vec<Output>,
+    ) -> Result<(), RefusedWhy> {
+        match &mut self.router {
+            Router::Queue(queue) if !self.is_stopping => {
+                queue.subscribe(&self.context, conn, window, Flow::Pull, out)
+            }
+            _ => self.subscribe(now, conn, window, resume, out),
+        }
+    }
+
+    /// Handles the Pull of a queue's consumer.
+    pub(crate) fn pull(
+        &mut self,
+        now: Instant,
+        conn: ConnId,
+        pull: &Pull<'_>,
+        out: &mut Vec<Output>,
+    ) -> Result<(), RefusedWhy> {
+        let Router::Queue(queue) = &mut self.router else { return Err(RefusedWhy::NotSubscribed) };
+        queue.pull(&self.context, now, conn, pull, out)
+    }
+
     /// Adds a subscription to a pattern, unless this is a queue. The server limits what is in flight
     /// to it.
     pub(crate) fn add_subscription(&mut self, now: Instant, id: ConnId) {
@@ -348,7 +380,7 @@ impl Topic {
         runs: &[(u64, u32)],
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
-        self.router.settle(&mut self.context, conn, verdict, runs, out)?;
+        self.router.settle(&mut self.context, now, conn, verdict, runs, out)?;
         self.admit_parked_if_room(now, out);
         Ok(())
     }

@@ -13,6 +13,7 @@ mod broker_frame;
 mod client_frame;
 mod cursor;
 mod matched;
+mod pull;
 mod reason;
 
 #[cfg(feature = "nats")]
@@ -24,6 +25,7 @@ pub use self::{
     client_frame::{AckKind, ClientFrame, Hello, Publish, Resume, StartAt, Subscribe},
     cursor::Malformed,
     matched::{Matched, SubscriptionName},
+    pull::{Pull, PullStart, PullState},
     reason::{EndReason, GapReason, RefusedWhy},
 };
 pub use crate::deprecated::wire::*;

@@ -17,3 +17,5 @@ mod requests;
 mod retention;
 pub(crate) mod test_broker;
 mod text_calls;
+mod work_queue;
+mod workers;

@@ -8,7 +8,8 @@ use rumormill_broker::{
     Routing, Side, proof_digest,
     wire::{
         AckKind, Block, BrokerFrame, ClientFrame, Deliver, EndReason, GapReason, Hello, MAGIC,
-        Malformed, Matched, NONCE, Publish, RefusedWhy, Resume, Subscribe, Subscribed, Welcome,
+        Malformed, Matched, NONCE, Publish, Pull, PullStart, PullState, RefusedWhy, Resume,
+        Subscribe, Subscribed, Welcome,
     },
 };
 use rumormill_identity::{Purpose, SIGNATURE_LEN, SecretKey};
@@ -19,6 +20,8 @@ enum Frame<'a> {
     Client(ClientFrame<'a>),
     Broker(BrokerFrame<'a>),
     Matched(Matched<'a>),
+    Pull(Pull<'a>),
+    PullStart(PullStart<'a>),
 }
 
 impl<'a> Frame<'a> {
@@ -26,6 +29,8 @@ impl<'a> Frame<'a> {
         match self {
             Self::Client(frame) => frame.encode(),
             Self::Broker(frame) => frame.encode(),
+            Self::Pull(frame) => frame.encode(),
+            Self::PullStart(frame) => frame.encode(),
             Self::Matched(frame) => frame.encode(),
         }
     }
@@ -35,6 +40,8 @@ impl<'a> Frame<'a> {
         match self {
             Self::Client(_) => ClientFrame::decode(bytes).map(Self::Client),
             Self::Broker(_) => BrokerFrame::decode(bytes).map(Self::Broker),
+            Self::Pull(_) => Pull::decode(bytes).map(Self::Pull),
+            Self::PullStart(_) => PullStart::decode(bytes).map(Self::PullStart),
             Self::Matched(_) => {
                 let matched = Matched::decode(bytes)?;
                 BrokerFrame::decode(&matched.frame).map(drop)?;
@@ -51,6 +58,7 @@ fn frames() -> Vec<(&'static str, Frame<'static>)> {
     client_frames
         .chain(broker_frames().into_iter().map(|(name, it)| (name, Frame::Broker(it))))
         .chain([("Matched", Frame::Matched(matched()))])
+        .chain(pull_frames())
         .collect()
 }
 
@@ -117,6 +125,15 @@ fn broker_frames() -> Vec<(&'static str, BrokerFrame<'static>)> {
     ]
 }
 
+fn pull_frames() -> [(&'static str, Frame<'static>); 3] {
+    let hello = Hello { nonce: [3; NONCE], node: None }.with_headers().with_pulls();
+    [
+        ("Hello for pulls", Frame::Client(ClientFrame::Hello(hello))),
+        ("Pull", Frame::Pull(Pull { topic: "t", state: PullState::Waiting, taken: 7, limit: 9 })),
+        ("PullStart", Frame::PullStart(PullStart { topic: "t", hold_ms: 30_000 })),
+    ]
+}
+
 fn matched() -> Matched<'static> {
     let gap = BrokerFrame::Gap { topic: "t.a", from: 7, to: 9, reason: GapReason::Dropped };
     Matched { subscription: "t.* g", frame: gap.encode() }
@@ -153,8 +170,9 @@ fn document() -> String {
 fn vectors() -> Vec<(String, String)> {
     let document = document();
     let section = document.split("\n## Broker\n").nth(1).expect("there is such a section");
-    let text = section.split("```text\n").nth(1).and_then(|rest| rest.split("```").next());
-    let lines = text.expect("it has vectors").lines().map(|line| line.split_once(": "));
+    let section = section.split("\n## ").next().unwrap_or(section);
+    let blocks = section.split("```text\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let lines = blocks.flat_map(str::lines).map(|line| line.split_once(": "));
     let parts = lines.map(|parts| parts.expect("a name and bytes"));
     parts.map(|(name, hex)| (name.to_owned(), hex.to_owned())).collect()
 }

@@ -22,7 +22,7 @@ use super::{
     publish_ack::{Outcomes, Receipt, complete_all},
     report::ClientEvent,
 };
-use crate::wire::{BrokerFrame, Matched, RefusedWhy};
+use crate::wire::{BrokerFrame, Matched, PullStart, RefusedWhy};
 
 /// Keeps the client connected until it is closed. Dropping the future drops the conn.
 pub(super) async fn keep_connected(inner: Arc<ClientInner>, first: Established) {
@@ -166,6 +166,14 @@ fn handle_frame(
         add_to_wake(inbox, to_wake);
         return Ok(());
     }
+    if PullStart::is_kind_of(frame) {
+        let PullStart { topic, hold_ms } = PullStart::decode(frame)?;
+        let inbox = inner.subscriptions().inbox(topic).cloned();
+        if let Some(inbox) = inbox {
+            inner.on_ack_notice(&inbox, inbox.start_pulling(Duration::from_millis(hold_ms.into())));
+        }
+        return Ok(());
+    }
     match BrokerFrame::decode(frame)? {
         BrokerFrame::Welcome(_) => return Err(DisconnectReason::Unexpected),
         BrokerFrame::Deliver(deliver) => {
@@ -178,7 +186,8 @@ fn handle_frame(
             let block = deliver.block;
             let received =
                 ReceivedBlock { first, redelivered, block, conn: 0, topic: None, len: 0 };
-            inbox.deliver(received).map_err(|_| DisconnectReason::Overrun)?;
+            let notice = inbox.deliver(received).map_err(|_| DisconnectReason::Overrun)?;
+            inner.on_ack_notice(&inbox, notice);
             add_to_wake(inbox, to_wake);
         }
         BrokerFrame::Receipt { receipt, first, subscribers, .. } => {

@@ -27,7 +27,8 @@ pub struct Delivery {
     /// after a gap.
     pub seq: u64,
     /// How often the message was delivered before, to any consumer. A queue redelivers messages
-    /// that were not acked.
+    /// that were not acked. This includes deliveries to a lost consumer whose program may not have
+    /// taken the message.
     pub redelivered: u8,
     /// The payload. It shares a buffer with messages that arrived together: copy it to keep it for
     /// long.

@@ -3,7 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use rumormill_transport_api::task::boxed;
-use tokio::{sync::watch, task::AbortHandle, time::timeout};
+use tokio::{
+    sync::watch,
+    task::AbortHandle,
+    time::{Instant, timeout},
+};
 
 use super::{
     connection::keep_connected, handshake::Established, inbox::Inbox, inner::ClientInner,
@@ -57,7 +61,7 @@ impl ClientHandle {
         if is_subscribed {
             let topic = &*inbox.name;
             self.inner.with_outbox(|outbox, _| {
-                inbox.write_acks(|frame| outbox.push_control(frame));
+                outbox.push_last_acks(inbox, Instant::now());
                 outbox.push_control(ClientFrame::Unsubscribe { topic }.encode());
             });
         }
@@ -67,6 +71,9 @@ impl ClientHandle {
     /// Accepts no more messages, and waits until everything is sent.
     pub(super) async fn close(&self, deadline: Duration) {
         let inner = &self.inner;
+        for inbox in inner.subscriptions().inboxes() {
+            inner.outbox().push_last_acks(inbox, Instant::now());
+        }
         inner.outbox().close();
         inner.wake.notify_one();
         inner.closing.notify_one();

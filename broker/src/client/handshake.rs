@@ -82,7 +82,7 @@ impl Handshake<'_> {
         let is_proven = matches!(self.info.proof, Some(PeerIdentity::Node(_)));
         let key = self.config.key.as_ref().filter(|_| !is_proven);
         let node = key.map(|key| key.node());
-        let hello = Hello { nonce: rand::random(), node }.with_headers();
+        let hello = Hello { nonce: rand::random(), node }.with_headers().with_pulls();
         let nonce = hello.nonce;
         let sent = self.send(&ClientFrame::Hello(hello)).await;
         let welcome = self.recv_welcome().await;

@@ -1,6 +1,7 @@
 //! What has arrived for a subscription, and what its user has acked.
 
 mod matched;
+mod pulls;
 
 use std::{
     collections::VecDeque,
@@ -10,8 +11,9 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use tokio::time::Instant;
 
-use super::{delivery::Gap, error::Ended};
+use super::{delivery::Gap, error::Ended, prefetch::Prefetch};
 use crate::{
     Routing, TopicName,
     wire::{
@@ -32,6 +34,8 @@ pub(super) struct Inbox {
     /// Where the subscription starts. With `None`, with new messages.
     start: Option<StartAt>,
     window: u32,
+    /// Whether the program has chosen the window for this subscription, and so expects it to be filled.
+    has_own_window: bool,
     state: Mutex<State>,
     /// Wakes the task that waits until something has arrived or the state has changed. There is at
     /// most one, since the subscription has one owner.
@@ -105,6 +109,16 @@ struct State {
     nacked: SeqRanges,
     /// Whether the inbox is in the outbox's list.
     is_listed: bool,
+    /// Whether the write loop was told to send its acks at once.
+    is_urgent: bool,
+    /// When the Subscribe for this conn was made.
+    requested_at: Option<Instant>,
+    /// Only for a queue, and only if the broker lets its consumers pull.
+    prefetch: Option<Prefetch>,
+    /// Changes when prefetched messages go back to their queue.
+    generation: u64,
+    /// Whether the subscription or its client is being closed.
+    is_leaving: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -143,7 +157,8 @@ impl Inbox {
         topic: TopicName,
         group: Option<&TopicName>,
         start: Option<StartAt>,
-        window: u32,
+        window: Option<u32>,
+        default_window: u32,
     ) -> Self {
         let group = group.map(|group| format!(" {group}")).unwrap_or_default();
         let name: Box<str> = format!("{topic}{group}").into();
@@ -152,7 +167,8 @@ impl Inbox {
             name,
             topic,
             start,
-            window: window.max(1),
+            window: window.unwrap_or(default_window).max(1),
+            has_own_window: window.is_some(),
             state: Mutex::default(),
             waiter: Mutex::default(),
         }
@@ -200,6 +216,7 @@ impl Inbox {
             return None;
         }
         state.reset(conn);
+        state.requested_at = Some(Instant::now());
         let after = state.expected.wrapping_sub(1);
         // A queue still has all unacked messages, so there is nothing to resume.
         let is_resumed = state.routing == Routing::Fanout && !self.is_matched;
@@ -260,10 +277,10 @@ impl Inbox {
     }
 
     /// Handles a Deliver. The caller notifies the user after the whole batch.
-    pub(super) fn deliver(&self, mut received: ReceivedBlock) -> Result<(), Overrun> {
+    pub(super) fn deliver(&self, mut received: ReceivedBlock) -> Result<AckNotice, Overrun> {
         let mut state = self.lock();
         if !matches!(state.phase, Phase::Open) {
-            return Ok(());
+            return Ok(AckNotice::Already);
         }
         let Some(end) = received.first.checked_add(received.block.count().into()) else {
             return Err(Overrun);
@@ -274,17 +291,25 @@ impl Inbox {
         match routing {
             // This comes before `skip_known`, so that a refused block shows as a gap later.
             Routing::Fanout if max_bytes < state.unacked_bytes => return Err(Overrun),
-            Routing::Fanout if state.skip_known(&mut received, end) == 0 => return Ok(()),
+            Routing::Fanout if state.skip_known(&mut received, end) == 0 => {
+                return Ok(AckNotice::Already);
+            }
             Routing::Fanout => state.unacked_bytes += received.block.cost(),
             Routing::Queue => {
                 // The oldest blocks have been here for longer than the broker waits for acks.
                 // Others get them.
                 state.drop_stale(max_bytes);
+                if let Some(prefetch) = &mut state.prefetch
+                    && !prefetch.on_received(received.block.count(), Instant::now())
+                {
+                    return Ok(state.finish(0));
+                }
                 state.queued_bytes += received.block.cost();
             }
         }
         state.entries.push_back(Entry::Block(received, routing));
-        Ok(())
+        // The write loop watches how long prefetched messages stay.
+        Ok(if state.prefetch.is_some() { state.finish(0) } else { AckNotice::Already })
     }
 
     /// Handles a Gap. It starts at the expected number, whatever the broker says.
@@ -329,9 +354,10 @@ impl Inbox {
         self.lock().routing
     }
 
-    /// Swaps what has arrived with `into`, which is empty.
-    pub(super) fn take(&self, into: &mut VecDeque<Entry>) -> TakeResult {
+    /// Swaps what has arrived with `into`, which is empty, and notes its generation.
+    pub(super) fn take(&self, into: &mut VecDeque<Entry>, generation: &mut u64) -> TakeResult {
         let mut state = self.lock();
+        *generation = state.generation;
         std::mem::swap(&mut state.entries, into);
         state.queued_bytes = 0;
         state.gaps = 0;
@@ -363,17 +389,8 @@ impl Inbox {
 
     /// Acks or nacks messages. Without effect if they did not come from a queue.
     pub(super) fn settle(&self, kind: AckKind, messages: Unacked) -> AckNotice {
-        let Unacked { seq, count, conn, bytes } = messages;
         let mut state = self.lock();
-        // The routing cannot change during a conn.
-        if state.conn != conn || state.routing != Routing::Queue {
-            return AckNotice::Already;
-        }
-        let ranges = match kind {
-            AckKind::Done => &mut state.acked,
-            AckKind::GiveBack => &mut state.nacked,
-        };
-        if ranges.push(seq, count) { state.finish(bytes) } else { AckNotice::Already }
+        state.settle(kind, messages).map_or(AckNotice::Already, |bytes| state.finish(bytes))
     }
 
     /// Returns whether there are acks of a queue that were not sent.
@@ -382,10 +399,15 @@ impl Inbox {
         !state.acked.is_empty() || !state.nacked.is_empty()
     }
 
-    /// Writes the acks as frames.
-    pub(super) fn write_acks(&self, mut into: impl FnMut(Bytes)) {
+    /// Writes the acks and the Pull as frames. Returns whether this has to be called again soon,
+    /// since there are prefetched messages that may become overdue.
+    pub(super) fn write_acks(&self, now: Instant, mut into: impl FnMut(Bytes)) -> bool {
         let mut state = self.lock();
-        state.is_listed = false;
+        if state.open_prefetch().is_some_and(|prefetch| prefetch.is_overdue(now)) {
+            state.return_prefetched();
+        }
+        state.is_listed = state.open_prefetch().is_some_and(|prefetch| prefetch.is_holding());
+        state.is_urgent = false;
         state.unreported_bytes = 0;
         let topic = &*self.name;
         if let Some(through) = state.seen.take() {
@@ -399,6 +421,10 @@ impl Inbox {
                 into(ClientFrame::Settle { topic, verdict, runs }.encode());
             }
         }
+        if let Some(pull) = state.open_prefetch().and_then(|prefetch| prefetch.next_pull(topic)) {
+            into(pull.encode());
+        }
+        state.is_listed
     }
 }
 
@@ -419,6 +445,10 @@ impl State {
         self.unreported_bytes = 0;
         self.seen = None;
         self.is_listed = false;
+        self.is_urgent = false;
+        if self.prefetch.take().is_some() {
+            self.drop_prefetched();
+        }
         self.acked = SeqRanges::default();
         self.nacked = SeqRanges::default();
         self.acked_bytes = 0;
@@ -460,6 +490,10 @@ impl State {
 
     /// Drops the oldest blocks of a queue. Blocks from a time when the topic was fanout stay.
     fn drop_stale(&mut self, max_bytes: usize) {
+        if self.queued_bytes > max_bytes {
+            // A consumer that pulls cannot skip messages, since it reports them by their count.
+            self.return_prefetched();
+        }
         while max_bytes < self.queued_bytes {
             let at = self.entries.iter().position(Entry::is_of_queue);
             let stale = at.and_then(|at| self.entries.remove(at));
@@ -468,11 +502,29 @@ impl State {
         }
     }
 
+    /// Notes an ack or a nack. Returns the bytes of its messages, unless it has no effect.
+    #[inline]
+    fn settle(&mut self, kind: AckKind, messages: Unacked) -> Option<usize> {
+        let Unacked { seq, count, conn, bytes } = messages;
+        // The routing cannot change during a conn.
+        if self.conn != conn || self.routing != Routing::Queue {
+            return None;
+        }
+        let ranges = match kind {
+            AckKind::Done => &mut self.acked,
+            AckKind::GiveBack => &mut self.nacked,
+        };
+        ranges.push(seq, count).then_some(bytes)
+    }
+
+    #[inline]
     fn finish(&mut self, bytes: usize) -> AckNotice {
         let share = self.conn_window as usize / 4;
-        let was_urgent = share < self.unreported_bytes && self.is_listed;
         self.unreported_bytes = self.unreported_bytes.saturating_add(bytes);
-        let is_urgent = share < self.unreported_bytes && !was_urgent;
+        let is_urgent = !self.is_urgent
+            && (share < self.unreported_bytes
+                || self.prefetch.as_ref().is_some_and(Prefetch::is_urgent));
+        self.is_urgent |= is_urgent;
         match (std::mem::replace(&mut self.is_listed, true), is_urgent) {
             (true, false) => AckNotice::Already,
             (true, true) => AckNotice::Urgent,

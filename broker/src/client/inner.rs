@@ -18,7 +18,7 @@ use tokio::{
 use super::{
     error::DisconnectReason,
     handshake::Established,
-    inbox::Inbox,
+    inbox::{AckNotice, Inbox},
     message::Message,
     outbox::{AckTiming, ConnParams, Outbox},
     publish_ack::{Outcomes, PublishAckFuture, complete_all},
@@ -173,6 +173,19 @@ impl ClientInner {
         if wake {
             self.wake.notify_one();
         }
+    }
+
+    /// Tells the write loop what an inbox has to send.
+    #[inline]
+    pub(super) fn on_ack_notice(&self, inbox: &Arc<Inbox>, notice: AckNotice) {
+        let (is_new, is_urgent) = match notice {
+            AckNotice::Already => return,
+            AckNotice::New => (true, false),
+            AckNotice::Urgent => (false, true),
+            AckNotice::NewAndUrgent => (true, true),
+        };
+        let when = if is_urgent { AckTiming::Now } else { AckTiming::Soon(Instant::now()) };
+        self.schedule_acks(is_new.then(|| Arc::clone(inbox)), when);
     }
 
     pub(super) fn opened(&self, established: &Established, conn: u64) {

@@ -32,7 +32,7 @@ pub(super) struct Outbox {
     /// The indexes of queues that may have something to send, in turn.
     listed: VecDeque<usize>,
     control: VecDeque<Bytes>,
-    /// Inboxes with acks to send.
+    /// Inboxes with acks to send, or with prefetched messages.
     acked_inboxes: Vec<Arc<Inbox>>,
     /// When those acks are due.
     acks_due: Option<Instant>,
@@ -269,6 +269,12 @@ impl Outbox {
         if self.conn.is_some() {
             self.control.push_back(frame);
         }
+    }
+
+    /// Appends the acks of a subscription that ends, and returns its prefetched messages.
+    pub(super) fn push_last_acks(&mut self, inbox: &Inbox, now: Instant) {
+        inbox.stop_pulling();
+        inbox.write_acks(now, |frame| self.push_control(frame));
     }
 
     /// Schedules acks, and adds an inbox to the list. Returns whether the write loop has to be

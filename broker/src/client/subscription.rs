@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::{
     config::{AckPolicy, ClientConfig, SubscribeOptions},
@@ -43,6 +43,8 @@ pub struct Subscription {
     ack_policy: AckPolicy,
     /// Entries that were taken out of the inbox.
     taken: VecDeque<Entry>,
+    /// The generation of the inbox at that time.
+    generation: u64,
     current: Option<Current>,
     /// The topic of what was returned last, if the subscription has a pattern.
     last_topic: Option<TopicName>,
@@ -82,7 +84,7 @@ impl Subscription {
         if !handle.inner().outbox().is_open() {
             return Err(SubscribeError::Closed);
         }
-        let inbox = Inbox::new(topic.clone(), group, start, options.window.unwrap_or(window));
+        let inbox = Inbox::new(topic.clone(), group, start, options.window, window);
         if TopicName::MAX_LEN < inbox.name.len() {
             return Err(SubscribeError::Refused(RefusedWhy::BadName));
         }
@@ -95,6 +97,7 @@ impl Subscription {
             inbox,
             ack_policy: options.settle,
             taken: VecDeque::new(),
+            generation: 0,
             current: None,
             last_topic: None,
             unacked: None,
@@ -231,15 +234,19 @@ impl Subscription {
             if let Some(event) = next(self) {
                 return Poll::Ready(Some(event));
             }
-            match self.inbox.take(&mut self.taken) {
+            match self.inbox.take(&mut self.taken, &mut self.generation) {
                 TakeResult::Some => (),
                 TakeResult::Ended(ended) => {
                     self.ended = Some(ended);
                     return Poll::Ready(None);
                 }
-                TakeResult::Nothing if is_waiting => return Poll::Pending,
-                TakeResult::Nothing => {
+                TakeResult::Nothing if is_waiting => {
+                    // Only now, so that a PullStart that comes after this wakes the task.
+                    self.schedule_acks(self.inbox.ask());
                     self.flush();
+                    return Poll::Pending;
+                }
+                TakeResult::Nothing => {
                     self.inbox.wake_on_change(context);
                     is_waiting = true;
                 }
@@ -248,19 +255,23 @@ impl Subscription {
     }
 
     /// Returns the next message, or the gap before it, if it has arrived.
+    ///
+    /// A queue sends messages when they are asked for. A call that finds none asks for them, so `None`
+    /// does not mean that the queue is empty.
     pub fn try_next(&mut self) -> Option<SubscriptionEvent> {
         if let Some(event) = self.next_buffered() {
             return Some(event);
         }
-        self.inbox.take(&mut self.taken);
-        self.next_buffered()
+        self.inbox.take(&mut self.taken, &mut self.generation);
+        let event = self.next_buffered();
+        if event.is_none() {
+            self.schedule_acks(self.inbox.ask());
+        }
+        event
     }
 
     #[inline]
     fn next_buffered(&mut self) -> Option<SubscriptionEvent> {
-        if self.unacked.is_some() {
-            self.ack_previous();
-        }
         loop {
             if let Some(delivery) = self.pop() {
                 return Some(SubscriptionEvent::Message(delivery));
@@ -272,7 +283,6 @@ impl Subscription {
     }
 
     fn next_batch_buffered(&mut self) -> Option<SubscriptionBatch> {
-        self.ack_previous();
         loop {
             if let Some(messages) = self.pop_all() {
                 return Some(SubscriptionBatch::Messages(messages));
@@ -286,6 +296,7 @@ impl Subscription {
     /// Moves on to the next block, or returns the gap before it. `None` if nothing else has arrived.
     #[inline(never)]
     fn next_block(&mut self) -> Option<Option<Gap>> {
+        self.ack_previous();
         self.finish_block();
         loop {
             match self.taken.pop_front()? {
@@ -327,12 +338,12 @@ impl Subscription {
         let Current { seq, redelivered, conn, routing, .. } = *current;
         current.at = payload.end;
         current.seq += 1;
-        if routing == Routing::Queue && self.ack_policy == AckPolicy::Auto {
-            let bytes = encoded_len(payload.len());
-            self.unacked = Some(Unacked { seq, count: 1, conn, bytes });
-        }
         let annotation = current.annotation.clone();
         let payload = current.block.slice(payload);
+        let bytes = encoded_len(payload.len());
+        if routing == Routing::Queue && !self.claim(Unacked { seq, count: 1, conn, bytes }) {
+            return None;
+        }
         Some(Delivery { seq, redelivered, payload, conn, annotation })
     }
 
@@ -344,11 +355,23 @@ impl Subscription {
         let count = u32::try_from(end - seq).ok().filter(|count| *count != 0)?;
         current.at = current.block.len();
         current.seq = end;
-        if routing == Routing::Queue && self.ack_policy == AckPolicy::Auto {
-            self.unacked = Some(Unacked { seq, count, conn, bytes: block.len() });
-        }
         let annotation = current.annotation.clone();
+        let bytes = block.len();
+        if routing == Routing::Queue && !self.claim(Unacked { seq, count, conn, bytes }) {
+            return None;
+        }
         Some(DeliveryBatch { first: seq, count, redelivered, block, conn, annotation })
+    }
+
+    /// Returns whether the user may have these messages of a queue, and acks those before them.
+    fn claim(&mut self, messages: Unacked) -> bool {
+        let (is_claimed, notice) =
+            self.inbox.claim(self.unacked.take(), &messages, self.generation);
+        self.schedule_acks(notice);
+        if is_claimed && self.ack_policy == AckPolicy::Auto {
+            self.unacked = Some(messages);
+        }
+        is_claimed
     }
 
     /// Acks the current block of a fanout topic when the user has got all of its messages.
@@ -423,14 +446,7 @@ impl Subscription {
     }
 
     fn schedule_acks(&self, notice: AckNotice) {
-        let (is_new, is_urgent) = match notice {
-            AckNotice::Already => return,
-            AckNotice::New => (true, false),
-            AckNotice::Urgent => (false, true),
-            AckNotice::NewAndUrgent => (true, true),
-        };
-        let when = if is_urgent { AckTiming::Now } else { AckTiming::Soon(Instant::now()) };
-        self.handle.schedule_acks(is_new.then(|| Arc::clone(&self.inbox)), when);
+        self.handle.inner().on_ack_notice(&self.inbox, notice);
     }
 
     /// Returns why the subscription has ended, after [`next`](Self::next) has returned `None`.

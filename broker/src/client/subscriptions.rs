@@ -102,8 +102,11 @@ impl Subscriptions {
     /// Handles a new conn. Returns the frames that subscribe to all topics.
     pub(super) fn opened(&mut self, conn: u64) -> VecDeque<Bytes> {
         self.conn = conn;
-        let inboxes = self.topics.values().filter_map(|inboxes| inboxes.inbox.as_ref());
-        inboxes.filter_map(|inbox| inbox.subscribe_frame(conn)).collect()
+        self.inboxes().filter_map(|inbox| inbox.subscribe_frame(conn)).collect()
+    }
+
+    pub(super) fn inboxes(&self) -> impl Iterator<Item = &Arc<Inbox>> {
+        self.topics.values().filter_map(|inboxes| inboxes.inbox.as_ref())
     }
 
     /// Handles the loss of the conn.

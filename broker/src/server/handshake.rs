@@ -31,6 +31,8 @@ pub(crate) struct Established {
     pub(crate) idle: Duration,
     /// Whether it has asked for headers in all subscriptions.
     pub(crate) wants_headers: bool,
+    /// Whether it pulls the messages of queues.
+    pub(crate) wants_pulls: bool,
     /// Frames that arrived together with the last frame of the handshake.
     pub(crate) early_frames: Vec<Bytes>,
 }
@@ -66,6 +68,7 @@ pub(crate) async fn handshake(
         identities: identities.into(),
         idle: limits.idle,
         wants_headers: hello.wants_headers(),
+        wants_pulls: hello.wants_pulls(),
         early_frames: frames.into(),
     })
 }

@@ -22,7 +22,7 @@ use crate::{
     CutReason, Stats, TopicName,
     topic::Output,
     wire::{
-        Block, BrokerFrame, ClientFrame, Deliver, EndReason, LENGTH_PREFIX_LEN, Publish,
+        Block, BrokerFrame, ClientFrame, Deliver, EndReason, LENGTH_PREFIX_LEN, Publish, Pull,
         RefusedWhy, Subscribe, SubscriptionName,
     },
 };
@@ -33,6 +33,8 @@ pub(crate) struct ReadLoop<'a> {
     conn: &'a Arc<ClientConn>,
     deferred: Deferred,
     idle: Duration,
+    /// Whether the client pulls the messages of queues.
+    wants_pulls: bool,
     /// The length of the longest frame that the transport can carry.
     transport_max_frame: usize,
     /// The length of the longest frame that the broker accepts.
@@ -51,12 +53,14 @@ impl<'a> ReadLoop<'a> {
         conn: &'a Arc<ClientConn>,
         info: &Info,
         idle: Duration,
+        wants_pulls: bool,
     ) -> Self {
         Self {
             inner,
             conn,
             deferred: Deferred::new(inner),
             idle,
+            wants_pulls,
             transport_max_frame: info.caps.max_message,
             max_frame: inner.limits().max_frame(),
             topics: TopicLookup::new(inner, conn),
@@ -129,6 +133,9 @@ impl<'a> ReadLoop<'a> {
     }
 
     fn handle_frame(&mut self, frame: &Bytes) -> Result<(), CloseReason> {
+        if self.wants_pulls && Pull::is_kind_of(frame) {
+            return self.pull(frame);
+        }
         let decoded = match ClientFrame::decode(frame) {
             Ok(decoded) => decoded,
             Err(error) => {
@@ -165,6 +172,14 @@ impl<'a> ReadLoop<'a> {
                 self.deferred.send(self.conn, BrokerFrame::Pong { token }.encode());
             }
         }
+        Ok(())
+    }
+
+    fn pull(&mut self, frame: &Bytes) -> Result<(), CloseReason> {
+        let pull = Pull::decode(frame)
+            .map_err(|error| self.protocol_error(RefusedWhy::Malformed, &error.to_string()))?;
+        let id = self.conn.id;
+        self.ack(pull.topic, |_, state, now, out| state.topic.pull(now, id, &pull, out));
         Ok(())
     }
 
@@ -266,6 +281,7 @@ impl<'a> ReadLoop<'a> {
             };
         }
         let inner = self.inner.clone();
+        let wants_pulls = self.wants_pulls;
         let max_subscriptions = self.inner.limits().max_subscriptions;
         self.with_or_refuse(name, |topic, state, now, out| {
             if !state.subscribe.admits(conn.identities()) {
@@ -282,7 +298,11 @@ impl<'a> ReadLoop<'a> {
                     max_subscriptions,
                 )?;
             }
-            state.topic.subscribe(now, conn.id, window, resume, out)?;
+            if wants_pulls {
+                state.topic.subscribe_with_pulls(now, conn.id, window, resume, out)?;
+            } else {
+                state.topic.subscribe(now, conn.id, window, resume, out)?;
+            }
             conn.set_subscribed(topic, true);
             Ok(())
         });

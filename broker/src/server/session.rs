@@ -51,7 +51,7 @@ async fn run_conn(
         Ok(Err(HandshakeError::Disconnected)) => return CloseReason::Cut(CutReason::Broken),
         Err(_) => return CloseReason::Cut(CutReason::Handshake),
     };
-    let Established { identities, idle, wants_headers, early_frames } = established;
+    let Established { identities, idle, wants_headers, wants_pulls, early_frames } = established;
     conn.set_identities(identities);
     if inner.conns.get(conn.id).is_none() {
         return CloseReason::Cut(CutReason::Handshake);
@@ -59,7 +59,7 @@ async fn run_conn(
     tracing::debug!(conn = %conn.label(), "a conn has been let in");
     let mut tasks = JoinSet::new();
     tasks.spawn(WriteLoop::new(inner, conn, &info, idle, wants_headers).run(writer));
-    let mut read_loop = ReadLoop::new(inner, conn, &info, idle);
+    let mut read_loop = ReadLoop::new(inner, conn, &info, idle, wants_pulls);
     let reason = tokio::select! {
         biased;
         Some(result) = tasks.join_next() => result.unwrap_or(CloseReason::Cut(CutReason::Panicked)),

@@ -1,28 +1,54 @@
 //! The consumers of a queue, and the ranges of messages that they have.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{collections::VecDeque, iter, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{ConnId, FetchRemaining};
-use crate::wire::{Block, LENGTH_PREFIX_LEN, lengths};
+use super::{
+    ConnId, FetchRemaining,
+    attempts::{Attempts, Failure, Taken},
+    unacked::{SentRange, Unacked},
+};
+use crate::wire::{Block, LENGTH_PREFIX_LEN, Pull, PullState, lengths};
 
 /// Consecutive messages of one block.
 #[derive(Clone, Debug)]
 pub(super) struct MessageRange {
     pub(super) first: u64,
     pub(super) block: Block,
-    /// How often the messages were delivered.
-    pub(super) deliveries: u8,
+    pub(super) attempts: Attempts,
     /// The last consumer that had the messages and did not ack them.
     pub(super) last_consumer: Option<ConnId>,
 }
 
-/// Messages that were sent and are not acked.
+/// How a consumer gets its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Flow {
+    /// It asks for them, and reports which ones its program has taken.
+    Pull,
+    /// The queue fills its window. Only the order of its acks shows what its program has taken.
+    Push,
+}
+
+/// Whether a consumer has a message that needs isolation.
 #[derive(Debug)]
-struct UnackedRange {
-    messages: MessageRange,
-    deadline: Instant,
+enum Isolation {
+    None,
+    /// It gets this message when it has no others, and no new ones until then.
+    Pending(MessageRange),
+    Active,
+    /// An isolated message has timed out. The program may be one that waits for a whole batch before
+    /// it acks, so it gets such messages like any others.
+    Disabled,
+}
+
+/// Why a consumer loses messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    /// It has unsubscribed, or its conn has ended.
+    Gone,
+    /// Those that are due at this time.
+    Timeout(Instant),
 }
 
 /// A consumer of a queue.
@@ -31,12 +57,29 @@ pub(super) struct Consumer {
     pub(super) conn: ConnId,
     /// Its index in the queue's consumers.
     pub(super) index: u32,
-    window: u64,
-    /// Bytes of its blocks, unsent and unacked.
-    load: u64,
+    pub(super) flow: Flow,
+    pub(super) window: u64,
+    /// How long it may hold prefetched messages without progress.
+    pub(super) hold_timeout: Duration,
     unsent_bytes: u64,
     unsent: VecDeque<MessageRange>,
-    unacked: BTreeMap<u64, UnackedRange>,
+    unacked: Unacked,
+    isolation: Isolation,
+    /// The positions up to which messages were taken by its program, sent, assigned, and asked for.
+    taken: u64,
+    sent: u64,
+    assigned: u64,
+    limit: u64,
+    /// The position of the message that its program has last waited for.
+    awaited: Option<u64>,
+    /// When it has last shown what its program has taken.
+    progress_at: Option<Instant>,
+    /// What `sent` was at the last ack, with [`Flow::Push`].
+    sent_at_ack: u64,
+    /// The number of the message at which its program seems to hang.
+    hangs_at: Option<u64>,
+    /// Its entry in the queue's deadlines.
+    pub(super) scheduled: Option<Instant>,
     pub(super) is_notified: bool,
     /// The queue's turn in which it last got messages.
     pub(super) turn: u64,
@@ -68,15 +111,32 @@ impl MessageRange {
 }
 
 impl Consumer {
-    pub(super) fn new(conn: ConnId, window: u32, turn: u64) -> Self {
+    pub(super) fn new(
+        conn: ConnId,
+        window: u32,
+        flow: Flow,
+        hold_timeout: Duration,
+        turn: u64,
+    ) -> Self {
         Self {
             conn,
             index: 0,
+            flow,
             window: window.into(),
-            load: 0,
+            hold_timeout,
             unsent_bytes: 0,
             unsent: VecDeque::new(),
-            unacked: BTreeMap::new(),
+            unacked: Unacked::default(),
+            isolation: Isolation::None,
+            taken: 0,
+            sent: 0,
+            assigned: 0,
+            limit: if flow == Flow::Pull { 0 } else { u64::MAX },
+            awaited: None,
+            progress_at: None,
+            sent_at_ack: 0,
+            hangs_at: None,
+            scheduled: None,
             is_notified: false,
             turn,
             rank: None,
@@ -86,23 +146,40 @@ impl Consumer {
     /// Returns the rank among the free consumers, or `None` if this one is not free. A consumer
     /// with many unsent bytes is not free, even if its window has room.
     pub(super) fn current_rank(&self) -> Option<Rank> {
-        let has_messages = self.load > 0;
-        let is_free =
-            !has_messages || (self.load < self.window && self.unsent_bytes < MAX_UNSENT_BYTES);
-        let missing_room = u64::MAX - self.window.saturating_sub(self.load);
+        let has_messages = self.load() > 0;
+        let has_room =
+            !has_messages || (self.load() < self.window && self.unsent_bytes < MAX_UNSENT_BYTES);
+        let is_isolated = matches!(self.isolation, Isolation::Pending(_) | Isolation::Active);
+        let is_free = has_room && !is_isolated && self.assigned < self.limit;
+        let missing_room = u64::MAX - self.window.saturating_sub(self.load());
         is_free.then_some(Rank { has_messages, missing_room, turn: self.turn, index: self.index })
     }
 
-    /// Returns how many of the block's first `max` messages fit into the window. If the consumer
-    /// has no messages, at least one.
-    pub(super) fn fitting(&self, block: &Block, max: u32) -> u32 {
-        let room = self.window.saturating_sub(self.load);
+    /// Returns whether the consumer may get messages of a range, if it is free. An isolated message
+    /// counts as taken, so it is never prefetched.
+    pub(super) fn accepts(&self, range: &MessageRange) -> bool {
+        !self.isolates(range) || self.flow == Flow::Push || self.awaited == Some(self.assigned)
+    }
+
+    fn isolates(&self, range: &MessageRange) -> bool {
+        range.attempts.needs_isolation && !matches!(self.isolation, Isolation::Disabled)
+    }
+
+    /// Returns how many of the range's first `max` messages a free consumer gets. If it has no
+    /// messages, at least one.
+    pub(super) fn fitting(&self, range: &MessageRange, max: u32) -> u32 {
+        if self.isolates(range) {
+            return 1;
+        }
+        let block = &range.block;
+        let max = (self.limit - self.assigned).min(max.into()) as u32;
+        let room = self.window.saturating_sub(self.load());
         let len = block.cost() as u64;
         if block.count() <= max && len <= room {
             return block.count();
         }
         let fits = self.fitting_in(block, max, room);
-        if self.load == 0 { fits.max(1) } else { fits }
+        if self.load() == 0 { fits.max(1) } else { fits }
     }
 
     fn fitting_in(&self, block: &Block, max: u32, room: u64) -> u32 {
@@ -117,15 +194,45 @@ impl Consumer {
 
     /// Assigns messages to the consumer.
     pub(super) fn assign(&mut self, range: MessageRange) {
-        let bytes = range.block.cost() as u64;
-        self.load += bytes;
-        self.unsent_bytes += bytes;
+        self.assigned += u64::from(range.block.count());
+        if self.isolates(&range) {
+            self.isolation = Isolation::Pending(range);
+        } else {
+            self.push_unsent(range);
+        }
+    }
+
+    fn push_unsent(&mut self, range: MessageRange) {
+        self.unsent_bytes += range.block.cost() as u64;
         self.unsent.push_back(range);
+    }
+
+    /// Begins or ends an isolation if the consumer has no messages.
+    pub(super) fn update_isolation(&mut self) {
+        if self.load() > 0 {
+            return;
+        }
+        if let Some(range) = self.take_pending() {
+            self.push_unsent(range);
+            self.isolation = Isolation::Active;
+        } else if matches!(self.isolation, Isolation::Active) {
+            self.isolation = Isolation::None;
+        }
+    }
+
+    fn pending(&self) -> Option<&MessageRange> {
+        if let Isolation::Pending(range) = &self.isolation { Some(range) } else { None }
+    }
+
+    fn take_pending(&mut self) -> Option<MessageRange> {
+        let range = self.pending()?.clone();
+        self.isolation = Isolation::None;
+        Some(range)
     }
 
     /// Returns the bytes of the blocks that the consumer has, unsent and unacked.
     pub(super) fn load(&self) -> u64 {
-        self.load
+        self.unsent_bytes + self.unacked.bytes()
     }
 
     pub(super) fn has_unsent(&self) -> bool {
@@ -133,7 +240,7 @@ impl Consumer {
     }
 
     pub(super) fn unsent(&self) -> impl Iterator<Item = &MessageRange> {
-        self.unsent.iter()
+        self.unsent.iter().chain(self.pending())
     }
 
     /// Returns the next messages to send. The caller passes them to
@@ -154,75 +261,143 @@ impl Consumer {
         Some(range)
     }
 
-    /// Removes the given messages from the unacked ones, and returns those that were there.
-    pub(super) fn take_unacked(
+    /// Adds sent messages to the unacked ones.
+    pub(super) fn add_unacked(&mut self, messages: MessageRange, now: Instant) {
+        let range = SentRange { messages, position: self.sent, sent_at: now, deadline: None };
+        self.sent = range.end();
+        debug_assert!(self.sent <= self.assigned, "only assigned messages are sent");
+        self.unacked.insert(range);
+    }
+
+    /// Removes acked or nacked messages, and returns them. Calls `on_unknown` for each run of which
+    /// the consumer does not have all messages.
+    pub(super) fn settle(
         &mut self,
-        from: u64,
-        count: u32,
-        deadlines: &mut AckDeadlines,
+        runs: &[(u64, u32)],
+        now: Instant,
+        ack_timeout: Duration,
+        mut on_unknown: impl FnMut((u64, u32)),
     ) -> Vec<MessageRange> {
-        let to = from.saturating_add(count.into());
-        let mut ranges = Vec::new();
-        let before = self.unacked.range(..from).next_back();
-        let mut at = before
-            .filter(|(_, unacked)| from <= unacked.messages.last())
-            .map_or(from, |(at, _)| *at);
-        while count > 0
-            && at < to
-            && let Some(found) = self.unacked.range(at..to).next().map(|(first, _)| *first)
-            && let Some(UnackedRange { messages: mut range, deadline }) =
-                self.unacked.remove(&found)
-        {
-            deadlines.remove(&(deadline, found));
-            at = range.last() + 1;
-            let early = range.split_front(from.saturating_sub(found) as u32);
-            let middle = range.split_front((to.min(at) - range.first) as u32);
-            self.load -= middle.block.cost() as u64;
-            ranges.push(middle);
-            for range in [early, range] {
-                self.add_unacked(range, deadline, deadlines);
+        let mut settled = Vec::new();
+        for &(first, count) in runs {
+            if self.unacked.remove_run(first, count, &mut settled) < count {
+                on_unknown((first, count));
             }
         }
-        ranges
-    }
-
-    /// Adds sent messages to the unacked ones.
-    pub(super) fn add_unacked(
-        &mut self,
-        range: MessageRange,
-        deadline: Instant,
-        deadlines: &mut AckDeadlines,
-    ) {
-        if range.block.count() > 0 {
-            deadlines.insert((deadline, range.first), self.index);
-            self.unacked.insert(range.first, UnackedRange { messages: range, deadline });
+        if self.flow == Flow::Push {
+            self.sent_at_ack = self.sent;
+            let taken = settled.iter().map(SentRange::end).max().unwrap_or(0);
+            self.on_progress(taken, now, ack_timeout);
         }
+        settled.into_iter().map(|range| range.messages).collect()
     }
 
-    /// Returns all messages of the consumer, unacked and unsent.
-    pub(super) fn into_ranges(
-        self,
-        deadlines: &mut AckDeadlines,
-    ) -> (Vec<MessageRange>, VecDeque<MessageRange>) {
-        let unacked = self.unacked.into_values().map(|unacked| {
-            deadlines.remove(&(unacked.deadline, unacked.messages.first));
-            unacked.messages
-        });
-        (unacked.collect(), self.unsent)
+    /// Handles a Pull. Returns the messages that the consumer returns with it.
+    pub(super) fn pull(
+        &mut self,
+        pull: &Pull<'_>,
+        now: Instant,
+        ack_timeout: Duration,
+    ) -> Vec<MessageRange> {
+        self.on_progress(pull.taken, now, ack_timeout);
+        self.awaited = (pull.state == PullState::Waiting).then_some(self.taken);
+        if pull.state != PullState::Returning {
+            self.limit = pull.limit;
+            return Vec::new();
+        }
+        let prefetched = iter::from_fn(|| self.unacked.pop_prefetched());
+        let mut returned: Vec<_> = prefetched.map(|range| range.messages).collect();
+        self.sent = self.taken;
+        self.limit = self.taken;
+        returned.extend(self.take_unsent());
+        returned
     }
 
-    /// Returns how many messages the unacked range has that starts at `first`.
-    pub(super) fn unacked_count_at(&self, first: u64) -> u32 {
-        self.unacked.get(&first).map_or(0, |unacked| unacked.messages.block.count())
+    fn on_progress(&mut self, taken: u64, now: Instant, ack_timeout: Duration) {
+        // A client may claim any number.
+        self.taken = taken.clamp(self.taken, self.sent);
+        self.unacked.mark_taken(self.taken, now + ack_timeout);
+        self.progress_at = Some(now);
+        self.hangs_at = None;
+    }
+
+    /// Removes and returns the messages that were not sent.
+    pub(super) fn take_unsent(&mut self) -> Vec<MessageRange> {
+        self.assigned = self.sent;
+        self.unsent_bytes = 0;
+        let pending = self.take_pending();
+        self.unsent.drain(..).chain(pending).collect()
+    }
+
+    /// Returns when the next message times out.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.unacked.ack_deadline().into_iter().chain(self.hold_deadline()).min()
+    }
+
+    fn hold_deadline(&self) -> Option<Instant> {
+        let sent_at = self.unacked.first_prefetched()?.sent_at;
+        Some(self.progress_at.map_or(sent_at, |at| at.max(sent_at)) + self.hold_timeout)
+    }
+
+    /// Removes and returns unacked messages, each with what is known of its delivery.
+    pub(super) fn lose(&mut self, loss: Loss) -> Vec<(MessageRange, Failure)> {
+        let is_gone = loss == Loss::Gone;
+        let is_lost = |deadline| match loss {
+            Loss::Gone => true,
+            Loss::Timeout(now) => deadline <= now,
+        };
+        let mut lost = Vec::new();
+        if self.hold_deadline().is_some_and(is_lost) {
+            lost.extend(self.lose_next(loss));
+        }
+        while self.hold_deadline().is_some_and(is_lost)
+            && let Some(range) = self.unacked.pop_prefetched()
+        {
+            // Otherwise each restart of a consumer that works would count for its whole window.
+            let is_crash = is_gone && range.position >= self.sent_at_ack;
+            lost.push((range.messages, Failure { taken: Taken::Possibly, is_crash }));
+        }
+        while self.unacked.ack_deadline().is_some_and(is_lost)
+            && let Some(range) = self.unacked.pop_taken()
+        {
+            lost.push((range.messages, Failure { taken: Taken::Yes, is_crash: is_gone }));
+        }
+        if matches!(self.isolation, Isolation::Active) {
+            self.isolation = Isolation::Disabled;
+        }
+        lost
+    }
+
+    /// Removes the first prefetched message. The program may have crashed or hung with it, before
+    /// its client could say that it was taken.
+    fn lose_next(&mut self, loss: Loss) -> Option<(MessageRange, Failure)> {
+        let mut rest = self.unacked.pop_prefetched()?;
+        let SentRange { messages, position, .. } = rest.split_front(1);
+        self.unacked.insert(rest);
+        let is_gone = loss == Loss::Gone;
+        let mut was_alone = matches!(self.isolation, Isolation::Active);
+        let was_wanted = if self.flow == Flow::Pull {
+            // The client is silent, so it gets nothing until it pulls again.
+            self.limit = self.assigned;
+            self.awaited == Some(position) && self.unacked.ack_deadline().is_none()
+        } else {
+            // A program that has acked and left may not have wanted another message.
+            was_alone |= self.unacked.bytes() == 0 && !(is_gone && self.taken > 0);
+            // A program that hangs takes none of the messages that it is sent later.
+            *self.hangs_at.get_or_insert(messages.first) == messages.first
+        };
+        let taken = match (was_wanted, was_alone) {
+            (true, true) => Taken::Yes,
+            (true, false) => Taken::Probably,
+            (false, _) => Taken::Possibly,
+        };
+        Some((messages, Failure { taken, is_crash: is_gone }))
     }
 
     pub(super) fn unacked(&self) -> impl Iterator<Item = &MessageRange> {
-        self.unacked.values().map(|unacked| &unacked.messages)
+        self.unacked.iter()
     }
 }
-
-/// The deadline and the first number of each unacked range, and the index of its consumer.
-pub(super) type AckDeadlines = BTreeMap<(Instant, u64), u32>;
 
 /// A consumer with as many unsent bytes gets no more messages.
 const MAX_UNSENT_BYTES: u64 = 64 << 10;

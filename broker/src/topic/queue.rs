@@ -8,26 +8,28 @@ use tokio::time::Instant;
 
 use super::{
     Capacity, ConnId, FetchRemaining, Output, TopicContext,
-    consumer::{AckDeadlines, Consumer, MessageRange, Rank},
+    attempts::{Attempts, Failure},
+    consumer::{Consumer, Flow, Loss, MessageRange, Rank},
     slab::Slab,
 };
 use crate::{
     OverflowPolicy,
     stats::{TopicStats, Traffic, UndeliveredRange, UndeliveredState},
-    wire::{AckKind, Block, Deliver, EndReason, RefusedWhy},
+    wire::{AckKind, Block, Deliver, EndReason, Pull, PullStart, PullState, RefusedWhy},
 };
 
 /// The unacked messages and the consumers of a queue.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// Messages without a consumer. There are some only while no consumer is free.
+    /// Messages without a consumer. There are some only while no free consumer accepts the first.
     unassigned: VecDeque<MessageRange>,
     unassigned_size: Traffic,
     /// All messages: unassigned, unsent and unacked.
     total: Traffic,
     consumers: Slab<Consumer>,
     free: BTreeSet<Rank>,
-    ack_deadlines: AckDeadlines,
+    /// The next deadline of each consumer, with its index.
+    deadlines: BTreeSet<(Instant, u32)>,
     turn: u64,
 }
 
@@ -77,7 +79,7 @@ impl Queue {
         self.unassigned.push_back(MessageRange {
             first,
             block,
-            deliveries: 0,
+            attempts: Attempts::default(),
             last_consumer: None,
         });
         self.trim(context);
@@ -123,18 +125,14 @@ impl Queue {
 
     /// Returns the consumer that gets the front of this range, and how many messages it gets.
     fn choose_consumer(&self, range: &MessageRange, part: u32) -> Option<(u32, u32)> {
-        let first = self.free.first()?;
-        let is_other = |rank: &&Rank| {
-            self.consumers
-                .get(rank.index)
-                .is_some_and(|consumer| Some(consumer.conn) != range.last_consumer)
-        };
+        let free = self.free.iter().filter_map(|rank| self.consumers.get(rank.index));
+        let mut candidates = free.filter(|consumer| consumer.accepts(range));
+        let first = candidates.next()?;
         // Prefer another consumer than the last one.
-        let other =
-            if range.last_consumer.is_some() { self.free.iter().find(is_other) } else { None };
-        [other, Some(first)].into_iter().flatten().find_map(|rank| {
-            let count = self.consumers.get(rank.index)?.fitting(&range.block, part);
-            (count > 0).then_some((rank.index, count))
+        let other = if range.last_consumer == Some(first.conn) { candidates.next() } else { None };
+        other.into_iter().chain([first]).find_map(|consumer| {
+            let count = consumer.fitting(range, part);
+            (count > 0).then_some((consumer.index, count))
         })
     }
 
@@ -143,16 +141,25 @@ impl Queue {
         let Some(consumer) = self.consumers.get_mut(index) else { return };
         consumer.turn = self.turn;
         consumer.assign(range);
-        if !consumer.is_notified {
+        self.update(index, out);
+    }
+
+    /// Follows a change of a consumer: notifies it, and updates its deadline and its rank.
+    fn update(&mut self, index: u32, out: &mut Vec<Output>) {
+        let Some(consumer) = self.consumers.get_mut(index) else { return };
+        consumer.update_isolation();
+        if consumer.has_unsent() && !consumer.is_notified {
             consumer.is_notified = true;
             out.push(Output::Ready(consumer.conn));
         }
-        self.update_rank(index);
-    }
-
-    /// Updates the rank of a consumer among the free ones.
-    fn update_rank(&mut self, index: u32) {
-        let Some(consumer) = self.consumers.get_mut(index) else { return };
+        let deadline = consumer.deadline();
+        if deadline != consumer.scheduled {
+            if let Some(scheduled) = consumer.scheduled {
+                self.deadlines.remove(&(scheduled, index));
+            }
+            self.deadlines.extend(deadline.map(|deadline| (deadline, index)));
+            consumer.scheduled = deadline;
+        }
         let rank = consumer.current_rank();
         if rank != consumer.rank {
             if let Some(rank) = consumer.rank {
@@ -168,17 +175,42 @@ impl Queue {
         context: &TopicContext,
         conn: ConnId,
         window: u32,
+        flow: Flow,
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
         if self.consumers.find(conn).is_some() {
             return Err(RefusedWhy::AlreadySubscribed);
         }
-        let index = self.consumers.insert(conn, Consumer::new(conn, window, self.turn));
+        let consumer = Consumer::new(conn, window, flow, context.config.ack_timeout, self.turn);
+        out.push(Output::Send(conn, context.subscribed(context.next)));
+        if flow == Flow::Pull {
+            out.push(pull_start(context, &consumer));
+        }
+        let index = self.consumers.insert(conn, consumer);
         if let Some(consumer) = self.consumers.get_mut(index) {
             consumer.index = index;
         }
-        out.push(Output::Send(conn, context.subscribed(context.next)));
-        self.update_rank(index);
+        self.update(index, out);
+        self.assign(out);
+        Ok(())
+    }
+
+    pub(super) fn pull(
+        &mut self,
+        context: &TopicContext,
+        now: Instant,
+        conn: ConnId,
+        pull: &Pull<'_>,
+        out: &mut Vec<Output>,
+    ) -> Result<(), RefusedWhy> {
+        let index = self.consumers.find(conn).ok_or(RefusedWhy::NotSubscribed)?;
+        let Some(consumer) = self.consumers.get_mut(index) else { return Ok(()) };
+        let returned = consumer.pull(pull, now, context.config.ack_timeout);
+        if pull.state == PullState::Returning {
+            out.push(pull_start(context, consumer));
+        }
+        self.put_back(0, returned);
+        self.update(index, out);
         self.assign(out);
         Ok(())
     }
@@ -190,55 +222,64 @@ impl Queue {
         conn: ConnId,
         out: &mut Vec<Output>,
     ) -> bool {
-        let Some(consumer) = self.consumers.remove(conn) else { return false };
+        let Some(mut consumer) = self.consumers.remove(conn) else { return false };
         if let Some(rank) = consumer.rank {
             self.free.remove(&rank);
         }
-        let (unacked, unsent) = consumer.into_ranges(&mut self.ack_deadlines);
-        self.put_back(unsent);
-        self.redeliver(context, conn, unacked, out);
+        if let Some(scheduled) = consumer.scheduled {
+            self.deadlines.remove(&(scheduled, consumer.index));
+        }
+        let again = self.count_failures(context, conn, consumer.lose(Loss::Gone), out);
+        self.put_back(0, consumer.take_unsent());
+        self.put_back(0, again);
         self.assign(out);
         true
     }
 
-    /// Puts messages back to the front, in their order.
-    fn put_back(
-        &mut self,
-        ranges: impl IntoIterator<Item = MessageRange, IntoIter: DoubleEndedIterator>,
-    ) {
+    /// Puts messages back in their order, behind so many unassigned ranges.
+    fn put_back(&mut self, behind: usize, ranges: Vec<MessageRange>) {
         for range in ranges.into_iter().rev() {
             self.unassigned_size.add(range.block.count(), range.block.payload());
-            self.unassigned.push_front(range);
+            self.unassigned.insert(behind, range);
         }
     }
 
-    /// Queues unacked messages again. Those that have reached the maximum number of deliveries are
-    /// given up.
-    fn redeliver(
+    /// Gives up the messages that have failed too often, and returns the others in order.
+    fn count_failures(
         &mut self,
         context: &mut TopicContext,
         from: ConnId,
-        mut ranges: Vec<MessageRange>,
+        mut failed: Vec<(MessageRange, Failure)>,
         out: &mut Vec<Output>,
-    ) {
-        ranges.retain_mut(|range| {
-            range.deliveries = range.deliveries.saturating_add(1);
+    ) -> Vec<MessageRange> {
+        failed.sort_by_key(|(range, _)| range.first);
+        let mut again = Vec::new();
+        for (mut range, failure) in failed {
             range.last_consumer = Some(from);
-            let stays = range.deliveries < context.config.max_deliveries;
-            if !stays {
-                let count = range.block.count();
-                let payload = range.block.payload();
-                self.total.sub(count, payload);
-                give_up(context, range, out);
+            let is_retried = range.attempts.on_failure(failure, context.config.max_deliveries);
+            tracing::debug!(
+                topic = %context.name,
+                first = range.first,
+                last = range.last(),
+                ?failure,
+                attempts = ?range.attempts,
+                is_retried,
+                "messages of a queue were not acked"
+            );
+            if is_retried {
+                again.push(range);
+            } else {
+                self.total.sub(range.block.count(), range.block.payload());
+                give_up(context, &range, out);
             }
-            stays
-        });
-        self.put_back(ranges);
+        }
+        again
     }
 
     pub(super) fn settle(
         &mut self,
         context: &mut TopicContext,
+        now: Instant,
         conn: ConnId,
         verdict: AckKind,
         runs: &[(u64, u32)],
@@ -246,28 +287,63 @@ impl Queue {
     ) -> Result<(), RefusedWhy> {
         let index = self.consumers.find(conn).ok_or(RefusedWhy::NotSubscribed)?;
         let Some(consumer) = self.consumers.get_mut(index) else { return Ok(()) };
-        let mut settled = Vec::new();
-        for (first, count) in runs {
-            let found = consumer.take_unacked(*first, *count, &mut self.ack_deadlines);
-            let known: u32 = found.iter().map(|range| range.block.count()).sum();
-            context.stats.ignored += u64::from(known < *count);
-            settled.extend(found);
-        }
+        let room = consumer.window.saturating_sub(consumer.load());
+        let mut unknown = Vec::new();
+        let mut settled =
+            consumer.settle(runs, now, context.config.ack_timeout, |run| unknown.push(run));
         match verdict {
             AckKind::Done => {
+                unknown.retain(|run| !self.take_timed_out(conn, *run, &mut settled));
                 for MessageRange { block, .. } in settled {
                     self.total.sub(block.count(), block.payload());
                     context.stats.confirmed += u64::from(block.count());
                 }
             }
             AckKind::GiveBack => {
-                settled.sort_by_key(|range| range.first);
-                self.redeliver(context, conn, settled, out);
+                let failed = settled.into_iter().map(|range| (range, Failure::OF_PROGRAM));
+                let again = self.count_failures(context, conn, failed.collect(), out);
+                // At the very front, they would use up all their deliveries in a moment.
+                self.put_back(self.ranges_within(room), again);
             }
         }
-        self.update_rank(index);
+        context.stats.ignored += unknown.len() as u64;
+        self.update(index, out);
         self.assign(out);
         Ok(())
+    }
+
+    /// Moves messages whose ack comes late to `into`, if no consumer has got them since. Returns
+    /// whether there were any.
+    fn take_timed_out(
+        &mut self,
+        conn: ConnId,
+        run: (u64, u32),
+        into: &mut Vec<MessageRange>,
+    ) -> bool {
+        let (first, count) = run;
+        let is_acked = |range: &MessageRange| {
+            range.last_consumer == Some(conn)
+                && range.first >= first
+                && range.last() - first < count.into()
+        };
+        let before = into.len();
+        while let Some(at) = self.unassigned.iter().take(MAX_SCANNED_RANGES).position(is_acked)
+            && let Some(range) = self.unassigned.remove(at)
+        {
+            self.unassigned_size.sub(range.block.count(), range.block.payload());
+            into.push(range);
+        }
+        into.len() > before
+    }
+
+    /// Returns how many of the first unassigned ranges fit into `room` bytes.
+    fn ranges_within(&self, room: u64) -> usize {
+        let mut bytes = 0;
+        let fits = |range: &&MessageRange| {
+            bytes += range.block.cost() as u64;
+            bytes <= room
+        };
+        self.unassigned.iter().take(MAX_SCANNED_RANGES).take_while(fits).count()
     }
 
     /// Counts an ack that is not valid for a queue.
@@ -293,7 +369,10 @@ impl Queue {
     ) {
         let Some(index) = self.consumers.find(conn) else { return };
         let Some(consumer) = self.consumers.get_mut(index) else { return };
-        let deadline = now + context.config.ack_timeout;
+        // A consumer that pulls was told its timeout, so a reload does not change that one.
+        if consumer.flow == Flow::Push {
+            consumer.hold_timeout = context.config.ack_timeout;
+        }
         let name = context.name.as_str();
         let mut heads = BytesMut::new();
         while let Some(range) = consumer.next(remaining) {
@@ -301,20 +380,20 @@ impl Queue {
             let block = range.block.bytes().clone();
             remaining.subtract(count as usize, range.block.cost());
             context.stats.delivered.add(count, range.block.payload());
-            if range.deliveries > 0 {
+            if range.attempts.possible > 0 {
                 context.stats.redelivered += u64::from(count);
             }
             heads.reserve(Deliver::head_len(name));
             let annotation = range.block.annotation().filter(|_| remaining.has_headers);
-            let numbers = (range.first, range.deliveries);
+            let numbers = (range.first, range.attempts.possible);
             let annotation = annotation.map(|it| &**it);
             Deliver::put_annotated_head(name, numbers, annotation, &mut heads);
             into.push_parts([heads.split().freeze(), block]);
-            consumer.add_unacked(range, deadline, &mut self.ack_deadlines);
+            consumer.add_unacked(range, now);
         }
         // It needs no notification now: the caller asks `is_ready` next.
         consumer.is_notified = true;
-        self.update_rank(index);
+        self.update(index, out);
         self.assign(out);
     }
 
@@ -328,27 +407,23 @@ impl Queue {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.ack_deadlines.first_key_value().map(|((deadline, _), _)| *deadline)
+        self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
     /// Redelivers messages that were not acked in time.
     pub(super) fn wake(&mut self, context: &mut TopicContext, now: Instant, out: &mut Vec<Output>) {
         let mut late = Vec::new();
-        while let Some(((deadline, first), index)) = self.ack_deadlines.first_key_value()
-            && *deadline <= now
+        while let Some(&(deadline, index)) = self.deadlines.first()
+            && deadline <= now
+            && let Some(consumer) = self.consumers.get_mut(index)
         {
-            let first = *first;
-            let index = *index;
-            let Some(consumer) = self.consumers.get_mut(index) else { break };
-            let count = consumer.unacked_count_at(first);
-            let ranges = consumer.take_unacked(first, count, &mut self.ack_deadlines);
-            late.push((consumer.conn, index, ranges));
+            let conn = consumer.conn;
+            let lost = consumer.lose(Loss::Timeout(now));
+            late.extend(self.count_failures(context, conn, lost, out));
+            self.update(index, out);
         }
-        late.sort_by_key(|(_, _, ranges)| ranges.first().map(|range| range.first));
-        for (conn, index, ranges) in late.into_iter().rev() {
-            self.redeliver(context, conn, ranges, out);
-            self.update_rank(index);
-        }
+        late.sort_by_key(|range| range.first);
+        self.put_back(0, late);
         self.assign(out);
     }
 
@@ -399,6 +474,11 @@ impl Queue {
     }
 }
 
+fn pull_start(context: &TopicContext, consumer: &Consumer) -> Output {
+    let hold_ms = u32::try_from(consumer.hold_timeout.as_millis()).unwrap_or(u32::MAX);
+    Output::Send(consumer.conn, PullStart { topic: context.name.as_str(), hold_ms }.encode())
+}
+
 /// Sends messages to the dead-letter topic. Without one, drops and counts them.
 fn give_up(context: &mut TopicContext, range: &MessageRange, out: &mut Vec<Output>) {
     let count = u64::from(range.block.count());
@@ -410,3 +490,6 @@ fn give_up(context: &mut TopicContext, range: &MessageRange, out: &mut Vec<Outpu
         }
     }
 }
+
+/// An ack or a nack looks at no more unassigned ranges, so that a backlog does not make it slow.
+const MAX_SCANNED_RANGES: usize = 64;

@@ -4,7 +4,7 @@ use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
 use super::{
-    Capacity, ConnId, FetchRemaining, Output, TopicContext, context::Frame, fanout::Fanout,
+    Capacity, ConnId, FetchRemaining, Flow, Output, TopicContext, context::Frame, fanout::Fanout,
     queue::Queue,
 };
 use crate::{
@@ -210,7 +210,7 @@ impl Router {
         match self {
             Self::Fanout(fanout) => fanout.subscribe(context, now, conn, window, resume, out),
             // A consumer has missed nothing: the messages are still there, or went to others.
-            Self::Queue(queue) => queue.subscribe(context, conn, window, out),
+            Self::Queue(queue) => queue.subscribe(context, conn, window, Flow::Push, out),
         }
     }
 
@@ -269,6 +269,7 @@ impl Router {
     pub(super) fn settle(
         &mut self,
         context: &mut TopicContext,
+        now: Instant,
         conn: ConnId,
         verdict: AckKind,
         runs: &[(u64, u32)],
@@ -276,7 +277,7 @@ impl Router {
     ) -> Result<(), RefusedWhy> {
         match self {
             Self::Fanout(fanout) => fanout.count_ignored(context, conn),
-            Self::Queue(queue) => queue.settle(context, conn, verdict, runs, out),
+            Self::Queue(queue) => queue.settle(context, now, conn, verdict, runs, out),
         }
     }
 

@@ -217,16 +217,35 @@ impl Hello {
     ///
     /// This is said in the nonce, since brokers of 0.1 and 0.2 refuse any other change to a Hello.
     #[must_use]
-    pub fn with_headers(mut self) -> Self {
-        self.nonce[..FEATURES_MARK.len()].copy_from_slice(FEATURES_MARK);
-        self.nonce[FEATURES_MARK.len()] = HEADERS_FEATURE;
-        self
+    pub fn with_headers(self) -> Self {
+        self.with_feature(HEADERS_FEATURE)
     }
 
     /// Returns whether the client has asked for that.
     pub fn wants_headers(&self) -> bool {
-        let features = self.nonce.strip_prefix(FEATURES_MARK).and_then(<[u8]>::first);
-        features.is_some_and(|features| features & HEADERS_FEATURE != 0)
+        self.features() & HEADERS_FEATURE != 0
+    }
+
+    /// Asks that queues send only the messages that the client [pulls](super::Pull). Brokers before
+    /// 0.6 ignore this.
+    #[must_use]
+    pub fn with_pulls(self) -> Self {
+        self.with_feature(PULLS_FEATURE)
+    }
+
+    /// Returns whether the client has asked for that.
+    pub fn wants_pulls(&self) -> bool {
+        self.features() & PULLS_FEATURE != 0
+    }
+
+    fn with_feature(mut self, feature: u8) -> Self {
+        self.nonce[FEATURES_MARK.len()] = self.features() | feature;
+        self.nonce[..FEATURES_MARK.len()].copy_from_slice(FEATURES_MARK);
+        self
+    }
+
+    fn features(&self) -> u8 {
+        if self.nonce.starts_with(FEATURES_MARK) { self.nonce[FEATURES_MARK.len()] } else { 0 }
     }
 
     fn decode(rest: &mut Bytes) -> Result<Self, Malformed> {
@@ -347,6 +366,7 @@ const RUN_LEN: usize = 12;
 /// What a nonce begins with whose next byte has a bit for each feature of the client.
 const FEATURES_MARK: &[u8; 7] = b"rmbfeat";
 const HEADERS_FEATURE: u8 = 1;
+const PULLS_FEATURE: u8 = 2;
 
 const HELLO: u8 = 0x01;
 const PROVE: u8 = 0x02;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rumormill_broker::{
     TopicName,
-    wire::{BrokerFrame, ClientFrame, Matched},
+    wire::{BrokerFrame, ClientFrame, Matched, Pull, PullStart},
 };
 
 /// Decodes a frame as a broker and as a client, and encodes it again.
@@ -22,6 +22,12 @@ pub fn broker_frames(input: &[u8]) {
     }
     if let Ok(matched) = Matched::decode(&whole) {
         assert_eq!(matched.encode(), whole, "{matched:?}");
+    }
+    if let Ok(pull) = Pull::decode(&whole) {
+        assert_eq!(pull.encode(), whole, "{pull:?}");
+    }
+    if let Ok(start) = PullStart::decode(&whole) {
+        assert_eq!(start.encode(), whole, "{start:?}");
     }
     let name = str::from_utf8(input).ok().and_then(|text| text.parse::<TopicName>().ok());
     assert!(name.is_none_or(|name| name.as_str().as_bytes() == input));

@@ -79,9 +79,8 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     Ok(())
 }
 
-/// With a window of one, the next job comes after the ack of the one before.
 async fn subscribe(client: &Client) -> Outcome<Subscription> {
-    Ok(client.subscribe_to("jobs").window(1).ack_policy(AckPolicy::Manual).await?)
+    Ok(client.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await?)
 }
 
 async fn next_job(subscription: &mut Subscription) -> Outcome<Delivery> {

@@ -3,7 +3,7 @@
 use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
-use super::{ConnState, FINAL_PING_TOKEN, FinalPing, Outbox, State, WriteAction};
+use super::{ConnState, FINAL_PING_TOKEN, FinalPing, MAX_ACK_DELAY, Outbox, State, WriteAction};
 use crate::{
     TopicName,
     client::{
@@ -87,13 +87,13 @@ impl Outbox {
     fn gather_acks(&mut self, now: Instant, batch: &mut Batch) {
         let is_due = self.acks_due.is_some_and(|due| due <= now);
         if is_due || self.are_acks_urgent || !batch.is_empty() {
-            self.write_acks(batch);
+            self.write_acks(now, batch);
         }
     }
 
-    fn write_acks(&mut self, batch: &mut Batch) {
-        self.acked_inboxes.drain(..).for_each(|inbox| inbox.write_acks(|frame| batch.push(frame)));
-        self.acks_due = None;
+    fn write_acks(&mut self, now: Instant, batch: &mut Batch) {
+        self.acked_inboxes.retain(|inbox| inbox.write_acks(now, |frame| batch.push(frame)));
+        self.acks_due = (!self.acked_inboxes.is_empty()).then(|| now + MAX_ACK_DELAY);
         self.are_acks_urgent = false;
     }
 
@@ -107,7 +107,7 @@ impl Outbox {
         if self.state == State::Closing && self.queues.iter().all(TopicQueue::is_settled) {
             match conn.final_ping {
                 FinalPing::None => {
-                    self.write_acks(batch);
+                    self.write_acks(now, batch);
                     batch.push(ClientFrame::Ping { token: FINAL_PING_TOKEN }.encode());
                     conn.final_ping = FinalPing::Sent;
                     return WriteAction::Send;

@@ -11,8 +11,8 @@ use crate::{
     memory::MemoryLimiter,
     topic::{ConnId, FetchLimit, Output, Topic},
     wire::{
-        AckKind, Block, BlockBuilder, BrokerFrame, Deliver, EndReason, GapReason, RefusedWhy,
-        Resume, Subscribed,
+        AckKind, Block, BlockBuilder, BrokerFrame, Deliver, EndReason, GapReason, Pull, PullStart,
+        PullState, RefusedWhy, Resume, Subscribed,
     },
 };
 
@@ -29,6 +29,7 @@ pub(super) struct TopicHarness {
 pub(super) enum TopicOutput {
     Ready(u64),
     Cut(u64),
+    PullStart(u64),
     DeadLetter(Vec<Bytes>),
     /// The conn, the receipt's number, the first message, the count, and the number of subscribers.
     Receipt(u64, u64, u64, u32, u32),
@@ -128,6 +129,26 @@ impl TopicHarness {
         let result = self.topic.subscribe(self.now, ConnId(conn), window, resume, &mut out);
         self.record(out);
         result
+    }
+
+    pub(super) fn subscribe_with_pulls(
+        &mut self,
+        conn: u64,
+        window: u32,
+    ) -> Result<(), RefusedWhy> {
+        let mut out = Vec::new();
+        let result =
+            self.topic.subscribe_with_pulls(self.now, ConnId(conn), window, None, &mut out);
+        self.record(out);
+        result
+    }
+
+    /// Reports that the consumer's program has taken all that was sent, and waits for any number more.
+    pub(super) fn pull_all(&mut self, conn: u64) {
+        let pull = Pull { topic: "t", state: PullState::Waiting, taken: u64::MAX, limit: u64::MAX };
+        let mut out = Vec::new();
+        self.topic.pull(self.now, ConnId(conn), &pull, &mut out).expect("subscribed");
+        self.record(out);
     }
 
     pub(super) fn unsubscribe(&mut self, conn: u64) -> Result<(), RefusedWhy> {
@@ -240,6 +261,9 @@ fn decode_output(output: Output) -> TopicOutput {
         }
         Output::Send(conn, frame) => (conn.0, frame),
     };
+    if PullStart::is_kind_of(&frame) {
+        return TopicOutput::PullStart(conn);
+    }
     match BrokerFrame::decode(&frame).expect("a good frame") {
         BrokerFrame::Receipt { receipt, first, count, subscribers } => {
             TopicOutput::Receipt(conn, receipt, first, count, subscribers)

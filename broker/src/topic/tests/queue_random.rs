@@ -1,4 +1,5 @@
-//! Random operations on queues, with the expected state of every message.
+//! Random operations on queues, with the expected state of every message. The consumers take each
+//! message at once, so each delivery counts.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -28,6 +29,8 @@ struct RandomTest {
     harness: TopicHarness,
     config: TopicConfig,
     messages: BTreeMap<u64, MessageState>,
+    /// The consumer that had each message last.
+    last_consumers: BTreeMap<u64, u64>,
     consumers: Vec<u64>,
     notified: Vec<u64>,
     acked: u64,
@@ -57,6 +60,7 @@ impl RandomTest {
             harness: TopicHarness::new(config.clone()),
             config,
             messages: BTreeMap::new(),
+            last_consumers: BTreeMap::new(),
             consumers: Vec::new(),
             notified: Vec::new(),
             acked: 0,
@@ -121,6 +125,7 @@ impl RandomTest {
                         .messages
                         .insert(*seq, MessageState::Unacked(conn, deadline, redelivered));
                     assert_eq!(before, Some(MessageState::Queued(redelivered)), "{seq}");
+                    self.last_consumers.insert(*seq, conn);
                     redelivered = 0;
                 }
                 ReceivedItem::Gap(..) => panic!("a queue has no gaps"),
@@ -130,6 +135,9 @@ impl RandomTest {
         self.notified.retain(|notified| *notified != conn);
         if more {
             self.notified.push(conn);
+        }
+        if !items.is_empty() {
+            self.harness.pull_all(conn);
         }
         self.number();
         !items.is_empty()
@@ -141,8 +149,12 @@ impl RandomTest {
             .map(|_| (self.rng.random_range(0..last), self.rng.random_range(0..12)))
             .collect();
         let verdict = if self.rng.random_bool(0.7) { AckKind::Done } else { AckKind::GiveBack };
+        let held = self.held();
+        let confirmed = self.harness.topic.stats().confirmed;
         let result = self.harness.settle(conn, verdict, &runs);
         assert_eq!(result.is_ok(), self.consumers.contains(&conn));
+        let still_held = self.held();
+        let has_acked = self.harness.topic.stats().confirmed > confirmed;
         for (first, count) in runs {
             for seq in first..first + u64::from(count) {
                 match self.messages.get(&seq).copied() {
@@ -155,11 +167,24 @@ impl RandomTest {
                             AckKind::GiveBack => self.requeue(seq, times),
                         }
                     }
+                    // A late ack counts if no consumer has got the message since.
+                    Some(MessageState::Queued(_))
+                        if has_acked && held.contains(&seq) && !still_held.contains(&seq) =>
+                    {
+                        assert_eq!(self.last_consumers.get(&seq), Some(&conn));
+                        self.messages.insert(seq, MessageState::Done);
+                        self.acked += 1;
+                    }
                     _ => (),
                 }
             }
         }
         self.number();
+    }
+
+    /// Returns the numbers of the messages that the queue has.
+    fn held(&self) -> Vec<u64> {
+        self.harness.topic.undelivered().iter().flat_map(|range| range.from..=range.to).collect()
     }
 
     /// Puts a message back into the queue, or gives it up.
@@ -178,8 +203,11 @@ impl RandomTest {
 
     fn subscribe(&mut self, conn: u64) {
         let window = self.rng.random_range(0..120);
-        match self.harness.resume(conn, window, None) {
-            Ok(()) => self.consumers.push(conn),
+        match self.harness.subscribe_with_pulls(conn, window) {
+            Ok(()) => {
+                self.consumers.push(conn);
+                self.harness.pull_all(conn);
+            }
             Err(why) => assert_eq!(why, RefusedWhy::AlreadySubscribed),
         }
     }
@@ -235,7 +263,10 @@ impl RandomTest {
                     self.refused += u64::from(count)
                 }
                 TopicOutput::DeadLetter(messages) => assert!(!messages.is_empty()),
-                TopicOutput::Subscribed(..) | TopicOutput::Ended(..) | TopicOutput::Credit(..) => {}
+                TopicOutput::Subscribed(..)
+                | TopicOutput::Ended(..)
+                | TopicOutput::Credit(..)
+                | TopicOutput::PullStart(_) => {}
                 other => panic!("{other:?}"),
             }
         }

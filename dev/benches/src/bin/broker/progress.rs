@@ -162,7 +162,8 @@ impl<'a> Consumer<'a> {
         };
         let is_expected = match self.progress.workload.subscribers {
             Subscribers::Fanout(_) => seq == self.next,
-            Subscribers::Queue(_) => self.next <= seq && seq != u64::MAX,
+            // A consumer that is held up returns its messages, and another one gets them late.
+            Subscribers::Queue(_) => seq != u64::MAX,
         };
         if !is_expected {
             self.add_error();

@@ -1,0 +1,97 @@
+//! The part of an inbox that pulls the messages of a queue.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{AckNotice, Inbox, Phase, State, Unacked};
+use crate::{Routing, client::prefetch::Prefetch, wire::AckKind};
+
+impl Inbox {
+    /// Handles a PullStart.
+    pub(in crate::client) fn start_pulling(&self, hold_timeout: Duration) -> AckNotice {
+        let mut state = self.lock();
+        if state.is_leaving || state.routing != Routing::Queue {
+            return AckNotice::Already;
+        }
+        let now = Instant::now();
+        if let Some(prefetch) = &mut state.prefetch {
+            prefetch.on_start();
+        } else {
+            let round_trip = now - state.requested_at.unwrap_or(now);
+            // A broker sends nothing before this frame. If one does, those messages are not counted.
+            state.drop_prefetched();
+            let prefetch = state.prefetch.insert(Prefetch::new(round_trip, hold_timeout));
+            if self.has_own_window {
+                prefetch.fill_window();
+            }
+        }
+        let notice = state.finish(0);
+        drop(state);
+        // A program that waits asks again.
+        self.notify();
+        notice
+    }
+
+    /// Acks `previous`, and lets the program take `next`, which left the inbox in `generation`.
+    /// Returns false if those messages have gone back to the queue.
+    #[inline]
+    pub(in crate::client) fn claim(
+        &self,
+        previous: Option<Unacked>,
+        next: &Unacked,
+        generation: u64,
+    ) -> (bool, AckNotice) {
+        let mut state = self.lock();
+        let acked = previous.and_then(|previous| state.settle(AckKind::Done, previous));
+        if state.generation == generation
+            && let Some(prefetch) = state.open_prefetch()
+            && !prefetch.on_take(next.count, Instant::now)
+        {
+            state.return_prefetched();
+        }
+        let has_news = acked.is_some() || state.prefetch.is_some();
+        let notice = if has_news { state.finish(acked.unwrap_or(0)) } else { AckNotice::Already };
+        (state.generation == generation, notice)
+    }
+
+    /// Asks for a message, since the program has found none.
+    pub(in crate::client) fn ask(&self) -> AckNotice {
+        let mut state = self.lock();
+        // One may have arrived since the program looked.
+        let Some(prefetch) = state.open_prefetch().filter(|prefetch| !prefetch.is_holding()) else {
+            return AckNotice::Already;
+        };
+        prefetch.on_wait(Instant::now());
+        if prefetch.is_urgent() { state.finish(0) } else { AckNotice::Already }
+    }
+
+    /// Returns what the program has not taken with the next acks, and asks for no more.
+    pub(in crate::client) fn stop_pulling(&self) {
+        let mut state = self.lock();
+        state.is_leaving = true;
+        state.return_prefetched();
+    }
+}
+
+impl State {
+    /// Returns `None` once the subscription has ended: its last messages have no queue to go back to.
+    pub(super) fn open_prefetch(&mut self) -> Option<&mut Prefetch> {
+        self.prefetch.as_mut().filter(|_| matches!(self.phase, Phase::Open))
+    }
+
+    pub(super) fn return_prefetched(&mut self) {
+        if let Some(prefetch) = self.open_prefetch() {
+            tracing::debug!(?prefetch, "a consumer returns its prefetched messages");
+            prefetch.return_all();
+            self.drop_prefetched();
+        }
+    }
+
+    /// Drops the messages of a queue, including those that the subscription has moved out.
+    pub(super) fn drop_prefetched(&mut self) {
+        self.generation += 1;
+        self.queued_bytes = 0;
+        self.entries.retain(|entry| !entry.is_of_queue());
+    }
+}

@@ -1,0 +1,119 @@
+//! The frames with which a consumer of a queue pulls its messages.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+use super::{
+    Malformed,
+    client_frame::{KIND, named},
+    cursor::{end, name},
+};
+
+/// A consumer reports what its program has taken, and asks for more.
+///
+/// Both numbers count the messages of the subscription in the order in which they were sent,
+/// without those that were returned.
+// Complete: the layout of a frame does not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pull<'a> {
+    /// The queue.
+    pub topic: &'a str,
+    /// What the consumer does.
+    pub state: PullState,
+    /// How many messages the program has taken.
+    pub taken: u64,
+    /// How many messages the broker may send in all.
+    pub limit: u64,
+}
+
+/// What a consumer does when it sends a [`Pull`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PullState {
+    /// Its program has not asked for a message since it took the last one.
+    Working,
+    /// Its program has asked for a message, and there was none.
+    Waiting,
+    /// It returns all messages that its program has not taken, and drops those that arrive before
+    /// the next [`PullStart`].
+    Returning,
+}
+
+/// The broker has no message in flight to a consumer, and waits for its [`Pull`].
+// Complete: the layout of a frame does not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PullStart<'a> {
+    /// The queue.
+    pub topic: &'a str,
+    /// How long a silent consumer may hold messages that its program has not taken, in
+    /// milliseconds.
+    pub hold_ms: u32,
+}
+
+impl<'a> Pull<'a> {
+    /// Returns whether a frame from a client is of this kind.
+    pub(crate) fn is_kind_of(frame: &[u8]) -> bool {
+        frame.first() == Some(&PULL)
+    }
+
+    /// Decodes a frame.
+    ///
+    /// # Errors
+    /// [`Malformed`].
+    pub fn decode(frame: &'a Bytes) -> Result<Self, Malformed> {
+        let rest = &mut after_kind(frame, PULL)?;
+        let topic = name(frame, rest)?;
+        let state = match rest.try_get_u8()? {
+            0 => PullState::Working,
+            1 => PullState::Waiting,
+            2 => PullState::Returning,
+            value => return Err(Malformed::Value { what: "the state of a Pull", value }),
+        };
+        end(Self { topic, state, taken: rest.try_get_u64()?, limit: rest.try_get_u64()? }, rest)
+    }
+
+    /// Encodes the frame.
+    pub fn encode(&self) -> Bytes {
+        let mut into = BytesMut::with_capacity(PULL_LEN + self.topic.len());
+        named(PULL, self.topic, &mut into);
+        into.put_u8(self.state as u8);
+        into.put_u64(self.taken);
+        into.put_u64(self.limit);
+        into.freeze()
+    }
+}
+
+impl<'a> PullStart<'a> {
+    /// Returns whether a frame from a broker is of this kind.
+    pub(crate) fn is_kind_of(frame: &[u8]) -> bool {
+        frame.first() == Some(&PULL_START)
+    }
+
+    /// Decodes a frame.
+    ///
+    /// # Errors
+    /// [`Malformed`].
+    pub fn decode(frame: &'a Bytes) -> Result<Self, Malformed> {
+        let rest = &mut after_kind(frame, PULL_START)?;
+        end(Self { topic: name(frame, rest)?, hold_ms: rest.try_get_u32()? }, rest)
+    }
+
+    /// Encodes the frame.
+    pub fn encode(&self) -> Bytes {
+        let mut into = BytesMut::new();
+        named(PULL_START, self.topic, &mut into);
+        into.put_u32(self.hold_ms);
+        into.freeze()
+    }
+}
+
+/// Checks the kind of a frame, and returns its fields.
+fn after_kind(frame: &Bytes, kind: u8) -> Result<Bytes, Malformed> {
+    let mut rest = frame.clone();
+    let value = rest.try_get_u8()?;
+    if value == kind { Ok(rest) } else { Err(Malformed::Value { what: KIND, value }) }
+}
+
+const PULL: u8 = 0x09;
+const PULL_START: u8 = 0x8b;
+/// The length of a Pull without its topic.
+const PULL_LEN: usize = 19;

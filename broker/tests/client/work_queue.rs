@@ -1,0 +1,172 @@
+//! With default settings, workers share the backlog of a queue, and no job is lost or repeated.
+//!
+//! `SEED=7` repeats one seed, and `SEED_FACTOR=5` runs five times as many.
+
+use std::{env, iter, time::Duration};
+
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rumormill_broker::SubscriptionEvent;
+
+use super::{
+    scripted_broker::message,
+    workers::{Backlog, Job, Outcome, Version, WORKER, Worker, pass},
+};
+
+fn jobs(count: usize, ms: u64) -> Vec<Job> {
+    vec![Job { time: Duration::from_millis(ms), is_poisoned: false }; count]
+}
+
+async fn run(jobs: Vec<Job>, version: Version, workers: &[Worker]) -> Outcome {
+    Backlog::new(jobs, version, Duration::ZERO).await.run(workers).await
+}
+
+#[track_caller]
+fn assert_each_once(outcome: &Outcome) {
+    assert!(outcome.runs.iter().all(|runs| *runs == 1), "{:?}", outcome.runs);
+    assert_eq!(outcome.given_up, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_restarts_does_each_job_once() {
+    for version in VERSIONS {
+        for (ms, batch) in [(0, 1), (10, 1), (10, 20)] {
+            let worker = Worker { closes_after: 20, batch, ..WORKER };
+            assert_each_once(&run(jobs(200, ms), version, &[worker]).await);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_job_that_crashes_workers_is_given_up() {
+    for version in VERSIONS {
+        for (ms, concurrency) in [(0, 1), (10, 1), (1_000, 8)] {
+            let mut jobs = jobs(200, ms);
+            jobs[100].is_poisoned = true;
+            let Outcome { runs, given_up, .. } =
+                run(jobs, version, &[Worker { concurrency, ..WORKER }]).await;
+            let is_exact = version == Version::Current && ms > 0;
+            let expected = if is_exact { 5..=5 } else { 5..=8 };
+            assert!(expected.contains(&runs[100]), "{version:?}, {ms} ms: {runs:?}");
+            assert!(given_up == 1 && !runs.contains(&0), "{version:?}, {ms} ms: {runs:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_do_not_time_out_while_they_wait_for_a_healthy_worker() {
+    for version in VERSIONS {
+        assert_each_once(&run(jobs(200, 1_000), version, &[WORKER; 4]).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn workers_share_a_backlog() {
+    for (quick, ms, latency_ms) in [(0, 10, 0), (0, 100, 0), (0, 100, 25), (500, 1_000, 0)] {
+        let jobs = [jobs(quick, 0), jobs(200, ms)].concat();
+        let backlog = Backlog::new(jobs, Version::Current, Duration::from_millis(latency_ms)).await;
+        let outcome = backlog.run(&[WORKER; 4]).await;
+        assert_each_once(&outcome);
+        let shortest = Duration::from_millis(200 * ms / 4);
+        assert!(outcome.elapsed < shortest.mul_f64(1.2), "{ms} ms: {:?}", outcome.elapsed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn quick_jobs_in_batches_take_few_round_trips() {
+    let latency = Duration::from_millis(50);
+    let backlog = Backlog::new(jobs(5_000, 0), Version::Current, latency).await;
+    let outcome = backlog.run(&[Worker { batch: 100, ..WORKER }]).await;
+    assert_each_once(&outcome);
+    assert!(outcome.elapsed < 12 * 2 * latency, "{:?}", outcome.elapsed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_hangs_goes_to_another_worker() {
+    for version in VERSIONS {
+        let backlog = Backlog::new(jobs(10, 0), version, Duration::ZERO).await;
+        let (_client, mut hanging) = backlog.subscribe().await;
+        message(&mut hanging).await;
+        let outcome = backlog.run(&[WORKER]).await;
+        assert_each_once(&outcome);
+        assert_eq!(outcome.elapsed.as_secs(), 30);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_hangs_costs_no_job_that_it_has_not_taken() {
+    for version in VERSIONS {
+        let backlog = Backlog::new(jobs(10, 0), version, Duration::ZERO).await;
+        let (_client, mut hanging) = backlog.subscribe().await;
+        message(&mut hanging).await;
+        pass(Duration::from_secs(1_000)).await;
+        assert_eq!(backlog.run(&[WORKER]).await.runs[1..], [1; 9]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_ack_counts_if_no_other_worker_has_the_job() {
+    assert_each_once(&run(jobs(3, 40_000), Version::Current, &[WORKER]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_polls_gets_all_jobs() {
+    let backlog = Backlog::new(jobs(100, 0), Version::Current, Duration::ZERO).await;
+    let (_client, mut queue) = backlog.subscribe().await;
+    for _ in 0..7 {
+        while let Some(SubscriptionEvent::Message(job)) = queue.try_next() {
+            queue.ack(&job);
+        }
+        pass(Duration::from_secs(5)).await;
+    }
+    assert_eq!((backlog.stats().confirmed, backlog.stats().redelivered), (100, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn random_workers_lose_no_job() {
+    let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    let all = 0..SEEDS * number("SEED_FACTOR").unwrap_or(1);
+    for seed in number("SEED").map_or(all, |seed| seed..seed + 1) {
+        eprintln!("SEED={seed}");
+        run_seed(&mut StdRng::seed_from_u64(seed)).await;
+    }
+}
+
+async fn run_seed(rng: &mut StdRng) {
+    let version = if rng.random_bool(0.7) { Version::Current } else { Version::WithoutPulls };
+    let has_crashes = rng.random_bool(0.4);
+    let mut jobs = Vec::new();
+    for _phase in 0..4 {
+        let max_ms = [0, 5, 500, 20_000][rng.random_range(0..4)];
+        for _ in 0..rng.random_range(1..40) {
+            let time = Duration::from_millis(rng.random_range(0..=max_ms));
+            jobs.push(Job { time, is_poisoned: false });
+        }
+    }
+    let poisoned = rng.random_bool(0.4).then(|| rng.random_range(0..jobs.len()));
+    if let Some(index) = poisoned {
+        jobs[index].is_poisoned = true;
+    }
+    let count = rng.random_range(1..5);
+    let worker = || Worker {
+        concurrency: [1, 1, 3, 16][rng.random_range(0..4)],
+        closes_after: if rng.random() { rng.random_range(1..30) } else { usize::MAX },
+        crashes_after: has_crashes.then(|| Duration::from_millis(rng.random_range(0..30_000))),
+        ..WORKER
+    };
+    let workers: Vec<_> = iter::repeat_with(worker).take(count).collect();
+    let latency = Duration::from_millis([0, 1, 75][rng.random_range(0..3)]);
+    let outcome = Backlog::new(jobs, version, latency).await.run(&workers).await;
+    let Outcome { runs, given_up, .. } = &outcome;
+    // No worker acks the poisoned job, so all others were acked.
+    assert_eq!(*given_up, u64::from(poisoned.is_some()), "{version:?}: {runs:?}");
+    assert!(!runs.contains(&0), "{version:?}: {runs:?}");
+    match poisoned {
+        // Without pulls, the broker can only guess how often a job was taken.
+        Some(index) if version == Version::Current => assert!(runs[index] >= 5, "{runs:?}"),
+        None if !has_crashes => assert_each_once(&outcome),
+        _ => (),
+    }
+}
+
+const VERSIONS: [Version; 2] = [Version::Current, Version::WithoutPulls];
+const SEEDS: u64 = 30;
