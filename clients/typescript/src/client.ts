@@ -189,6 +189,7 @@ export class Client {
 
   async #close(timeout: number): Promise<CloseReport> {
     this.#outbox.close();
+    this.#subscriptions.stopPulling();
     let timer: ReturnType<typeof setTimeout> | undefined;
     await new Promise<void>((resolve) => {
       timer = setTimeout(resolve, timeout);
@@ -286,6 +287,9 @@ export class Client {
         break;
       case "subscribed":
         this.#subscriptions.onSubscribed(frame);
+        break;
+      case "pull-start":
+        this.#subscriptions.onPullStart(frame);
         break;
       case "ended":
         this.#subscriptions.onEnded(frame);

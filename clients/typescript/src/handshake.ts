@@ -6,7 +6,7 @@ import { asError, ConnectError, RefusedError } from "./errors.js";
 import { formatNodeId, parseNodeId } from "./node-id.js";
 import { isSignedByBroker, type Parties, publicBytes, signAsClient } from "./proof.js";
 import { decode, type Welcome } from "./wire/broker-frame.js";
-import { hello, NONCE_LENGTH, prove, withHeaders } from "./wire/client-frame.js";
+import { hello, NONCE_LENGTH, prove, withPulls } from "./wire/client-frame.js";
 
 export interface HandshakeOptions {
   readonly key: CryptoKeyPair | undefined;
@@ -55,7 +55,7 @@ async function connect(dial: Dial, url: string, options: HandshakeOptions, signa
   const reply = new Reply(signal);
   const conn = await dial(url, { handler: reply, maxFrame, signal });
   try {
-    const clientNonce = withHeaders(crypto.getRandomValues(new Uint8Array(NONCE_LENGTH)));
+    const clientNonce = withPulls(crypto.getRandomValues(new Uint8Array(NONCE_LENGTH)));
     conn.send(hello(clientNonce, client));
     const welcome = await reply.welcome;
     const broker = welcome.broker?.node;

@@ -2,6 +2,7 @@
 
 import { Backlog, type Item, NOTHING, type Waiting } from "./backlog.js";
 import type { Gap } from "./events.js";
+import { Prefetch } from "./prefetch.js";
 import { isPattern } from "./topic-name.js";
 import type { Deliver, Matched, Routing, Subscribed } from "./wire/broker-frame.js";
 import * as frames from "./wire/client-frame.js";
@@ -43,6 +44,11 @@ export class Inbox {
   #acked: frames.Run[] = [];
   #nacked: frames.Run[] = [];
   #ackTimer: ReturnType<typeof setTimeout> | undefined;
+  /** When the Subscribe for this conn was made. */
+  #requestedAt = 0;
+  /** Only for a queue, and only if the broker lets its consumers pull. */
+  #prefetch: Prefetch | undefined;
+  #isLeaving = false;
 
   constructor(name: string, window: number, send: (frame: Uint8Array<ArrayBuffer>) => void, start?: frames.Resume) {
     this.name = name;
@@ -66,6 +72,7 @@ export class Inbox {
   open(conn: number): Uint8Array<ArrayBuffer> {
     this.lose();
     this.#conn = conn;
+    this.#requestedAt = performance.now();
     // A queue still has all unacked messages, so there is nothing to resume.
     const epoch = this.#routing === "fanout" && !this.isMatched ? this.#epoch : undefined;
     const resume = epoch === undefined ? undefined : { epoch, after: this.#expected - 1 };
@@ -81,6 +88,7 @@ export class Inbox {
     clearTimeout(this.#ackTimer);
     this.#ackTimer = undefined;
     this.#conn = 0;
+    this.#prefetch = undefined;
     this.#unreportedBytes = 0;
     this.#seen = undefined;
     this.#seenBytes = 0;
@@ -106,11 +114,32 @@ export class Inbox {
     this.#routing = routing;
   }
 
+  onPullStart(holdMs: number): void {
+    if (!this.#isLeaving && this.#routing === "queue") {
+      this.#prefetch ??= new Prefetch(performance.now() - this.#requestedAt, holdMs);
+      this.#prefetch.onStart();
+    }
+  }
+
+  /** Sends the acks, returns prefetched messages to their queue, and asks for no more. */
+  stopPulling(): void {
+    this.#isLeaving = true;
+    this.#returnPrefetched();
+    this.flush();
+  }
+
   /** Takes a Deliver in. Throws an {@link OverrunError}. */
   onDeliver(deliver: Deliver): void {
     const { first, block } = deliver;
     const isQueue = this.#routing === "queue";
     this.#checkWindow();
+    if (this.#backlog.bytes > this.#maxBytes) {
+      // A consumer that pulls cannot skip messages, since it reports them by their count.
+      this.#returnPrefetched();
+    }
+    if (this.#prefetch?.isReturning) {
+      return;
+    }
     while (isQueue && this.#backlog.bytes > this.#maxBytes) {
       // The oldest messages have been here for longer than the broker waits for acks. Others get them.
       this.#backlog.shift();
@@ -127,6 +156,10 @@ export class Inbox {
       seq += 1;
     }
     this.#expected = Math.max(this.#expected, seq);
+    if (this.#prefetch) {
+      this.#prefetch.onReceived(seq - first, performance.now());
+      this.#flushSoon();
+    }
   }
 
   /** Takes a frame of one of the topics in. The broker reports all gaps. Throws an {@link OverrunError}. */
@@ -160,7 +193,7 @@ export class Inbox {
 
   /** Takes out the next message, or the gap before it. */
   take(): Item | undefined {
-    const item = this.#backlog.shift();
+    const item = this.#prefetch ? this.#takePrefetched(this.#prefetch) : this.#backlog.shift();
     if (item) {
       return item;
     }
@@ -193,9 +226,10 @@ export class Inbox {
     }
   }
 
-  /** Sends the acks of a queue before its consumer waits: the broker may wait for them. */
+  /** Sends the acks of a queue and asks for a message, before its consumer waits. */
   flushQueue(): void {
     if (this.#routing === "queue") {
+      this.#prefetch?.onWait(performance.now());
       this.flush();
     }
   }
@@ -223,6 +257,47 @@ export class Inbox {
     if (this.#nacked.length !== 0) {
       this.#send(frames.settle(this.name, "nack", this.#nacked));
       this.#nacked = [];
+    }
+    const pull = this.#prefetch?.nextPull();
+    if (pull) {
+      this.#send(frames.pull(this.name, pull));
+    }
+    if (this.#prefetch?.isHolding) {
+      this.#flushSoon();
+    }
+  }
+
+  /** The same timer watches how long prefetched messages stay. */
+  #flushSoon(): void {
+    this.#ackTimer ??= setTimeout(() => {
+      if (this.#prefetch?.isOverdue(performance.now())) {
+        this.#returnPrefetched();
+      }
+      this.flush();
+    }, MAX_ACK_DELAY_MS);
+  }
+
+  #takePrefetched(prefetch: Prefetch): Item | undefined {
+    const now = performance.now();
+    // The timer does not run while a program works without waiting for anything.
+    if (prefetch.isOverdue(now)) {
+      this.#returnPrefetched();
+    }
+    const item = this.#backlog.shift();
+    if (item?.message?.routing === "queue") {
+      prefetch.onTake(now);
+      if (prefetch.isUrgent) {
+        this.flush();
+      }
+    }
+    return item;
+  }
+
+  /** The next flush tells the broker. */
+  #returnPrefetched(): void {
+    if (this.#prefetch) {
+      this.#prefetch.returnAll();
+      this.#backlog.clear();
     }
   }
 
@@ -278,7 +353,7 @@ export class Inbox {
     if (this.#unreportedBytes * 4 > this.#connWindow || runs === frames.MAX_RUNS) {
       this.flush();
     } else {
-      this.#ackTimer ??= setTimeout(() => this.flush(), MAX_ACK_DELAY_MS);
+      this.#flushSoon();
     }
   }
 }

@@ -4,7 +4,7 @@ import { SubscribeError } from "./errors.js";
 import type { Inbox } from "./inbox.js";
 import type { Subscription } from "./subscription.js";
 import { MAX_TOPIC_LENGTH } from "./topic-name.js";
-import type { Deliver, Ended, GapFrame, Matched, Refused, Subscribed } from "./wire/broker-frame.js";
+import type { Deliver, Ended, GapFrame, Matched, PullStart, Refused, Subscribed } from "./wire/broker-frame.js";
 import { unsubscribe } from "./wire/client-frame.js";
 import type { RefusalReason } from "./wire/reasons.js";
 
@@ -56,7 +56,7 @@ export class Subscriptions {
     if (topic?.entry?.inbox !== inbox) {
       return;
     }
-    topic.entry.inbox.flush();
+    inbox.stopPulling();
     topic.entry = undefined;
     if (this.#conn !== 0) {
       topic.unsubscribing += 1;
@@ -92,6 +92,13 @@ export class Subscriptions {
     }
   }
 
+  /** Returns all prefetched messages to their queues, and asks for no more. */
+  stopPulling(): void {
+    for (const { entry } of this.#topics.values()) {
+      entry?.inbox.stopPulling();
+    }
+  }
+
   /** Ends all subscriptions of a closed client. */
   end(): void {
     this.onLost();
@@ -115,6 +122,12 @@ export class Subscriptions {
     }
     entry?.inbox.onSubscribed(frame);
     entry?.subscription.accept();
+    entry?.subscription.notify();
+  }
+
+  onPullStart({ topic, holdMs }: PullStart): void {
+    const entry = this.#current(topic);
+    entry?.inbox.onPullStart(holdMs);
     entry?.subscription.notify();
   }
 

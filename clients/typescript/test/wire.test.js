@@ -35,6 +35,8 @@ test("frames of a client are encoded as documented", async () => {
     Seen: frames.seen("t", 9),
     Settle: frames.settle("t", "ack", runs),
     "Settle back": frames.settle("t", "nack", runs),
+    "Hello for pulls": frames.hello(frames.withPulls(fill(32, 3)), undefined),
+    Pull: frames.pull("t", { state: "waiting", taken: 7, limit: 9 }),
     Ping: frames.ping(11),
   };
   for (const [name, frame] of Object.entries(encoded)) {
@@ -62,6 +64,7 @@ test("frames of a broker are decoded as documented", () => {
       frame: { kind: "gap", topic: "t.a", from: 7, to: 9, reason: "dropped" },
       length: 22,
     },
+    PullStart: { kind: "pull-start", topic: "t", holdMs: 30_000 },
     Pong: { kind: "pong", token: 11 },
   };
   for (const [name, frame] of Object.entries(expected)) {

@@ -88,8 +88,15 @@ export interface Pong {
   readonly token: number;
 }
 
+/** The broker has no message in flight to a consumer of a queue, and waits for its Pull. */
+export interface PullStart {
+  readonly kind: "pull-start";
+  readonly topic: string;
+  readonly holdMs: number;
+}
+
 export type BrokerFrame =
-  Welcome | Deliver | Receipt | Refused | GapFrame | Subscribed | Ended | Credit | Pong | Matched;
+  Welcome | Deliver | Receipt | Refused | GapFrame | Subscribed | Ended | Credit | Pong | Matched | PullStart;
 
 /** Decodes a frame. Messages are views of its bytes. Throws a {@link MalformedFrameError}. */
 export function decode(bytes: Uint8Array): BrokerFrame {
@@ -129,6 +136,7 @@ const READERS: readonly ((reader: FrameReader) => BrokerFrame)[] = [
   (reader) => ({ kind: "credit", topic: reader.name(), through: reader.u64("a credit") }),
   (reader) => ({ kind: "pong", token: reader.u64("the token of a Pong") }),
   readMatched,
+  (reader) => ({ kind: "pull-start", topic: reader.name(), holdMs: reader.u32() }),
 ];
 
 function readWelcome(reader: FrameReader): Welcome {

@@ -14,6 +14,13 @@ export const MAX_RUNS = 4096;
 /** Consecutive sequence numbers: the first one, and how many. */
 export type Run = readonly [first: number, count: number];
 
+/** What a consumer of a queue does, how many messages its program has taken, and how many may be sent in all. */
+export interface Pull {
+  readonly state: (typeof PULL_STATES)[number];
+  readonly taken: number;
+  readonly limit: number;
+}
+
 /** Where a subscription goes on after a reconnect. */
 export interface Resume {
   readonly epoch: bigint;
@@ -38,6 +45,12 @@ export function resumeAt(start: Start): Resume {
 /** Makes a random nonce ask for headers in all subscriptions. */
 export function withHeaders<T extends Uint8Array>(nonce: T): T {
   nonce.set(FEATURES);
+  return nonce;
+}
+
+/** Makes a random nonce ask for headers, and that queues send only the messages that are pulled. */
+export function withPulls<T extends Uint8Array>(nonce: T): T {
+  withHeaders(nonce)[FEATURES.length - 1] = HEADERS_AND_PULLS;
   return nonce;
 }
 
@@ -97,12 +110,18 @@ export function settle(topic: string, verdict: "ack" | "nack", runs: readonly Ru
   return frame.finish();
 }
 
+export function pull(topic: string, { state, taken, limit }: Pull): Uint8Array<ArrayBuffer> {
+  return named(0x09, topic, 17).u8(PULL_STATES.indexOf(state)).u64(taken).u64(limit).finish();
+}
+
 export function ping(token: number): Uint8Array<ArrayBuffer> {
   return new FrameWriter(9).u8(0x08).u64(token).finish();
 }
 
 const MAGIC = new TextEncoder().encode("rmb1");
 const FEATURES = new TextEncoder().encode("rmbfeat\x01");
+const HEADERS_AND_PULLS = 0b11;
+const PULL_STATES = ["working", "waiting", "returning"] as const;
 
 /** Begins a frame: its kind, what `before` adds, and its topic. */
 function named(
