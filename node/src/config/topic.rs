@@ -49,7 +49,7 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
     "routing", Restart OneOf(ROUTING), |c| c.topic.routing,
         "Which subscribers get a message: \"fanout\" all of them, \"queue\" one at a time, until one has acked it.";
     "buffer_size", Live IntegerRange { min: 1, max: 16_777_216 }, |c| c.topic.max_messages,
-        "Messages that may wait for one subscriber, or in a queue for all together.";
+        "Messages that may wait for one subscriber, or in a queue for all together, as far as buffer_bytes allows.";
     "buffer_bytes", Live NoDefault(SizeRange::saturating(1, 64 << 30)), |c| c.buffer_bytes,
         "The bytes of these messages; at least max_message_size. Unless set: 16MiB, or max_message_size if that is more.";
     "max_message_size", Live SizeRange { min: 1, max: 1 << 30 }, |c| c.topic.max_message_size,
@@ -61,7 +61,7 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
     "ack_timeout", Live DurationRange { min: MS, max: DAY }, |c| c.topic.ack_timeout,
         "How long a subscriber of a queue may take to ack a message before another one gets it.";
     "max_deliveries", Live IntegerRange { min: 1, max: 255 }, |c| c.topic.max_deliveries,
-        "How often a message of a queue is delivered before it is given up.";
+        "How often programs may take a message of a queue before it is given up.";
     "dead_letter", Live OrKeyword("off", name()), |c| c.topic.dead_letter,
         "The topic for messages of a queue that were given up. \"off\": they are dropped, and counted.";
     "keep_messages", Live IntegerRange { min: 0, max: 16_777_216 }, |c| c.keep_messages,

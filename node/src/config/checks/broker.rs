@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use rumormill_broker::{
-    Access, OverflowPolicy, Principal, Routing, TopicName,
+    Access, OverflowPolicy, Principal, Routing, TopicConfig, TopicName,
     wire::{Deliver, LENGTH_PREFIX_LEN},
 };
 use rumormill_transport_api::{Addr, Transport, excerpt};
@@ -57,6 +57,7 @@ impl<K: ConfigKind> Checks<'_, K> {
         self.check_names(&topics);
         for (index, topic) in topics.iter().enumerate() {
             self.check_room(index, topic);
+            self.check_buffer_size(index, topic);
             self.check_unused_keys(index, topic);
             self.check_groups(index, topic);
         }
@@ -212,6 +213,29 @@ impl<K: ConfigKind> Checks<'_, K> {
             let problem = "but one message of max_message_size needs more; make room for it";
             self.reject_path(&bytes, problem);
         }
+    }
+
+    /// Warns of a `buffer_size` that ordinary messages cannot reach with the default `buffer_bytes`.
+    fn check_buffer_size(&mut self, index: usize, topic: &Draft) {
+        let TopicConfig { max_messages, max_message_size, .. } = topic.topic;
+        let len = max_message_size.min(ORDINARY_MESSAGE_LEN);
+        let fitting = topic.max_bytes() / len;
+        let is_set = max_messages != TopicConfig::default().max_messages;
+        let has_bytes = topic.buffer_bytes.is_some()
+            || self.invalid_keys.contains(&path(index, "buffer_bytes"));
+        if !is_set || has_bytes || max_messages <= fitting {
+            return;
+        }
+        let key = path(index, "buffer_size");
+        let location = self.location_of(&key);
+        let value = self.value_excerpt(&key);
+        let problem = format!(
+            "but the default of buffer_bytes holds only {fitting} messages of {len}B; set \
+             buffer_bytes too, within {}",
+            K::BROKER_KEYS.memory
+        );
+        let fault = Fault::Contradiction { problem: problem.into() };
+        self.diagnostics.report(Severity::Warning, &location, key, value, fault);
     }
 
     /// Rejects keys that have no effect with this routing or policy.
@@ -374,4 +398,6 @@ fn display_name(index: usize, draft: &Draft) -> String {
     }
 }
 
+/// The length of the messages by which the two limits of a buffer are compared.
+const ORDINARY_MESSAGE_LEN: usize = 1 << 10;
 const IN_GROUP: &str = "subscribe_in_group";
