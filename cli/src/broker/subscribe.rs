@@ -12,8 +12,8 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rumormill_broker::{
-    AckPolicy, Client, ClientConfig, ClientError, Delivery, Gap, SubscribeError, Subscription,
-    SubscriptionEvent, TopicName,
+    AckPolicy, Client, ClientConfig, ClientError, Delivery, Gap, Routing, SubscribeError,
+    Subscription, SubscriptionEvent, TopicName,
     wire::{RefusedWhy, StartAt},
 };
 use rumormill_transport_api::json_line;
@@ -186,30 +186,10 @@ async fn read(
     let topic = subscription.topic().clone();
     let mut lines = Vec::new();
     loop {
-        let mut next = subscription.next().await;
-        let mut printed = Vec::new();
-        while let Some(incoming) = next {
-            match incoming {
-                SubscriptionEvent::Message(delivery) => {
-                    let counted = remaining.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1));
-                    if counted.is_err() {
-                        break;
-                    }
-                    printer.format(subscription.last_topic(), &delivery, &mut lines);
-                    printed.push(delivery);
-                }
-                SubscriptionEvent::Gap(gap) => print_gap(subscription.last_topic(), &gap),
-            }
-            if FLUSH_THRESHOLD_BYTES < lines.len() {
-                break;
-            }
-            next = subscription.try_next();
-        }
+        let first = subscription.next().await;
         // The reader of standard output may be slow; other tasks go on meanwhile.
-        block_in_place(|| write(&lines)).map_err(|source| crate::Error::Output { source })?;
-        lines.clear();
-        // Not before, so that messages that could not be printed are delivered again.
-        printed.iter().for_each(|delivery| subscription.ack(delivery));
+        block_in_place(|| print_arrived(first, &mut subscription, printer, &remaining, &mut lines))
+            .map_err(|source| crate::Error::Output { source })?;
         if remaining.load(Relaxed) == 0 {
             return Ok(EndReason::Enough);
         }
@@ -220,10 +200,52 @@ async fn read(
     }
 }
 
-fn write(lines: &[u8]) -> io::Result<()> {
+/// Prints `next`, and some of what has arrived after it. `lines` is an empty buffer.
+fn print_arrived(
+    mut next: Option<SubscriptionEvent>,
+    subscription: &mut Subscription,
+    printer: MessagePrinter,
+    remaining: &AtomicU64,
+    lines: &mut Vec<u8>,
+) -> io::Result<()> {
+    let is_queue = subscription.routing() == Routing::Queue;
+    let mut printed = Vec::new();
+    let mut written = 0;
+    while let Some(event) = next {
+        match event {
+            SubscriptionEvent::Message(delivery) => {
+                if remaining.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1)).is_ok() {
+                    printer.format(subscription.last_topic(), &delivery, lines);
+                    printed.push(delivery);
+                }
+            }
+            SubscriptionEvent::Gap(gap) => print_gap(subscription.last_topic(), &gap),
+        }
+        // A message that is taken from a queue counts as delivered, so none is taken beyond the count.
+        if written + lines.len() > FLUSH_THRESHOLD_BYTES || remaining.load(Relaxed) == 0 {
+            break;
+        }
+        if is_queue && lines.len() >= QUEUE_FLUSH_THRESHOLD_BYTES {
+            written += lines.len();
+            write_and_ack(lines, &mut printed, subscription)?;
+        }
+        next = subscription.try_next();
+    }
+    write_and_ack(lines, &mut printed, subscription)
+}
+
+fn write_and_ack(
+    lines: &mut Vec<u8>,
+    printed: &mut Vec<Delivery>,
+    subscription: &mut Subscription,
+) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     stdout.write_all(lines)?;
-    stdout.flush()
+    stdout.flush()?;
+    lines.clear();
+    // Not before, so that messages that could not be printed are delivered again.
+    printed.drain(..).for_each(|delivery| subscription.ack(&delivery));
+    Ok(())
 }
 
 pub(super) fn print_gap(topic: &TopicName, gap: &Gap) {
@@ -301,3 +323,5 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const INTERRUPTED_CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Bytes that are collected before they are written.
 const FLUSH_THRESHOLD_BYTES: usize = 64 << 10;
+/// The same for a queue, whose ack timeout runs while a write waits. A pipe makes room in such steps.
+const QUEUE_FLUSH_THRESHOLD_BYTES: usize = 4 << 10;
