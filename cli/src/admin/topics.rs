@@ -27,7 +27,8 @@ use crate::{
 #[command(after_help = "\
 Shows all topics every second until it is interrupted: subscribers, messages published and delivered per
 second, queued messages, and messages dropped and refused since the start. A star marks topics whose
-publishers have to wait. In a pipe numbers are plain, and each line has its time.
+publishers have to wait. In a pipe numbers are plain, and each line has its time. Dropped messages include
+those that a queue without a dead-letter topic has given up.
 
 Example: rumormill topics
          rumormill topics --json | jq '.[] | {topic, queued}'")]
@@ -153,7 +154,7 @@ fn table(topics: &[Topic], rates: &Rates, heads: [&str; 2], style: Style) -> Vec
             published,
             delivered,
             topic.queued.messages,
-            topic.dropped.total(),
+            topic.dropped.total().saturating_add(topic.given_up),
             topic.refused.values().copied().fold(0, u64::saturating_add),
         ];
         let routing = escape(&topic.routing) + if topic.blocked { "*" } else { "" };
@@ -195,7 +196,7 @@ mod tests {
         let topics = json!([{
             "topic": "x".repeat(128), "routing": "fanout", "subscribers": 10_000, "blocked": true,
             "published": traffic(messages), "delivered": traffic(9 * messages),
-            "queued": traffic(113_456), "dropped": { "oldest": 3, "newest": 4 },
+            "queued": traffic(113_456), "dropped": { "oldest": 3, "newest": 2 }, "given_up": 2,
             "refused": { "full": u64::MAX, "large": 1 },
         }, { "topic": "b\u{1b}" }]);
         serde_json::from_value(topics).unwrap()

@@ -226,7 +226,11 @@ function topicProblems(topics) {
     const number = count(topic.dead_lettered);
     return { level: /** @type {const} */ ("warn"), text: `${plain(topic.topic)} has sent ${number} messages that no consumer acked to its topic for dead letters.` };
   });
-  return [...blocked, ...dead];
+  const givenUp = topics.filter((topic) => topic.given_up > 0).map((topic) => {
+    const text = `${plain(topic.topic)} has given up ${count(topic.given_up)} messages that no consumer acked.`;
+    return { level: /** @type {const} */ ("warn"), text, advice: "Set dead_letter to keep such messages." };
+  });
+  return [...blocked, ...givenUp, ...dead];
 }
 
 /**
