@@ -1,4 +1,4 @@
-//! Measures a call of `publish`, at a rate that does not wait for it.
+//! Measures a call of `publish` over a Unix socket, at a rate that does not wait for it.
 
 use std::{
     thread,
@@ -67,8 +67,8 @@ fn run_once(
 
 fn start(runtime: &Runtime, servers: &Servers, config: &ClientConfig) -> Outcome<Publisher> {
     runtime.block_on(async {
-        let client = connect_as(&servers.ours.tcp, config.clone()).await?;
-        let other = connect(&servers.ours.tcp).await?;
+        let client = connect_as(&servers.ours.unix, config.clone()).await?;
+        let other = connect(&servers.ours.unix).await?;
         let mut subscription = other.subscribe_to(FANOUT).await?;
         tokio::spawn(async move {
             let _other = other;
