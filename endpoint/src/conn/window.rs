@@ -245,6 +245,9 @@ impl SendWindow {
     }
 }
 
+/// What timers, the milliseconds in acks and busy threads add to a measured time.
+pub(crate) const GRANULARITY: Duration = Duration::from_millis(2);
+
 /// The window of datagrams after an idle time, and by how much it may exceed what was recently in flight.
 const RESTART_WINDOW: usize = 32 << 10;
 const MAX_UNUSED_FACTOR: usize = 4;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::time::{Duration, Instant};
 
 use super::{AckTimeouts, SentFrame, SentFrames};
-use crate::{ack::MAX_ACK_DELAY, frame::Lane};
+use crate::{ack::MAX_ACK_DELAY, conn::window::GRANULARITY, frame::Lane};
 
 impl SentFrames {
     /// Marks the frames that are lost. Removes and returns those that are not sent again.
@@ -124,9 +124,6 @@ fn backed_off(wait: Duration, attempts: u8) -> Duration {
 const MIN_RETRANSMITS: u8 = 3;
 /// The same for a piece. A message has up to 64, and is lost with any of them.
 const MIN_PIECE_RETRANSMITS: u8 = 8;
-
-/// What timers and busy threads add to the shortest round trip.
-const GRANULARITY: Duration = Duration::from_millis(2);
 
 /// By how much a datagram may fall behind later ones on a path with a short round trip.
 const MAX_JITTER: Duration = Duration::from_millis(25);

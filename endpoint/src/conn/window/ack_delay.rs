@@ -2,6 +2,8 @@
 
 use tokio::time::{Duration, Instant};
 
+use super::GRANULARITY;
+
 /// Measures the way back by the times in acks, as LEDBAT (RFC 6817) measures the way there.
 ///
 /// If both directions are full, acks wait behind the peer's frames. Going by the round trip alone, each side
@@ -23,7 +25,7 @@ impl AckDelay {
             let theirs = u64::try_from(arrival.wrapping_sub(theirs).cast_signed()).unwrap_or(0);
             (passed - passed / MAX_DRIFT_SHARE).checked_sub(Duration::from_millis(theirs))
         });
-        if delay.is_none_or(|delay| delay > max + RESOLUTION) {
+        if delay.is_none_or(|delay| delay > max + GRANULARITY) {
             self.quickest = Some((arrival, now - delay.unwrap_or_default().min(max)));
         }
         delay.unwrap_or_default().min(max)
@@ -46,5 +48,3 @@ impl AckDelay {
 const MAX_DRIFT_SHARE: u32 = 5000;
 
 const SMOOTHING_TIME: Duration = Duration::from_secs(2);
-
-const RESOLUTION: Duration = Duration::from_millis(2);
