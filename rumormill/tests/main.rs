@@ -15,6 +15,7 @@ mod failures;
 mod features;
 mod identity;
 mod incidents;
+mod key_watches;
 mod leave;
 mod loopback;
 mod no_listener;

@@ -1,20 +1,23 @@
 //! The changes of members and of their keys.
 //!
-//! A reader keeps the last view that it has seen, and compares it with the present one. So there is no
-//! queue that could overflow, and a slow reader skips the steps in between.
+//! A reader keeps the members as it has last seen them, and compares them with the present ones. So there is
+//! no queue that could overflow, and a slow reader skips the steps in between.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     fmt, mem,
     sync::Arc,
+    vec,
 };
 
 use bytes::Bytes;
 use rumormill_gossip::MemberStatus;
 use rumormill_transport_api::NodeId;
+use tokio::sync::Notify;
 
 use crate::{
-    driver::ViewReceiver,
+    driver::Driver,
+    key_watches::{Versions, steps},
     member_state::{Entry, MemberState, is_in_summary, join},
     observer::Views,
     selector::Selector,
@@ -81,9 +84,12 @@ pub enum Removal {
 ///
 /// While this node has no room for the state of a member, only the changes of its tags are reported. Its other
 /// keys stay as they were reported last, until the state is held again or the member ends.
-#[derive(Debug)]
 pub struct KeyChanges {
-    members: MemberChanges,
+    driver: Arc<Driver>,
+    id: u64,
+    changed: Arc<Notify>,
+    /// The members whose keys are still to be compared.
+    members: vec::IntoIter<Versions>,
     prefix: Box<str>,
     unread: VecDeque<KeyChange>,
     /// The keys that the reader has of the members whose state this node has let go.
@@ -176,32 +182,44 @@ impl MemberChange {
 }
 
 impl KeyChanges {
-    pub(crate) fn start(views: ViewReceiver, prefix: &str) -> Self {
-        let (view, mut members) = MemberChanges::start(views, Selector::default());
-        members.unread.extend(view.iter().cloned().map(MemberChange::Added));
-        Self { members, prefix: prefix.into(), unread: VecDeque::new(), unheld: BTreeMap::new() }
+    pub(crate) fn start(driver: Arc<Driver>, prefix: &str) -> Self {
+        let changed = Arc::new(Notify::new());
+        let (id, view) = driver.with(|replica, _| {
+            replica.want();
+            let view = replica.view();
+            (driver.key_watches.lock().add(prefix, view, changed.clone()), view.clone())
+        });
+        let members: Vec<_> = view.iter().map(|new| (new.id(), None, Some(new.clone()))).collect();
+        Self {
+            driver,
+            id,
+            changed,
+            members: members.into_iter(),
+            prefix: prefix.into(),
+            unread: VecDeque::new(),
+            unheld: BTreeMap::new(),
+        }
     }
 
     /// Waits for the next change. Returns `None` once this node has left. Cancel-safe.
     pub async fn next(&mut self) -> Option<KeyChange> {
         while self.unread.is_empty() {
-            let change = self.members.next().await?;
-            self.add(&change);
+            if let Some((node, old, new)) = self.members.next() {
+                steps(old.as_ref(), new.as_ref())
+                    .for_each(|[old, new]| self.add_keys(node, old, new));
+                continue;
+            }
+            if self.driver.has_ended() {
+                return None;
+            }
+            let is_unheld = |node| self.unheld.contains_key(&node);
+            let members = self.driver.key_watches.lock().take(&self.prefix, self.id, is_unheld);
+            self.members = members.into_iter();
+            if self.members.as_slice().is_empty() {
+                self.changed.notified().await;
+            }
         }
         self.unread.pop_front()
-    }
-
-    fn add(&mut self, change: &MemberChange) {
-        let node = change.member().id();
-        match change {
-            MemberChange::Added(member) => self.add_keys(node, None, Some(member)),
-            MemberChange::Changed { old, new } => self.add_keys(node, Some(old), Some(new)),
-            MemberChange::Restarted { old, new } => {
-                self.add_keys(node, Some(old), None);
-                self.add_keys(node, None, Some(new));
-            }
-            MemberChange::Removed { member, .. } => self.add_keys(node, Some(member), None),
-        }
     }
 
     /// Tags come from the summaries, so they are reported even if the state is late or has no room.
@@ -235,6 +253,18 @@ impl KeyChanges {
             key: key.into(),
             value: value.map(Bytes::copy_from_slice),
         }));
+    }
+}
+
+impl Drop for KeyChanges {
+    fn drop(&mut self) {
+        self.driver.key_watches.lock().remove(&self.prefix, self.id);
+    }
+}
+
+impl fmt::Debug for KeyChanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyChanges").field("prefix", &self.prefix).finish_non_exhaustive()
     }
 }
 

@@ -184,9 +184,9 @@ impl ClusterState {
     }
 
     /// Returns the keys of all live members that begin with `prefix`: those that are there, and then
-    /// their changes.
+    /// their changes. Changes of other keys cost the watch nothing.
     pub fn watch_keys(&self, prefix: &str) -> KeyChanges {
-        KeyChanges::start(self.driver.views(), prefix)
+        KeyChanges::start(self.driver.clone(), prefix)
     }
 
     /// Waits until a view satisfies `is_enough`, and returns it. Returns `None` if the node leaves first.

@@ -29,6 +29,7 @@ use tracing::{Instrument, Span, debug, debug_span, trace};
 
 use crate::{
     exchange::{Callee, Exchange, MAX_SHORT},
+    key_watches::KeyWatches,
     replica::{Call, Replica, Step},
     signal::Signal,
     view::View,
@@ -49,6 +50,8 @@ pub(crate) struct Driver {
     /// For the messages of large states, which nodes of 0.3 do not know.
     large_exchange: Exchange,
     locked: Mutex<Locked>,
+    /// It is locked after the replica.
+    pub(crate) key_watches: Mutex<KeyWatches>,
     values: Mutex<Vec<Weak<dyn Flush>>>,
     has_joined: watch::Receiver<bool>,
     view_changes: AtomicU64,
@@ -133,6 +136,7 @@ impl Driver {
                 is_active: false,
                 membership: membership.clone(),
             }),
+            key_watches: Mutex::default(),
             values: Mutex::default(),
             has_joined,
             view_changes: AtomicU64::new(0),
@@ -313,7 +317,7 @@ impl Driver {
         while open.join_next().await.is_some() {}
     }
 
-    fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.has_ended.load(SeqCst)
     }
 
@@ -324,6 +328,7 @@ impl Driver {
         let result = change(replica, now);
         if replica.take_view_change() {
             self.view_changes.fetch_add(1, SeqCst);
+            self.key_watches.lock().update(replica.view());
             self.changed.notify();
         }
         result
@@ -404,6 +409,7 @@ impl Driver {
             }
         }
         self.has_ended.store(true, SeqCst);
+        self.key_watches.lock().wake_all();
         [&self.ended, &self.changed, &self.stepped].into_iter().for_each(Signal::notify);
     }
 
