@@ -26,6 +26,7 @@ mod overload;
 mod pool;
 #[cfg(feature = "default")]
 mod program;
+mod recipes;
 mod relay;
 mod reverse_proxies;
 mod seeds;

@@ -1,4 +1,4 @@
-//! Three nodes that publish their status as metadata, and see the changes of the others.
+//! Three nodes that publish their status in their state, and see the changes of the others.
 //!
 //! `cargo run -q -p rumormill-examples --bin presence`
 //!
@@ -26,14 +26,14 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     for (name, addr) in NAMES.into_iter().zip(addrs.iter().cycle()) {
         let join = nodes.first().map(Node::addresses).unwrap_or_default();
         let node = builder("presence", faults)?.name(name).listen(addr).join_all(join);
-        nodes.push(node.set("node.metadata", "just started").start().await?);
+        nodes.push(node.state(|edit| _ = edit.set("status", "just started")).start().await?);
     }
     for &(name, status) in CHANGES {
         let Some(node) = nodes.iter().find(|node| *node.name() == *name) else {
             continue;
         };
         let start_time = Instant::now();
-        node.set_metadata(status).await?;
+        node.state().set("status", status)?;
         for other in nodes.iter().filter(|other| other.id() != node.id()) {
             wait_for_status(other, node, status).await?;
         }
@@ -41,9 +41,9 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     }
     for node in &nodes {
         println!("{} sees:", node.name());
-        for member in node.gossip().members() {
-            let status = member.metadata.unwrap_or_default();
-            println!("  {:6} {}", member.name, String::from_utf8_lossy(&status));
+        for member in node.state().view().iter().filter(|member| !member.is_local()) {
+            let status = member.state().and_then(|state| state.text("status"));
+            println!("  {:6} {}", member.name(), status.unwrap_or_default());
         }
     }
     for node in &nodes {
@@ -54,9 +54,8 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
 
 /// Waits until a node knows the status of another one.
 async fn wait_for_status(node: &Node, other: &Node, status: &str) -> Outcome<()> {
-    let is_updated = node.wait_for_members(|members| {
-        let member = members.iter().find(|member| member.node == other.id());
-        member.is_some_and(|member| member.metadata.as_deref() == Some(status.as_bytes()))
+    let is_updated = node.state().wait_for(|view| {
+        view.get(other.id()).and_then(|member| member.state()?.text("status")) == Some(status)
     });
     timeout(UPDATE_TIMEOUT, is_updated)
         .await
