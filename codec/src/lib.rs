@@ -10,11 +10,14 @@ mod message_pack;
 mod probe;
 #[cfg(test)]
 mod tests;
+mod variants;
 
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use error::CodecError;
 pub use limited_codec::LimitedCodec;
+#[doc(hidden)]
+pub use variants::matches_debug;
 
 /// How the values of a serde type are encoded. All members have to use the same codec under one name.
 ///

@@ -160,7 +160,7 @@ impl<T, E> EncodedCall<T, E> {
     }
 
     pub(crate) fn inherit(&mut self, caller: Caller) {
-        self.limit.inherited = Some(caller.deadline);
+        self.limit.inherited = caller.deadline;
         if let Err(error) = self.metadata.inherit(&caller.metadata()) {
             self.request = Err(error.into());
         }

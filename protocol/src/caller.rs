@@ -1,26 +1,54 @@
 //! What a handler knows of its caller.
 
-use std::{fmt, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        LazyLock, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    error::Cause,
-    handlers::{Key, Phase, reached},
+    handlers::{Handlers, Key, Phase, reached},
     metadata::Metadata,
-    service::ServiceId,
+    service::Service,
+    stream::slots::Slots,
+    time_limit::MAX_TIMEOUT,
+    unavailable::mark,
 };
 
-/// The node that makes a call, and how long it waits.
+/// The node that makes a call or opens a stream, and how long it waits.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
     pub(crate) node: NodeId,
-    pub(crate) deadline: Instant,
-    pub(crate) service: ServiceId,
-    pub(crate) handler: Key,
+    /// A stream has none.
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) handler: HandlerId,
     pub(crate) has_metadata: bool,
 }
+
+/// Names a handler within this process. A [`Caller`] is `Copy`, so it cannot hold a reference to one. The default
+/// names no handler.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct HandlerId {
+    protocol: u64,
+    key: Key,
+}
+
+/// A protocol that is served, or still has handlers.
+#[derive(Clone)]
+pub(crate) enum WeakProtocol {
+    Calls(Weak<Service>),
+    Streams(Weak<Slots>),
+}
+
+/// Lets a [`Caller`] find a protocol, until this is dropped.
+pub(crate) struct Registration(u64);
 
 impl Caller {
     /// The id of the calling node, which it has proven.
@@ -29,15 +57,16 @@ impl Caller {
     }
 
     /// How much longer the caller waits. Calls that the handler makes [inherit](crate::PendingCall::inherit) that.
+    /// A stream has no deadline, so this is always a day, and its nested calls keep their own timeouts.
     pub fn time_left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+        self.deadline.map_or(MAX_TIMEOUT, |end| end.saturating_duration_since(Instant::now()))
     }
 
     /// Returns a copy of the metadata of the call. They are gone once the handler has ended, so a task that
     /// outlives it takes the copy along.
     pub fn metadata(&self) -> Metadata {
-        let service = self.has_metadata.then(|| self.service.get()).flatten();
-        service.map(|service| service.metadata(self.handler)).unwrap_or_default()
+        let read = || self.handler.with(|handlers, key| handlers.metadata(key).cloned());
+        self.has_metadata.then(read).flatten().unwrap_or_default()
     }
 
     /// Marks the error that the handler is about to return as "unavailable, try another member", and returns it.
@@ -46,8 +75,15 @@ impl Caller {
     /// it at another member, even if it is not idempotent, and leaves this one out for a while. If no member
     /// takes it, the caller gets [`Unavailable`](crate::ErrorKind::Unavailable) with the error as its text.
     ///
-    /// Return the error at once. The mark lapses if the handler first waits for something, or returns a reply.
-    /// Until then it applies to any error, so call this only once the call has failed: in `ok_or_else`, not `ok_or`.
+    /// Return the error at once: a handler that marks an error and then waits loses the mark. So does one that
+    /// returns another text, other bytes or another variant of its enum. Further differences cannot be seen, so
+    /// call this only once the call has failed: in `ok_or_else`, not `ok_or`.
+    ///
+    /// The mark of another task or thread counts only if the handler is seen to return an equal error: text,
+    /// bytes, or a variant that contains at most a text. Mark other errors in the handler itself.
+    ///
+    /// A handler of items can use this until it sends an item. A stream of bytes is declined with
+    /// [`IncomingStream::unavailable`](crate::IncomingStream::unavailable) instead.
     ///
     /// ```
     /// # use bytes::Bytes;
@@ -63,10 +99,7 @@ impl Caller {
     /// ```
     #[must_use = "the handler has to return the error"]
     pub fn unavailable<E: fmt::Debug>(&self, error: E) -> E {
-        if let Some(service) = self.service.get() {
-            let cause = Cause::new(format_args!("its handler is unavailable: {error:?}"));
-            service.set_unavailable(self.handler, cause);
-        }
+        mark(self.handler, &error);
         error
     }
 
@@ -85,16 +118,59 @@ impl Caller {
     /// }
     /// ```
     pub async fn gone(self) {
-        let phases = self.service.get().and_then(|service| service.watch(self.handler));
+        let phases = self.handler.with(Handlers::watch);
         let gone = reached(phases, |phase| *phase != Phase::Attended);
-        timeout_at(self.deadline, gone).await.unwrap_or_default();
+        match self.deadline {
+            Some(deadline) => timeout_at(deadline, gone).await.unwrap_or_default(),
+            None => gone.await,
+        }
     }
 
     /// Waits until this node, which is leaving, waits for its handlers to end. A long poll can then reply early,
     /// and its caller polls another member. Cancel-safe.
     pub async fn draining(self) {
-        if let Some(tasks) = self.service.get().map(|service| service.tasks.clone()) {
+        let tasks = self.handler.protocol().and_then(|protocol| match protocol {
+            WeakProtocol::Calls(service) => Some(service.upgrade()?.tasks.clone()),
+            WeakProtocol::Streams(slots) => Some(slots.upgrade()?.tasks.clone()),
+        });
+        if let Some(tasks) = tasks {
             tasks.draining().await;
         }
     }
 }
+
+impl HandlerId {
+    /// Calls `access` with the table and the key of the handler, unless its protocol has ended.
+    pub(crate) fn with<T>(self, access: impl FnOnce(&mut Handlers, Key) -> Option<T>) -> Option<T> {
+        let access = |handlers: &mut Handlers| access(handlers, self.key);
+        match self.protocol()? {
+            WeakProtocol::Calls(service) => service.upgrade()?.with_handlers(access),
+            WeakProtocol::Streams(slots) => slots.upgrade()?.with_handlers(access),
+        }
+    }
+
+    fn protocol(self) -> Option<WeakProtocol> {
+        PROTOCOLS.lock().get(&self.protocol).cloned()
+    }
+}
+
+impl Registration {
+    pub(crate) fn new(protocol: WeakProtocol) -> Self {
+        let id = NEXT_PROTOCOL.fetch_add(1, Relaxed);
+        PROTOCOLS.lock().insert(id, protocol);
+        Self(id)
+    }
+
+    pub(crate) fn handler(&self, key: Key) -> HandlerId {
+        HandlerId { protocol: self.0, key }
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        PROTOCOLS.lock().remove(&self.0);
+    }
+}
+
+static PROTOCOLS: LazyLock<Mutex<BTreeMap<u64, WeakProtocol>>> = LazyLock::new(Mutex::default);
+static NEXT_PROTOCOL: AtomicU64 = AtomicU64::new(1);

@@ -7,6 +7,7 @@ use std::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    task::Poll,
 };
 
 use bytes::Bytes;
@@ -31,7 +32,12 @@ use crate::{
     metadata::{Metadata, Propagation},
     service::{Job, Service, task::catch_panic},
     stats::Stats,
-    stream::{Stream, slots::Slots, table::StreamTable},
+    stream::{
+        Stream,
+        driver::Opening,
+        slots::{Slot, Slots},
+        table::StreamTable,
+    },
     tasks::{Tasks, TrackedStream},
     wire::{
         LEAVING, MAX_NAME, Message, NO_QUEUE, RESERVED, Request, RequestKind, Status,
@@ -63,11 +69,21 @@ pub(crate) struct Served {
     pub(crate) name: Box<str>,
     pub(crate) allow: Option<Allow>,
     pub(crate) handler: Handler,
+    /// Whether a stream opens only when its handler accepts it.
+    pub(crate) handler_accepts: bool,
 }
 
 pub(crate) enum Handler {
     Calls(Arc<Service>),
     Streams(Arc<Slots>, StreamHandler),
+}
+
+/// A stream for which there is room.
+struct Admitted {
+    id: u64,
+    link: Link,
+    slot: Arc<Slot>,
+    tracked: Option<Arc<TrackedStream>>,
 }
 
 pub(crate) type Allow = Box<dyn Fn(NodeId) -> bool + Send + Sync>;
@@ -201,7 +217,7 @@ impl Dispatcher {
         let served = self.served.read().get(name).cloned();
         let served = served.as_deref();
         let reply = match (request.kind, served) {
-            (RequestKind::Open, _) => self.open(from, served, &request.body, request.metadata),
+            (RequestKind::Open, _) => return self.open(from, served, request, reply_to),
             (RequestKind::Call, Some(served @ Served { handler: Handler::Calls(service), .. })) => {
                 let Some(refusal) = self.refusal(served, from.node, &request.metadata) else {
                     let Request { id, metadata, body, timeout, .. } = request;
@@ -234,67 +250,81 @@ impl Dispatcher {
     }
 
     /// Handles a request to open a stream. A repetition gets the same reply, whatever has changed meanwhile.
-    fn open(
-        &self,
-        from: Origin,
-        served: Option<&Served>,
-        body: &[u8],
-        metadata: Metadata,
-    ) -> Bytes {
-        let id = body.try_into().map(u64::from_be_bytes).ok().filter(|id| id % 2 == 1);
-        if let Some(reply) = id.and_then(|id| self.streams.earlier_reply(from.node, id)) {
-            return reply;
+    fn open(&self, from: Origin, served: Option<&Served>, request: Request, reply_to: ReplyTo) {
+        let Request { body, metadata, .. } = request;
+        let id = body[..].try_into().map(u64::from_be_bytes).ok().filter(|id| id % 2 == 1);
+        match id.and_then(|id| self.streams.earlier_reply(from.node, id)) {
+            Some(Poll::Ready(reply)) => return reply_to.send_now(reply),
+            Some(Poll::Pending) => return,
+            None => (),
         }
-        let reply = match served {
-            Some(served @ Served { handler: Handler::Streams(slots, handler), .. }) => {
-                let reply = match (self.refusal(served, from.node, &metadata), id) {
-                    (Some(refusal), _) => refusal,
-                    (None, Some(id)) => {
-                        self.accept(from, &served.name, id, metadata, slots, handler)
-                    }
-                    (None, None) => Status::InvalidRequest.encode(),
+        let refusal = match served {
+            Some(served @ Served { handler: Handler::Streams(slots, _), .. }) => {
+                let refusal = match self.admit(from, served, id, &metadata, slots) {
+                    Ok(admitted) => return self.accept(from, served, admitted, metadata, reply_to),
+                    Err(refusal) => refusal,
                 };
-                slots.count(Status::of_reply(&reply).expect("invariant: a reply has a status"));
-                reply
+                slots.count(Status::of_reply(&refusal).expect("invariant: a reply has a status"));
+                refusal
             }
             _ => self.count_unknown(),
         };
-        if let Some(id) = id.filter(|_| reply != Status::Ok.encode()) {
-            self.streams.on_refused(from.node, id, reply.clone());
+        if let Some(id) = id {
+            self.streams.on_refused(from.node, id, refusal.clone());
         }
-        reply
+        reply_to.send_now(refusal);
     }
 
-    /// Accepts a stream, and starts its handler, which ends at the latest with the node.
+    /// Takes the room for a stream, or returns the reply that refuses it.
+    fn admit(
+        &self,
+        from: Origin,
+        served: &Served,
+        id: Option<u64>,
+        metadata: &Metadata,
+        slots: &Arc<Slots>,
+    ) -> Result<Admitted, Bytes> {
+        self.refusal(served, from.node, metadata).map_or(Ok(()), Err)?;
+        let id = id.ok_or_else(|| Status::InvalidRequest.encode())?;
+        let tracked = self.track_stream(&served.name);
+        if tracked.as_ref().is_some_and(|tracked| !tracked.is_awaited) && from.node != self.node {
+            return Err(Status::Busy.with_body(LEAVING));
+        }
+        let Ok(link) = self.link(from.node) else {
+            return Err(Status::Busy.with_body(b"it has just dropped this node; try again"));
+        };
+        let Some(slot) = slots.take(from, id, metadata).map(Arc::new) else {
+            return Err(Status::Busy.with_body(
+                b"it is busy: it has as many streams as the concurrency of the protocol allows",
+            ));
+        };
+        Ok(Admitted { id, link: link.for_protocol(&served.name), slot, tracked })
+    }
+
+    /// Adds a stream, and starts its handler, which ends at the latest with the node.
     fn accept(
         &self,
         from: Origin,
-        name: &str,
-        id: u64,
+        served: &Served,
+        Admitted { id, link, slot, tracked }: Admitted,
         metadata: Metadata,
-        slots: &Arc<Slots>,
-        handler: &StreamHandler,
-    ) -> Bytes {
-        let tracked = self.track_stream(name);
-        if tracked.as_ref().is_some_and(|tracked| !tracked.is_awaited) && from.node != self.node {
-            return Status::Busy.with_body(LEAVING);
-        }
-        let Ok(link) = self.link(from.node) else {
-            return Status::Busy.with_body(b"it has just dropped this node; try again");
+        reply_to: ReplyTo,
+    ) {
+        let Handler::Streams(slots, handler) = &served.handler else { return };
+        // If a repetition has arrived at the same moment, that one gets the reply.
+        let Some(driver) = self.streams.add(from.node, id, link, Opening::Awaited(reply_to)) else {
+            return;
         };
-        let Some(slot) = slots.take(from, id).map(Arc::new) else {
-            return Status::Busy.with_body(
-                b"it is busy: it has as many streams as the concurrency of the protocol allows",
-            );
-        };
-        let Some(driver) = self.streams.add(from.node, id, link.for_protocol(name)) else {
-            return Status::Ok.encode();
-        };
+        slots.count(Status::Ok);
+        let name = &*served.name;
         let span =
             info_span!(parent: None, "handle", protocol = name, from = %from.node, stream = id ^ 1);
         self.propagation.extract(name, &metadata, &span);
         let stream =
             Stream::start(self, from, driver, name, metadata, Some(slot.clone()), tracked.clone());
+        if !served.handler_accepts {
+            stream.driver.reply_to_open(Status::Ok.encode());
+        }
         let name = name.to_owned();
         let slots = slots.clone();
         let handler = handler.clone();
@@ -312,7 +342,6 @@ impl Dispatcher {
             drop(tracked);
         };
         self.tasks.spawn(task.instrument(span));
-        Status::Ok.encode()
     }
 
     fn count_unknown(&self) -> Bytes {

@@ -316,6 +316,10 @@ impl Cause {
         Self::new(format_args!("the handler cannot encode its reply: {error}"))
     }
 
+    pub(crate) fn of_unavailable(error: impl fmt::Display) -> Self {
+        Self::new(format_args!("its handler is unavailable: {error}"))
+    }
+
     pub(crate) fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rumormill_transport_api::NodeId;
 use tokio::{sync::watch, time::Instant};
 
-use crate::{error::Cause, metadata::Metadata};
+use crate::{metadata::Metadata, unavailable::Mark};
 
 /// The running handlers of one protocol. Adding and removing one allocates nothing once the table has grown.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct Origin {
 }
 
 /// Names a handler in its table. It names no other one later.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Key {
     index: usize,
     serial: u64,
@@ -67,7 +67,7 @@ struct Entry {
     serial: u64,
     phase: Phase,
     metadata: Metadata,
-    unavailable: Option<Cause>,
+    marks: Vec<Mark>,
     /// Made when it is first needed, since most handlers end before.
     watchers: Option<watch::Sender<Phase>>,
 }
@@ -154,7 +154,7 @@ impl Handlers {
             serial,
             phase: Phase::Attended,
             metadata,
-            unavailable: None,
+            marks: Vec::new(),
             watchers: None,
         });
         Key { index, serial }
@@ -200,9 +200,9 @@ impl Handlers {
         self.entry(key).map(|entry| &mut entry.metadata)
     }
 
-    /// Returns why a handler is unavailable, if it has said so; `None` if it has ended.
-    pub(crate) fn unavailable(&mut self, key: Key) -> Option<&mut Option<Cause>> {
-        self.entry(key).map(|entry| &mut entry.unavailable)
+    /// Returns the errors that other tasks have marked for a handler; `None` if it has ended.
+    pub(crate) fn marks(&mut self, key: Key) -> Option<&mut Vec<Mark>> {
+        self.entry(key).map(|entry| &mut entry.marks)
     }
 
     fn entry(&mut self, key: Key) -> Option<&mut Entry> {

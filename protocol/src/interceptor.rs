@@ -1,4 +1,4 @@
-//! The hook around all handlers of a node.
+//! The hooks around all handlers of a node.
 
 use std::{fmt, pin::Pin, sync::Arc};
 
@@ -16,8 +16,9 @@ use crate::{
 
 /// Sees each call and stream before its handler does, and can refuse it.
 ///
-/// A node has at most one. It applies to all protocols of the program, also when the node calls itself, and to
-/// none of rumormill's own. Its methods must not block. A closure that takes `&Incoming` is one that only admits.
+/// A node may have several, and the first one is the outermost. Each applies to all protocols of the program, also
+/// when the node calls itself, and to none of rumormill's own. Its methods must not block. A closure that
+/// takes `&Incoming` is one that only admits.
 ///
 /// ```
 /// use rumormill_protocol::{Denial, Handling, Incoming, Interceptor};
@@ -123,6 +124,36 @@ where
 impl fmt::Debug for Handled {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Handled").field(&self.status()).finish()
+    }
+}
+
+/// Returns an interceptor that runs `inner` inside of `outer`.
+pub fn nest(outer: Arc<dyn Interceptor>, inner: impl Interceptor) -> Arc<dyn Interceptor> {
+    Arc::new(Nested { outer, inner: Arc::new(inner) })
+}
+
+struct Nested {
+    outer: Arc<dyn Interceptor>,
+    inner: Arc<dyn Interceptor>,
+}
+
+impl Interceptor for Nested {
+    fn admit(&self, request: &Incoming<'_>) -> Result<(), Denial> {
+        self.outer.admit(request)?;
+        self.inner.admit(request)
+    }
+
+    fn around(&self, request: &Incoming<'_>, handling: Handling) -> Handling {
+        let inner = self.inner.clone();
+        let caller = request.caller;
+        let protocol = request.protocol.to_owned();
+        let metadata = request.metadata.clone();
+        // Like a handler, the inner one begins only when it is polled, so it sees what the outer one has set.
+        let handling = async move {
+            let request = Incoming { caller, protocol: &protocol, metadata: &metadata };
+            inner.around(&request, handling).await
+        };
+        self.outer.around(request, Box::pin(handling))
     }
 }
 

@@ -50,11 +50,14 @@ mod send_queue;
 mod service;
 mod tasks;
 mod time_limit;
+mod unavailable;
 mod wire;
 
 pub use call::PendingCall;
 pub use caller::Caller;
 pub use error::{CallError, Error, ErrorKind, ServeError};
+#[doc(hidden)]
+pub use interceptor::nest;
 pub use interceptor::{Denial, Handled, Handling, Incoming, Interceptor};
 #[cfg(feature = "typed")]
 pub use items::{ItemSender, Items, PendingItems, StreamCall};
@@ -71,9 +74,9 @@ pub use service_client::ServiceDiscover;
 pub use service_client::{Candidate, CandidateSender};
 pub use service_client::{Hedging, ServiceClient};
 pub use stats::{CallStats, ProtocolStats, Stats};
-pub use stream::Stream;
+pub use stream::{Stream, incoming::IncomingStream};
 #[cfg(feature = "tower")]
-pub use tower::Client;
+pub use tower::{CallRequest, Client};
 #[cfg(feature = "typed")]
 pub use typed::{Call, Never};
 pub use wire::MAX_NAME;

@@ -153,12 +153,14 @@ impl ReplyTo {
         }
     }
 
-    /// Returns the status of a handler that is unavailable. An older caller tries another member after `Busy`.
-    pub(crate) fn unavailable(&self) -> Status {
-        match self {
-            Self::Remote(sender, _) if sender.lacks(Features::BALANCING) => Status::Busy,
-            _ => Status::Unavailable,
+    /// Returns a reply as its caller understands it. An older one tries another member after `Busy`.
+    pub(crate) fn compatible(&self, reply: Bytes) -> Bytes {
+        if Status::of_reply(&reply) == Some(Status::Unavailable)
+            && matches!(self, Self::Remote(sender, _) if sender.lacks(Features::BALANCING))
+        {
+            return Status::Busy.with_body(&reply[1..]);
         }
+        reply
     }
 
     /// Returns why a reply of this length cannot be sent at all, if that is so.

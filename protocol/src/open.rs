@@ -24,7 +24,10 @@ use crate::{
     protocols::Protocols,
     send_queue::time_left,
     service_client::Destination,
-    stream::{Stream, driver::Driver},
+    stream::{
+        Stream,
+        driver::{Driver, Opening},
+    },
     time_limit::TimeLimit,
     wire::{Request, RequestKind, Status},
 };
@@ -57,7 +60,7 @@ impl PendingOpen {
     /// Takes on the deadline and the metadata of a handler's call, as
     /// [`PendingCall::inherit`](crate::PendingCall::inherit) does. The deadline applies to the opening.
     pub fn inherit(mut self, caller: Caller) -> Self {
-        self.limit.inherited = Some(caller.deadline);
+        self.limit.inherited = caller.deadline;
         self.metadata =
             self.metadata.and_then(|mut own| own.inherit(&caller.metadata()).map(|()| own));
         self
@@ -121,7 +124,10 @@ impl PendingOpen {
         let link = dispatcher.link_for_request(to, &self.name)?;
         // Added before the request, since the other side may write before its reply arrives.
         let id = dispatcher.next_id();
-        let driver = dispatcher.streams.add(to, id, link.clone()).ok_or(ErrorKind::Busy)?;
+        let driver = dispatcher
+            .streams
+            .add(to, id, link.clone(), Opening::Accepted)
+            .ok_or(ErrorKind::Busy)?;
         let unopened = RemoveOnDrop(dispatcher, to, id);
         let tracked = dispatcher.track_stream(&self.name);
         let mut request = Request::head(RequestKind::Open, self.name.as_bytes(), 8);

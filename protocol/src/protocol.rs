@@ -1,6 +1,6 @@
 //! A protocol that a node can serve: its name, its handler and its limits.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_transport_api::{NodeId, excerpt};
@@ -12,7 +12,8 @@ use crate::{
     handlers::Cancellation,
     interceptor::{around_calls, around_streams},
     service::{CallHandler, Limits, Service},
-    stream::{Stream, slots::Slots},
+    stream::{Stream, incoming::IncomingStream, slots::Slots},
+    unavailable::Marks,
     wire::{MAX_NAME, RESERVED, Status},
 };
 
@@ -33,6 +34,7 @@ pub struct Protocol {
     queue: usize,
     cancellation: Cancellation,
     is_reserved: bool,
+    handler_accepts: bool,
 }
 
 enum Unstarted {
@@ -51,11 +53,16 @@ impl Protocol {
         R: Future<Output = Result<Bytes, Bytes>> + Send + 'static,
     {
         Self::encoded(name, move |caller, body| {
-            let handling = handler(state.clone(), caller, body);
+            let (handling, mut marks) =
+                Marks::start(caller, || handler(state.clone(), caller, body));
             async move {
-                match handling.await {
+                let reply = marks.run(pin!(handling)).await;
+                match reply {
                     Ok(reply) => Status::Ok.with_body(&reply),
-                    Err(error) => Status::Failed.with_body(&error),
+                    Err(error) => match marks.cause(|mark| mark.is_bytes(&error)) {
+                        Some(cause) => Status::Unavailable.with_body(cause.as_bytes()),
+                        None => Status::Failed.with_body(&error),
+                    },
                 }
             }
         })
@@ -75,6 +82,36 @@ impl Protocol {
                 Status::Ok
             }
         })
+    }
+
+    /// Like [`streams`](Self::streams), but a stream opens only when its handler accepts it. Until then the
+    /// handler can decline it, and a service tries another member. It has to decide within a minute.
+    ///
+    /// ```
+    /// # use rumormill_protocol::{IncomingStream, Protocol};
+    /// # use tokio::io::AsyncWriteExt;
+    /// # async fn load_snapshot() -> std::io::Result<Vec<u8>> { Ok(Vec::new()) }
+    /// async fn snapshot(_state: (), incoming: IncomingStream) {
+    ///     let snapshot = match load_snapshot().await {
+    ///         Ok(snapshot) => snapshot,
+    ///         Err(error) => return incoming.unavailable(error),
+    ///     };
+    ///     let mut stream = incoming.accept();
+    ///     if stream.write_all(&snapshot).await.is_ok() {
+    ///         stream.shutdown().await.unwrap_or_default();
+    ///     }
+    /// }
+    ///
+    /// let protocol = Protocol::incoming_streams("snapshot/1", (), snapshot);
+    /// ```
+    pub fn incoming_streams<S, F, R>(name: &str, state: S, handler: F) -> Self
+    where
+        S: Clone + Send + Sync + 'static,
+        F: Fn(S, IncomingStream) -> R + Send + Sync + 'static,
+        R: Future<Output = ()> + Send + 'static,
+    {
+        let handler = move |state, stream| handler(state, IncomingStream(stream));
+        Self { handler_accepts: true, ..Self::streams(name, state, handler) }
     }
 
     /// Sets how many handlers run at a time, or how many streams are open; 256 by default, and at least
@@ -109,7 +146,7 @@ impl Protocol {
 
     /// Limits the protocol to the nodes for which `allow` returns true; others get
     /// [`Denied`](crate::ErrorKind::Denied). It is asked for each request, and must not block. By default
-    /// all nodes are allowed that the cluster admits.
+    /// all nodes are allowed that the cluster admits. A second `allow` replaces the first.
     pub fn allow(mut self, allow: impl Fn(NodeId) -> bool + Send + Sync + 'static) -> Self {
         self.allow = Some(Box::new(allow));
         self
@@ -152,7 +189,7 @@ impl Protocol {
     }
 
     pub(crate) fn start(self, dispatcher: &Dispatcher) -> Result<(), ServeError> {
-        let Self { name, handler, allow, concurrency, queue, cancellation, is_reserved } = self;
+        let Self { name, handler, allow, concurrency, queue, cancellation, is_reserved, .. } = self;
         let is_text =
             (1..=MAX_NAME).contains(&name.len()) && name.bytes().all(|c| c.is_ascii_graphic());
         if !is_text || name.starts_with(RESERVED) != is_reserved {
@@ -179,10 +216,11 @@ impl Protocol {
                 ))
             }
             Unstarted::Streams(handler) => {
-                Handler::Streams(Arc::new(Slots::new(concurrency, cancellation)), handler)
+                let slots = Slots::new(concurrency, cancellation, dispatcher.tasks.clone());
+                Handler::Streams(slots, handler)
             }
         };
-        dispatcher.add(Served { name, allow, handler })
+        dispatcher.add(Served { name, allow, handler, handler_accepts: self.handler_accepts })
     }
 
     /// Serves calls with a handler that does not wait, and that fails a call by returning `None`. In place
@@ -211,6 +249,7 @@ impl Protocol {
             queue: usize::MAX,
             cancellation: Cancellation::WhenEvicted,
             is_reserved: false,
+            handler_accepts: false,
         }
     }
 }

@@ -4,15 +4,11 @@ mod pace;
 mod queue;
 pub(crate) mod task;
 mod turns;
-mod unavailable;
 
 use std::{
     collections::BTreeMap,
     iter::from_fn,
-    sync::{
-        Arc, LazyLock, Weak,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -26,7 +22,7 @@ use tokio::{sync::watch, time::Instant};
 
 use self::{pace::Pace, queue::FairQueue, turns::Turns};
 use crate::{
-    caller::Caller,
+    caller::{Caller, Registration, WeakProtocol},
     handlers::{Cancellation, Handlers, Key, Origin, Phase},
     link::ReplyTo,
     metadata::{Metadata, Propagation},
@@ -42,7 +38,7 @@ pub(crate) type CallHandler = Box<dyn Fn(Caller, Bytes) -> Boxed<Bytes> + Send +
 
 /// A protocol of calls that is served.
 pub(crate) struct Service {
-    id: ServiceId,
+    registration: Registration,
     name: Box<str>,
     handler: CallHandler,
     limits: Limits,
@@ -51,10 +47,6 @@ pub(crate) struct Service {
     turns: Arc<Turns>,
     state: Mutex<State>,
 }
-
-/// Names a service within this process. A [`Caller`] is `Copy`, so it cannot hold a reference to one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ServiceId(u64);
 
 /// How many calls run and wait, and how long they run without a caller.
 pub(crate) struct Limits {
@@ -123,12 +115,11 @@ impl Service {
             overload: Overload::default(),
             stats: ProtocolStats::default(),
         });
-        let id = ServiceId(NEXT_SERVICE.fetch_add(1, Relaxed));
         let turns = Turns::new(&tasks.runtime);
-        let service =
-            Arc::new(Self { id, name, handler, limits, tasks, propagation, turns, state });
-        SERVICES.lock().insert(id, Arc::downgrade(&service));
-        service
+        Arc::new_cyclic(|this| {
+            let registration = Registration::new(WeakProtocol::Calls(this.clone()));
+            Self { registration, name, handler, limits, tasks, propagation, turns, state }
+        })
     }
 
     /// Runs, queues or refuses a call. Never waits.
@@ -227,9 +218,8 @@ impl Service {
         self.state.lock().handlers.watch(key)
     }
 
-    /// Returns the metadata of a handler's call, which are empty if it has ended.
-    pub(crate) fn metadata(&self, key: Key) -> Metadata {
-        self.state.lock().handlers.metadata(key).cloned().unwrap_or_default()
+    pub(crate) fn with_handlers<T>(&self, access: impl FnOnce(&mut Handlers) -> T) -> T {
+        access(&mut self.state.lock().handlers)
     }
 
     /// The calls that are queued, that run, or whose replies wait for room.
@@ -340,19 +330,6 @@ impl Service {
     }
 }
 
-impl Drop for Service {
-    fn drop(&mut self) {
-        SERVICES.lock().remove(&self.id);
-    }
-}
-
-impl ServiceId {
-    /// Returns the service, while it is served or has work.
-    pub(crate) fn get(self) -> Option<Arc<Service>> {
-        SERVICES.lock().get(&self)?.upgrade()
-    }
-}
-
 impl State {
     /// Whether the handlers are known to end so soon that a task for each would cost more than they do.
     fn is_quick(&self) -> bool {
@@ -435,11 +412,6 @@ fn is_ready(handlers: &Handlers, unsent: &BTreeMap<NodeId, Unsent>, from: Origin
     };
     handlers.has_room_for(from) && unsent.get(&from.node).is_none_or(has_room)
 }
-
-/// The services that exist in this process. Only a [`Caller`] reads this.
-static SERVICES: LazyLock<Mutex<BTreeMap<ServiceId, Weak<Service>>>> =
-    LazyLock::new(Mutex::default);
-static NEXT_SERVICE: AtomicU64 = AtomicU64::new(0);
 
 /// The bytes of the calls in one protocol's queue. Beyond it, the peer with most gets `Busy`.
 const MAX_QUEUED_BYTES: usize = 64 << 20;

@@ -98,7 +98,8 @@ impl ServiceClient {
         PendingCall { to: self.any(Work::of_call(false)), call }
     }
 
-    /// Calls one of the members for a stream of items. Once a member has the request, the call stays there.
+    /// Calls one of the members for a stream of items. Once a member has the request, the call stays there,
+    /// unless its handler is [unavailable](crate::Caller::unavailable) before the first item.
     #[cfg(feature = "typed")]
     pub fn call_stream<C: StreamCall>(&self, request: C) -> PendingItems<C::Item, C::Error> {
         let mut pending = self.0.protocols.call_stream(self.local(), request);
@@ -117,7 +118,12 @@ impl ServiceClient {
     }
 
     fn any(&self, work: Work) -> Destination {
-        Destination::Service(Selection { client: self.clone(), order: None, work })
+        Destination::Service(Selection {
+            client: self.clone(),
+            order: None,
+            work,
+            declined: Vec::new(),
+        })
     }
 
     fn local(&self) -> NodeId {

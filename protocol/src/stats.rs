@@ -27,7 +27,7 @@ pub struct Stats {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ProtocolStats {
-    /// Calls whose handler has returned a reply, or streams that were accepted.
+    /// Calls whose handler has returned a reply, or streams that were passed to a handler.
     pub ok: u64,
     /// Calls whose handler has returned an error.
     pub failed: u64,

@@ -1,6 +1,7 @@
 //! Streams of bytes between two nodes.
 
 pub(crate) mod driver;
+pub(crate) mod incoming;
 mod peer;
 pub(crate) mod slots;
 pub(crate) mod table;
@@ -21,11 +22,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use self::{driver::Driver, slots::Slot};
 use crate::{
+    caller::Caller,
     dispatcher::Dispatcher,
     error::{Error, ErrorKind},
     handlers::Origin,
     metadata::Metadata,
     tasks::{Tasks, TrackedStream},
+    wire::Status,
 };
 
 /// A stream of bytes in both directions between two nodes, like a TCP connection.
@@ -39,12 +42,12 @@ use crate::{
 /// is dropped before is reset, so a reader gets the end of the stream only if it is complete. Errors
 /// are [`io::Error`]s that wrap an [`Error`].
 pub struct Stream {
-    driver: Arc<Driver>,
+    pub(crate) driver: Arc<Driver>,
     peer: NodeId,
     protocol: Box<str>,
     metadata: Metadata,
     pub(crate) tasks: Arc<Tasks>,
-    _slot: Option<Arc<Slot>>,
+    slot: Option<Arc<Slot>>,
 }
 
 impl Stream {
@@ -71,7 +74,7 @@ impl Stream {
             drop(tracked);
         });
         let tasks = dispatcher.tasks.clone();
-        Self { driver, peer: peer.node, protocol: protocol.into(), metadata, tasks, _slot: slot }
+        Self { driver, peer: peer.node, protocol: protocol.into(), metadata, tasks, slot }
     }
 
     /// Waits until the stream is over: both directions have ended, the other side has dropped it, or its node
@@ -123,6 +126,13 @@ impl Stream {
     /// The node at the other end.
     pub fn peer(&self) -> NodeId {
         self.peer
+    }
+
+    /// The opener, from which the handler's own requests can [inherit](crate::PendingCall::inherit) the metadata.
+    /// At the opener, it is a caller that has gone.
+    pub fn caller(&self) -> Caller {
+        let handler = self.slot.as_deref().map(Slot::handler).unwrap_or_default();
+        Caller { node: self.peer, deadline: None, handler, has_metadata: !self.metadata.is_empty() }
     }
 
     /// The name of the protocol.
@@ -221,6 +231,8 @@ impl AsyncWrite for Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
+        // A handler that has not decided may have had an effect, so its opener must not try another member.
+        self.driver.reply_to_open(Status::Ok.encode());
         self.driver.state.lock().is_dropped = true;
         self.driver.control.notify_one();
     }

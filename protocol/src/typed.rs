@@ -1,6 +1,6 @@
 //! Calls with serde types.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_codec::{Codec, CodecError, LimitedCodec};
@@ -15,6 +15,7 @@ use crate::{
     protocols::Protocols,
     query::Query,
     service_client::Destination,
+    unavailable::Marks,
     wire::{Request, RequestKind, Status},
 };
 
@@ -81,11 +82,12 @@ impl Protocol {
         R: Future<Output = Result<C::Reply, C::Error>> + Send + 'static,
     {
         Self::encoded(C::NAME, move |caller, body| {
-            let handling =
-                codec::<C>().decode(&body).map(|request| handler(state.clone(), caller, request));
+            let (handling, mut marks) = Marks::start(caller, || {
+                codec::<C>().decode(&body).map(|request| handler(state.clone(), caller, request))
+            });
             async move {
                 let reply = match handling {
-                    Ok(handling) => handling.await,
+                    Ok(handling) => marks.run(pin!(handling)).await,
                     Err(error) => {
                         let cause = Cause::of_undecodable_request(error);
                         return Status::InvalidRequest.with_body(cause.as_bytes());
@@ -93,7 +95,10 @@ impl Protocol {
                 };
                 let encoded = match reply {
                     Ok(reply) => encode_reply::<C, _>(Status::Ok, &reply),
-                    Err(error) => encode_reply::<C, _>(Status::Failed, &error),
+                    Err(error) => match marks.cause(|mark| mark.is_value(&error)) {
+                        Some(cause) => Ok(Status::Unavailable.with_body(cause.as_bytes())),
+                        None => encode_reply::<C, _>(Status::Failed, &error),
+                    },
                 };
                 encoded.unwrap_or_else(|error| {
                     Status::InvalidReply.with_body(Cause::of_unencodable_reply(error).as_bytes())

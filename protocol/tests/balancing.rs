@@ -2,5 +2,6 @@
 
 mod cases;
 mod random;
+mod unavailable;
 
 mod fleet;

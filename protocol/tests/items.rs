@@ -213,3 +213,23 @@ async fn a_dropped_send_leaves_whole_items_and_a_late_one_fails() {
     assert_eq!((sender.peer(), sender.metadata().get("k")), (a.id, Some("v")));
     assert!(sender.send(&(2, String::new())).await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn nested_calls_inherit_the_metadata_and_keep_their_own_timeout() {
+    let (a, b) = pair(&network(), "stream").await;
+    a.serve(Protocol::bytes("show/1", (), async |(), caller, _| {
+        Ok(format!("{:?} {:.0?}", caller.metadata().get("tenant"), caller.time_left()).into())
+    }));
+    b.serve(Protocol::stream_calls(
+        b.protocols.clone(),
+        async |protocols, _: Lines, items: ItemSender<Line>| {
+            pause(30 * SECOND).await;
+            let shown =
+                protocols.call_bytes(items.peer(), "show/1", "").inherit(items.caller()).await;
+            Ok(items.send(&(0, String::from_utf8(shown.unwrap().into()).unwrap())).await?)
+        },
+    ));
+    let call = a.protocols.call_stream(b.id, Lines { count: 0, len: 0, then: Then::Succeed });
+    let mut items = call.metadata("tenant", "acme").await.unwrap();
+    assert_eq!(items.next().await.unwrap().unwrap().1, "Some(\"acme\") 10s");
+}

@@ -2,13 +2,18 @@
 #![cfg(all(feature = "testing", feature = "tower"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::future::poll_fn;
+use std::{future::poll_fn, time::Duration};
 
 use rumormill::{
-    Call, ItemSender, Never, NodeBuilder, Placement, Protocol, StreamCall, testing::Cluster,
+    Call, Caller, ItemSender, Never, NodeBuilder, Placement, Protocol, StreamCall,
+    protocol::{CallRequest, Denial, Handling, Incoming, Interceptor},
+    testing::Cluster,
 };
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::{Instant, sleep_until},
+};
 
 use crate::seeds::shifted;
 
@@ -103,4 +108,69 @@ async fn a_watch_ends_with_the_drain_of_its_owner_and_goes_on_at_the_next_one() 
     let ((), second) = tokio::join!(cluster.leave(&first), watch_again);
     assert_ne!(second, first);
     assert!(leaver.operator().drain_report().unwrap().is_complete());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_through_tower_carries_metadata_and_a_deadline() {
+    use tower::Service;
+
+    let mut cluster = Cluster::new(shifted(1));
+    let show = Protocol::calls((), async |(), caller: Caller, Who| {
+        Ok(format!("{} {:.0?}", caller.metadata().get("tenant").unwrap(), caller.time_left()))
+    });
+    let node =
+        cluster.start_with("a", |node| node.tag("role", "server").serve(show)).await.unwrap();
+    let mut service = node.service("role=server".parse().unwrap());
+    let mut client = node.protocols().client(node.id());
+    let request = || CallRequest::new(Who).metadata("tenant", "acme");
+    let minute = Duration::from_secs(60);
+
+    assert_eq!(client.call(request()).await.unwrap(), "acme 10s");
+    assert_eq!(client.call(request().timeout(minute)).await.unwrap(), "acme 60s");
+    let limited = client.clone().timeout(minute / 2).call(request().timeout(minute));
+    assert_eq!(limited.await.unwrap(), "acme 30s");
+    let delayed = request().timeout(minute).timeout(2 * minute);
+    sleep_until(Instant::now() + minute / 4).await;
+    assert_eq!(Service::call(&mut service, delayed).await.unwrap(), "acme 45s");
+    assert!(!client.call(request().metadata("no key", "")).await.unwrap_err().may_have_run());
+
+    let forward = Protocol::bytes("forward/1", client, async |mut client, caller, _| {
+        Ok(client.call(CallRequest::new(Who).inherit(caller)).await.unwrap().into())
+    });
+    node.serve(forward).unwrap();
+    let call = node.call_bytes(node.id(), "forward/1", "").metadata("tenant", "other");
+    assert_eq!(call.timeout(minute).await.unwrap(), "other 60s");
+}
+
+#[tokio::test(start_paused = true)]
+async fn interceptors_nest_in_their_order() {
+    tokio::task_local!(static PATH: String);
+
+    struct Needs(&'static str);
+
+    impl Interceptor for Needs {
+        fn admit(&self, request: &Incoming<'_>) -> Result<(), Denial> {
+            request.metadata().get(self.0).map(drop).ok_or_else(|| Denial::new(self.0))
+        }
+
+        fn around(&self, _: &Incoming<'_>, handling: Handling) -> Handling {
+            Box::pin(
+                PATH.scope(PATH.try_with(String::clone).unwrap_or_default() + self.0, handling),
+            )
+        }
+    }
+
+    let cluster =
+        start(|node| node.interceptor(Needs("x")).interceptor(Needs("y")).interceptor(Needs("z")))
+            .await;
+    let server = cluster.node("b");
+    server.serve(Protocol::bytes("path/1", (), async |(), _, _| Ok(PATH.get().into()))).unwrap();
+    let call = |keys: &[&str]| {
+        let call = cluster.node("a").call_bytes(server.id(), "path/1", "");
+        keys.iter().fold(call, |call, key| call.metadata(key, ""))
+    };
+    for (keys, reason) in [(&["z"][..], ": x"), (&["x"], ": y"), (&["x", "y"], ": z")] {
+        assert!(call(keys).await.unwrap_err().to_string().ends_with(reason));
+    }
+    assert_eq!(call(&["x", "y", "z"]).await.unwrap(), "xyz");
 }

@@ -9,7 +9,7 @@ use std::{
 
 use rumormill_discovery::{AnySource, Source};
 use rumormill_endpoint::{Clock, Inbox};
-use rumormill_protocol::{Interceptor, Propagator, Protocol};
+use rumormill_protocol::{Interceptor, Propagator, Protocol, nest};
 use rumormill_registry::Registry;
 use rumormill_state::Readiness;
 
@@ -222,7 +222,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the hook that fills the metadata of the node's calls and streams, and sees those that arrive.
+    /// Sets the hook that fills the metadata of the node's calls and streams, and sees those that arrive. It
+    /// replaces an earlier one.
     ///
     /// ```
     /// use rumormill::{Admission, Node, protocol::Metadata};
@@ -236,7 +237,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the hook around all handlers of the program, including those that the node serves later.
+    /// Adds a hook around all handlers of the program, including those that the node serves later. Several hooks
+    /// nest: the first one is the outermost, and each has to admit a request.
     ///
     /// ```
     /// use rumormill::{Admission, Node, protocol::{Denial, Incoming}};
@@ -249,7 +251,10 @@ impl NodeBuilder {
     /// });
     /// ```
     pub fn interceptor(mut self, interceptor: impl Interceptor) -> Self {
-        self.options.interceptor = Some(Arc::new(interceptor));
+        self.options.interceptor = Some(match self.options.interceptor.take() {
+            Some(outer) => nest(outer, interceptor),
+            None => Arc::new(interceptor),
+        });
         self
     }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout_at,
@@ -22,6 +22,7 @@ use crate::{
     error::{CallError, Cause, Error, ErrorKind, Failure},
     open::PendingOpen,
     protocols::Protocols,
+    service_client::Destination,
     stream::Stream,
     wire::{
         Status,
@@ -43,11 +44,23 @@ pub struct PendingItems<T, E> {
 /// `stream`, it is a `futures::Stream`.
 #[must_use = "dropping the items cancels their call"]
 pub struct Items<T, E> {
-    /// `None` once the call has ended.
+    /// `None` once the call has ended, and while it moves to another member.
     stream: Option<Stream>,
+    /// Kept until the first reply, which may be that the handler is unavailable.
+    request: Option<Box<Request>>,
+    /// The lock only keeps the items `Sync`.
+    resending: Option<Mutex<Sending>>,
     buffer: BytesMut,
     decode: (Decode<T>, Decode<E>),
 }
+
+/// What it takes to send a call.
+struct Request {
+    open: PendingOpen,
+    body: Vec<u8>,
+}
+
+type Sending = Pin<Box<dyn Future<Output = Result<(Stream, Box<Request>), Error>> + Send>>;
 
 impl Protocols {
     /// Calls a node, which may be this one, for a stream of items.
@@ -110,8 +123,16 @@ impl<T: 'static, E: 'static> IntoFuture for PendingItems<T, E> {
     fn into_future(self) -> Self::IntoFuture {
         let Self { open, request, decode } = self;
         Box::pin(async move {
-            let stream = send_request(&open, request).await?;
-            Ok(Items { stream: Some(stream), buffer: BytesMut::new(), decode })
+            let to = open.to.node().unwrap_or(open.protocols.0.node);
+            let body = request.map_err(|failure| open.fail(to, failure))?;
+            let (stream, request) = send_request(Box::new(Request { open, body })).await?;
+            Ok(Items {
+                stream: Some(stream),
+                request: Some(request),
+                resending: None,
+                buffer: BytesMut::new(),
+                decode,
+            })
         })
     }
 }
@@ -125,8 +146,17 @@ impl<T, E> Items<T, E> {
     }
 
     fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<T, CallError<E>>>> {
+        if let Some(resending) = &self.resending {
+            let sent = ready!(resending.lock().as_mut().poll(cx));
+            self.resending = None;
+            let (stream, request) = sent?;
+            self.stream = Some(stream);
+            self.request = Some(request);
+        }
         let Some(stream) = &mut self.stream else { return Poll::Ready(None) };
-        let last = match ready!(poll_reply(stream, &mut self.buffer, cx)) {
+        let reply = ready!(poll_reply(stream, &mut self.buffer, cx));
+        let request = self.request.take();
+        let last = match reply {
             Ok(Some(reply)) => match decode_reply(reply, self.decode) {
                 Ok(Ok(item)) => return Poll::Ready(Some(Ok(item))),
                 Ok(Err(error)) => Some(Ok(error)),
@@ -141,6 +171,15 @@ impl<T, E> Items<T, E> {
         });
         self.stream = None;
         self.buffer = BytesMut::new();
+        if let Some(CallError::Other(error)) = &error
+            && error.kind() == ErrorKind::Unavailable
+            && let Some(mut request) = request
+            && let Destination::Service(selection) = &mut request.open.to
+        {
+            selection.on_declined(error.clone());
+            self.resending = Some(Mutex::new(Box::pin(send_request(request))));
+            return self.poll_item(cx);
+        }
         Poll::Ready(error.map(Err))
     }
 }
@@ -167,20 +206,16 @@ impl<T, E> fmt::Debug for Items<T, E> {
 }
 
 /// Opens the stream, and returns it once the other node has the whole request.
-async fn send_request(
-    open: &PendingOpen,
-    request: Result<Vec<u8>, Failure>,
-) -> Result<Stream, Error> {
-    let to = open.to.node().unwrap_or(open.protocols.0.node);
-    let request = request.map_err(|failure| open.fail(to, failure))?;
+async fn send_request(request: Box<Request>) -> Result<(Stream, Box<Request>), Error> {
+    let Request { open, body } = &*request;
     let deadline = open.limit.deadline();
     let mut stream = open.open(deadline).await?;
     let sending = async {
-        stream.write_all(&request).await?;
+        stream.write_all(body).await?;
         stream.shutdown().await
     };
     let kind = match timeout_at(deadline, sending).await {
-        Ok(Ok(())) => return Ok(stream),
+        Ok(Ok(())) => return Ok((stream, request)),
         Ok(Err(error)) => ErrorKind::of_stream(&error),
         Err(_) => ErrorKind::Timeout,
     };

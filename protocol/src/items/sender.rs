@@ -1,6 +1,6 @@
 //! The handler's side of a call whose reply is a stream of items.
 
-use std::{fmt, io, marker::PhantomData, sync::Arc};
+use std::{fmt, io, marker::PhantomData, pin::pin, sync::Arc};
 
 use rumormill_codec::LimitedCodec;
 use rumormill_transport_api::NodeId;
@@ -12,12 +12,14 @@ use tokio::{
 
 use super::{MAX_REQUEST, StreamCall};
 use crate::{
+    caller::Caller,
     error::{CallError, Cause, Error, ErrorKind, Failure},
     metadata::Metadata,
     protocol::Protocol,
     service::task::catch_panic,
     stream::Stream,
     tasks::Tasks,
+    unavailable::Marks,
     wire::{
         Status,
         item::{self, MAX_ITEM},
@@ -29,7 +31,7 @@ pub struct ItemSender<T> {
     /// Empty once the handler has returned.
     writer: Arc<Mutex<Option<Writer>>>,
     codec: LimitedCodec,
-    peer: NodeId,
+    caller: Caller,
     protocol: &'static str,
     metadata: Metadata,
     tasks: Arc<Tasks>,
@@ -41,6 +43,8 @@ struct Writer {
     /// The frame that was begun last, and how much of it the stream has taken.
     frame: Vec<u8>,
     written: usize,
+    /// Whether an item was begun. Another member would send it again.
+    has_sent: bool,
     /// Why an item was not encoded. The call ends with this, so that its caller misses no item unawares.
     refused: Option<Cause>,
 }
@@ -84,7 +88,7 @@ impl<T: Serialize + DeserializeOwned> ItemSender<T> {
                 Some(writer) => writer.send(frame).await,
                 None => Err(Failure::new(ErrorKind::Reset, "the handler has returned")),
             };
-            sent.map_err(|failure| failure.at(self.peer, self.protocol))
+            sent.map_err(|failure| failure.at(self.caller.node, self.protocol))
         }
     }
 }
@@ -92,7 +96,13 @@ impl<T: Serialize + DeserializeOwned> ItemSender<T> {
 impl<T> ItemSender<T> {
     /// The id of the calling node, which it has proven.
     pub fn peer(&self) -> NodeId {
-        self.peer
+        self.caller.node
+    }
+
+    /// The caller, from which the handler's own requests can [inherit](crate::PendingCall::inherit) the metadata.
+    /// Before its first item, the handler can fail as [unavailable](Caller::unavailable).
+    pub fn caller(&self) -> Caller {
+        self.caller
     }
 
     /// The metadata of the call.
@@ -108,6 +118,7 @@ impl<T> ItemSender<T> {
 
 impl Writer {
     async fn send(&mut self, frame: Result<Vec<u8>, Cause>) -> Result<(), Failure> {
+        self.has_sent = true;
         let frame = self.refused.clone().map_or(frame, Err).map_err(|cause| {
             self.refused = Some(cause.clone());
             Failure::new(ErrorKind::InvalidReply, cause)
@@ -147,7 +158,7 @@ impl Writer {
 impl<T> fmt::Debug for ItemSender<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ItemSender")
-            .field("peer", &self.peer)
+            .field("peer", &self.caller.node)
             .field("protocol", &self.protocol)
             .finish()
     }
@@ -166,31 +177,36 @@ where
     if (&mut stream).take(MAX_REQUEST as u64 + 1).read_to_end(&mut request).await.is_err() {
         return Status::Ok;
     }
-    let peer = stream.peer();
+    let caller = stream.caller();
     let metadata = stream.metadata().clone();
     let tasks = stream.tasks.clone();
-    let writer = Writer { stream, frame: Vec::new(), written: 0, refused: None };
+    let writer = Writer { stream, frame: Vec::new(), written: 0, has_sent: false, refused: None };
     let writer = Arc::new(Mutex::new(Some(writer)));
     let items = ItemSender {
         writer: writer.clone(),
         codec: C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH),
-        peer,
+        caller,
         protocol: C::NAME,
         metadata,
         tasks,
         item: PhantomData,
     };
+    let mut unavailable = None;
     let handling = async {
         let request = match decode_request(request) {
             Ok(request) => request,
             Err(cause) => return Some(refusal(Status::InvalidRequest, &cause)),
         };
-        Some(match handler(request, items).await.err()? {
+        let (handling, mut marks) = Marks::start(caller, || handler(request, items));
+        let error = marks.run(pin!(handling)).await.err()?;
+        Some(match error {
             CallError::Failed(error) => {
+                unavailable = marks.cause(|mark| mark.is_value(&error));
                 encode(C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH), Status::Failed, &error)
                     .unwrap_or_else(|cause| refusal(Status::InvalidReply, &cause))
             }
             CallError::Other(error) => {
+                unavailable = marks.cause(|mark| Some(mark.debug.contains(&format!("{error:?}"))));
                 let cause = Cause::new(format_args!("the handler has given up: {error}"));
                 refusal(Status::Aborted, &cause)
             }
@@ -199,7 +215,9 @@ where
     let last = catch_panic(C::NAME, handling).await;
     let last = last.unwrap_or_else(|| Some(item::seal(item::head(Status::Panicked))));
     let Some(writer) = writer.lock().await.take() else { return Status::Ok };
-    writer.finish(last).await
+    let unavailable = unavailable.filter(|_| !writer.has_sent);
+    let unavailable = unavailable.map(|cause| refusal(writer.stream.driver.unavailable(), &cause));
+    writer.finish(unavailable.or(last)).await
 }
 
 fn decode_request<C: StreamCall>(bytes: Vec<u8>) -> Result<C, Cause> {

@@ -114,14 +114,13 @@ impl Service {
         }
         let caller = Caller {
             node: job.from.node,
-            deadline: job.deadline,
-            service: self.id,
-            handler: key,
+            deadline: Some(job.deadline),
+            handler: self.registration.handler(key),
             has_metadata,
         };
         let polled = without_panic(&self.name, || {
             let mut handling = (self.handler)(caller, take(&mut job.body));
-            (self.poll_handler(key, &mut handling, cx), handling)
+            (handling.as_mut().poll(cx), handling)
         });
         let start = replace(now, Instant::now());
         self.turns.on_polled(*now - start);
@@ -137,7 +136,7 @@ impl Service {
     /// Waits for a handler until it is dropped, or until the node ends.
     async fn wait_for(self: Arc<Self>, Waiting { key, job, handling, start }: Waiting) {
         let waiting = async {
-            let mut handling = pin!(self.resume(key, handling));
+            let mut handling = pin!(self.resume(handling));
             if let Ok(reply) =
                 timeout_at(job.deadline.min(start + WATCH_DELAY), &mut handling).await
             {
@@ -154,7 +153,7 @@ impl Service {
     }
 
     /// Polls a handler to its end, each time in its turn.
-    async fn resume(self: &Arc<Self>, key: Key, mut handling: Boxed<Bytes>) -> Bytes {
+    async fn resume(self: &Arc<Self>, mut handling: Boxed<Bytes>) -> Bytes {
         loop {
             if self.turns.are_needed() {
                 self.turns.add_runnable();
@@ -163,8 +162,7 @@ impl Service {
             }
             let poll = |cx: &mut Context<'_>| {
                 let start = Instant::now();
-                let polled =
-                    without_panic(&self.name, || self.poll_handler(key, &mut handling, cx));
+                let polled = without_panic(&self.name, || handling.as_mut().poll(cx));
                 self.turns.on_polled(start.elapsed());
                 polled.unwrap_or_else(|| Poll::Ready(Status::Panicked.encode()))
             };
@@ -211,7 +209,7 @@ impl Service {
         unflushed: &mut Unflushed,
     ) {
         let Job { from, arrival, deadline, reply_to, .. } = job;
-        let reply = reply.map(|reply| self.unavailable(key, &reply, &reply_to).unwrap_or(reply));
+        let reply = reply.map(|reply| reply_to.compatible(reply));
         let reply = reply.map(|reply| match reply_to.too_long(reply.len()) {
             Some(cause) => Status::InvalidReply.with_body(cause.as_bytes()),
             None => reply,

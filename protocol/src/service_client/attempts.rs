@@ -33,6 +33,8 @@ pub(crate) struct Selection {
     /// Returns the members to try, the best first. Without it, all members are balanced.
     pub(super) order: Option<Box<dyn Fn() -> Vec<NodeId> + Send + Sync>>,
     pub(crate) work: Work,
+    /// The errors of the members that have opened the stream of this call, and were unavailable then.
+    pub(super) declined: Vec<Error>,
 }
 
 /// What an attempt does.
@@ -112,6 +114,19 @@ impl Work {
 }
 
 impl Selection {
+    /// Leaves out a member that has turned out to be unavailable. The next [`run`](Self::run) continues the call.
+    #[cfg(feature = "typed")]
+    pub(crate) fn on_declined(&mut self, error: Error) {
+        let client = &self.client.0;
+        let balancer = client.members.lock().balancer(error.protocol());
+        let now = Instant::now();
+        let attempt = balancer.lock().begin(error.node(), now);
+        if balancer.lock().end(attempt, Outcome::Unavailable, now).is_some() {
+            client.protocols.0.called.update(error.protocol(), |stats| stats.left_out += 1);
+        }
+        self.declined.push(error);
+    }
+
     /// Makes attempts until one has a reply, or no further one is allowed. Each has to end by `deadline`.
     pub(crate) async fn run<T, E, F>(
         &self,
@@ -130,13 +145,16 @@ impl Selection {
             deadline,
             running: Vec::with_capacity(1),
             preference: Preference::OwnZone,
-            has_begun: false,
+            has_begun: !self.declined.is_empty(),
             tried: Vec::new(),
             runs: 0,
             error: None,
             waits: 0,
         };
         let mut cause = Some(Cause::First);
+        for error in &self.declined {
+            cause = attempts.on_error(error.clone(), Outcome::Unavailable);
+        }
         loop {
             // It counts notifications from here on, so no change is missed after the pick.
             let changed = self.client.0.changed.notified();
@@ -163,8 +181,8 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
     /// Starts an attempt, if a member is left and the limits allow it.
     fn begin(&mut self, cause: &mut Cause, attempt: impl Fn(NodeId, Queueing) -> F) {
         let now = Instant::now();
-        let is_spent =
-            self.tried.len() >= MAX_MEMBERS || self.runs + self.running.len() >= MAX_RUNS;
+        let tried = self.tried.len().max(self.selection.declined.len());
+        let is_spent = tried >= MAX_MEMBERS || self.runs + self.running.len() >= MAX_RUNS;
         if *cause != Cause::First && (is_spent || now >= self.deadline) {
             return;
         }

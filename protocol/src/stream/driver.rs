@@ -2,6 +2,7 @@
 
 use std::{pin::pin, sync::Arc, task::Waker, time::Duration};
 
+use bytes::Bytes;
 use rumormill_endpoint::{SendError, named::NamedKind};
 use rumormill_transport_api::sync::Mutex;
 use tokio::{
@@ -16,8 +17,8 @@ use super::{
 };
 use crate::{
     error::ErrorKind,
-    link::Link,
-    wire::{Ack, Data, Message},
+    link::{Link, ReplyTo},
+    wire::{Ack, Data, Message, Status},
 };
 
 /// What a stream's handle, its driver and the read loop share.
@@ -27,11 +28,20 @@ pub(crate) struct Driver {
     remote_id: u64,
     peer: Arc<PeerStreams>,
     pub(super) state: Mutex<State>,
+    opening: Mutex<Opening>,
     /// Wake the loop that sends probes, and the one that sends pieces.
     pub(super) control: Notify,
     pub(super) data: Notify,
     /// Wakes those that wait for the end of the stream.
     ended: Notify,
+}
+
+/// The reply to the request that opens a stream.
+pub(crate) enum Opening {
+    /// The handler has not decided yet.
+    Awaited(ReplyTo),
+    Accepted,
+    Declined(Bytes),
 }
 
 pub(super) struct State {
@@ -54,7 +64,12 @@ pub(super) struct State {
 }
 
 impl Driver {
-    pub(crate) fn new(link: Link, remote_id: u64, peer: Arc<PeerStreams>) -> Self {
+    pub(crate) fn new(
+        link: Link,
+        remote_id: u64,
+        peer: Arc<PeerStreams>,
+        opening: Opening,
+    ) -> Self {
         let now = Instant::now();
         let mut send = SendBuffer::new(remote_id, link.max_message(), link.takes_windows_back());
         if matches!(link, Link::Remote(_)) {
@@ -79,6 +94,7 @@ impl Driver {
             remote_id,
             peer,
             state,
+            opening: Mutex::new(opening),
             control: Notify::new(),
             data: Notify::new(),
             ended: Notify::new(),
@@ -88,6 +104,39 @@ impl Driver {
     /// The id of the stream at this node.
     pub(crate) fn id(&self) -> u64 {
         self.remote_id ^ 1
+    }
+
+    /// Sends the reply to the opener, if that still waits for one.
+    pub(crate) fn reply_to_open(&self, reply: Bytes) {
+        let is_ok = reply == Status::Ok.encode();
+        let decided = if is_ok { Opening::Accepted } else { Opening::Declined(reply.clone()) };
+        let mut opening = self.opening.lock();
+        match std::mem::replace(&mut *opening, decided) {
+            Opening::Awaited(reply_to) => {
+                drop(opening);
+                reply_to.send_now(reply);
+            }
+            earlier => *opening = earlier,
+        }
+    }
+
+    /// Returns the reply that the opener was sent; `None` until the handler has decided.
+    pub(crate) fn open_reply(&self) -> Option<Bytes> {
+        match &*self.opening.lock() {
+            Opening::Awaited(_) => None,
+            Opening::Accepted => Some(Status::Ok.encode()),
+            Opening::Declined(reply) => Some(reply.clone()),
+        }
+    }
+
+    /// Returns the reply with which the handler has declined the stream.
+    pub(crate) fn refusal(&self) -> Option<Bytes> {
+        self.open_reply().filter(|reply| *reply != Status::Ok.encode())
+    }
+
+    /// Returns the status of a handler that is unavailable, as the peer understands it.
+    pub(crate) fn unavailable(&self) -> Status {
+        if self.link.lacks_balancing() { Status::Busy } else { Status::Unavailable }
     }
 
     pub(crate) fn is_accepted(&self) -> bool {
@@ -212,6 +261,10 @@ impl Driver {
 
     /// Sends a short message. One that is dropped is made up for by a probe.
     pub(crate) fn send(&self, message: &Message) {
+        // The opener takes any message for a sign that the stream is open.
+        if !matches!(*self.opening.lock(), Opening::Accepted) {
+            return;
+        }
         let send = || self.link.send_or_drop(message.encode()).then_some(()).ok_or(());
         self.peer.send(send).unwrap_or_default();
     }

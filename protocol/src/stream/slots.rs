@@ -6,13 +6,18 @@ use rumormill_transport_api::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::{
+    caller::{HandlerId, Registration, WeakProtocol},
     handlers::{Cancellation, Handlers, Key, Origin},
+    metadata::Metadata,
     stats::ProtocolStats,
+    tasks::Tasks,
     wire::Status,
 };
 
 /// Counts the streams of a protocol. One peer gets at most three quarters of the limit.
 pub(crate) struct Slots {
+    registration: Registration,
+    pub(crate) tasks: Arc<Tasks>,
     cancellation: Cancellation,
     state: Mutex<(Handlers, ProtocolStats)>,
 }
@@ -21,16 +26,32 @@ pub(crate) struct Slots {
 pub(crate) struct Slot(Arc<Slots>, Key);
 
 impl Slots {
-    pub(crate) fn new(max: usize, cancellation: Cancellation) -> Self {
+    pub(crate) fn new(max: usize, cancellation: Cancellation, tasks: Arc<Tasks>) -> Arc<Self> {
         let handlers = Handlers::new(max, max - max / 4, MIN_ORPHAN_TIME);
-        Self { cancellation, state: Mutex::new((handlers, ProtocolStats::default())) }
+        Arc::new_cyclic(|this| Self {
+            registration: Registration::new(WeakProtocol::Streams(this.clone())),
+            tasks,
+            cancellation,
+            state: Mutex::new((handlers, ProtocolStats::default())),
+        })
     }
 
-    pub(crate) fn take(self: &Arc<Self>, from: Origin, id: u64) -> Option<Slot> {
+    pub(crate) fn with_handlers<T>(&self, access: impl FnOnce(&mut Handlers) -> T) -> T {
+        access(&mut self.state.lock().0)
+    }
+
+    pub(crate) fn take(
+        self: &Arc<Self>,
+        from: Origin,
+        id: u64,
+        metadata: &Metadata,
+    ) -> Option<Slot> {
         let (handlers, _) = &mut *self.state.lock();
         let now = Instant::now();
         let has_room = handlers.has_room_for_stream(from, now) && handlers.make_room(now);
-        has_room.then(|| Slot(self.clone(), handlers.add(from, id)))
+        let key = has_room.then(|| handlers.add(from, id))?;
+        handlers.metadata(key)?.clone_from(metadata);
+        Some(Slot(self.clone(), key))
     }
 
     pub(crate) fn count(&self, status: Status) {
@@ -44,6 +65,14 @@ impl Slots {
 }
 
 impl Slot {
+    pub(crate) fn handler(&self) -> HandlerId {
+        self.0.registration.handler(self.1)
+    }
+
+    pub(crate) fn count(&self, status: Status) {
+        self.0.count(status);
+    }
+
     /// Notes that the stream has failed, so that its handler has no caller any more.
     pub(crate) fn orphan(&self) {
         self.0.state.lock().0.orphan(self.1, Instant::now());

@@ -3,13 +3,17 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
+    task::Poll,
 };
 
 use bytes::Bytes;
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::sync::Semaphore;
 
-use super::{driver::Driver, peer::PeerStreams};
+use super::{
+    driver::{Driver, Opening},
+    peer::PeerStreams,
+};
 use crate::{
     error::ErrorKind,
     link::Link,
@@ -42,34 +46,37 @@ impl StreamTable {
     }
 
     /// Adds a stream. Returns `None` if it is known: its open was repeated.
-    pub(crate) fn add(&self, peer: NodeId, id: u64, link: Link) -> Option<Arc<Driver>> {
+    pub(crate) fn add(
+        &self,
+        peer: NodeId,
+        id: u64,
+        link: Link,
+        opening: Opening,
+    ) -> Option<Arc<Driver>> {
         let mut state = self.state.lock();
         if state.get(peer, id).is_some() || state.last_message(peer, id).is_some() {
             return None;
         }
         let new = || (Arc::new(PeerStreams::new(self.growth.clone())), BTreeMap::new());
         let (shared, streams) = state.peers.entry(peer).or_insert_with(new);
-        let driver = Arc::new(Driver::new(link, id ^ 1, shared.clone()));
+        let driver = Arc::new(Driver::new(link, id ^ 1, shared.clone(), opening));
         streams.insert(id, driver.clone());
         Some(driver)
     }
 
-    /// Returns the reply that an open has got before, if it is repeated.
-    pub(crate) fn earlier_reply(&self, peer: NodeId, id: u64) -> Option<Bytes> {
+    /// Returns the reply that an open has got before, if it is repeated. It is pending while the handler decides.
+    pub(crate) fn earlier_reply(&self, peer: NodeId, id: u64) -> Option<Poll<Bytes>> {
         let state = self.state.lock();
-        if state.get(peer, id).is_some() || state.last_message(peer, id).is_some() {
-            return Some(Status::Ok.encode());
+        if let Some(driver) = state.get(peer, id) {
+            return Some(driver.open_reply().map_or(Poll::Pending, Poll::Ready));
         }
         let refused = state.refused.iter().find(|refused| refused.1 == id && refused.0 == peer);
-        refused.map(|(_, _, reply)| reply.clone())
+        let ended = || state.last_message(peer, id).map(|_| Status::Ok.encode());
+        refused.map(|(_, _, reply)| reply.clone()).or_else(ended).map(Poll::Ready)
     }
 
     pub(crate) fn on_refused(&self, peer: NodeId, id: u64, reply: Bytes) {
-        let refused = &mut self.state.lock().refused;
-        if refused.len() == MAX_REFUSED {
-            refused.pop_front();
-        }
-        refused.push_back((peer, id, reply));
+        self.state.lock().add_refused(peer, id, reply);
     }
 
     pub(crate) fn get(&self, peer: NodeId, id: u64) -> Option<Arc<Driver>> {
@@ -84,12 +91,17 @@ impl StreamTable {
         if streams.is_empty() {
             state.peers.remove(&peer);
         }
+        if let Some(reply) = driver.refusal() {
+            return state.add_refused(peer, id, reply);
+        }
         if state.ended.len() == MAX_ENDED {
             state.ended.pop_front();
         }
         let last = driver.last_message();
         state.ended.push_back((peer, id, last.clone()));
         drop(state);
+        // An opener that still waits for the handler learns of the end as any other does.
+        driver.reply_to_open(Status::Ok.encode());
         driver.send(&last);
     }
 
@@ -113,6 +125,13 @@ impl StreamTable {
 }
 
 impl State {
+    fn add_refused(&mut self, peer: NodeId, id: u64, reply: Bytes) {
+        if self.refused.len() == MAX_REFUSED {
+            self.refused.pop_front();
+        }
+        self.refused.push_back((peer, id, reply));
+    }
+
     fn get(&self, peer: NodeId, id: u64) -> Option<&Arc<Driver>> {
         self.peers.get(&peer)?.1.get(&id)
     }
