@@ -14,6 +14,10 @@ pub(super) struct Attempts {
     counted: u8,
     crashes: u8,
     pub(super) needs_isolation: bool,
+    /// Whether the next failure may give it up.
+    pub(super) is_last: bool,
+    /// Whether a consumer may still ack an earlier delivery.
+    pub(super) has_timed_out: bool,
 }
 
 /// A delivery that has ended without an ack.
@@ -52,8 +56,8 @@ impl Attempts {
         self.counted = self.counted.saturating_add((taken != Taken::Possibly).into());
         self.crashes = self.crashes.saturating_add(is_crash.into());
         let is_in_doubt = self.crashes > 0 || taken == Taken::Probably;
-        self.needs_isolation |=
-            self.crashes > MAX_SHARED_CRASHES || (is_in_doubt && self.counted >= max_retries);
+        self.is_last = self.counted >= max_retries;
+        self.needs_isolation |= self.crashes > MAX_SHARED_CRASHES || (is_in_doubt && self.is_last);
         true
     }
 }

@@ -209,9 +209,20 @@ impl Consumer {
 
     /// Begins or ends an isolation if the consumer has no messages.
     pub(super) fn update_isolation(&mut self) {
-        if self.load() > 0 {
-            return;
+        if self.load() == 0 && self.isolation_deadline().is_none() {
+            self.advance_isolation();
         }
+    }
+
+    /// Returns when a consumer that does not pull gets a message for its last attempt. A program that
+    /// acks and closes is gone by then. Otherwise it would seem to have crashed with that message.
+    fn isolation_deadline(&self) -> Option<Instant> {
+        let is_delayed =
+            self.pending()?.attempts.is_last && self.flow == Flow::Push && self.load() == 0;
+        is_delayed.then_some(self.progress_at? + self.hold_timeout / LAST_ATTEMPT_DELAY_DIVISOR)
+    }
+
+    fn advance_isolation(&mut self) {
         if let Some(range) = self.take_pending() {
             self.push_unsent(range);
             self.isolation = Isolation::Active;
@@ -286,7 +297,9 @@ impl Consumer {
         }
         if self.flow == Flow::Push {
             self.sent_at_ack = self.sent;
-            let taken = settled.iter().map(SentRange::end).max().unwrap_or(0);
+            // A late ack is for an earlier copy. The program has not come to the one that was sent again.
+            let in_order = settled.iter().filter(|range| !range.messages.attempts.has_timed_out);
+            let taken = in_order.map(SentRange::end).max().unwrap_or(0);
             self.on_progress(taken, now, ack_timeout);
         }
         settled.into_iter().map(|range| range.messages).collect()
@@ -329,9 +342,10 @@ impl Consumer {
         self.unsent.drain(..).chain(pending).collect()
     }
 
-    /// Returns when the next message times out.
+    /// Returns when the next message times out, or a delayed one is due.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.unacked.ack_deadline().into_iter().chain(self.hold_deadline()).min()
+        let timeout = self.unacked.ack_deadline().into_iter().chain(self.hold_deadline()).min();
+        timeout.or_else(|| self.isolation_deadline())
     }
 
     fn hold_deadline(&self) -> Option<Instant> {
@@ -364,6 +378,11 @@ impl Consumer {
         }
         if matches!(self.isolation, Isolation::Active) {
             self.isolation = Isolation::Disabled;
+        } else if self.isolation_deadline().is_some_and(is_lost) {
+            self.advance_isolation();
+        }
+        for (range, _) in &mut lost {
+            range.attempts.has_timed_out |= !is_gone;
         }
         lost
     }
@@ -382,7 +401,7 @@ impl Consumer {
             self.awaited == Some(position) && self.unacked.ack_deadline().is_none()
         } else {
             // A program that has acked and left may not have wanted another message.
-            was_alone |= self.unacked.bytes() == 0 && !(is_gone && self.taken > 0);
+            was_alone |= self.unacked.bytes() == 0 && !(is_gone && self.progress_at.is_some());
             // A program that hangs takes none of the messages that it is sent later.
             *self.hangs_at.get_or_insert(messages.first) == messages.first
         };
@@ -401,3 +420,5 @@ impl Consumer {
 
 /// A consumer with as many unsent bytes gets no more messages.
 const MAX_UNSENT_BYTES: u64 = 64 << 10;
+/// A last attempt waits for the ack timeout divided by this: a second by default.
+const LAST_ATTEMPT_DELAY_DIVISOR: u32 = 30;

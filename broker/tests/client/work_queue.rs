@@ -5,16 +5,12 @@
 use std::{env, iter, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rumormill_broker::SubscriptionEvent;
+use rumormill_broker::{AckPolicy, SubscriptionEvent};
 
 use super::{
     scripted_broker::message,
-    workers::{Backlog, Job, Outcome, Version, WORKER, Worker, pass},
+    workers::{Backlog, Job, Outcome, Version, WORKER, Worker, jobs, pass},
 };
-
-fn jobs(count: usize, ms: u64) -> Vec<Job> {
-    vec![Job { time: Duration::from_millis(ms), is_poisoned: false }; count]
-}
 
 async fn run(jobs: Vec<Job>, version: Version, workers: &[Worker]) -> Outcome {
     Backlog::new(jobs, version, Duration::ZERO).await.run(workers).await
@@ -106,6 +102,51 @@ async fn a_worker_that_hangs_costs_no_job_that_it_has_not_taken() {
 #[tokio::test(start_paused = true)]
 async fn a_late_ack_counts_if_no_other_worker_has_the_job() {
     assert_each_once(&run(jobs(3, 40_000), Version::Current, &[WORKER]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_ack_repeats_no_other_job() {
+    for version in VERSIONS {
+        let jobs = [jobs(1, 40_000), jobs(300, 1_000)].concat();
+        let outcome = run(jobs, version, &[Worker { concurrency: 2, ..WORKER }]).await;
+        assert_eq!(outcome.runs[1..], [1; 300], "{version:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn workers_that_leave_one_after_the_other_lose_no_job() {
+    for version in VERSIONS {
+        let backlog = Backlog::new(jobs(10, 0), version, Duration::ZERO).await;
+        let mut workers = Vec::new();
+        for _ in 0..9 {
+            let client = backlog.connect().await;
+            let queue = client.subscribe_to("jobs").ack_policy(AckPolicy::Manual).window(1);
+            let mut queue = queue.await.unwrap();
+            let job = message(&mut queue).await;
+            workers.push((client, queue, job));
+        }
+        // Without pulls, each of them is sent the last job after its ack.
+        for (client, mut queue, job) in workers {
+            queue.ack(&job);
+            let _ = client.close(Duration::from_secs(5)).await;
+            pass(Duration::from_millis(100)).await;
+        }
+        assert_eq!(backlog.run(&[WORKER]).await.runs[9], 1, "{version:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_worker_gets_jobs_in_order_even_if_it_returns_some() {
+    let backlog = Backlog::new(jobs(1_000, 0), Version::Current, Duration::from_millis(1)).await;
+    let (_client, mut queue) = backlog.subscribe().await;
+    for seq in 1..=1_000 {
+        let job = message(&mut queue).await;
+        assert_eq!((job.seq, job.redelivered), (seq, 0));
+        queue.ack(&job);
+        if seq % 100 == 0 {
+            pass(Duration::from_secs(1)).await;
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

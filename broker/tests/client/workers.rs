@@ -96,7 +96,7 @@ impl Backlog {
         backlog
     }
 
-    async fn connect(&self) -> Client {
+    pub(crate) async fn connect(&self) -> Client {
         let addrs = [self.addr.clone()];
         Client::connect(self.registry.clone(), addrs, ClientConfig::default())
             .await
@@ -171,6 +171,10 @@ impl Backlog {
         }
         let _ = client.close(CLOSE_TIMEOUT).await;
     }
+}
+
+pub(crate) fn jobs(count: usize, ms: u64) -> Vec<Job> {
+    vec![Job { time: Duration::from_millis(ms), is_poisoned: false }; count]
 }
 
 /// Lets virtual time pass.
