@@ -26,6 +26,7 @@ mod subscriptions;
 mod inbox;
 mod prefetch;
 mod publish_ack;
+mod rounds;
 mod topic_queue;
 
 use std::{sync::Arc, time::Duration};
@@ -325,7 +326,9 @@ impl Client {
     /// Closes the client. It accepts no more messages and sends those that wait. Then it waits for
     /// the receipts that are still missing, and until the broker has read everything else.
     /// Subscriptions end; messages of fanout topics that they have received can still be taken.
-    /// Prefetched messages of queues go to other consumers.
+    /// Prefetched messages of queues go to other consumers. So does the message that a subscription
+    /// with automatic acks has returned last, since the program may still work on it. To ack it, call
+    /// [`Subscription::unsubscribe`] first.
     ///
     /// A message that was published without a receipt can still be lost after this, if its topic
     /// blocks publishers and has no room for it within the broker's [`idle`](crate::Limits::idle)

@@ -25,7 +25,7 @@ pub use self::{
     client_frame::{AckKind, ClientFrame, Hello, Publish, Resume, StartAt, Subscribe},
     cursor::Malformed,
     matched::{Matched, SubscriptionName},
-    pull::{Pull, PullStart, PullState},
+    pull::{Pull, PullStart, PullState, Recall},
     reason::{EndReason, GapReason, RefusedWhy},
 };
 pub use crate::deprecated::wire::*;

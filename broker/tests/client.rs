@@ -12,6 +12,7 @@ mod end_to_end;
 mod eviction;
 mod patterns;
 mod permissions;
+mod polling;
 mod random_patterns;
 mod requests;
 mod retention;

@@ -8,7 +8,7 @@ use rumormill_broker::{
     Routing, Side, proof_digest,
     wire::{
         AckKind, Block, BrokerFrame, ClientFrame, Deliver, EndReason, GapReason, Hello, MAGIC,
-        Malformed, Matched, NONCE, Publish, Pull, PullStart, PullState, RefusedWhy, Resume,
+        Malformed, Matched, NONCE, Publish, Pull, PullStart, PullState, Recall, RefusedWhy, Resume,
         Subscribe, Subscribed, Welcome,
     },
 };
@@ -22,6 +22,7 @@ enum Frame<'a> {
     Matched(Matched<'a>),
     Pull(Pull<'a>),
     PullStart(PullStart<'a>),
+    Recall(Recall<'a>),
 }
 
 impl<'a> Frame<'a> {
@@ -31,6 +32,7 @@ impl<'a> Frame<'a> {
             Self::Broker(frame) => frame.encode(),
             Self::Pull(frame) => frame.encode(),
             Self::PullStart(frame) => frame.encode(),
+            Self::Recall(frame) => frame.encode(),
             Self::Matched(frame) => frame.encode(),
         }
     }
@@ -42,6 +44,7 @@ impl<'a> Frame<'a> {
             Self::Broker(_) => BrokerFrame::decode(bytes).map(Self::Broker),
             Self::Pull(_) => Pull::decode(bytes).map(Self::Pull),
             Self::PullStart(_) => PullStart::decode(bytes).map(Self::PullStart),
+            Self::Recall(_) => Recall::decode(bytes).map(Self::Recall),
             Self::Matched(_) => {
                 let matched = Matched::decode(bytes)?;
                 BrokerFrame::decode(&matched.frame).map(drop)?;
@@ -125,12 +128,16 @@ fn broker_frames() -> Vec<(&'static str, BrokerFrame<'static>)> {
     ]
 }
 
-fn pull_frames() -> [(&'static str, Frame<'static>); 3] {
+fn pull_frames() -> [(&'static str, Frame<'static>); 5] {
+    let pull =
+        Pull { topic: "t", state: PullState::Waiting, taken: 7, limit: 9, wants_spare: false };
     let hello = Hello { nonce: [3; NONCE], node: None }.with_headers().with_pulls();
     [
         ("Hello for pulls", Frame::Client(ClientFrame::Hello(hello))),
-        ("Pull", Frame::Pull(Pull { topic: "t", state: PullState::Waiting, taken: 7, limit: 9 })),
+        ("Pull", Frame::Pull(pull)),
+        ("Pull for spare messages", Frame::Pull(Pull { wants_spare: true, ..pull })),
         ("PullStart", Frame::PullStart(PullStart { topic: "t", hold_ms: 30_000 })),
+        ("Recall", Frame::Recall(Recall { topic: "t" })),
     ]
 }
 

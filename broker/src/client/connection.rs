@@ -22,7 +22,7 @@ use super::{
     publish_ack::{Outcomes, Receipt, complete_all},
     report::ClientEvent,
 };
-use crate::wire::{BrokerFrame, Matched, PullStart, RefusedWhy};
+use crate::wire::{BrokerFrame, Matched, PullStart, Recall, RefusedWhy};
 
 /// Keeps the client connected until it is closed. Dropping the future drops the conn.
 pub(super) async fn keep_connected(inner: Arc<ClientInner>, first: Established) {
@@ -171,6 +171,13 @@ fn handle_frame(
         let inbox = inner.subscriptions().inbox(topic).cloned();
         if let Some(inbox) = inbox {
             inner.on_ack_notice(&inbox, inbox.start_pulling(Duration::from_millis(hold_ms.into())));
+        }
+        return Ok(());
+    }
+    if Recall::is_kind_of(frame) {
+        let inbox = inner.subscriptions().inbox(Recall::decode(frame)?.topic).cloned();
+        if let Some(inbox) = inbox {
+            inner.on_ack_notice(&inbox, inbox.recall());
         }
         return Ok(());
     }

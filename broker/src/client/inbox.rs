@@ -13,7 +13,11 @@ use bytes::Bytes;
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::{delivery::Gap, error::Ended, prefetch::Prefetch};
+use super::{
+    delivery::Gap,
+    error::Ended,
+    prefetch::{Prefetch, ReadMode},
+};
 use crate::{
     Routing, TopicName,
     wire::{
@@ -34,8 +38,6 @@ pub(super) struct Inbox {
     /// Where the subscription starts. With `None`, with new messages.
     start: Option<StartAt>,
     window: u32,
-    /// Whether the program has chosen the window for this subscription, and so expects it to be filled.
-    has_own_window: bool,
     state: Mutex<State>,
     /// Wakes the task that waits until something has arrived or the state has changed. There is at
     /// most one, since the subscription has one owner.
@@ -115,6 +117,7 @@ struct State {
     requested_at: Option<Instant>,
     /// Only for a queue, and only if the broker lets its consumers pull.
     prefetch: Option<Prefetch>,
+    read_mode: ReadMode,
     /// Changes when prefetched messages go back to their queue.
     generation: u64,
     /// Whether the subscription or its client is being closed.
@@ -157,8 +160,7 @@ impl Inbox {
         topic: TopicName,
         group: Option<&TopicName>,
         start: Option<StartAt>,
-        window: Option<u32>,
-        default_window: u32,
+        window: u32,
     ) -> Self {
         let group = group.map(|group| format!(" {group}")).unwrap_or_default();
         let name: Box<str> = format!("{topic}{group}").into();
@@ -167,8 +169,7 @@ impl Inbox {
             name,
             topic,
             start,
-            window: window.unwrap_or(default_window).max(1),
-            has_own_window: window.is_some(),
+            window: window.max(1),
             state: Mutex::default(),
             waiter: Mutex::default(),
         }
@@ -421,7 +422,9 @@ impl Inbox {
                 into(ClientFrame::Settle { topic, verdict, runs }.encode());
             }
         }
-        if let Some(pull) = state.open_prefetch().and_then(|prefetch| prefetch.next_pull(topic)) {
+        if let Some(pull) =
+            state.open_prefetch().and_then(|prefetch| prefetch.next_pull(topic, now))
+        {
             into(pull.encode());
         }
         state.is_listed

@@ -2,17 +2,25 @@
 //!
 //! It asks for as many as its program takes in a short time, the *horizon*, and for one more when
 //! the program waits. If the program slows down, the rest goes back to the queue for other consumers.
+//!
+//! A program that polls finds only what is here already. So it also gets *spare* messages, up to its
+//! window, until another consumer asks for any and the broker recalls them.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::rounds::Rounds;
 use crate::wire::{Pull, PullState};
 
 /// The prefetching of one subscription over one conn.
 #[derive(Debug)]
 pub(super) struct Prefetch {
+    mode: ReadMode,
+    rounds: Rounds,
     horizon: Duration,
+    /// How long the program has last worked on a batch of one message.
+    batch_time: Duration,
     /// Half of the time after which the broker takes messages back by itself.
     max_hold: Duration,
     /// How many messages should be here or in flight.
@@ -31,6 +39,17 @@ pub(super) struct Prefetch {
     reported: Pull<'static>,
 }
 
+/// How a program reads. If it mixes the calls, the last of these counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ReadMode {
+    /// It has not read yet, and may begin with a poll.
+    #[default]
+    Unknown,
+    Single,
+    Batches,
+    Polls,
+}
+
 /// A number of messages at a time.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
@@ -39,11 +58,15 @@ struct Mark {
 }
 
 impl Prefetch {
-    pub(super) fn new(round_trip: Duration, hold_timeout: Duration) -> Self {
+    pub(super) fn new(round_trip: Duration, hold_timeout: Duration, now: Instant) -> Self {
         let max_hold = hold_timeout / 2;
         let horizon = (MIN_HORIZON + round_trip * HORIZON_ROUND_TRIPS).min(MAX_HORIZON);
+        let horizon = horizon.min(max_hold / HOLD_HORIZONS);
         Self {
-            horizon: horizon.min(max_hold / HOLD_HORIZONS),
+            mode: ReadMode::Unknown,
+            rounds: Rounds::new(horizon, now),
+            horizon,
+            batch_time: Duration::ZERO,
             max_hold,
             target: 0,
             taken: 0,
@@ -53,19 +76,31 @@ impl Prefetch {
             is_returning: false,
             sample: None,
             held: None,
-            reported: Pull { topic: "", state: PullState::Working, taken: 0, limit: 0 },
+            reported: Pull {
+                topic: "",
+                state: PullState::Working,
+                taken: 0,
+                limit: 0,
+                wants_spare: false,
+            },
         }
     }
 
-    /// Asks for a whole window, until messages are returned for the first time.
-    pub(super) fn fill_window(&mut self) {
-        self.limit = MAX_TARGET;
+    pub(super) fn set_mode(&mut self, mode: ReadMode, now: Instant) {
+        // Spare messages may stay for a shorter time from now on.
+        if !self.is_overdue(now) {
+            self.restart_hold(now);
+        }
+        self.mode = mode;
+        self.sample = None;
+        self.follow_rounds(now);
     }
 
     /// Notes that the broker has got the returned messages.
-    pub(super) fn on_start(&mut self) {
+    pub(super) fn on_start(&mut self, now: Instant) {
         self.is_returning = false;
         self.reported.state = PullState::Working;
+        self.follow_rounds(now);
         self.raise_limit();
     }
 
@@ -91,30 +126,58 @@ impl Prefetch {
                 return false;
             }
             if std::mem::take(&mut self.is_waiting) {
-                self.held = Some(Mark { at: now, count: self.received });
+                self.restart_hold(now);
             }
-            self.end_sample(now);
-            self.sample = Some(Mark { at: now, count: self.taken });
+            self.measure(count, now);
         }
         self.taken += u64::from(count);
         debug_assert!(self.taken <= self.received, "only received messages are taken");
-        self.raise_limit();
+        // A batch is no longer than the step by which the limit has risen.
+        if self.mode != ReadMode::Batches || self.limit < self.taken + self.target.div_ceil(2) {
+            self.raise_limit();
+        }
         true
     }
 
     /// Notes that the program has asked for a message, and there is none.
     pub(super) fn on_wait(&mut self, now: Instant) {
-        self.end_sample(now);
+        self.measure(0, now);
         self.is_waiting = true;
         self.held = None;
         self.raise_limit();
+    }
+
+    /// Updates the target when the program reads, and finds `count` messages.
+    fn measure(&mut self, count: u32, now: Instant) {
+        if self.mode == ReadMode::Polls {
+            self.rounds.on_poll(count, now);
+            self.follow_rounds(now);
+        } else {
+            self.end_sample(now);
+            self.sample = (count > 0).then_some(Mark { at: now, count: self.taken });
+        }
+    }
+
+    fn follow_rounds(&mut self, now: Instant) {
+        if self.mode == ReadMode::Polls {
+            self.target = self.rounds.target(now).min(MAX_TARGET);
+        }
+    }
+
+    /// Returns the time for which messages are prefetched. A batch may have a fixed cost, such as a
+    /// commit, so batches grow until they take twice as long as one of a single message.
+    fn horizon(&self) -> Duration {
+        (self.horizon + self.batch_time * 2).min(self.max_hold / HOLD_HORIZONS)
     }
 
     fn end_sample(&mut self, now: Instant) {
         let Some(sample) = self.sample.take() else { return };
         let count = self.taken - sample.count;
         let elapsed = (now - sample.at).max(Duration::from_nanos(1));
-        let in_horizon = (count as f64 * self.horizon.div_duration_f64(elapsed)) as u64;
+        if self.mode == ReadMode::Batches && count == 1 {
+            self.batch_time = elapsed;
+        }
+        let in_horizon = (count as f64 * self.horizon().div_duration_f64(elapsed)) as u64;
         // It grows in steps: a program that takes a few messages at once may then work on them for long.
         self.target = in_horizon.min(self.target + GROWTH * count).min(MAX_TARGET);
     }
@@ -133,13 +196,30 @@ impl Prefetch {
     /// Returns whether those have been here for too long.
     pub(super) fn is_overdue(&mut self, now: Instant) -> bool {
         let Some(held) = self.held.filter(|held| self.taken < held.count) else {
-            self.held = self.is_holding().then_some(Mark { at: now, count: self.received });
+            self.restart_hold(now);
             return false;
         };
         // A program that polls comes back later for what it has asked for.
-        let hold =
-            if self.is_waiting { self.max_hold } else { MIN_HOLD + self.horizon * HOLD_HORIZONS };
+        let is_for_next_round = self.mode == ReadMode::Polls
+            && self.received - self.taken <= self.target * Rounds::GROWTH;
+        let hold = if self.is_waiting || is_for_next_round || self.has_spare() {
+            self.max_hold
+        } else {
+            MIN_HOLD + self.horizon() * HOLD_HORIZONS
+        };
         now - held.at > hold.min(self.max_hold)
+    }
+
+    fn restart_hold(&mut self, now: Instant) {
+        self.held = self.is_holding().then_some(Mark { at: now, count: self.received });
+    }
+
+    fn wants_spare(&self) -> bool {
+        !self.is_returning && matches!(self.mode, ReadMode::Unknown | ReadMode::Polls)
+    }
+
+    fn has_spare(&self) -> bool {
+        self.wants_spare() && self.received > self.limit
     }
 
     /// Returns all messages that the program has not taken to the broker. The caller drops them.
@@ -155,6 +235,10 @@ impl Prefetch {
     /// Returns whether there is a Pull that should not wait for other frames.
     #[inline]
     pub(super) fn is_urgent(&self) -> bool {
+        // Most programs wait for a message right after they subscribe, and need no spare ones.
+        if self.mode == ReadMode::Unknown && !self.is_returning {
+            return false;
+        }
         let is_running_low = self.reported.limit <= self.taken + self.target / 2;
         // A slow program reports each message, so that the broker knows what it had in a crash.
         let is_slow = self.target < MAX_SAMPLE_LEN;
@@ -162,9 +246,16 @@ impl Prefetch {
     }
 
     /// Returns the Pull to send, if anything has changed since the last one.
-    pub(super) fn next_pull<'a>(&mut self, topic: &'a str) -> Option<Pull<'a>> {
+    pub(super) fn next_pull<'a>(&mut self, topic: &'a str, now: Instant) -> Option<Pull<'a>> {
         let pull = self.current();
-        (std::mem::replace(&mut self.reported, pull) != pull).then_some(Pull { topic, ..pull })
+        if std::mem::replace(&mut self.reported, pull) == pull {
+            return None;
+        }
+        // No other consumer wants them, and the broker's timeout starts again with each Pull.
+        if self.has_spare() {
+            self.restart_hold(now);
+        }
+        Some(Pull { topic, ..pull })
     }
 
     fn current(&self) -> Pull<'static> {
@@ -173,7 +264,13 @@ impl Prefetch {
             (false, true) => PullState::Waiting,
             (false, false) => PullState::Working,
         };
-        Pull { topic: "", state, taken: self.taken, limit: self.limit }
+        Pull {
+            topic: "",
+            state,
+            taken: self.taken,
+            limit: self.limit,
+            wants_spare: self.wants_spare(),
+        }
     }
 }
 

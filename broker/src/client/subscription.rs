@@ -20,6 +20,7 @@ use super::{
     handle::ClientHandle,
     inbox::{AckNotice, Entry, Inbox, ReceivedBlock, TakeResult, Unacked},
     outbox::AckTiming,
+    prefetch::ReadMode,
 };
 use crate::{
     Routing, TopicName,
@@ -41,6 +42,7 @@ pub struct Subscription {
     handle: Arc<ClientHandle>,
     inbox: Arc<Inbox>,
     ack_policy: AckPolicy,
+    read_mode: ReadMode,
     /// Entries that were taken out of the inbox.
     taken: VecDeque<Entry>,
     /// The generation of the inbox at that time.
@@ -84,7 +86,7 @@ impl Subscription {
         if !handle.inner().outbox().is_open() {
             return Err(SubscribeError::Closed);
         }
-        let inbox = Inbox::new(topic.clone(), group, start, options.window, window);
+        let inbox = Inbox::new(topic.clone(), group, start, options.window.unwrap_or(window));
         if TopicName::MAX_LEN < inbox.name.len() {
             return Err(SubscribeError::Refused(RefusedWhy::BadName));
         }
@@ -96,6 +98,7 @@ impl Subscription {
             handle,
             inbox,
             ack_policy: options.settle,
+            read_mode: ReadMode::Unknown,
             taken: VecDeque::new(),
             generation: 0,
             current: None,
@@ -189,6 +192,9 @@ impl Subscription {
     /// message: they are read as slices of the buffer that they came in. The next call acks all of
     /// them.
     ///
+    /// Batches of a queue begin with one message, and grow as long as that costs the program little
+    /// time. The ack timeout applies to a whole batch.
+    ///
     /// ```
     /// # use std::{sync::Arc, time::Duration};
     /// # use rumormill_broker::*;
@@ -219,6 +225,7 @@ impl Subscription {
     ///
     /// Cancel-safe: what has arrived waits for the next call.
     pub async fn next_batch(&mut self) -> Option<SubscriptionBatch> {
+        self.note_read(ReadMode::Batches);
         poll_fn(|context| self.poll_until(context, Self::next_batch_buffered)).await
     }
 
@@ -229,6 +236,7 @@ impl Subscription {
         context: &Context<'_>,
         next: impl Fn(&mut Self) -> Option<T>,
     ) -> Poll<Option<T>> {
+        self.note_read(ReadMode::Single);
         let mut is_waiting = false;
         loop {
             if let Some(event) = next(self) {
@@ -256,9 +264,10 @@ impl Subscription {
 
     /// Returns the next message, or the gap before it, if it has arrived.
     ///
-    /// A queue sends messages when they are asked for. A call that finds none asks for them, so `None`
-    /// does not mean that the queue is empty.
+    /// `None` does not mean that a queue is empty. While other consumers share it, only about as many
+    /// messages are ready as the program has last taken in a row, and a call that finds none asks for more.
     pub fn try_next(&mut self) -> Option<SubscriptionEvent> {
+        self.note_read(ReadMode::Polls);
         if let Some(event) = self.next_buffered() {
             return Some(event);
         }
@@ -268,6 +277,14 @@ impl Subscription {
             self.schedule_acks(self.inbox.ask());
         }
         event
+    }
+
+    #[inline]
+    fn note_read(&mut self, mode: ReadMode) {
+        if mode > self.read_mode {
+            self.read_mode = mode;
+            self.inbox.set_read_mode(mode);
+        }
     }
 
     #[inline]

@@ -12,7 +12,7 @@ pub(super) struct Attempts {
     pub(super) possible: u8,
     /// How many of these count towards `max_deliveries`.
     counted: u8,
-    crashes: u8,
+    pub(super) crashes: u8,
     pub(super) needs_isolation: bool,
     /// Whether the next failure may give it up.
     pub(super) is_last: bool,

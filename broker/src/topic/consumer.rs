@@ -72,6 +72,12 @@ pub(super) struct Consumer {
     limit: u64,
     /// The position of the message that its program has last waited for.
     awaited: Option<u64>,
+    /// Whether its program has ever asked for a message and found none. With [`Flow::Push`], always.
+    pub(super) has_asked: bool,
+    /// Whether another consumer has.
+    pub(super) is_sharing: bool,
+    /// Whether it wants messages beyond its limit while it does not share the queue.
+    wants_spare: bool,
     /// When it has last shown what its program has taken.
     progress_at: Option<Instant>,
     /// What `sent` was at the last ack, with [`Flow::Push`].
@@ -133,6 +139,9 @@ impl Consumer {
             assigned: 0,
             limit: if flow == Flow::Pull { 0 } else { u64::MAX },
             awaited: None,
+            has_asked: flow == Flow::Push,
+            is_sharing: false,
+            wants_spare: false,
             progress_at: None,
             sent_at_ack: 0,
             hangs_at: None,
@@ -150,7 +159,8 @@ impl Consumer {
         let has_room =
             !has_messages || (self.load() < self.window && self.unsent_bytes < MAX_UNSENT_BYTES);
         let is_isolated = matches!(self.isolation, Isolation::Pending(_) | Isolation::Active);
-        let is_free = has_room && !is_isolated && self.assigned < self.limit;
+        let wants_more = self.assigned < self.limit || (self.wants_spare && !self.is_sharing);
+        let is_free = has_room && !is_isolated && wants_more;
         let missing_room = u64::MAX - self.window.saturating_sub(self.load());
         is_free.then_some(Rank { has_messages, missing_room, turn: self.turn, index: self.index })
     }
@@ -158,7 +168,24 @@ impl Consumer {
     /// Returns whether the consumer may get messages of a range, if it is free. An isolated message
     /// counts as taken, so it is never prefetched.
     pub(super) fn accepts(&self, range: &MessageRange) -> bool {
-        !self.isolates(range) || self.flow == Flow::Push || self.awaited == Some(self.assigned)
+        let is_awaited = self.flow == Flow::Push || self.awaited == Some(self.assigned);
+        self.wanted(range) > 0 && (is_awaited || !self.isolates(range))
+    }
+
+    /// Returns how many messages of a range it may get, if its window has room.
+    fn wanted(&self, range: &MessageRange) -> u64 {
+        // A second crash would isolate a whole window. But a program that polls only once gets
+        // nothing except for spare messages.
+        let may_be_spare = range.attempts.crashes == 0 || !self.has_asked;
+        if self.wants_spare && !self.is_sharing && may_be_spare {
+            u64::MAX
+        } else {
+            self.limit.saturating_sub(self.assigned)
+        }
+    }
+
+    pub(super) fn has_spare(&self) -> bool {
+        self.assigned > self.limit
     }
 
     fn isolates(&self, range: &MessageRange) -> bool {
@@ -172,7 +199,7 @@ impl Consumer {
             return 1;
         }
         let block = &range.block;
-        let max = (self.limit - self.assigned).min(max.into()) as u32;
+        let max = self.wanted(range).min(max.into()) as u32;
         let room = self.window.saturating_sub(self.load());
         let len = block.cost() as u64;
         if block.count() <= max && len <= room {
@@ -314,6 +341,8 @@ impl Consumer {
     ) -> Vec<MessageRange> {
         self.on_progress(pull.taken, now, ack_timeout);
         self.awaited = (pull.state == PullState::Waiting).then_some(self.taken);
+        self.has_asked |= pull.state == PullState::Waiting;
+        self.wants_spare = pull.wants_spare && pull.state != PullState::Returning;
         if pull.state != PullState::Returning {
             self.limit = pull.limit;
             return Vec::new();
@@ -397,7 +426,8 @@ impl Consumer {
         let mut was_alone = matches!(self.isolation, Isolation::Active);
         let was_wanted = if self.flow == Flow::Pull {
             // The client is silent, so it gets nothing until it pulls again.
-            self.limit = self.assigned;
+            self.limit = self.limit.min(self.assigned);
+            self.wants_spare = false;
             self.awaited == Some(position) && self.unacked.ack_deadline().is_none()
         } else {
             // A program that has acked and left may not have wanted another message.

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     OverflowPolicy,
     stats::{TopicStats, Traffic, UndeliveredRange, UndeliveredState},
-    wire::{AckKind, Block, Deliver, EndReason, Pull, PullStart, PullState, RefusedWhy},
+    wire::{AckKind, Block, Deliver, EndReason, Pull, PullStart, PullState, Recall, RefusedWhy},
 };
 
 /// The unacked messages and the consumers of a queue.
@@ -31,6 +31,8 @@ pub(super) struct Queue {
     /// The next deadline of each consumer, with its index.
     deadlines: BTreeSet<(Instant, u32)>,
     turn: u64,
+    /// The number of consumers that [have asked](Consumer::has_asked) for a message.
+    asking: usize,
 }
 
 impl Queue {
@@ -189,6 +191,10 @@ impl Queue {
         let index = self.consumers.insert(conn, consumer);
         if let Some(consumer) = self.consumers.get_mut(index) {
             consumer.index = index;
+            consumer.is_sharing = self.asking > 0;
+        }
+        if flow == Flow::Push {
+            self.set_asking(context, self.asking + 1, out);
         }
         self.update(index, out);
         self.assign(out);
@@ -205,14 +211,40 @@ impl Queue {
     ) -> Result<(), RefusedWhy> {
         let index = self.consumers.find(conn).ok_or(RefusedWhy::NotSubscribed)?;
         let Some(consumer) = self.consumers.get_mut(index) else { return Ok(()) };
+        let had_asked = consumer.has_asked;
         let returned = consumer.pull(pull, now, context.config.ack_timeout);
         if pull.state == PullState::Returning {
             out.push(pull_start(context, consumer));
+        }
+        if consumer.has_asked && !had_asked {
+            self.set_asking(context, self.asking + 1, out);
         }
         self.put_back(0, returned);
         self.update(index, out);
         self.assign(out);
         Ok(())
+    }
+
+    /// Notes how many consumers have asked, and recalls the spare messages of those that have to share.
+    fn set_asking(&mut self, context: &TopicContext, asking: usize, out: &mut Vec<Output>) {
+        // From two on, all consumers share.
+        if std::mem::replace(&mut self.asking, asking).min(asking) >= 2 {
+            return;
+        }
+        let mut changed = Vec::new();
+        for consumer in self.consumers.iter_mut() {
+            let is_sharing = asking > usize::from(consumer.has_asked);
+            if std::mem::replace(&mut consumer.is_sharing, is_sharing) == is_sharing {
+                continue;
+            }
+            changed.push(consumer.index);
+            if is_sharing && consumer.has_spare() {
+                tracing::debug!(topic = %context.name, conn = ?consumer.conn, "spare messages are recalled");
+                let recall = Recall { topic: context.name.as_str() };
+                out.push(Output::Send(consumer.conn, recall.encode()));
+            }
+        }
+        changed.into_iter().for_each(|index| self.update(index, out));
     }
 
     /// Removes a consumer. Its messages go to others. Returns whether there was one.
@@ -228,6 +260,9 @@ impl Queue {
         }
         if let Some(scheduled) = consumer.scheduled {
             self.deadlines.remove(&(scheduled, consumer.index));
+        }
+        if consumer.has_asked {
+            self.set_asking(context, self.asking - 1, out);
         }
         let again = self.count_failures(context, conn, consumer.lose(Loss::Gone), out);
         self.put_back(0, consumer.take_unsent());

@@ -23,6 +23,8 @@ pub struct Pull<'a> {
     pub taken: u64,
     /// How many messages the broker may send in all.
     pub limit: u64,
+    /// Whether the broker may exceed the limit while no other consumer has asked for a message.
+    pub wants_spare: bool,
 }
 
 /// What a consumer does when it sends a [`Pull`].
@@ -49,6 +51,14 @@ pub struct PullStart<'a> {
     pub hold_ms: u32,
 }
 
+/// The broker wants the messages back that it has sent beyond the limit of a [`Pull`].
+// Complete: the layout of a frame does not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recall<'a> {
+    /// The queue.
+    pub topic: &'a str,
+}
+
 impl<'a> Pull<'a> {
     /// Returns whether a frame from a client is of this kind.
     pub(crate) fn is_kind_of(frame: &[u8]) -> bool {
@@ -62,20 +72,24 @@ impl<'a> Pull<'a> {
     pub fn decode(frame: &'a Bytes) -> Result<Self, Malformed> {
         let rest = &mut after_kind(frame, PULL)?;
         let topic = name(frame, rest)?;
-        let state = match rest.try_get_u8()? {
+        let bits = rest.try_get_u8()?;
+        let wants_spare = bits & WANTS_SPARE != 0;
+        let state = match bits & !WANTS_SPARE {
             0 => PullState::Working,
             1 => PullState::Waiting,
             2 => PullState::Returning,
             value => return Err(Malformed::Value { what: "the state of a Pull", value }),
         };
-        end(Self { topic, state, taken: rest.try_get_u64()?, limit: rest.try_get_u64()? }, rest)
+        let taken = rest.try_get_u64()?;
+        let limit = rest.try_get_u64()?;
+        end(Self { topic, state, taken, limit, wants_spare }, rest)
     }
 
     /// Encodes the frame.
     pub fn encode(&self) -> Bytes {
         let mut into = BytesMut::with_capacity(PULL_LEN + self.topic.len());
         named(PULL, self.topic, &mut into);
-        into.put_u8(self.state as u8);
+        into.put_u8(self.state as u8 | if self.wants_spare { WANTS_SPARE } else { 0 });
         into.put_u64(self.taken);
         into.put_u64(self.limit);
         into.freeze()
@@ -106,6 +120,29 @@ impl<'a> PullStart<'a> {
     }
 }
 
+impl<'a> Recall<'a> {
+    /// Returns whether a frame from a broker is of this kind.
+    pub(crate) fn is_kind_of(frame: &[u8]) -> bool {
+        frame.first() == Some(&RECALL)
+    }
+
+    /// Decodes a frame.
+    ///
+    /// # Errors
+    /// [`Malformed`].
+    pub fn decode(frame: &'a Bytes) -> Result<Self, Malformed> {
+        let rest = &mut after_kind(frame, RECALL)?;
+        end(Self { topic: name(frame, rest)? }, rest)
+    }
+
+    /// Encodes the frame.
+    pub fn encode(&self) -> Bytes {
+        let mut into = BytesMut::new();
+        named(RECALL, self.topic, &mut into);
+        into.freeze()
+    }
+}
+
 /// Checks the kind of a frame, and returns its fields.
 fn after_kind(frame: &Bytes, kind: u8) -> Result<Bytes, Malformed> {
     let mut rest = frame.clone();
@@ -115,5 +152,8 @@ fn after_kind(frame: &Bytes, kind: u8) -> Result<Bytes, Malformed> {
 
 const PULL: u8 = 0x09;
 const PULL_START: u8 = 0x8b;
+const RECALL: u8 = 0x8c;
+/// A bit in the state of a Pull.
+const WANTS_SPARE: u8 = 0x80;
 /// The length of a Pull without its topic.
 const PULL_LEN: usize = 19;

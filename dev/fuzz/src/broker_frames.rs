@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rumormill_broker::{
     TopicName,
-    wire::{BrokerFrame, ClientFrame, Matched, Pull, PullStart},
+    wire::{BrokerFrame, ClientFrame, Matched, Pull, PullStart, Recall},
 };
 
 /// Decodes a frame as a broker and as a client, and encodes it again.
@@ -28,6 +28,9 @@ pub fn broker_frames(input: &[u8]) {
     }
     if let Ok(start) = PullStart::decode(&whole) {
         assert_eq!(start.encode(), whole, "{start:?}");
+    }
+    if let Ok(recall) = Recall::decode(&whole) {
+        assert_eq!(recall.encode(), whole, "{recall:?}");
     }
     let name = str::from_utf8(input).ok().and_then(|text| text.parse::<TopicName>().ok());
     assert!(name.is_none_or(|name| name.as_str().as_bytes() == input));

@@ -5,7 +5,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{AckNotice, Inbox, Phase, State, Unacked};
-use crate::{Routing, client::prefetch::Prefetch, wire::AckKind};
+use crate::{
+    Routing,
+    client::prefetch::{Prefetch, ReadMode},
+    wire::AckKind,
+};
 
 impl Inbox {
     /// Handles a PullStart.
@@ -16,21 +20,36 @@ impl Inbox {
         }
         let now = Instant::now();
         if let Some(prefetch) = &mut state.prefetch {
-            prefetch.on_start();
+            prefetch.on_start(now);
         } else {
             let round_trip = now - state.requested_at.unwrap_or(now);
             // A broker sends nothing before this frame. If one does, those messages are not counted.
             state.drop_prefetched();
-            let prefetch = state.prefetch.insert(Prefetch::new(round_trip, hold_timeout));
-            if self.has_own_window {
-                prefetch.fill_window();
-            }
+            let mut prefetch = Prefetch::new(round_trip, hold_timeout, now);
+            prefetch.set_mode(state.read_mode, now);
+            state.prefetch = Some(prefetch);
         }
         let notice = state.finish(0);
         drop(state);
         // A program that waits asks again.
         self.notify();
         notice
+    }
+
+    /// Handles a Recall.
+    pub(in crate::client) fn recall(&self) -> AckNotice {
+        let mut state = self.lock();
+        state.return_prefetched();
+        state.finish(0)
+    }
+
+    /// Notes how the program reads. The caller takes a message next, or asks for one.
+    pub(in crate::client) fn set_read_mode(&self, mode: ReadMode) {
+        let mut state = self.lock();
+        state.read_mode = mode;
+        if let Some(prefetch) = state.open_prefetch() {
+            prefetch.set_mode(mode, Instant::now());
+        }
     }
 
     /// Acks `previous`, and lets the program take `next`, which left the inbox in `generation`.

@@ -145,7 +145,13 @@ impl TopicHarness {
 
     /// Reports that the consumer's program has taken all that was sent, and waits for any number more.
     pub(super) fn pull_all(&mut self, conn: u64) {
-        let pull = Pull { topic: "t", state: PullState::Waiting, taken: u64::MAX, limit: u64::MAX };
+        let pull = Pull {
+            topic: "t",
+            state: PullState::Waiting,
+            taken: u64::MAX,
+            limit: u64::MAX,
+            wants_spare: false,
+        };
         let mut out = Vec::new();
         self.topic.pull(self.now, ConnId(conn), &pull, &mut out).expect("subscribed");
         self.record(out);
