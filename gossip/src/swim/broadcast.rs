@@ -14,6 +14,7 @@ mod topic_join;
 
 use bytes::Bytes;
 use rand::Rng;
+use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
@@ -23,6 +24,7 @@ use crate::{
         tree::{ring::has_tree, wire::TreeMessage, zones::Scope},
     },
     counters::BroadcastCounters,
+    encoding::unpack_features,
     signed::{
         accusation::{ShortId, short_id},
         batch::Sequence,
@@ -145,6 +147,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             TreeMessage::Ack { token } => self.tree.forwards.ack(from, token, now),
             TreeMessage::Request(ranges) => self.serve_batches(now, from, &ranges),
             TreeMessage::Batches(batches) => self.handle_batches(now, from, &batches),
+            TreeMessage::Pending(ranges) if self.is_live(from) => self.handle_pending(now, &ranges),
             TreeMessage::Pending(_) => (),
             TreeMessage::Digest(entries) => {
                 if self.compare_topic_digest(now, from, &entries) {
@@ -179,6 +182,12 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn has_tree(&self, node: NodeId) -> bool {
         let record = self.table.get(node).map(|member| &member.record);
         record.or_else(|| (node == self.node()).then_some(&self.own)).is_some_and(has_tree)
+    }
+
+    fn has_feature(&self, node: NodeId, feature: Features) -> bool {
+        self.table
+            .get(node)
+            .is_some_and(|it| unpack_features(&it.record.addresses).contains(feature))
     }
 
     /// Whether rumors are kept or missing.

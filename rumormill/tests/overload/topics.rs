@@ -307,8 +307,7 @@ async fn the_longest_message_crosses_a_slow_uplink_without_a_gap() {
     let [quick, slow] = [1_000_000, 1000].map(|kbit| bytes_of(Path::new(kbit, 30), &[250_000, 9]));
     let ratio = slow.await / quick.await;
     eprintln!("the longest message, overtaken: ratio={ratio:.2}");
-    // At worst, each member gets its own copy from the origin.
-    assert!(ratio <= 2.0);
+    assert!(ratio <= 1.2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, time::Duration};
 use rumormill_transport_api::NodeId;
 
 use super::{Claim, MAX_CLAIMS};
-use crate::{signed::batch::Sequence, time::Time};
+use crate::{
+    signed::batch::{BatchId, Sequence},
+    time::Time,
+};
 
 /// What is known of the messages that have not arrived.
 #[derive(Debug, Default)]
@@ -22,7 +25,7 @@ pub(crate) struct Missing {
 pub(crate) struct FirstMissing {
     number: u64,
     /// When it became the first one.
-    pub(crate) since: Time,
+    since: Time,
     /// When it was last requested, and how often.
     requested_at: Option<Time>,
     requests: u32,
@@ -50,6 +53,12 @@ impl Missing {
             *first = new();
         }
         first
+    }
+
+    /// Returns since when later messages wait for a batch; `None` unless it is the first missing one.
+    pub(crate) fn since(&self, id: BatchId) -> Option<Time> {
+        let first = self.first.get(&(id.sequence, id.origin, id.epoch))?;
+        (first.number == id.first).then_some(first.since)
     }
 
     /// Forgets the messages that no member keeps any more.

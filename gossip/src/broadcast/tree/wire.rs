@@ -32,7 +32,7 @@ pub(crate) enum TreeMessage<B> {
     Request(Vec<WantedRange>),
     /// Carries requested batches.
     Batches(Vec<B>),
-    /// Members of 0.5 report with it that long batches are under way. It is accepted and ignored.
+    /// Replies that the long batches with these first numbers are under way, to the receiver or its forwarder.
     Pending(Vec<WantedRange>),
     /// States which topic messages the sender has, and asks for a reply if the receiver has others.
     Digest(Vec<DigestEntry>),

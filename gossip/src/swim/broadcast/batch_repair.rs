@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, mem::take, time::Duration};
 
 use rand::{Rng, seq::IndexedRandom};
-use rumormill_endpoint::flow::Arriving;
+use rumormill_endpoint::{Features, flow::Arriving};
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
@@ -180,13 +180,10 @@ impl<S: Signer + ?Sized> Swim<S> {
         // A node that forwards nothing has measured no acks, so that timeout may be shorter than a round trip.
         let reply_timeout = timeout.max(2 * self.round_trip_to(claim.peer));
         let first = self.tree.missing.note(claim, number, now);
-        let since = first.since;
         let is_due = first.try_request(late_for, reply_timeout, now);
         let is_for_origin = is_due && is_running && first.try_origin(pull_timeout, now);
-        // The missing batch may be the one that is arriving. A gap gains nothing while members keep it, and what is
-        // requested after a long wait needs time, too.
-        if is_topics && arriving == Some(Arriving::Pieces) && now.since(since) < 3 * max_late {
-            self.tree.topics.note_progress(origin, epoch, now);
+        if arriving == Some(Arriving::Pieces) {
+            self.put_off_gap(BatchId { sequence, origin, epoch, first: number }, now);
         }
         if !is_due {
             self.tree.claims.insert(claim, now + self.tree.forwards.min_timeout);
@@ -200,6 +197,24 @@ impl<S: Signer + ?Sized> Swim<S> {
         let peer = if is_for_origin { origin } else { claim.peer };
         debug!(%peer, %origin, ?sequence, number, ?arriving, "requesting missing messages");
         Some((peer, ranges))
+    }
+
+    /// Handles the reply that requested batches are under way.
+    pub(super) fn handle_pending(&mut self, now: Time, ranges: &[WantedRange]) {
+        for &WantedRange { sequence, by, epoch, from: first, .. } in ranges {
+            for (origin, _) in self.origins(by) {
+                self.put_off_gap(BatchId { sequence, origin, epoch, first }, now);
+            }
+        }
+    }
+
+    /// Keeps waiting for the first missing batch of a topic, which may be arriving. A gap gains nothing while members
+    /// keep it, and what is requested after a long wait needs time, too.
+    fn put_off_gap(&mut self, id: BatchId, now: Time) {
+        let is_kept = |since| now.since(since) < self.config.rumors.kept * 3 / 4;
+        if id.sequence == Sequence::Topics && self.tree.missing.since(id).is_some_and(is_kept) {
+            self.tree.topics.note_progress(id.origin, id.epoch, now);
+        }
     }
 
     fn request_batches(&mut self, claim: Claim, now: Time) {
@@ -280,6 +295,14 @@ impl<S: Signer + ?Sized> Swim<S> {
                 let is_under_way =
                     under_way.contains(&batch.id) || self.awaits_forwarder(&batch, peer, now);
                 let may_go_on = if is_under_way {
+                    // Only the first missing batch can become a gap, so one reply is enough.
+                    if batch.id.first == from
+                        && batch.whole.len() > MAX_RETRANSMITTED
+                        && self.has_feature(peer, Features::WINDOWS)
+                    {
+                        let pending = TreeMessage::Pending(vec![WantedRange { to: 0, ..range }]);
+                        self.send_tree(peer, Via::Stream, &pending);
+                    }
                     self.may_serve_batches(peer, LOOKUP_COST, now)
                 } else {
                     self.give_out(batch, peer, now, &mut found)
@@ -304,14 +327,17 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Whether a member that requests a batch has to wait for the copy that is under way to its forwarder.
     ///
     /// Short batches go to all members directly, and so overtake a long one in the tree. All that wait for it
-    /// then request it, and their copies would share the uplink with the forwards. They see no progress meanwhile,
-    /// so the wait ends with their second request to the origin, before they give the batch up.
+    /// then request it, and their copies would share the uplink with the forwards. A member that cannot be told
+    /// so would give the batch up, and waits only briefly.
     fn awaits_forwarder(&self, batch: &Batch, member: NodeId, now: Time) -> bool {
-        let is_recent = |queued_at| now.since(queued_at) < 3 * self.config.rumors.pull_timeout;
+        let can_wait = |queued_at| {
+            self.has_feature(member, Features::WINDOWS)
+                || now.since(queued_at) < self.config.rumors.pull_timeout
+        };
         let covers = |&Forward { to, scope, reach, .. }: &Forward| {
             let rest = Range { after: self.tree.ring.distance(to), reach };
             self.tree.within(scope, rest).contains(&member)
-                && self.tree.copies.forwarded_at(to, batch.id).is_some_and(is_recent)
+                && self.tree.copies.forwarded_at(to, batch.id).is_some_and(can_wait)
         };
         batch.whole.len() > MAX_RETRANSMITTED && self.tree.forwards.awaited(batch.id).any(covers)
     }
