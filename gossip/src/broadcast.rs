@@ -20,4 +20,4 @@ fn cost(batch: &Batch) -> usize {
 }
 
 /// The approximate memory of a batch besides its bytes.
-const OVERHEAD: usize = 256;
+pub(crate) const OVERHEAD: usize = 256;

@@ -414,3 +414,24 @@ async fn a_saturated_runtime_makes_batches_larger_and_an_idle_one_holds_nothing(
     }
     assert_eq!(signed() - before, 50);
 }
+
+#[tokio::test(start_paused = true)]
+#[expect(clippy::disallowed_methods, reason = "processor time is what is compared")]
+async fn a_new_subscription_costs_no_more_beside_many_others() {
+    let (_cluster, [node]) = start(["node"]).await;
+    let subscribe = |number: u32| node.topic(&format!("session/{number}")).unwrap().subscribe();
+    // Other load hardly affects the quickest of many attempts.
+    let cost = || {
+        let attempts = (0..200).map(|number| {
+            let begin = std::time::Instant::now();
+            drop(subscribe(number));
+            begin.elapsed()
+        });
+        attempts.min().unwrap().max(Duration::from_micros(1))
+    };
+    let alone = cost();
+    let _sessions: Vec<_> = (0..20_000).map(subscribe).collect();
+    let among_many = cost();
+    eprintln!("a subscription takes {alone:?} alone, and {among_many:?} among 20,000");
+    assert!(among_many < 20 * alone);
+}

@@ -353,7 +353,12 @@ impl RumorState {
             }
             lost
         }));
-
+        // A receiver's queue counts only these, so they must not keep the rest of the batch alive.
+        if (rumors.len() as u64) < batch.count() {
+            for rumor in &mut rumors {
+                *rumor = Rumor::unsigned(rumor.id(), rumor.bytes.to_vec().into());
+            }
+        }
         (rumors, gaps)
     }
 

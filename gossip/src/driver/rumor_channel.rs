@@ -11,7 +11,7 @@ use std::{
 
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
-use crate::{Gap, Rumor};
+use crate::{Gap, Rumor, driver::subscriber_queue::release_spare_room};
 
 /// Receives the rumors of other members. Each receiver gets all that arrive after its creation.
 ///
@@ -66,6 +66,8 @@ struct ReceiverState {
 
 /// The memory of the queued events, at most. Beyond it, the oldest are dropped.
 const MAX_QUEUED_BYTES: usize = 16 << 20;
+/// The header of a rumor's buffer, or its share of what a batch has besides the payloads.
+const BUFFER_OVERHEAD: usize = 32;
 
 impl RumorSender {
     pub(super) fn send(&self, event: RumorEvent) {
@@ -112,6 +114,7 @@ impl ChannelState {
     fn pop(&mut self) {
         self.first_seq += 1;
         self.bytes -= self.queue.pop_front().as_ref().map_or(0, cost);
+        release_spare_room(&mut self.queue);
     }
 
     /// Takes the next event of a receiver.
@@ -141,7 +144,7 @@ impl ChannelState {
 
 fn cost(event: &RumorEvent) -> usize {
     match event {
-        RumorEvent::Rumor(rumor) => size_of::<RumorEvent>() + rumor.whole().len(),
+        RumorEvent::Rumor(rumor) => size_of::<RumorEvent>() + BUFFER_OVERHEAD + rumor.whole().len(),
         RumorEvent::Gap(_) | RumorEvent::Missed(_) => size_of::<RumorEvent>(),
     }
 }
@@ -249,6 +252,7 @@ mod tests {
         assert_eq!(slow.recv().await, Some(RumorEvent::Missed(19_999 + 17)));
         assert_eq!(slow.recv().await, Some(event(17, 200_000)));
         drop(slow);
+        assert!(channel.lock().queue.capacity() < 100);
         assert_eq!(channel.held(), (0, 0));
     }
 

@@ -12,7 +12,7 @@ use std::{
 use bytes::{Buf, Bytes};
 use rumormill_transport_api::{NodeId, sync::Mutex};
 
-use crate::{GapCause, Time, TopicGap, signed::batch::topic_entries};
+use crate::{GapCause, Time, TopicGap, broadcast::OVERHEAD, signed::batch::topic_entries};
 
 /// What waits for a subscriber.
 #[derive(Debug, Default)]
@@ -70,22 +70,26 @@ const MAX_QUEUED_BYTES: usize = 16 << 20;
 /// How long a subscriber has for more than that. One origin may fill the queue in a third of a second, and a
 /// repair releases the messages of several seconds at once.
 const BURST_TIMEOUT: Duration = Duration::from_secs(2);
+/// A queue of so few items is not worth shrinking.
+const MIN_SLOTS: usize = 16;
 
 impl SubscriberQueue {
-    /// Adds the item with which the burst ends.
-    pub(super) fn push(&self, item: Item, burst: Burst) {
+    /// Adds the item with which the burst ends. Returns whether the queue exceeds its limit.
+    pub(super) fn push(&self, item: Item, burst: Burst) -> bool {
         let mut state = self.0.lock();
         state.bytes += item.cost();
         state.items.push_back((burst.end, item));
-        state.trim(burst);
+        let is_over_limit = state.trim(burst);
         let waker = state.waker.take();
         drop(state);
         waker.into_iter().for_each(Waker::wake);
+        is_over_limit
     }
 
-    /// Drops what is left of a burst, even if no further message arrives.
-    pub(super) fn trim(&self, burst: Burst) {
-        self.0.lock().trim(burst);
+    /// Drops what is left of a burst, even if no further message arrives. Returns whether the queue still exceeds
+    /// its limit.
+    pub(super) fn trim(&self, burst: Burst) -> bool {
+        self.0.lock().trim(burst)
     }
 
     /// Ends the queue. Its items can still be taken.
@@ -158,10 +162,11 @@ impl Item {
         }
     }
 
+    /// Its memory. The overhead covers its slot, as much spare room in the queue, and the header of its buffer.
     fn cost(&self) -> usize {
         match self {
-            Self::Messages(messages) => size_of::<Self>() + messages.buffer_len,
-            Self::Gap(_) => size_of::<Self>(),
+            Self::Messages(messages) => OVERHEAD + messages.buffer_len,
+            Self::Gap(_) => OVERHEAD,
         }
     }
 }
@@ -170,11 +175,12 @@ impl State {
     fn pop(&mut self) -> Option<Item> {
         let (_, item) = self.items.pop_front()?;
         self.bytes -= item.cost();
+        release_spare_room(&mut self.items);
         debug_assert_eq!(self.items.is_empty(), self.bytes == 0, "invariant: each item has a cost");
         Some(item)
     }
 
-    fn trim(&mut self, burst: Burst) {
+    fn trim(&mut self, burst: Burst) -> bool {
         while self.bytes > MAX_QUEUED_BYTES
             && let Some((arrival, item)) = self.items.front()
             && (self.is_slow || !burst.contains(*arrival))
@@ -183,6 +189,15 @@ impl State {
             self.missed += item.count();
             self.pop();
         }
+        self.bytes > MAX_QUEUED_BYTES
+    }
+}
+
+/// Frees the slots that a backlog has left behind, which no limit counts.
+pub(super) fn release_spare_room<T>(queue: &mut VecDeque<T>) {
+    let needed = queue.len().max(MIN_SLOTS);
+    if queue.capacity() > 4 * needed {
+        queue.shrink_to(2 * needed);
     }
 }
 
@@ -228,6 +243,20 @@ mod tests {
         assert_eq!(take(&queue).err(), Some(100 * (19 - 15)));
         let mut rest = take(&queue).unwrap();
         assert!(std::iter::from_fn(|| rest.take()).map(|payload| payload[0]).eq(0..100));
+    }
+
+    #[test]
+    fn the_slots_of_short_batches_count_against_the_limit_and_are_freed() {
+        let queue = SubscriberQueue::default();
+        let item = messages(100);
+        (0..100_000).for_each(|_| _ = queue.push(item.clone(), Burst::new(0)));
+        let memory = || {
+            let items = &queue.0.lock().items;
+            items.capacity() * size_of::<(Arrival, Item)>() + items.len() * 100
+        };
+        assert!(memory() <= MAX_QUEUED_BYTES, "{}", memory());
+        while queue.poll_take(&Context::from_waker(Waker::noop())).is_ready() {}
+        assert!(memory() < 10_000, "{}", memory());
     }
 
     #[test]

@@ -25,7 +25,8 @@ const MAX_IN_A_ROW: u64 = 16_384;
 
 /// Receives the messages of a [`Topic`](crate::Topic).
 ///
-/// Up to 16 MiB of messages are kept for it. A burst may exceed that for two seconds, by
+/// Up to 16 MiB of messages are kept for it, of which each batch takes about 350 bytes besides its messages.
+/// A burst may exceed that for two seconds, by
 /// up to 96 MiB for all subscribers of the node. A subscriber that is further behind misses the oldest and gets
 /// a gap; it holds up neither publishers nor other subscribers.
 ///

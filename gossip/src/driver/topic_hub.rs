@@ -1,7 +1,7 @@
 //! What the driver and the handles of topics share: the subscribers of each topic, and the counters.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Weak,
         atomic::{
@@ -54,8 +54,13 @@ pub(super) struct TopicHub {
 struct Subscribers {
     /// The subscribers of each topic that this program has subscribed to. Other topics need no memory.
     queues: BTreeMap<Bytes, Vec<Weak<SubscriberQueue>>>,
+    /// The subscriptions until dropped ones are removed: as many as were left the last time. So a new one has
+    /// a constant cost on average.
+    until_sweep: usize,
+    /// The topics with a queue that exceeds its limit. Only those need trimming.
+    over_limit: BTreeSet<Bytes>,
     burst: Burst,
-    /// The end of the burst when all queues were last trimmed.
+    /// The end of the burst when those were last trimmed.
     trimmed: Arrival,
     is_closed: bool,
 }
@@ -88,7 +93,7 @@ impl TopicHub {
         if subscribers.is_closed {
             queue.close();
         } else {
-            subscribers.remove_dropped();
+            subscribers.sweep_if_due();
             subscribers.queues.entry(topic).or_default().push(Arc::downgrade(&queue));
         }
         queue
@@ -120,7 +125,7 @@ impl TopicHub {
         let gap = TopicGap { cause, origin, count: missed.unwrap_or(TopicGap::UNKNOWN_COUNT) };
         subscribers.burst.add(&Item::Gap(gap));
         // The topics of lost messages are not known.
-        subscribers.all().for_each(|queue| queue.push(Item::Gap(gap), subscribers.burst));
+        subscribers.all().for_each(|queue| _ = queue.push(Item::Gap(gap), subscribers.burst));
     }
 
     /// Frees what subscribers have not taken of a burst, if that is due.
@@ -170,21 +175,25 @@ impl Subscribers {
     fn new(max_burst_bytes: usize) -> Self {
         Self {
             queues: BTreeMap::new(),
+            until_sweep: 0,
+            over_limit: BTreeSet::new(),
             burst: Burst::new(max_burst_bytes),
             trimmed: Arrival::default(),
             is_closed: false,
         }
     }
 
-    /// Sets the time of the next arrivals, and trims all queues if that is due.
+    /// Sets the time of the next arrivals, and trims the queues if that is due.
     fn advance(&mut self, now: Time) {
         self.burst.end.time = now;
         if now.since(self.trimmed.time) >= TRIM_INTERVAL
             || self.burst.end.offset - self.trimmed.offset >= TRIM_INTERVAL_BYTES
         {
             self.trimmed = self.burst.end;
-            self.remove_dropped();
-            self.all().for_each(|queue| queue.trim(self.burst));
+            self.over_limit.retain(|topic| {
+                let queues = self.queues.get(topic).into_iter().flatten().filter_map(Weak::upgrade);
+                queues.filter(|queue| queue.trim(self.burst)).count() > 0
+            });
         }
     }
 
@@ -192,9 +201,14 @@ impl Subscribers {
         self.queues.values().flatten().filter_map(Weak::upgrade)
     }
 
-    fn remove_dropped(&mut self) {
+    fn sweep_if_due(&mut self) {
+        if self.until_sweep > 0 {
+            self.until_sweep -= 1;
+            return;
+        }
         self.queues.retain(|_, queues| {
             queues.retain(|queue| queue.strong_count() > 0);
+            self.until_sweep += queues.len();
             !queues.is_empty()
         });
     }
@@ -227,11 +241,17 @@ impl Subscribers {
     }
 
     fn push(&mut self, topic: &[u8], messages: Messages) {
-        let Some(queues) = self.queues.get(topic) else { return };
+        let Some(queues) = self.queues.get_mut(topic) else { return };
         let item = Item::Messages(messages);
         self.burst.add(&item);
+        queues.retain(|queue| queue.strong_count() > 0);
         for queue in queues.iter().filter_map(Weak::upgrade) {
-            queue.push(item.clone(), self.burst);
+            if queue.push(item.clone(), self.burst) {
+                self.over_limit.insert(Bytes::copy_from_slice(topic));
+            }
+        }
+        if queues.is_empty() {
+            self.queues.remove(topic);
         }
     }
 }

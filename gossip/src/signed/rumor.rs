@@ -166,7 +166,7 @@ impl Rumor {
     }
 
     /// Returns a rumor of a batch, which has no signature of its own.
-    pub(super) fn unsigned(RumorId { origin, epoch, number }: RumorId, bytes: Bytes) -> Self {
+    pub(crate) fn unsigned(RumorId { origin, epoch, number }: RumorId, bytes: Bytes) -> Self {
         Self { origin, epoch, number, whole: bytes.clone(), bytes }
     }
 
