@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, mem::take, time::Duration};
 
-use rand::{Rng, seq::IndexedRandom};
+use rand::Rng;
 use rumormill_endpoint::{Features, flow::Arriving};
 use rumormill_transport_api::NodeId;
 use tracing::debug;
@@ -28,6 +28,7 @@ use crate::{
     swim::{
         EXPIRE_EVERY, Swim,
         broadcast::{DIGEST_COST, LOOKUP_COST, forwarder::MAX_RETRANSMITTED, topic_ends::inquired},
+        detector::neighbors::MAX_NEIGHBORS,
         output::Via,
         timers::next_tick,
     },
@@ -77,7 +78,10 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     fn send_digests(&mut self, now: Time, rng: &mut dyn Rng) {
         self.refresh_ring();
-        if let Some(&to) = self.tree.ring.members().choose(rng) {
+        // Probes keep the conns to neighbors open. Any other member would cost a handshake.
+        let neighbors = self.prober.random_members(MAX_NEIGHBORS, self.node(), rng);
+        let neighbor = neighbors.iter().find(|node| self.has_tree(**node));
+        if let Some(&to) = neighbor.or_else(|| self.tree.ring.members().first()) {
             let entries = self.topic_digest(to, now, rng);
             if !entries.is_empty() {
                 self.send_tree(to, Via::Packet, &TreeMessage::Digest(entries));
