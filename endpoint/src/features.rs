@@ -74,6 +74,8 @@ impl Features {
     pub const HIGH_QUOTA: Self = Self(1 << 17);
     /// A handshake may name a channel, so that several conns of one kind serve a pair of nodes.
     pub const CHANNELS: Self = Self(1 << 18);
+    /// The member can say how far the topics had come at an earlier time.
+    pub const DATED_WATERMARKS: Self = Self(1 << 19);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT);
     const KNOWN: Self = {
@@ -161,6 +163,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::BALANCING, "balancing"),
     (Features::HIGH_QUOTA, "high-quota"),
     (Features::CHANNELS, "channels"),
+    (Features::DATED_WATERMARKS, "dated-watermarks"),
 ];
 
 #[cfg(test)]

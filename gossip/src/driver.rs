@@ -549,6 +549,7 @@ impl Driver {
                 Work::Stop => return,
                 Work::Timer => None,
             };
+            self.swim.set_topics_promised(self.broadcasts.hub.is_promised.load(Relaxed));
             if input.is_none() {
                 self.take_arrived(&mut sources.control, &mut rng).await;
             }
@@ -647,13 +648,7 @@ impl Driver {
                 self.broadcast(request);
                 None
             }
-            Command::Contact(node) => {
-                // A node that is ready is owed all that is published from then on.
-                if !self.broadcasts.hub.is_promised.load(Relaxed) {
-                    self.swim.as_dyn().request_late_watermarks(node, now(&self.clock));
-                }
-                Some(Input::Contact(node))
-            }
+            Command::Contact(node) => Some(Input::Contact(node)),
             Command::Forget(node, reply) => {
                 // An error means that the caller does not wait any more.
                 reply.send(self.swim.as_dyn().forget(now(&self.clock), node)).ok();

@@ -37,5 +37,6 @@ mod started_programs;
 mod state;
 mod streams;
 mod testing;
+mod topic_restarts;
 mod topics;
 mod transport_options;

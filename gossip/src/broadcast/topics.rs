@@ -32,6 +32,7 @@ use crate::{
             start::{Phase, Sink, Start},
             strangers::Strangers,
         },
+        tree::store::BatchStore,
         wire::{DigestEntry, Watermark},
     },
     config::{Config, Dissemination},
@@ -124,7 +125,7 @@ const MAX_SUMMED_ORIGINS: usize = 8;
 const MAX_SUMMED_BYTES: usize = 16 << 10;
 
 impl Topics {
-    pub(crate) fn new(config: &Config, own: NodeId, epoch: u64) -> Self {
+    pub(crate) fn new(config: &Config, own: NodeId, epoch: u64, now: Time) -> Self {
         let Dissemination { pull_timeout, kept, kept_bytes, .. } = config.rumors;
         let gap = pull_timeout.saturating_mul(GAP_TIMEOUT_MULT);
         let origins_max = config.members_max.saturating_add(1);
@@ -141,7 +142,7 @@ impl Topics {
             returned: BTreeMap::new(),
             reunited_until: Time::default(),
             last: (epoch, 0),
-            baseline: Baseline::new(origins_max),
+            baseline: Baseline::new(origins_max, epoch, now),
             sink: Sink::new(config.rumors.max_backlog(), kept_bytes),
         }
     }
@@ -648,6 +649,38 @@ impl Topics {
         all.into_values().collect()
     }
 
+    /// Lowers watermarks to where their origins were at a time. Returns whether any has published since.
+    pub(crate) fn rewind(
+        &self,
+        watermarks: &mut [Watermark],
+        to: Time,
+        store: &BatchStore,
+    ) -> bool {
+        let is_later = |start: &&Start| start.digest_entry().is_some_and(|(time, _)| time >= to);
+        let mut has_published = false;
+        for watermark in watermarks {
+            for origin in self.matching(watermark.by) {
+                let Some(start) = origin.starts.iter().find(is_later) else { continue };
+                let first = store.first_since(origin.node, start.epoch, to).unwrap_or(u64::MAX);
+                watermark.epoch = start.epoch;
+                watermark.highest = first.min(start.next()) - 1;
+                has_published = true;
+            }
+        }
+        has_published
+    }
+
+    /// Whether the batches of an origin have to wait, because earlier ones may or may not be owed.
+    pub(crate) fn awaits_watermark(&self, node: NodeId) -> bool {
+        self.baseline.is_dated() && !self.origins.contains_key(&node)
+    }
+
+    /// Whether it is decided where the messages of an origin begin.
+    pub(crate) fn has_beginning(&self, by: ShortId) -> bool {
+        let mut starts = self.matching(by).flat_map(|origin| &origin.starts);
+        self.baseline.get(by).is_some() || starts.any(|start| start.settled > 0)
+    }
+
     /// Stops waiting for the messages below the watermark of an origin that was heard before the request began.
     pub(crate) fn skip_to_watermark(&mut self, node: NodeId, now: Time) {
         let by = short_id(node);
@@ -660,11 +693,11 @@ impl Topics {
         }
     }
 
-    /// Ends the request for watermarks.
-    pub(crate) fn finish_baseline(&mut self) {
+    /// Ends the request for watermarks. Those in `skipping` may lie above messages from the time of this process.
+    pub(crate) fn finish_baseline(&mut self, skipping: &[Watermark]) {
         self.baseline.finish();
         self.sink.emit(Delivery::Joined);
-        if self.baseline.watermarks().any(|it| it.by != short_id(self.own)) {
+        if skipping.iter().any(|it| it.by != short_id(self.own)) {
             self.sink.emit(Delivery::Skipped);
         }
     }

@@ -122,7 +122,7 @@ impl Tree {
             claims: Claims::default(),
             copies: Copies::default(),
             missing: Missing::default(),
-            topics: Topics::new(config, own, epoch),
+            topics: Topics::new(config, own, epoch, now),
             repair_at: now,
 
             counters: BroadcastCounters::default(),

@@ -159,7 +159,9 @@ impl<S: Signer + ?Sized> Swim<S> {
                     self.note_topic_reply(now, from, &entries);
                 }
             }
-            TreeMessage::WatermarksRequest => self.send_topic_watermarks(now, from),
+            TreeMessage::WatermarksRequest => self.send_topic_watermarks(now, from, None),
+            TreeMessage::DatedRequest { nanos } => self.handle_dated_request(now, from, nanos),
+            TreeMessage::Clock { nanos } => self.handle_clock(now, from, nanos),
             TreeMessage::Watermarks { pages_left, watermarks } => {
                 self.handle_topic_watermarks(now, from, &watermarks, pages_left)
             }

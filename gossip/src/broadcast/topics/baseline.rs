@@ -8,7 +8,11 @@
 //! The joiner asks the member that it has joined. For the other origins it asks the two oldest members as well, waits
 //! for a probe interval, and takes the second highest watermark. If those two are joining themselves, or late, it asks
 //! the origins. If no member replies at all, all messages are owed.
-//! A node that was ready before it found the cluster gets an uncertain gap for what the watermarks skip.
+//!
+//! A node may be ready before it meets the cluster, or be reached by it first. Its request is then *dated*: it asks
+//! how far the origins had come when its process began. The reply to that never changes, so the node asks again if
+//! it meets a member that is older than all that it knew. If no member can say that exactly, a node that was ready
+//! gets an uncertain gap for what the watermarks skip.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,6 +39,16 @@ pub(crate) struct Baseline {
     was_requested: bool,
     /// Whether the node was a member before its request.
     pub(crate) is_late: bool,
+    /// Whether the program was told that it gets each message or a gap.
+    pub(crate) is_promised: bool,
+    /// When this process began.
+    pub(crate) started: Time,
+    /// When the last watermark was set.
+    pub(crate) set_at: Option<Time>,
+    /// The lowest epoch of this node and of the members that it has known.
+    pub(crate) oldest_epoch: u64,
+    /// Whether a start may have published before this one began, and no reply covers it.
+    pub(crate) is_outdated: bool,
     capacity: usize,
 }
 
@@ -48,6 +62,7 @@ struct Request {
     /// When the wait for them ends; `None` until a member is known.
     deadline: Option<Time>,
     timeouts: u32,
+    is_dated: bool,
     has_asked_witnesses: bool,
     has_asked_origins: bool,
 }
@@ -57,6 +72,8 @@ struct Reply {
     watermarks: Positions,
     /// Whether the member is joining, too, and knows only its own number.
     is_partial: bool,
+    /// Whether it is exactly of the time that a dated request has named.
+    is_exact: bool,
     has_last_page: bool,
 }
 
@@ -68,7 +85,7 @@ const MAX_TIMEOUTS: u32 = 4;
 impl Baseline {
     /// Creates the baseline of a node that starts a cluster: all messages are owed. At most `capacity`
     /// watermarks of a member are stored; other origins count as new.
-    pub(super) fn new(capacity: usize) -> Self {
+    pub(super) fn new(capacity: usize, epoch: u64, now: Time) -> Self {
         Self {
             watermarks: Positions::new(),
             doubted: BTreeSet::new(),
@@ -76,6 +93,11 @@ impl Baseline {
             request: None,
             was_requested: false,
             is_late: false,
+            is_promised: false,
+            started: now,
+            set_at: None,
+            oldest_epoch: epoch,
+            is_outdated: false,
             capacity,
         }
     }
@@ -83,6 +105,11 @@ impl Baseline {
     /// The entry by which a member says that it is joining, too.
     pub(crate) fn partial_mark(own: NodeId) -> Watermark {
         Watermark { by: short_id(own), epoch: 0, highest: 0 }
+    }
+
+    /// The entry by which a member says that its watermarks are of the requested time.
+    pub(crate) fn exact_mark(own: NodeId) -> Watermark {
+        Watermark { by: short_id(own), epoch: 0, highest: 1 }
     }
 
     /// Starts to request watermarks, because this node joins others.
@@ -97,6 +124,11 @@ impl Baseline {
 
     pub(crate) fn is_requesting(&self) -> bool {
         self.request.is_some()
+    }
+
+    /// Whether the watermarks of the time when this process began are being requested.
+    pub(crate) fn is_dated(&self) -> bool {
+        self.request.as_ref().is_some_and(|request| request.is_dated)
     }
 
     /// Whether watermarks are wanted, and no member was asked yet.
@@ -127,6 +159,11 @@ impl Baseline {
         self.complete_replies().next().is_some()
     }
 
+    /// The member that has sent the most watermarks.
+    pub(crate) fn best_informed(&self) -> Option<NodeId> {
+        self.replies().max_by_key(|(_, reply)| reply.watermarks.len()).map(|(node, _)| *node)
+    }
+
     /// When the wait for replies ends.
     pub(crate) fn next_due(&self) -> Option<Time> {
         self.request.as_ref()?.deadline
@@ -135,6 +172,7 @@ impl Baseline {
     /// Waits for the replies of further members until `deadline`.
     pub(crate) fn wait_for(&mut self, members: &[NodeId], deadline: Time) {
         if let Some(request) = &mut self.request {
+            request.is_dated |= request.replies.is_empty() && (self.is_late || self.is_promised);
             request.deadline = Some(deadline);
             members.iter().for_each(|node| _ = request.replies.entry(*node).or_default());
         }
@@ -166,32 +204,55 @@ impl Baseline {
         let Some(reply) = reply else { return false };
         let partial_mark = Self::partial_mark(from);
         reply.is_partial = page.contains(&partial_mark);
+        let exact_mark = Self::exact_mark(from);
+        reply.is_exact = page.contains(&exact_mark);
         reply.has_last_page = pages_left == 0;
         let room = self.capacity.saturating_sub(reply.watermarks.len());
-        let watermarks = page.iter().filter(|it| **it != partial_mark).take(room);
+        let watermarks =
+            page.iter().filter(|it| **it != partial_mark && **it != exact_mark).take(room);
         reply.watermarks.extend(watermarks.map(|it| (it.by, (it.epoch, it.highest))));
         true
     }
 
     /// The watermarks for which there is only the word of one member that is not their origin.
     pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = Watermark> {
-        let mut complete = self.complete_replies();
-        let only = complete.next().filter(|_| complete.next().is_none());
         let stated: Positions = self.stated_by_origins().collect();
-        only.into_iter().flat_map(list).filter(move |it| !stated.contains_key(&it.by))
+        let single =
+            move |it: &Watermark| !stated.contains_key(&it.by) && self.votes(it.by).len() == 1;
+        self.agreed().into_iter().filter(single)
     }
 
-    /// Ends the request. Each origin gets its own word, or else the second highest, which one member
+    /// What the replies come to. Each origin gets its own word, or else the second highest, which one member
     /// cannot raise.
-    pub(super) fn finish(&mut self) {
-        let replies: Vec<&Positions> = self.complete_replies().collect();
-        let agreed = |by: &ShortId| {
-            let mut all: Vec<_> = replies.iter().map(|reply| reply.get(by).copied()).collect();
-            all.sort_unstable();
-            Some((*by, all[all.len().saturating_sub(2)]?))
+    pub(crate) fn agreed(&self) -> Vec<Watermark> {
+        let second_highest = |by: &ShortId| {
+            let votes = self.votes(*by);
+            Some((*by, votes[votes.len().saturating_sub(2)]?))
         };
-        let origins = replies.iter().flat_map(|reply| reply.keys());
-        self.watermarks = origins.filter_map(agreed).chain(self.stated_by_origins()).collect();
+        let origins: BTreeSet<_> = self.complete_replies().flat_map(Positions::keys).collect();
+        let agreed = origins.into_iter().filter_map(second_highest).chain(self.stated_by_origins());
+        let capped =
+            agreed.map(|(by, position)| (by, self.exact(by).unwrap_or(position).min(position)));
+        list(&capped.collect()).collect()
+    }
+
+    /// How far an origin had come when this process began, if a member has said that exactly.
+    pub(crate) fn exact(&self, by: ShortId) -> Option<(u64, u64)> {
+        let exact = self.replies().filter(|(_, reply)| reply.is_exact);
+        exact.filter_map(|(_, reply)| reply.watermarks.get(&by).copied()).max()
+    }
+
+    /// Takes a watermark, if there is room.
+    pub(crate) fn set(&mut self, Watermark { by, epoch, highest }: Watermark, now: Time) {
+        if self.watermarks.len() < self.capacity {
+            self.watermarks.insert(by, (epoch, highest));
+            self.set_at = Some(now);
+        }
+    }
+
+    /// Ends the request.
+    pub(super) fn finish(&mut self) {
+        self.is_outdated &= !self.has_reply();
         self.request = None;
     }
 
@@ -208,16 +269,6 @@ impl Baseline {
     /// Keeps a watermark that may be too high.
     pub(crate) fn doubt(&mut self, by: ShortId) {
         self.doubted.insert(by);
-    }
-
-    /// Moves a watermark to the beginning of a later start.
-    pub(crate) fn skip_to(&mut self, by: ShortId, epoch: u64) {
-        self.watermarks.insert(by, (epoch, 0));
-    }
-
-    /// Drops a watermark, so that all messages of its origin are owed.
-    pub(crate) fn discard(&mut self, by: ShortId) {
-        self.watermarks.remove(&by);
     }
 
     /// Whether owed messages of a start may lie below its watermark.
@@ -247,6 +298,16 @@ impl Baseline {
     fn complete_replies(&self) -> impl Iterator<Item = &Positions> {
         let complete = self.replies().filter(|(_, reply)| reply.has_last_page && !reply.is_partial);
         complete.map(|(_, reply)| &reply.watermarks)
+    }
+
+    /// What each reply says of an origin, the lowest first.
+    fn votes(&self, by: ShortId) -> Vec<Option<(u64, u64)>> {
+        let mut votes: Vec<_> =
+            self.complete_replies().map(|reply| reply.get(&by).copied()).collect();
+        // A member that was apart from the cluster with this node knows no more than this node.
+        votes.retain(|vote| vote.is_some() || !self.is_late);
+        votes.sort_unstable();
+        votes
     }
 
     fn stated_by_origins(&self) -> impl Iterator<Item = (ShortId, (u64, u64))> {

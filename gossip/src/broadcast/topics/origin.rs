@@ -21,7 +21,7 @@ use crate::{
 /// What a node knows of the topic messages of one origin.
 #[derive(Debug)]
 pub(super) struct Origin {
-    node: NodeId,
+    pub(super) node: NodeId,
     /// By epoch.
     pub(super) starts: Vec<Start>,
     /// The epoch of the latest start that has delivered. Messages of an earlier one come too late.

@@ -308,7 +308,7 @@ impl Start {
     }
 
     /// The lowest owed number that is not settled.
-    fn next(&self) -> u64 {
+    pub(super) fn next(&self) -> u64 {
         if self.settled == 0 { self.promised } else { self.settled + 1 }
     }
 }

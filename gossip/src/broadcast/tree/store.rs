@@ -30,6 +30,8 @@ pub(crate) struct BatchStore {
     /// Messages that were removed early, because there were too many bytes. The store of rumors counts
     /// those that are signed singly.
     pub(crate) displaced: u64,
+    /// The latest arrival of a batch that was removed.
+    pub(crate) removed_until: Option<Time>,
 }
 
 /// Batches in the order of their arrival, each with its cost.
@@ -64,6 +66,7 @@ impl BatchStore {
             recent: Queue::new(config.kept_bytes),
             reserve: Queue::new(config.max_backlog() - config.kept_bytes),
             displaced: 0,
+            removed_until: None,
         }
     }
 
@@ -144,13 +147,20 @@ impl BatchStore {
         before.into_iter().chain(rest).map(|(_, kept)| &kept.batch)
     }
 
+    /// The lowest number of the kept topic messages of a start that have arrived since a time.
+    pub(crate) fn first_since(&self, origin: NodeId, epoch: u64, time: Time) -> Option<u64> {
+        let id = |first| BatchId { sequence: Sequence::Topics, origin, epoch, first };
+        let mut batches = self.batches.range(id(0)..=id(u64::MAX));
+        batches.find(|(_, kept)| kept.since >= time).map(|(id, _)| id.first)
+    }
+
     /// Removes the batches that are older than `age`.
     pub(crate) fn expire(&mut self, now: Time, age: Duration) {
         self.trim_reserve(now, age.min(RESERVE_TIMEOUT));
         while self.is_first_older(&self.recent, age, now)
             && let Some((id, _)) = self.recent.pop()
         {
-            self.batches.remove(&id);
+            self.remove(id);
         }
     }
 
@@ -167,8 +177,14 @@ impl BatchStore {
         first.is_some_and(|kept| now.since(kept.since) >= age)
     }
 
+    fn remove(&mut self, id: BatchId) -> Option<Kept> {
+        let kept = self.batches.remove(&id)?;
+        self.removed_until = self.removed_until.max(Some(kept.since));
+        Some(kept)
+    }
+
     fn displace(&mut self, id: BatchId) {
-        let removed = self.batches.remove(&id).filter(|kept| !kept.batch.is_single());
+        let removed = self.remove(id).filter(|kept| !kept.batch.is_single());
         self.displaced += removed.map_or(0, |kept| kept.batch.count());
     }
 }

@@ -42,6 +42,10 @@ pub(crate) enum TreeMessage<B> {
     WatermarksRequest,
     /// Carries those watermarks, and the number of pages that follow.
     Watermarks { pages_left: u16, watermarks: Vec<Watermark> },
+    /// Asks for the watermarks at a time of the receiver's monotonic clock, or with 0 for that clock.
+    DatedRequest { nanos: u64 },
+    /// Carries the sender's monotonic clock.
+    Clock { nanos: u64 },
 }
 
 /// Numbers of an origin that a node requests, including both ends.
@@ -68,9 +72,11 @@ const WATERMARKS_REQUEST: u8 = 54;
 const WATERMARKS: u8 = 55;
 const ZONE_FORWARD: u8 = 56;
 const PENDING: u8 = 57;
+const DATED_REQUEST: u8 = 58;
+const CLOCK: u8 = 59;
 
 pub(crate) fn is_tree_message(whole: &[u8]) -> bool {
-    matches!(whole, [FORMAT, FORWARD..=PENDING, ..])
+    matches!(whole, [FORMAT, FORWARD..=CLOCK, ..])
 }
 
 /// The feature that the receiver of a message needs, if that is one of the tree.
@@ -78,6 +84,7 @@ pub(crate) fn required_feature(whole: &[u8]) -> Option<Features> {
     match whole {
         [FORMAT, ZONE_FORWARD, ..] => Some(Features::FAN_OUT),
         [FORMAT, PENDING, ..] => Some(Features::WINDOWS),
+        [FORMAT, DATED_REQUEST | CLOCK, ..] => Some(Features::DATED_WATERMARKS),
         _ => is_tree_message(whole).then_some(Features::TREE),
     }
 }
@@ -115,6 +122,8 @@ impl<B: AsRef<[u8]>> TreeMessage<B> {
             Self::DigestReply(_) => (DIGEST_REPLY, 0),
             Self::WatermarksRequest => (WATERMARKS_REQUEST, 0),
             Self::Watermarks { .. } => (WATERMARKS, 0),
+            Self::DatedRequest { .. } => (DATED_REQUEST, 0),
+            Self::Clock { .. } => (CLOCK, 0),
         };
         let mut buf = BytesMut::with_capacity(2 + FORWARD_OVERHEAD + len);
         buf.put_slice(&[FORMAT, kind]);
@@ -129,6 +138,7 @@ impl<B: AsRef<[u8]>> TreeMessage<B> {
             Self::Batches(batches) => batches.iter().for_each(|it| buf.put_slice(it.as_ref())),
             Self::Digest(entries) | Self::DigestReply(entries) => put_all(&mut buf, entries),
             Self::WatermarksRequest => (),
+            Self::DatedRequest { nanos } | Self::Clock { nanos } => buf.put_u64(*nanos),
             Self::Watermarks { pages_left, watermarks } => {
                 buf.put_u16(*pages_left);
                 put_all(&mut buf, watermarks);
@@ -174,6 +184,8 @@ impl<'a> TreeMessage<RawBatch<'a>> {
             WATERMARKS => {
                 Self::Watermarks { pages_left: rest.try_get_u16()?, watermarks: read_all(rest)? }
             }
+            DATED_REQUEST => Self::DatedRequest { nanos: rest.try_get_u64()? },
+            CLOCK => Self::Clock { nanos: rest.try_get_u64()? },
             _ => return Err(Malformed::Unknown),
         };
         end(rest).map(|()| message)
@@ -260,6 +272,8 @@ mod tests {
             ("moved marker", marker(Marker::Moved { epoch: 0x0101, last: 4 }, 1)),
             ("topic inquiry", TreeMessage::Digest(inquiry)),
             ("pending batches", TreeMessage::Pending(vec![WantedRange { to: 3, ..wanted }])),
+            ("dated watermarks request", TreeMessage::DatedRequest { nanos: 7 }),
+            ("topic clock", TreeMessage::Clock { nanos: 9 }),
         ];
         messages.into_iter().map(|(name, message)| (name, message.encode())).collect()
     }

@@ -109,6 +109,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         for &entry in entries {
             let DigestEntry { by, epoch, highest, .. } = entry;
+            // A member that is younger than this node may know starts that are older.
+            if highest > 0 && !self.tree.topics.baseline.was_requested() {
+                self.note_epoch(epoch, now);
+                self.ask_topic_watermarks(peer, now);
+            }
             let origins = self.origins(by);
             if origins.is_empty() {
                 self.tree.topics.note_stranger(entry, now);

@@ -59,6 +59,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Handles a valid record before it enters the table.
     pub(in crate::swim) fn on_origin_record(&mut self, record: &Record, now: Time) {
         let node = record.node;
+        self.note_epoch(record.version.epoch, now);
         let known = self.standing(node);
         let was_live = self.is_live(node);
         let is_same_process =
