@@ -156,6 +156,8 @@ struct Inner {
     settings: Mutex<Settings>,
     /// Whether the node was started with the default of `reach.loopback`.
     has_default_loopback: bool,
+    /// The same for `reach.directories`.
+    has_default_directories: bool,
     /// What gossip advertises of this node. A change holds the lock until gossip has it, so that
     /// both see all changes in the same order.
     profile: Arc<tokio::sync::Mutex<OwnProfile>>,

@@ -66,6 +66,53 @@ async fn a_reload_keeps_the_default_of_the_start() {
     assert!(matches!(refused, Err(ReloadError::NeedsRestart(_))), "{refused:?}");
 }
 
+#[cfg(all(unix, feature = "unix"))]
+mod directories {
+    use std::{fs, os::unix::fs::PermissionsExt, path::Path};
+
+    use super::*;
+
+    #[test]
+    fn the_default_is_the_private_directory_of_a_local_node() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().to_owned();
+        let local = || in_directory(folder.path(), 0o700);
+        let second = format!("unix://{}/second", path.display());
+        for (case, builder, count) in [
+            ("one socket", local(), 1),
+            ("also the loopback", local().listen(LOOPBACK), 1),
+            ("two sockets and an edit", local().listen(second).settings(|it| it.relay = false), 1),
+            (
+                "added by an edit",
+                local().settings(move |it| it.config.reach.directories.push(path.clone())),
+                1,
+            ),
+            ("removed by an edit", local().settings(|it| it.config.reach.directories.clear()), 0),
+            ("the key", local().set("reach.directories", "[]"), 0),
+            ("all addresses", local().listen("tcp://0.0.0.0:0"), 0),
+            ("behind a proxy", local().listen(LOOPBACK).advertise("tcp://192.0.2.1:1"), 0),
+            ("dials elsewhere", local().join("tcp://192.0.2.1:1"), 0),
+        ] {
+            let directories = builder.load().expect(case).config.reach.directories;
+            assert_eq!(directories, vec![folder.path(); count], "{case}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_reload_keeps_the_default_of_the_start() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = in_directory(folder.path(), 0o755).start().await.unwrap();
+        let private = in_directory(folder.path(), 0o700).load().unwrap();
+        assert!(node.operator().reload(&private).await.unwrap().is_empty());
+        assert!(node.operator().settings().config.reach.directories.is_empty());
+    }
+
+    fn in_directory(path: &Path, mode: u32) -> NodeBuilder {
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("the test owns it");
+        builder().listen(format!("unix://{}/node", path.display()))
+    }
+}
+
 fn builder() -> NodeBuilder {
     Node::builder("loopback", Admission::Open)
 }

@@ -1,6 +1,9 @@
 //! A checked configuration of a node, and where each value comes from.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 #[cfg(feature = "broker")]
 use rumormill_identity::SecretKey;
@@ -46,6 +49,8 @@ pub struct Loaded {
     checked: Checked,
     /// Whether a source sets `reach.loopback`.
     is_loopback_set: bool,
+    /// The value of `reach.directories`, if no source sets it.
+    default_directories: Option<Vec<PathBuf>>,
 }
 
 impl Sources {
@@ -135,7 +140,10 @@ impl Loaded {
         warn_of_names(&read.config);
         let files = Files { token: checked.tokens.full.clone(), ..files };
         let is_loopback_set = checked.locations.contains_key(loopback::KEY);
-        Ok(Self { config: read.to_released(), files, issuing, read, checked, is_loopback_set })
+        let default_directories = (!checked.locations.contains_key(loopback::DIRECTORIES_KEY))
+            .then(|| read.config.reach.directories.clone());
+        let config = read.to_released();
+        Ok(Self { config, files, issuing, read, checked, is_loopback_set, default_directories })
     }
 
     /// Returns the settings that have no effect, or not the one that they should have: at most 100.
@@ -156,15 +164,24 @@ impl Loaded {
         self.config.reach.loopback == default && !self.is_loopback_set
     }
 
+    /// Whether `reach.directories` has its default, which also depends on the modes of directories.
+    pub(crate) fn has_default_directories(&self) -> bool {
+        self.default_directories.as_ref() == Some(&self.config.reach.directories)
+    }
+
     /// Checks these settings again after a program has edited them.
     pub(crate) fn edited(
         &self,
         identity: Option<Identity>,
-        settings: Settings,
+        mut settings: Settings,
         registry: &Registry,
     ) -> Result<Self, Error> {
+        // The program may have added a directory that the default has already.
+        let mut listed = BTreeSet::new();
+        settings.config.reach.directories.retain(|directory| listed.insert(directory.clone()));
         let edited = Self::of_settings(identity, settings, registry)?;
-        Ok(Self { is_loopback_set: self.is_loopback_set, ..edited })
+        let default_directories = self.default_directories.clone();
+        Ok(Self { is_loopback_set: self.is_loopback_set, default_directories, ..edited })
     }
 
     /// Returns the tokens of the admin API.
@@ -226,11 +243,11 @@ impl ConfigKind for Draft {
         if !checks.locations.contains_key(loopback::KEY) {
             checks.draft.reach.loopback |= loopback::is_only_on_loopback(&checks.draft.settings);
         }
-        if !checks.locations.contains_key("reach.directories")
+        if !checks.locations.contains_key(loopback::DIRECTORIES_KEY)
             && checks.draft.reach.directories.is_empty()
         {
             checks.draft.reach.directories =
-                loopback::private_directories(&checks.draft.settings.config.listen);
+                loopback::private_directories(&checks.draft.settings.config);
         }
         checks.check_node();
     }

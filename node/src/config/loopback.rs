@@ -1,13 +1,17 @@
 //! The defaults of `reach.loopback` and `reach.directories`, which follow from the addresses of a node.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Component, Path, PathBuf},
+};
 
 use rumormill_transport_api::{Addr, HostPort};
 
-use super::Settings;
+use super::{Config, Settings};
 
 /// The key.
 pub(super) const KEY: &str = "reach.loopback";
+pub(super) const DIRECTORIES_KEY: &str = "reach.directories";
 
 /// Whether the node is in the network only by the loopback. Its members are then on this machine, and
 /// advertise the loopback, too.
@@ -22,14 +26,20 @@ pub(super) fn is_only_on_loopback(Settings { config, discover, .. }: &Settings) 
     !hosts.is_empty() && hosts.iter().chain(&advertised).all(is_loopback)
 }
 
-/// Returns the private directories of the node's socket files, unless it also listens in a network. Its members
-/// then run on this machine, and can reach all sockets there by themselves.
-pub(super) fn private_directories(listen: &[Addr]) -> Vec<PathBuf> {
-    if !hosts_of(listen).iter().all(is_loopback) {
+/// Returns the private directories of the node's socket files, unless it listens, advertises or joins in a network.
+/// Its members then run on this machine, and can reach all sockets there by themselves.
+pub(super) fn private_directories(Config { listen, advertise, join, .. }: &Config) -> Vec<PathBuf> {
+    if ![listen, advertise, join].iter().all(|addrs| hosts_of(addrs).iter().all(is_loopback)) {
         return Vec::new();
     }
     let directories = listen.iter().filter_map(|addr| Path::new(addr.rest()).parent());
-    directories.filter(|path| path.is_absolute() && is_private(path)).map(PathBuf::from).collect()
+    // The default has to be a valid value of its key, since edited settings are read again.
+    let is_valid = |path: &Path| {
+        path.is_absolute() && path.components().all(|part| part != Component::ParentDir)
+    };
+    let private: BTreeSet<_> =
+        directories.filter(|path| is_valid(path) && is_private(path)).collect();
+    private.into_iter().map(PathBuf::from).collect()
 }
 
 /// Whether only the owner and the group have any access.
@@ -54,27 +64,5 @@ fn is_loopback(host: &HostPort) -> bool {
     match host {
         HostPort::Name { host, .. } => host.eq_ignore_ascii_case("localhost"),
         HostPort::Socket(socket) => socket.ip().to_canonical().is_loopback(),
-    }
-}
-
-#[cfg(all(test, unix))]
-mod tests {
-    use std::{fs, os::unix::fs::PermissionsExt};
-
-    use super::*;
-
-    #[test]
-    fn only_a_private_directory_of_a_local_node_is_dialled() {
-        let folder = tempfile::tempdir().unwrap();
-        let socket = format!("unix://{}/node", folder.path().display());
-        for (mode, other, count) in [
-            (0o700, "tcp://127.0.0.1:1", 1),
-            (0o755, "tcp://127.0.0.1:1", 0),
-            (0o700, "tcp://0.0.0.0:1", 0),
-        ] {
-            fs::set_permissions(&folder, fs::Permissions::from_mode(mode)).unwrap();
-            let listen = [socket.parse().unwrap(), other.parse().unwrap()];
-            assert_eq!(private_directories(&listen), vec![folder.path(); count]);
-        }
     }
 }

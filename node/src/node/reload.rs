@@ -71,12 +71,19 @@ impl Node {
         Ok(change)
     }
 
-    /// Returns the settings of `loaded`. The default of `reach.loopback` stays as it was at the start, or
+    /// Returns the settings of `loaded`. The defaults of `reach` stay as they were at the start, or
     /// a change of `advertise` or `join` could need a restart.
     fn settings_of_reload(&self, loaded: &Loaded) -> Settings {
         let mut settings = loaded.to_settings();
         if self.0.has_default_loopback && loaded.has_default_loopback() {
             settings.config.reach.loopback = self.0.settings().config.reach.loopback;
+        }
+        if self.0.has_default_directories && loaded.has_default_directories() {
+            settings
+                .config
+                .reach
+                .directories
+                .clone_from(&self.0.settings().config.reach.directories);
         }
         settings
     }

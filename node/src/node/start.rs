@@ -138,6 +138,7 @@ impl Node {
             registry,
             settings: Mutex::new(settings),
             has_default_loopback: loaded.has_default_loopback(),
+            has_default_directories: loaded.has_default_directories(),
             advertised,
             announced: watch::Sender::new(own.broker_addresses()),
             profile: Arc::new(tokio::sync::Mutex::new(own)),

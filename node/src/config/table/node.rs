@@ -214,7 +214,7 @@ pub(super) const REACH: &[Key<Draft>] = keys! {
     "reach.names", Restart Boolean, |c| c.reach.names,
         "Whether names are dialled. A name may resolve to any address.";
     "reach.directories", Restart list(directory()), |c| c.reach.directories,
-        "The directories whose sockets are dialled, with those below them. Only trusted users may write there. Unless it is set, a node that listens only on this machine dials the directories of its own sockets, if only their owner and group have access.";
+        "The directories whose sockets are dialled, with those below them. Only trusted users may write there. Unless it is set, a node that starts with only addresses of this machine in listen, advertise and join dials the directories of its own sockets, if only their owner and group have access.";
     "reach.local", Restart Boolean, |c| c.reach.local,
         "Whether other names within this machine are dialled, such as those of nodes in the same process.";
 };
