@@ -6,6 +6,7 @@
 
 mod dial;
 pub(crate) mod inbox;
+mod name;
 pub(crate) mod table;
 
 use std::sync::Arc;
@@ -89,12 +90,12 @@ impl EndpointInner {
             return self.send_to(&addr.for_peers(), message);
         }
         // With the lock, the queue does not move to another peer before the message is in it.
-        if let Some((peer, lane)) = self.address_table.read().find(addr) {
+        if let Some((peer, lane)) = self.address_table.read().claim(addr) {
             return self.queue_addressed(peer, lane, message);
         }
         if let Some(node) = node_of(addr) {
             // This message must not move to another node with the address of a channel.
-            let peer = self.peer(node).ok_or(SendError::UnknownPeer)?;
+            let peer = self.carrier(node, Delivery::Stream).ok_or(SendError::UnknownPeer)?;
             return Ok(self.shared.queue(&peer, Lane::Heavy, CLASS, message.len(), |outbox| {
                 outbox.push(Lane::Heavy, Payload::message(CLASS, message))
             })?);
@@ -104,7 +105,7 @@ impl EndpointInner {
         transport.check_addr(addr, AddrUse::DialReceived).map_err(Error::from)?;
 
         let mut table = self.address_table.write();
-        if let Some((peer, lane)) = table.find(addr) {
+        if let Some((peer, lane)) = table.claim(addr) {
             return self.queue_addressed(peer, lane, message);
         }
         let limit = self.config.max_peers;
@@ -129,7 +130,8 @@ impl EndpointInner {
             return self.peer_without_room(&addr.for_peers());
         }
         let peer = self.address_table.read().find(addr).map(|(peer, _)| peer.clone());
-        peer.or_else(|| self.peer(node_of(addr)?)).filter(|peer| !peer.outbox.has_addressed_room())
+        peer.or_else(|| self.carrier(node_of(addr)?, Delivery::Stream))
+            .filter(|peer| !peer.outbox.has_addressed_room())
     }
 
     /// Checks the limits that are known without a peer.

@@ -19,7 +19,13 @@ mod task_gate;
 pub(crate) mod tasks;
 mod watched;
 
-use std::{collections::BTreeSet, net::IpAddr, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::IpAddr,
+    pin::pin,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_identity::{Purpose, SIGNATURE_LEN, SecretKey};
@@ -61,6 +67,8 @@ use crate::{
 pub struct Endpoint {
     pub(crate) inner: Arc<EndpointInner>,
     accepting: Arc<Semaphore>,
+    /// How many messages were dropped before the first call of `close`.
+    dropped_before_close: OnceLock<u64>,
 }
 
 /// The inboxes of an endpoint, one for each class of messages.
@@ -79,7 +87,8 @@ pub struct Inboxes {
 pub struct CloseReport {
     /// The counters after the close.
     pub snapshot: Snapshot,
-    /// Messages that were still queued at the deadline, and were dropped.
+    /// Messages that were dropped during the close: they were still queued at the deadline, their peer was
+    /// unreachable, or they were too long for it. Those that have left without an ack are not among them.
     pub unsent: u64,
 }
 
@@ -124,7 +133,7 @@ impl Endpoint {
         let cloned = inner.clone();
         inner.tasks.spawn(async move { cloned.keep_headroom().await });
         let inboxes = Inboxes { control: control.1, gossip: gossip.1, bulk: bulk.1 };
-        Ok((Self { inner, accepting }, inboxes))
+        Ok((Self { inner, accepting, dropped_before_close: OnceLock::new() }, inboxes))
     }
 
     /// Returns the id of this node.
@@ -144,7 +153,7 @@ impl Endpoint {
 
     /// Returns the session in which a peer has authenticated itself on a conn that is open.
     pub fn live_session(&self, node: NodeId) -> Option<u64> {
-        self.inner.peer(node)?.live_session()
+        self.inner.live_peer(node)?.live_session()
     }
 
     /// Returns the endpoint's clock, which also has the time of day.
@@ -327,8 +336,14 @@ impl Endpoint {
             table.insert(addr.for_peers(), &established.peer, Some(&link), None);
         }
         drop(table);
+        let peer = established.peer.clone();
+        let dialled = Some(addr.for_peers());
         self.inner.tasks.try_spawn(async move {
-            run_connection(&inner, &link, Lane::Urgent, established).await;
+            tokio::select! {
+                biased;
+                () = run_connection(&inner, &link, Lane::Urgent, established) => (),
+                never = inner.follow_name(dialled, &peer, &link) => match never {},
+            }
         })?;
         Ok(node)
     }
@@ -354,12 +369,16 @@ impl Endpoint {
 
     /// Returns the known peers, ordered by id.
     pub fn peers(&self) -> Vec<PeerInfo> {
-        self.inner.peers().iter().map(|peer| PeerInfo::of(peer)).collect()
+        let info = |peer: &Arc<Peer>| PeerInfo {
+            is_connected: self.live_session(peer.node).is_some(),
+            ..PeerInfo::of(peer)
+        };
+        self.inner.peers().iter().map(info).collect()
     }
 
     /// Returns how a peer is reached now; `None` if it is not known.
     pub fn peer_status(&self, node: NodeId) -> Option<PeerStatus> {
-        self.inner.peer(node).map(|peer| peer.status())
+        self.inner.live_peer(node).map(|peer| peer.status())
     }
 
     /// Returns why conns were refused, the latest first. Peers can choose the ids that they claim, so
@@ -404,6 +423,7 @@ impl Endpoint {
     pub async fn close(&self, deadline: Duration) -> CloseReport {
         let until = saturating_add(Instant::now(), deadline);
         let _guard = AbortOnDrop(&self.inner);
+        let before = *self.dropped_before_close.get_or_init(|| count_unsent(&self.snapshot()));
         self.inner.tasks.close();
         self.accepting.close();
         self.inner.all_peers().iter().for_each(|peer| peer.drain());
@@ -415,7 +435,7 @@ impl Endpoint {
             }
         }
         let snapshot = self.inner.counters.snapshot();
-        let unsent = snapshot.classes.iter().map(|class| class.dropped(Dropped::Closed)).sum();
+        let unsent = count_unsent(&snapshot) - before;
         CloseReport { snapshot, unsent }
     }
 }
@@ -440,6 +460,11 @@ impl Drop for AbortOnDrop<'_> {
     fn drop(&mut self) {
         self.0.abort();
     }
+}
+
+fn count_unsent(snapshot: &Snapshot) -> u64 {
+    let reasons = [Dropped::Closed, Dropped::TooLarge, Dropped::Unreachable];
+    snapshot.classes.iter().flat_map(|class| reasons.map(|why| class.dropped(why))).sum()
 }
 
 fn check(config: &Config) -> Result<(), Error> {

@@ -138,8 +138,11 @@ impl HandshakeConn<'_> {
     fn adopt(&self, peer: &Peer, session: Arc<Session>) -> Option<Arc<Session>> {
         let (session, mut is_another) = peer.adopt(session, self.endpoint.counter_floor())?;
         // A restart also ends the conns of the node's other channels, and is reported only once.
-        for other in self.endpoint.peers_of(peer.node) {
-            if other.known_session(session.theirs).is_none() {
+        let others = self.endpoint.peers_of(peer.node);
+        for other in others.iter().filter(|other| other.channel != peer.channel) {
+            // Two processes with one key can both be sent to at their addresses. But of those that dial,
+            // only the latest stays, or it could get the replies for the other.
+            if self.dialled.is_none() || other.known_session(session.theirs).is_none() {
                 let adopted = other.adopt(
                     self.endpoint.new_session(session.theirs)?,
                     self.endpoint.counter_floor(),
@@ -173,6 +176,10 @@ impl HandshakeConn<'_> {
         let endpoint = self.endpoint;
         let peer = match (expected, &self.dialled) {
             (Some(peer), _) if peer.node == node && peer.channel == channel => Ok(peer.clone()),
+            // During this dial, the channel has lost its address or was bound to another host of its name.
+            (Some(peer), Some(addr)) if peer.channel.is_some() && !peer.routes().contains(addr) => {
+                return Err(HandshakeError::Forgotten);
+            }
             (_, Some(addr)) => endpoint.found_peer(node, channel, addr, expected),
             (_, None) => endpoint.inbound_peer(node, channel),
         };

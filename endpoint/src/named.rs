@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{Delivery, NodeId};
 use tokio::{runtime::Handle, time::Instant};
 
 use crate::{
@@ -96,7 +96,7 @@ impl Endpoint {
     /// [`SendError::UnknownPeer`].
     #[doc(hidden)]
     pub fn named_sender(&self, to: NodeId) -> Result<NamedSender, SendError> {
-        let peer = self.inner.peer(to).ok_or(SendError::UnknownPeer)?;
+        let peer = self.inner.carrier(to, Delivery::Stream).ok_or(SendError::UnknownPeer)?;
         Ok(NamedSender { endpoint: self.inner.clone(), peer, flow: SIGNALS })
     }
 }
@@ -307,7 +307,7 @@ impl NamedSender {
 
     /// Returns the peer, or its successor if it was removed and has returned.
     fn current_peer(&self) -> Arc<Peer> {
-        self.endpoint.peer(self.peer.node).unwrap_or_else(|| self.peer.clone())
+        self.endpoint.carrier(self.peer.node, Delivery::Stream).unwrap_or_else(|| self.peer.clone())
     }
 
     fn add_request(&self, attempt: Attempt) -> OpenRequest<'_> {

@@ -1,6 +1,9 @@
 //! Tests of the builder, and of messages to addresses.
 
+mod ids;
 mod links;
+#[cfg(target_os = "linux")]
+mod names;
 mod scenarios;
 
 use std::{collections::BTreeSet, time::Duration};

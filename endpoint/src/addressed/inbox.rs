@@ -89,14 +89,15 @@ impl EndpointInner {
             || transport.check_addr(&addr, AddrUse::DialReceived).is_ok(),
             |holder| holder == node,
         );
-        let Some((peer, link)) = peers.iter().find_map(|peer| Some((peer, peer.conn_to(via)?)))
-        else {
+        let conns = peers.iter().filter_map(|peer| Some((peer, peer.conn_to(via)?)));
+        let Some((peer, link)) = conns.max_by_key(|(_, link)| link.since()) else {
             // The node may have moved while its message was in the inbox.
             let has_moved = holder.is_none() && peers.iter().any(|peer| peer.is_connected());
             return (is_distinct && !has_moved).then(|| (Weak::new(), addr));
         };
         let addr = if is_distinct { addr } else { addr_of(node) };
-        if holder != Some(node) {
+        // The queue of a channel goes to the next node at its address, which a message for an id must not.
+        if holder != Some(node) && (is_distinct || peer.address().is_none()) {
             // Nothing listens at the port from which a stream was dialled, so its successor takes the replies.
             let is_accepted_stream =
                 link.route().is_none() && transport.caps().delivery == Delivery::Stream;

@@ -31,10 +31,9 @@ struct Entry {
     session: Option<u64>,
 }
 
-impl AddressTable {
-    /// Returns the peer and the lane that lead to `addr`.
-    pub(super) fn find(&self, addr: &Addr) -> Option<(&Arc<Peer>, Lane)> {
-        let Entry { peer, link, session } = self.entries.get(addr)?;
+impl Entry {
+    fn leads_to(&self, addr: &Addr) -> Option<(&Arc<Peer>, Lane)> {
+        let Self { peer, link, session } = self;
         if peer.is_channel_to(addr) {
             return Some((peer, Lane::Heavy));
         }
@@ -50,6 +49,51 @@ impl AddressTable {
         let has_choice = is_only_urgent || peer.with_routes(|routes| routes.len() > 1);
         let needs_channel = has_choice && link.route().is_some() && session.is_none();
         (!needs_channel).then_some((peer, if is_only_urgent { Lane::Urgent } else { Lane::Heavy }))
+    }
+}
+
+impl AddressTable {
+    /// Returns the peer and the lane that lead to `addr`.
+    pub(super) fn find(&self, addr: &Addr) -> Option<(&Arc<Peer>, Lane)> {
+        self.entries.get(addr)?.leads_to(addr)
+    }
+
+    /// Like [`find`](Self::find), for a message that is about to be queued.
+    pub(super) fn claim(&self, addr: &Addr) -> Option<(&Arc<Peer>, Lane)> {
+        let entry = self.entries.get(addr)?;
+        if entry.peer.is_channel_to(addr) {
+            return Some((&entry.peer, Lane::Heavy));
+        }
+        let found = entry.leads_to(addr)?;
+        // The next dial of a name may find another host, which must not get the messages for this one.
+        if let Some(link) = entry.link.upgrade().filter(|_| entry.peer.channel.is_some())
+            && link.route().is_some_and(|route| route.name().is_some())
+            && link.remote().for_peers() == *addr
+        {
+            entry.peer.bind_to(&link);
+        }
+        Some(found)
+    }
+
+    /// Whether `link` is the latest conn for `addr`.
+    pub(super) fn has_link(&self, addr: &Addr, link: &Arc<Link>) -> bool {
+        self.entries.get(addr).is_some_and(|entry| entry.link.as_ptr() == Arc::as_ptr(link))
+    }
+
+    /// Has the next message for `addr` dial it, unless a later conn than `link` leads there.
+    pub(super) fn remove(&mut self, addr: &Addr, link: &Arc<Link>) {
+        if self.has_link(addr, link) {
+            self.entries.remove(addr);
+        }
+    }
+
+    /// Notes a new conn of the channel that serves `addr`.
+    pub(crate) fn set_link(&mut self, addr: &Addr, peer: &Arc<Peer>, link: &Arc<Link>) {
+        if let Some(entry) =
+            self.entries.get_mut(addr).filter(|entry| Arc::ptr_eq(&entry.peer, peer))
+        {
+            entry.link = Arc::downgrade(link);
+        }
     }
 
     pub(crate) fn insert(

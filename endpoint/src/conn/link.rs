@@ -123,6 +123,11 @@ impl Link {
         self.dialer
     }
 
+    /// When its handshake has ended.
+    pub(crate) fn since(&self) -> Instant {
+        self.since
+    }
+
     /// Whether the conn uses one of these IP addresses of this machine.
     pub(crate) fn is_at(&self, local_ips: &[IpAddr]) -> bool {
         self.local_ip.is_some_and(|ip| local_ips.contains(&ip))

@@ -92,7 +92,10 @@ async fn connect_peer(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnR
                 return endpoint.run_dialled(*established, addr, role).await;
             }
             DialOutcome::Substituted => break,
-            DialOutcome::Unreachable => attempt += 1,
+            DialOutcome::Unreachable => {
+                endpoint.reroute(&peer, role);
+                attempt += 1;
+            }
         }
     }
     peer.with_conns(|conns| conns.end_dialling(role));
@@ -217,7 +220,9 @@ impl EndpointInner {
             _turn = self.address_dials.acquire().await.ok();
             // A proxy may know a name that this host does not.
             let found = self.look_up(&addr).await.unwrap_or_else(|| vec![addr.clone()]);
-            peer.set_address(Some(addr), self.routes(found));
+            if self.host_name(&addr).is_some() && peer.is_channel_to(&addr) {
+                peer.set_address(Some(addr), self.routes(found));
+            }
         }
         let now = Instant::now();
         let own = role.delivery();
@@ -322,13 +327,19 @@ impl EndpointInner {
         if ConnRole::of_conn(established.info.caps.delivery, role.handshake_lane()) != role {
             peer.with_conns(|conns| conns.set_substituted(role));
         }
+        let mut address = established.instead_of.as_ref().unwrap_or(&peer).address();
         if let Some(dialled) = established.instead_of.take() {
             self.hand_over(&dialled, &established, &link);
+        } else if role == ConnRole::Bulk {
+            // This conn was dialled for messages to the id.
+            address = None;
+        } else if let Some(address) = &address {
+            self.address_table.write().set_link(address, &peer, &link);
         }
         tokio::select! {
             biased;
             () = run_connection(self, &link, role.handshake_lane(), established) => (),
-            never = Box::pin(self.follow_name(&peer, &link)), if peer.channel.is_some() => match never {},
+            never = self.follow_name(address, &peer, &link) => match never {},
         }
     }
 
@@ -399,7 +410,9 @@ impl EndpointInner {
         }
         // One address says nothing about a node that has other routes.
         if peer.channel.is_none()
-            || self.peer(peer.node).is_some_and(|used| used.channel == peer.channel)
+            || self
+                .carrier(peer.node, role.delivery())
+                .is_some_and(|used| used.channel == peer.channel)
         {
             self.emit_event(Event::Unreachable(peer.node));
         }

@@ -190,7 +190,7 @@ impl EndpointInner {
             self.stalled.lock().expire(now);
             self.all_peers().iter().for_each(|peer| peer.expire_keys(now));
             self.retired.lock().iter().for_each(|(_, session)| session.keys.expire(now));
-            peers.retain(|peer| peer.is_connected());
+            peers.retain(|peer| self.has_conn_to(peer.node));
             self.remove_denied(peers);
         }
     }
@@ -261,10 +261,14 @@ impl EndpointInner {
     /// Notes that a conn to `peer` has ended. If messages are queued, another one is dialled.
     pub(crate) fn ended(&self, peer: &Arc<Peer>) {
         self.counters.links.ended.add(1);
-        if !self.peers_of(peer.node).iter().any(|peer| peer.is_connected()) {
+        if !self.has_conn_to(peer.node) {
             self.emit_event(Event::Disconnected(peer.node));
         }
         self.shared.dials.dial_for_all(peer);
+    }
+
+    fn has_conn_to(&self, node: NodeId) -> bool {
+        self.peers_of(node).iter().any(|peer| peer.is_connected())
     }
 
     /// Subscribes to the events of peers, from now on.

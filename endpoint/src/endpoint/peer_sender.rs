@@ -1,9 +1,9 @@
 //! A sender of bulk messages to one peer.
 
-use std::{fmt, sync::Arc};
+use std::{borrow::Cow, fmt, sync::Arc};
 
 use bytes::Bytes;
-use rumormill_transport_api::{Batch, NodeId};
+use rumormill_transport_api::{Batch, Delivery, NodeId};
 
 use crate::{
     endpoint::{Endpoint, error::SendError, inner::EndpointInner},
@@ -56,7 +56,7 @@ impl Endpoint {
     /// # Errors
     /// [`SendError::UnknownPeer`].
     pub fn sender(&self, to: NodeId) -> Result<PeerSender, SendError> {
-        let peer = self.inner.peer(to).ok_or(SendError::UnknownPeer)?;
+        let peer = self.inner.carrier(to, Delivery::Stream).ok_or(SendError::UnknownPeer)?;
         Ok(PeerSender { endpoint: self.inner.clone(), peer })
     }
 }
@@ -96,9 +96,9 @@ impl PeerSender {
             return Ok(());
         }
         let mut count = 0;
-        self.queue(batch.largest(), |outbox| {
-            self.peer.pause.admit(batch.len(), batch.bytes())?;
-            let pushed = outbox.push_all(batch)?;
+        self.queue(batch.largest(), |peer| {
+            peer.pause.admit(batch.len(), batch.bytes())?;
+            let pushed = peer.outbox.push_all(batch)?;
             count = pushed.count as usize;
             Ok(pushed)
         })?;
@@ -178,8 +178,9 @@ impl PeerSender {
     }
 
     async fn wait_for_room(&self, len: usize) -> Result<(), SendError> {
-        self.endpoint.shared.check(&self.peer, len)?;
-        let Peer { pause, outbox, .. } = &*self.peer;
+        let peer = self.carrier();
+        self.endpoint.shared.check(&peer, len)?;
+        let Peer { pause, outbox, .. } = &**peer;
         if pause.until().is_none() && outbox.is_ready_for(Flow::DEFAULT, len)? {
             return Ok(());
         }
@@ -199,15 +200,27 @@ impl PeerSender {
         len: usize,
         push: impl FnOnce(&Outbox) -> Result<Pushed, SendError>,
     ) -> Result<(), SendError> {
-        self.queue(len, |outbox| self.peer.pause.admit(1, len).and_then(|()| push(outbox)))
+        self.queue(len, |peer| peer.pause.admit(1, len).and_then(|()| push(&peer.outbox)))
     }
 
     fn queue(
         &self,
         len: usize,
-        push: impl FnOnce(&Outbox) -> Result<Pushed, SendError>,
+        push: impl FnOnce(&Peer) -> Result<Pushed, SendError>,
     ) -> Result<(), SendError> {
-        self.endpoint.shared.queue(&self.peer, Lane::Bulk, Class::Bulk, len, push)
+        let peer = self.carrier();
+        self.endpoint.shared.queue(&peer, Lane::Bulk, Class::Bulk, len, |_| push(&peer))
+    }
+
+    /// Returns the peer that leads to the node now. A node that restarts or moves comes back on another channel.
+    fn carrier(&self) -> Cow<'_, Arc<Peer>> {
+        if self.peer.channel.is_none() && self.peer.has_connected_features() {
+            return Cow::Borrowed(&self.peer);
+        }
+        let current = self.endpoint.carrier(self.peer.node, Delivery::Stream);
+        // A node that was removed in between has other requests.
+        let current = current.filter(|peer| Arc::ptr_eq(&peer.requests, &self.peer.requests));
+        current.map_or(Cow::Borrowed(&self.peer), Cow::Owned)
     }
 }
 

@@ -48,23 +48,31 @@ enum Dispensable {
 }
 
 impl EndpointInner {
-    /// Returns the peer that takes the messages for a node's id.
+    /// Returns the peer that stands for a node: its main peer, unless it is known only by `send_to`.
     pub(crate) fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
+        self.best_peer(node, |peer| {
+            (!peer.is_inbound_only(), peer.is_connected(), peer.rank(Delivery::Stream))
+        })
+    }
+
+    /// Returns a peer of a node that is connected, if it has any.
+    pub(crate) fn live_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
+        self.best_peer(node, |peer| (peer.is_connected(), peer.rank(Delivery::Stream)))
+    }
+
+    /// Returns the peer that takes the messages for a node's id.
+    pub(crate) fn carrier(&self, node: NodeId, preferred: Delivery) -> Option<Arc<Peer>> {
+        self.best_peer(node, |peer| peer.rank(preferred))
+    }
+
+    fn best_peer<R: Ord>(&self, node: NodeId, rank: impl Fn(&Peer) -> R) -> Option<Arc<Peer>> {
         let peers = self.peers.read();
-        let main = peers.get(&(node, None));
-        if node == self.us.node
-            || main.is_some_and(|main| !main.is_inbound_only() || main.is_connected())
-        {
-            return main.cloned();
-        }
-        // The node may be known only by `send_to`.
-        let rank = |peer: &&Arc<Peer>| {
-            let routes = peer.with_routes(|routes| {
-                [Delivery::Stream, Delivery::Datagram].map(|kind| routes.may_work(kind))
-            });
-            (peer.is_connected(), peer.is_connected() && !routes[1], routes)
-        };
-        of_node(&peers, node).max_by_key(rank).cloned()
+        // The channels with the id of this node have found no node yet.
+        let all =
+            of_node(&peers, node).take_while(|peer| peer.channel.is_none() || node != self.us.node);
+        // A single peer needs no rank, and so no lock.
+        let key = |peer: &Peer| (peer.is_member(), rank(peer));
+        all.max_by(|one, other| key(one).cmp(&key(other))).cloned()
     }
 
     pub(crate) fn main_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
@@ -221,16 +229,17 @@ impl EndpointInner {
         interest: Interest,
     ) -> Result<Option<Arc<Peer>>, Error> {
         let (node, channel) = key;
-        if interest == Interest::Successor {
-            return Ok(None);
-        }
-        if interest == Interest::Inbound
-            && channel.is_some()
-            && of_node(peers, node).count() >= MAX_CHANNELS
+        if channel.is_some() && node != self.us.node && of_node(peers, node).count() >= MAX_CHANNELS
         {
             let idle = of_node(peers, node).find(|peer| peer.is_idle_inbound());
-            let idle = idle.ok_or(Error::TooManyPeers { limit: MAX_CHANNELS })?.channel;
-            return Ok(self.take_peer(peers, (node, idle)));
+            if let Some(idle) = idle.map(|peer| peer.channel) {
+                return Ok(self.take_peer(peers, (node, idle)));
+            } else if interest == Interest::Inbound {
+                return Err(Error::TooManyPeers { limit: MAX_CHANNELS });
+            }
+        }
+        if interest == Interest::Successor {
+            return Ok(None);
         }
         let limit = self.config.max_peers;
         let share = self.config.max_peers.div_ceil(2);

@@ -1,7 +1,7 @@
 //! Queues messages for peers.
 
 use bytes::Bytes;
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{Caps, Delivery, NodeId};
 
 use crate::{
     endpoint::{Endpoint, error::SendError},
@@ -49,9 +49,11 @@ impl Endpoint {
         payload: Payload,
     ) -> Result<(), SendError> {
         self.inner.shared.check_open()?;
-        let peer = self.inner.peer(to).ok_or(SendError::UnknownPeer)?;
         let class = payload.class;
         let len = payload.bytes.len();
+        let is_packet = lane == Lane::Urgent && len <= Caps::DATAGRAM.packet;
+        let preferred = if is_packet { Delivery::Datagram } else { Delivery::Stream };
+        let peer = self.inner.carrier(to, preferred).ok_or(SendError::UnknownPeer)?;
         self.inner.shared.queue(&peer, lane, class, len, |outbox| {
             if class == Class::Bulk && !matches!(payload.kind, Kind::Reply(_)) {
                 peer.pause.admit(1, len)?;

@@ -4,16 +4,43 @@
 //! reached by `send_to` has a [`Peer`] of its own on both sides, with its own queues, keys and replay windows. The
 //! dialer names it in the handshake. The *main* peer of a node has no channel, and chooses among routes.
 
-use std::num::NonZeroU64;
+use std::{cmp::Reverse, num::NonZeroU64};
 
-use bytes::Bytes;
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, Delivery};
+use tokio::time::Instant;
 
-use super::{Peer, route::Route};
-use crate::frame::Lane;
+use super::{Peer, conns::ConnRole, route::Route};
+use crate::{
+    conn::link::Link,
+    frame::{Lane, Payload},
+    seal::NodeSession,
+    stats::Dropped,
+};
 
 /// Identifies a channel between two nodes. The node that first dials it draws the id at random.
 pub(crate) type ChannelId = NonZeroU64;
+
+/// How well a peer suits the messages for the id of its node. The first field counts most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    /// It is the main peer, and can serve the preferred delivery.
+    is_first_choice: bool,
+    preferred: Readiness,
+    any: Readiness,
+    /// If all have failed, the addresses that the program has set are tried again.
+    is_wanted: bool,
+    /// Of peers without a conn, the latest has the address to which the node has moved.
+    last_heard: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Readiness {
+    NoRoute,
+    Failed,
+    MayDial,
+    /// The oldest conn wins, since messages over a new one would overtake earlier ones.
+    Connected(Reverse<Instant>),
+}
 
 impl Peer {
     /// Returns the address that a channel dials; `None` for a main peer, and for a channel of accepted streams.
@@ -26,20 +53,70 @@ impl Peer {
         !state.is_forgotten && state.address.as_ref() == Some(addr)
     }
 
-    /// Removes the unacked frames, and returns the messages of `send_to` that a stateless reset has refused.
-    pub(crate) fn take_unopened(&self) -> Vec<Bytes> {
+    /// Turns the channel of a name into that of the IP address of its conn.
+    pub(crate) fn bind_to(&self, link: &Link) {
+        let mut state = self.lock();
+        state.address = Some(link.remote().for_peers());
+        // That route has the name, which the transport may need for a certificate.
+        state.routes.retain(|addr| link.leads_to(addr));
+    }
+
+    /// Whether gossip has reported the node as a member. It then looks after the routes of this peer.
+    pub(crate) fn is_member(&self) -> bool {
+        self.channel.is_none() && self.lock().membership.is_some()
+    }
+
+    pub(crate) fn rank(&self, preferred: Delivery) -> Rank {
+        let state = self.lock();
+        let readiness = |delivery| {
+            let roles = ConnRole::ALL.into_iter().filter(|role| role.delivery() == delivery);
+            match roles.filter_map(|role| Some(state.conns.link(role)?.since())).min() {
+                Some(since) => Readiness::Connected(Reverse(since)),
+                None if state.routes.may_work(delivery) => Readiness::MayDial,
+                None if state.routes.has(delivery) => Readiness::Failed,
+                None => Readiness::NoRoute,
+            }
+        };
+        // A route that has failed must not win over a conn of the other delivery.
+        let preferred = readiness(preferred).max(Readiness::Failed);
+        Rank {
+            is_first_choice: self.channel.is_none() && preferred > Readiness::Failed,
+            preferred,
+            any: readiness(Delivery::Stream).max(readiness(Delivery::Datagram)),
+            is_wanted: !self.is_inbound_only(),
+            last_heard: state.last_heard,
+        }
+    }
+
+    /// Moves `first`, and the queued messages for the node's id, to another of its peers.
+    pub(crate) fn move_messages(&self, lane: Lane, first: Vec<Payload>, to: &Self) {
+        for message in first.into_iter().chain(self.outbox.take_unaddressed(lane)) {
+            match to.outbox.push(lane, message.clone()) {
+                Ok(pushed) => {
+                    self.counters.dropped(message.class, Dropped::Displaced, pushed.displaced)
+                }
+                Err(_) => self.drop_payload(&message, Dropped::Unreachable),
+            }
+        }
+    }
+
+    /// Removes what conns have begun to send in a lane, and returns the messages that cannot have arrived.
+    pub(crate) fn take_unopened(&self, lane: Lane, current: NodeSession) -> Vec<Payload> {
         let mut messages = Vec::new();
-        let frames = self.retransmits().take(Lane::Heavy);
+        let frames = self.retransmits().take(lane);
         for frame in frames {
-            // A message for an id must reach no other node, and a frame does not show how it was sent.
-            if frame.is_unopened() && frame.sent_frame.is_carried && self.outbox.is_only_addressed()
+            // The current session may have opened a frame before it lost its conn.
+            if frame.is_unopened() && frame.sent_frame.is_carried && frame.session.theirs != current
             {
                 self.counters.recalled(frame.sent_frame.messages);
-                messages.extend(frame.messages().map(|message| message.bytes));
+                messages.extend(frame.messages());
             } else {
                 self.give_up_frame(&frame.sent_frame);
             }
         }
+        let mut long = self.outbox.take_long(lane, 0);
+        messages.append(&mut long.dropped);
+        self.count_given_up(&long, Dropped::Unreachable);
         messages
     }
 

@@ -30,6 +30,11 @@ impl Peer {
         stated.or_else(|| state.advertised_features.map(|(_, features)| features))
     }
 
+    /// Whether it is connected and has any feature. That takes no lock.
+    pub(crate) fn has_connected_features(&self) -> bool {
+        self.connected_features.load(Relaxed) != 0
+    }
+
     /// Has to follow each change of the conns or of the session.
     pub(super) fn update_connected_features(&self, state: &PeerState) {
         self.connected_features.store(state.connected_features().bits(), Relaxed);

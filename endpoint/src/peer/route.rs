@@ -174,6 +174,10 @@ impl Routes {
         self.replaced_by(routes)
     }
 
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&Addr) -> bool) {
+        self.0.retain(|route| is_kept(&route.addr));
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

@@ -389,7 +389,8 @@ impl ListenerExchange {
         let mut proof = &whole[CONFIRM_HEAD..];
         let tag = array(&mut proof)?;
         let offer = self.read_offer(&mut proof)?;
-        let key = find(tag).ok_or(ExchangeError::Forged)?;
+        // Under a key that it shares, a channel would repeat nonces and accept replays.
+        let key = find(tag).filter(|_| offer.channel.is_none()).ok_or(ExchangeError::Forged)?;
         let transcript = transcript(&[&self.said, &whole[..whole.len() - proof.len()]]);
         let secrets = Secrets::new(key.resumption(), transcript);
         if !secrets.proves(Side::Dialer, &[], proof) {

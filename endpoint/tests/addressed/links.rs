@@ -70,6 +70,17 @@ async fn a_close_reports_a_long_message_that_misses_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_close_reports_what_it_finds_unreachable() {
+    let (sender, _inbox) = start(on(&Network::new(1), "sender", "stream")).await;
+    sender.send_to(&addr(RECEIVER), "dropped before").unwrap();
+    pass(10 * SECOND).await;
+    sender.send_to(&addr(RECEIVER), "unsent").unwrap();
+    for _ in 0..2 {
+        assert_eq!(sender.close(30 * SECOND).await.unsent, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_close_sends_long_gossip_to_an_id() {
     let (sender, _receiver, mut inbox) = slow_pair("stream").await;
     let node = sender.connect(&addr(RECEIVER)).await.unwrap();
@@ -217,7 +228,7 @@ async fn start_peers(network: &Network, delivery: &str) -> Vec<(Endpoint, Addres
     peers
 }
 
-fn on(network: &Network, host: &str, delivery: &str) -> EndpointBuilder {
+pub(super) fn on(network: &Network, host: &str, delivery: &str) -> EndpointBuilder {
     let registry = Registry::linked().expect("the schemes differ");
     let mut context = Context::default();
     context.extensions.insert(network.clone());
@@ -227,12 +238,12 @@ fn on(network: &Network, host: &str, delivery: &str) -> EndpointBuilder {
     Endpoint::builder("test", Admission::Open).registry(registry).listen(format!("mem://{host}:1"))
 }
 
-async fn pass(time: Duration) {
+pub(super) async fn pass(time: Duration) {
     sleep_until(Instant::now() + time).await;
 }
 
-const DELIVERIES: [&str; 2] = ["stream", "datagram"];
-const RECEIVER: &str = "mem://receiver:1";
+pub(super) const DELIVERIES: [&str; 2] = ["stream", "datagram"];
+pub(super) const RECEIVER: &str = "mem://receiver:1";
 /// Bytes per second.
 const RATE: usize = 125_000;
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);

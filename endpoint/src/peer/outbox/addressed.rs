@@ -14,7 +14,7 @@ use super::{MAX_AHEAD, OVERHEAD, Outbox, Pushed, URGENT_STREAM};
 use crate::{
     endpoint::error::SendError,
     flow::Flow,
-    frame::{Class, Lane},
+    frame::{Class, Lane, Payload},
 };
 
 impl Outbox {
@@ -58,7 +58,19 @@ impl Outbox {
     /// Removes and returns the messages of `send_to` that no conn has begun to send, in order.
     pub(crate) fn take_addressed(&self) -> Vec<Bytes> {
         let queue = &mut self.lock()[URGENT_STREAM];
-        from_fn(|| Some(queue.pop_of(queue.first_addressed()?)?.bytes)).collect()
+        let taken = from_fn(|| Some(queue.pop_of(queue.first_addressed()?)?.bytes)).collect();
+        self.on_taken(Lane::Heavy);
+        taken
+    }
+
+    /// Removes and returns the messages of a lane that were sent to an id.
+    pub(crate) fn take_unaddressed(&self, lane: Lane) -> Vec<Payload> {
+        if lane != Lane::Heavy {
+            return self.take_all(lane);
+        }
+        let taken = from_fn(|| self.lock()[URGENT_STREAM].pop_of(Flow::DEFAULT)).collect();
+        self.on_taken(lane);
+        taken
     }
 
     /// Whether little is queued, and nothing is late.

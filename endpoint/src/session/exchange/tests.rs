@@ -89,6 +89,27 @@ async fn both_sides_agree_on_a_key_and_later_prove_that_they_have_it() {
 }
 
 #[tokio::test]
+async fn a_channel_cannot_use_a_known_key() {
+    let [of_dialer, of_listener] = exchange([None; 2]).complete(None);
+    let cluster = Cluster::named("test");
+    let mut hello = hello();
+    ask_for_offer(&mut hello.nonce);
+    for channel in [None, 7.try_into().ok()] {
+        let own = (claim(2, 22), Offer::NONE);
+        let (listener, answer) =
+            ListenerExchange::answer_with(&cluster, &hello, own, Some(&of_listener));
+        let answer = KeyAnswer::parse(&answer).unwrap().expect("an answer");
+        let said = (&cluster, &hello, &answer);
+        let asked = (Lane::Bulk, Offer { channel, ..Offer::NONE });
+        let known = Some(of_dialer.clone());
+        let (dialer, confirm) =
+            DialerExchange::confirm_with(said, asked, (&key(1), public(2)), known).unwrap();
+        let mut exchange = Exchange { confirm: confirm.clone(), listener, dialer };
+        assert_eq!(exchange.on_message(&confirm, Some(&of_listener)).is_ok(), channel.is_none());
+    }
+}
+
+#[tokio::test]
 async fn a_changed_message_is_refused_and_the_genuine_one_still_accepted() {
     let [dialer, listener] = exchange([None; 2]).complete(None);
     for known in [[None; 2], [Some(&dialer), Some(&listener)]] {

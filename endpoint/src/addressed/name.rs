@@ -1,0 +1,108 @@
+//! Which host gets the messages for a name: the one with the lowest address that answers.
+
+use std::{convert::Infallible, future::pending, sync::Arc};
+
+use rumormill_transport_api::{Addr, HostPort, Transport, race, task::BoxFuture};
+use tokio::time::timeout;
+use tracing::debug;
+
+use crate::{
+    conn::link::Link,
+    dial::{connector::wait, race::Race},
+    endpoint::inner::EndpointInner,
+    frame::Lane,
+    peer::{Peer, conns::ConnRole},
+};
+
+impl EndpointInner {
+    /// Returns the addresses that a host name stands for; `None` for any other address, or if the look-up fails.
+    ///
+    /// They are sorted, so that all hosts with one seed name meet at the same host. In the resolver's order,
+    /// which prefers near addresses, they could form several clusters.
+    pub(crate) async fn look_up(&self, addr: &Addr) -> Option<Vec<Addr>> {
+        let name = self.host_name(addr)?;
+        let mut found = timeout(self.config.timeouts.dial, name.resolve_all()).await.ok()?.ok()?;
+        found.sort();
+        race::order(found).into_iter().map(|socket| addr.resolved_to(socket).ok()).collect()
+    }
+
+    pub(crate) fn host_name(&self, addr: &Addr) -> Option<HostPort> {
+        let is_local = self.transport(addr).ok()?.caps().local_only;
+        HostPort::parse(addr).ok().filter(|host| !is_local && matches!(host, HostPort::Name { .. }))
+    }
+
+    /// If `link` was dialled to a name, takes the name from it once that leads elsewhere. A conn in use would
+    /// never end by itself.
+    pub(crate) fn follow_name<'a>(
+        self: &'a Arc<Self>,
+        dialled: Option<Addr>,
+        peer: &'a Peer,
+        link: &'a Arc<Link>,
+    ) -> BoxFuture<'a, Infallible> {
+        let Some(name) = dialled.filter(|addr| self.host_name(addr).is_some()) else {
+            return Box::pin(pending());
+        };
+        Box::pin(async move {
+            let interval = self.config.timeouts.read;
+            let mut useless = Vec::new();
+            let mut checked = link.since();
+            loop {
+                wait(interval).await;
+                let last_message = link.lock().last_message;
+                let is_used = last_message > std::mem::replace(&mut checked, last_message);
+                if self.address_table.read().has_link(&name, link) {
+                    if is_used && peer.outbox.is_addressed() {
+                        self.check_name(&name, link, &mut useless).await;
+                    }
+                } else if !is_used {
+                    // The last replies have had their time. The conn stays if it serves an IP address or an id.
+                    if peer.is_channel_to(&name) && !link.is_replaced() {
+                        peer.bind_to(link);
+                        link.drain();
+                    }
+                    return pending().await;
+                }
+            }
+        })
+    }
+
+    /// Looks a name up, and dials the addresses below that of `link`. Hosts that have met while those were
+    /// down would otherwise stay a cluster of their own. `useless` are those at which no peer can be.
+    async fn check_name(self: &Arc<Self>, name: &Addr, link: &Arc<Link>, useless: &mut Vec<Addr>) {
+        let Some(mut found) = self.look_up(name).await else { return };
+        let is_current = |addr: &Addr| link.leads_to(addr) || link.leads_to(&addr.for_peers());
+        let Some(current) = found.iter().position(is_current) else {
+            debug!(%name, ?found, "the name has other addresses now");
+            return self.address_table.write().remove(name, link);
+        };
+        found.truncate(current);
+        useless.retain(|addr| found.contains(addr));
+        found.retain(|addr| !useless.contains(addr));
+        if found.is_empty() || self.conn_limiter.is_crowded() {
+            return;
+        }
+        // The dials need only the id and the addresses of a channel. No message waits for them.
+        let Ok(channel) = self.new_channel(name) else { return };
+        self.remove_channel(&channel);
+        channel.set_routes(self.routes(found.clone()));
+        let mut race = Race::new();
+        for addr in &found {
+            race.start(addr.clone(), self.connect(addr, Some(&channel), Lane::Urgent));
+        }
+        while !race.is_empty()
+            && let Some((addr, dialled)) = race.next_ended(None).await
+        {
+            match dialled {
+                Ok(established) => {
+                    debug!(%name, %addr, "a lower address of the name answers now");
+                    let role = ConnRole::of_conn(established.info.caps.delivery, Lane::Urgent);
+                    let endpoint = self.clone();
+                    let conn = async move { endpoint.run_dialled(established, addr, role).await };
+                    return self.tasks.spawn(conn);
+                }
+                Err(error) if error.is_own_node() || error.is_other_cluster() => useless.push(addr),
+                Err(_) => (),
+            }
+        }
+    }
+}
