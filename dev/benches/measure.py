@@ -29,7 +29,7 @@ SILENCE = "a silent host, until all have dropped it"
 REST = "a node at rest (÷ serf)"
 CALLS = "calls/s over tcp"
 LOADS = ["1 caller, 64 B", "64 callers, 64 B", "4 callers, 1 MB"]
-TOPICS = "all nodes in one process"
+TOPICS = "a process for each node"
 HIGHEST = "all of 32 nodes publish | highest rate, messages a second"
 # A label, the first cell of a table, the row and column of our figure, the peer, and the row and column of its figure.
 SUMMARY = [
@@ -38,7 +38,7 @@ SUMMARY = [
     ("bytes/s of an idle node", REST, ("tcp and udp", 2), "serf", ("serf", 2)),
     ("its resident MB", REST, ("tcp and udp", 4), "serf", ("serf", 4)),
     *((load, CALLS, (load, 1), "tarpc", (load, 2)) for load in LOADS),
-    ("messages/s of a topic, 32 publishing nodes", TOPICS, (HIGHEST, 2), "nats-server", (HIGHEST, 3)),
+    ("messages/s of a topic, 32 publishing processes", TOPICS, (HIGHEST, 2), "nats-server", (HIGHEST, 3)),
 ]
 COMMAND = re.compile(r"`\$ ([^`]+)`(, measured on .*)?")
 # The programs that can run beside those of another commit.
