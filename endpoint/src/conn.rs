@@ -186,10 +186,12 @@ impl Conn<'_> {
                 let replaced = before.as_ref().map(|before| before.remote());
                 tracing::debug!(?role, is_dialled, scope = ?link.scope(), ?replaced, "in use");
                 // A pause of two seconds is enough to replace a stream, and the path is the same as before.
-                if let Some(before) =
-                    before.as_ref().filter(|before| before.scope() == link.scope())
-                {
-                    let size = before.lock().sent_frames.window().size();
+                // The listener is the first to switch, so it may have closed the old stream already.
+                let window = match &before {
+                    Some(old) => Some((old.scope(), old.lock().sent_frames.window().size())),
+                    None => peer.with_conns(|conns| conns.last_window(role)),
+                };
+                if let Some((_, size)) = window.filter(|(scope, _)| *scope == link.scope()) {
                     link.lock().sent_frames.inherit_window(size);
                 }
                 endpoint.connected(peer);

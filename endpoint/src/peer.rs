@@ -336,9 +336,10 @@ impl Peer {
     /// Notes that the conn of `link` has ended.
     pub(crate) fn withdraw(&self, link: &Arc<Link>) {
         let (heard, _) = link.health();
+        let window = link.lock().sent_frames.window().size();
         let mut state = self.lock();
         state.last_heard = state.last_heard.max(Some(heard));
-        state.conns.withdraw(link);
+        state.conns.withdraw(link, window);
         self.on_conns_changed(&mut state);
         if !state.conns.carries(Lane::Bulk) {
             self.outbox.follow(None);

@@ -195,8 +195,11 @@ impl SendWindow {
 
     /// Returns how long another frame would wait behind those in flight.
     pub(crate) fn queue_delay(&self) -> Duration {
-        Duration::from_secs_f64(self.unacked as f64 / self.capacity())
-            .saturating_sub(self.rtt.base())
+        let time_at = |rate: f64| Duration::from_secs_f64(self.unacked as f64 / rate.max(1.0));
+        // A window that is not used up overstates the capacity. The measured speed may understate it, so that
+        // counts only as far as the last ack bears it out.
+        let measured = time_at(self.controller.rate()).min(self.rtt.latest());
+        time_at(self.capacity()).max(measured).saturating_sub(self.rtt.base())
     }
 
     /// Returns the length of the longest message that is not worth cutting into pieces. Nothing can pass a whole

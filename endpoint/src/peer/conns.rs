@@ -36,6 +36,8 @@ pub(crate) struct PeerConns([ConnSlot; 3]);
 #[derive(Debug, Default)]
 struct ConnSlot {
     current: Option<Arc<Link>>,
+    /// The scope and the window of the last conn that was withdrawn.
+    last_window: Option<(Scope, usize)>,
     is_dialling: bool,
     is_restoring: bool,
     is_substituted: bool,
@@ -205,9 +207,11 @@ impl PeerConns {
     }
 
     /// Removes `link`, which has ended or is about to.
-    pub(crate) fn withdraw(&mut self, link: &Arc<Link>) {
+    pub(crate) fn withdraw(&mut self, link: &Arc<Link>, window: usize) {
         for slot in &mut self.0 {
-            slot.current.take_if(|current| Arc::ptr_eq(current, link));
+            if slot.current.take_if(|current| Arc::ptr_eq(current, link)).is_some() {
+                slot.last_window = Some((link.scope(), window));
+            }
         }
         link.set_lanes(Lanes::default());
         if self.links().next().is_none() {
@@ -215,6 +219,10 @@ impl PeerConns {
             self.clear_substituted();
         }
         self.on_change();
+    }
+
+    pub(crate) fn last_window(&self, role: ConnRole) -> Option<(Scope, usize)> {
+        self.0[role as usize].last_window
     }
 
     /// Lets the conns of other roles carry the lane of `role`.
@@ -370,7 +378,7 @@ mod tests {
         conns.offer(ConnRole::Bulk, &bulk).unwrap();
         assert_eq!(served(&bulk), [Lane::Heavy, Lane::Bulk]);
         assert_eq!(served(&packets), [Lane::Urgent]);
-        conns.withdraw(&packets);
+        conns.withdraw(&packets, 0);
         assert_eq!(conns.begin_dialling(Lane::Urgent), Some(ConnRole::Packets));
     }
 

@@ -12,8 +12,8 @@ use super::{
 ///
 /// | acks show | the window |
 /// |---|---|
-/// | no queue | grows to twice what was in flight |
-/// | a queue below the target | grows to what the path carries in the target time |
+/// | no queue, in slow start | grows to twice what was in flight |
+/// | at most a queue below the target | grows to what the path carries in the target time |
 /// | a longer queue, once | stays: a pause of either node or a retransmission of the transport looks the same |
 /// | a longer queue that stands | shrinks to what the path has carried meanwhile |
 /// | a lost datagram | is halved, and grows by a packet in each round trip, as in RFC 9002 |
@@ -26,6 +26,9 @@ pub(super) struct Controller {
     /// The bytes per second of the path while it had a queue, or more if it has carried that since.
     rate: f64,
     queue: Option<LongQueue>,
+    /// Whether no queue has stood since the last idle time. On a long path, doubling the window after each shrink
+    /// would bring that queue back again and again.
+    is_slow_start: bool,
 }
 
 /// A time in which all acks miss the target.
@@ -45,7 +48,7 @@ struct LongQueue {
 
 impl Controller {
     pub(super) fn new(window: usize) -> Self {
-        Self { window, loss_window: None, rate: 0.0, queue: None }
+        Self { window, loss_window: None, rate: 0.0, queue: None, is_slow_start: true }
     }
 
     pub(super) fn window(&self) -> usize {
@@ -78,11 +81,12 @@ impl Controller {
         }
         self.queue = None;
         let mut grown = 2 * flight.unacked + MIN_WINDOW;
-        if shows_queue(sample, rtt) {
+        let has_queue = shows_queue(sample, rtt);
+        if has_queue || !self.is_slow_start {
             // Acks that queue on their way back need a larger window for the same speed.
             grown = grown.min((rate * (target(rtt) + rtt.ack_delay()).as_secs_f64()) as usize);
             // A short flight shows the latency of the path, and not its speed.
-            if sample.is_exact && flight.unacked >= self.window / 2 {
+            if has_queue && sample.is_exact && flight.unacked >= self.window / 2 {
                 self.rate = rate;
             }
         }
@@ -114,6 +118,7 @@ impl Controller {
     pub(super) fn on_idle(&mut self) {
         self.window = self.window();
         self.loss_window = None;
+        self.is_slow_start = true;
         self.queue = None;
     }
 
@@ -168,6 +173,7 @@ impl Controller {
         self.rate = rate.max(queue.acked as f64 / time.as_secs_f64());
         queue.since = now;
         queue.acked = 0;
+        self.is_slow_start = false;
         // This aims below the target, so that all conns on the link see it met.
         let aim = (target(rtt) + rtt.ack_delay()) * 4 / 5;
         self.window = ((self.rate * aim.as_secs_f64()) as usize).clamp(MIN_WINDOW, self.window);
