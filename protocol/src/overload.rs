@@ -3,8 +3,7 @@
 //! A burst, a pause and a slow database all leave a long queue that then shrinks, and its calls are served. In an
 //! overload the queue does not shrink, and each call would be served just too late. So a queue refuses calls only
 //! after it has failed to shrink while they were about to miss their deadlines. It then refuses those that wait for
-//! over half of their timeout, which leaves the other half to the work, or to another member. A lower limit would
-//! recover sooner, but its own refusals would keep it in force for workers whose calls always wait that long.
+//! over half of their timeout, which leaves the other half to the work, or to another member.
 //!
 //! As in CoDel, a call is judged at its turn. A queue that stands still says nothing about the speed of its service.
 
@@ -47,11 +46,9 @@ struct Episode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// The queue has to be shorter than `len` by this time.
-    Watching {
-        len: usize,
-        due: Instant,
-    },
-    Refusing,
+    Watching { len: usize, due: Instant },
+    /// The queue was `len` long when it began to refuse, for a call with this timeout.
+    Refusing { len: usize, since: Instant, timeout: Duration },
 }
 
 impl Overload {
@@ -64,7 +61,7 @@ impl Overload {
         // Work that takes longer than the whole timeout is that of other calls, such as long polls.
         let spare = timeout.checked_sub(head.remaining.work).unwrap_or(timeout);
         let mut max_wait = spare * 4 / 5;
-        if self.is_refusing() {
+        if self.halves_wait_of(head) {
             max_wait = max_wait.min(timeout / 2);
         }
         if waited + head.remaining.wait <= max_wait {
@@ -72,11 +69,14 @@ impl Overload {
         }
         self.on_late(head, now);
         // With the last tenth, the caller would probably get `Timeout`, after which it cannot repeat the call.
-        !self.is_refusing() && waited <= timeout * 9 / 10
+        // The wait for the link is an estimate, so it refuses no call that has half of its time left.
+        !self.is_refusing()
+            && waited <= timeout * 9 / 10
+            && waited + head.remaining.wait.min(waited) <= timeout
     }
 
     pub(crate) fn is_refusing(&self) -> bool {
-        self.0.is_some_and(|episode| episode.phase == Phase::Refusing)
+        self.0.is_some_and(|episode| matches!(episode.phase, Phase::Refusing { .. }))
     }
 
     /// Whether a call that arrives now is judged as in a new queue.
@@ -84,28 +84,49 @@ impl Overload {
         self.0.is_none_or(|episode| now > episode.until)
     }
 
+    fn halves_wait_of(&self, head: Head) -> bool {
+        let Some(Episode { phase: Phase::Refusing { len, since, timeout }, .. }) = self.0 else {
+            return false;
+        };
+        // Workers that call again at once keep the queue as long as it was. Refusing them early helps nobody, and
+        // those refusals alone would keep the episode in force for good.
+        let helps = head.arrival <= since || head.followers <= len * 3 / 4;
+        helps && head.is_as_hasty_as(timeout)
+    }
+
     fn on_late(&mut self, head: Head, now: Instant) {
         let timeout = head.deadline - head.arrival;
         let interval = timeout / 10;
+        // The remaining time is an estimate, which a pause distorts. So the queue must really stand for a while.
+        let own_due = now.max(head.arrival + timeout / 2) + interval;
+        let refusing = Phase::Refusing { len: head.followers, since: now, timeout };
         let phase = match self.0.map(|episode| episode.phase) {
             Some(Phase::Watching { len, due }) if now >= due && head.followers >= len => {
                 debug!(
                     ?head,
                     "a queue is too long for its calls and does not shrink, so it refuses some"
                 );
-                Phase::Refusing
+                refusing
             }
-            Some(phase @ Phase::Watching { due, .. }) if now < due => phase,
-            Some(Phase::Refusing) => Phase::Refusing,
-            // The remaining time is an estimate, which a pause distorts. So the queue must really stand for a while.
+            Some(Phase::Watching { len, due }) if now < due => {
+                Phase::Watching { len, due: due.min(own_due) }
+            }
             Some(Phase::Watching { .. }) | None => {
-                let due = now.max(head.arrival + timeout / 2) + interval;
-                Phase::Watching { len: head.followers, due }
+                Phase::Watching { len: head.followers, due: own_due }
             }
+            Some(phase @ Phase::Refusing { timeout, .. }) if head.is_as_hasty_as(timeout) => phase,
+            Some(Phase::Refusing { .. }) => refusing,
         };
-        // What the link has yet to carry is part of the queue, too.
-        let until = now + interval + head.remaining.wait.min(timeout / 2);
+        // What the link has yet to carry is part of the queue, too, and it shows only after a round trip.
+        let until = now + interval + (head.remaining.wait + head.remaining.work).min(timeout / 2);
         self.0 = Some(Episode { until, phase });
+    }
+}
+
+impl Head {
+    /// A queue that is too long for a short timeout may be only a burst for a much longer one.
+    fn is_as_hasty_as(self, timeout: Duration) -> bool {
+        (self.deadline - self.arrival) / 2 <= timeout
     }
 }
 
@@ -161,6 +182,22 @@ mod tests {
         for load in [2, 10] {
             assert!(run(0, |_| load).1 <= TIMEOUT / 2);
         }
+    }
+
+    #[test]
+    fn each_call_is_judged_by_its_own_timeout() {
+        let start = Instant::now();
+        let mut overload = Overload::default();
+        let mut admits = |arrival: u32, timeout: u32, now: u32| {
+            let arrival = start + TICK * arrival;
+            let deadline = arrival + TICK * timeout;
+            let head = Head { arrival, deadline, remaining: Remaining::default(), followers: 9 };
+            overload.admits(head, start + TICK * now)
+        };
+        assert!(admits(0, 1000, 810));
+        assert!(admits(730, 100, 815));
+        assert!(!admits(740, 100, 825), "hasty calls are watched for a tenth of their own timeout");
+        assert!(admits(200, 1000, 830), "a patient call is not refused for them");
     }
 
     #[test]

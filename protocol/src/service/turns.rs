@@ -31,6 +31,8 @@ thread_local! {
     /// The time for which the handlers of all nodes and protocols have held this thread. If they took each other for
     /// other tasks, each would match the time of the others, and the rounds would grow without end.
     static HANDLER_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    /// How often a refiller has had its turn on this thread.
+    static REFILLS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// The turns of one protocol's handlers on the threads of the runtime.
@@ -132,17 +134,21 @@ impl Turns {
         }
     }
 
-    /// Yields for a round, and returns the microseconds of it in which no handler has held this thread.
+    /// Yields for a round, and returns this refiller's share of the microseconds in which no handler has held the
+    /// thread. Those include the work around each poll, so if each protocol matched all of them, rounds would grow.
     async fn time_of_others(&self) -> u64 {
         let start = Instant::now();
         let thread = thread::current().id();
         let before = HANDLER_TIME.get();
+        let refills = REFILLS.get();
         yield_now().await;
+        REFILLS.set(REFILLS.get() + 1);
         // Another thread has taken this task, so that one had nothing to do.
         if thread::current().id() != thread {
             return 0;
         }
-        start.elapsed().saturating_sub(HANDLER_TIME.get() - before).as_micros() as u64
+        let others = start.elapsed().saturating_sub(HANDLER_TIME.get() - before);
+        others.as_micros() as u64 / (REFILLS.get() - refills)
     }
 
     /// Adds the permits of one thread: one, and those for so much time. Returns whether any were missing.
@@ -166,3 +172,31 @@ const MAX_QUICK_MICROS: u32 = 200;
 
 /// A longer poll counts as this long, so that one pause of the process is soon forgotten.
 const MAX_COUNTED_POLL: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests {
+    use tokio::{task::JoinSet, time::advance};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn protocols_on_one_thread_share_the_time_of_a_round() {
+        let start = Instant::now();
+        let _other_task = tokio::spawn(async {
+            loop {
+                advance(Duration::from_millis(8)).await;
+            }
+        });
+        let refiller = |_| async {
+            let turns = Turns::new(&Handle::current());
+            let mut micros = 0;
+            for _ in 0..40 {
+                micros += turns.time_of_others().await;
+            }
+            Duration::from_micros(micros)
+        };
+        let shares = (0..8).map(refiller).collect::<JoinSet<_>>().join_all().await;
+        let ratio = shares.iter().sum::<Duration>().div_duration_f64(start.elapsed());
+        assert!((0.5..2.0).contains(&ratio), "{ratio}");
+    }
+}

@@ -326,3 +326,53 @@ async fn a_burst_runs_few_handlers_whose_replies_cannot_leave() {
     let errors = calls.join_all().await.into_iter().filter_map(Result::err);
     assert!(errors.filter(|error| error.may_have_run()).count() < 10);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_burst_is_refused_while_the_link_carries_earlier_replies() {
+    let work = Work { reply: 16_000, time: 5 * MS, request: 0 };
+    let net =
+        Net::start(2, Path::new(2000, 600), |node| node.serve(protocol("work/1", work))).await;
+    let call = |_| net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", "").into_future();
+    let replies = (0..400).map(call).collect::<JoinSet<_>>().join_all().await;
+    let errors = replies.into_iter().filter_map(Result::err);
+    assert!(errors.filter(|error| error.may_have_run()).count() < CONCURRENCY);
+}
+
+#[tokio::test(start_paused = true)]
+async fn workers_that_always_wait_long_are_served_again_after_a_stall() {
+    let net = Net::start(2, Path::new(100_000, 2), |node| node).await;
+    let start = Instant::now();
+    let stall = start + 12 * SECOND..start + 16 * SECOND;
+    let work = Protocol::bytes("work/1", stall, async |stall, _, bytes| {
+        if stall.contains(&Instant::now()) {
+            sleep_until(stall.end).await;
+        }
+        pause(100 * MS).await;
+        Ok(bytes)
+    });
+    net.nodes[0].protocols().serve(work.concurrency(1)).unwrap();
+    let server = net.nodes[0].id();
+    let work = |caller: Node| async move {
+        while start.elapsed() < 50 * SECOND {
+            let reply = caller.call_bytes(server, "work/1", "").await;
+            assert!(reply.is_ok() || start.elapsed() < 26 * SECOND, "{reply:?}");
+        }
+    };
+    // Each call waits for 6 s.
+    vec![net.nodes[1].clone(); 60].into_iter().map(work).collect::<JoinSet<_>>().join_all().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn replies_that_overload_a_long_path_meet_a_short_timeout() {
+    let work = || protocol("work/1", Work { reply: 64_000, ..Work::default() }).concurrency(256);
+    let steps = |node: NodeBuilder| node.set("transports.mem.window", 4 << 20).serve(work());
+    let net = Net::start(2, Path::new(8000, 300), steps).await;
+    let mut calls = JoinSet::new();
+    // The link carries 109 replies in the last seven seconds.
+    for number in 0..1800 {
+        let call = net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", "").timeout(700 * MS);
+        calls.spawn(async move { usize::from(call.await.is_ok() && number >= 800) });
+        pause(7 * MS).await;
+    }
+    assert!(calls.join_all().await.into_iter().sum::<usize>() >= 87);
+}
