@@ -10,7 +10,7 @@ use rumormill_benches::{
     report::{json, print_head, print_line, print_row},
     statistics::median,
 };
-use rumormill_broker::{ClientConfig, Publisher, SubscriptionEvent};
+use rumormill_broker::{ClientConfig, PublishError, Publisher, SubscriptionEvent};
 use rustix::thread::set_current_timer_slack;
 use tokio::runtime::{Builder, Runtime};
 
@@ -81,7 +81,8 @@ fn start(runtime: &Runtime, servers: &Servers, config: &ClientConfig) -> Outcome
 }
 
 /// Returns the nanoseconds of each call. Calls that are late because the thread slept follow at
-/// once.
+/// once. After a stall of the machine they can be more than the client's buffer holds, and the rest
+/// follows when it has room.
 #[expect(clippy::disallowed_methods, reason = "reading the clock is what a benchmark does")]
 fn calls(publisher: &Publisher, size: usize, span: Duration) -> Outcome<Vec<u64>> {
     // By default, the system may wake a thread up to 50 µs late.
@@ -92,10 +93,16 @@ fn calls(publisher: &Publisher, size: usize, span: Duration) -> Outcome<Vec<u64>
         let due = began.elapsed().as_nanos() / each.as_nanos();
         while (nanos.len() as u128) < due {
             let before = Instant::now();
-            publisher.publish(&message)?;
+            match publisher.publish(&message) {
+                Err(PublishError::Full) => break,
+                published => published?,
+            }
             nanos.push(before.elapsed().as_nanos() as u64);
         }
         thread::sleep(each);
+    }
+    if (nanos.len() as u128) < span.as_nanos() / each.as_nanos() / 2 {
+        eprintln!("only {} calls were made in {span:?}; is the machine busy?", nanos.len());
     }
     Ok(nanos)
 }
