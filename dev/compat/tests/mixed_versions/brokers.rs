@@ -1,5 +1,8 @@
 //! Clients of each version publish to brokers of the other one, and subscribe to their topics.
 
+use std::collections::BTreeSet;
+
+use serde_json::Value;
 use tempfile::tempdir;
 
 use super::{
@@ -54,8 +57,27 @@ pub(crate) fn check(programs: &Programs, version: Version) -> Outcome {
         Process::start(client, &["pub", "jobs", "a job", "--to", &addr, "--ack"])?.finish()?;
         let jobs = Process::start(client, &["sub", "jobs", "--from", &addr, "--count", "1"])?;
         assert!(jobs.finish()?.contains(&"a job".into()));
+        check_backlog(programs, version, &addr)?;
     }
     let topics = Process::start(client, &["topics", "--once", "--admin", admin])?.finish()?;
     assert!(topics.iter().any(|line| line.starts_with("news ")), "{topics:?}");
+    Ok(())
+}
+
+/// Workers of both versions take turns at a backlog, and do each job once.
+fn check_backlog(programs: &Programs, broker: Version, addr: &str) -> Outcome {
+    // A released broker gives up the jobs that it has sent five times.
+    let workers = if matches!(broker, Version::Current) { 12 } else { 4 };
+    let jobs = (workers * 3).to_string();
+    let publish = ["pub", "jobs", "job", "--count", &jobs, "--to", addr, "--ack"];
+    Process::start(programs.path(broker), &publish)?.finish()?;
+    let mut done = BTreeSet::new();
+    for version in [broker.other(), broker].into_iter().cycle().take(workers) {
+        let subscribe = ["sub", "jobs", "--from", addr, "--count", "3", "--json"];
+        let lines = Process::start(programs.path(version), &subscribe)?.finish()?;
+        let printed = lines.iter().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        done.extend(printed.filter_map(|job| job["seq"].as_u64()));
+    }
+    assert_eq!(done.len(), workers * 3, "{done:?}");
     Ok(())
 }
