@@ -203,8 +203,15 @@ fn check(args: CheckArgs) -> Result<ExitCode> {
         Ok(loaded) => loaded,
         Err(error) => return Ok(report(&error, &sources)),
     };
-    if !new.warnings().is_empty() {
-        let error = config::Error { problems: new.warnings().to_vec(), more: 0 };
+    // Whether a cap matters depends on the traffic. Other warnings are of settings that cannot work.
+    let is_capped =
+        |problem: &config::Problem| matches!(problem.fault, config::Fault::Capped { .. });
+    let (capped, problems): (Vec<_>, Vec<_>) = new.warnings().iter().cloned().partition(is_capped);
+    for problem in capped {
+        output::note(format_args!("warning: {problem}"));
+    }
+    if !problems.is_empty() {
+        let error = config::Error { problems, more: 0 };
         return Ok(report(&error, &sources));
     }
     let Some(old) = args.against else {

@@ -205,6 +205,15 @@ fn each_invalid_topic_is_reported_with_line_and_key() {
 }
 
 #[test]
+fn a_buffer_size_that_may_be_capped_passes_the_check_with_a_warning() {
+    let folder = Folder::new();
+    let file = folder.write("broker.toml", "[[topics]]\nname = 'a'\nbuffer_size = 1000000\n");
+    let checked = run(&["config", "check", &file]);
+    assert_eq!(checked.code, Some(0), "{checked:?}");
+    assert!(checked.stderr.contains("set buffer_bytes too"), "{checked:?}");
+}
+
+#[test]
 fn start_errors_name_the_cause() {
     let folder = Folder::new();
     let refused = run(&["broker", "--admin", "off"]);

@@ -234,7 +234,7 @@ impl<K: ConfigKind> Checks<'_, K> {
              buffer_bytes too, within {}",
             K::BROKER_KEYS.memory
         );
-        let fault = Fault::Contradiction { problem: problem.into() };
+        let fault = Fault::Capped { problem: problem.into() };
         self.diagnostics.report(Severity::Warning, &location, key, value, fault);
     }
 
