@@ -76,8 +76,12 @@ impl Features {
     pub const CHANNELS: Self = Self(1 << 18);
     /// The member can say how far the topics had come at an earlier time.
     pub const DATED_WATERMARKS: Self = Self(1 << 19);
+    /// In the list that a client gets, the member has found itself degraded. This is a condition, so it is not
+    /// among [`SUPPORTED`](Self::SUPPORTED).
+    #[doc(hidden)]
+    pub const IS_DEGRADED: Self = Self(1 << 20);
     /// All features of this version.
-    pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT);
+    pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT.union(Self::IS_DEGRADED));
     const KNOWN: Self = {
         let mut all = Self::NONE;
         let mut index = 0;
@@ -164,6 +168,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::HIGH_QUOTA, "high-quota"),
     (Features::CHANNELS, "channels"),
     (Features::DATED_WATERMARKS, "dated-watermarks"),
+    (Features::IS_DEGRADED, "is-degraded"),
 ];
 
 #[cfg(test)]

@@ -275,6 +275,8 @@ async fn degraded_members_serve_only_if_no_other_can() {
     let hosts = Hosts::start(6, Transports::Both).await;
     let caller = hosts.node(5);
     let placement = Placement::new("keys").partitions(16).among("n0".parse().unwrap());
+    let client = hosts.cluster.client("client").await.unwrap();
+    let of_client = client.owners(placement.clone());
     let owners = caller.owners(placement);
     for _ in 0..2 {
         hosts.cluster.pause("n0");
@@ -285,6 +287,7 @@ async fn degraded_members_serve_only_if_no_other_can() {
     let degraded = hosts.node(0).id();
     assert_eq!(caller.gossip().degraded_members(), [degraded]);
     assert_eq!(owners.current().owner("key"), Some(degraded));
+    assert_eq!(of_client.current().owner("key"), Some(degraded));
     caller.service("n0".parse().unwrap()).call_bytes(ECHO, "x").await.unwrap();
 
     hosts.cluster.pause("n0");
@@ -299,10 +302,13 @@ async fn a_member_that_its_program_has_degraded_owns_keys_only_if_the_placement_
     let hosts = Hosts::start(2, Transports::Both).await;
     let placement = Placement::new("keys").partitions(16).among("n0".parse().unwrap());
     let strict = hosts.node(1).owners(placement.clone());
+    let client = hosts.cluster.client("client").await.unwrap();
+    let of_client = client.owners(placement.clone());
     let lenient = hosts.node(1).owners(placement.fall_back_to_degraded());
     hosts.node(0).state().set_readiness(Readiness::Degraded).unwrap();
     pass(3 * SECOND).await;
     assert_eq!(strict.current().owner("key"), None);
+    assert_eq!(of_client.current().owner("key"), None);
     assert_eq!(lenient.current().owner("key"), Some(hosts.node(0).id()));
 }
 

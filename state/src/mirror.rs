@@ -69,7 +69,12 @@ impl Mirror {
     }
 
     /// Replaces the members, including those that have failed or left. They come by id, each with its summary.
-    pub fn set<'a>(&self, all: impl Iterator<Item = (&'a MemberInfo, Option<&'a MemberState>)>) {
+    /// `degraded` are those that have found themselves degraded.
+    pub fn set<'a>(
+        &self,
+        all: impl Iterator<Item = (&'a MemberInfo, Option<&'a MemberState>)>,
+        degraded: Arc<[NodeId]>,
+    ) {
         let mut members = Vec::new();
         let mut departed = Vec::new();
         for (info, summary) in all {
@@ -88,8 +93,7 @@ impl Mirror {
             }
         }
         let mut state = self.0.state.lock();
-        state.view =
-            View { members: Arc::new(members), departed: Arc::new(departed), ..View::default() };
+        state.view = View { members: Arc::new(members), departed: Arc::new(departed), degraded };
         state.changes += 1;
         drop(state);
         self.0.changed.notify();
@@ -135,6 +139,11 @@ impl Mirror {
     /// Returns the state of a member that has its latest tags and readiness.
     pub fn summary_of(member: &Member) -> Option<MemberState> {
         member.summary.clone()
+    }
+
+    /// Returns the members that have found themselves degraded.
+    pub fn degraded_in(view: &View) -> &[NodeId] {
+        &view.degraded
     }
 
     /// Encodes what a client gets of a state: the readiness behind its length, and the tags as a state.

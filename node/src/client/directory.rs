@@ -118,8 +118,16 @@ impl Directory {
                 self.changed.notify_waiters();
             }
             sleep_until(Instant::now() + pause).await;
-            // A renewed ticket and a forgotten member are no change of the view.
-            if let Ok(None) = timeout(REFRESH_INTERVAL, changes.next()).await {
+            // The readiness of a degraded member may arrive before its record says who has set that.
+            let degraded =
+                state.wait_for(|new| Mirror::degraded_in(new) != Mirror::degraded_in(&view));
+            let has_left = tokio::select! {
+                biased;
+                // A renewed ticket and a forgotten member are no change of the view.
+                change = timeout(REFRESH_INTERVAL, changes.next()) => matches!(change, Ok(None)),
+                view = degraded => view.is_none(),
+            };
+            if has_left {
                 return self.end();
             }
         }
@@ -132,7 +140,7 @@ impl Directory {
         let mut frames = Frames::new();
         for (info, summary) in gone.map(|info| (info, None)).chain(live) {
             let node = info.node;
-            let frame = self.frame(info, summary);
+            let frame = self.frame(info, summary, view);
             frames.insert(
                 node,
                 old.get(&node).filter(|old| **old == frame).cloned().unwrap_or(frame),
@@ -141,7 +149,7 @@ impl Directory {
         frames
     }
 
-    fn frame(&self, info: MemberInfo, summary: Option<MemberState>) -> Bytes {
+    fn frame(&self, info: MemberInfo, summary: Option<MemberState>, view: &View) -> Bytes {
         let endpoint = &self.endpoint;
         let (features, (session, ticket)) = if info.node == endpoint.node() {
             (Features::SUPPORTED, (endpoint.session(), endpoint.ticket()))
@@ -149,6 +157,11 @@ impl Directory {
             // A member that the endpoint has dropped for room is worth an attempt.
             let features = endpoint.peer_features(info.node).unwrap_or(Features::SUPPORTED);
             (features, endpoint.member_session(info.node).unwrap_or_default())
+        };
+        let features = if Mirror::degraded_in(view).contains(&info.node) {
+            features.union(Features::IS_DEGRADED)
+        } else {
+            features.difference(Features::IS_DEGRADED)
         };
         Frame::Member(Entry { info, session, features, ticket, summary }.into()).encode()
     }

@@ -223,7 +223,10 @@ impl Follower {
         let changed = self.list.apply(update).map_err(|error| End::Lost(error.into()))?;
         self.update_peers(&changed);
         if !changed.is_empty() {
-            self.mirror.set(self.list.entries().map(|entry| (&entry.info, entry.summary.as_ref())));
+            let all = self.list.entries().map(|entry| (&entry.info, entry.summary.as_ref()));
+            let degraded =
+                self.list.entries().filter(|entry| entry.features.contains(Features::IS_DEGRADED));
+            self.mirror.set(all, degraded.map(|entry| entry.info.node).collect());
         }
         Ok(())
     }
