@@ -194,6 +194,16 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
+    /// Acts on the alert that this node may have missed about a member that has failed elsewhere. That member has
+    /// had its time to refute, so the shorter wait applies.
+    pub(super) fn assume_alert(&mut self, node: NodeId, now: Time) {
+        if let Some(record) = self.checkable(node).filter(|_| !self.has_alert(node)) {
+            debug!(%node, "a member has failed about when this node joined; checking it");
+            self.crashes.alerts.insert(node, Alert::new(record, true, now));
+            self.request_check(node);
+        }
+    }
+
     /// Whether the member has lately proved that it lives although its dials are refused.
     fn has_refuted(&self, node: NodeId, now: Time) -> bool {
         let refuted = self.crashes.refuted.get(&node).zip(self.checkable(node));
@@ -214,22 +224,13 @@ impl<S: Signer + ?Sized> Swim<S> {
         let known = self.crashes.alerts.get(&node);
         let is_news = known.is_none_or(|known| is_closed && !known.is_closed);
         let Some(record) = self.checkable(node).filter(|_| is_news) else { return false };
-        let Record { version, session, .. } = *record;
+        let new = Alert::new(record, is_closed, now);
         let targets = self.alert_targets(node, from, rng);
         for (to, via) in &targets {
             self.send_with_suspicion(*to, *via, &Body::Refused { node, is_closed }, node);
         }
         self.crashes.recent.note(node, Evidence::Refused, now);
-        let alert = self.crashes.alerts.entry(node).or_insert(Alert {
-            version,
-            session,
-            since: now,
-            is_closed,
-            refused_at: None,
-            postponed: None,
-            confirmation: Confirmation::None,
-            informed: Vec::new(),
-        });
+        let alert = self.crashes.alerts.entry(node).or_insert(new);
         alert.is_closed = is_closed;
         alert.informed.extend(targets.into_iter().chain(from.map(|from| (from, Via::Packet))));
         true
@@ -351,6 +352,19 @@ impl<S: Signer + ?Sized> Swim<S> {
 }
 
 impl Alert {
+    fn new(record: &Record, is_closed: bool, now: Time) -> Self {
+        Self {
+            version: record.version,
+            session: record.session,
+            since: now,
+            is_closed,
+            refused_at: None,
+            postponed: None,
+            confirmation: Confirmation::None,
+            informed: Vec::new(),
+        }
+    }
+
     /// Leaves the member to the ordinary suspicion, until it refuses again.
     fn withdraw_refusal(&mut self) {
         self.refused_at = None;

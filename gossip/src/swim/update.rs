@@ -8,6 +8,7 @@ use rumormill_transport_api::{NodeId, excerpt};
 use tracing::{debug, info, trace};
 
 use crate::{
+    encoding::FEATURES,
     signed::{
         accusation::{Accusation, AccusationKind, RawAccusation, short_id},
         record::{Record, RecordState},
@@ -430,10 +431,15 @@ impl<S: Signer + ?Sized> Swim<S> {
                     self.maybe_probe_next(accusation.about, rng);
                 }
             }
+            // A probe would only reach this node, so it cannot have a second opinion.
+            (AccusationKind::Failed, _) if self.has_replaced(accusation.about, now) => {
+                self.fail(accusation, now);
+            }
             (AccusationKind::Failed, UpdateSource::Gossip) if self.config.second_opinion => {
                 if self.suspect(&accusation, now) {
                     self.maybe_probe_next(accusation.about, rng);
                 }
+                self.hasten_if_new(&accusation, now);
             }
             (AccusationKind::Failed, UpdateSource::Gossip) => self.fail(accusation, now),
             // The other node may just have lost its own connection to that member. Suspecting it
@@ -445,15 +451,34 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    /// Gives a suspicion the shortest timeout if this node is new, and a state exchange has the member as
-    /// failed. Gossip about the failure has passed this node by, and no member confirms the suspicion of
-    /// one that has failed. An older node may have been cut off from the sender, and waits longer.
+    /// Shortens the suspicion of a member that has failed elsewhere, if this node is new. The alert and the
+    /// suspicions have passed this node by, and no member confirms the suspicion of one that has failed. An older
+    /// node may have been cut off from the sender, and waits longer.
     fn hasten_if_new(&mut self, failure: &Accusation, now: Time) {
-        let timing = Timing::new(&self.config, self.size());
-        let is_new = |since| now.since(since) < timing.shortest().saturating_mul(NEW_SUSPICIONS);
-        if self.process.member_since.is_some_and(is_new) && self.table.wants(failure) {
-            self.table.suspect(failure, now, timing);
+        if !self.is_new(now) {
+            return;
         }
+        if self.table.wants(failure) {
+            self.table.suspect(failure, now, Timing::new(&self.config, self.size()));
+        }
+        self.assume_alert(failure.about, now);
+    }
+
+    fn is_new(&self, now: Time) -> bool {
+        let limit =
+            Timing::new(&self.config, self.size()).shortest().saturating_mul(NEW_SUSPICIONS);
+        self.process.member_since.is_some_and(|since| now.since(since) < limit)
+    }
+
+    /// Whether this node has just taken all addresses of a member, as after a restart with a new key.
+    fn has_replaced(&self, node: NodeId, now: Time) -> bool {
+        let entries = self.table.get(node).into_iter().flat_map(|member| &member.record.addresses);
+        let mut addresses = entries.filter(|entry| !entry.starts_with(&FEATURES)).peekable();
+        self.is_new(now)
+            && addresses.peek().is_some()
+            && addresses.all(|addr| self.own.addresses.contains(addr))
+            // Behind a load balancer, live members share an address.
+            && self.signer.live_session(node).is_none()
     }
 
     /// Lets a few members probe a suspected one next, by chance: as many as the suspicion needs
