@@ -126,7 +126,7 @@ impl Caller {
         }
     }
 
-    /// Waits until this node, which is leaving, waits for its handlers to end. A long poll can then reply early,
+    /// Waits until this node [drains](crate::Stream::draining), with or without a leave. A long poll can then reply early,
     /// and its caller polls another member. Cancel-safe.
     pub async fn draining(self) {
         let tasks = self.handler.protocol().and_then(|protocol| match protocol {

@@ -114,6 +114,16 @@ impl Protocols {
         self.0.is_serving() || self.unfinished_calls() > 0 || self.unfinished_streams() > 0
     }
 
+    /// Sets whether callers choose other members by now, so that `draining()` of handlers returns.
+    pub fn set_handed_over(&self, has_handed_over: bool) {
+        self.0.tasks.set_handed_over(has_handed_over);
+    }
+
+    /// Waits as `draining()` of a handler does. Cancel-safe.
+    pub async fn draining(&self) {
+        self.0.tasks.clone().draining().await;
+    }
+
     /// Refuses the calls and streams of other nodes with `Busy` from now on, and waits for those that have
     /// begun. Queued calls are refused if they would not end by `until`. Returns whether all have ended by
     /// then. Cancel-safe.

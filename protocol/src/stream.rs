@@ -100,9 +100,9 @@ impl Stream {
         async move { driver.ended().await }
     }
 
-    /// Waits until this node, which is leaving, waits for its streams to end. Callers have had time to learn of
-    /// that, so a stream that they open again goes to another member. A stream that never ends by itself holds
-    /// the leave up until its deadline, and is then cut off.
+    /// Waits until this node drains: it leaves, or its program or `rumormill drain` has made it `Draining`. Callers
+    /// have had time to learn of that, so a stream that they open again goes to another member. A stream that never
+    /// ends by itself holds a leave up until its deadline, and is then cut off.
     ///
     /// The future does not borrow the stream. Cancel-safe.
     ///

@@ -19,6 +19,8 @@ pub(crate) struct Tasks {
     /// Wakes the tasks in order. A `watch` would not, and a simulation would not repeat.
     on_close: Notify,
     is_draining: AtomicBool,
+    /// Whether callers choose other members. Unlike the drain of a leave, this refuses nothing, and can end.
+    has_handed_over: AtomicBool,
     on_drain: Notify,
     /// When a drain stops waiting.
     drain_end: Mutex<Option<Instant>>,
@@ -47,6 +49,7 @@ impl Tasks {
             is_closed: AtomicBool::new(false),
             on_close: Notify::new(),
             is_draining: AtomicBool::new(false),
+            has_handed_over: AtomicBool::new(false),
             on_drain: Notify::new(),
             drain_end: Mutex::default(),
             refused_calls: AtomicUsize::new(0),
@@ -93,10 +96,17 @@ impl Tasks {
         self.on_drain.notify_waiters();
     }
 
-    /// Waits until a drain has begun, or the protocols are closed.
+    pub(crate) fn set_handed_over(&self, has_handed_over: bool) {
+        self.has_handed_over.store(has_handed_over, SeqCst);
+        if has_handed_over {
+            self.on_drain.notify_waiters();
+        }
+    }
+
+    /// Waits until callers choose other members, a drain has begun, or the protocols are closed.
     pub(crate) async fn draining(self: Arc<Self>) {
         let notified = self.on_drain.notified();
-        if !self.is_draining() {
+        if !self.is_draining() && !self.has_handed_over.load(SeqCst) {
             self.until_closed(notified).await;
         }
     }

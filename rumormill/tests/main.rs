@@ -40,3 +40,4 @@ mod testing;
 mod topic_restarts;
 mod topics;
 mod transport_options;
+mod updates;

@@ -3,6 +3,7 @@
 use std::{
     fmt,
     future::pending,
+    mem,
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
 };
@@ -43,6 +44,7 @@ pub struct ClusterState {
     driver: Arc<Driver>,
     services: Arc<Mutex<Services>>,
     followed: Arc<Mutex<Followed>>,
+    is_draining: watch::Sender<bool>,
 }
 
 impl ClusterState {
@@ -65,6 +67,7 @@ impl ClusterState {
             driver,
             services: Arc::new(Mutex::new(Services::new(seed))),
             followed: Arc::default(),
+            is_draining: watch::Sender::new(false),
         })
     }
 
@@ -88,7 +91,7 @@ impl ClusterState {
     pub fn update(&self, change: impl FnOnce(&mut Edit)) -> Result<(), StateError> {
         let mut edit = Edit::default();
         change(&mut edit);
-        if self.driver.is_draining.load(SeqCst) {
+        if self.driver.is_leaving.load(SeqCst) {
             edit.set_readiness(Readiness::Draining);
         }
         if self.driver.peek(|replica| {
@@ -102,6 +105,8 @@ impl ClusterState {
         self.driver.with(|replica, _| {
             replica.update(&edit)?;
             self.driver.zone.set(replica.local().tag("zone"));
+            let is_draining = replica.local().readiness() == Readiness::Draining;
+            self.is_draining.send_if_modified(|was| mem::replace(was, is_draining) != is_draining);
             Ok(())
         })
     }
@@ -220,9 +225,8 @@ impl ClusterState {
 
     /// Assigns keys to the ready members, and follows their changes. This is no lock: see [`Owners`].
     pub fn owners(&self, placement: Placement) -> Owners {
-        let name = placement.name.clone();
-        let owners = Owners::start(Observer::Member(self.driver.clone()), placement);
-        self.followed.lock().add(name, &owners);
+        let owners = Owners::start(Observer::Member(self.driver.clone()), placement.clone());
+        self.followed.lock().add(placement, &owners);
         owners
     }
 
@@ -257,14 +261,25 @@ impl ClusterState {
         Shared::start(self.driver.clone(), name)
     }
 
-    /// Makes this node drain for good, and waits until the members that it pushes its state to know that.
-    /// The caller sets a deadline. Cancel-safe.
+    /// Makes this node drain for good.
     #[doc(hidden)]
-    pub async fn announce_drain(&self) {
-        self.driver.is_draining.store(true, SeqCst);
-        if self.set_readiness(Readiness::Draining).is_ok() {
-            self.driver.pushed().await;
-        }
+    pub fn announce_drain(&self) {
+        self.driver.is_leaving.store(true, SeqCst);
+        self.set_readiness(Readiness::Draining).unwrap_or_default();
+    }
+
+    /// Follows whether the readiness of this node is `Draining`.
+    #[doc(hidden)]
+    pub fn watch_draining(&self) -> watch::Receiver<bool> {
+        self.is_draining.subscribe()
+    }
+
+    /// Waits until the members that this node pushes its state to have it. Returns how long they then take
+    /// to move keys. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn pushed(&self) -> Duration {
+        self.driver.pushed().await;
+        self.followed.lock().longest_settle()
     }
 
     /// Refuses further changes of the state and of shared values, as after a leave.

@@ -56,7 +56,7 @@ pub(crate) struct Driver {
     has_joined: watch::Receiver<bool>,
     view_changes: AtomicU64,
     /// Whether the node has announced the drain of its leave, which no change takes back.
-    pub(crate) is_draining: AtomicBool,
+    pub(crate) is_leaving: AtomicBool,
     /// Whether the leave has begun to deliver the last changes. Later ones might not arrive.
     pub(crate) refuses_changes: AtomicBool,
     has_ended: AtomicBool,
@@ -140,7 +140,7 @@ impl Driver {
             values: Mutex::default(),
             has_joined,
             view_changes: AtomicU64::new(0),
-            is_draining: AtomicBool::new(false),
+            is_leaving: AtomicBool::new(false),
             refuses_changes: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             changed: Signal::default(),

@@ -1,8 +1,14 @@
-//! Follows the members, and computes the owners of keys when they have settled.
+//! Follows the members, and computes the owners of keys.
+//!
+//! A change of the candidates takes effect within `settle`, whatever follows it. A node that drains relies on
+//! that: it serves for so long, and its keys have then moved everywhere.
 
-use std::sync::{
-    Arc, Weak,
-    atomic::{AtomicBool, Ordering::SeqCst},
+use std::{
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
 };
 
 #[cfg(feature = "typed")]
@@ -10,12 +16,13 @@ use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{CandidateSender, PendingCall, PendingOpen, ServiceClient};
 use rumormill_transport_api::{NodeId, sync::RwLock};
 use tokio::{task::AbortHandle, time::Instant};
+use tracing::debug;
 
 use crate::{
     driver::sleep_until_some,
     observer::Observer,
     ownership::{Ownership, OwnershipChange},
-    placement::Placement,
+    placement::{DEFAULT_SETTLE, Placement},
     services::send_candidates,
     signal::Signal,
     view::View,
@@ -59,9 +66,9 @@ struct Latest {
     changed: Signal,
 }
 
-/// The [`Owners`] that a program follows, each with the name of its placement.
+/// The [`Owners`] that a program follows, each with its placement.
 #[derive(Debug, Default)]
-pub(crate) struct Followed(Vec<(Box<str>, Weak<Latest>)>);
+pub(crate) struct Followed(Vec<(Placement, Weak<Latest>)>);
 
 /// The task's side of [`Latest`], which ends all waits when it is dropped.
 struct Publisher(Arc<Latest>);
@@ -169,15 +176,21 @@ impl Owners {
 }
 
 impl Followed {
-    pub(crate) fn add(&mut self, name: Box<str>, owners: &Owners) {
+    pub(crate) fn add(&mut self, placement: Placement, owners: &Owners) {
         self.0.retain(|(_, latest)| latest.strong_count() > 0);
-        self.0.push((name, Arc::downgrade(&owners.latest)));
+        self.0.push((placement, Arc::downgrade(&owners.latest)));
     }
 
     /// Returns the present owners of the placement with this name that was started last.
     pub(crate) fn current(&self, name: &str) -> Option<Ownership> {
-        let mut named = self.0.iter().rev().filter(|(known, _)| **known == *name);
+        let mut named = self.0.iter().rev().filter(|(known, _)| *known.name == *name);
         named.find_map(|(_, latest)| Some(latest.upgrade()?.ownership.read().clone()))
+    }
+
+    /// Returns the longest `settle`. It is at least the default, since callers may follow other placements.
+    pub(crate) fn longest_settle(&self) -> Duration {
+        let followed = self.0.iter().filter(|(_, latest)| latest.strong_count() > 0);
+        followed.map(|(placement, _)| placement.settle).fold(DEFAULT_SETTLE, Duration::max)
     }
 }
 
@@ -215,19 +228,21 @@ async fn follow(
     let mut reach = observer.reach();
     let own = observer.node();
     let mut candidates = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
-    // When the candidates count as settled, and when they are taken in any case.
-    let mut due = Some((Instant::now(), Instant::now()));
+    let own_epoch = candidates.iter().find(|it| it.node == own).map(|it| it.epoch);
+    let is_joiner = candidates.iter().any(|other| Some(other.epoch) < own_epoch);
+    // A joiner needs its first table at once, so it is ahead of the members for `settle` and the time of gossip.
+    let ahead_until = is_joiner.then(|| Instant::now() + placement.settle + DEFAULT_SETTLE);
+    let mut due = Some(Instant::now());
     loop {
         *publisher.0.view.write() = view.clone();
         // After a change of the owners, this wakes the calls that wait for one.
         send_candidates(observer, &sender, &view, &placement.selector);
         tokio::select! {
             biased;
-            () = sleep_until_some(due.map(|(settled, latest)| settled.min(latest))) => {
+            () = sleep_until_some(due) => {
                 due = None;
-                if publisher.0.ownership.read().candidates() != candidates {
-                    publisher.publish(Ownership::among(candidates.clone(), placement, own));
-                }
+                debug!(placement = %placement.name, candidates = candidates.len(), "keys move");
+                publisher.publish(Ownership::among(candidates.clone(), placement, own));
                 continue;
             }
             changed = views.changed() => {
@@ -237,14 +252,15 @@ async fn follow(
             Ok(()) = reach.changed() => (),
         }
         let new = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
-        if new != candidates {
-            let now = Instant::now();
-            let latest = due.map_or(now + placement.settle * MAX_SETTLES, |due| due.1);
-            candidates = new;
-            due = Some((now + placement.settle, latest));
-        }
+        let now = Instant::now();
+        due = if publisher.0.ownership.read().candidates() == new {
+            None
+        } else if new.len() > candidates.len() && ahead_until.is_some_and(|until| now < until) {
+            // If each joiner held on to the keys of the next one, their times with two owners would add up.
+            Some(now)
+        } else {
+            due.or(Some(now + placement.settle))
+        };
+        candidates = new;
     }
 }
-
-/// How many times as long as it should settle a change waits at most.
-const MAX_SETTLES: u32 = 5;

@@ -133,8 +133,9 @@ impl Placement {
         Self { has_degraded_fallback: true, ..self }
     }
 
-    /// Sets how long the candidates have to be unchanged before keys move, which is at most an hour; 1 s
-    /// by default. Keys move after five times as long at the latest. So ten failures cause one change.
+    /// Sets how long after a change of the candidates keys move, which is at most an hour; 1 s by default.
+    /// Further changes in that time take effect with the first, so ten failures cause one move. A change that
+    /// is undone by then causes none.
     pub fn settle(self, settle: Duration) -> Self {
         Self { settle: settle.min(MAX_SETTLE), ..self }
     }

@@ -1,11 +1,10 @@
 //! The leave of a node: it finishes the work that it has accepted, and then tells the members.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{future::pending, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_endpoint::Class;
-use rumormill_state::DEFAULT_SETTLE;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
-use tracing::warn;
+use tracing::{debug, warn};
 
 use super::{Inner, Node, Operator, ShutdownReport};
 
@@ -106,10 +105,11 @@ impl Node {
 
     /// Finishes the calls and streams of the program. Returns whether all have ended in time.
     async fn drain_protocols(&self, schedule: Schedule) -> bool {
-        let Inner { gossip, protocols, .. } = &*self.0;
+        let Inner { gossip, protocols, state, .. } = &*self.0;
         let draining = async {
             if protocols.is_in_use() && !gossip.is_over() {
-                timeout(schedule.allowed / 3, self.announce_drain()).await.unwrap_or_default();
+                state.announce_drain();
+                timeout(schedule.allowed / 3, protocols.draining()).await.unwrap_or_default();
             }
             protocols.drain(schedule.drain_end).await
         };
@@ -121,15 +121,32 @@ impl Node {
         }
     }
 
-    /// Tells the members that this node takes no new work, and serves on until they have moved its keys and the
-    /// calls that they had sent before have arrived.
-    async fn announce_drain(&self) {
-        let inner = &*self.0;
-        inner.state.announce_drain().await;
-        if !inner.gossip.live_members().is_empty() {
-            // The probe timeout is for the further hops of the state, and for the last calls.
-            let probe_timeout = inner.settings().config.gossip.probe_timeout;
-            sleep_until(Instant::now() + DEFAULT_SETTLE + probe_timeout).await;
+    /// Returns the task that follows each drain, with or without a leave. It informs the handlers and the leave
+    /// once the members have moved this node's keys, and the calls that they had sent before have arrived.
+    pub(super) fn follow_drains(&self) -> impl Future<Output = ()> + use<> {
+        let gossip = self.0.gossip.clone();
+        let protocols = self.0.protocols.clone();
+        let state = self.0.state.clone();
+        let probe_timeout = self.0.settings().config.gossip.probe_timeout;
+        let mut is_draining = state.watch_draining();
+        async move {
+            while is_draining.wait_for(|is_draining| *is_draining).await.is_ok() {
+                let hand_over = async {
+                    let settle = state.pushed().await;
+                    if !gossip.live_members().is_empty() {
+                        // The probe timeout is for the further hops of the state, and for the last calls.
+                        sleep_until(Instant::now() + settle + probe_timeout).await;
+                    }
+                    debug!(?settle, "the node drains, and callers choose other members by now");
+                    protocols.set_handed_over(true);
+                    pending().await
+                };
+                tokio::select! {
+                    biased;
+                    _ = is_draining.changed() => protocols.set_handed_over(false),
+                    () = hand_over => (),
+                }
+            }
         }
     }
 

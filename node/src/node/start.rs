@@ -162,6 +162,7 @@ impl Node {
         node.watch_addresses(&interfaces);
         node.keep_admitted();
         node.0.address_tasks.lock().spawn(boxed(serving_clients));
+        node.0.address_tasks.lock().spawn(boxed(node.follow_drains()));
         Ok((node, bulk))
     }
 }

@@ -110,7 +110,7 @@ impl<T> ItemSender<T> {
         &self.metadata
     }
 
-    /// Waits until this node, which is leaving, waits for the handler to return, as [`Stream::draining`] does.
+    /// Waits until this node drains, with or without a leave, as [`Stream::draining`] does.
     pub fn draining(&self) -> impl Future<Output = ()> + Send + use<T> {
         self.tasks.clone().draining()
     }
