@@ -1,11 +1,12 @@
 //! Random ordinary days, among whole nodes with default settings.
 //!
 //! Such a day has quick links, idle times and bursts, and small troubles: pauses, a slow database, a dead host.
-//! Three rules hold:
+//! It ends with a rolling update, in which replacements and restarts overlap. Four rules hold:
 //!
 //! 1. Work between live nodes succeeds, if it fits half of its timeout and the stated bounds of memory.
 //! 2. Ten seconds after a trouble, work is as quick as before it.
 //! 3. No warning is false.
+//! 4. The update fails no call, logs no warning, and causes no gap and no replay in a topic.
 //!
 //! `SEED=7` repeats one day, and `FIRST_SEED=1000 SEEDS=200` runs many.
 #![cfg(feature = "testing")]
@@ -13,6 +14,7 @@
 
 mod day;
 mod hosts;
+mod update;
 mod warnings;
 mod work;
 
@@ -93,6 +95,11 @@ async fn run(day: &Day) -> Vec<String> {
         let trouble = episode.trouble;
         violations
             .extend(found.iter().map(|text| format!("episode {number}, {trouble:?}: {text}")));
+    }
+    let mut found = day.update.run(day, &hosts).await;
+    found.extend(warnings.take_false(None));
+    if !found.is_empty() {
+        violations.push(format!("{:?}:\n    {}", day.update, found.join("\n    ")));
     }
     violations.extend(hosts.take_violations());
     violations

@@ -8,7 +8,10 @@ use std::{fmt, time::Duration};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use rumormill::testing::Transports;
 
-use super::work::{Kind, Work};
+use super::{
+    update::{Step, Update},
+    work::{Kind, Work},
+};
 
 /// A cluster, and what happens to it.
 #[derive(Debug)]
@@ -26,6 +29,7 @@ pub(super) struct Day {
     /// What begins as soon as the nodes know each other.
     pub(super) first_work: Work,
     pub(super) episodes: Vec<Episode>,
+    pub(super) update: Update,
 }
 
 /// An idle time, and then work that meets a trouble.
@@ -64,6 +68,7 @@ impl Day {
             steady_interval: rng.random_bool(0.5).then(|| millis(rng, 40, 500)),
             first_work: draw_work(rng, size),
             episodes: (0..EPISODES).map(|_| draw_episode(rng, size)).collect(),
+            update: draw_update(rng),
         }
     }
 }
@@ -94,6 +99,19 @@ fn draw_episode(rng: &mut StdRng, size: usize) -> Episode {
         }
     };
     Episode { idle: millis(rng, 100, 60_000), work, trouble, trouble_delay: millis(rng, 1, 500) }
+}
+
+fn draw_update(rng: &mut StdRng) -> Update {
+    let pods = scaled(rng, 6, 10);
+    let kinds = [Step::Replace, Step::Restart, Step::RestartWithNewKey];
+    let mut steps: Vec<_> = (0..pods).map(|_| *kinds.choose(rng).unwrap()).collect();
+    steps[rng.random_range(0..pods)] = Step::RestartWithoutSeeds;
+    Update {
+        steps,
+        at_once: rng.random_range(3..=pods / 2),
+        apart: Duration::from_millis(rng.random_range(0..1000)),
+        downtime: millis(rng, 10, 3000),
+    }
 }
 
 fn draw_work(rng: &mut StdRng, size: usize) -> Work {

@@ -77,6 +77,12 @@ impl Hosts {
         self.services.clone()
     }
 
+    /// Returns the builder of a further node, which has a fresh key and no seeds.
+    pub(super) fn builder(&self, host: &str) -> NodeBuilder {
+        let database = watch::Sender::new(Instant::now());
+        configure(self.cluster.builder(host, Admission::Open).unwrap(), &database)
+    }
+
     /// Returns when the trouble is over. A dead host stays dead.
     pub(super) async fn cause(&mut self, trouble: Trouble) {
         match trouble {
