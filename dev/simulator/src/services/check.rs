@@ -92,6 +92,8 @@ const ALWAYS: &[Check] = &[
     ("a shutdown means delivery", streams::shutdown_means_delivery),
     ("streams succeed in calm", streams::succeed_in_calm),
     ("topics are in order", topics::are_in_order),
+    ("topics are not replayed", topics::are_not_replayed),
+    ("gaps are of owed messages", topics::gaps_are_owed),
     ("states are genuine", state::is_genuine),
     ("states never go back", state::never_goes_back),
     ("changes follow each other", state::changes_follow_each_other),

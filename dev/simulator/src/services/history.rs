@@ -77,6 +77,7 @@ pub(super) struct Recovery {
 /// What one process did and saw.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Lifetime {
+    pub(super) started_at: Duration,
     /// When `ready` returned.
     pub(super) ready_at: Option<Duration>,
     /// Whether `synced` of its shared value has returned.

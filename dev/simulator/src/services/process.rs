@@ -39,7 +39,7 @@ impl Process {
         let builder = streams::protocols(&recorder, rng.random()).fold(builder, NodeBuilder::serve);
         let node = Box::pin(builder.start()).await.expect("invariant: the addresses are free");
         let node = Arc::new(node);
-        recorder.with(|_| ());
+        recorder.with(|lifetime| lifetime.started_at = recorder.run.now());
         let workload = Workload {
             recorder,
             client: Arc::default(),

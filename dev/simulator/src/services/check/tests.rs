@@ -105,6 +105,14 @@ const OF_TOPICS: &[Defect] = &[
     ("topics are in order", |history| received(history).reverse()),
     ("topics are in order", |history| received(history).extend_from_within(..1)),
     ("topics are in order", |history| received(history)[0].1 = Received::Garbled),
+    ("topics are not replayed", |history| {
+        let successor = history.processes.values_mut().next_back().unwrap();
+        successor.started_at += Duration::from_secs(60);
+    }),
+    ("gaps are of owed messages", |history| replace_by_gap(history, 10)),
+    ("gaps are of owed messages", |history| {
+        received(history).push((Duration::ZERO, Received::Gap { origin: Some(9), count: None }));
+    }),
     ("topics succeed in calm", |history| _ = received(history).pop()),
     // The last message of a process that has left.
     ("each message or a gap", |history| {

@@ -36,6 +36,61 @@ pub(super) fn are_in_order(history: &History) -> Verdict {
     Ok(())
 }
 
+/// A subscriber gets no message that had spread before its process began.
+pub(super) fn are_not_replayed(history: &History) -> Verdict {
+    for topic in 0..TOPICS.len() {
+        let arrivals = arrivals(history, topic);
+        for (process, lifetime) in &history.processes {
+            for id in messages(lifetime, topic) {
+                let at = arrivals[&(*process, id)];
+                ensure(
+                    !had_spread(history, &arrivals, topic, id, lifetime.started_at),
+                    at,
+                    || {
+                        let started_at = lifetime.started_at;
+                        format!(
+                            "{process}, started at {started_at:?}, gets number {} of {} on topic {topic}",
+                            id.1, id.0
+                        )
+                    },
+                )?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Gaps count no more messages of a node than the subscriber has missed of those that it may be owed. A gap of
+/// unknown size needs such a message, too, or a process whose end the subscriber may have seen.
+pub(super) fn gaps_are_owed(history: &History) -> Verdict {
+    let arrivals: Vec<_> = (0..TOPICS.len()).map(|topic| arrivals(history, topic)).collect();
+    for (process, lifetime) in &history.processes {
+        let mut counted = BTreeMap::new();
+        // All topics get the same gaps of an origin.
+        for (at, event) in &lifetime.received[0] {
+            let Received::Gap { origin: Some(node), count } = *event else { continue };
+            let missed = |(topic, arrivals): (usize, &Arrivals)| {
+                let ids = published(history, topic, node).into_iter().map(|(id, _)| id);
+                ids.filter(|id| !arrivals.contains_key(&(*process, *id)))
+                    .filter(|id| !had_spread(history, arrivals, topic, *id, lifetime.started_at))
+                    .count()
+            };
+            let starts = history.processes.iter().filter(|(start, _)| start.node_index == node);
+            let recent = starts.filter(|(_, start)| {
+                start.stopped_at.is_none_or(|at| at + MIN_KEPT > lifetime.started_at)
+            });
+            let owed = arrivals.iter().enumerate().map(missed).sum::<usize>()
+                + recent.count() * MARKERS_PER_START;
+            let total = counted.entry(node).or_insert(0);
+            *total += count.unwrap_or(0);
+            ensure(owed > 0 && *total <= owed, *at, || {
+                format!("{process} gets {event:?}, but has missed at most {owed} owed messages")
+            })?;
+        }
+    }
+    Ok(())
+}
+
 /// What is published after the nodes have agreed arrives, and no gap takes its place.
 pub(super) fn succeed_in_calm(history: &History) -> Verdict {
     let Some(calm_at) = history.calm_at else { return Ok(()) };
@@ -78,6 +133,8 @@ pub(super) fn each_message_or_a_gap(history: &History) -> Verdict {
 
 /// A message: its origin, and its number on its topic.
 type MessageId = (ProcessId, usize);
+/// When each subscriber of a topic got each message.
+type Arrivals = BTreeMap<(ProcessId, MessageId), Duration>;
 
 /// One subscription, with what decides which messages it is owed.
 struct Subscriber<'a> {
@@ -182,6 +239,36 @@ impl Subscriber<'_> {
     }
 }
 
+fn arrivals(history: &History, topic: usize) -> Arrivals {
+    let mut arrivals = Arrivals::new();
+    for (process, lifetime) in &history.processes {
+        for (at, event) in &lifetime.received[topic] {
+            if let Received::Message { origin, number } = *event {
+                arrivals.insert((*process, (origin, number)), *at);
+            }
+        }
+    }
+    arrivals
+}
+
+/// Whether all processes that ran at a time had long had a message. Otherwise a joiner may have asked one that
+/// was behind.
+fn had_spread(
+    history: &History,
+    arrivals: &Arrivals,
+    topic: usize,
+    id: MessageId,
+    time: Duration,
+) -> bool {
+    let is_old = |at: &Duration| *at + MAX_EARLIER < time;
+    let published = history.processes.get(&id.0).and_then(|it| it.published[topic].get(id.1));
+    let mut running = history.processes.iter().filter(|(process, lifetime)| {
+        lifetime.started_at < time && !history.has_stopped(**process, time)
+    });
+    published.is_some_and(is_old)
+        && running.all(|(process, _)| arrivals.get(&(*process, id)).is_some_and(is_old))
+}
+
 fn messages(lifetime: &Lifetime, topic: usize) -> impl Iterator<Item = MessageId> {
     lifetime.received[topic].iter().filter_map(|(_, event)| match *event {
         Received::Message { origin, number } => Some((origin, number)),
@@ -205,3 +292,7 @@ fn known_processes(lifetime: &Lifetime) -> BTreeSet<ProcessId> {
 
 /// Members keep messages for 120 s, and repair needs some of that time.
 const MIN_KEPT: Duration = Duration::from_secs(100);
+/// How old the "few earlier messages" may be that a joiner gets: members forward a message for that long.
+const MAX_EARLIER: Duration = Duration::from_secs(10);
+/// The markers for the beginning and the end of a start have numbers, which a gap may count.
+const MARKERS_PER_START: usize = 2;
