@@ -14,6 +14,7 @@
 
 mod day;
 mod hosts;
+mod log;
 mod update;
 mod warnings;
 mod work;

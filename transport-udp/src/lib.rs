@@ -36,7 +36,7 @@
 //!
 //! A datagram holds a message of 0 to 65,507 bytes. This also holds for IPv6, whose protocol would
 //! allow 20 more. A message longer than [`Caps::packet`] may be fragmented, and is lost with any
-//! fragment. The first one that a connection sends causes a warning. The limit depends on the path, so it
+//! fragment. The first one that a connection sends is logged at `debug`. The limit depends on the path, so it
 //! is in the [`Caps`] of each connection. On the loopback and to peers on the same link, it comes from
 //! the MTU that the system reports. To all others, or if the system reports none, it is 1,200
 //! bytes, or less if the system says so. The transport's own value is only the largest that a connection

@@ -156,7 +156,8 @@ impl Driver {
     /// Hands topic messages to their subscribers.
     pub(super) fn deliver_topics(&mut self, now: Time) {
         while let Some(delivery) = self.swim.poll_topics() {
-            self.broadcasts.hub.deliver(delivery, now);
+            let name_of = |node| self.swim.member(node).map(|member| &*member.record().name);
+            self.broadcasts.hub.deliver(delivery, now, name_of);
         }
         self.broadcasts.hub.set_awaits_watermarks(self.swim.awaits_watermarks());
         *self.broadcasts.hub.counters.lock() = self.swim.broadcast_counters();

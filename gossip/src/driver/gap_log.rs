@@ -20,7 +20,13 @@ struct Tally {
 
 impl GapLog {
     /// Records a gap that subscribers get. `missed` is the number of its messages, if that is known.
-    pub(super) fn record(&self, reason: GapReason, origin: Option<NodeId>, missed: Option<u64>) {
+    pub(super) fn record(
+        &self,
+        reason: GapReason,
+        origin: Option<NodeId>,
+        name: Option<&str>,
+        missed: Option<u64>,
+    ) {
         let now = Instant::now();
         let mut tallies = self.0.lock();
         let tally = &mut tallies[reason as usize];
@@ -34,9 +40,9 @@ impl GapLog {
         let origin = origin.map(display);
         let label = display(reason.label());
         if is_due {
-            warn!(reason = label, origin, missed, total, "a topic has a gap: {reason}");
+            warn!(reason = label, origin, name, missed, total, "a topic has a gap: {reason}");
         } else {
-            debug!(reason = label, origin, missed, total, "a topic has a gap: {reason}");
+            debug!(reason = label, origin, name, missed, total, "a topic has a gap: {reason}");
         }
     }
 

@@ -162,7 +162,7 @@ impl<T> Subscription<T> {
         };
         if let Some(reason) = own_reason {
             self.hub.missed.fetch_add(gap.count, Relaxed);
-            self.hub.gaps.record(reason, gap.origin, Some(gap.count));
+            self.hub.gaps.record(reason, gap.origin, None, Some(gap.count));
         }
         TopicEvent::Gap(gap)
     }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::sync::Mutex;
+use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::sync::Notify;
 
 use crate::{
@@ -99,7 +99,12 @@ impl TopicHub {
         queue
     }
 
-    pub(super) fn deliver(&self, delivery: Delivery, now: Time) {
+    pub(super) fn deliver<'a>(
+        &self,
+        delivery: Delivery,
+        now: Time,
+        name_of: impl FnOnce(NodeId) -> Option<&'a str>,
+    ) {
         let mut subscribers = self.subscribers.lock();
         subscribers.advance(now);
         let (origin, missed, reason) = match delivery {
@@ -119,7 +124,7 @@ impl TopicHub {
         };
         // A node that only forwards has missed nothing that its program wants.
         if subscribers.all().next().is_some() {
-            self.gaps.record(reason, origin, missed);
+            self.gaps.record(reason, origin, origin.and_then(name_of), missed);
         }
         let cause = if missed.is_some() { GapCause::Lost } else { GapCause::Uncertain };
         let gap = TopicGap { cause, origin, count: missed.unwrap_or(TopicGap::UNKNOWN_COUNT) };

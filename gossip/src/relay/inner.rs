@@ -146,7 +146,14 @@ impl RelayInner {
         let len = body.len();
         match self.send(to, Step::FromRelay, from, id, body) {
             Ok(()) => self.stats.relayed(len),
-            Err(_) => self.stats.dropped(from, "the queue for the other member is full", now),
+            Err(SendError::Full) => {
+                self.stats.dropped(from, "the queue for the other member is full", now)
+            }
+            // The other member may just have left. The sender repeats the message, or gives the conn up.
+            Err(error) => {
+                tracing::debug!(%from, %to, %error, "a message was not relayed");
+                self.stats.late();
+            }
         }
     }
 

@@ -5,7 +5,7 @@
 
 use std::{fmt, time::Duration};
 
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, excerpt};
 use tracing::{debug, warn};
 
 use crate::{
@@ -152,7 +152,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         *dropped = Some(version);
         incidents.drops += 1;
         incidents.last_drop = Some((now, incident));
-        warn!(total = incidents.drops, "members had dropped this node: {incident}");
+        let by_name = self.table.get(by).map(|member| excerpt(&member.record.name));
+        warn!(by_name, total = incidents.drops, "members had dropped this node: {incident}");
     }
 
     /// Returns the accusation to send to a failed member whose own process has sent this record.

@@ -48,6 +48,7 @@ impl JoinLoop {
             while let Some(Ok((addr, joined))) = joining.join_next().await {
                 self.record(&addr, joined);
             }
+            self.status.log_failures(&self.gossip.members());
         }
     }
 

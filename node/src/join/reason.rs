@@ -22,11 +22,21 @@ pub(crate) fn dial_reason(addr: &Addr, error: &Error) -> String {
     );
     // Transports are confused only where they share the form of their addresses.
     if (is_unanswered || error.is_no_listener()) && HostPort::parse(addr).is_ok() {
-        format!(
-            "{reason}; if a node runs there, it may not listen with the transport {}",
-            addr.scheme()
-        )
+        // Only a reply in another protocol points to the transport.
+        let has_replied = matches!(
+            error,
+            Error::Registry(RegistryError::Transport(TransportError::Protocol { .. }))
+        );
+        let guess = if has_replied { ";" } else { GUESS };
+        format!("{reason}{guess} it may not listen with the transport {}", addr.scheme())
     } else {
         reason
     }
 }
+
+/// Returns what was observed. The log has only that, and a report on request also has what to check.
+pub(super) fn without_guess(reason: &str) -> &str {
+    reason.split_once(GUESS).map_or(reason, |(observed, _)| observed)
+}
+
+const GUESS: &str = "; if a node runs there,";

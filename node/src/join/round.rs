@@ -57,6 +57,7 @@ impl JoinLoop {
         loop {
             self.start_joins(&mut round);
             if round.joining.is_empty() && self.lookups.is_idle() && !round.is_asking {
+                self.status.log_failures(&self.gossip.members());
                 return round.outcome();
             }
             let retry_at = Instant::now() + RETRY.wait(round.retries + 1, &mut self.rng);
@@ -138,7 +139,9 @@ impl JoinLoop {
     /// Dials the addresses again that have failed, since a look-up keeps the round from ending.
     fn retry(&self, round: &mut Round) {
         round.retries += 1;
-        if is_alone(&self.gossip.members()) {
+        let members = self.gossip.members();
+        self.status.log_failures(&members);
+        if is_alone(&members) {
             round.failed.drain(..).for_each(|addr| round.order.repeat(addr));
         } else {
             // Another node may have joined this one.

@@ -1,19 +1,21 @@
 //! What became of a node's attempts to join.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::SystemTime,
 };
 
 use rumormill_endpoint::{Denied, Error, RefusalReason};
-use rumormill_gossip::JoinError;
+use rumormill_gossip::{JoinError, MemberInfo, MemberStatus};
 use rumormill_transport_api::{
     Addr, LogLimiter, NodeId,
     sync::{Mutex, MutexGuard},
 };
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
+
+use super::{is_alone, reason::without_guess};
 
 /// What became of the attempts to join. The join loop writes it, and the node's users read it.
 #[derive(Debug)]
@@ -40,8 +42,10 @@ pub struct JoinAttempt {
 struct Attempts {
     /// The last attempt at each address.
     by_address: BTreeMap<Addr, JoinAttempt>,
-    /// Keeps apart what is wrong at each address.
-    limiter: LogLimiter<(Addr, Box<str>)>,
+    /// Those of the addresses whose failure is not logged yet.
+    unlogged: BTreeSet<Addr>,
+    /// Keeps apart what is wrong at each address, and warnings from other lines.
+    limiter: LogLimiter<(Addr, Box<str>, bool)>,
 }
 
 impl JoinStatus {
@@ -93,16 +97,30 @@ impl JoinStatus {
         self.attempts().record(address, Ok(node));
     }
 
-    /// Notes why no node was joined at `address`, and warns: once for each reason, and later ever
-    /// more rarely.
+    /// Notes why no node was joined at `address`. Whether that matters is known once the others were tried.
     pub(super) fn failed(&self, address: &Addr, reason: &str) {
-        let reason = &*without_address(reason, address);
         let mut attempts = self.attempts();
-        attempts.record(address, Err(reason.into()));
-        let kind = (address.clone(), kind_of(reason));
-        match attempts.limiter.admit(kind, Instant::now()) {
-            Some(unlogged) => warn!(addr = %address, reason, "cannot join{unlogged}"),
-            None => debug!(addr = %address, reason, "cannot join"),
+        attempts.unlogged.insert(address.clone());
+        attempts.record(address, Err(without_address(reason, address).into()));
+    }
+
+    /// Logs the failures since the last call: once for each reason, and later ever more rarely. Some seed is down
+    /// in each update, so they are warnings only if the node has no live member, and not because all have left.
+    pub(super) fn log_failures(&self, members: &[MemberInfo]) {
+        let have_left =
+            !members.is_empty() && members.iter().all(|it| it.standing == MemberStatus::Left);
+        let is_warning = is_alone(members) && !have_left;
+        let Attempts { by_address, unlogged, limiter } = &mut *self.attempts();
+        for addr in std::mem::take(unlogged) {
+            let Some(JoinAttempt { outcome: Err(reason), .. }) = by_address.get(&addr) else {
+                continue;
+            };
+            let reason = without_guess(reason);
+            match limiter.admit((addr.clone(), kind_of(reason), is_warning), Instant::now()) {
+                Some(unlogged) if is_warning => warn!(%addr, reason, "cannot join{unlogged}"),
+                Some(unlogged) => info!(%addr, reason, "cannot join{unlogged}"),
+                None => debug!(%addr, reason, "cannot join"),
+            }
         }
     }
 
@@ -129,8 +147,11 @@ impl JoinStatus {
 
 impl Default for JoinStatus {
     fn default() -> Self {
-        let attempts =
-            Attempts { by_address: BTreeMap::new(), limiter: LogLimiter::new(MAX_ATTEMPTS) };
+        let attempts = Attempts {
+            by_address: BTreeMap::new(),
+            unlogged: BTreeSet::new(),
+            limiter: LogLimiter::new(MAX_ATTEMPTS),
+        };
         Self {
             is_cut_off: AtomicBool::new(false),
             is_revoked: AtomicBool::new(false),
@@ -147,6 +168,7 @@ impl Attempts {
             let oldest = self.by_address.values().min_by_key(|attempt| attempt.at);
             let Some(oldest) = oldest.map(|attempt| attempt.address.clone()) else { break };
             self.by_address.remove(&oldest);
+            self.unlogged.remove(&oldest);
         }
     }
 }

@@ -13,8 +13,7 @@ use crate::program::process::{Process, ProcessOutput, run};
 fn bench(addr: &str, size: &str) -> Value {
     let output = run(&["bench", addr, "--size", size, "--seconds", "0.5", "--json"]);
     let ProcessOutput { code, stdout, stderr } = output;
-    // There is a message only for datagrams that are longer than a packet.
-    assert!(stderr.is_empty() || stderr.contains("longer than a packet"), "{stderr}");
+    assert!(stderr.is_empty(), "{stderr}");
     assert_eq!((code, stdout.len()), (Some(0), 1), "{stderr}");
     serde_json::from_str(&stdout[0]).expect("JSON")
 }

@@ -214,7 +214,8 @@ impl Replica {
         pull.due = now + BACK_OFF.wait(pull.failures.saturating_add(1), &mut self.rng);
         pull.failures = pull.failures.wrapping_add(1);
         if pull.failures == u32::from(MAX_FAILED_ASKS) {
-            warn!(%member, "the large state of a live member does not arrive; only its tags and readiness are current");
+            let name = self.view.get(member).map(Member::name);
+            warn!(%member, name, "the large state of a member does not arrive; only its tags and readiness are current");
         }
     }
 

@@ -287,7 +287,8 @@ impl Replica {
         let pause = if is_pushing { ASK_RETRY * (1 << (*failures).min(5)) } else { ASK_RETRY };
         *failures = failures.saturating_add(1);
         if *failures == MAX_FAILED_ASKS {
-            warn!(%member, "a live member does not send its state; it counts as not ready");
+            let name = self.view.get(member).map(crate::Member::name);
+            warn!(%member, name, "the state of a member does not arrive; it counts as not ready");
             self.has_view_changed = true;
         }
         if self.is_synced() { MAX_INTERVAL } else { pause }

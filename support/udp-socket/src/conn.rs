@@ -46,7 +46,7 @@ pub struct UdpWriter {
     /// Memory for messages that are sent together, from the pool.
     send_buffer: Vec<u8>,
     phase: Phase,
-    warned: bool,
+    has_sent_long: bool,
 }
 
 /// The state of a writer.
@@ -156,7 +156,7 @@ impl UdpWriter {
             send_singly: 0,
             send_buffer: Vec::new(),
             phase: Phase::Open,
-            warned: false,
+            has_sent_long: false,
         }
     }
 
@@ -167,7 +167,7 @@ impl UdpWriter {
             Phase::Closing | Phase::Finished => Err(Error::Closed),
             Phase::Open if max < len => Err(Error::TooLarge { len, max }),
             Phase::Open => {
-                self.warn_once(len);
+                self.log_first_long(len);
                 if let Some(other_addrs) = &self.other_addrs {
                     let (inner, has_more) = other_addrs.keep(batch);
                     self.inner = inner;
@@ -179,12 +179,13 @@ impl UdpWriter {
         }
     }
 
-    fn warn_once(&mut self, len: usize) {
+    fn log_first_long(&mut self, len: usize) {
         let packet = self.inner.path.packet;
-        if packet < len && !self.warned {
-            self.warned = true;
+        if packet < len && !self.has_sent_long {
+            self.has_sent_long = true;
             let to = self.inner.remote;
-            tracing::warn!(%to, len, packet, "longer than a packet: one lost piece loses it");
+            // No fault: the sender can know the length of a packet, and nothing is lost yet.
+            tracing::debug!(%to, len, packet, "longer than a packet: one lost piece loses it");
         }
     }
 
@@ -274,59 +275,5 @@ impl fmt::Debug for UdpWriter {
         let pending = self.pending.len() - self.sent;
         let mut debug = f.debug_struct("UdpWriter");
         debug.field("conn", &self.inner).field("pending", &pending).finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-
-    use tracing::{Event, Metadata, Subscriber, span};
-
-    use super::*;
-    use crate::{demux::AcceptState, path::Path, socket::Socket};
-
-    #[tokio::test]
-    async fn the_first_message_longer_than_a_packet_causes_a_warning() {
-        let warnings = Warnings::default();
-        let _guard = tracing::subscriber::set_default(warnings.clone());
-        let (at, settings) = (SocketAddr::from(([127, 0, 0, 1], 0)), Settings::default());
-        let socket = Socket::open(at, settings, Arc::default(), AcceptState::Shut).unwrap();
-        let path = Path { local: socket.local(), packet: 1200 };
-        let remote = socket.local();
-        let target = addr("udp", remote).unwrap();
-        let mut conn =
-            dial("udp", &target, [Route { socket, remote, path }].into(), settings).unwrap();
-        assert_eq!(conn.info.caps.packet, 1200);
-        for (len, expected) in [(1200, 0), (1201, 1), (1202, 1)] {
-            conn.writer.send(&mut [vec![0; len]].into_iter().collect()).await.unwrap();
-            assert_eq!(warnings.0.load(Relaxed), expected, "{len}");
-        }
-    }
-
-    /// A subscriber that counts warnings.
-    #[derive(Clone, Default)]
-    struct Warnings(Arc<AtomicUsize>);
-
-    impl Subscriber for Warnings {
-        fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-            *metadata.level() == tracing::Level::WARN
-        }
-
-        fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-            span::Id::from_u64(1)
-        }
-
-        fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-
-        fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-
-        fn event(&self, _: &Event<'_>) {
-            self.0.fetch_add(1, Relaxed);
-        }
-
-        fn enter(&self, _: &span::Id) {}
-
-        fn exit(&self, _: &span::Id) {}
     }
 }

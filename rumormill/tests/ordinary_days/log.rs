@@ -1,0 +1,67 @@
+//! The warnings of an orderly update, and of a seed that is down.
+
+use rumormill::{
+    Admission, Node, Preset,
+    identity::SecretKey,
+    testing::{Cluster, Transports},
+};
+use tokio::time::{Instant, sleep_until};
+
+use super::{SECOND, warnings::Warnings};
+use crate::seeds::shifted;
+
+#[tokio::test(start_paused = true)]
+async fn an_orderly_update_that_includes_the_seeds_logs_no_warning() {
+    let warnings = Warnings::capture();
+    let cluster = Cluster::new(shifted(1)).with_transports(Transports::Both);
+    let mut nodes = Vec::new();
+    for index in 0..6 {
+        nodes.push(start(&cluster, index, 0).await);
+    }
+    sleep_until(Instant::now() + 20 * SECOND).await;
+    // The first node had no seed to join.
+    warnings.take_false(None);
+    // The nodes keep their keys in the first update, and get new ones in the second.
+    for generation in 0..2 {
+        for pair in [[0, 1], [2, 3], [4, 5]] {
+            tokio::join!(nodes[pair[0]].leave(), nodes[pair[1]].leave());
+            for index in pair {
+                sleep_until(Instant::now() + 6 * SECOND).await;
+                nodes[index] = start(&cluster, index, generation).await;
+                nodes[index].ready().await;
+            }
+        }
+    }
+    sleep_until(Instant::now() + 150 * SECOND).await;
+    assert_eq!(warnings.take_false(None), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_seeds_are_all_down_warns_of_each_and_guesses_no_cause() {
+    let warnings = Warnings::capture();
+    let cluster = Cluster::new(shifted(1));
+    let _node = start(&cluster, 3, 0).await;
+    sleep_until(Instant::now() + 8 * SECOND).await;
+    let lines = warnings.take_false(None);
+    for seed in SEEDS {
+        assert!(lines.iter().any(|line| line.contains(seed)), "{lines:?}");
+    }
+    assert!(lines.iter().all(|line| !line.contains("transport")), "{lines:?}");
+}
+
+/// Starts a node that publishes and subscribes.
+async fn start(cluster: &Cluster, index: usize, generation: u8) -> Node {
+    let key = SecretKey::from_bytes(&[10 * generation + index as u8; 32]);
+    let builder = cluster.builder(&format!("n{index}"), Admission::Open).unwrap();
+    let node = builder.preset(Preset::Lan).identity(key).join_all(SEEDS).start().await.unwrap();
+    let topic = node.topic("news").unwrap();
+    tokio::spawn(async move {
+        let _subscription = topic.subscribe();
+        while topic.publish("text").await.is_ok() {
+            sleep_until(Instant::now() + SECOND).await;
+        }
+    });
+    node
+}
+
+const SEEDS: [&str; 3] = ["mem://n0:1", "mem://n1:1", "mem://n2:1"];
