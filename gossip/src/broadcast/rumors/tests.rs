@@ -7,7 +7,11 @@ use rand::{SeedableRng, rngs::StdRng};
 use super::*;
 use crate::{
     broadcast::wire::{DigestEntry, Watermark},
-    signed::rumor::tests::rumor,
+    signed::{
+        batch::{Entry, Sequence},
+        rumor::tests::rumor,
+        signer::ClusterSigner,
+    },
 };
 
 struct TestState {
@@ -268,4 +272,17 @@ fn served_bytes_are_limited_per_node_and_in_total() {
     );
     (1..=50).for_each(|by| _ = test.state.forget(node(by)));
     assert!(test.state.served.is_empty(), "nothing is kept for those who are gone");
+}
+
+#[test]
+fn the_only_new_rumor_of_a_batch_does_not_keep_the_batch_alive() {
+    let mut test = TestState::new(&Dissemination::default());
+    let signer = ClusterSigner::new(rumormill_identity::SecretKey::from_bytes(&[1; 32]), "test");
+    let id = BatchId { sequence: Sequence::Rumors, origin: signer.node(), epoch: 1, first: 1 };
+    let entries = [30_000, 1].map(|len| Entry::new("".into(), vec![7; len].into()));
+    test.state.accept_batch(&Batch::sign(id, &entries[..1], &signer), test.now);
+    let batch = Batch::sign(id, &entries, &signer);
+    let (rumors, _) = test.state.accept_batch(&batch, test.now);
+    assert_eq!(rumors.len(), 1);
+    assert!(batch.whole.is_unique());
 }

@@ -10,6 +10,7 @@ use crate::{
         accusation::short_id,
         batch::{Batch, BatchId, Sequence},
     },
+    swim::detector::neighbors::MAX_NEIGHBORS,
 };
 
 /// What a subscriber got: the numbers of messages, and those of gaps as errors.
@@ -465,4 +466,42 @@ fn nodes_that_join_each_other_do_not_wait_for_watermarks() {
     world.pass(20 * MILLI);
     world.assert_agreement();
     assert!(world.running().all(|process| !process.swim.awaits_watermarks()));
+}
+
+#[test]
+fn digests_go_only_to_neighbors() {
+    let mut world = World::current(MAX_NEIGHBORS + 16);
+    world.spread(1);
+    let mut receivers = std::collections::BTreeSet::new();
+    // Each message is in flight for longer than a step.
+    for _ in 0..2000 {
+        world.pass(MILLI * 3 / 4);
+        for (from, to, bytes) in world.in_flight.values() {
+            if matches!(TreeMessage::read(bytes), Ok(TreeMessage::Digest(_))) {
+                receivers.insert((*from, *to));
+            }
+        }
+    }
+    assert!(!receivers.is_empty());
+    for (from, to) in receivers {
+        let swim = &world.processes[from].swim;
+        let neighbors = swim.prober.random_members(MAX_NEIGHBORS, swim.node(), &mut world.rng);
+        assert!(neighbors.contains(&world.processes[to].node()), "from {from} to {to}");
+    }
+}
+
+#[test]
+fn a_restarted_node_that_members_reach_first_gets_no_replay() {
+    let of_0_5 = CURRENT.difference(Features::DATED_WATERMARKS);
+    for (features, expected) in [(CURRENT, vec![Ok(3), Ok(4)]), (of_0_5, vec![Ok(4)])] {
+        let mut world = World::mixed(&[features; 4], Dissemination::default());
+        world.spread(2);
+        world.start_at(3, world.time_of(0).seconds() * 1000, CURRENT);
+        world.processes[3].is_cut_off = true;
+        world.spread(1);
+        world.processes[3].is_cut_off = false;
+        world.pass(10 * SECOND);
+        world.spread(1);
+        assert_eq!(world.got(3), expected);
+    }
 }
