@@ -121,6 +121,8 @@ impl Publishers {
             delay = delay.max(published.max(found).elapsed());
         }
         eprintln!("found after {:?}, messages up to {delay:?} later", found - started);
+        // Members look for a failed one every 5 s.
+        assert!(found - started < 7 * SECOND);
         assert!(delay < 3 * SECOND);
         assert_eq!(last.len(), self.count);
     }

@@ -108,6 +108,17 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
+    /// Exchanges state with an unknown node that probes this one, if this one knows few members. It has then
+    /// restarted without a seed, and acks in place of its former self, so no member would look for it.
+    pub(super) fn meet_prober(&mut self, from: NodeId, now: Time) {
+        let is_apart = self.table.get(from).is_none() && self.live() < MANY_MEMBERS;
+        if is_apart && now >= self.exchanges.not_before && self.config.exchange_interval.is_some() {
+            self.exchanges.not_before = now + MIN_EXCHANGE_INTERVAL;
+            debug!(%from, "an unknown node takes this one for a member; exchanging state");
+            self.request_state(from, Via::Stream);
+        }
+    }
+
     /// Probes one of the members that a peer lacks although this node has long listed them as alive.
     ///
     /// They may have ended while this node was away. Once the others have dropped them, they refuse their

@@ -69,7 +69,10 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     fn handle_body(&mut self, now: Time, from: NodeId, body: Body, rng: &mut dyn Rng) {
         match body {
-            Body::Ping { number, via } => self.acknowledge(from, via, number),
+            Body::Ping { number, via } => {
+                self.acknowledge(from, via, number);
+                self.meet_prober(from, now);
+            }
             Body::Ack { number, digest } => self.handle_ack(now, from, number, digest, rng),
             Body::PingRequest { number, target } => {
                 self.handle_ping_request(now, from, number, target)
