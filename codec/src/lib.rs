@@ -1,5 +1,6 @@
 //! The encodings of typed calls, topics and shared values. See [`Codec`].
 
+mod debug_text;
 mod error;
 mod limited_codec;
 
@@ -10,14 +11,13 @@ mod message_pack;
 mod probe;
 #[cfg(test)]
 mod tests;
-mod variants;
 
 use serde::{Serialize, de::DeserializeOwned};
 
+#[doc(hidden)]
+pub use debug_text::matches_debug;
 pub use error::CodecError;
 pub use limited_codec::LimitedCodec;
-#[doc(hidden)]
-pub use variants::matches_debug;
 
 /// How the values of a serde type are encoded. All members have to use the same codec under one name.
 ///

@@ -76,11 +76,10 @@ impl Caller {
     /// takes it, the caller gets [`Unavailable`](crate::ErrorKind::Unavailable) with the error as its text.
     ///
     /// Return the error at once: a handler that marks an error and then waits loses the mark. So does one that
-    /// returns another text, other bytes or another variant of its enum. Further differences cannot be seen, so
-    /// call this only once the call has failed: in `ok_or_else`, not `ok_or`.
+    /// returns another error. Text, bytes, and plain structs and enums that derive `Debug` are compared. An error
+    /// that `?` has converted cannot be, so call this only once the call has failed: in `ok_or_else`, not `ok_or`.
     ///
-    /// The mark of another task or thread counts only if the handler is seen to return an equal error: text,
-    /// bytes, or a variant that contains at most a text. Mark other errors in the handler itself.
+    /// The mark of another task or thread counts only if the handler returns an error that compares as equal.
     ///
     /// A handler of items can use this until it sends an item. A stream of bytes is declined with
     /// [`IncomingStream::unavailable`](crate::IncomingStream::unavailable) instead.

@@ -34,6 +34,7 @@ enum Place {
     BeforeWait,
     Handler,
     Task,
+    TaskBeforeWaits,
     Thread,
 }
 
@@ -56,6 +57,11 @@ async fn pay((): (), caller: Caller, Pay(place, marked, returned): Pay) -> Resul
         }
         Place::Handler => mark(),
         Place::Task => tokio::spawn(async { mark() }).await.unwrap(),
+        Place::TaskBeforeWaits => {
+            tokio::spawn(async { mark() }).await.unwrap();
+            pause(MS).await;
+            pause(MS).await;
+        }
         Place::Thread => spawn_blocking(mark).await.unwrap(),
     }
     Err(returned)
@@ -66,8 +72,10 @@ async fn only_the_marked_error_is_unavailable() {
     let (a, b) = pair(&network(), "stream").await;
     b.serve(Protocol::calls((), pay));
     let text = |text: &str| Fault::Text(text.into());
-    for place in [Place::BeforeWait, Place::Handler, Place::Task, Place::Thread] {
-        let if_equal = !matches!(place, Place::BeforeWait);
+    for place in
+        [Place::BeforeWait, Place::Handler, Place::Task, Place::TaskBeforeWaits, Place::Thread]
+    {
+        let if_equal = !matches!(place, Place::BeforeWait | Place::TaskBeforeWaits);
         let if_unknown = matches!(place, Place::Handler);
         for (marked, returned, is_unavailable) in [
             (Fault::Down, Fault::Down, if_equal),
@@ -76,7 +84,8 @@ async fn only_the_marked_error_is_unavailable() {
             (Fault::Down, Fault::Code(1), false),
             (Fault::Code(1), Fault::Renamed, false),
             (text("no db"), text("paid"), false),
-            (Fault::Code(1), Fault::Code(1), if_unknown),
+            (Fault::Code(1), Fault::Code(1), if_equal),
+            (Fault::Code(1), Fault::Code(2), false),
             (Fault::Renamed, Fault::Renamed, if_unknown),
         ] {
             let request = Pay(place, marked, returned);
@@ -112,7 +121,13 @@ async fn an_interceptor_that_waits_keeps_the_mark() {
         _ = caller.unavailable(Bytes::from("no thé"));
         ready(Err(error))
     }));
-    for (error, may_have_run) in [("no café", false), ("no thé", false), ("paid", true)] {
+    for (error, may_have_run) in [
+        ("no café", false),
+        ("no thé", false),
+        ("paid", true),
+        ("cannot serve: no thé", false),
+        ("paid, but no café", true),
+    ] {
         let error = a.protocols.call_bytes(b.id, "fail/1", error).await.unwrap_err();
         assert_eq!(error.may_have_run(), may_have_run, "{error}");
     }
