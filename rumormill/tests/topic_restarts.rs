@@ -76,6 +76,27 @@ async fn a_ready_node_that_dials_a_younger_member_gets_the_messages_since_its_st
     tokio::join!(members.check(&node), join);
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_former_start_of_a_publisher_that_is_met_first_causes_no_gap() {
+    let members = Publishers::start(1, SECOND / 1000).await;
+    let survivor = members.cluster.node("p0");
+    let former = members.start_subscriber(2, &survivor.addresses()).await;
+    former.ready().await;
+    former.topic("other").unwrap().publish("old").await.unwrap();
+    former.leave().await;
+    pause(20 * SECOND).await;
+    let first = members.start_subscriber(1, &[]).await;
+    let merge = async {
+        let second = members.start_subscriber(2, &first.addresses()).await;
+        second.ready().await;
+        second.topic("other").unwrap().publish("new").await.unwrap();
+        pause(SECOND).await;
+        survivor.gossip().join(&first.addresses()[0]).await.unwrap();
+        second
+    };
+    tokio::join!(members.check(&first), merge);
+}
+
 impl Publishers {
     async fn start(count: usize, latency: Duration) -> Self {
         let mut cluster = Cluster::new(shifted(1)).with_transports(Transports::Both);

@@ -678,7 +678,9 @@ impl Topics {
     /// Whether it is decided where the messages of an origin begin.
     pub(crate) fn has_beginning(&self, by: ShortId) -> bool {
         let mut starts = self.matching(by).flat_map(|origin| &origin.starts);
-        self.baseline.get(by).is_some() || starts.any(|start| start.settled > 0)
+        // An exact watermark hides nothing that is owed. Without it, a former start would become a gap.
+        let is_exact = self.baseline.exact(by).is_some();
+        self.baseline.get(by).is_some() || (!is_exact && starts.any(|start| start.settled > 0))
     }
 
     /// Stops waiting for the messages below the watermark of an origin that was heard before the request began.
