@@ -24,6 +24,8 @@ pub(crate) struct Copies {
     own_receivers: Vec<NodeId>,
     last_own: Option<BatchId>,
     long: BTreeMap<BatchId, LongForward>,
+    /// The last long batch that has reached a member after a long time, and when that was seen.
+    last_slow: Option<(BatchId, Time)>,
 }
 
 /// The forwards of a long batch, which share the uplink.
@@ -33,6 +35,8 @@ struct LongForward {
     messages: Vec<Weak<Bytes>>,
     /// How long all of them were seen to be under way.
     quickest: Duration,
+    /// How many of them were seen to have ended.
+    ended: usize,
 }
 
 /// Why a member gets a copy. The copies for one reason arrive in order.
@@ -76,7 +80,12 @@ impl Copies {
             self.last_forward = now;
         }
         if let (Reason::Forward, [id], MIN_LONG_FORWARD..) = (reason, ids, message.len()) {
-            let new = || LongForward { sent: now, messages: Vec::new(), quickest: Duration::ZERO };
+            let new = || LongForward {
+                sent: now,
+                messages: Vec::new(),
+                quickest: Duration::ZERO,
+                ended: 0,
+            };
             self.long.entry(*id).or_insert_with(new).messages.push(Arc::downgrade(&message));
         }
         let copies = &mut sent.copies[reason as usize];
@@ -140,15 +149,27 @@ impl Copies {
 
     /// Brings [`long_delay`](Self::long_delay) up to date.
     pub(crate) fn observe_long(&mut self, now: Time) {
-        self.long.retain(|_, forward| {
+        self.long.retain(|id, forward| {
             let under_way =
                 forward.messages.iter().filter(|message| message.strong_count() > 0).count();
             // A single one may be late because of its member.
             if under_way == forward.messages.len() && under_way > 1 {
                 forward.quickest = now.since(forward.sent);
             }
+            let ended = forward.messages.len() - under_way;
+            if ended > forward.ended && forward.quickest > MAX_RECEIVER_AGE {
+                self.last_slow = Some((*id, now));
+            }
+            forward.ended = ended;
             under_way > 0
         });
+    }
+
+    /// Whether a batch has only just crossed a slow uplink. Its forwarder passes it on sooner than a further copy
+    /// would cross.
+    pub(crate) fn has_just_crossed(&mut self, id: BatchId, now: Time) -> bool {
+        self.observe_long(now);
+        self.last_slow.is_some_and(|(slow, at)| slow == id && now.since(at) < MAX_RECEIVER_AGE)
     }
 
     /// Forgets what has arrived or was given up.

@@ -301,8 +301,9 @@ impl<S: Signer + ?Sized> Swim<S> {
             let mut next = self.tree.store.covering(first, to).next().cloned();
             while let Some(batch) = next {
                 let after = BatchId { first: batch.last + 1, ..first };
-                let is_under_way =
-                    under_way.contains(&batch.id) || self.awaits_forwarder(&batch, peer, now);
+                let is_under_way = under_way.contains(&batch.id)
+                    || self.awaits_forwarder(&batch, peer, now)
+                    || self.tree.copies.has_just_crossed(batch.id, now);
                 let may_go_on = if is_under_way {
                     // Only the first missing batch can become a gap, so one reply is enough.
                     if batch.id.first == from
