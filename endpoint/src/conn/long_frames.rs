@@ -25,8 +25,8 @@ impl ConnContext {
                 addr = %self.info.remote,
                 len,
                 unreported = (unreported > 0).then_some(unreported),
-                "long messages do not reach a peer, while short ones do; the path probably drops \
-                 long packets, so check the MTU of its links and tunnels, and let ICMP pass"
+                "long messages do not reach a peer, while short ones do; unless the path loses many \
+                 packets of any length, check the MTU of its links and tunnels, and let ICMP pass"
             );
         }
     }
