@@ -26,7 +26,7 @@ pub(super) struct Controller {
     /// The bytes per second of the path while it had a queue, or more if it has carried that since.
     rate: f64,
     queue: Option<LongQueue>,
-    /// Whether no queue has stood since the last idle time. On a long path, doubling the window after each shrink
+    /// Whether no queue of this conn has stood since the last idle time. On a long path, doubling the window after each shrink
     /// would bring that queue back again and again.
     is_slow_start: bool,
 }
@@ -162,6 +162,7 @@ impl Controller {
         if queue.is_foreign(flight, round_trip, now) {
             debug!(?round_trip, "the window of this conn is not the cause of its delay");
             rtt.raise_base(round_trip, now);
+            self.is_slow_start = true;
             self.queue = None;
             return;
         }
