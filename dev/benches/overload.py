@@ -1,5 +1,6 @@
-"""Runs the tests of overload in virtual time with 30 seeds, and prints the worst figures of each as a Markdown table.
+"""Runs the tests of overload in virtual time, and prints the worst figures of each as a Markdown table.
 
+The argument is the number of seeds, by default 30.
 The tests print their figures as `NAME=VALUE`. The exit code is 1 if one of them has failed.
 """
 
@@ -9,7 +10,7 @@ import subprocess
 import sys
 from collections import defaultdict
 
-SEEDS = 30
+SEEDS = int(sys.argv[1]) if sys.argv[1:] else 30
 # With the whole workspace, cargo uses what the README's command has built.
 TESTS = ["cargo", "test", "--locked", "--workspace", "--test", "integration", "--", "--show-output"]
 FILTERS = ["overload::calls::", "overload::streams::", "overload::topics::"]
@@ -32,7 +33,7 @@ def main() -> None:
             for name, value in re.findall(r"(\w+)=([\d.]+)", output):
                 if name in COLUMNS:
                     figures[test.replace("_", " ")][name].append(value)
-    print(f"| the worst of {SEEDS} seeds | {' | '.join(COLUMNS.values())} |\n{'|---' * (1 + len(COLUMNS))}|")
+    print(f"| the worst case (seeds: {SEEDS}) | {' | '.join(COLUMNS.values())} |\n{'|---' * (1 + len(COLUMNS))}|")
     for test, values in sorted(figures.items()):
         ordered = [sorted(values[name], key=float, reverse=name != "share") for name in COLUMNS]
         print(f"| {test} | {' | '.join(next(iter(column), '-') for column in ordered)} |")
