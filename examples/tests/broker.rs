@@ -18,13 +18,8 @@ fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-const ADDRS: [&[&str]; 5] = [
-    &["tcp://127.0.0.1:0"],
-    &["mem://broker"],
-    &["tls://127.0.0.1:0"],
-    &["quic://127.0.0.1:0"],
-    &["tcp://127.0.0.1:0", "--delay", "2ms"],
-];
+const ADDRS: [&[&str]; 4] =
+    [&["tcp://127.0.0.1:0"], &["mem://broker"], &["tls://127.0.0.1:0"], &["quic://127.0.0.1:0"]];
 
 #[test]
 fn a_late_subscriber_is_shown_a_gap() {
@@ -64,16 +59,6 @@ fn a_dead_workers_job_is_done_by_another() {
         assert!(out.contains("a worker takes job 1, and dies"), "{out}");
         assert!(out.contains(" did job 1, which was taken before"), "{out}");
         assert!(out.trim_end().ends_with("all 10 jobs are done"), "{out}");
-    }
-}
-
-#[test]
-fn a_stream_that_loses_messages_is_refused() {
-    for program in [env!("CARGO_BIN_EXE_topics"), env!("CARGO_BIN_EXE_work-queue")] {
-        let output = run(program, &["--drop", "10"]);
-        let err = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(1));
-        assert!(err.contains("a broker's stream loses nothing"), "{err}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! The integration tests of this crate, in one program.
 
 mod broker;
-mod hello_ping_pong;
 mod member;
 mod node;
 mod pool;
+mod transports;

@@ -102,7 +102,7 @@ fn invalid_arguments_are_reported() {
     check(&[], "give an address to listen at; usage: member ADDR...");
     check(&[addr, "--name"], "--name lacks a value");
     check(&[addr, "--preset", "fast"], "no preset 'fast': lan, local or wan");
-    check(&[addr, "--jion", "tcp://127.0.0.1:1"], "option 'jion' is not known");
+    check(&[addr, "--jion", "tcp://127.0.0.1:1"], "there is no option --jion");
     check(&["tpc://127.0.0.1:0"], "no transport 'tpc'; linked: ");
     check(&[addr, "--join", "tcp://127.0.0.1:1"], "");
 }

@@ -1,4 +1,4 @@
-//! Tests of the examples `chat`, `counter`, `embedded`, `presence`, `rpc` and `service`.
+//! Tests of the examples `chat`, `counter`, `embedded`, `hello`, `presence`, `rpc` and `service`.
 #![cfg(all(unix, feature = "quic", feature = "tcp", feature = "udp"))]
 
 use std::{
@@ -89,6 +89,14 @@ fn embedded_nodes_exchange_rumors() {
 }
 
 #[test]
+fn the_program_of_the_readme_calls_and_publishes() {
+    let mut hello = Example::start(env!("CARGO_BIN_EXE_hello"), &[]);
+    hello.wait_for("hello, Bob");
+    hello.wait_for("Bob is here");
+    hello.finish();
+}
+
+#[test]
 fn presence_is_seen_by_all() {
     let mut presence = Example::start(env!("CARGO_BIN_EXE_presence"), &[]);
     for change in ["alice is in a meeting", "bob is typing", "alice is back", "carol is away"] {
@@ -137,5 +145,5 @@ fn wrong_command_lines_say_what_is_right() {
     check(env!("CARGO_BIN_EXE_chat"), &[], "usage: chat NAME ADDR");
     check(env!("CARGO_BIN_EXE_chat"), &["bob"], "usage: chat NAME ADDR");
     check(env!("CARGO_BIN_EXE_chat"), &["bob", "tpc://127.0.0.1:0"], "did you mean 'tcp'");
-    check(env!("CARGO_BIN_EXE_rpc"), &["--dorp", "15"], "drop");
+    check(env!("CARGO_BIN_EXE_chat"), &["bob", "--jion"], "usage: chat NAME ADDR");
 }

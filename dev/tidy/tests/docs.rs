@@ -36,6 +36,34 @@ fn the_blocks_of_the_tutorial_are_its_example() {
     assert_eq!(code_of("docs/guide/tutorial.md"), example[start..]);
 }
 
+/// The README has longer lines than rustfmt allows, so white space does not count.
+#[test]
+fn hello_is_the_node_of_the_readme() {
+    let readme = tree::text("README.md");
+    let section = readme.split("\n## ").find(|section| section.starts_with("A node\n"));
+    let blocks = markdown::rust_blocks(section.expect("the README has the section \"A node\""));
+    let (_, program) = blocks.first().expect("the section has a program");
+    let example = tree::text("examples/src/bin/hello.rs");
+    let start = example.find("\nuse ").expect("the example has imports");
+    let [program, example] =
+        [program, &example[start..]].map(|code| code.split_whitespace().collect::<String>());
+    assert_eq!(program, example, "copy the README's program to examples/src/bin/hello.rs");
+}
+
+#[test]
+fn each_example_can_be_copied_alone() {
+    let mut findings = Vec::new();
+    for file in tree::files("rs").iter().filter(|file| file.path.starts_with("examples/src/bin/")) {
+        for (line, text) in (1..).zip(file.text.lines()) {
+            if text.contains("rumormill_") || text.starts_with("#[path") {
+                let remedy = "use only the crate `rumormill` and the example's own code";
+                findings.push(Finding::new(&file.path, line, text.trim(), remedy));
+            }
+        }
+    }
+    assert_clean(findings);
+}
+
 #[test]
 fn both_readmes_show_the_same_program() {
     assert_eq!(code_of("README.md"), code_of("rumormill/README.md"));

@@ -4,18 +4,20 @@
 //!
 //! It prints its addresses. Others join by any of them, over transports of their own: `... --bin
 //! chat -- bob quic://127.0.0.1:0 --join tcp://127.0.0.1:40571`. At the end of the input, or with
-//! ctrl-c, the node leaves. With `--drop 15 --delay 20ms`, messages are lost and delayed.
+//! ctrl-c, the node leaves.
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
 
 use std::{
     env,
+    error::Error,
     io::{self, BufRead},
     process::ExitCode,
     thread,
 };
 
-use rumormill::{Event, Node, NodeBuilder, NodeId, RumorEvent};
-use rumormill_examples::{Outcome, builder, exit_code, parse_args};
+use rumormill::{
+    Admission, Node, NodeBuilder, NodeId, Preset, RumorEvent, gossip::Event, transport::with_causes,
+};
 use tokio::{
     signal::ctrl_c,
     sync::{broadcast::error::RecvError, mpsc},
@@ -23,11 +25,15 @@ use tokio::{
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    exit_code(run(env::args().skip(1)).await)
+    if let Err(error) = run().await {
+        eprintln!("{}", with_causes(&*error));
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
 }
 
-async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
-    let node = builder_from_args(arguments)?.start().await?;
+async fn run() -> Result<(), Box<dyn Error>> {
+    let node = builder_from_args(env::args().skip(1))?.start().await?;
     let (mut events, mut rumors, mut lines) =
         (node.gossip().events(), node.rumors(), stdin_lines());
     for addr in node.addresses() {
@@ -56,20 +62,24 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     Ok(())
 }
 
-fn builder_from_args(mut arguments: impl Iterator<Item = String>) -> Outcome<NodeBuilder> {
+fn builder_from_args(
+    mut arguments: impl Iterator<Item = String>,
+) -> Result<NodeBuilder, Box<dyn Error>> {
     let name = arguments.next().filter(|name| !name.starts_with("--")).ok_or(USAGE)?;
-    let (mut seeds, mut rest) = (Vec::new(), Vec::new());
+    let (mut seeds, mut addrs) = (Vec::new(), Vec::new());
     while let Some(argument) = arguments.next() {
         match &*argument {
             "--join" => seeds.push(arguments.next().ok_or(USAGE)?),
-            _ => rest.push(argument),
+            option if option.starts_with("--") => return Err(USAGE.into()),
+            _ => addrs.push(argument),
         }
     }
-    let (addrs, faults) = parse_args(rest.into_iter())?;
     if addrs.is_empty() {
         return Err(USAGE.into());
     }
-    let node = builder("chat", faults)?.name(name).join_all(seeds);
+    // Any node may join, which is fine on this machine. A cluster on a network needs a secret.
+    let node =
+        Node::builder("chat", Admission::Open).preset(Preset::Local).name(name).join_all(seeds);
     Ok(addrs.iter().fold(node, NodeBuilder::listen))
 }
 
@@ -117,4 +127,4 @@ fn name(node: &Node, of: NodeId) -> String {
     name.map_or_else(|| of.to_string(), |name| name.escape_debug().to_string())
 }
 
-const USAGE: &str = "usage: chat NAME ADDR... [--join ADDR]... [--drop PERCENT] [--delay TIME]";
+const USAGE: &str = "usage: chat NAME ADDR... [--join ADDR]...";

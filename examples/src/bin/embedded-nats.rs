@@ -5,17 +5,13 @@
 //! Any NATS client can connect, as in `nats request upper hello`. The program runs until Ctrl-C.
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
 
-use std::{env, process::ExitCode, sync::Arc};
+use std::{env, error::Error, sync::Arc, time::Duration};
 
 use rumormill::broker::{self, Broker, Config, SubscriptionEvent, TopicConfig};
-use rumormill_examples::{CLOSE_TIMEOUT, Outcome, exit_code};
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> ExitCode {
-    exit_code(run(env::args().nth(1).as_deref().unwrap_or("nats://127.0.0.1:4222")).await)
-}
-
-async fn run(addr: &str) -> Outcome<()> {
+async fn main() -> Result<(), Box<dyn Error>> {
+    let addr = env::args().nth(1).unwrap_or_else(|| "nats://127.0.0.1:4222".into());
     let registry = Arc::new(rumormill::registry()?);
     // With this pattern, clients may use any subject.
     let topics = [(">".parse()?, TopicConfig::default())].into();
@@ -36,12 +32,13 @@ async fn run(addr: &str) -> Outcome<()> {
                 println!("a reply was not published: {error}");
             }
         }
-        Outcome::Ok(())
     };
     tokio::select! {
-        ended = respond => ended?,
+        () = respond => (),
         signal = tokio::signal::ctrl_c() => signal?,
     }
     broker.stop(CLOSE_TIMEOUT).await;
     Ok(())
 }
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,32 +9,36 @@
 //! the failure.
 //!
 //! How soon they do depends on `--preset local`, `lan` or `wan`, which must be the same for all
-//! nodes. With `--drop 15 --delay 20ms`, messages are lost and delayed.
+//! nodes.
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
 
-use std::{env, fmt::Display, io, pin::pin, process::ExitCode, sync::Arc, time::Duration};
+use std::{
+    env, error::Error, fmt::Display, io, pin::pin, process::ExitCode, sync::Arc, time::Duration,
+};
 
 use rumormill::{
-    Addr,
+    Addr, NodeId,
     endpoint::{Admission, Config as EndpointConfig, DialPolicy, Endpoint, Inboxes, SystemClock},
     gossip::{Config, Event, Gossip, Profile, pack},
     identity::SecretKey,
-    transport::NodeId,
+    transport::with_causes,
 };
-use rumormill_examples::{Outcome, exit_code, parse_args, registry};
-use rumormill_transport_faulty::Faults;
 use tokio::sync::broadcast::error::RecvError;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    exit_code(run(env::args().skip(1)).await)
+    if let Err(error) = run().await {
+        eprintln!("{}", with_causes(&*error));
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
 }
 
-async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
-    let Args { mut addrs, name, join, preset, faults } = Args::parse(arguments)?;
+async fn run() -> Result<(), Box<dyn Error>> {
+    let Args { mut addrs, name, join, preset } = Args::parse(env::args().skip(1))?;
     let mut shutdown = pin!(signals()?);
     let key = SecretKey::generate();
-    let registry = registry(faults, &key)?;
+    let registry = rumormill::registry()?.with_credentials(key.credentials().into());
     // Any node on this machine may join. A real cluster lists its nodes, or gives them tickets.
     let reach = DialPolicy { loopback: true, ..DialPolicy::default() };
     let config = EndpointConfig { reach, ..EndpointConfig::new("member", Admission::Open) };
@@ -79,34 +83,33 @@ struct Args {
     name: String,
     join: Vec<Addr>,
     preset: Config,
-    faults: Faults,
 }
 
 impl Args {
-    fn parse(mut arguments: impl Iterator<Item = String>) -> Outcome<Self> {
+    fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Self, Box<dyn Error>> {
         let (mut name, mut join, mut preset) = (String::new(), Vec::new(), Config::local());
-        let mut rest = Vec::new();
+        let mut addrs = Vec::new();
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("{argument} lacks a value"));
             match &*argument {
                 "--join" => join.push(value()?.parse()?),
                 "--name" => name = value()?,
                 "--preset" => preset = preset_config(&value()?)?,
-                _ => rest.push(argument),
+                option if option.starts_with("--") => {
+                    return Err(format!("there is no option {option}; {USAGE}").into());
+                }
+                addr => addrs.push(addr.parse()?),
             }
         }
-        let (addrs, faults) =
-            parse_args(rest.into_iter()).map_err(|error| format!("{error}; {USAGE}"))?;
-        let addrs: Vec<Addr> = addrs.iter().map(|addr| addr.parse()).collect::<Result<_, _>>()?;
         if addrs.is_empty() {
             Err(format!("give an address to listen at; {USAGE}").into())
         } else {
-            Ok(Self { addrs, name, join, preset, faults })
+            Ok(Self { addrs, name, join, preset })
         }
     }
 }
 
-fn preset_config(preset: &str) -> Outcome<Config> {
+fn preset_config(preset: &str) -> Result<Config, Box<dyn Error>> {
     match preset {
         "lan" => Ok(Config::lan()),
         "local" => Ok(Config::local()),
@@ -177,6 +180,5 @@ fn signals() -> io::Result<impl Future<Output = ()>> {
     Ok(async move { _ = interrupt.recv().await })
 }
 
-const USAGE: &str = "usage: member ADDR... [--name NAME] [--join ADDR]... [--preset lan|local|wan] \
-                     [--drop PERCENT] [--delay TIME]";
+const USAGE: &str = "usage: member ADDR... [--name NAME] [--join ADDR]... [--preset lan|local|wan]";
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);

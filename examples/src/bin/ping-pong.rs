@@ -2,12 +2,8 @@
 //!
 //! `cargo run -p rumormill-examples --bin ping-pong -- tcp://127.0.0.1:0 quic://127.0.0.1:0`
 //!
-//! Alice listens at the first address and Bob at the second. Their messages are signed, whatever
-//! the transport; `quic://` and `tls://` also encrypt them. At the end each prints what became of
-//! its messages.
-//!
-//! With `--drop 15 --delay 20ms`, each node drops 15 of 100 messages that it sends or receives, and
-//! the others arrive 20 ms later. Lost requests are sent again.
+//! Alice listens at the first address and Bob at the second. Their messages are encrypted,
+//! whatever the transport. At the end each prints what became of its messages.
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
 
 use std::{env, error::Error, process::ExitCode, sync::Arc, time::Duration};
@@ -16,23 +12,26 @@ use rumormill::{
     Addr,
     endpoint::{Admission, Class, CloseReport, Config, Endpoint, Inbox, Inboxes},
     identity::SecretKey,
+    transport::with_causes,
 };
-use rumormill_examples::{Outcome, exit_code, parse_args, registry};
-use rumormill_transport_faulty::Faults;
 use tokio::time::Instant;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    exit_code(run(env::args().skip(1)).await)
+    if let Err(error) = run().await {
+        eprintln!("{}", with_causes(&*error));
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
 }
 
-async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
-    let (addrs, faults) = parse_args(arguments)?;
+async fn run() -> Result<(), Box<dyn Error>> {
+    let addrs: Vec<String> = env::args().skip(1).collect();
     let [first, second] = &addrs[..] else {
         return Err("give two addresses, such as tcp://127.0.0.1:0 quic://127.0.0.1:0".into());
     };
-    let (alice, mut alice_inboxes) = start(faults)?;
-    let (bob, mut bob_inboxes) = start(faults)?;
+    let (alice, mut alice_inboxes) = start()?;
+    let (bob, mut bob_inboxes) = start()?;
     let alice_addr = alice.listen(&first.parse()?).await?;
     let bob_addr = bob.listen(&second.parse()?).await?;
     println!("alice is {}, at {alice_addr}", alice.node());
@@ -41,7 +40,7 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     let rounds = async {
         println!("alice asks bob: {}", send_pings(&alice, &bob, bob_addr).await?);
         println!("bob asks alice: {}", send_pings(&bob, &alice, alice_addr).await?);
-        Ok::<_, Box<dyn Error + Send + Sync>>(())
+        Ok::<_, Box<dyn Error>>(())
     };
     tokio::select! {
         result = rounds => result?,
@@ -54,16 +53,16 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
 }
 
 /// Starts a new node of the cluster.
-fn start(faults: Faults) -> Outcome<(Endpoint, Inboxes)> {
+fn start() -> Result<(Endpoint, Inboxes), Box<dyn Error>> {
     let key = SecretKey::generate();
-    let registry = registry(faults, &key)?;
+    let registry = rumormill::registry()?.with_credentials(key.credentials().into());
     // Both nodes are in this process. A real cluster lists its nodes, or gives them tickets.
     let config = Config::new("ping-pong", Admission::Open);
     Ok(Endpoint::start(Arc::new(registry), key, config)?)
 }
 
 /// Sends requests to `to` at `addr`, one after the other.
-async fn send_pings(from: &Endpoint, to: &Endpoint, addr: Addr) -> Outcome<String> {
+async fn send_pings(from: &Endpoint, to: &Endpoint, addr: Addr) -> Result<String, Box<dyn Error>> {
     // Removes the conns so far, or these requests would use the transport of the last ones. The
     // last reply has no ack yet, so it counts as uncertain.
     from.remove_peer(to.node());

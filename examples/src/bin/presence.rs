@@ -2,30 +2,25 @@
 //!
 //! `cargo run -q -p rumormill-examples --bin presence`
 //!
-//! Each listens at an address of its own, or at those of the command line. With `--drop 15 --delay
-//! 20ms`, messages are lost and delayed.
+//! Each listens over another transport.
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
 
-use std::{env, process::ExitCode, time::Duration};
+use std::{error::Error, time::Duration};
 
-use rumormill::Node;
-use rumormill_examples::{Outcome, builder, exit_code, parse_args};
+use rumormill::{Node, Preset, Secret};
 use tokio::time::{Instant, timeout};
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> ExitCode {
-    exit_code(run(env::args().skip(1)).await)
-}
-
-async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
-    let (mut addrs, faults) = parse_args(arguments)?;
-    if addrs.is_empty() {
-        addrs = ADDRS.map(String::from).into();
-    }
+async fn main() -> Result<(), Box<dyn Error>> {
+    let secret = Secret::generate();
     let mut nodes: Vec<Node> = Vec::new();
-    for (name, addr) in NAMES.into_iter().zip(addrs.iter().cycle()) {
+    for (name, addr) in NAMES.into_iter().zip(ADDRS) {
         let join = nodes.first().map(Node::addresses).unwrap_or_default();
-        let node = builder("presence", faults)?.name(name).listen(addr).join_all(join);
+        let node = Node::builder("presence", secret.clone())
+            .preset(Preset::Local)
+            .name(name)
+            .listen(addr)
+            .join_all(join);
         nodes.push(node.state(|edit| _ = edit.set("status", "just started")).start().await?);
     }
     for &(name, status) in CHANGES {
@@ -53,7 +48,7 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
 }
 
 /// Waits until a node knows the status of another one.
-async fn wait_for_status(node: &Node, other: &Node, status: &str) -> Outcome<()> {
+async fn wait_for_status(node: &Node, other: &Node, status: &str) -> Result<(), Box<dyn Error>> {
     let is_updated = node.state().wait_for(|view| {
         view.get(other.id()).and_then(|member| member.state()?.text("status")) == Some(status)
     });
@@ -67,6 +62,4 @@ const NAMES: [&str; 3] = ["alice", "bob", "carol"];
 const ADDRS: [&str; 3] = ["tcp://127.0.0.1:0", "udp://127.0.0.1:0", "quic://127.0.0.1:0"];
 const CHANGES: &[(&str, &str)] =
     &[("alice", "in a meeting"), ("bob", "typing"), ("alice", "back"), ("carol", "away")];
-/// Long, because with `--drop` even streams lose messages, and it takes long until such a stream is
-/// given up.
-const UPDATE_TIMEOUT: Duration = Duration::from_secs(120);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -9,7 +9,7 @@
 
 use std::{error::Error, time::Duration};
 
-use rumormill::{Addr, Admission, Inbox, MemberInfo, Node, Preset, RumorEvent};
+use rumormill::{Addr, Admission, Inbox, Node, Preset, RumorEvent, gossip::MemberInfo};
 use tokio::time::timeout;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;

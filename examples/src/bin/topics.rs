@@ -5,38 +5,33 @@
 //! The topic keeps five messages for each subscriber, and drops the oldest ones when there are
 //! more. The slow subscriber gets the last five, after a gap event with the numbers of the missing
 //! ones.
-//!
-//! With `--delay 20ms`, messages arrive later. `--drop` is rejected, because a stream loses no
-//! messages.
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
 
-use std::{env, process::ExitCode};
+use std::{env, error::Error, sync::Arc, time::Duration};
 
-use rumormill::broker::{
-    Broker, Client, ClientConfig, Config, Routing, Subscription, SubscriptionEvent, TopicConfig,
+use rumormill::{
+    Registry,
+    broker::{
+        Broker, Client, ClientConfig, Config, Routing, Subscription, SubscriptionEvent, TopicConfig,
+    },
+    identity::SecretKey,
 };
-use rumormill_examples::{CLOSE_TIMEOUT, Outcome, exit_code, parse_broker_args, shared_registry};
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> ExitCode {
-    exit_code(run(env::args().skip(1)).await)
-}
-
-async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
-    let (addr, faults) = parse_broker_args(arguments)?;
+async fn main() -> Result<(), Box<dyn Error>> {
+    let addr = env::args().nth(1).unwrap_or_else(|| "tcp://127.0.0.1:0".into());
     let news = TopicConfig {
         routing: Routing::Fanout,
         max_messages: MAX_MESSAGES,
         ..TopicConfig::default()
     };
     let config = Config { topics: [("news".parse()?, news)].into(), ..Config::default() };
-    let broker = Broker::start(shared_registry(faults)?, None, config)?;
-    let addr = broker.listen(&addr).await?;
+    let broker = Broker::start(registry()?, None, config)?;
+    let addr = broker.listen(&addr.parse()?).await?;
     println!("the broker listens at {addr}");
 
-    let connect = async || -> Outcome<Client> {
-        Ok(Client::connect(shared_registry(faults)?, [addr.clone()], ClientConfig::default())
-            .await?)
+    let connect = async || -> Result<Client, Box<dyn Error>> {
+        Ok(Client::connect(registry()?, [addr.clone()], ClientConfig::default()).await?)
     };
     let (alice, bob, carol) = (connect().await?, connect().await?, connect().await?);
     let mut quick = alice.subscribe_to("news").await?;
@@ -60,7 +55,13 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     Ok(())
 }
 
-async fn next(subscription: &mut Subscription) -> Outcome<String> {
+/// Returns the transports, with a new key for those that encrypt.
+fn registry() -> Result<Arc<Registry>, Box<dyn Error>> {
+    let credentials = SecretKey::generate().credentials();
+    Ok(Arc::new(rumormill::registry()?.with_credentials(credentials.into())))
+}
+
+async fn next(subscription: &mut Subscription) -> Result<String, Box<dyn Error>> {
     match subscription.next().await {
         Some(SubscriptionEvent::Message(delivery)) => {
             let text = String::from_utf8_lossy(&delivery.payload).into_owned();
@@ -77,3 +78,4 @@ async fn next(subscription: &mut Subscription) -> Outcome<String> {
 
 const MAX_MESSAGES: usize = 5;
 const MESSAGES: u32 = 20;
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);

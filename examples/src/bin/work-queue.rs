@@ -4,36 +4,31 @@
 //!
 //! Each job is delivered to one worker. If a worker disconnects before its ack, the job is
 //! redelivered to another one, with a count of earlier deliveries.
-//!
-//! With `--delay 20ms`, messages arrive later. `--drop` is rejected, because a stream loses no
-//! messages.
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
 
-use std::{collections::BTreeSet, env, process::ExitCode};
+use std::{collections::BTreeSet, env, error::Error, sync::Arc, time::Duration};
 
-use rumormill::broker::{
-    AckPolicy, Broker, Client, ClientConfig, Config, Delivery, Subscription, SubscriptionEvent,
-    TopicConfig,
+use rumormill::{
+    Registry,
+    broker::{
+        AckPolicy, Broker, Client, ClientConfig, Config, Delivery, Subscription, SubscriptionEvent,
+        TopicConfig,
+    },
+    identity::SecretKey,
 };
-use rumormill_examples::{CLOSE_TIMEOUT, Outcome, exit_code, parse_broker_args, shared_registry};
 use tokio::task::JoinSet;
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> ExitCode {
-    exit_code(run(env::args().skip(1)).await)
-}
-
-async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
-    let (addr, faults) = parse_broker_args(arguments)?;
+async fn main() -> Result<(), Box<dyn Error>> {
+    let addr = env::args().nth(1).unwrap_or_else(|| "tcp://127.0.0.1:0".into());
     let config =
         Config { topics: [("jobs".parse()?, TopicConfig::queue())].into(), ..Config::default() };
-    let broker = Broker::start(shared_registry(faults)?, None, config)?;
-    let addr = broker.listen(&addr).await?;
+    let broker = Broker::start(registry()?, None, config)?;
+    let addr = broker.listen(&addr.parse()?).await?;
     println!("the broker listens at {addr}");
 
-    let connect = async || -> Outcome<Client> {
-        Ok(Client::connect(shared_registry(faults)?, [addr.clone()], ClientConfig::default())
-            .await?)
+    let connect = async || -> Result<Client, Box<dyn Error>> {
+        Ok(Client::connect(registry()?, [addr.clone()], ClientConfig::default()).await?)
     };
     let producer = connect().await?;
     for number in 1..=JOBS {
@@ -79,16 +74,22 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     Ok(())
 }
 
-async fn subscribe(client: &Client) -> Outcome<Subscription> {
+/// Returns the transports, with a new key for those that encrypt.
+fn registry() -> Result<Arc<Registry>, Box<dyn Error>> {
+    let credentials = SecretKey::generate().credentials();
+    Ok(Arc::new(rumormill::registry()?.with_credentials(credentials.into())))
+}
+
+async fn subscribe(client: &Client) -> Result<Subscription, Box<dyn Error>> {
     Ok(client.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await?)
 }
 
-async fn next_job(subscription: &mut Subscription) -> Outcome<Delivery> {
+async fn next_job(subscription: &mut Subscription) -> Result<Delivery, &'static str> {
     loop {
         match subscription.next().await {
             Some(SubscriptionEvent::Message(job)) => return Ok(job),
             Some(SubscriptionEvent::Gap(_)) => (),
-            None => return Err("the subscription has ended".into()),
+            None => return Err("the subscription has ended"),
         }
     }
 }
@@ -98,3 +99,4 @@ fn text(job: &Delivery) -> String {
 }
 
 const JOBS: u32 = 10;
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,11 +2,10 @@
 
 use std::{
     collections::BTreeMap,
+    error::Error,
     fs, io,
     path::{Path, PathBuf},
 };
-
-use rumormill_examples::Outcome;
 
 /// The files by the path in their URL.
 pub(crate) type Files = BTreeMap<String, File>;
@@ -17,7 +16,7 @@ pub(crate) struct File {
 }
 
 /// Returns the page and the client.
-pub(crate) fn load() -> Outcome<Files> {
+pub(crate) fn load() -> Result<Files, Box<dyn Error>> {
     let file = |media_type, contents: &str| File { media_type, contents: contents.into() };
     let page = include_str!("../../../web-chat/index.html");
     let style = include_str!("../../../web-chat/chat.css");

@@ -10,18 +10,14 @@
 mod files;
 mod http;
 
-use std::{env, process::ExitCode, sync::Arc};
+use std::{env, error::Error, sync::Arc, time::Duration};
 
 use rumormill::broker::{Broker, Config, TopicConfig};
-use rumormill_examples::{CLOSE_TIMEOUT, Outcome, exit_code};
 use tokio::{net::TcpListener, signal::ctrl_c};
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> ExitCode {
-    exit_code(run(env::args().nth(1)).await)
-}
-
-async fn run(page_addr: Option<String>) -> Outcome<()> {
+async fn main() -> Result<(), Box<dyn Error>> {
+    let page_addr = env::args().nth(1);
     let listener = TcpListener::bind(page_addr.as_deref().unwrap_or("127.0.0.1:0")).await?;
     let page = listener.local_addr()?;
 
@@ -44,3 +40,5 @@ async fn run(page_addr: Option<String>) -> Outcome<()> {
     let _ = broker.stop(CLOSE_TIMEOUT).await;
     Ok(())
 }
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);

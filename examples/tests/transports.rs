@@ -1,13 +1,13 @@
-//! Tests of the examples `hello` and `ping-pong`.
+//! Tests of the examples `connection`, `failover` and `ping-pong`.
 
 use std::process::{Command, Output};
 
-fn hello(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_hello")).args(args).output().expect("the example starts")
+fn connection(args: &[&str]) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_connection")).args(args).output().expect("the example starts")
 }
 
 fn check(scheme: &str, addr: &str) {
-    let output = hello(&[addr]);
+    let output = connection(&[addr]);
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && err.is_empty(), "{err}");
@@ -16,18 +16,8 @@ fn check(scheme: &str, addr: &str) {
     assert!(local.starts_with(scheme) && remote.starts_with(scheme), "{out}");
 }
 
-fn check_bad_network(addr: &str) {
-    let output = hello(&[addr, "--drop", "60", "--delay", "5ms"]);
-    let (out, err) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && err.is_empty(), "{err}");
-    assert!(out.contains(r#" received {b"hello", b"world"} from "#), "{out}");
-    let lost = out.trim_end().strip_suffix(" were lost").and_then(|out| out.rsplit(' ').next());
-    assert!(lost.is_some_and(|lost| lost.parse::<u64>().is_ok_and(|lost| 0 < lost)), "{out}");
-}
-
 fn check_refused(args: &[&str], expected: &str) {
-    let output = hello(args);
+    let output = connection(args);
     let err = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{args:?}");
     assert!(output.stdout.is_empty() && err.starts_with(expected), "{err}");
@@ -35,59 +25,51 @@ fn check_refused(args: &[&str], expected: &str) {
 
 #[cfg(feature = "mem")]
 #[test]
-fn hello_over_mem() {
+fn a_connection_over_mem() {
     check("mem://", "mem://hello");
-    check_bad_network("mem://hello");
 }
 
 #[cfg(all(feature = "pipe", windows))]
 #[test]
-fn hello_over_pipe() {
+fn a_connection_over_pipe() {
     let addr = format!("pipe://rumormill-hello-{}", std::process::id());
     check("pipe://", &addr);
-    check_bad_network(&addr);
 }
 
 #[cfg(feature = "quic")]
 #[test]
-fn hello_over_quic() {
+fn a_connection_over_quic() {
     check("quic://", "quic://127.0.0.1:0");
-    check_bad_network("quic://127.0.0.1:0");
 }
 
 #[cfg(feature = "tcp")]
 #[test]
-fn hello_over_tcp() {
+fn a_connection_over_tcp() {
     check("tcp://", "tcp://127.0.0.1:0");
-    check_bad_network("tcp://127.0.0.1:0");
 }
 
 #[cfg(feature = "tls")]
 #[test]
-fn hello_over_tls() {
+fn a_connection_over_tls() {
     check("tls://", "tls://127.0.0.1:0");
-    check_bad_network("tls://127.0.0.1:0");
 }
 
 #[cfg(feature = "udp")]
 #[test]
-fn hello_over_udp() {
+fn a_connection_over_udp() {
     check("udp://", "udp://127.0.0.1:0");
-    check_bad_network("udp://127.0.0.1:0");
 }
 
 #[cfg(feature = "ws")]
 #[test]
-fn hello_over_ws() {
+fn a_connection_over_ws() {
     check("ws://", "ws://127.0.0.1:0");
-    check_bad_network("ws://127.0.0.1:0");
 }
 
 #[cfg(feature = "wt")]
 #[test]
-fn hello_over_wt() {
+fn a_connection_over_wt() {
     check("wt://", "wt://127.0.0.1:0");
-    check_bad_network("wt://127.0.0.1:0");
 }
 
 /// Checks that both sides had their replies, and that the counters of both add up.
@@ -132,21 +114,17 @@ fn ping_pong_needs_two() {
 }
 
 #[test]
-fn hello_over_something_unknown() {
+fn a_connection_over_something_unknown() {
     check_refused(&["carrier-pigeon://roof"], "no transport 'carrier-pigeon'; linked: ");
 }
 
-#[cfg(feature = "mem")]
+#[cfg(all(feature = "tcp", feature = "ws"))]
 #[test]
-fn hello_gives_up_where_nothing_arrives() {
-    let expected = "gave up after 50 attempts: 1";
-    check_refused(&["mem://hello", "--drop", "100"], expected);
-}
-
-#[test]
-fn faults_that_make_no_sense_are_refused() {
-    check_refused(&["--dorp", "5"], "option 'dorp' is not known; did you mean 'drop'?");
-    check_refused(&["--drop", "101"], "option 'drop' is '101'");
-    check_refused(&["--delay", "5"], "option 'delay' is '5', which has no unit");
-    check_refused(&["--delay"], "--delay lacks a value");
+fn requests_fail_over_to_the_second_route() {
+    let output = Command::new(env!("CARGO_BIN_EXE_failover")).output().expect("the example starts");
+    let (out, err) =
+        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success() && err.is_empty(), "{err}");
+    let (before, after) = out.split_once("the proxy has stopped").expect("it stops the proxy");
+    assert!(before.contains("a reply over tcp") && after.contains("a reply over ws"), "{out}");
 }
