@@ -2,6 +2,11 @@
 
 mod completions;
 mod install_docs;
+// The page shows the whole program, with the defaults of Unix.
+#[cfg(test)]
+#[cfg(all(unix, feature = "broker", feature = "demo", feature = "identity"))]
+mod reference;
+mod texts;
 
 use std::process::ExitCode;
 
@@ -37,7 +42,7 @@ pub(crate) fn for_terminal(program: clap::Command) -> clap::Command {
 /// terminal alone. Examples keep their lines.
 pub(crate) fn join_help_lines(command: clap::Command) -> clap::Command {
     let join = |paragraph: &str| {
-        if paragraph.starts_with("Example: ") {
+        if paragraph.starts_with(texts::EXAMPLE) {
             paragraph.to_owned()
         } else {
             paragraph.replace('\n', " ")
@@ -70,10 +75,9 @@ fn with_groups(program: clap::Command, width: usize) -> clap::Command {
     program.help_template(template)
 }
 
-/// Formats the commands that this build has. Those of no group come last.
-fn groups(program: &clap::Command, width: usize) -> String {
-    let mut rest: Vec<_> = program.get_subcommands().filter(|it| !it.is_hide_set()).collect();
-    let column = rest.iter().map(|command| command.get_name().len()).max().unwrap_or_default();
+/// Returns the commands that this build has, under the titles of their groups. Those of no group come last.
+fn by_group(program: &clap::Command) -> Vec<(&'static str, Vec<&clap::Command>)> {
+    let mut rest: Vec<_> = texts::commands(program).collect();
     let mut take = |name: &str| {
         let index = rest.iter().position(|command| command.get_name() == name)?;
         Some(rest.remove(index))
@@ -83,9 +87,17 @@ fn groups(program: &clap::Command, width: usize) -> String {
         .map(|(title, names)| (*title, names.iter().filter_map(|name| take(name)).collect()))
         .collect();
     groups.push((OTHERS, rest));
+    groups.retain(|(_, commands)| !commands.is_empty());
+    groups
+}
+
+/// Formats the commands that this build has.
+fn groups(program: &clap::Command, width: usize) -> String {
+    let names = texts::commands(program).map(|command| command.get_name().len());
+    let column = names.max().unwrap_or_default();
     let mut text = String::new();
     let literal = program.get_styles().get_literal();
-    for (title, commands) in groups.iter().filter(|(_, commands)| !commands.is_empty()) {
+    for (title, commands) in by_group(program) {
         text += &heading(program, title);
         for command in commands {
             let name = command.get_name();
