@@ -66,8 +66,9 @@ use crate::{TopicName, wire::StartAt};
 /// reconnects when its connection is lost.
 ///
 /// ```no_run
+/// # mod rumormill { pub use rumormill_broker as broker; }
 /// # async fn example() -> Result<(), rumormill_broker::ClientError> {
-/// let client = rumormill_broker::connect("tcp://127.0.0.1:4322").await?;
+/// let client = rumormill::broker::connect("tcp://127.0.0.1:4322").await?;
 /// client.publish_to("events", "hello").await?;
 /// # Ok(())
 /// # }

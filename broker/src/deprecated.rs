@@ -11,46 +11,57 @@ use crate::{
 };
 
 /// [`ConnectAttemptError`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `ConnectAttemptError`")]
 pub type GreetError = ConnectAttemptError;
 
 /// [`SubscriptionEvent`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `SubscriptionEvent`")]
 pub type Incoming = SubscriptionEvent;
 
 /// [`UndeliveredRange`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `UndeliveredRange`")]
 pub type Left = UndeliveredRange;
 
 /// [`UndeliveredState`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `UndeliveredState`")]
 pub type LeftState = UndeliveredState;
 
 /// [`DisconnectReason`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `DisconnectReason`")]
 pub type Lost = DisconnectReason;
 
 /// [`OverflowPolicy`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `OverflowPolicy`")]
 pub type Policy = OverflowPolicy;
 
 /// [`Undelivered`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `Undelivered`")]
 pub type Remainder = Undelivered;
 
 /// [`AckPolicy`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `AckPolicy`")]
 pub type Settle = AckPolicy;
 
 /// [`PublishAckFuture`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `PublishAckFuture`")]
 pub type Submitted = PublishAckFuture;
 
 /// [`TopicConfig`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `TopicConfig`")]
 pub type Topic = TopicConfig;
 
 /// [`proof_digest`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `proof_digest`")]
 pub fn proof(
     side: Side,
@@ -67,6 +78,7 @@ impl Client {
     ///
     /// # Errors
     /// [`SubscribeError`].
+    #[doc(hidden)]
     #[deprecated(note = "use `subscribe_to(topic)`")]
     pub async fn subscribe(
         &self,
@@ -80,6 +92,7 @@ impl Client {
     ///
     /// # Errors
     /// [`SubscribeError`]. Patterns are refused: they begin with new messages.
+    #[doc(hidden)]
     #[deprecated(note = "use `subscribe_to(topic).start(start)`")]
     pub async fn subscribe_from(
         &self,
@@ -97,6 +110,7 @@ impl Client {
     ///
     /// # Errors
     /// [`SubscribeError`].
+    #[doc(hidden)]
     #[deprecated(note = "use `subscribe_to(topic).group(group)`")]
     pub async fn subscribe_group(
         &self,
@@ -110,12 +124,14 @@ impl Client {
 
 impl Subscription {
     /// [`ack`](Self::ack).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `ack`")]
     pub fn done(&mut self, delivery: &Delivery) {
         self.ack(delivery);
     }
 
     /// [`nack`](Self::nack).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `nack`")]
     pub fn give_back(&mut self, delivery: &Delivery) {
         self.nack(delivery);
@@ -124,12 +140,14 @@ impl Subscription {
 
 impl Stats {
     /// [`SAMPLE_INTERVAL`](Self::SAMPLE_INTERVAL).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `SAMPLE_INTERVAL`")]
     pub const SAMPLED: u32 = Self::SAMPLE_INTERVAL;
 }
 
 impl TopicName {
     /// [`MAX_LEN`](Self::MAX_LEN).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `MAX_LEN`")]
     pub const LONGEST: usize = Self::MAX_LEN;
 }
@@ -139,31 +157,38 @@ pub(crate) mod wire {
     use crate::wire::{AckKind, BlockBuilder, BrokerFrame, ClientFrame};
 
     /// [`BrokerFrame`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `BrokerFrame`")]
     pub type Answer<'a> = BrokerFrame<'a>;
 
     /// [`BlockBuilder`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `BlockBuilder`")]
     pub type Blocks = BlockBuilder;
 
     /// [`ClientFrame`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `ClientFrame`")]
     pub type Request<'a> = ClientFrame<'a>;
 
     /// [`AckKind`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `AckKind`")]
     pub type Verdict = AckKind;
 
     /// [`LENGTH_PREFIX_LEN`](crate::wire::LENGTH_PREFIX_LEN).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `LENGTH_PREFIX_LEN`")]
     pub const LENGTH: usize = crate::wire::LENGTH_PREFIX_LEN;
 
     /// [`MAX_TEXT_LEN`](crate::wire::MAX_TEXT_LEN).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `MAX_TEXT_LEN`")]
     pub const LONGEST_TEXT: usize = crate::wire::MAX_TEXT_LEN;
 
     impl ClientFrame<'_> {
         /// [`MAX_RUNS`](Self::MAX_RUNS).
+        #[doc(hidden)]
         #[deprecated(note = "renamed to `MAX_RUNS`")]
         pub const MOST_RUNS: usize = Self::MAX_RUNS;
     }

@@ -5,20 +5,21 @@
 //! transports of a registry at once.
 //!
 //! ```
+//! # mod rumormill { pub use {rumormill_broker as broker, rumormill_registry::Registry}; }
 //! use std::{sync::Arc, time::Duration};
 //!
-//! use rumormill_broker::{Broker, Config, SubscriptionEvent, TopicConfig};
-//! use rumormill_registry::Registry;
+//! use rumormill::{Registry, broker::{Broker, Config, SubscriptionEvent, TopicConfig}};
+//! # use rumormill_transport_tcp as _;
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let registry = Arc::new(Registry::of([rumormill_transport_tcp::FACTORY])?);
+//! let registry = Arc::new(Registry::linked()?);
 //! let topics = [("events".parse()?, TopicConfig::default())].into();
 //! let config = Config { topics, ..Config::default() };
 //! let broker = Broker::start(registry, None, config)?;
 //! let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
 //!
-//! let client = rumormill_broker::connect(addr.to_string()).await?;
+//! let client = rumormill::broker::connect(addr.to_string()).await?;
 //! let mut events = client.subscribe_to("events").await?;
 //! let receipt = client.publish_to("events", "hello").await?;
 //! assert_eq!(receipt.subscribers, 1);

@@ -7,8 +7,9 @@
 //! other's messages, with headers and topics for replies.
 //!
 //! ```
+//! # mod rumormill { pub use rumormill_broker as broker; }
 //! # use std::{sync::Arc, time::Duration};
-//! use rumormill_broker::{Broker, Config, TopicConfig};
+//! use rumormill::broker::{Broker, Config, TopicConfig};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -24,6 +25,7 @@
 
 mod settings;
 
+#[doc(hidden)]
 pub mod op;
 
 mod accounts;

@@ -11,7 +11,10 @@
 //! # Writing a source
 //!
 //! ```
-//! use rumormill_discovery::{AnySource, Candidate, Context, Error, Factory, Source, submit};
+//! # mod rumormill { pub use rumormill_discovery as discovery; }
+//! use rumormill::discovery::{
+//!     AnySource, Candidate, Context, Error, Factory, OptionSpec, PORT, SCHEME, Source, submit,
+//! };
 //!
 //! /// `range://10.0.0.1?count=5` stands for five consecutive IPv4 addresses.
 //! struct Range(Vec<Candidate>);
@@ -34,9 +37,9 @@
 //! }
 //!
 //! pub const FACTORY: Factory = Factory::new("range", env!("CARGO_PKG_NAME"), build).with_options(&[
-//!     rumormill_discovery::OptionSpec::new("count", "1", "The number of addresses, up to 256."),
-//!     rumormill_discovery::PORT,
-//!     rumormill_discovery::SCHEME,
+//!     OptionSpec::new("count", "1", "The number of addresses, up to 256."),
+//!     PORT,
+//!     SCHEME,
 //! ]);
 //! submit! { FACTORY }
 //!
@@ -48,8 +51,9 @@
 //! # }
 //! ```
 //!
-//! A program has the source if it links the crate: `use my_source as _;`. The feature `testing` adds the
-//! module `testing`, which checks a source against this contract.
+//! A program has the source if it links the crate: `use my_source as _;`. That crate can depend on
+//! `rumormill-discovery` alone, which is the module `rumormill::discovery`. Its feature `testing` adds the module
+//! `testing`, which checks a source against this contract.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod source;

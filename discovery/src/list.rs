@@ -16,7 +16,8 @@ pub const MAX_LIST_BYTES: usize = 1 << 20;
 /// address, or a name with a dot; a node id may follow it.
 ///
 /// ```
-/// use rumormill_discovery::{Template, parse_list};
+/// # mod rumormill { pub use rumormill_discovery as discovery; }
+/// use rumormill::discovery::{Template, parse_list};
 ///
 /// let found = parse_list(b"tls://10.0.0.1:7000  # the first\n10.0.0.2\n", &Template::default())?;
 /// assert_eq!(found[1].addr.to_string(), "tcp://10.0.0.2:7946");

@@ -36,6 +36,7 @@ pub struct UnreachableAddr {
     pub problem: Box<str>,
 }
 
+/// Messages to addresses.
 impl Endpoint {
     /// Queues a message for the node at an address, whichever admitted node that is. Never waits.
     ///

@@ -3,6 +3,7 @@
 pub(crate) mod refusal;
 pub(crate) mod refusal_log;
 pub(crate) mod secret;
+#[doc(hidden)]
 pub mod text;
 pub(crate) mod turns;
 

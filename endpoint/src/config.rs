@@ -45,7 +45,7 @@ pub struct Config {
     /// read, as many bytes again may wait before it, so that replies and named protocols pass.
     pub inbox: QueueLimits,
     /// The maximum number of known peers. Peers that this node has not asked for get at most half
-    /// of it. To make room, [members](crate::Endpoint::set_member) that have failed or left are
+    /// of it. To make room, members that have failed or left are
     /// removed, and peers without a conn that this node has not asked for.
     pub max_peers: usize,
     /// The maximum number of open conns, to and from peers and in the

@@ -8,38 +8,47 @@ use crate::{
 };
 
 /// [`ConnFailure`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `ConnFailure`")]
 pub type Broken = ConnFailure;
 
 /// [`TransportSnapshot`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `TransportSnapshot`")]
 pub type CarrierSnapshot = TransportSnapshot;
 
 /// [`PooledConn`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `PooledConn`")]
 pub type Lease = PooledConn;
 
 /// [`QueueLimits`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `QueueLimits`")]
 pub type Limits = QueueLimits;
 
 /// [`IpNetworkError`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `IpNetworkError`")]
 pub type NetworkError = IpNetworkError;
 
 /// [`DialPolicy`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `DialPolicy`")]
 pub type Reach = DialPolicy;
 
 /// [`CloseReport`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `CloseReport`")]
 pub type Report = CloseReport;
 
 /// [`DialDenied`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `DialDenied`")]
 pub type Unallowed = DialDenied;
 
 /// [`DialFailure`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `DialFailure`")]
 pub type Unopened = DialFailure;
 
@@ -48,12 +57,14 @@ impl Endpoint {
     ///
     /// # Errors
     /// As there.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `connect`")]
     pub async fn contact(&self, addr: &Addr) -> Result<NodeId, Error> {
         self.connect(addr).await
     }
 
     /// [`remove_peer`](Self::remove_peer).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `remove_peer`")]
     pub fn forget(&self, node: NodeId) -> bool {
         self.remove_peer(node)
@@ -63,6 +74,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// As there.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `set_advertised_addrs`")]
     pub fn hear_of(
         &self,
@@ -76,12 +88,14 @@ impl Endpoint {
     ///
     /// # Errors
     /// As there.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `set_peer_addrs`")]
     pub fn learn(&self, node: NodeId, routes: Vec<Addr>) -> Result<(), Error> {
         self.set_peer_addrs(node, routes)
     }
 
     /// [`reset_backoff`](Self::reset_backoff).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `reset_backoff`")]
     pub fn try_again(&self, node: NodeId) {
         self.reset_backoff(node);
@@ -90,6 +104,7 @@ impl Endpoint {
 
 impl Snapshot {
     /// [`transport`](Self::transport).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `transport`")]
     pub fn carrier(&self, scheme: &str) -> Option<&TransportSnapshot> {
         self.transport(scheme)
@@ -103,11 +118,13 @@ pub mod echo {
     pub use crate::ack::*;
 
     /// [`Ack`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `ack::Ack`")]
     pub type Echo = Ack;
 
     impl Ack {
         /// [`acks`](Self::acks).
+        #[doc(hidden)]
         #[deprecated(note = "renamed to `acks`")]
         pub fn tells_of(&self, counter: u64) -> bool {
             self.acks(counter)
@@ -122,30 +139,37 @@ pub mod hello {
     pub use crate::handshake::message::*;
 
     /// [`HelloReply`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `handshake::message::HelloReply`")]
     pub type Answer = HelloReply;
 
     /// [`PeerClaims`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `handshake::message::PeerClaims`")]
     pub type Claim = PeerClaims;
 
     /// [`ResetToken`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `handshake::message::ResetToken`")]
     pub type Echo = ResetToken;
 
     /// [`HandshakeMessage`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `handshake::message::HandshakeMessage`")]
     pub type Greeting = HandshakeMessage;
 
     /// [`StatelessReset`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `handshake::message::StatelessReset`")]
     pub type Stale = StatelessReset;
 
     /// [`COOKIE_LIFETIME_SECONDS`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `handshake::message::COOKIE_LIFETIME_SECONDS`")]
     pub const LIFETIME: u64 = COOKIE_LIFETIME_SECONDS;
 
     /// [`MAX_HANDSHAKE_MESSAGE`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `handshake::message::MAX_HANDSHAKE_MESSAGE`")]
     pub const MAX_GREETING: usize = MAX_HANDSHAKE_MESSAGE;
 }
@@ -153,10 +177,12 @@ pub mod hello {
 /// What [`pool`](crate::pool) had under other names.
 pub(crate) mod pool {
     /// [`Idempotency`](crate::pool::Idempotency).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `Idempotency`")]
     pub type Effect = crate::pool::Idempotency;
 
     /// [`PooledConn`](crate::pool::PooledConn).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `PooledConn`")]
     pub type Lease = crate::pool::PooledConn;
 }
@@ -169,10 +195,12 @@ pub(crate) mod seal {
     };
 
     /// [`NodeSession`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `NodeSession`")]
     pub type Party = NodeSession;
 
     /// [`OpenError`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `OpenError`")]
     pub type Refused = OpenError;
 
@@ -181,6 +209,7 @@ pub(crate) mod seal {
         ///
         /// # Errors
         /// As there.
+        #[doc(hidden)]
         #[deprecated(note = "renamed to `precheck`")]
         pub fn glance(&self, frame: &Frame, require: Require) -> Result<(), OpenError> {
             self.precheck(frame, require)

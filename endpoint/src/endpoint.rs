@@ -1,19 +1,22 @@
 //! The public handle of an endpoint.
 
+// The docs of `Endpoint` list its methods in the order of these modules.
+pub(crate) mod send;
+
+pub(crate) mod request;
+
+pub(crate) mod peer_sender;
+
 pub(crate) mod admit;
 mod attach;
 mod awaited;
-pub(crate) mod builder;
 pub(crate) mod clock;
 pub(crate) mod error;
 mod flows;
 pub(crate) mod inner;
 pub(crate) mod members;
 mod peer_features;
-pub(crate) mod peer_sender;
 mod peer_table;
-pub(crate) mod request;
-pub(crate) mod send;
 mod simulation;
 mod task_gate;
 pub(crate) mod tasks;
@@ -62,6 +65,14 @@ use crate::{
 /// A node's endpoint: it knows peers, keeps conns to them over any transport, and exchanges encrypted
 /// messages that cannot be replayed.
 ///
+/// | to | use |
+/// |---|---|
+/// | start an endpoint, and to end it | [`builder`](Self::builder), [`close`](Self::close) |
+/// | send to an address | [`send_to`](Self::send_to), [`wait_for_room`](Self::wait_for_room) |
+/// | sign what other nodes pass on | [`sign_message`](Self::sign_message) |
+/// | send to a node by its id | [`connect`](Self::connect), [`send`](Self::send), [`request`](Self::request) |
+/// | see what fails | [`unreachable_addrs`](Self::unreachable_addrs), [`events`](Self::events), [`snapshot`](Self::snapshot) |
+///
 /// Dropping it aborts everything at once, except the conns that are checked out of its pool or that
 /// a clone of the [`Pool`] keeps. [`close`](Self::close) sends the queued messages first.
 pub struct Endpoint {
@@ -103,9 +114,99 @@ pub struct PeerInfo {
     pub is_connected: bool,
 }
 
+/// This node, its listeners and its end.
 impl Endpoint {
+    /// Returns the id of this node.
+    pub fn node(&self) -> NodeId {
+        self.inner.us.node
+    }
+
+    /// Returns the addresses at which this endpoint listens, with the ports that were bound and without
+    /// options. A wildcard such as `0.0.0.0` stays as it is.
+    pub fn addresses(&self) -> Vec<Addr> {
+        self.inner.listeners().iter().map(Addr::for_peers).collect()
+    }
+
+    /// Signs a message of the program with the node's key, as [`SecretKey::sign_message`] does. Use it for
+    /// messages that other nodes pass on.
+    pub fn sign_message(&self, context: &str, bytes: &[u8]) -> Vec<u8> {
+        self.inner.shared.key.sign_message(context, bytes)
+    }
+
+    /// Accepts peers at `addr`, and returns the bound address.
+    ///
+    /// # Errors
+    /// [`Error::Closed`], [`Error::Confidential`], [`Error::Registry`].
+    ///
+    /// # Cancel safety
+    /// Dropping the future binds nothing.
+    pub async fn listen(&self, addr: &Addr) -> Result<Addr, Error> {
+        self.check_open()?;
+        let transport = self.inner.transport(addr)?;
+        let listener = self.inner.tasks.in_runtime(pin!(transport.listen(addr))).await?;
+        let bound = listener.addr().clone();
+        self.inner.add_listener(bound.clone());
+        let accepting = accept_conns(self.inner.clone(), self.accepting.clone(), listener);
+        self.inner
+            .tasks
+            .try_spawn(accepting)
+            .inspect_err(|_| self.inner.remove_listener(&bound))?;
+        tracing::debug!(addr = %bound, "listening");
+        Ok(bound)
+    }
+
+    /// Closes the endpoint: refuses new messages, sends the queued ones, closes all conns, and
+    /// aborts what is left after `deadline`.
+    ///
+    /// Later messages, conns and listeners are refused. Closing again has no effect.
+    ///
+    /// Not cancel-safe: dropping the future aborts everything at once.
+    pub async fn close(&self, deadline: Duration) -> CloseReport {
+        let until = saturating_add(Instant::now(), deadline);
+        let _guard = AbortOnDrop(&self.inner);
+        let before = *self.dropped_before_close.get_or_init(|| count_unsent(&self.snapshot()));
+        self.inner.tasks.close();
+        self.accepting.close();
+        self.inner.all_peers().iter().for_each(|peer| peer.drain());
+        tokio::join!(biased; self.inner.pool.close_idle(until), self.inner.tasks.join(until));
+        // A dial may have found further peers meanwhile.
+        for peer in self.inner.all_peers() {
+            for lane in Lane::ALL {
+                peer.drop_waiting(lane, Dropped::Closed);
+            }
+        }
+        let snapshot = self.inner.counters.snapshot();
+        let unsent = count_unsent(&snapshot) - before;
+        CloseReport { snapshot, unsent }
+    }
+
     /// Starts an endpoint of the node with `key`, over the transports of `registry`. Must be called
-    /// inside a tokio runtime.
+    /// inside a tokio runtime. Unlike [`builder`](Self::builder), it returns an inbox for each class.
+    ///
+    /// ```
+    /// # mod rumormill { pub use {rumormill_endpoint as endpoint, rumormill_identity as identity, rumormill_registry::Registry}; }
+    /// use std::{sync::Arc, time::Duration};
+    ///
+    /// use rumormill::{Registry, endpoint::{Admission, Class, Config, Endpoint}, identity::SecretKey};
+    /// # use rumormill_transport_tcp as _;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let registry = || Registry::linked().map(Arc::new);
+    /// let config = || Config::new("docs", Admission::Open);
+    /// let (a, _) = Endpoint::start(registry()?, SecretKey::generate(), config())?;
+    /// let (b, mut arriving) = Endpoint::start(registry()?, SecretKey::generate(), config())?;
+    ///
+    /// let addr = b.listen(&"tcp://127.0.0.1:0".parse()?).await?;
+    /// a.set_peer_addrs(b.node(), vec![addr])?;
+    /// a.send(b.node(), Class::Gossip, "a rumor")?;
+    ///
+    /// let message = arriving.gossip.recv().await.ok_or("closed")?;
+    /// assert_eq!((message.from, &*message.bytes), (a.node(), &b"a rumor"[..]));
+    /// a.close(Duration::from_secs(1)).await;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Config`].
@@ -136,133 +237,9 @@ impl Endpoint {
         Ok((Self { inner, accepting, dropped_before_close: OnceLock::new() }, inboxes))
     }
 
-    /// Returns the id of this node.
-    pub fn node(&self) -> NodeId {
-        self.inner.us.node
-    }
-
     /// Returns the name of the cluster.
     pub fn cluster(&self) -> &str {
         &self.inner.config.cluster
-    }
-
-    /// Returns the id of this node's session, which is drawn at random at every start.
-    pub fn session(&self) -> u64 {
-        self.inner.us.session
-    }
-
-    /// Returns the session in which a peer has authenticated itself on a conn that is open.
-    pub fn live_session(&self, node: NodeId) -> Option<u64> {
-        self.inner.live_peer(node)?.live_session()
-    }
-
-    /// Returns the endpoint's clock, which also has the time of day.
-    pub fn clock(&self) -> Clock {
-        self.inner.config.clock
-    }
-
-    /// Signs a digest with the node's key, for this purpose and no other. Use it for messages that
-    /// other nodes pass on: they sign only their own frames.
-    pub fn sign(&self, purpose: Purpose, digest: &[u8; 32]) -> [u8; SIGNATURE_LEN] {
-        self.inner.shared.key.sign(purpose, digest)
-    }
-
-    /// Signs a message of the program with the node's key, as [`SecretKey::sign_message`] does. Use it for
-    /// messages that other nodes pass on.
-    pub fn sign_message(&self, context: &str, bytes: &[u8]) -> Vec<u8> {
-        self.inner.shared.key.sign_message(context, bytes)
-    }
-
-    /// Returns the addresses at which this endpoint listens, with the ports that were bound and without
-    /// options. A wildcard such as `0.0.0.0` stays as it is.
-    pub fn addresses(&self) -> Vec<Addr> {
-        self.inner.listeners().iter().map(Addr::for_peers).collect()
-    }
-
-    /// Accepts peers at `addr`, and returns the bound address.
-    ///
-    /// # Errors
-    /// [`Error::Closed`], [`Error::Confidential`], [`Error::Registry`].
-    ///
-    /// # Cancel safety
-    /// Dropping the future binds nothing.
-    pub async fn listen(&self, addr: &Addr) -> Result<Addr, Error> {
-        self.check_open()?;
-        let transport = self.inner.transport(addr)?;
-        let listener = self.inner.tasks.in_runtime(pin!(transport.listen(addr))).await?;
-        let bound = listener.addr().clone();
-        self.inner.add_listener(bound.clone());
-        let accepting = accept_conns(self.inner.clone(), self.accepting.clone(), listener);
-        self.inner
-            .tasks
-            .try_spawn(accepting)
-            .inspect_err(|_| self.inner.remove_listener(&bound))?;
-        tracing::debug!(addr = %bound, "listening");
-        Ok(bound)
-    }
-
-    /// Sets the addresses of a peer, in order of preference. They replace all earlier ones.
-    ///
-    /// # Errors
-    /// [`Error::TooManyPeers`].
-    pub fn set_peer_addrs(&self, node: NodeId, routes: Vec<Addr>) -> Result<(), Error> {
-        let peer = self.inner.peer_or_new(node, Vec::new)?;
-        peer.set_routes(self.inner.routes(routes));
-        self.inner.shared.dials.dial_for_all(&peer);
-        Ok(())
-    }
-
-    /// Sets the addresses that a peer advertises. They replace the addresses that were advertised
-    /// before, but not those of [`set_peer_addrs`](Self::set_peer_addrs) or
-    /// [`connect`](Self::connect).
-    ///
-    /// Returns the addresses that [`Config::reach`] denies, which are not used, with the reason for
-    /// each.
-    ///
-    /// # Errors
-    /// [`Error::TooManyPeers`].
-    pub fn set_advertised_addrs(
-        &self,
-        node: NodeId,
-        routes: Vec<Addr>,
-    ) -> Result<Vec<(Addr, DialDenied)>, Error> {
-        let mut allowed = Vec::new();
-        let mut refused = Vec::new();
-        for addr in routes {
-            match self.inner.may_dial(&addr) {
-                Ok(()) => allowed.push(addr),
-                Err(why) => refused.push((addr, why)),
-            }
-        }
-        let peer = self.inner.peer_or_new(node, Vec::new)?;
-        let excluded = refused.iter().take(MAX_EXCLUDED);
-        peer.set_excluded(
-            excluded.map(|(addr, why)| (addr.clone(), problem(&why.to_string()))).collect(),
-        );
-        peer.set_advertised_routes(self.inner.routes(allowed));
-        self.inner.shared.dials.dial_for_all(&peer);
-        Ok(refused)
-    }
-
-    /// Replaces the admission rules, for example after a change of the node list or a revocation of
-    /// tickets. Removes the peers that are not admitted any more, and returns their ids. A peer is
-    /// judged by its newest ticket, from a handshake or its [record](Self::set_member).
-    pub fn set_admission(&self, admission: Admission) -> Vec<NodeId> {
-        self.inner.set_admission(admission)
-    }
-
-    /// Checks whether a node that presents `ticket` may be a member. Returns the ticket's contents
-    /// if admission is by tickets.
-    ///
-    /// # Errors
-    /// [`Denied`].
-    pub fn admits(&self, node: NodeId, ticket: &[u8]) -> Result<Option<Ticket>, Denied> {
-        self.inner.check_ticket(node, ticket)
-    }
-
-    /// Returns the maximum number of known peers.
-    pub fn max_peers(&self) -> usize {
-        self.inner.config.max_peers
     }
 
     /// Returns the length of the longest message in bytes, in both directions.
@@ -270,29 +247,37 @@ impl Endpoint {
         self.inner.config.max_message
     }
 
-    /// Returns the ticket that this node presents to its peers.
-    pub fn ticket(&self) -> Bytes {
-        self.inner.ticket()
+    /// Returns the maximum number of known peers.
+    pub fn max_peers(&self) -> usize {
+        self.inner.config.max_peers
     }
 
-    /// Replaces the ticket that this node presents, for example before it expires. Open conns are
-    /// not affected.
-    pub fn set_ticket(&self, ticket: Bytes) {
-        self.inner.set_ticket(ticket);
+    /// Returns the id of this node's session, which is drawn at random at every start.
+    #[doc(hidden)]
+    pub fn session(&self) -> u64 {
+        self.inner.us.session
     }
 
-    /// Closes the conns that use one of these IP addresses, which this machine has no more: no reply
-    /// can arrive there. Their unacked messages are sent again over other conns.
-    pub fn close_conns_at(&self, lost: &[IpAddr]) {
-        self.inner.all_peers().iter().for_each(|peer| peer.abort_conns_at(lost));
+    /// Returns the endpoint's clock, which also has the time of day.
+    #[doc(hidden)]
+    pub fn clock(&self) -> Clock {
+        self.inner.config.clock
     }
 
-    /// Closes all conns to a peer and drops the messages queued for it. Returns whether the peer
-    /// was known.
-    pub fn remove_peer(&self, node: NodeId) -> bool {
-        self.inner.remove_peer(node)
+    /// Signs a digest with the node's key, for this purpose and no other. Use it for messages that
+    /// other nodes pass on: they sign only their own frames.
+    #[doc(hidden)]
+    pub fn sign(&self, purpose: Purpose, digest: &[u8; 32]) -> [u8; SIGNATURE_LEN] {
+        self.inner.shared.key.sign(purpose, digest)
     }
 
+    fn check_open(&self) -> Result<(), Error> {
+        if self.inner.tasks.is_closed() { Err(Error::Closed) } else { Ok(()) }
+    }
+}
+
+/// Peers and their connections.
+impl Endpoint {
     /// Connects to the node at `addr` and keeps the conn. Returns the node's id.
     ///
     /// A failed dial is retried as [`Config::retry`] says. All attempts together take at most the dial
@@ -348,8 +333,53 @@ impl Endpoint {
         Ok(node)
     }
 
-    fn check_open(&self) -> Result<(), Error> {
-        if self.inner.tasks.is_closed() { Err(Error::Closed) } else { Ok(()) }
+    /// Sets the addresses of a peer, in order of preference. They replace all earlier ones.
+    ///
+    /// # Errors
+    /// [`Error::TooManyPeers`].
+    pub fn set_peer_addrs(&self, node: NodeId, routes: Vec<Addr>) -> Result<(), Error> {
+        let peer = self.inner.peer_or_new(node, Vec::new)?;
+        peer.set_routes(self.inner.routes(routes));
+        self.inner.shared.dials.dial_for_all(&peer);
+        Ok(())
+    }
+
+    /// Sets the addresses that a peer advertises. They replace the addresses that were advertised
+    /// before, but not those of [`set_peer_addrs`](Self::set_peer_addrs) or
+    /// [`connect`](Self::connect).
+    ///
+    /// Returns the addresses that [`Config::reach`] denies, which are not used, with the reason for
+    /// each.
+    ///
+    /// # Errors
+    /// [`Error::TooManyPeers`].
+    pub fn set_advertised_addrs(
+        &self,
+        node: NodeId,
+        routes: Vec<Addr>,
+    ) -> Result<Vec<(Addr, DialDenied)>, Error> {
+        let mut allowed = Vec::new();
+        let mut refused = Vec::new();
+        for addr in routes {
+            match self.inner.may_dial(&addr) {
+                Ok(()) => allowed.push(addr),
+                Err(why) => refused.push((addr, why)),
+            }
+        }
+        let peer = self.inner.peer_or_new(node, Vec::new)?;
+        let excluded = refused.iter().take(MAX_EXCLUDED);
+        peer.set_excluded(
+            excluded.map(|(addr, why)| (addr.clone(), problem(&why.to_string()))).collect(),
+        );
+        peer.set_advertised_routes(self.inner.routes(allowed));
+        self.inner.shared.dials.dial_for_all(&peer);
+        Ok(refused)
+    }
+
+    /// Closes all conns to a peer and drops the messages queued for it. Returns whether the peer
+    /// was known.
+    pub fn remove_peer(&self, node: NodeId) -> bool {
+        self.inner.remove_peer(node)
     }
 
     /// Clears the back-off of all routes to a peer, so that the next message tries them at once.
@@ -365,6 +395,28 @@ impl Endpoint {
     /// their messages. The pool stops using conns to a peer that was removed or has restarted.
     pub fn pool(&self) -> &Pool {
         &self.inner.pool
+    }
+
+    /// Returns the session in which a peer has authenticated itself on a conn that is open.
+    #[doc(hidden)]
+    pub fn live_session(&self, node: NodeId) -> Option<u64> {
+        self.inner.live_peer(node)?.live_session()
+    }
+
+    /// Closes the conns that use one of these IP addresses, which this machine has no more: no reply
+    /// can arrive there. Their unacked messages are sent again over other conns.
+    #[doc(hidden)]
+    pub fn close_conns_at(&self, lost: &[IpAddr]) {
+        self.inner.all_peers().iter().for_each(|peer| peer.abort_conns_at(lost));
+    }
+}
+
+/// Events, status and counters.
+impl Endpoint {
+    /// Subscribes to the events of peers, from now on. A slow subscriber loses the oldest events,
+    /// and gets their number.
+    pub fn events(&self) -> broadcast::Receiver<Event> {
+        self.inner.events()
     }
 
     /// Returns the known peers, ordered by id.
@@ -387,10 +439,9 @@ impl Endpoint {
         self.inner.refusal_log.recent(Instant::now())
     }
 
-    /// Subscribes to the events of peers, from now on. A slow subscriber loses the oldest events,
-    /// and gets their number.
-    pub fn events(&self) -> broadcast::Receiver<Event> {
-        self.inner.events()
+    /// Returns the current counters.
+    pub fn snapshot(&self) -> Snapshot {
+        self.inner.counters.snapshot()
     }
 
     /// Returns the receiver of peers for which messages wait although no dial is through after half
@@ -399,44 +450,46 @@ impl Endpoint {
     ///
     /// A peer is reported again with each later attempt, as long as messages wait and it has no
     /// conn. While 256 reports are unread, further ones are skipped.
+    #[doc(hidden)]
     pub fn stuck_peers(&self) -> Option<mpsc::Receiver<NodeId>> {
         self.inner.stuck_peers()
     }
 
     /// Subscribes to the peers whose conns are open but have [stalled](PeerStatus::is_stalled), from
     /// now on. A relay may reach them. While 256 reports are unread, the oldest ones are dropped.
+    #[doc(hidden)]
     pub fn stalled_peers(&self) -> broadcast::Receiver<NodeId> {
         self.inner.shared.stalled_peers.subscribe()
     }
+}
 
-    /// Returns the current counters.
-    pub fn snapshot(&self) -> Snapshot {
-        self.inner.counters.snapshot()
+/// Admission.
+impl Endpoint {
+    /// Replaces the admission rules, for example after a change of the node list or a revocation of
+    /// tickets. Removes the peers that are not admitted any more, and returns their ids. A peer is
+    /// judged by its newest ticket, from a handshake or from its record as a member.
+    pub fn set_admission(&self, admission: Admission) -> Vec<NodeId> {
+        self.inner.set_admission(admission)
     }
 
-    /// Closes the endpoint: refuses new messages, sends the queued ones, closes all conns, and
-    /// aborts what is left after `deadline`.
+    /// Checks whether a node that presents `ticket` may be a member. Returns the ticket's contents
+    /// if admission is by tickets.
     ///
-    /// Later messages, conns and listeners are refused. Closing again has no effect.
-    ///
-    /// Not cancel-safe: dropping the future aborts everything at once.
-    pub async fn close(&self, deadline: Duration) -> CloseReport {
-        let until = saturating_add(Instant::now(), deadline);
-        let _guard = AbortOnDrop(&self.inner);
-        let before = *self.dropped_before_close.get_or_init(|| count_unsent(&self.snapshot()));
-        self.inner.tasks.close();
-        self.accepting.close();
-        self.inner.all_peers().iter().for_each(|peer| peer.drain());
-        tokio::join!(biased; self.inner.pool.close_idle(until), self.inner.tasks.join(until));
-        // A dial may have found further peers meanwhile.
-        for peer in self.inner.all_peers() {
-            for lane in Lane::ALL {
-                peer.drop_waiting(lane, Dropped::Closed);
-            }
-        }
-        let snapshot = self.inner.counters.snapshot();
-        let unsent = count_unsent(&snapshot) - before;
-        CloseReport { snapshot, unsent }
+    /// # Errors
+    /// [`Denied`].
+    pub fn admits(&self, node: NodeId, ticket: &[u8]) -> Result<Option<Ticket>, Denied> {
+        self.inner.check_ticket(node, ticket)
+    }
+
+    /// Returns the ticket that this node presents to its peers.
+    pub fn ticket(&self) -> Bytes {
+        self.inner.ticket()
+    }
+
+    /// Replaces the ticket that this node presents, for example before it expires. Open conns are
+    /// not affected.
+    pub fn set_ticket(&self, ticket: Bytes) {
+        self.inner.set_ticket(ticket);
     }
 }
 

@@ -15,7 +15,8 @@ use rumormill_transport_api::NodeId;
 /// about members to which there is no connection.
 ///
 /// ```
-/// use rumormill_endpoint::Features;
+/// # mod rumormill { pub use rumormill_endpoint as endpoint; }
+/// use rumormill::endpoint::Features;
 ///
 /// assert!(Features::SUPPORTED.contains(Features::PIECES));
 /// assert_eq!(Features::PIECES.union(Features::SEQUENCE).to_string(), "pieces, sequence");
@@ -27,6 +28,7 @@ pub struct Features(u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{node} runs a version that does not support: {missing}; update it")]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct Unsupported {
     /// The peer.
     pub node: NodeId,

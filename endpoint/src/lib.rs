@@ -1,38 +1,31 @@
 //! Encrypted messages between nodes, over any transport.
 //!
 //! An [`Endpoint`] has a node's identity, its cluster, any number of transports and listeners, and
-//! a table of peers. [`send`](Endpoint::send) queues a message for a peer and never waits; the
+//! a table of peers. [`send_to`](Endpoint::send_to) queues a message for an address and never waits; the
 //! endpoint dials connections in the background, keeps them, and dials again when they break. Received
-//! messages come out of one [`Inbox`] for each [`Class`], with the id of the node that has
-//! verifiably sent them.
+//! messages come out of an inbox, with the id of the node that has verifiably sent them.
 //!
 //! ```
-//! use std::{sync::Arc, time::Duration};
-//!
-//! use rumormill_endpoint::{Admission, Class, Config, Endpoint};
-//! use rumormill_identity::SecretKey;
-//! use rumormill_registry::Registry;
+//! # mod rumormill { pub use {rumormill_endpoint::Secret, rumormill_endpoint as endpoint}; }
+//! use rumormill::{Secret, endpoint::Endpoint};
+//! # use rumormill_transport_tcp as _;
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let registry = || Registry::of([rumormill_transport_tcp::FACTORY]).map(Arc::new);
-//! let config = || Config::new("docs", Admission::Open);
-//! let (a, _) = Endpoint::start(registry()?, SecretKey::generate(), config())?;
-//! let (b, mut arriving) = Endpoint::start(registry()?, SecretKey::generate(), config())?;
+//! let secret = Secret::generate();
+//! let start = || Endpoint::builder("docs", secret.clone()).listen("tcp://127.0.0.1:0").start();
+//! let (alice, _inbox) = start().await?;
+//! let (bob, mut inbox) = start().await?;
 //!
-//! let addr = b.listen(&"tcp://127.0.0.1:0".parse()?).await?;
-//! a.set_peer_addrs(b.node(), vec![addr])?;
-//! a.send(b.node(), Class::Gossip, "a rumor")?;
-//!
-//! let message = arriving.gossip.recv().await.ok_or("closed")?;
-//! assert_eq!((message.from, &*message.bytes), (a.node(), &b"a rumor"[..]));
-//! a.close(Duration::from_secs(1)).await;
+//! alice.send_to(&bob.addresses()[0], "a rumor")?;
+//! let message = inbox.recv().await.ok_or("closed")?;
+//! assert_eq!((message.from, &*message.bytes), (alice.node(), &b"a rumor"[..]));
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! A gossip protocol that knows its peers by address starts with [`Endpoint::builder`] instead, and sends
-//! with [`Endpoint::send_to`].
+//! A program that knows its peers by id begins with [`Endpoint::start`] instead. It sends with
+//! [`Endpoint::send`] and [`Endpoint::request`], and gets one [`Inbox`] for each [`Class`].
 //!
 //! # Guarantees
 //!
@@ -55,11 +48,15 @@
 //! [`Config::confidential`], an endpoint refuses them over transports that do not encrypt.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// The docs of `Endpoint` list its methods in the order of these modules.
+mod builder;
+
+mod addressed;
+
 mod config;
 mod endpoint;
 mod features;
 
-mod addressed;
 mod admission;
 mod peer;
 
@@ -94,13 +91,15 @@ pub use addressed::{
 };
 #[doc(hidden)]
 pub use admission::text;
+#[doc(inline)]
+pub use admission::text::ParseError;
 pub use admission::{
     Admission, Denied, MAX_NAME, MAX_REVOKED, Revocations, Ticket, Tickets,
     refusal::{Refusal, RefusalReason},
     refusal_log::RecentRefusal,
     secret::Secret,
-    text::ParseError,
 };
+pub use builder::{AdmitBy, EndpointBuilder};
 pub use config::{Config, Signing};
 pub use deprecated::*;
 #[doc(hidden)]
@@ -114,20 +113,23 @@ pub use dial::{
 };
 pub use endpoint::{
     CloseReport, Endpoint, Inboxes, PeerInfo,
-    builder::{AdmitBy, EndpointBuilder},
     clock::{Clock, SystemClock},
     error::{Error, RequestError, RequestFailure, SendError, SendToError},
     inner::Event,
     peer_sender::{PeerSender, TrySendError},
 };
-pub use features::{Features, Unsupported};
+pub use features::Features;
+#[doc(hidden)]
+pub use features::Unsupported;
 #[doc(inline)]
 pub use frame::Class;
 pub use inbox::{
     Inbox,
     message_batch::{Message, MessageBatch, MessageRef},
 };
-pub use peer::{Presence, outbox::QueueLimits, status::PeerStatus};
+#[doc(hidden)]
+pub use peer::Presence;
+pub use peer::{outbox::QueueLimits, status::PeerStatus};
 pub use pool::{Pool, PooledConn};
 pub use rumormill_transport_api::{IpNetwork, IpNetworkError};
 #[doc(inline)]

@@ -5,15 +5,19 @@
 //! message.
 //!
 //! ```
+//! # mod rumormill { pub use {rumormill_endpoint as endpoint, rumormill_registry::Registry, rumormill_transport_api as transport}; }
 //! use std::{sync::Arc, time::Duration};
 //!
-//! use rumormill_endpoint::pool::{Idempotency, Limits, Pool};
-//! use rumormill_registry::Registry;
-//! use rumormill_transport_api::{Limits as Serving, Target, serve};
+//! use rumormill::{
+//!     Registry,
+//!     endpoint::pool::{Idempotency, Limits, Pool},
+//!     transport::{Limits as Serving, Target, serve},
+//! };
+//! # use rumormill_transport_tcp as _;
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let registry = Arc::new(Registry::of([rumormill_transport_tcp::FACTORY])?);
+//! let registry = Arc::new(Registry::linked()?);
 //! let listener = registry.listen(&"tcp://127.0.0.1:0".parse()?).await?;
 //! let echo = serve(listener, Serving::default(), async |_, request| Some(request));
 //!

@@ -5,10 +5,12 @@ use rumormill_transport_api::NodeId;
 use crate::{Member, MemberStatus, RecordState, RumorEvent, RumorReceiver, TestSigner};
 
 /// [`RumorEvent`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `RumorEvent`")]
 pub type Heard = RumorEvent;
 
 /// [`RumorReceiver`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `RumorReceiver`")]
 pub type Rumors = RumorReceiver;
 
@@ -26,6 +28,7 @@ pub fn StandIn(node: NodeId) -> TestSigner {
 }
 
 /// [`MemberStatus`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `MemberStatus`")]
 pub type Standing = MemberStatus;
 
@@ -35,6 +38,7 @@ pub type Standing = MemberStatus;
 pub type State = RecordState;
 
 /// [`MAX_ADDRESSES_BYTES`](crate::MAX_ADDRESSES_BYTES).
+#[doc(hidden)]
 #[deprecated(note = "renamed to `MAX_ADDRESSES_BYTES`")]
 pub const MAX_PLACES: usize = crate::MAX_ADDRESSES_BYTES;
 
@@ -45,6 +49,7 @@ pub const MAX_RUMORS: usize = crate::MAX_RUMORS_MESSAGE;
 
 impl Member {
     /// [`status`](Self::status).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `status`")]
     pub fn standing(&self) -> MemberStatus {
         self.status()
@@ -53,6 +58,7 @@ impl Member {
 
 impl MemberStatus {
     /// [`is_live`](Self::is_live).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `is_live`")]
     pub fn is_here(self) -> bool {
         self.is_live()

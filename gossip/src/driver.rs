@@ -1,6 +1,9 @@
 //! Runs the membership state machine with an endpoint and a clock.
 
+// The docs of `Gossip` list its methods in the order of these modules.
 mod broadcast_request;
+pub(crate) mod topic;
+
 mod crash_checks;
 mod degraded;
 #[cfg(feature = "stream")]
@@ -17,7 +20,6 @@ mod rumor_channel;
 mod sources;
 mod subscriber_queue;
 pub(crate) mod subscription;
-pub(crate) mod topic;
 mod topic_hub;
 #[cfg(feature = "typed")]
 pub(crate) mod typed_topic;

@@ -11,6 +11,7 @@ use rumormill_transport_api::{
 
 /// Why a message, record or address could not be decoded. No part of it was used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[doc(hidden)]
 pub enum Malformed {
     /// A part of it exceeds its limit.
     #[error("a part of it is longer than allowed")]
@@ -65,6 +66,7 @@ pub fn pack(addr: &Addr) -> Option<Bytes> {
 
 /// Encodes an address of the broker that a member hosts, as [`pack`] does. No member dials it to
 /// reach the node.
+#[doc(hidden)]
 pub fn pack_broker(addr: &Addr) -> Option<Bytes> {
     pack_as(addr, OF_BROKER)
 }
@@ -76,6 +78,7 @@ pub fn pack_features(features: Features) -> Bytes {
 }
 
 /// Returns the features among the addresses of a record; none if it has no entry for them.
+#[doc(hidden)]
 pub fn unpack_features(addresses: &[Bytes]) -> Features {
     let entry = addresses.iter().find_map(|address| address.strip_prefix(&FEATURES));
     entry.map_or(Features::NONE, Features::from_bytes)
@@ -147,6 +150,7 @@ fn has_scope(socket: &SocketAddr) -> bool {
 /// # Errors
 /// [`Malformed`], also for kinds that this version does not know. The other addresses of the record
 /// may still be good.
+#[doc(hidden)]
 pub fn unpack(bytes: &[u8]) -> Result<Addr, Malformed> {
     unpack_as(bytes, 0)
 }
@@ -155,6 +159,7 @@ pub fn unpack(bytes: &[u8]) -> Result<Addr, Malformed> {
 ///
 /// # Errors
 /// [`Malformed`], also for the addresses of the node itself.
+#[doc(hidden)]
 pub fn unpack_broker(bytes: &[u8]) -> Result<Addr, Malformed> {
     unpack_as(bytes, OF_BROKER)
 }

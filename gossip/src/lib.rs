@@ -5,7 +5,8 @@
 //! joins the cluster with it. A program with an endpoint of its own calls [`Gossip::start`].
 //!
 //! ```
-//! use rumormill_gossip::{Gossip, TopicEvent};
+//! # mod rumormill { pub use {rumormill_gossip::TopicEvent, rumormill_gossip as gossip}; }
+//! use rumormill::{TopicEvent, gossip::Gossip};
 //!
 //! # async fn example(gossip: Gossip) -> Result<(), Box<dyn std::error::Error>> {
 //! gossip.join(&"tcp://10.0.0.1:7946".parse()?).await?;

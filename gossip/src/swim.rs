@@ -70,6 +70,7 @@ use crate::{
 /// [`poll`](Self::poll). Call `wake` at [`deadline`](Self::deadline). The same calls with the same
 /// arguments always have the same outcome.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct Swim<S: ?Sized> {
     config: Config,
     profile: Profile,
@@ -115,6 +116,7 @@ pub struct Swim<S: ?Sized> {
 
 /// What a node starts with.
 #[derive(Clone, Debug)]
+#[doc(hidden)]
 pub struct Start {
     /// The name of its cluster. What is signed in one cluster is invalid in another.
     pub cluster: Box<str>,

@@ -1,6 +1,7 @@
 //! Names of version 0.1, for programs that were written with them.
 
 /// [`SIGNATURE_LEN`](crate::SIGNATURE_LEN).
+#[doc(hidden)]
 #[deprecated(note = "renamed to `SIGNATURE_LEN`")]
 pub const SIGNATURE: usize = crate::SIGNATURE_LEN;
 
@@ -13,12 +14,14 @@ pub(crate) mod tls {
     use crate::tls::{Tls, alert_error, handshake_error};
 
     /// [`handshake_error`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `handshake_error`")]
     pub fn failed(addr: &Addr, error: &rustls::Error) -> Error {
         handshake_error(addr, error)
     }
 
     /// [`alert_error`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `alert_error`")]
     pub fn refused(alert: AlertDescription) -> Error {
         alert_error(alert)
@@ -29,6 +32,7 @@ pub(crate) mod tls {
         ///
         /// # Errors
         /// As there.
+        #[doc(hidden)]
         #[deprecated(note = "renamed to `listener_identity`")]
         pub fn proof_of_listener(
             &self,
@@ -43,6 +47,7 @@ pub(crate) mod tls {
         ///
         /// # Errors
         /// As there.
+        #[doc(hidden)]
         #[deprecated(note = "renamed to `dialer_identity`")]
         pub fn proof_of_dialer(&self, shown: &[CertificateDer<'_>]) -> Result<PeerIdentity> {
             self.dialer_identity(shown)

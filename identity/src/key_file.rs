@@ -20,6 +20,7 @@ use crate::{
 ///
 /// # Errors
 /// As for [`SecretKey::load`](crate::SecretKey::load); the error contains the path of the file.
+#[doc(hidden)]
 pub fn read_secret_text(path: &Path) -> Result<Zeroizing<String>> {
     let (file, metadata) = open(path)?;
     private_file::check_owner(path, &metadata, Content::OwnSecret)?;

@@ -6,7 +6,8 @@
 //! node.
 //!
 //! ```
-//! use rumormill_identity::SecretKey;
+//! # mod rumormill { pub use rumormill_identity as identity; }
+//! use rumormill::identity::SecretKey;
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let dir = tempfile::tempdir()?;
@@ -45,7 +46,9 @@ mod deprecated;
 
 pub use deprecated::*;
 pub use error::{Error, Result};
+#[doc(hidden)]
 pub use file_watch::{FileVersion, FileWatch};
+#[doc(hidden)]
 pub use key_file::read_secret_text;
 pub use pki::PkiFiles;
 #[cfg(feature = "tls")]

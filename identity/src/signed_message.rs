@@ -12,7 +12,8 @@ use crate::{PublicKey, SIGNATURE_LEN, SecretKey, signature::signed_bytes};
 /// A message whose signature was verified.
 ///
 /// ```
-/// use rumormill_identity::{SecretKey, SignedMessage};
+/// # mod rumormill { pub use rumormill_identity as identity; }
+/// use rumormill::identity::{SecretKey, SignedMessage};
 ///
 /// let key = SecretKey::generate();
 /// let signed = key.sign_message("my-gossip/1", b"a rumor");

@@ -2,12 +2,14 @@
 
 /// [`broker_server`](crate::broker_server).
 #[cfg(feature = "broker")]
+#[doc(hidden)]
 #[deprecated(note = "renamed to `broker_server`")]
 pub mod hub {
     pub use crate::broker_server::*;
     use crate::config::{Difference, broker::Loaded};
 
     /// [`BrokerServer`].
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `broker_server::BrokerServer`")]
     pub type Hub = BrokerServer;
 
@@ -16,6 +18,7 @@ pub mod hub {
         ///
         /// # Errors
         /// As there.
+        #[doc(hidden)]
         #[deprecated(note = "renamed to `check_reload`")]
         pub fn rehearse(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
             self.check_reload(loaded)

@@ -21,7 +21,8 @@ use crate::{
 /// takes `&Incoming` is one that only admits.
 ///
 /// ```
-/// use rumormill_protocol::{Denial, Handling, Incoming, Interceptor};
+/// # mod rumormill { pub use rumormill_protocol as protocol; }
+/// use rumormill::protocol::{Denial, Handling, Incoming, Interceptor};
 ///
 /// tokio::task_local!(static TENANT: String);
 ///
@@ -128,6 +129,7 @@ impl fmt::Debug for Handled {
 }
 
 /// Returns an interceptor that runs `inner` inside of `outer`.
+#[doc(hidden)]
 pub fn nest(outer: Arc<dyn Interceptor>, inner: impl Interceptor) -> Arc<dyn Interceptor> {
     Arc::new(Nested { outer, inner: Arc::new(inner) })
 }

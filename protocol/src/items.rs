@@ -20,7 +20,9 @@ pub use self::{
 /// The request takes at most 1 MiB, and an item 16 MiB.
 ///
 /// ```
-/// use rumormill_protocol::{CallError, Codec, ItemSender, Protocol, Protocols, StreamCall};
+/// # mod rumormill { pub use rumormill_protocol::{CallError, Codec, ItemSender, Protocol, StreamCall}; }
+/// use rumormill::{CallError, Codec, ItemSender, Protocol, StreamCall};
+/// # use rumormill_protocol::Protocols;
 /// # use rumormill_transport_api::NodeId;
 ///
 /// #[derive(serde::Serialize, serde::Deserialize)]

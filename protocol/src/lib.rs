@@ -5,8 +5,9 @@
 //! or of this one. A `rumormill::Node` has the same methods.
 //!
 //! ```
+//! # mod rumormill { pub use {rumormill_protocol::Protocol, rumormill_protocol as protocol}; }
 //! use bytes::Bytes;
-//! use rumormill_protocol::{Protocol, Protocols};
+//! use rumormill::{Protocol, protocol::Protocols};
 //! # use rumormill_transport_api::NodeId;
 //!
 //! # async fn example(protocols: Protocols, member: NodeId) -> Result<(), Box<dyn std::error::Error>> {

@@ -16,7 +16,8 @@ pub const MAX_METADATA: usize = 8 << 10;
 /// A member of version 0.3 gets the request without them. `Debug` shows only the keys.
 ///
 /// ```
-/// let mut metadata = rumormill_protocol::Metadata::new();
+/// # mod rumormill { pub use rumormill_protocol as protocol; }
+/// let mut metadata = rumormill::protocol::Metadata::new();
 /// metadata.insert("tenant", "acme")?;
 /// assert_eq!(metadata.get("tenant"), Some("acme"));
 /// # Ok::<(), rumormill_protocol::MetadataError>(())

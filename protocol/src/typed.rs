@@ -25,8 +25,10 @@ use crate::{
 /// node can serve both during an upgrade.
 ///
 /// ```
-/// use rumormill_protocol::{Call, Caller, Never, Protocol, Protocols};
+/// # mod rumormill { pub use rumormill_protocol::{Call, Caller, Never, Protocol}; }
+/// use rumormill::{Call, Caller, Never, Protocol};
 /// use serde::{Deserialize, Serialize};
+/// # use rumormill_protocol::Protocols;
 /// # use rumormill_transport_api::NodeId;
 ///
 /// #[derive(Serialize, Deserialize)]

@@ -276,12 +276,14 @@ impl Data {
 }
 
 /// Decodes `bytes` as the frame of an item, and encodes it again.
+#[doc(hidden)]
 pub fn recode_item(bytes: &[u8]) -> Option<Vec<u8>> {
     let (status, body) = item::take(&mut bytes.into()).ok()??;
     Some(item::seal([&item::head(status), &body[..]].concat()))
 }
 
 /// Decodes `bytes` as a request, a reply and a message, and encodes each that is valid again.
+#[doc(hidden)]
 pub fn recode(bytes: &Bytes) -> [Option<Bytes>; 3] {
     let request = Request::decode(bytes.clone()).map(|request| {
         let mut encoded = Request::head(request.kind, &request.name, request.body.len());

@@ -4,7 +4,7 @@
 //! gives one run. That needs tokio's feature `test-util` and its current-thread runtime.
 //!
 //! ```
-//! use rumormill::{MemberStatus, testing::Cluster};
+//! use rumormill::{gossip::MemberStatus, testing::Cluster};
 //!
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {

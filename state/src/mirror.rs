@@ -22,6 +22,7 @@ use crate::{
 
 /// Holds the view of a client, for its watches, owners and services. Cheap to clone.
 #[derive(Clone)]
+#[doc(hidden)]
 pub struct Mirror(Arc<Inner>);
 
 struct Inner {

@@ -20,7 +20,10 @@ use crate::{
 /// | `!gpu` | the tag is missing |
 ///
 /// ```
-/// let selector: rumormill_state::Selector = "role=search,zone!=b".parse()?;
+/// # mod rumormill { pub use rumormill_state::Selector; }
+/// use rumormill::Selector;
+///
+/// let selector: Selector = "role=search,zone!=b".parse()?;
 /// assert!(selector.matches_tags(|name| (name == "role").then_some("search")));
 /// # Ok::<(), rumormill_state::SelectorError>(())
 /// ```

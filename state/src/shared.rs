@@ -31,12 +31,13 @@ pub const MAX_SHARED: usize = 16 << 20;
 /// the encoding: use ordered collections, or equal values look different and are exchanged again and again.
 ///
 /// ```
+/// # mod rumormill { pub use rumormill_state as state; }
 /// use std::collections::BTreeSet;
 ///
 /// #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 /// struct Blocked(BTreeSet<String>);
 ///
-/// impl rumormill_state::Merge for Blocked {
+/// impl rumormill::state::Merge for Blocked {
 ///     fn merge(&mut self, other: Self) -> bool {
 ///         let before = self.0.len();
 ///         self.0.extend(other.0);

@@ -35,7 +35,8 @@ use crate::{Error, Options, Result, excerpt};
 /// The order of options does not matter.
 ///
 /// ```
-/// use rumormill_transport_api::Addr;
+/// # mod rumormill { pub use rumormill_transport_api::Addr; }
+/// use rumormill::Addr;
 ///
 /// let addr: Addr = "unix:///run/app.sock?mode=0660".parse()?;
 /// assert_eq!((addr.scheme(), addr.rest()), ("unix", "/run/app.sock"));
@@ -187,7 +188,8 @@ impl Addr {
     /// transport connects to that socket, but requests and verifies the name.
     ///
     /// ```
-    /// use rumormill_transport_api::Addr;
+    /// # mod rumormill { pub use rumormill_transport_api::Addr; }
+    /// use rumormill::Addr;
     ///
     /// let addr: Addr = "wss://example.com/events".parse()?;
     /// let resolved = addr.resolved_to(([192, 0, 2, 7], 443).into())?;

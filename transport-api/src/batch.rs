@@ -30,7 +30,8 @@ use crate::{buffer_pool, parts::frame::HEADER_LEN};
 /// before it sends.
 ///
 /// ```
-/// use rumormill_transport_api::Batch;
+/// # mod rumormill { pub use rumormill_transport_api as transport; }
+/// use rumormill::transport::Batch;
 ///
 /// let mut batch = Batch::default();
 /// batch.push_slice(b"copied");
@@ -254,7 +255,8 @@ impl Batch {
     /// than [`iter`](Self::iter).
     ///
     /// ```
-    /// let mut batch = rumormill_transport_api::Batch::default();
+    /// # mod rumormill { pub use rumormill_transport_api as transport; }
+    /// let mut batch = rumormill::transport::Batch::default();
     /// batch.push_slice(b"copied");
     /// assert_eq!(batch.copies().unwrap().collect::<Vec<_>>(), [b"copied"]);
     /// batch.push("taken over");

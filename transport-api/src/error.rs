@@ -193,8 +193,9 @@ impl Error {
     /// without the full suspicion. So never return it for a timeout, a full queue or a proxy that is down.
     ///
     /// ```
+    /// # mod rumormill { pub use {rumormill_transport_api::Addr, rumormill_transport_api as transport}; }
     /// use std::io;
-    /// use rumormill_transport_api::{Addr, Error};
+    /// use rumormill::{Addr, transport::Error};
     ///
     /// let addr: Addr = "radio://7".parse()?;
     /// let error = Error::no_listener(&addr, io::Error::other("channel 7 is closed"));

@@ -76,12 +76,19 @@
 //! 3. Export a [`Factory`] as a `const`, and [`submit!`] it.
 //! 4. Add one line to `tests/conformance.rs`.
 //!
+//! The crate of a transport can depend on `rumormill-transport-api` alone, which is the module
+//! `rumormill::transport`.
+//!
 //! ```
+//! # mod rumormill { pub use {rumormill_transport_api::Addr, rumormill_transport_api as transport}; }
 //! use std::io::ErrorKind;
 //!
-//! use rumormill_transport_api::{
-//!     AcceptErrors, Addr, AddrUse, AnyTransport, Caps, Conn, Error, Factory, FrameReader,
-//!     FrameWriter, Framing, HostPort, Info, Listener, Result, Target, Transport,
+//! use rumormill::{
+//!     Addr,
+//!     transport::{
+//!         AcceptErrors, AddrUse, AnyTransport, Caps, Conn, Error, Factory, FrameReader, FrameWriter,
+//!         Framing, HostPort, Info, Listener, Result, Target, Transport,
+//!     },
 //! };
 //! # mod net {
 //! #     use std::{io, net::SocketAddr};
@@ -112,7 +119,7 @@
 //!         Ok(AnyTransport::new(Example))
 //!     },
 //! };
-//! rumormill_transport_api::submit! { FACTORY }
+//! rumormill::transport::submit! { FACTORY }
 //!
 //! struct Example;
 //!

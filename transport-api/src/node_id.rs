@@ -20,7 +20,8 @@ use crate::{Error, Result, excerpt};
 /// misses more than four with a probability of one in a billion.
 ///
 /// ```
-/// use rumormill_transport_api::NodeId;
+/// # mod rumormill { pub use rumormill_transport_api::NodeId; }
+/// use rumormill::NodeId;
 ///
 /// let text = "node1qyqszqgpqyqszqgpqyqszqgpqyqszqgpqyqszqgpqyqszqgpqyqsnp67e9";
 /// let id: NodeId = text.parse()?;

@@ -14,7 +14,8 @@ use bytes::Bytes;
 /// unless a message was kept.
 ///
 /// ```
-/// use rumormill_transport_api::ReceivedBatch;
+/// # mod rumormill { pub use rumormill_transport_api as transport; }
+/// use rumormill::transport::ReceivedBatch;
 ///
 /// let batch: ReceivedBatch = ["one", "three"].into_iter().collect();
 /// let lens: Vec<usize> = batch.iter().map(|message| message.len()).collect();

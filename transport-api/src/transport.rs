@@ -210,7 +210,8 @@ pub trait Reader: Send + 'static {
     /// The default calls `recv`. Override it where several messages arrive in one buffer.
     ///
     /// ```
-    /// use rumormill_transport_api::{Error, ReceivedBatch, Reader, Result};
+    /// # mod rumormill { pub use rumormill_transport_api as transport; }
+    /// use rumormill::transport::{Error, ReceivedBatch, Reader, Result};
     ///
     /// /// Returns the number of messages until the peer closes the conn, and their bytes.
     /// async fn count(mut reader: impl Reader) -> Result<(usize, usize)> {
@@ -307,7 +308,8 @@ pub trait Writer: Send + 'static {
 /// send anything before a handshake is done.
 ///
 /// ```
-/// use rumormill_transport_api::Idempotent;
+/// # mod rumormill { pub use rumormill_transport_api as transport; }
+/// use rumormill::transport::Idempotent;
 ///
 /// let lookup = Idempotent::new("get user 7");
 /// assert_eq!(lookup.into_bytes(), "get user 7");

@@ -3,9 +3,11 @@
 use crate::{Applicable, Traffic};
 
 /// [`Applicable`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `Applicable`")]
 pub type Asked = Applicable;
 
 /// [`Traffic`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `Traffic`")]
 pub type Road = Traffic;

@@ -4,6 +4,7 @@ use crate::{Faulty, Traffic};
 
 impl<T> Faulty<T> {
     /// [`set_traffic`](Self::set_traffic).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `set_traffic`")]
     pub fn set_road(&self, traffic: Traffic) {
         self.set_traffic(traffic);

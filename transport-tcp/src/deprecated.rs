@@ -1,6 +1,7 @@
 //! Names of version 0.1, for programs that were written with them.
 
 /// [`TcpListener`](crate::TcpListener).
+#[doc(hidden)]
 #[deprecated(note = "renamed to `TcpListener`")]
 pub type TcpPort = crate::TcpListener;
 
@@ -8,6 +9,7 @@ pub type TcpPort = crate::TcpListener;
 #[cfg(feature = "tls")]
 pub(crate) mod tls {
     /// [`TlsListener`](crate::tls::TlsListener).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `TlsListener`")]
     pub type TlsPort = crate::tls::TlsListener;
 }

@@ -6,7 +6,8 @@ use rumormill_transport_api::NodeId;
 /// Returns the node id that has the key of a user's public nkey, or `None` if the text is none.
 ///
 /// ```
-/// use rumormill_broker::nats::parse_nkey;
+/// # mod rumormill { pub use rumormill_broker as broker; }
+/// use rumormill::broker::nats::parse_nkey;
 ///
 /// assert!(parse_nkey("UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4").is_some());
 /// // The checksum shows a wrong letter.

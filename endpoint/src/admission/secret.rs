@@ -15,7 +15,8 @@ use super::text::{Format, ParseError};
 /// the secret, and it is wiped from memory when dropped.
 ///
 /// ```
-/// use rumormill_endpoint::Secret;
+/// # mod rumormill { pub use rumormill_endpoint::Secret; }
+/// use rumormill::Secret;
 ///
 /// # let text = Secret::generate().reveal();
 /// // The text comes from a variable, a file or a store of secrets.

@@ -14,7 +14,8 @@ use crate::endpoint::clock::saturating_add;
 /// asks for the [`delay`](Self::delay) instead, which takes a given `rng` and reads no clock.
 ///
 /// ```
-/// use rumormill_endpoint::Retry;
+/// # mod rumormill { pub use rumormill_endpoint as endpoint; }
+/// use rumormill::endpoint::Retry;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> std::io::Result<()> {

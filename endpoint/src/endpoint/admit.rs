@@ -23,6 +23,8 @@ use crate::{
     seal::{Cluster, NodeSession},
 };
 
+/// For gossip and for the admission of a node.
+#[doc(hidden)]
 impl Endpoint {
     /// Like [`admits`](Self::admits), for a ticket whose signature was verified before. It checks what
     /// changes: the issuers, the revocations and the date.
@@ -45,14 +47,12 @@ impl Endpoint {
 
     /// Returns the ticket with which the key `holder` may connect to this node until `not_after`, to ask
     /// for a real one.
-    #[doc(hidden)]
     pub fn sign_invitation(&self, issuer: &SecretKey, holder: NodeId, not_after: u64) -> Bytes {
         let ticket = Ticket { node: holder, name: Box::default(), not_after, serial: SERIAL };
         ticket.sign(&self.inner.invitation_cluster(), issuer)
     }
 
     /// Whether a peer has presented an invitation of this node that is valid now.
-    #[doc(hidden)]
     pub fn is_invited(&self, node: NodeId) -> bool {
         let ticket = self.inner.peer(node).and_then(|peer| peer.ticket());
         ticket.is_some_and(|ticket| self.inner.check_invitation(node, &ticket).is_some())

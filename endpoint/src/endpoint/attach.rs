@@ -13,6 +13,8 @@ use crate::{
     peer::conns::ConnRole,
 };
 
+/// For the relays of gossip.
+#[doc(hidden)]
 impl Endpoint {
     /// Whether this endpoint uses conns that another member relays. A relay can read frames that are
     /// only signed, so a [confidential](crate::Config::confidential) endpoint that signs all frames

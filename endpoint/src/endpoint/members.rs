@@ -13,6 +13,8 @@ use crate::{
     peer::{Membership, Peer, Presence, conns::ConnRole},
 };
 
+/// For gossip and clients.
+#[doc(hidden)]
 impl Endpoint {
     /// Whether the addresses of a peer were set or dialled, and it was not removed since.
     pub fn has_addrs(&self, node: NodeId) -> bool {
@@ -62,13 +64,11 @@ impl Endpoint {
     }
 
     /// Returns the session and the ticket that [`set_member`](Self::set_member) has reported last.
-    #[doc(hidden)]
     pub fn member_session(&self, node: NodeId) -> Option<(u64, Bytes)> {
         self.inner.peer(node)?.session_in_record()
     }
 
     /// Whether a request to a peer waits for its reply, or a stream to it is open.
-    #[doc(hidden)]
     pub fn awaits_reply(&self, node: NodeId) -> bool {
         self.inner.peer(node).is_some_and(|peer| !peer.requests.is_empty())
     }

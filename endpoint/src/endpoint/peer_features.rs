@@ -7,9 +7,10 @@ use crate::{
     features::{Features, Unsupported},
 };
 
+/// For the layers above, whose messages depend on the version of a peer.
+#[doc(hidden)]
 impl Endpoint {
     /// States [`Features::IS_CLIENT`] in all later handshakes.
-    #[doc(hidden)]
     pub fn declare_client(&self) {
         self.inner.role.get_or_init(|| Features::IS_CLIENT);
     }

@@ -27,6 +27,7 @@ use crate::{
     },
 };
 
+/// Requests and replies.
 impl Endpoint {
     /// Sends a request to a peer and waits for the reply, for at most `deadline`. The request
     /// arrives at most once.

@@ -8,6 +8,7 @@ use crate::{
     frame::{Class, Kind, Lane, Payload},
 };
 
+/// Messages to nodes by their ids.
 impl Endpoint {
     /// Queues a message for a peer. Never waits.
     ///

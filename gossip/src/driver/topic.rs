@@ -24,7 +24,8 @@ use crate::{
 /// The handle is cheap to clone, and does not keep the node running.
 ///
 /// ```
-/// use rumormill_gossip::{Topic, TopicEvent};
+/// # mod rumormill { pub use rumormill_gossip::{Topic, TopicEvent}; }
+/// use rumormill::{Topic, TopicEvent};
 ///
 /// # async fn example(topic: Topic) -> Result<(), Box<dyn std::error::Error>> {
 /// let mut subscription = topic.subscribe();
@@ -103,6 +104,7 @@ impl Gossip {
 
     /// Whether a [leave](Self::leave) has reached its timeout before the members confirmed all topic
     /// messages of this node. It is false until the leave has ended.
+    #[doc(hidden)]
     pub fn has_undelivered_topics(&self) -> bool {
         self.topics.has_undelivered.load(Relaxed)
     }

@@ -6,6 +6,7 @@ use crate::{Gossip, driver::topic_hub::TopicHub};
 
 /// Sets the zone that the node announces in its record. It does not keep the node running.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct ZoneSetter(Arc<TopicHub>);
 
 impl Gossip {

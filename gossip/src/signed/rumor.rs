@@ -112,6 +112,7 @@ pub(crate) const RUMOR_UPDATE: u8 = 3;
 pub(crate) const ANNOUNCEMENT_UPDATE: u8 = 4;
 
 /// Bytes of a message with rumors, at most; any single rumor fits.
+#[doc(hidden)]
 pub const MAX_RUMORS_MESSAGE: usize = 2 + RUMOR_OVERHEAD + MAX_RUMOR;
 
 impl Rumor {

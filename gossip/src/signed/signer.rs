@@ -15,6 +15,7 @@ use crate::time::Time;
 ///
 /// It is a trait so that simulations can run many nodes without the cost of elliptic curves. All
 /// implementations make signatures of the same length.
+#[doc(hidden)]
 pub trait Signer {
     /// The node that it signs for.
     fn node(&self) -> NodeId;
@@ -85,6 +86,7 @@ pub trait Traffic {
 
 /// Whether a node may be a member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[doc(hidden)]
 pub enum Grant {
     /// It may be a member.
     Member,
@@ -151,6 +153,7 @@ impl<S: Signer + ?Sized> Signer for Box<S> {
 /// A signer for simulations. Its signatures can be forged: they are hashes of the signed digest and
 /// the node id.
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub struct TestSigner(pub NodeId);
 
 impl Signer for TestSigner {

@@ -104,6 +104,7 @@ pub(crate) enum Update {
 }
 
 /// Bytes of a message, at most. Only a message with rumors may have [`MAX_RUMORS_MESSAGE`].
+#[doc(hidden)]
 pub const MAX_MESSAGE: usize = 64 << 10;
 /// Bytes of a message that several records or rumors share, at most. Sealed, it fits into a
 /// datagram: if there is only UDP, a longer one never arrives, however often it is requested.

@@ -15,6 +15,7 @@ use crate::{
 
 /// An input of the state machine.
 #[derive(Clone, Debug)]
+#[doc(hidden)]
 pub enum Input {
     /// A message has arrived. Its sender is verified, and it is no replay.
     Received {
@@ -38,6 +39,7 @@ pub enum Input {
 
 /// An output of the state machine, for the caller to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum Output {
     /// Send a message to a node.
     Send {
@@ -73,6 +75,7 @@ pub enum Output {
 
 /// How a message is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[doc(hidden)]
 pub enum Via {
     /// As a packet, if there is a route for packets. It fits into one.
     Packet,

@@ -13,24 +13,28 @@ use super::{Config, Settings};
 impl Config {
     /// Whether the node relays connections between members that cannot dial each other; the default
     /// is true.
+    #[doc(hidden)]
     #[deprecated(note = "use `Settings::relay`")]
     pub fn relays(&self) -> bool {
         option(&self.transports, RELAY, "enabled") != Some("false")
     }
 
     /// Sets whether the node relays connections for others.
+    #[doc(hidden)]
     #[deprecated(note = "use `Settings::relay`, or the key `gossip.relay` of the builder")]
     pub fn set_relays(&mut self, is_relaying: bool) {
         put(&mut self.transports, RELAY, (!is_relaying).then_some(("enabled", "false")));
     }
 
     /// The origins of web pages that may use the admin API over TCP.
+    #[doc(hidden)]
     #[deprecated(note = "use `Settings::admin_origins`")]
     pub fn admin_origins(&self) -> Vec<Box<str>> {
         origins(&self.transports)
     }
 
     /// Sets those origins.
+    #[doc(hidden)]
     #[deprecated(note = "use `Settings::admin_origins`, or the key `admin.origins` of the builder")]
     pub fn set_admin_origins(&mut self, origins: &[Box<str>]) {
         put_origins(&mut self.transports, origins);
@@ -80,24 +84,28 @@ mod of_brokers {
 
     impl Config {
         /// Returns the files of the certificates of the hosted broker, if there are any.
+        #[doc(hidden)]
         #[deprecated(note = "use `BrokerSettings::certificates`")]
         pub fn broker_certificates(&self) -> Option<PkiFiles> {
             certificates(&self.transports)
         }
 
         /// Sets the files of those certificates.
+        #[doc(hidden)]
         #[deprecated(note = "use `BrokerSettings::certificates`")]
         pub fn set_broker_certificates(&mut self, files: Option<PkiFiles>) {
             put_certificates(&mut self.transports, files.as_ref());
         }
 
         /// Returns which messages the topics of the hosted broker keep for later subscribers.
+        #[doc(hidden)]
         #[deprecated(note = "use `BrokerSettings::retention`")]
         pub fn topic_retention(&self) -> BTreeMap<TopicName, Retention> {
             retention(&self.transports)
         }
 
         /// Sets which messages those topics keep.
+        #[doc(hidden)]
         #[deprecated(note = "use `BrokerSettings::retention`")]
         pub fn set_topic_retention(&mut self, retention: &BTreeMap<TopicName, Retention>) {
             put_retention(&mut self.transports, retention);
@@ -106,36 +114,42 @@ mod of_brokers {
 
     impl broker::Config {
         /// Returns the files of the certificates of the broker, if there are any.
+        #[doc(hidden)]
         #[deprecated(note = "use `BrokerSettings::certificates`")]
         pub fn certificates(&self) -> Option<PkiFiles> {
             certificates(&self.transports)
         }
 
         /// Sets the files of those certificates.
+        #[doc(hidden)]
         #[deprecated(note = "use `BrokerSettings::certificates`")]
         pub fn set_certificates(&mut self, files: Option<PkiFiles>) {
             put_certificates(&mut self.transports, files.as_ref());
         }
 
         /// Returns which messages the topics keep for later subscribers.
+        #[doc(hidden)]
         #[deprecated(note = "use `BrokerSettings::retention`")]
         pub fn topic_retention(&self) -> BTreeMap<TopicName, Retention> {
             retention(&self.transports)
         }
 
         /// Sets which messages the topics keep.
+        #[doc(hidden)]
         #[deprecated(note = "use `BrokerSettings::retention`")]
         pub fn set_topic_retention(&mut self, retention: &BTreeMap<TopicName, Retention>) {
             put_retention(&mut self.transports, retention);
         }
 
         /// The origins of web pages that may use the admin API over TCP.
+        #[doc(hidden)]
         #[deprecated(note = "use `broker::Settings::admin_origins`")]
         pub fn admin_origins(&self) -> Vec<Box<str>> {
             origins(&self.transports)
         }
 
         /// Sets those origins.
+        #[doc(hidden)]
         #[deprecated(note = "use `broker::Settings::admin_origins`")]
         pub fn set_admin_origins(&mut self, origins: &[Box<str>]) {
             put_origins(&mut self.transports, origins);

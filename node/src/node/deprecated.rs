@@ -26,6 +26,7 @@ use crate::{
 };
 
 /// [`ShutdownReport`].
+#[doc(hidden)]
 #[deprecated(note = "renamed to `ShutdownReport`")]
 pub type Farewell = ShutdownReport;
 

@@ -23,6 +23,7 @@ use crate::{
 
 /// Follows what arrives anyway, so it causes no traffic for states. It does not keep its node running.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct StatusEvents {
     state: ClusterState,
     changes: MemberChanges,
@@ -39,6 +40,7 @@ pub struct StatusEvents {
 }
 
 /// The tags of a member.
+#[doc(hidden)]
 pub type Tags = Arc<BTreeMap<String, String>>;
 
 impl StatusEvents {

@@ -16,7 +16,8 @@ use crate::{Factory, sync::Mutex};
 /// causes in the crate of the transport if the compiler does not know that name yet.
 ///
 /// ```
-/// use rumormill_transport_api::{Caps, Error, Factory, submit};
+/// # mod rumormill { pub use rumormill_transport_api as transport; }
+/// use rumormill::transport::{Caps, Error, Factory, submit};
 ///
 /// pub const FACTORY: Factory = Factory {
 ///     scheme: "example",

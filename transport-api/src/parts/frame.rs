@@ -59,6 +59,7 @@ impl Framing {
 
 /// Implements `poll_write_vectored` for a stream that takes one slice at a time, as those of quinn do. The
 /// next slice is written as long as the stream takes them whole.
+#[doc(hidden)]
 pub fn poll_write_each<W: AsyncWrite>(
     mut stream: Pin<&mut W>,
     cx: &mut Context<'_>,

@@ -11,7 +11,8 @@ use crate::excerpt;
 /// A block of IP addresses: those that begin with the same bits.
 ///
 /// ```
-/// use rumormill_transport_api::IpNetwork;
+/// # mod rumormill { pub use rumormill_transport_api as transport; }
+/// use rumormill::transport::IpNetwork;
 ///
 /// let network: IpNetwork = "10.0.0.0/8".parse()?;
 /// assert!(network.contains([10, 1, 2, 3].into()) && !network.contains([11, 0, 0, 0].into()));

@@ -21,6 +21,7 @@ use crate::{
 
 /// A member as this node sees it.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct Member {
     pub(crate) record: Record,
     pub(crate) standing: MemberStatus,

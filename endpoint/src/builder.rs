@@ -42,7 +42,8 @@ impl Endpoint {
     /// [`Admission`].
     ///
     /// ```
-    /// use rumormill_endpoint::{Endpoint, Secret};
+    /// # mod rumormill { pub use {rumormill_endpoint::Secret, rumormill_endpoint as endpoint}; }
+    /// use rumormill::{Secret, endpoint::Endpoint};
     /// # use rumormill_transport_tcp as _;
     ///
     /// # #[tokio::main(flavor = "current_thread")]
