@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one program.
 
+mod api_docs;
 mod docs;
 mod growth;
 mod layers;
