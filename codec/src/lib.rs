@@ -6,6 +6,7 @@ mod limited_codec;
 
 mod check;
 mod flavors;
+mod json;
 mod limits;
 mod message_pack;
 mod probe;
@@ -25,7 +26,7 @@ pub use limited_codec::LimitedCodec;
 ///
 /// The sender and the receiver refuse a value that nests more than 128 levels deep, since it could overflow the
 /// stack. Each struct, tuple, list, map and variant with content is a level. With postcard, so is each `Some` and
-/// each newtype. With MessagePack, a variant with several fields or with named ones is two levels.
+/// each newtype. With MessagePack and JSON, a variant with several fields or with named ones is two levels.
 ///
 /// The constant `MAX_CODEC_DEPTH` of a call or a shared value raises the limit, and so does `max_depth` of a topic. A value
 /// may take 8 KiB of stack for each allowed level, and at least 1 MiB; beyond that it is refused, too. So give
@@ -54,6 +55,12 @@ pub enum Codec {
     /// that out, the sender visits each value before it encodes it, and decodes the first one of each shape.
     #[default]
     Postcard,
+    /// JSON, for peers in other languages, such as a script behind `rumormill handle`. Types change as with
+    /// MessagePack.
+    ///
+    /// Bytes are a list of numbers. The keys of a map have to be strings, numbers or variants without content, and
+    /// floats have to be finite. Encoding another value is an error that names the cause.
+    Json,
 }
 
 impl Codec {

@@ -1,11 +1,14 @@
 //! A codec with its limit of depth, through which all values are encoded and decoded.
 
+use std::io::{self, Write};
+
 use postcard::ser_flavors::Size;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     Codec, CodecError, check,
     flavors::{Append, Input},
+    json,
     limits::Limits,
     message_pack,
 };
@@ -39,6 +42,7 @@ impl LimitedCodec {
     pub fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, CodecError> {
         let limits = Limits::for_decoding(self, bytes.len());
         let decoded = match self.codec {
+            Codec::Json => json::decode(bytes, self.max_depth, &limits),
             Codec::MessagePack => message_pack::decode(bytes, self.max_depth, &limits),
             Codec::Postcard => match Input::take(bytes, &limits) {
                 Ok((value, [])) => Ok(value),
@@ -58,7 +62,7 @@ impl LimitedCodec {
     #[inline]
     pub fn check<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), CodecError> {
         match self.codec {
-            Codec::MessagePack => Ok(()),
+            Codec::Json | Codec::MessagePack => Ok(()),
             Codec::Postcard => check::check(self, value),
         }
     }
@@ -74,6 +78,7 @@ impl LimitedCodec {
         let value = &limits.apply(value);
         let start = into.len();
         let encoded = match self.codec {
+            Codec::Json => json::encode(value, &mut into).map(|()| into),
             Codec::MessagePack => message_pack::encode(value, &mut into).map(|()| into),
             Codec::Postcard => postcard::serialize_with_flavor(value, Append(into))
                 .map_err(CodecError::of_postcard_encoder),
@@ -89,12 +94,36 @@ impl LimitedCodec {
         let limits = Limits::for_encoding(self);
         let value = &limits.apply(value);
         let counted = match self.codec {
-            Codec::MessagePack => message_pack::encoded_len(value),
+            Codec::Json => Counter::count(|into| json::encode(value, into)),
+            Codec::MessagePack => Counter::count(|into| message_pack::encode(value, into)),
             Codec::Postcard => postcard::serialize_with_flavor(value, Size::default())
                 .map_err(CodecError::of_postcard_encoder),
         };
         let len = limits.check().and(counted)?;
         limits.check_elements(len)?;
         Ok(len)
+    }
+}
+
+/// Counts the bytes that are written to it.
+struct Counter(usize);
+
+impl Counter {
+    fn count(
+        encode: impl FnOnce(&mut Self) -> Result<(), CodecError>,
+    ) -> Result<usize, CodecError> {
+        let mut counter = Self(0);
+        encode(&mut counter).map(|()| counter.0)
+    }
+}
+
+impl Write for Counter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }

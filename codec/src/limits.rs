@@ -129,7 +129,7 @@ impl<'a> Level<'a> {
         Nested { inner, level: self }
     }
 
-    /// Returns the level of the parts of a value. With postcard that is the next one. With MessagePack the arrays
+    /// Returns the level of the parts of a value. With postcard that is the next one. With the others, the arrays
     /// and maps of the encoding count, of which the value adds `containers`.
     #[inline]
     fn enter(self, containers: u32) -> Result<Self, &'static str> {

@@ -3,7 +3,7 @@
 //! Types get their readable forms, as in JSON. serde decodes whatever is inside `flatten` or a tagged enum as
 //! readable, so the compact form of an `IpAddr` would fail there.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use rmp_serde::{Deserializer, Serializer};
 use serde::{
@@ -16,11 +16,6 @@ use crate::{CodecError, limits::Limits};
 pub(crate) fn encode(value: &impl Serialize, into: impl Write) -> Result<(), CodecError> {
     let mut serializer = Serializer::new(into).with_struct_map().with_human_readable();
     value.serialize(&mut serializer).map_err(CodecError::new)
-}
-
-pub(crate) fn encoded_len(value: &impl Serialize) -> Result<usize, CodecError> {
-    let mut counter = Counter(0);
-    encode(value, &mut counter).map(|()| counter.0)
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(
@@ -44,19 +39,5 @@ fn check_shape(mut bytes: &[u8], max_depth: u16) -> Result<(), CodecError> {
         Ok(_) if bytes.is_empty() => Ok(()),
         Err(rmp_serde::decode::Error::DepthLimitExceeded) => Err(CodecError::too_deep(max_depth)),
         _ => Err(CodecError::new("it is not MessagePack; a changed codec needs a new name")),
-    }
-}
-
-/// Counts the bytes that are written to it.
-struct Counter(usize);
-
-impl Write for Counter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 += bytes.len();
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

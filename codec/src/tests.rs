@@ -1,4 +1,4 @@
-//! Tests of both codecs with the forms that serde has.
+//! Tests of the codecs with the forms that serde has.
 
 use std::{
     cell::Cell,
@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use crate::Codec::{MessagePack, Postcard};
+use crate::Codec::{Json, MessagePack, Postcard};
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 enum Order {
@@ -52,16 +52,18 @@ struct Document {
     orders: Vec<Order>,
 }
 
-/// Checks that MessagePack carries a value, and that postcard refuses it each time for this cause.
+/// Checks that MessagePack and JSON carry a value, and that postcard refuses it each time for this cause.
 #[track_caller]
 fn needs_names<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T, cause: &str) {
     for _ in 0..2 {
         let error = Postcard.encode(&value, Vec::new()).unwrap_err().to_string();
         assert!(error.contains(cause) && error.contains("Codec::MessagePack"), "{error}");
     }
-    let bytes = MessagePack.encode(&value, Vec::new()).unwrap();
-    assert_eq!(MessagePack.with_max_depth(128).encoded_len(&value), Ok(bytes.len()));
-    assert_eq!(MessagePack.decode(&bytes), Ok(value));
+    for codec in [Json, MessagePack] {
+        let bytes = codec.encode(&value, Vec::new()).unwrap();
+        assert_eq!(codec.with_max_depth(128).encoded_len(&value), Ok(bytes.len()));
+        assert_eq!(codec.decode::<T>(&bytes).as_ref(), Ok(&value));
+    }
 }
 
 #[test]

@@ -23,7 +23,7 @@ impl<'a> Level<'a> {
         NestedVisitor { inner, level: self }
     }
 
-    /// Returns the level of the parts of a value. The containers of MessagePack were counted beforehand.
+    /// Returns the level of the parts of a value. The containers of MessagePack and JSON were counted beforehand.
     #[inline]
     fn below<E: Error>(self) -> Result<Self, E> {
         self.enter(0).map_err(E::custom)

@@ -76,13 +76,12 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
 
     leaves! {
         serialize_bool(value: bool) serialize_char(value: char)
-        serialize_f32(value: f32) serialize_f64(value: f64)
         serialize_i8(value: i8) serialize_u8(value: u8)
         serialize_i16(value: i16) serialize_u16(value: u16)
         serialize_i32(value: i32) serialize_u32(value: u32)
         serialize_i64(value: i64) serialize_u64(value: u64)
         serialize_i128(value: i128) serialize_u128(value: u128)
-        serialize_str(value: &str) serialize_bytes(value: &[u8])
+        serialize_str(value: &str)
         serialize_none() serialize_unit()
         serialize_unit_variant(of: Name, index: u32, name: Name)
     }
@@ -106,6 +105,27 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
         serialize_map -> SerializeMap;
     }
 
+    #[inline]
+    fn serialize_f32(self, value: f32) -> Result<S::Ok, S::Error> {
+        self.check_float(value.is_finite())?;
+        self.inner.serialize_f32(value)
+    }
+
+    #[inline]
+    fn serialize_f64(self, value: f64) -> Result<S::Ok, S::Error> {
+        self.check_float(value.is_finite())?;
+        self.inner.serialize_f64(value)
+    }
+
+    #[inline]
+    fn serialize_bytes(self, value: &[u8]) -> Result<S::Ok, S::Error> {
+        // They are an array there.
+        if self.level.limits.codec == Codec::Json {
+            self.level.enter(1).map_err(S::Error::custom)?;
+        }
+        self.inner.serialize_bytes(value)
+    }
+
     fn serialize_unit_struct(self, name: Name) -> Result<S::Ok, S::Error> {
         // It is an empty array there.
         if self.level.limits.codec == Codec::MessagePack {
@@ -120,6 +140,19 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
 
     fn is_human_readable(&self) -> bool {
         self.inner.is_human_readable()
+    }
+}
+
+impl<S: Serializer> Nested<'_, S> {
+    /// JSON would write `null` for a float that is not finite, which an `Option` would take for `None`.
+    #[inline]
+    fn check_float(&self, is_finite: bool) -> Result<(), S::Error> {
+        if is_finite || self.level.limits.codec != Codec::Json {
+            return Ok(());
+        }
+        Err(S::Error::custom(
+            "JSON cannot carry NaN or an infinite float; choose Codec::MessagePack",
+        ))
     }
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::MAX_SURPLUS_ELEMENTS;
-use crate::Codec::{self, MessagePack, Postcard};
+use crate::Codec::{self, Json, MessagePack, Postcard};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Tree {
@@ -76,6 +76,16 @@ fn sender_and_receiver_agree_on_the_depth_of_each_form() {
     assert_eq!([Postcard, MessagePack].map(unit), [127, 126]);
     let links = |codec| max_wraps(codec, Link::default(), |link| Link { next: Some(link.into()) });
     assert_eq!([Postcard, MessagePack].map(links), [63, 127]);
+}
+
+#[test]
+fn json_has_the_levels_of_message_pack() {
+    let wraps = |wrap| max_wraps(Json, Tree::End, wrap);
+    assert_eq!(wraps(|tree| Tree::Not(tree.into())), 128);
+    assert_eq!(wraps(|tree| Tree::Or(tree.into(), 0)), 64);
+    assert_eq!(wraps(|tree| Tree::Named { inner: tree.into() }), 64);
+    assert_eq!(wraps(|tree| Tree::Values([(0, tree)].into())), 64);
+    assert_eq!(max_wraps(Json, Link::default(), |link| Link { next: Some(link.into()) }), 127);
 }
 
 #[test]

@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 /// # Panics
 /// If that fails, or does not decode to the same.
 pub fn codecs(input: &[u8]) {
-    for codec in [Codec::MessagePack, Codec::Postcard] {
+    for codec in [Codec::Json, Codec::MessagePack, Codec::Postcard] {
         round_trip::<Sample>(codec, input);
     }
-    // MessagePack also accepts forms that have fewer levels than those that it writes.
+    // These also accept forms that have fewer levels than those that they write.
     drop(Codec::MessagePack.decode::<Tree>(input));
+    drop(Codec::Json.decode::<Tree>(input));
     round_trip::<Tree>(Codec::Postcard, input);
 }
 

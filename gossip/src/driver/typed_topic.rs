@@ -68,10 +68,12 @@ impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
 
     /// Subscribes to the values that arrive from now on.
     pub fn subscribe(&self) -> Subscription<T> {
-        let decode: fn(Bytes, u16) -> Option<T> = if self.codec == Codec::MessagePack {
-            |bytes, max_depth| decode(Codec::MessagePack.with_max_depth(max_depth), &bytes)
-        } else {
-            |bytes, max_depth| decode(Codec::Postcard.with_max_depth(max_depth), &bytes)
+        let decode: fn(Bytes, u16) -> Option<T> = match self.codec {
+            Codec::Json => |bytes, max_depth| decode(Codec::Json.with_max_depth(max_depth), &bytes),
+            Codec::MessagePack => {
+                |bytes, max_depth| decode(Codec::MessagePack.with_max_depth(max_depth), &bytes)
+            }
+            _ => |bytes, max_depth| decode(Codec::Postcard.with_max_depth(max_depth), &bytes),
         };
         self.topic.subscribe_with(decode, self.max_depth)
     }

@@ -362,7 +362,7 @@ fn a_rumor_is_pulled_elsewhere_if_its_announcer_does_not_send_it() {
     world.receive(1, 3, &Body::Gossip, &[long.announcement()]);
     world.receive(1, 2, &Body::Gossip, &[long.announcement()]);
     world.processes[2].is_cut_off = false;
-    assert_eq!(world.received(1, 0), []);
+    assert_eq!(world.received(1, 0), [0_u64; 0]);
     world.pass(3 * SECOND);
     assert_eq!((world.received(1, 0), world.count(1, |it| it.rumors_unanswered)), (vec![1], 0));
 }
