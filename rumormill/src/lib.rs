@@ -16,7 +16,7 @@
 //!
 //! ```
 //! # #[cfg(all(feature = "typed", feature = "tcp"))]
-//! use rumormill::{Admission, Call, Never, Node, Protocol, Secret};
+//! use rumormill::{Call, Never, Node, Protocol, Secret};
 //!
 //! # #[cfg(all(feature = "typed", feature = "tcp"))]
 //! #[derive(serde::Serialize, serde::Deserialize)]
@@ -34,7 +34,7 @@
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     // Only nodes with the secret may join. A real cluster parses the one that `rumormill secret` prints.
 //!     let secret = Secret::generate();
-//!     let builder = || Node::builder("readme", Admission::secret(secret.clone()));
+//!     let builder = || Node::builder("readme", secret.clone());
 //!     let greet = Protocol::calls((), async |(), _caller, Greet(name)| Ok(format!("hello, {name}")));
 //!     let alice = builder().listen("tcp://127.0.0.1:0").serve(greet).start().await?;
 //!     let bob = builder().join_all(alice.addresses()).start().await?;

@@ -49,7 +49,7 @@ fn the_stand_ins_of_examples_have_only_what_rumormill_shows() {
 #[test]
 fn deprecated_items_are_hidden() {
     let mut findings = Vec::new();
-    for file in sources().iter().filter(|file| file.path != "node/src/admin/deprecated.rs") {
+    for file in &sources() {
         let lines: Vec<_> = file.text.lines().map(str::trim).collect();
         for (index, line) in lines.iter().enumerate() {
             if line.starts_with("#[deprecated") && !is_hidden(&lines, index) {

@@ -23,6 +23,14 @@ use crate::{
     seal::{Cluster, NodeSession},
 };
 
+impl Endpoint {
+    /// Returns the newest known ticket of a peer, from a handshake or from its record.
+    pub fn peer_ticket(&self, node: NodeId) -> Option<Bytes> {
+        let peer = self.inner.peer(node)?;
+        peer.ticket().or_else(|| peer.ticket_in_record())
+    }
+}
+
 /// For gossip and for the admission of a node.
 #[doc(hidden)]
 impl Endpoint {
@@ -37,12 +45,6 @@ impl Endpoint {
             Admission::Tickets(it) => it.still_admits(node, ticket, self.clock().unix_seconds()),
             Admission::Open | Admission::Nodes(_) => self.admits(node, ticket).map(drop),
         }
-    }
-
-    /// Returns the newest known ticket of a peer, from a handshake or from its record.
-    pub fn peer_ticket(&self, node: NodeId) -> Option<Bytes> {
-        let peer = self.inner.peer(node)?;
-        peer.ticket().or_else(|| peer.ticket_in_record())
     }
 
     /// Returns the ticket with which the key `holder` may connect to this node until `not_after`, to ask

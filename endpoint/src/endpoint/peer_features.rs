@@ -7,6 +7,13 @@ use crate::{
     features::{Features, Unsupported},
 };
 
+impl Endpoint {
+    /// Returns the features of a peer; `None` if it has neither stated nor advertised any yet.
+    pub fn peer_features(&self, node: NodeId) -> Option<Features> {
+        self.inner.peer(node)?.features()
+    }
+}
+
 /// For the layers above, whose messages depend on the version of a peer.
 #[doc(hidden)]
 impl Endpoint {
@@ -23,11 +30,6 @@ impl Endpoint {
         if let Some(peer) = self.inner.peer(node) {
             peer.set_advertised_features(session, features);
         }
-    }
-
-    /// Returns the features of a peer; `None` if it has neither stated nor advertised any yet.
-    pub fn peer_features(&self, node: NodeId) -> Option<Features> {
-        self.inner.peer(node)?.features()
     }
 
     /// Checks that a peer is not known to lack any of `needed`. A call that sends new kinds of messages
