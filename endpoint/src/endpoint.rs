@@ -444,6 +444,12 @@ impl Endpoint {
         self.inner.counters.snapshot()
     }
 
+    /// Returns the number of received messages that pass no inbox: replies, and those of named protocols.
+    #[doc(hidden)]
+    pub fn dispatched(&self) -> u64 {
+        self.inner.counters.dispatched.get()
+    }
+
     /// Returns the receiver of peers for which messages wait although no dial is through after half
     /// a second, or after the first failed attempt. `None` if it was taken before: there is one for
     /// each endpoint.

@@ -23,6 +23,8 @@ pub(crate) struct EndpointCounters {
     delivered: [Counter; CLASSES],
     overflowed: [Counter; CLASSES],
     refused: [Counter; REFUSALS.len()],
+    /// Received messages that pass no inbox: replies, and those of named protocols.
+    pub(crate) dispatched: Counter,
     pub(crate) repeated: Counter,
     pub(crate) links: LinkCounters,
     pub(crate) transports: TransportStats,

@@ -69,8 +69,8 @@ pub enum ErrorKind {
     /// The deadline passed while the request waited in this node. The handler has not run.
     #[error("the deadline passed before the request could be sent")]
     NotSent,
-    /// The handler has panicked.
-    #[error("the handler panicked")]
+    /// The handler has panicked, or the process that serves the protocol through the admin API has ended.
+    #[error("the handler panicked, or its process has ended")]
     Panicked,
     /// The other node has failed, has left or was removed. The handler may have run.
     #[error("the node has failed or left")]

@@ -26,6 +26,7 @@ mod protocols;
 
 mod call;
 mod caller;
+mod forwarded;
 mod interceptor;
 #[cfg(feature = "typed")]
 mod items;
@@ -57,6 +58,8 @@ mod wire;
 pub use call::PendingCall;
 pub use caller::Caller;
 pub use error::{CallError, Error, ErrorKind, ServeError};
+#[doc(hidden)]
+pub use forwarded::Forwarded;
 #[doc(hidden)]
 pub use interceptor::nest;
 pub use interceptor::{Denial, Handled, Handling, Incoming, Interceptor};

@@ -225,7 +225,7 @@ impl ClusterState {
 
     /// Assigns keys to the ready members, and follows their changes. This is no lock: see [`Owners`].
     pub fn owners(&self, placement: Placement) -> Owners {
-        let owners = Owners::start(Observer::Member(self.driver.clone()), placement.clone());
+        let owners = self.unlisted_owners(placement.clone());
         self.followed.lock().add(placement, &owners);
         owners
     }
@@ -233,7 +233,19 @@ impl ClusterState {
     /// Returns the present owners of a placement, if the program [follows](Self::owners) one with this name.
     #[doc(hidden)]
     pub fn followed_ownership(&self, name: &str) -> Option<Ownership> {
-        self.followed.lock().current(name)
+        self.followed.lock().current(name).map(|(_, ownership)| ownership)
+    }
+
+    /// Returns the rules of a placement, if the program follows one with this name.
+    #[doc(hidden)]
+    pub fn followed_placement(&self, name: &str) -> Option<Placement> {
+        self.followed.lock().current(name).map(|(placement, _)| placement.clone())
+    }
+
+    /// As [`owners`](Self::owners), for a placement that does not count as one of the program.
+    #[doc(hidden)]
+    pub fn unlisted_owners(&self, placement: Placement) -> Owners {
+        Owners::start(Observer::Member(self.driver.clone()), placement)
     }
 
     /// Returns the partition of a key, and the owners that it has once the present members have settled.

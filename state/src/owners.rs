@@ -35,7 +35,8 @@ use crate::{
 /// it for caches and for spreading work, and a system with consensus where two owners would do harm.
 ///
 /// There are no owners until the node is [synced](crate::ClusterState::synced), or a starting node would
-/// own everything.
+/// own everything. A new `Owners` takes its first table without waiting for [`settle`](Placement::settle), so
+/// create it once, and clone it.
 ///
 /// ```
 /// # use rumormill_state::{ClusterState, Placement};
@@ -181,10 +182,10 @@ impl Followed {
         self.0.push((placement, Arc::downgrade(&owners.latest)));
     }
 
-    /// Returns the present owners of the placement with this name that was started last.
-    pub(crate) fn current(&self, name: &str) -> Option<Ownership> {
+    /// Returns the placement with this name that was started last, and its present owners.
+    pub(crate) fn current(&self, name: &str) -> Option<(&Placement, Ownership)> {
         let mut named = self.0.iter().rev().filter(|(known, _)| *known.name == *name);
-        named.find_map(|(_, latest)| Some(latest.upgrade()?.ownership.read().clone()))
+        named.find_map(|(known, latest)| Some((known, latest.upgrade()?.ownership.read().clone())))
     }
 
     /// Returns the longest `settle`. It is at least the default, since callers may follow other placements.

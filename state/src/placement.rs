@@ -24,7 +24,7 @@ use crate::{
 /// let placement = Placement::new("carts").among("role=store".parse()?).replicas(3).spread_by("zone");
 /// # Ok::<(), rumormill_state::SelectorError>(())
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "a placement does nothing until `node.owners` follows it"]
 pub struct Placement {
     pub(crate) name: Box<str>,

@@ -56,8 +56,13 @@ impl ConnContext {
                 self.peer.complete_request(id, RequestOutcome::Lost);
             }
         }
+        let mut dispatched = 0;
         for (id, reply) in frame.replies() {
             self.deliver_reply(id, reply);
+            dispatched += 1;
+        }
+        if dispatched > 0 {
+            self.shared.counters.dispatched.add(dispatched);
         }
         for (class, messages) in frame.batches(self.peer.node, &self.via) {
             if class == Class::Bulk && self.shared.inbox(class).is_closed() {
