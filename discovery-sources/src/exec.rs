@@ -68,7 +68,10 @@ impl Source for Exec {
 impl Exec {
     fn start(&self) -> io::Result<Running> {
         let mut command = Command::new(&self.program);
-        command.args(&self.args).env_remove("RUMORMILL_SECRET").kill_on_drop(true);
+        command.args(&self.args).kill_on_drop(true);
+        for name in ["RUMORMILL_SECRET", "RUMORMILL_INVITATION", "RUMORMILL__ADMISSION__SECRETS"] {
+            command.env_remove(name);
+        }
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         #[cfg(unix)]
         command.process_group(0);
