@@ -18,13 +18,13 @@ groups:
           description: "The process has ended or hangs, or its admin.tcp or token has changed. Its log has the reason."
 
       - alert: RumormillNotReady
-        expr: rumormill_ready == 0 unless rumormill_degraded == 1
+        expr: rumormill_ready == 0 unless rumormill_degraded == 1 unless rumormill_draining == 1
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} listens, but takes no part in its cluster."
-          description: "It reaches no member at the addresses of `join`, or they refuse it. Its log names each address with the reason."
+          summary: "{{ $labels.instance }} listens, but takes no work in its cluster."
+          description: "`rumormill status` has the reason: it reaches no member at the addresses of `join`, they refuse it, or its service is starting or unhealthy."
 
       - alert: RumormillMembersFailed
         expr: rumormill_members{standing="failed"} > 0

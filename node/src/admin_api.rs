@@ -3,6 +3,7 @@
 
 mod cors;
 mod handler;
+mod limit;
 mod query;
 mod resolve;
 mod routes;
@@ -10,6 +11,11 @@ mod routes;
 mod event_log;
 mod event_recorder;
 mod event_stream;
+
+mod call_results;
+mod member_watch;
+mod served;
+mod synced_members;
 
 #[cfg(feature = "broker")]
 mod broker_json;

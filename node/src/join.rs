@@ -32,11 +32,14 @@ use tokio::{
 };
 use tracing::debug;
 
+use self::{discovery::Gains, lookups::Lookups, screen::Screen};
 pub(crate) use self::{
-    discovery::Discovery, reason::dial_reason, remembered::saved_members, seed::Seed,
+    discovery::{Discovery, REMEMBERED},
+    reason::dial_reason,
+    remembered::saved_members,
+    seed::Seed,
     status::JoinStatus,
 };
-use self::{discovery::Gains, lookups::Lookups, screen::Screen};
 pub use self::{source_task::SourceStatus, status::JoinAttempt};
 use crate::{
     addresses::OwnAddressReader,
@@ -135,6 +138,7 @@ impl JoinLoop {
                     outcome = self.join_round(&addrs) => if has_seeds { outcome } else { JoinOutcome::Joined },
                 }
             };
+            self.status.end_round();
             match outcome {
                 JoinOutcome::Joined => self.set_joined(),
                 // That does not show that members admit it.

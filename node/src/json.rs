@@ -6,6 +6,7 @@
 
 mod action;
 mod admission;
+mod agent;
 mod broker;
 mod event;
 mod member;
@@ -19,6 +20,7 @@ pub use action::{
     Removed, RumorId, Sent,
 };
 pub use admission::{AdmissionRecords, KnownTicket, OpenInvitation, RemovedNode};
+pub use agent::{IncomingCall, MemberList, QueryResult, ReadyMember};
 pub use broker::{BrokerAddress, Conn, Dropped, StopReport, Topic, Traffic, Undelivered, Uplink};
 pub use event::{
     End, Event, EventKind, Gap, IdentityConflict, MemberEvent, Message, Missed, NameConflict,
@@ -30,7 +32,7 @@ pub use node::{
     TransportCounts,
 };
 pub use process::{LastReload, Process, ReloadOutcome};
-pub use state::{KeyOwners, MemberState, ReadinessSet};
+pub use state::{KeyOwners, MemberState, ReadinessSet, StateSet};
 #[cfg(feature = "admin")]
 pub(crate) use value::texts;
 pub use value::{Payload, Time};

@@ -13,6 +13,8 @@ mod not_ready;
 mod operator;
 mod reload;
 pub(crate) mod replaced;
+#[cfg(feature = "admin")]
+mod service_health;
 mod start;
 mod state;
 #[cfg(feature = "json")]
@@ -182,6 +184,8 @@ struct Inner {
     has_left: watch::Sender<bool>,
     #[cfg(feature = "admin")]
     admin: AdminHandle,
+    #[cfg(feature = "admin")]
+    service_health: service_health::ServiceHealth,
 }
 
 /// # Start and leave
@@ -805,6 +809,16 @@ impl Node {
     #[cfg(feature = "admin")]
     pub(crate) fn admitter(&self) -> &Arc<Admitter> {
         &self.0.admitter
+    }
+
+    #[cfg(feature = "admin")]
+    pub(crate) fn join_status(&self) -> Arc<JoinStatus> {
+        self.0.join_status.clone()
+    }
+
+    #[cfg(feature = "admin")]
+    pub(crate) fn has_joined(&self) -> bool {
+        *self.0.is_ready.borrow()
     }
 
     /// Returns what a test needs to run a join loop of its own.

@@ -14,6 +14,7 @@ use hyper_util::rt::TokioIo;
 use rumormill_transport_api::{excerpt, task::boxed};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -21,11 +22,11 @@ use tokio::{
     time::timeout,
 };
 
-use super::AdminAddr;
 #[cfg(windows)]
 use super::named_pipe as socket;
 #[cfg(unix)]
 use super::unix_socket as socket;
+use super::{AdminAddr, conns::KEEPALIVE};
 
 /// A client of a node's or broker's admin API. Each request has its own conn.
 ///
@@ -245,9 +246,26 @@ impl Client {
     /// # Cancel safety
     /// Dropping the future closes the conn.
     pub async fn follow(&self, path: &str) -> Result<Lines, ClientError> {
-        let opened =
-            self.with_timeout(async { self.open(self.request("GET", path, Bytes::new())?).await });
-        let (response, conn) = opened.await?;
+        self.open_lines(self.request("GET", path, Bytes::new())?).await
+    }
+
+    /// As [`follow`](Self::follow), for a stream that a POST request opens, such as `/query`.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    ///
+    /// # Cancel safety
+    /// As for [`post`](Self::post).
+    pub async fn post_and_follow(
+        &self,
+        path: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<Lines, ClientError> {
+        self.open_lines(self.request("POST", path, body.into())?).await
+    }
+
+    async fn open_lines(&self, request: Request<Full<Bytes>>) -> Result<Lines, ClientError> {
+        let (response, conn) = self.with_timeout(self.open(request)).await?;
         let place = self.addr.clone();
         let body = response.into_body();
         Ok(Lines { place, body, buffer: BytesMut::new(), searched: 0, _conn: conn })
@@ -405,6 +423,9 @@ async fn connect_tcp(addr: &str) -> io::Result<TcpStream> {
         stream.set_zero_linger()?;
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
+    // The reader of a stream sends nothing, and would never learn that the node's machine has restarted.
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
+    SockRef::from(&stream).set_tcp_keepalive(&keepalive).unwrap_or_default();
     Ok(stream)
 }
 

@@ -47,7 +47,8 @@ pub(crate) enum Ingress {
 }
 
 impl Ingress {
-    /// Conns at a time. A further one replaces the oldest idle conn.
+    /// Conns at a time, beside those that count against [another limit](ConnPermit::replace). A further one
+    /// replaces the oldest idle conn.
     pub(crate) fn max_conns(self) -> usize {
         match self {
             Self::Socket => 64,
@@ -96,7 +97,19 @@ pub(crate) trait RequestHandler: Send + Sync + 'static {
         ingress: Ingress,
         request: Request<Incoming>,
         conn_deadline: &watch::Sender<Option<Instant>>,
+        conn_permit: &ConnPermit,
     ) -> impl Future<Output = Response<Body>> + Send;
+}
+
+/// The permit that a conn holds until it is closed.
+#[derive(Debug)]
+pub(crate) struct ConnPermit(Mutex<OwnedSemaphorePermit>);
+
+impl ConnPermit {
+    /// Lets the conn count against another limit, which makes room for a further conn of its listener.
+    pub(crate) fn replace(&self, permit: OwnedSemaphorePermit) {
+        *self.0.lock() = permit;
+    }
 }
 
 /// Serves conns until `shutdown`. Open requests then have [`SHUTDOWN_TIMEOUT`] to get their
@@ -154,8 +167,9 @@ async fn serve_conn<S: AsyncRead + AsyncWrite + Unpin, H: RequestHandler>(
     ingress: Ingress,
     handler: Arc<H>,
     idle_conn: IdleConn,
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) {
+    let permit = &ConnPermit(Mutex::new(permit));
     let _gauge = handler.counters().conn();
     let conn_deadline = watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT));
     let handler = &handler;
@@ -164,7 +178,7 @@ async fn serve_conn<S: AsyncRead + AsyncWrite + Unpin, H: RequestHandler>(
         if handler.is_trusted(ingress, request.headers()) {
             idle_conn.mark_active();
         }
-        async move { Ok::<_, Infallible>(handler.handle(ingress, request, conn_deadline).await) }
+        async move { Ok::<_, Infallible>(handler.handle(ingress, request, conn_deadline, permit).await) }
     });
     let mut http = http1::Builder::new();
     // One request for each conn, so that no conn keeps a permit that it does not use.
@@ -278,6 +292,6 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of the headers of a request.
 const MAX_HEADER_BYTES: usize = 16 << 10;
 /// How long a TCP conn is silent before the first keepalive probe, and between probes.
-const KEEPALIVE: Duration = Duration::from_secs(30);
+pub(super) const KEEPALIVE: Duration = Duration::from_secs(30);
 /// How long to wait after a failed accept.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);

@@ -21,7 +21,7 @@ pub(crate) type Body = UnsyncBoxBody<Bytes, Infallible>;
 #[derive(Debug)]
 pub(crate) struct HttpError {
     pub(crate) status: StatusCode,
-    text: String,
+    reply: Box<ErrorReply>,
     header: Option<(HeaderName, HeaderValue)>,
 }
 
@@ -59,6 +59,11 @@ pub(crate) fn json_response(value: &impl Serialize) -> Response<Body> {
     bytes_response(StatusCode::OK, JSON, line(value))
 }
 
+/// Returns an object without fields, to which later versions can add some.
+pub(crate) fn empty_response() -> Response<Body> {
+    bytes_response(StatusCode::OK, JSON, "{}\n")
+}
+
 /// Returns a value as a line of JSON. The way through a `Value` sorts the keys of objects.
 pub(crate) fn line(value: &impl Serialize) -> String {
     let value = serde_json::to_value(value).expect("invariant: all keys of responses are strings");
@@ -67,7 +72,15 @@ pub(crate) fn line(value: &impl Serialize) -> String {
 
 impl HttpError {
     pub(crate) fn new(status: StatusCode, text: impl Display) -> Self {
-        Self { status, text: text.to_string(), header: None }
+        Self::with_reply(status, ErrorReply { error: text.to_string(), ..ErrorReply::default() })
+    }
+
+    pub(crate) fn with_reply(status: StatusCode, reply: ErrorReply) -> Self {
+        Self { status, reply: Box::new(reply), header: None }
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        &self.reply.error
     }
 
     pub(crate) fn bad_request(text: impl Display) -> Self {
@@ -107,11 +120,11 @@ impl HttpError {
     }
 
     pub(crate) fn into_response(self) -> Response<Body> {
-        let mut response =
-            bytes_response(self.status, JSON, line(&ErrorReply { error: self.text }));
+        let mut response = bytes_response(self.status, JSON, line(&self.reply));
         response.headers_mut().extend(self.header);
         response
     }
 }
 
+pub(crate) const BYTES: &str = "application/octet-stream";
 const JSON: &str = "application/json";

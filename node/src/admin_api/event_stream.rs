@@ -9,25 +9,35 @@ use std::{
 };
 
 use bytes::Bytes;
-use hyper::body::{Body, Frame};
+use http_body_util::BodyExt;
+use hyper::{
+    Response,
+    body::{Body, Frame},
+};
 use rumormill_gossip::{Subscription, TopicError};
 
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
-use super::event_log::{EventLog, Position};
+use super::{
+    call_results::QueryResults,
+    event_log::{EventLog, Position},
+    handler::Request,
+    member_watch::MemberWatch,
+    served::Server,
+};
 use crate::{
     Node,
     admin::{
         auth::Grant,
         counters::{AdminCounters, GaugeGuard, add},
-        response::line,
+        response::{self, line, stream_response},
     },
     json::{End, Event, EventKind, Snapshot},
 };
 
 /// A response body without an end, with one event a line. Events for which the client has no room
 /// yet wait in the log. When the log drops events before the client has taken them, a line says so.
-pub(super) struct EventStream {
+struct EventStream {
     next: Pin<Box<dyn Future<Output = (Option<Event>, StreamState)> + Send>>,
     is_over: bool,
 }
@@ -36,18 +46,25 @@ pub(super) struct EventStream {
 pub(super) struct StreamState {
     /// The first line.
     pub(super) head: Option<Snapshot>,
-    /// The events of the node. Its sender is dropped when the stream has to end.
-    pub(super) log: watch::Receiver<EventLog>,
-    pub(super) position: Position,
     /// The bytes of a payload that the client wants.
     pub(super) max_payload: usize,
+    feed: Feed,
+    /// The events of the node. Its sender is dropped when the stream has to end.
+    log: watch::Receiver<EventLog>,
     /// The stream ends when this is revoked.
-    pub(super) grant: Grant,
-    /// The topic whose messages the client wants in place of the events of the log.
-    pub(super) topic: Option<FollowedTopic>,
-    pub(super) counters: Arc<AdminCounters>,
-    pub(super) _permits: (OwnedSemaphorePermit, GaugeGuard),
-    pub(super) is_over: bool,
+    grant: Grant,
+    counters: Arc<AdminCounters>,
+    _permits: (OwnedSemaphorePermit, GaugeGuard),
+    is_over: bool,
+}
+
+/// What a stream has after its head.
+pub(super) enum Feed {
+    Calls(Server),
+    Log(Position),
+    Members(Box<MemberWatch>),
+    Results(Box<QueryResults>),
+    Topic(FollowedTopic),
 }
 
 /// The topic that an event stream follows.
@@ -66,12 +83,6 @@ impl FollowedTopic {
     async fn next(&mut self, max_payload: usize) -> Option<EventKind> {
         let event = self.subscription.recv().await?;
         Some(EventKind::of_topic(&self.name, &event, max_payload))
-    }
-}
-
-impl EventStream {
-    pub(super) fn new(state: StreamState) -> Self {
-        Self { next: Box::pin(state.next()), is_over: false }
     }
 }
 
@@ -99,6 +110,25 @@ impl Body for EventStream {
 }
 
 impl StreamState {
+    /// Returns a stream without a head, which has whole payloads.
+    pub(super) fn new(request: &Request<'_>, feed: Feed, permit: OwnedSemaphorePermit) -> Self {
+        let counters = request.handler.counters.clone();
+        Self {
+            head: None,
+            max_payload: usize::MAX,
+            feed,
+            log: request.handler.log.clone(),
+            grant: request.grant.clone(),
+            _permits: (permit, counters.stream()),
+            counters,
+            is_over: false,
+        }
+    }
+
+    pub(super) fn into_response(self) -> Response<response::Body> {
+        stream_response(EventStream { next: Box::pin(self.next()), is_over: false }.boxed_unsync())
+    }
+
     /// Waits for the next line. Returns it with the state for the line after it.
     async fn next(mut self) -> (Option<Event>, Self) {
         if self.is_over {
@@ -113,26 +143,38 @@ impl StreamState {
         (Some(next.unwrap_or_else(end)), self)
     }
 
-    /// Waits for the next event. Returns why there is none, once the token was replaced, or the log has
-    /// ended and all events were taken.
+    /// Waits for the next event. Returns why there is none, once the token was replaced or the feed has ended.
     async fn next_event(&mut self) -> Result<Event, &'static str> {
-        if let Some(topic) = &mut self.topic {
-            return tokio::select! {
-                biased;
-                () = self.grant.revoked() => Err(TOKEN_REPLACED),
-                event = topic.next(self.max_payload) => event.map(now).ok_or(NODE_LEFT),
+        let Self { feed, log, grant, counters, max_payload, .. } = self;
+        let next = async {
+            let kind = match feed {
+                Feed::Calls(server) => {
+                    let call = server.next().await.map(EventKind::Call);
+                    call.ok_or_else(|| if server.is_stopped() { STOPPED } else { NODE_LEFT })
+                }
+                Feed::Log(position) => {
+                    let log = log.wait_for(|log| log.end() != *position).await;
+                    let event = log.ok().and_then(|log| log.take(position)).ok_or(NODE_LEFT)?;
+                    add(&counters.missed, event.missed().unwrap_or_default());
+                    return Ok(event.json(*max_payload));
+                }
+                Feed::Members(watch) => tokio::select! {
+                    biased;
+                    _ = log.wait_for(|_| false) => Err(NODE_LEFT),
+                    list = watch.next() => list.map(EventKind::Members).ok_or(NODE_LEFT),
+                },
+                Feed::Results(results) => {
+                    results.next().await.map(EventKind::Result).ok_or(QUERY_COMPLETE)
+                }
+                Feed::Topic(topic) => topic.next(*max_payload).await.ok_or(NODE_LEFT),
             };
-        }
-        let position = self.position;
-        let event = tokio::select! {
-            biased;
-            () = self.grant.revoked() => return Err(TOKEN_REPLACED),
-            log = self.log.wait_for(|log| log.end() != position) => {
-                log.ok().and_then(|log| log.take(&mut self.position)).ok_or(NODE_LEFT)?
-            }
+            kind.map(now)
         };
-        add(&self.counters.missed, event.missed().unwrap_or_default());
-        Ok(event.json(self.max_payload))
+        tokio::select! {
+            biased;
+            () = grant.revoked() => Err(TOKEN_REPLACED),
+            event = next => event,
+        }
     }
 }
 
@@ -141,4 +183,6 @@ fn now(kind: EventKind) -> Event {
 }
 
 const NODE_LEFT: &str = "the node has left";
+const QUERY_COMPLETE: &str = "each member has a result";
+const STOPPED: &str = "the protocol is served no longer";
 const TOKEN_REPLACED: &str = "the token was replaced";

@@ -12,17 +12,25 @@ use hyper::{
 };
 use rumormill_transport_api::task::boxed;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch},
-    time::{Instant, timeout},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    time::Instant,
 };
 
-use super::{Target, cors, event_log::EventLog, query::Query, routes};
+use super::{
+    Target, cors,
+    event_log::EventLog,
+    limit::{Limit, Limits},
+    query::Query,
+    resolve::is_name_of_member,
+    routes::{self, RecentOwners},
+    served::Served,
+};
 use crate::{
     Node,
     admin::{
         Hooks,
         auth::{Access, Grant},
-        conns::{Ingress, RequestHandler},
+        conns::{ConnPermit, Ingress, RequestHandler},
         counters::AdminCounters,
         page,
         response::{Body, HttpError},
@@ -37,8 +45,9 @@ pub(super) struct Handler {
     pub(super) counters: Arc<AdminCounters>,
     /// The events of the node; closed for a broker that is none.
     pub(super) log: watch::Receiver<EventLog>,
-    streams: Arc<Semaphore>,
-    actions: Semaphore,
+    pub(super) served: Served,
+    pub(super) owners: RecentOwners,
+    limits: Limits,
     /// Pages are made one at a time. Making one takes milliseconds, in which its thread runs no
     /// other task.
     pages: Semaphore,
@@ -55,6 +64,7 @@ pub(super) struct Request<'a> {
     target: Target,
     body: &'a mut Incoming,
     conn_deadline: &'a watch::Sender<Option<Instant>>,
+    conn_permit: &'a ConnPermit,
 }
 
 /// What the handler of a route returns.
@@ -74,6 +84,7 @@ impl RequestHandler for Handler {
         ingress: Ingress,
         request: hyper::Request<Incoming>,
         conn_deadline: &watch::Sender<Option<Instant>>,
+        conn_permit: &ConnPermit,
     ) -> Response<Body> {
         let (head, mut body) = request.into_parts();
         conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
@@ -82,7 +93,7 @@ impl RequestHandler for Handler {
         let result = if origin.is_some() && head.method == Method::OPTIONS {
             Ok(cors::preflight())
         } else {
-            self.dispatch(&grant, &head, &mut body, conn_deadline).await
+            self.dispatch(&grant, &head, &mut body, conn_deadline, conn_permit).await
         };
         if result.is_err() {
             conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
@@ -113,8 +124,9 @@ impl Handler {
             hooks,
             counters: Arc::default(),
             log,
-            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
-            actions: Semaphore::new(MAX_ACTIONS),
+            served: Served::new(),
+            owners: RecentOwners::default(),
+            limits: Limits::default(),
             pages: Semaphore::new(1),
         }
     }
@@ -140,6 +152,7 @@ impl Handler {
         head: &Parts,
         body: &mut Incoming,
         conn_deadline: &watch::Sender<Option<Instant>>,
+        conn_permit: &ConnPermit,
     ) -> Reply {
         let target = (self.target)().ok_or_else(HttpError::node_ended)?;
         let path = head.uri.path();
@@ -150,25 +163,10 @@ impl Handler {
             grant.check(&head.method)?;
         }
         let handle = routes::find(&head.method, path)?;
-        let query = Query::parse(head.uri.query().unwrap_or_default())?;
-        handle(Request { handler: self, grant, query, target, body, conn_deadline }).await
-    }
-
-    /// Acquires the permit for a request that has a body or waits for other nodes.
-    pub(super) async fn acquire_action(&self) -> Result<SemaphorePermit<'_>, HttpError> {
-        let permit = timeout(PERMIT_TIMEOUT, self.actions.acquire()).await;
-        permit.ok().and_then(Result::ok).ok_or_else(|| {
-            let text = format!("{MAX_ACTIONS} others are being served; try again");
-            HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, text, PERMIT_TIMEOUT)
-        })
-    }
-
-    /// Acquires the permit for an event stream.
-    pub(super) fn acquire_stream(&self) -> Result<OwnedSemaphorePermit, HttpError> {
-        self.streams.clone().try_acquire_owned().map_err(|_| {
-            let text = format!("{MAX_STREAMS} streams are open; end one of them");
-            HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, text, PERMIT_TIMEOUT)
-        })
+        let is_name = |name: &str| target.node().is_some_and(|node| is_name_of_member(node, name));
+        let query = Query::parse(head.uri.query().unwrap_or_default(), is_name)?;
+        handle(Request { handler: self, grant, query, target, body, conn_deadline, conn_permit })
+            .await
     }
 
     /// Makes a long response when no other one is being made.
@@ -190,6 +188,14 @@ impl Request<'_> {
         let text =
             "this is a broker, and no node of a cluster; `rumormill topics` shows what it does";
         self.target()?.node().cloned().ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, text))
+    }
+
+    /// Waits until the request may run within the limit of its kind.
+    pub(super) fn acquire(
+        &self,
+        limit: fn(&Limits) -> &Limit,
+    ) -> impl Future<Output = Result<OwnedSemaphorePermit, HttpError>> {
+        limit(&self.handler.limits).acquire(self.conn_permit)
     }
 
     /// Keeps the conn open until the response is made. The handler has a deadline of its own.
@@ -249,12 +255,6 @@ async fn drain(headers: &HeaderMap, body: &mut Incoming) {
     }
 }
 
-/// Event streams at a time.
-const MAX_STREAMS: usize = 16;
-/// Requests at a time that have a body or wait for other nodes.
-const MAX_ACTIONS: usize = 16;
-/// How long a further such request waits for its permit.
-pub(super) const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the body of a request may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the client may take to read a response, unless it is an event stream.

@@ -43,13 +43,16 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
     let transports = metrics.endpoint.carriers.iter();
     let live = member_ids(node.gossip(), |member| member.status().is_live());
     let incidents = node.gossip().last_incidents();
+    let mut messages: BTreeMap<String, _> =
+        classes.map(|(name, class)| (name.into(), messages(class))).collect();
+    messages.entry("bulk".into()).or_default().dispatched = node.endpoint().dispatched();
     json::Status {
         info: self::node(node),
         members: members.chain(replaced.map(|count| ("replaced".into(), count))).collect(),
         degraded: count_degraded(node, &others),
         incidents: incidents.iter().map(|(it, age)| json::Incident::new(it, *age)).collect(),
         unreachable: count_unreachable(&others, |id| MemberReach::of(node, id)) as u64,
-        messages: classes.map(|(name, class)| (name.into(), messages(class))).collect(),
+        messages,
         transports: transports.map(|one| (one.scheme.to_string(), transport(one))).collect(),
         rejected: total(&metrics.endpoint.rejected),
         rejected_by_reason: by_reason(&metrics.endpoint.rejected),
@@ -96,6 +99,7 @@ fn messages(class: &ClassSnapshot) -> json::MessageCounts {
         dropped: total(&class.dropped),
         dropped_by_reason: by_reason(&class.dropped),
         delivered: class.delivered,
+        dispatched: 0,
         overflowed: class.overflowed,
     }
 }

@@ -3,6 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use percent_encoding::percent_decode_str;
+use rumormill_state::Selector;
 use rumormill_transport_api::{Options, excerpt};
 
 use crate::admin::response::HttpError;
@@ -11,18 +12,22 @@ use crate::admin::response::HttpError;
 pub(super) struct Query<'a>(BTreeMap<Cow<'a, str>, String>);
 
 impl<'a> Query<'a> {
-    pub(super) fn parse(text: &'a str) -> Result<Self, HttpError> {
+    /// `is_name` says whether a member has a name.
+    pub(super) fn parse(text: &'a str, is_name: impl Fn(&str) -> bool) -> Result<Self, HttpError> {
         let mut pairs = BTreeMap::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let value = percent_decode_str(value).decode_utf8();
-            let value = value
-                .map_err(|_| HttpError::bad_request(format!("{} is not UTF-8", excerpt(name))))?;
-            if pairs.insert(name.into(), value.into_owned()).is_some() {
+            let value = decode(name, value, &is_name)
+                .ok_or_else(|| HttpError::bad_request(format!("{} is not UTF-8", excerpt(name))))?;
+            if pairs.insert(name.into(), value).is_some() {
                 return Err(HttpError::bad_request(format!("{} is given twice", excerpt(name))));
             }
         }
         Ok(Self(pairs))
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
     }
 
     pub(super) fn optional(&mut self, name: &str) -> Option<String> {
@@ -56,13 +61,30 @@ impl<'a> Query<'a> {
 
     /// How long to wait for the reply.
     pub(super) fn deadline(&mut self) -> Result<Duration, HttpError> {
-        let Some(text) = self.0.remove(DEADLINE_NAME) else { return Ok(DEFAULT_DEADLINE) };
-        let options: Options = [(DEADLINE_NAME, &*text)].into_iter().collect();
-        let deadline = options.duration(DEADLINE_NAME).ok().flatten();
-        let deadline = deadline.filter(|deadline| (MIN_DEADLINE..=MAX_DEADLINE).contains(deadline));
-        deadline.ok_or_else(|| {
-            HttpError::bad_request("deadline is a duration such as 500ms, 5s or 2m, up to 10m")
+        Ok(self.duration("deadline", MAX_DEADLINE, "10m")?.unwrap_or(DEFAULT_DEADLINE))
+    }
+
+    /// Reads a duration of at most `max`, which errors call `max_text`.
+    pub(super) fn duration(
+        &mut self,
+        name: &str,
+        max: Duration,
+        max_text: &str,
+    ) -> Result<Option<Duration>, HttpError> {
+        let Some(text) = self.0.remove(name) else { return Ok(None) };
+        let options: Options = [(name, &*text)].into_iter().collect();
+        let duration = options.duration(name).ok().flatten();
+        let duration = duration.filter(|duration| (MIN_DURATION..=max).contains(duration));
+        duration.map(Some).ok_or_else(|| {
+            HttpError::bad_request(format!(
+                "{name} is a duration such as 500ms, 5s or 2m, up to {max_text}"
+            ))
         })
+    }
+
+    /// The parameter `among`.
+    pub(super) fn selector(&mut self) -> Result<Option<Selector>, HttpError> {
+        self.0.remove("among").map(|text| text.parse()).transpose().map_err(HttpError::bad_request)
     }
 
     /// Whether all parameters were read.
@@ -77,9 +99,25 @@ impl<'a> Query<'a> {
     }
 }
 
-const DEADLINE_NAME: &str = "deadline";
+/// Decodes the value of a parameter. URL libraries write a space as `+`, while people leave a `+` in an address or a
+/// name as it is.
+fn decode(name: &str, value: &str, is_name: impl Fn(&str) -> bool) -> Option<String> {
+    let decode = |value: &str| percent_decode_str(value).decode_utf8().ok().map(Cow::into_owned);
+    let literal = decode(value)?;
+    if !value.contains('+') {
+        return Some(literal);
+    }
+    let spaced = decode(&value.replace('+', " "))?;
+    let means_spaces = match name {
+        "among" | "key" | "placement" | "prefix" => true,
+        "node" | "to" => is_name(&spaced) && !is_name(&literal),
+        _ => false,
+    };
+    Some(if means_spaces { spaced } else { literal })
+}
+
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
-const MIN_DEADLINE: Duration = Duration::from_millis(1);
+const MIN_DURATION: Duration = Duration::from_millis(1);
 const MAX_DEADLINE: Duration = Duration::from_secs(600);
 
 #[cfg(test)]
@@ -87,7 +125,23 @@ mod tests {
     use super::*;
 
     fn query(text: &str) -> Query<'_> {
-        Query::parse(text).unwrap()
+        Query::parse(text, |name| ["x y", "a b", "a+b"].contains(&name)).unwrap()
+    }
+
+    #[test]
+    fn a_plus_is_a_space_where_a_value_may_have_one() {
+        for (name, value, expected) in [
+            ("key", "New+Town%2B", "New Town+"),
+            ("prefix", "a+", "a "),
+            ("placement", "my+towns", "my towns"),
+            ("among", "city%3DNew+York", "city=New York"),
+            ("to", "x+y", "x y"),
+            ("node", "x%2By", "x+y"),
+            ("node", "no+member", "no+member"),
+            ("protocol", "c++/1", "c++/1"),
+        ] {
+            assert_eq!(query(&format!("{name}={value}")).required(name).unwrap(), expected);
+        }
     }
 
     #[test]

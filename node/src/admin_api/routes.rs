@@ -3,18 +3,22 @@
 mod admission;
 #[cfg(feature = "broker")]
 mod broker;
+mod calls;
 mod events;
 mod members;
 mod messages;
+mod owners;
 mod ping;
 mod process;
+mod readiness;
+mod serve;
 mod state;
 
 use std::{future::ready, pin::Pin};
 
 use hyper::{Method, StatusCode};
-use rumormill_state::Readiness;
 
+pub(super) use self::owners::RecentOwners;
 use super::handler::{Reply, Request};
 use crate::admin::response::HttpError;
 
@@ -30,7 +34,7 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("GET", "/members", "", |request| Box::pin(members::list(request))),
     ("GET", "/status", "", |request| Box::pin(members::status(request))),
     ("GET", "/state", "?prefix=PREFIX", |request| Box::pin(state::states(request))),
-    ("GET", "/owners", "?placement=NAME&key=KEY", |request| Box::pin(state::owners(request))),
+    ("GET", "/owners", "?placement=NAME&key=KEY", |request| Box::pin(owners::owners(request))),
     ("GET", "/admission", "", |request| Box::pin(admission::list(request))),
     ("GET", "/metrics", "", |request| Box::pin(process::metrics(request))),
     ("GET", "/process", "", |request| at_once(process::describe(&request))),
@@ -40,19 +44,26 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("GET", "/conns", "", |request| Box::pin(broker::conns(request))),
     #[cfg(feature = "broker")]
     ("GET", "/brokers", "", |request| Box::pin(broker::list(request))),
-    ("GET", "/events", "?history=0", |request| at_once(events::follow(request))),
+    ("GET", "/events", "?history=0", |request| Box::pin(events::follow(request))),
+    ("GET", "/watch", "?among=SELECTOR", |request| Box::pin(events::watch(request))),
     ("POST", "/broadcast", "", |request| Box::pin(messages::broadcast(request))),
     ("POST", "/send", "?to=NODE", |request| Box::pin(messages::send(request))),
     ("POST", "/request", "?to=NODE&deadline=5s", |request| Box::pin(messages::request(request))),
     ("POST", "/call", "?to=NODE&protocol=NAME&deadline=5s", |request| {
-        Box::pin(messages::call(request))
+        Box::pin(calls::call(request))
     }),
+    ("POST", "/query", "?protocol=NAME&among=SELECTOR", |request| Box::pin(calls::query(request))),
+    ("POST", "/serve", "?protocol=NAME&from=any", |request| Box::pin(serve::serve(request))),
+    ("POST", "/reply", "?id=1&status=ok", |request| Box::pin(serve::reply(request))),
+    ("POST", "/stop-serving", "?protocol=NAME", |request| at_once(serve::stop(request))),
     ("POST", "/ping", "?to=NODE", |request| Box::pin(ping::ping(request))),
     ("POST", "/join", "?addr=ADDR", |request| Box::pin(members::join(request))),
     ("POST", "/forget", "?node=NODE", |request| Box::pin(members::forget(request))),
-    ("POST", "/tags", "", |request| Box::pin(members::tags(request))),
-    ("POST", "/drain", "", |request| at_once(state::set_readiness(&request, Readiness::Draining))),
-    ("POST", "/ready", "", |request| at_once(state::set_readiness(&request, Readiness::Ready))),
+    ("POST", "/tags", "", |request| Box::pin(state::tags(request))),
+    ("POST", "/state", "", |request| Box::pin(state::set(request))),
+    ("POST", "/health", "?ttl=10s", |request| at_once(readiness::health(request))),
+    ("POST", "/drain", "", |request| Box::pin(readiness::drain(request))),
+    ("POST", "/ready", "", |request| Box::pin(readiness::ready(request))),
     ("POST", "/invite", "?seconds=3600", |request| Box::pin(admission::invite(request))),
     ("POST", "/cancel", "?invitation=all", |request| Box::pin(admission::cancel(request))),
     ("POST", "/remove", "?node=NODE", |request| Box::pin(admission::remove(request))),
@@ -62,13 +73,17 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
 
 /// Returns the handler of a request.
 pub(super) fn find(method: &Method, path: &str) -> Result<Handle, HttpError> {
-    let route = ROUTES.iter().find(|(_, known, ..)| *known == path);
-    let &(allowed, _, _, handle) = route.ok_or_else(no_such_path)?;
-    if method == allowed || (method == Method::HEAD && allowed == "GET") {
-        Ok(handle)
-    } else {
-        Err(HttpError::method_not_allowed(if allowed == "GET" { "GET, HEAD" } else { allowed }))
+    let routes = || ROUTES.iter().filter(|(_, known, ..)| *known == path);
+    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
+    if let Some((.., handle)) = routes().find(|(allowed, ..)| *allowed == method) {
+        return Ok(*handle);
     }
+    Err(match *Vec::from_iter(routes().map(|(allowed, ..)| *allowed)) {
+        [] => no_such_path(),
+        ["GET"] => HttpError::method_not_allowed("GET, HEAD"),
+        [allowed] => HttpError::method_not_allowed(allowed),
+        _ => HttpError::method_not_allowed("GET, HEAD, POST"),
+    })
 }
 
 /// Whether a path needs no token, since it reveals only that the process runs, and whether or why not it is ready.
@@ -104,6 +119,7 @@ mod tests {
         assert_eq!(allowed(Method::GET, "/leave"), "POST");
         assert_eq!(allowed(Method::POST, "/metrics"), "GET, HEAD");
         assert_eq!(allowed(Method::DELETE, "/leave"), "POST");
+        assert_eq!(allowed(Method::PUT, "/state"), "GET, HEAD, POST");
         for unknown in ["/", "", "/members/", "//members", "/MEMBERS", "/metrics/x", "*"] {
             let listed = format!("{:?}", find(&Method::GET, unknown).unwrap_err());
             assert!(listed.contains("GET /members,") && listed.contains("POST /send?to=NODE,"));

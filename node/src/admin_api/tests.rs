@@ -1,7 +1,9 @@
 //! The admin API of a node, over real sockets.
 
 mod calls;
+mod readiness;
 mod released_bytes;
+mod serving;
 mod tokens;
 
 use std::{
@@ -478,11 +480,11 @@ async fn a_slow_client_misses_the_oldest_events_and_learns_how_many() {
 async fn event_streams_are_limited_and_permits_are_returned() {
     let fixture = Fixture::with(0).await;
     let mut streams = Vec::new();
-    for _ in 0..16 {
+    for _ in 0..super::limit::MAX_STREAMS {
         streams.push(fixture.client.follow("/events").await.unwrap());
     }
     let (status, text) = fixture.refused("GET", "/events", "").await;
-    assert_eq!((status, &*text), (503, "16 streams are open; end one of them"));
+    assert_eq!((status, &*text), (503, "256 streams are open; end one of them"));
     streams.pop();
     let reopened = async {
         while fixture.client.follow("/events").await.is_err() {

@@ -49,6 +49,9 @@ pub struct Settings {
     pub ticket_lifetime: Duration,
     /// The tags with which the node starts, by name. The default is none.
     pub tags: BTreeMap<Box<str>, Box<str>>,
+    /// For how long a report of the node's service to the admin API keeps the node ready. The default is none: the
+    /// node needs no reports.
+    pub health_ttl: Option<Duration>,
     /// The most bytes of the node's state beside its tags; 4 MiB by default.
     pub max_state: usize,
     /// The most bytes of the states of all members that the node holds; 64 MiB by default.
@@ -139,6 +142,7 @@ impl Settings {
             permissive_admission: false,
             ticket_lifetime: Duration::from_secs(90 * 24 * 3600),
             tags: BTreeMap::new(),
+            health_ttl: None,
             max_state: rumormill_state::MAX_STATE,
             max_all_states: rumormill_state::MAX_ALL_STATES,
             discover: Vec::new(),

@@ -53,7 +53,7 @@ impl Discovery {
         let mut sources: Vec<_> = of_program.into_iter().map(run).collect();
         if let Some(dir) = &settings.state_dir {
             let (source, writer) = remembered::open(dir, gossip.clone(), discovery.screen.clone());
-            let mut running = discovery.run("remembered".into(), Origin::Remembered, source);
+            let mut running = discovery.run(REMEMBERED.into(), Origin::Remembered, source);
             running.tasks.spawn(boxed(writer));
             sources.push(running);
         }
@@ -159,3 +159,6 @@ impl Drop for Gains {
         *self.discovery.sources.lock() = None;
     }
 }
+
+/// The name of the source of the members in the state directory.
+pub(crate) const REMEMBERED: &str = "remembered";

@@ -12,7 +12,7 @@ use rumormill_transport_api::{
     Addr, LogLimiter, NodeId,
     sync::{Mutex, MutexGuard},
 };
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 use tracing::{debug, info, warn};
 
 use super::{is_alone, reason::without_guess};
@@ -22,6 +22,7 @@ use super::{is_alone, reason::without_guess};
 pub(crate) struct JoinStatus {
     is_cut_off: AtomicBool,
     is_revoked: AtomicBool,
+    has_had_round: watch::Sender<bool>,
     attempts: Mutex<Attempts>,
 }
 
@@ -54,6 +55,16 @@ impl JoinStatus {
         let mut attempts: Vec<_> = self.attempts().by_address.values().cloned().collect();
         attempts.sort_by_key(|attempt| std::cmp::Reverse(attempt.at));
         attempts
+    }
+
+    /// Waits until the node has tried each address once, including those that it only remembers. Cancel-safe.
+    #[cfg(feature = "admin")]
+    pub(crate) async fn first_round(&self) {
+        drop(self.has_had_round.subscribe().wait_for(|has_had_round| *has_had_round).await);
+    }
+
+    pub(super) fn end_round(&self) {
+        self.has_had_round.send_replace(true);
     }
 
     /// Whether the cluster refuses this node, which was a member before.
@@ -155,6 +166,7 @@ impl Default for JoinStatus {
         Self {
             is_cut_off: AtomicBool::new(false),
             is_revoked: AtomicBool::new(false),
+            has_had_round: watch::Sender::new(false),
             attempts: Mutex::new(attempts),
         }
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::broker::StopReport;
+use super::{broker::StopReport, value::Payload};
 use crate::config;
 
 /// The id of a rumor.
@@ -145,6 +145,17 @@ pub struct Confirmations {
 pub struct ErrorReply {
     /// What went wrong, and what the client can do.
     pub error: String,
+    /// Why a call has failed: `failed` if its handler has returned an error, and otherwise a kind of error such as
+    /// `timeout`, `busy` or `no_member`. The field is missing for other requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// Whether the handler of a call may have run. If not, it is safe to repeat the call. The field is missing for
+    /// other requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub may_have_run: Option<bool>,
+    /// The error that the handler has returned. The field is missing if there is none, or if the response to `/call` would exceed 64 KiB with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payload: Option<Payload>,
 }
 
 impl From<&config::Difference> for Difference {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     action::RumorId,
+    agent::{IncomingCall, MemberList, QueryResult},
     member::Member,
     node::{Incident, NodeInfo},
     value::{Payload, Time, texts},
@@ -68,10 +69,16 @@ pub enum EventKind {
     Missed(Missed),
     /// The last line of a stream.
     End(End),
-    /// The tags or the readiness of a member have changed, or a new one has tags or is not ready.
+    /// The tags or the readiness of a member have changed, those of a restarted one have arrived, or a new one has tags or is not ready.
     State(StateEvent),
     /// The node itself was stalled, or learns that members had dropped it.
     Incident(Incident),
+    /// The ready members, in a stream of `/watch`.
+    Members(MemberList),
+    /// A call for the client, in a stream of `/serve`.
+    Call(IncomingCall),
+    /// The result of one member, in a stream of `/query`.
+    Result(QueryResult),
     /// An event of a later version.
     #[serde(other)]
     Unknown,

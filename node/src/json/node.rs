@@ -122,6 +122,9 @@ pub struct MessageCounts {
     pub dropped_by_reason: BTreeMap<String, u64>,
     /// Received messages that were put into an inbox.
     pub delivered: u64,
+    /// Received messages that pass no inbox: replies, and those of calls, streams and states. The field is missing if there are none.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub dispatched: u64,
     /// Received messages that the application did not take in time.
     pub overflowed: u64,
 }
@@ -220,4 +223,8 @@ impl Incident {
             age_seconds: age.as_secs_f64(),
         }
     }
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }

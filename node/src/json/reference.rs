@@ -71,12 +71,13 @@ fn kind(rust: &str) -> String {
 
 /// The line after which the page is generated.
 const MARK: &str = "<!-- The rest of this page is generated from node/src/json/. -->\n";
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     include_str!("node.rs"),
     include_str!("member.rs"),
     include_str!("state.rs"),
     include_str!("process.rs"),
     include_str!("event.rs"),
+    include_str!("agent.rs"),
     include_str!("action.rs"),
     include_str!("admission.rs"),
     include_str!("broker.rs"),

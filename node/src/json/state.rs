@@ -35,12 +35,22 @@ pub struct KeyOwners {
     pub owners: Vec<NamedNode>,
 }
 
+/// The state of a node after a request to change it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct StateSet {
+    /// The number of its keys, including those of its tags.
+    pub keys: u64,
+}
+
 /// The readiness of a node after a request to change it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct ReadinessSet {
-    /// `draining` or `ready`, or `degraded` for a node that is ready once it has recovered.
+    /// `draining` or `ready`, `starting` while its service is not healthy, or `degraded` for a node that is ready once it
+    /// has recovered.
     pub readiness: String,
     /// Why the node is not ready, as in `/readyz`. The field is missing if it is.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -46,6 +46,15 @@ impl Payload {
         Self::start(bytes, usize::MAX)
     }
 
+    /// Decodes the bytes. Returns `None` unless one of the fields has them.
+    pub fn bytes(&self) -> Option<Vec<u8>> {
+        match (&self.text, &self.base64) {
+            (Some(text), None) => Some(text.clone().into()),
+            (None, Some(base64)) => STANDARD.decode(base64).ok(),
+            _ => None,
+        }
+    }
+
     /// Encodes the first bytes, at most `max`. Text ends with a whole character.
     pub(super) fn start(bytes: &[u8], max: usize) -> Self {
         let mut end = max.min(bytes.len());

@@ -167,7 +167,7 @@ pub(crate) const BROADCAST: &[Family<BroadcastCounters>] = families! { |counters
 };
 
 pub(crate) const GAPS: &[Family<Gossip>] = families! { |gossip|
-    /// Gaps that subscribers of topics got. One that all subscribers get counts once. The guide to broadcasts
+    /// Gaps that subscribers of topics got. One that all subscribers get counts once. limits.md
     /// explains the reasons.
     Counter "rumormill_cluster_topic_gaps_total" ["reason"] => gossip.topic_gaps();
 };

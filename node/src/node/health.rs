@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rumormill_gossip::Incidents;
 
-use super::{Node, replaced::successors};
+use super::{Node, NotReady, replaced::successors};
 use crate::{
     member_lookup::{find, is_reachable},
     metrics::{Family, families},
@@ -14,6 +14,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Health {
     is_degraded: bool,
+    is_draining: bool,
     degraded: usize,
     incidents: Incidents,
     replaced: usize,
@@ -26,6 +27,8 @@ pub(super) struct Health {
 pub(super) const HEALTH: &[Family<Health>] = families! { |health|
     /// 1 while this node takes no work since it loses most of its traffic or stalls often, otherwise 0.
     Gauge "rumormill_degraded" => health.is_degraded;
+    /// 1 while a drain is the only reason for which this node is not ready, otherwise 0.
+    Gauge "rumormill_draining" => health.is_draining;
     /// Times that members have declared this node failed while it was running (dropped), and that it did not
     /// run for a second or longer (stalled).
     Counter "rumormill_incidents_total" ["kind"] =>
@@ -54,6 +57,7 @@ impl Health {
         let members = node.gossip().members();
         let mut health = Self {
             is_degraded: node.is_degraded(),
+            is_draining: node.operator().why_not_ready() == Some(NotReady::Draining),
             degraded: node
                 .gossip()
                 .degraded_members()

@@ -24,6 +24,8 @@ pub enum NotReady {
     Starting,
     /// Its own ticket does not admit it.
     TicketInvalid,
+    /// Its service reports its health through the admin API, and no report says that it is healthy now.
+    Unhealthy,
 }
 
 impl fmt::Display for NotReady {
@@ -40,6 +42,7 @@ impl fmt::Display for NotReady {
             Self::Removed => "it was removed from the cluster",
             Self::Starting => "it is starting",
             Self::TicketInvalid => "its ticket has expired, was revoked, or is of another issuer",
+            Self::Unhealthy => "its service is unhealthy, or has not reported its health in time",
         })
     }
 }

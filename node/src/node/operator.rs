@@ -85,6 +85,8 @@ impl<'a> Operator<'a> {
             Readiness::Draining => NotReady::Draining,
             Readiness::Degraded if self.0.is_degraded() => NotReady::Degraded,
             Readiness::Degraded => NotReady::DegradedByProgram,
+            #[cfg(feature = "admin")]
+            _ if self.0.is_unhealthy() => NotReady::Unhealthy,
             _ => NotReady::Starting,
         })
     }

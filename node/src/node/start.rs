@@ -157,6 +157,8 @@ impl Node {
             has_left: watch::Sender::new(false),
             #[cfg(feature = "admin")]
             admin: crate::admin::server::AdminHandle::default(),
+            #[cfg(feature = "admin")]
+            service_health: Default::default(),
         };
         let node = Self(Arc::new(inner));
         node.watch_addresses(&interfaces);

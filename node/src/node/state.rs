@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::Gossip;
 use rumormill_protocol::Protocols;
-use rumormill_state::{ClusterState, Edit};
+use rumormill_state::{ClusterState, Edit, Readiness};
 use tokio::sync::watch;
 
 use super::{Node, StartError};
-use crate::config::Settings;
+use crate::{config::Settings, tickets::StateDir};
 
 impl Node {
     /// Returns what differs between the configured tags. Those that the program has set stay.
@@ -39,6 +39,11 @@ pub(super) fn start(
     let state = ClusterState::start(layers, has_joined, timeout, limits, seed)?;
     state.update(|edit| {
         *edit = first;
+        if settings.health_ttl.is_some() {
+            let is_drained =
+                settings.state_dir.as_ref().is_some_and(|dir| StateDir::new(dir).is_drained());
+            edit.set_readiness(if is_drained { Readiness::Draining } else { Readiness::Starting });
+        }
         for (name, value) in &settings.tags {
             edit.set_tag(name, value);
         }

@@ -3,7 +3,7 @@
 //! The admin API and `rumormill node` both report these, so they agree.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     future::pending,
     mem,
     sync::Arc,
@@ -34,6 +34,8 @@ pub struct StatusEvents {
     seen_incidents: Incidents,
     /// What was last reported of each live member.
     reported: BTreeMap<NodeId, (Tags, Readiness)>,
+    /// The live members that have restarted, and whose new tags were not reported yet.
+    restarted: BTreeSet<NodeId>,
     /// The tags of the members that were removed last. The node drops the state of one that has left at once.
     removed: VecDeque<(NodeId, Tags)>,
     unread: VecDeque<EventKind>,
@@ -59,6 +61,7 @@ impl StatusEvents {
             incidents: node.gossip().watch_incidents(),
             seen_incidents: Incidents::default(),
             reported: reported.collect(),
+            restarted: BTreeSet::new(),
             removed: VecDeque::new(),
             unread: VecDeque::new(),
         }
@@ -105,7 +108,15 @@ impl StatusEvents {
 
     fn on_change(&mut self, change: &MemberChange) {
         let member = change.member();
+        let has_returned = || self.removed.iter().any(|(node, _)| *node == member.id());
+        // The event of the membership has shown such a member without tags, so even unchanged ones are news.
+        if matches!(change, MemberChange::Restarted { .. })
+            || (matches!(change, MemberChange::Added(_)) && has_returned())
+        {
+            self.restarted.insert(member.id());
+        }
         if matches!(change, MemberChange::Removed { .. }) {
+            self.restarted.remove(&member.id());
             let tags = self.reported.remove(&member.id()).map(|(tags, _)| (member.id(), tags));
             self.removed.extend(tags);
             if self.removed.len() > MAX_REMOVED {
@@ -134,7 +145,7 @@ impl StatusEvents {
 
     fn report(&mut self, node: NodeId, name: &str, tags: Tags, readiness: Readiness) {
         let old = self.reported.insert(node, (tags.clone(), readiness)).unwrap_or_default();
-        if old.0 != tags || old.1 != readiness {
+        if self.restarted.remove(&node) || old.0 != tags || old.1 != readiness {
             self.unread.push_back(EventKind::State(StateEvent {
                 node: node.to_string(),
                 name: name.into(),

@@ -93,6 +93,28 @@ impl StateDir {
         self.0.join("node.ticket.lifetime")
     }
 
+    /// Whether an operator has drained the node.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.drained_file().exists()
+    }
+
+    #[cfg(feature = "admin")]
+    pub(crate) fn save_drained(&self, is_drained: bool) -> Result<(), StateError> {
+        let path = self.drained_file();
+        if is_drained {
+            return replace_file(&path, b"");
+        }
+        // On a file system that is mounted read-only, even the removal of a missing file fails.
+        if !self.is_drained() {
+            return Ok(());
+        }
+        fs::remove_file(&path).map_err(StateError::io("deleting", &path))
+    }
+
+    fn drained_file(&self) -> PathBuf {
+        self.0.join("drained")
+    }
+
     /// Creates the directory for its owner alone, unless it exists, and checks its version.
     pub(crate) fn create(&self) -> Result<(), StateError> {
         let mut builder = DirBuilder::new();

@@ -309,6 +309,16 @@ fn refusals(node: &Node) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drained_node_raises_no_alert() {
+    let mut fleet = Fleet::of(&["a", "b"]).await;
+    fleet.pass(40).await;
+    let drained = fleet.targets["b"].as_ref().unwrap();
+    drained.state().set_readiness(rumormill::Readiness::Draining).unwrap();
+    fleet.pass(420).await;
+    fleet.assert_quiet().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_stays_down_raises_alerts() {
     let mut fleet = Fleet::of(&["a", "b"]).await;
     fleet.pass(40).await;

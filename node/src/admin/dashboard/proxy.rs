@@ -22,7 +22,7 @@ use tokio::{sync::watch, time::Instant};
 use super::gate::{Admitted, Gate, Refused};
 use crate::admin::{
     client::{Client, ClientError, Lines},
-    conns::{Ingress, RequestHandler},
+    conns::{ConnPermit, Ingress, RequestHandler},
     counters::AdminCounters,
     page,
     response::{Body, HttpError, bytes_response, json_response, stream_response},
@@ -118,6 +118,7 @@ impl RequestHandler for Proxy {
         _: Ingress,
         request: Request<Incoming>,
         conn_deadline: &watch::Sender<Option<Instant>>,
+        _: &ConnPermit,
     ) -> Response<Body> {
         // The client of the admin API has deadlines of its own.
         conn_deadline.send_replace(None);

@@ -17,7 +17,7 @@ use crate::{
 
 pub(super) async fn list(request: Request<'_>) -> Reply {
     let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
+    let _permit = request.acquire(|limits| &limits.actions).await?;
     let records = node.operator().admission_records().await.map_err(conflict)?;
     Ok(json_response(&json::AdmissionRecords::from(&records)))
 }
@@ -28,7 +28,7 @@ pub(super) async fn invite(mut request: Request<'_>) -> Reply {
         return Err(HttpError::bad_request("an invitation is valid for 1 second to 30 days"));
     }
     let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
+    let _permit = request.acquire(|limits| &limits.actions).await?;
     let invited = spawn_blocking(move || node.operator().invite(Duration::from_secs(seconds)));
     let invitation = invited.await.map_err(|_| HttpError::node_ended())?.map_err(conflict)?;
     Ok(json_response(&json::Invited {
@@ -44,7 +44,7 @@ pub(super) async fn cancel(mut request: Request<'_>) -> Reply {
         HttpError::bad_request("invitation is `all`, or an id that `rumormill admission` lists")
     })?;
     let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
+    let _permit = request.acquire(|limits| &limits.actions).await?;
     let cancelled = match id {
         Some(id) => node.operator().cancel_invitation(id).await.map(|it| vec![it]),
         None => node.operator().cancel_all_invitations().await,
@@ -59,7 +59,7 @@ pub(super) async fn cancel(mut request: Request<'_>) -> Reply {
 pub(super) async fn remove(mut request: Request<'_>) -> Reply {
     let text = request.query.required("node")?;
     let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
+    let _permit = request.acquire(|limits| &limits.actions).await?;
     request.lift_deadline();
     let id = find_to_remove(&node, &text).await?;
     let removal = node.operator().remove_with_report(id).await.map_err(conflict)?;

@@ -1,10 +1,9 @@
 //! The routes that show the node and its members, and that change who is a member.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use hyper::StatusCode;
 use rumormill_gossip::{ForgetError, JoinError, MemberInfo};
-use rumormill_state::StateError;
 use rumormill_transport_api::{NodeId, with_causes};
 use tokio::time::timeout;
 
@@ -14,6 +13,7 @@ use crate::{
     admin_api::{
         members_json, node_json,
         resolve::{self, ResolveError, find_member},
+        synced_members::wait_for_tags,
     },
     json,
 };
@@ -24,6 +24,7 @@ pub(super) fn node(request: &Request<'_>) -> Reply {
 
 pub(super) async fn list(request: Request<'_>) -> Reply {
     let node = request.node()?;
+    wait_for_tags(&node).await;
     let handler = request.handler;
     handler.page(|| json_response(&members_json::of_node(&node, &handler.log))).await
 }
@@ -40,7 +41,7 @@ pub(super) async fn join(mut request: Request<'_>) -> Reply {
     let text = request.query.required("addr")?;
     let node = request.node()?;
     let addr = resolve::other_addr(&node, &text)?;
-    let _permit = request.handler.acquire_action().await?;
+    let _permit = request.acquire(|limits| &limits.actions).await?;
     request.lift_deadline();
     let joined = timeout(JOIN_TIMEOUT, node.gossip().join(&addr)).await;
     let joined = joined.map_err(|_| {
@@ -57,7 +58,7 @@ pub(super) async fn join(mut request: Request<'_>) -> Reply {
 pub(super) async fn forget(mut request: Request<'_>) -> Reply {
     let text = request.query.required("node")?;
     let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
+    let _permit = request.acquire(|limits| &limits.actions).await?;
     let members = node.gossip().members();
     let gone: Vec<_> =
         members.iter().filter(|member| !member.standing.is_live()).cloned().collect();
@@ -67,34 +68,6 @@ pub(super) async fn forget(mut request: Request<'_>) -> Reply {
     };
     node.gossip().forget(id).await.map_err(forget_error)?;
     Ok(json_response(&named(id, &members)))
-}
-
-/// Applies a JSON merge patch (RFC 7396) to the tags, and returns all of them.
-pub(super) async fn tags(mut request: Request<'_>) -> Reply {
-    let node = request.node()?;
-    let state = node.state();
-    let body = request.read_body(MAX_PATCH).await?;
-    let patch: BTreeMap<String, Option<String>> = serde_json::from_slice(&body).map_err(|_| {
-        HttpError::bad_request(
-            r#"the body is no object of strings and nulls, as in {"role":"db","old":null}"#,
-        )
-    })?;
-    let updated = state.update(|edit| {
-        for (name, value) in &patch {
-            match value {
-                Some(value) => edit.set_tag(name, value),
-                None => edit.remove_tag(name),
-            };
-        }
-    });
-    match updated {
-        Ok(()) => Ok(json_response(&members_json::tags_of(Some(&state.local())))),
-        Err(StateError::Closed) => Err(HttpError::node_ended()),
-        Err(error @ StateError::TooLarge { .. }) => {
-            Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error))
-        }
-        Err(error) => Err(HttpError::bad_request(error)),
-    }
 }
 
 fn named(id: NodeId, members: &[MemberInfo]) -> json::NamedNode {
@@ -112,5 +85,3 @@ fn forget_error(error: ForgetError) -> HttpError {
 }
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// The longest patch of tags, which is enough for a state that has nothing but tags.
-const MAX_PATCH: usize = 256 << 10;

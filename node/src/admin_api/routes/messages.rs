@@ -1,4 +1,4 @@
-//! The routes that send: broadcasts, messages, requests and calls.
+//! The routes that send: broadcasts, messages and requests.
 
 use std::time::Duration;
 
@@ -6,18 +6,13 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use rumormill_endpoint::{RequestFailure, SendError};
 use rumormill_gossip::{BroadcastError, TopicError};
-use rumormill_protocol::{CallError, ErrorKind};
-use rumormill_transport_api::excerpt;
 use tokio::time::timeout;
 
 use super::{Reply, Request};
 use crate::{
     Node,
-    admin::response::{HttpError, bytes_response, json_response},
-    admin_api::{
-        handler::PERMIT_TIMEOUT,
-        resolve::{ResolveError, find_member},
-    },
+    admin::response::{BYTES, HttpError, bytes_response, json_response},
+    admin_api::{limit::PERMIT_TIMEOUT, resolve::find_member},
     json,
 };
 
@@ -25,7 +20,7 @@ use crate::{
 pub(super) async fn broadcast(mut request: Request<'_>) -> Reply {
     let topic = request.query.optional("topic");
     let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
+    let _permit = request.acquire(|limits| &limits.sends).await?;
     let message = request.read_body(node.endpoint().max_message()).await?;
     if let Some(topic) = topic {
         return publish(&node, topic, message).await;
@@ -37,7 +32,7 @@ pub(super) async fn broadcast(mut request: Request<'_>) -> Reply {
 pub(super) async fn send(mut request: Request<'_>) -> Reply {
     let to = request.query.required("to")?;
     let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
+    let _permit = request.acquire(|limits| &limits.sends).await?;
     let to = find_member(&node, &to)?;
     let message = request.read_body(node.endpoint().max_message()).await?;
     let bytes = message.len() as u64;
@@ -49,34 +44,12 @@ pub(super) async fn request(mut request: Request<'_>) -> Reply {
     let to = request.query.required("to")?;
     let deadline = request.query.deadline()?;
     let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
+    let _permit = request.acquire(|limits| &limits.calls).await?;
     let to = find_member(&node, &to)?;
     let body = request.read_body(node.endpoint().max_message()).await?;
     request.lift_deadline();
     let reply = node.endpoint().request_with_reason(to, body, deadline).await;
     Ok(bytes_response(StatusCode::OK, BYTES, reply.map_err(request_error)?))
-}
-
-/// Calls a protocol of a member, or of the node itself.
-pub(super) async fn call(mut request: Request<'_>) -> Reply {
-    let to = request.query.required("to")?;
-    let protocol = request.query.required("protocol")?;
-    let deadline = request.query.deadline()?;
-    let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
-    let id = match find_member(&node, &to) {
-        Err(ResolveError::Myself { .. }) => node.id(),
-        found => found?,
-    };
-    let body = request.read_body(node.endpoint().max_message()).await?;
-    request.lift_deadline();
-    let reply = node.call_bytes(id, &protocol, body).timeout(deadline).await.map_err(|error| {
-        let reason = call_reason(&error);
-        let text =
-            format!("the call of '{}' at {} failed: {reason}", excerpt(&protocol), excerpt(&to));
-        HttpError::new(call_status(error.kind()), text)
-    })?;
-    Ok(bytes_response(StatusCode::OK, BYTES, reply))
 }
 
 pub(super) fn topic_error(error: TopicError) -> HttpError {
@@ -130,49 +103,8 @@ fn request_error(error: RequestFailure) -> HttpError {
     }
 }
 
-/// Says why a call has failed, and whether it is safe to repeat it.
-fn call_reason(error: &CallError) -> String {
-    match (error, error.kind()) {
-        (CallError::Failed(bytes), _) => match std::str::from_utf8(bytes) {
-            Ok(text) => {
-                let start: String = text.chars().take(MAX_ERROR_CHARS).collect();
-                let rest = if start.len() < text.len() { "…" } else { "" };
-                format!("the handler returned the error {start:?}{rest}")
-            }
-            Err(_) => format!("the handler returned an error of {} bytes, no text", bytes.len()),
-        },
-        (CallError::Other(error), Some(ErrorKind::InvalidReply | ErrorKind::Panicked)) => {
-            error.reason().to_string()
-        }
-        (CallError::Other(error), _) if error.may_have_run() => {
-            format!("{} (the handler may have run)", error.reason())
-        }
-        (CallError::Other(error), _) => format!("{} (no handler has run)", error.reason()),
-        _ => error.to_string(),
-    }
-}
-
-/// Returns the status for the kind of an error, or for the handler's own error.
-fn call_status(kind: Option<ErrorKind>) -> StatusCode {
-    match kind {
-        None => StatusCode::UNPROCESSABLE_ENTITY,
-        Some(ErrorKind::Busy | ErrorKind::Closed | ErrorKind::Unavailable) => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
-        Some(ErrorKind::InvalidRequest) => StatusCode::BAD_REQUEST,
-        Some(ErrorKind::NotSent | ErrorKind::Timeout) => StatusCode::GATEWAY_TIMEOUT,
-        Some(ErrorKind::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
-        Some(ErrorKind::UnknownProtocol) => StatusCode::NOT_FOUND,
-        Some(_) => StatusCode::BAD_GATEWAY,
-    }
-}
-
-/// The characters of a handler's error that a response has.
-const MAX_ERROR_CHARS: usize = 1000;
 /// How long a message waits for the quota of the node.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
-
-const BYTES: &str = "application/octet-stream";
 
 #[cfg(test)]
 mod tests {

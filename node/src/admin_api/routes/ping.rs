@@ -15,7 +15,7 @@ use crate::{
 pub(super) async fn ping(mut request: Request<'_>) -> Reply {
     let to = request.query.required("to")?;
     let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
+    let _permit = request.acquire(|limits| &limits.actions).await?;
     // Each step of a test has a timeout, and a record has few addresses.
     request.lift_deadline();
     if to.contains("://") {

@@ -1,10 +1,11 @@
-//! The routes for the operator of a service: readiness, the state of members, and the owners of keys.
+//! The routes that show the state of members, and that change the keys and the tags of the node.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use hyper::StatusCode;
-use rumormill_state::{Member, Placement, Readiness, View};
-use rumormill_transport_api::NodeId;
+use rumormill_state::{Edit, Member, StateError};
+use serde::Deserialize;
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{Reply, Request};
@@ -14,24 +15,12 @@ use crate::{
         response::{HttpError, json_response},
     },
     admin_api::{
-        query::Query,
+        members_json::tags_of,
         resolve::{ResolveError, find_member},
+        synced_members::SYNC_TIMEOUT,
     },
     json,
 };
-
-/// Sets the readiness of the node, and returns the one that it has then. A degraded node stays so.
-pub(super) fn set_readiness(request: &Request<'_>, readiness: Readiness) -> Reply {
-    let node = request.node()?;
-    let state = node.state();
-    state.set_readiness(readiness).map_err(|_| HttpError::node_ended())?;
-    let actual = state.local().readiness();
-    if actual == Readiness::Draining && readiness != actual {
-        return Err(HttpError::new(StatusCode::CONFLICT, "the node drains because it leaves"));
-    }
-    let not_ready = node.operator().why_not_ready().map(|reason| reason.to_string());
-    Ok(json_response(&json::ReadinessSet { readiness: actual.to_string(), not_ready }))
-}
 
 /// Returns the keys and values of all live members, or of one.
 pub(super) async fn states(mut request: Request<'_>) -> Reply {
@@ -63,60 +52,66 @@ pub(super) async fn states(mut request: Request<'_>) -> Reply {
     request.handler.page(|| json_response(&states())).await
 }
 
-/// Returns the owners of a key: by the rules of the program if it follows the placement and the request has
-/// none, and otherwise by those of the request.
-pub(super) async fn owners(mut request: Request<'_>) -> Reply {
-    let name = request.query.required("placement")?;
-    let key = request.query.required("key")?;
-    let has_rules = !request.query.is_empty();
-    let placement = placement(&name, &mut request.query)?;
+/// Sets and removes keys of the node, all or none.
+pub(super) async fn set(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
-    let state = node.state();
-    timeout(SYNC_TIMEOUT, state.tags_synced()).await.map_err(|_| {
-        let text = "the node has not joined yet, or lacks the tags of members; try again";
-        HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, text, SYNC_TIMEOUT)
-    })?;
-    let view = state.view();
-    let followed = state.followed_ownership(&name).filter(|_| !has_rules);
-    let (partition, owners) = match &followed {
-        Some(ownership) => (ownership.partition(&key), ownership.owners(&key).to_vec()),
-        None => state.locate(&placement, key.as_bytes()),
+    let _permit = request.acquire(|limits| &limits.sends).await?;
+    // Base64 and escapes make the values longer.
+    let body = request.read_body(2 * node.operator().settings().max_state + MAX_TAGS_PATCH).await?;
+    let invalid = || {
+        HttpError::bad_request(
+            r#"the body is no object of strings, payloads and nulls, as in {"a":"1","b":{"base64":"/w=="},"old":null}"#,
+        )
     };
-    let owners = owners.into_iter().map(|owner| named(owner, &view)).collect();
-    Ok(json_response(&json::KeyOwners { followed: followed.is_some(), partition, owners }))
+    let patch: BTreeMap<String, Value> = serde_json::from_slice(&body).map_err(|_| invalid())?;
+    let mut changes = Edit::default();
+    for (key, value) in &patch {
+        match value {
+            Value::Null => changes.remove(key),
+            Value::String(text) => changes.set(key, text),
+            _ => changes.set(key, payload_bytes(value).ok_or_else(invalid)?),
+        };
+    }
+    node.state().update(|edit| *edit = changes).map_err(state_error)?;
+    let local = node.state().local();
+    let keys = local.iter().filter(|(key, _)| !key.starts_with("rumormill/")).count() as u64;
+    Ok(json_response(&json::StateSet { keys }))
 }
 
-/// Reads the rules of a placement. Each parameter is named after its step.
-fn placement(name: &str, query: &mut Query<'_>) -> Result<Placement, HttpError> {
-    let mut placement = Placement::new(name);
-    if let Some(selector) = query.optional("among") {
-        placement = placement.among(selector.parse().map_err(HttpError::bad_request)?);
+/// Applies a JSON merge patch (RFC 7396) to the tags, and returns all of them.
+pub(super) async fn tags(mut request: Request<'_>) -> Reply {
+    let node = request.node()?;
+    let state = node.state();
+    let body = request.read_body(MAX_TAGS_PATCH).await?;
+    let patch: BTreeMap<String, Option<String>> = serde_json::from_slice(&body).map_err(|_| {
+        HttpError::bad_request(
+            r#"the body is no object of strings and nulls, as in {"role":"db","old":null}"#,
+        )
+    })?;
+    let updated = state.update(|edit| {
+        for (name, value) in &patch {
+            match value {
+                Some(value) => edit.set_tag(name, value),
+                None => edit.remove_tag(name),
+            };
+        }
+    });
+    updated.map_err(state_error)?;
+    Ok(json_response(&tags_of(Some(&state.local()))))
+}
+
+/// Decodes a payload. Any other object is refused, since a part of it would be lost.
+fn payload_bytes(value: &Value) -> Option<Vec<u8>> {
+    let is_payload = value.as_object()?.keys().all(|field| field == "text" || field == "base64");
+    json::Payload::deserialize(value).ok().filter(|_| is_payload)?.bytes()
+}
+
+fn state_error(error: StateError) -> HttpError {
+    match error {
+        StateError::Closed => HttpError::node_ended(),
+        StateError::TooLarge { .. } => HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error),
+        _ => HttpError::bad_request(error),
     }
-    if let Some(partitions) = query.optional_number("partitions")? {
-        placement = placement.partitions(u32::try_from(partitions).unwrap_or(u32::MAX));
-    }
-    if let Some(replicas) = query.optional_number("replicas")? {
-        placement = placement.replicas(replicas);
-    }
-    if let Some(members) = query.optional_number("min_members")? {
-        placement = placement.min_members(members);
-    }
-    if let Some(tag) = query.optional("spread_by") {
-        placement = placement.spread_by(&tag);
-    }
-    if let Some(tag) = query.optional("weight_by") {
-        placement = placement.weight_by(&tag);
-    }
-    if query.boolean("by_name")? {
-        placement = placement.by_name();
-    }
-    if query.boolean("one_per_name")? {
-        placement = placement.one_per_name();
-    }
-    if query.boolean("fall_back_to_degraded")? {
-        placement = placement.fall_back_to_degraded();
-    }
-    Ok(placement)
 }
 
 fn state_of(member: &Member, prefix: &str, max_value: usize) -> json::MemberState {
@@ -131,13 +126,8 @@ fn state_of(member: &Member, prefix: &str, max_value: usize) -> json::MemberStat
     }
 }
 
-fn named(node: NodeId, view: &View) -> json::NamedNode {
-    let name = view.get(node).map(Member::name).unwrap_or_default();
-    json::NamedNode { node: node.to_string(), name: name.into() }
-}
-
-/// How long a request waits for the states of members. A node fetches them only from their first use on.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+/// The longest patch of tags, which is enough for a state that has nothing but tags.
+const MAX_TAGS_PATCH: usize = 256 << 10;
 /// The keys and values of one response, with [`ENTRY_COST`] for each. A longer one is refused, since making it
 /// keeps a thread from other work.
 const MAX_STATE_BYTES: usize = 16 << 20;

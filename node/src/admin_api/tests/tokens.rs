@@ -184,7 +184,7 @@ async fn streams_of_a_replaced_token_are_cut_off_if_they_are_not_read() {
         }
     };
     timeout(DEADLINE, reopened).await.unwrap();
-    assert_eq!(stalled.len(), 16);
+    assert_eq!(stalled.len(), crate::admin_api::limit::MAX_STREAMS);
     for mut conn in stalled {
         // Unlike a read, a write shows that the conn is closed without letting the stream go on.
         let written = timeout(DEADLINE, conn.write_all(&vec![0; 64 << 10])).await.unwrap();
@@ -211,7 +211,7 @@ const FULL: &str = "full-token-0123456789";
 const READ: &str = "read-token-0123456789";
 
 #[tokio::test]
-async fn the_token_that_only_reads_sees_no_values_and_drains_no_node() {
+async fn the_token_that_only_reads_sees_no_values_and_changes_nothing() {
     let files = TokenFiles::new();
     let node = files.builder().start().await.unwrap();
     node.state().set("key", "value").unwrap();
@@ -221,6 +221,10 @@ async fn the_token_that_only_reads_sees_no_values_and_drains_no_node() {
         let states = client(token).get_json("/state").await.unwrap();
         assert_eq!(states[0]["keys"]["key"]["text"], value);
     }
-    let drained = client(READ).post("/drain", "").await;
-    assert!(matches!(drained, Err(ClientError::Refused { status: 403, .. })), "{drained:?}");
+    for path in
+        ["/drain", "/serve?protocol=a", "/reply?id=1", "/query?protocol=a", "/health", "/state"]
+    {
+        let posted = client(READ).post(path, "").await;
+        assert!(matches!(posted, Err(ClientError::Refused { status: 403, .. })), "{posted:?}");
+    }
 }

@@ -59,6 +59,7 @@ const FILES: &[&str] = &[
     "node.ticket.lifetime",
     "node.invitations",
     "members",
+    "drained",
     "revocations",
     "journal",
     "issuer.key",

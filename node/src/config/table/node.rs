@@ -50,6 +50,8 @@ pub(super) const NODE: &[Key<Draft>] = keys! {
         "Data for applications, which all members receive.";
     "node.tags", Live Tags, |c| c.settings.tags,
         "What the node says about itself, so that selectors find it, as in `rumormill members --tag role=search`. The environment and flags add to the tags of the file.";
+    "node.health_ttl", Restart OrKeyword(OFF, duration(MS, DAY)), |c| c.settings.health_ttl,
+        "For a service in another process: the node is ready only for so long after each `POST /health` to its admin API. With a state directory, a drain then outlasts a restart. \"off\": the node needs no reports.";
     "node.preset", Restart OneOf(PRESETS), |c| c.node.preset,
         "The kind of network, which sets defaults: \"lan\" for a data centre, \"wan\" for several continents, \"satellite\" for round trips of more than half a second, \"local\" for one machine.";
 };

@@ -1,0 +1,82 @@
+//! The bounds on requests that may last long.
+//!
+//! Each kind has its own, and such a request gives up its place among the conns of its listener. So slow calls and
+//! many subscribers keep out neither each other nor the operator.
+
+use std::{sync::Arc, time::Duration};
+
+use hyper::StatusCode;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout,
+};
+
+use crate::admin::{conns::ConnPermit, response::HttpError};
+
+/// The limits of all kinds of requests.
+pub(super) struct Limits {
+    /// Streams of the node's events, as operators read them.
+    pub(super) events: Limit,
+    /// Streams of topics, of lists of members and of calls to serve.
+    pub(super) subscriptions: Limit,
+    /// Calls, queries and requests.
+    pub(super) calls: Limit,
+    /// Messages, broadcasts and changes of the state.
+    pub(super) sends: Limit,
+    /// The requests of operators that wait for other nodes or for the disk.
+    pub(super) actions: Limit,
+}
+
+/// The bound on one kind of requests.
+pub(super) struct Limit {
+    /// For the conns of those that run or wait.
+    conns: Arc<Semaphore>,
+    running: Arc<Semaphore>,
+    refusal: String,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            events: Limit::new(MAX_STREAMS, 0, "streams are open; end one of them"),
+            subscriptions: Limit::new(MAX_STREAMS, 0, "subscriptions are open; end one of them"),
+            calls: Limit::new(MAX_CALLS, MAX_WAITING, "calls are open; try again"),
+            sends: Limit::new(MAX_SENDS, MAX_WAITING, "messages are being sent; try again"),
+            actions: Limit::new(MAX_ACTIONS, MAX_WAITING, "others are being served; try again"),
+        }
+    }
+}
+
+impl Limit {
+    fn new(max_running: usize, max_waiting: usize, refusal: &str) -> Self {
+        Self {
+            conns: Arc::new(Semaphore::new(max_running + max_waiting)),
+            running: Arc::new(Semaphore::new(max_running)),
+            refusal: format!("{max_running} {refusal}"),
+        }
+    }
+
+    /// Counts a conn against this limit until it is closed, and waits until its request may run.
+    pub(super) async fn acquire(
+        &self,
+        conn: &ConnPermit,
+    ) -> Result<OwnedSemaphorePermit, HttpError> {
+        let refusal = || {
+            HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, &self.refusal, PERMIT_TIMEOUT)
+        };
+        conn.replace(self.conns.clone().try_acquire_owned().map_err(|_| refusal())?);
+        let permit = timeout(PERMIT_TIMEOUT, self.running.clone().acquire_owned()).await;
+        permit.ok().and_then(Result::ok).ok_or_else(refusal)
+    }
+}
+
+/// Streams of each kind at a time. A further one is refused.
+pub(super) const MAX_STREAMS: usize = 256;
+/// Requests of each kind that run at a time. A further one waits.
+pub(super) const MAX_CALLS: usize = 256;
+const MAX_SENDS: usize = 64;
+const MAX_ACTIONS: usize = 16;
+/// Requests of each kind that wait. A further one is refused at once.
+const MAX_WAITING: usize = 768;
+/// How long a request waits, before it is refused.
+pub(super) const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);

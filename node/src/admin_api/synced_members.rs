@@ -1,0 +1,101 @@
+//! Waits until a node knows its members with their tags, so that no client acts on a part of them.
+
+use std::{sync::Arc, time::Duration};
+
+use hyper::StatusCode;
+use rumormill_state::{ClusterState, Member, View};
+use tokio::time::timeout;
+use tracing::debug;
+
+use crate::{
+    Node,
+    admin::response::HttpError,
+    join::{JoinStatus, REMEMBERED},
+    node::WeakNode,
+};
+
+/// The members of a node, once they are complete. It does not keep the node running.
+pub(super) struct SyncedMembers {
+    pub(super) state: ClusterState,
+    join_status: Arc<JoinStatus>,
+    node: WeakNode,
+}
+
+impl SyncedMembers {
+    pub(super) fn of(node: &Node) -> Self {
+        Self {
+            state: node.state().clone(),
+            join_status: node.join_status(),
+            node: node.downgrade(),
+        }
+    }
+
+    /// Returns the live members, once the node has joined and has their tags. Never returns if the node leaves
+    /// first. Cancel-safe.
+    pub(super) async fn view(&self) -> View {
+        // A node without an address to join counts as joined while it still dials the members that it remembers.
+        tokio::select! {
+            biased;
+            () = self.join_status.first_round() => (),
+            _ = self.state.wait_for(|view| view.len() > 1) => (),
+        }
+        loop {
+            let before = self.state.view();
+            self.state.tags_synced().await;
+            let view = self.state.view();
+            // The node has given up on those of the earlier members that still have no tags.
+            let is_awaited =
+                |it: &Member| it.readiness().is_none() && before.get(it.id()).is_none();
+            if !view.iter().any(is_awaited) {
+                return view;
+            }
+        }
+    }
+
+    /// As [`view`](Self::view), but a node that remembers members also waits until it has met one. Its network may
+    /// not be up yet, and a list without them would be acted on. Cancel-safe.
+    pub(super) async fn cluster_view(&self) -> View {
+        loop {
+            let view = self.view().await;
+            if view.len() > 1 || !self.node.upgrade().is_some_and(|node| misses_its_cluster(&node))
+            {
+                return view;
+            }
+            debug!("the node remembers members and has met none, so it has no list yet");
+            // It looks again, since the node forgets members that stay away.
+            drop(timeout(SYNC_TIMEOUT, self.state.wait_for(|view| view.len() > 1)).await);
+        }
+    }
+}
+
+/// Returns a view, or an error if it does not come in time.
+pub(super) async fn within(
+    limit: Duration,
+    view: impl Future<Output = View>,
+) -> Result<View, HttpError> {
+    timeout(limit, view).await.map_err(|_| {
+        let text = "the node has not joined yet, or lacks the tags of members; try again";
+        HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, text, SYNC_TIMEOUT)
+    })
+}
+
+/// Waits for the tags before members are shown. An operator also has to see a node that cannot join, and members
+/// whose tags do not arrive, so this never fails.
+pub(super) async fn wait_for_tags(node: &Node) {
+    if node.has_joined() && timeout(SYNC_TIMEOUT, SyncedMembers::of(node).view()).await.is_err() {
+        debug!("the members are listed although some have no tags yet");
+    }
+}
+
+/// Whether the node has met no member since its start.
+pub(super) fn is_alone(node: &Node) -> bool {
+    node.gossip().read_members(|all| all.is_empty())
+}
+
+fn misses_its_cluster(node: &Node) -> bool {
+    let sources = node.operator().sources();
+    is_alone(node) && sources.iter().any(|it| *it.source == *REMEMBERED && it.found > 0)
+}
+
+/// How long a request waits for the states of members. A node fetches them only from their first use on.
+pub(super) const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
