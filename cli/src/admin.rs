@@ -1,6 +1,7 @@
 //! The commands that talk to a running node or broker by its admin API, and the options that find it.
 
 mod admission;
+mod agent;
 mod broadcast;
 mod call;
 mod cancel;
@@ -65,6 +66,8 @@ pub(crate) enum Command {
     Events(events::Args),
     /// Remove a failed member from the list of all nodes
     Forget(forget::Args),
+    /// Serve a protocol with a program that runs for each call
+    Handle(agent::handle::Args),
     /// Print a line with which one machine joins the cluster
     Invite(invite::Args),
     /// Join a running node to the cluster at an address
@@ -75,6 +78,8 @@ pub(crate) enum Command {
     Members(members::Args),
     /// Print the members that own a key
     Owners(owners::Args),
+    /// Call a protocol of many members, and print the result of each
+    Query(agent::query::Args),
     /// Let a drained node take work again
     Ready(readiness::ReadyArgs),
     /// Reload the configuration of a running node
@@ -94,6 +99,8 @@ pub(crate) enum Command {
     /// Show the traffic of the topics of a running broker
     #[cfg(feature = "broker")]
     Topics(topics::Args),
+    /// Run a program when the ready members change, or for each message of a topic
+    Watch(agent::watch::Args),
 }
 
 impl Command {
@@ -107,11 +114,13 @@ impl Command {
             Self::Drain(args) => readiness::run(&args.admin, "/drain").await,
             Self::Events(args) => events::run(args).await,
             Self::Forget(args) => forget::run(args).await,
+            Self::Handle(args) => agent::handle::run(args).await,
             Self::Invite(args) => invite::run(args).await,
             Self::Join(args) => join::run(args).await,
             Self::Leave(args) => leave::run(args).await,
             Self::Members(args) => members::run(args).await,
             Self::Owners(args) => owners::run(args).await,
+            Self::Query(args) => agent::query::run(args).await,
             Self::Ready(args) => readiness::run(&args.admin, "/ready").await,
             Self::Reload(args) => reload::run(args).await,
             Self::Remove(args) => remove::run(args).await,
@@ -122,7 +131,14 @@ impl Command {
             Self::Tags(args) => tags::run(args).await,
             #[cfg(feature = "broker")]
             Self::Topics(args) => topics::run(args).await,
+            Self::Watch(args) => agent::watch::run(args).await,
         }
+    }
+
+    /// Whether it runs programs of the user.
+    #[cfg(unix)]
+    pub(crate) fn runs_handlers(&self) -> bool {
+        matches!(self, Self::Handle(_) | Self::Watch(_))
     }
 }
 
@@ -278,9 +294,18 @@ fn typed<T: DeserializeOwned>(client: &Client, reply: &Value) -> Result<T> {
 
 /// Names the version of the node as the cause if it lacks the route of a command.
 fn explain_missing_route(error: ClientError) -> crate::Error {
+    explain_route_since("0.5", error)
+}
+
+/// As [`explain_missing_route`], for the routes of `watch`, `handle` and `query`.
+fn explain_route_of_agent(error: ClientError) -> crate::Error {
+    explain_route_since("0.6", error)
+}
+
+fn explain_route_since(version: &'static str, error: ClientError) -> crate::Error {
     match error {
         ClientError::Refused { status: 404, text } if text.starts_with("no such path") => {
-            Error::OldNode.into()
+            Error::OldNode { version }.into()
         }
         error => error.into(),
     }

@@ -115,12 +115,9 @@ enum Command {
 /// Call it once, as the first thing in `main`: it takes the sockets of the service manager, and sets
 /// the global subscriber of `tracing`.
 pub fn main() -> ExitCode {
+    // First, before anything else is opened.
     #[cfg(unix)]
-    {
-        // First, before anything else is opened.
-        passed_sockets::receive();
-        raise_descriptor_limit();
-    }
+    passed_sockets::receive();
     #[cfg(windows)]
     if is_service_command() && windows_service::run(parse_and_run) {
         return ExitCode::SUCCESS;
@@ -139,11 +136,16 @@ fn is_service_command() -> bool {
 /// Raises the soft limit of open file descriptors to the hard one.
 ///
 /// The soft limit is usually 1,024 for the sake of programs that call `select`. This one does not,
-/// and neither do the processes that it starts, which are all `rumormill`. If the system refuses,
+/// but the handlers of `watch` and `handle` may, and they inherit the limit. If the system refuses,
 /// the limit stays as it is, and is part of the warning when it is reached.
 #[cfg(unix)]
-fn raise_descriptor_limit() {
+fn raise_descriptor_limit(command: &Command) {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    match command {
+        #[cfg(feature = "admin")]
+        Command::Admin(command) if command.runs_handlers() => return,
+        _ => (),
+    }
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap_or_default();
 }
@@ -186,6 +188,8 @@ fn program() -> clap::Command {
 }
 
 fn run(command: Command, log: Option<LevelFilter>) -> Result<ExitCode> {
+    #[cfg(unix)]
+    raise_descriptor_limit(&command);
     let runtime = command.runtime()?;
     let done = runtime.block_on(command.run(log));
     // Dropping the runtime would wait for a name lookup that still runs.

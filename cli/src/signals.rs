@@ -42,6 +42,13 @@ impl Signals {
         }
     }
 
+    /// Also stops for SIGHUP, for a command whose children would otherwise outlive a closed terminal.
+    #[cfg(feature = "admin")]
+    pub(crate) fn with_hangup(mut self) -> Result<Self> {
+        self.stop.add_hangup().map_err(|source| Error::Start { source })?;
+        Ok(self)
+    }
+
     /// Waits for the next signal. Signals that come at almost the same time count as one: `timeout`
     /// sends its signal to the program, and then to the process group of the program.
     ///
@@ -79,12 +86,26 @@ mod system {
     pub(super) struct StopSignals {
         interrupt: Signal,
         terminate: Signal,
+        hangup: Option<Signal>,
     }
 
     impl StopSignals {
         pub(super) fn new() -> io::Result<Self> {
             let interrupt = signal(SignalKind::interrupt())?;
-            Ok(Self { interrupt, terminate: signal(SignalKind::terminate())? })
+            Ok(Self { interrupt, terminate: signal(SignalKind::terminate())?, hangup: None })
+        }
+
+        /// A handler would undo `nohup`, and only Linux shows without `unsafe` whether that was used.
+        #[cfg(feature = "admin")]
+        pub(super) fn add_hangup(&mut self) -> io::Result<()> {
+            let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+            let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+            let ignored = ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+            // SIGHUP is the lowest bit.
+            if ignored.is_some_and(|mask| mask & 1 == 0) {
+                self.hangup = Some(signal(SignalKind::hangup())?);
+            }
+            Ok(())
         }
 
         /// Cancel-safe.
@@ -92,6 +113,7 @@ mod system {
             tokio::select! {
                 _ = self.interrupt.recv() => (),
                 _ = self.terminate.recv() => (),
+                Some(()) = async { self.hangup.as_mut()?.recv().await } => (),
             }
         }
     }
@@ -125,6 +147,12 @@ mod system {
                 close: ctrl_close()?,
                 shutdown: ctrl_shutdown()?,
             })
+        }
+
+        /// The close of a console is among the events already.
+        #[cfg(feature = "admin")]
+        pub(super) fn add_hangup(&mut self) -> io::Result<()> {
+            Ok(())
         }
 
         /// Cancel-safe.

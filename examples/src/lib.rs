@@ -30,6 +30,11 @@ struct BrokerPage;
 #[doc = include_str!("../../docs/guide/recipes.md")]
 struct RecipesPage;
 
+/// Compiles the code in docs/guide/agent.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/agent.md")]
+struct AgentPage;
+
 /// Compiles the code in docs/guide/services.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/services.md")]

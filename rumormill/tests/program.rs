@@ -35,6 +35,8 @@ mod unix_sockets;
 #[cfg(target_os = "linux")]
 mod admission;
 #[cfg(target_os = "linux")]
+mod agent;
+#[cfg(target_os = "linux")]
 mod broker;
 #[cfg(target_os = "linux")]
 mod deploy;

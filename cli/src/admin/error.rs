@@ -41,22 +41,44 @@ pub(super) enum Error {
     /// The node whose events were followed has ended without an `end` event.
     #[error("{addr} has closed the connection; the node there has ended")]
     NodeClosed { addr: AdminAddr },
+    /// A message has come without its payload.
+    #[error(
+        "this token can only read, and gets no payloads; use the one in the file that admin.token names"
+    )]
+    NoPayloads,
+    /// The program of a handler does not exist.
+    #[cfg(unix)]
+    #[error(
+        "{} is no executable file; name a program and its arguments as separate words, since no shell parses them",
+        .path.display()
+    )]
+    NoProgram { path: PathBuf },
     /// The admin address needs a token.
     #[error("{addr} needs a token; name its file with --token")]
     NoToken { addr: AdminAddr },
     /// The admin API of the node lacks the route of the command.
-    #[error("the node is too old for this command; upgrade it to version 0.5 or later")]
-    OldNode,
+    #[error("the node is too old for this command; upgrade it to version {version} or later")]
+    OldNode { version: &'static str },
+    /// The stream of a query has ended before its last result.
+    #[error(
+        "the node has ended the query before all members had a result; their handlers may have run"
+    )]
+    QueryCutOff,
 }
 
 impl CommandError for Error {
     fn is_usage(&self) -> bool {
+        #[cfg(unix)]
+        if matches!(self, Self::NoProgram { .. }) {
+            return true;
+        }
         matches!(
             self,
             Self::AdminAddr(_)
                 | Self::EchoOptions
                 | Self::Invitation(_)
                 | Self::LongInput { .. }
+                | Self::NoPayloads
                 | Self::NoToken { .. }
         )
     }

@@ -22,8 +22,8 @@ use crate::{
 Members are sorted by name, and a star marks the node itself. REACHED is the transport of the open connection, or the member that relays messages;
 it is - if no connection is open and none was needed. RTT is the round-trip time, HEARD the time since the member last
 sent something, and FOR the time since its status changed. In a pipe all values are complete. A failed member is
-shown as replaced if another node has taken over its name, and a live one as degraded while it loses most of its traffic
-or stalls again and again.
+shown as replaced if another node has taken over its name, and a live one that takes no work as starting, draining or
+degraded. It is degraded while it loses most of its traffic, or stalls again and again.
 
 Example: rumormill members --status alive,suspected --name 'db-*'")]
 pub(crate) struct Args {
@@ -56,6 +56,9 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         let lines =
             if args.show_tags { tag_table(&listed, style) } else { table(&listed, &names, style) };
         lines.iter().try_for_each(output::line)?;
+    }
+    if members.iter().any(|member| args.filter.may_miss(member)) {
+        output::note("the tags of some members have not arrived, so the list may lack them");
     }
     if listed.is_empty() {
         output::note(args.filter.describe_mismatch(&members));

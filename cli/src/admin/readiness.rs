@@ -14,7 +14,7 @@ use crate::{
 #[command(after_help = "\
 The node stays a member, and finishes its work. Within seconds its keys move to other members, callers of its service
 prefer others, and /readyz answers 503. That lasts until `rumormill ready`, a restart, or until its program sets
-another readiness.
+another readiness. With node.health_ttl and a state directory, it outlasts a restart.
 
 Example: rumormill drain")]
 pub(crate) struct DrainArgs {
@@ -25,7 +25,7 @@ pub(crate) struct DrainArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Ends a drain, or the start of a program that has not made its node ready. If the node is not ready for another reason,
-for example since it is degraded or has not joined, this prints the reason and exits with 1.
+for example since it is degraded, has not joined, or its service is unhealthy, this prints the reason and exits with 1.
 
 Example: rumormill ready")]
 pub(crate) struct ReadyArgs {

@@ -32,9 +32,9 @@ pub(crate) struct Args {
 pub(super) struct ReplyArgs {
     /// How long to wait for the reply, up to 10m
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = deadline)]
-    deadline: Duration,
+    pub(super) deadline: Duration,
     #[command(flatten)]
-    admin: AdminArgs,
+    pub(super) admin: AdminArgs,
 }
 
 pub(super) async fn run(args: Args) -> Result<ExitCode> {
@@ -64,4 +64,4 @@ fn deadline(text: &str) -> std::result::Result<Duration, String> {
 
 const MAX_DEADLINE: Duration = Duration::from_secs(600);
 /// How much longer the node may take to report that there is no reply.
-const GRACE: Duration = Duration::from_secs(5);
+pub(super) const GRACE: Duration = Duration::from_secs(5);

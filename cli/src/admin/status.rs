@@ -195,7 +195,9 @@ impl Page {
         let text = |classes: &[&str], what: &str| {
             let counts = || classes.iter().filter_map(|class| status.messages.get(*class));
             let sent = self.style.number(counts().map(|counts| counts.sent).sum());
-            let received = self.style.number(counts().map(|counts| counts.delivered).sum());
+            let received = self
+                .style
+                .number(counts().map(|counts| counts.delivered + counts.dispatched).sum());
             format!("{sent} sent and {received} received {what}")
         };
         let of_cluster = text(&["control", "gossip"], "for membership and rumors");

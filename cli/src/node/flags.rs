@@ -117,6 +117,9 @@ struct KeyFlags {
     /// A tag, by which selectors find the node (node.tags); repeatable
     #[arg(long, value_name = "NAME=VALUE")]
     tag: Vec<String>,
+    /// Be ready only for so long after each POST /health of the service (node.health_ttl)
+    #[arg(long, value_name = "DURATION")]
+    health_ttl: Option<String>,
     /// The format of messages: text or json (log.format)
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
@@ -181,6 +184,7 @@ impl KeyFlags {
             ("--admin-read-token", "admin.read_token", self.admin_read_token),
             ("--metadata", "node.metadata", self.metadata),
             ("--tag", "node.tags", list(&self.tag)),
+            ("--health-ttl", "node.health_ttl", self.health_ttl),
             ("--log", "log.level", log.map(|level| level.to_string())),
             ("--log-format", "log.format", self.log_format),
         ]

@@ -139,8 +139,15 @@ pub(crate) fn align(rows: &[Vec<String>], numbers: usize) -> Vec<String> {
     let widths: Vec<_> = (0..columns).map(width).collect();
     let line = |row: &Vec<String>| {
         let cells = row.iter().zip(&widths).enumerate().map(|(column, (cell, width))| {
-            let padding = " ".repeat(width - display_width(cell));
-            if column < numbers { format!("{cell}{padding}") } else { format!("{padding}{cell}") }
+            let padding = || " ".repeat(width - display_width(cell));
+            if column >= numbers {
+                padding() + cell
+            } else if column + 1 < columns {
+                format!("{cell}{}", padding())
+            } else {
+                // One long value would otherwise make each row as long, only to be trimmed.
+                cell.clone()
+            }
         });
         cells.collect::<Vec<_>>().join(GAP).trim_end().to_owned()
     };

@@ -6,9 +6,10 @@ use rumormill_state::Selector;
 /// Which members are listed. Each filter that is given has to match.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Filter {
-    /// Only members with one of these statuses: alive, suspected, failed, left, degraded
+    /// Only members with one of these statuses: alive, suspected, failed, left, and for live ones ready, starting,
+    /// draining, degraded
     #[arg(long, value_name = "STATUS", value_delimiter = ',', hide_possible_values = true,
-        value_parser = ["alive", "suspected", "failed", "left", "degraded"])]
+        value_parser = ["alive", "suspected", "failed", "left", "ready", "starting", "draining", "degraded"])]
     status: Vec<String>,
     /// Only members whose name matches; * stands for any text, and ? for any character
     #[arg(long, value_name = "PATTERN")]
@@ -27,6 +28,15 @@ impl Filter {
             && self.has_name(member)
             && self.has_transport(member)
             && self.has_tags(member)
+    }
+
+    /// Whether a live member may be missing from the list, since its tags and its readiness have not arrived.
+    pub(super) fn may_miss(&self, member: &Member) -> bool {
+        let needs_state =
+            !self.tag.is_empty() || self.status.iter().any(|status| status == "ready");
+        needs_state
+            && member.readiness.is_none()
+            && matches!(&*member.status, "alive" | "suspected")
     }
 
     /// Returns why no member is listed.
@@ -53,9 +63,8 @@ impl Filter {
     }
 
     fn has_status(&self, member: &Member) -> bool {
-        let is_degraded = member.readiness.as_deref() == Some("degraded");
         let is_match =
-            |status: &String| *status == member.status || (is_degraded && status == "degraded");
+            |status: &String| *status == member.status || member.readiness.as_ref() == Some(status);
         self.status.is_empty() || self.status.iter().any(is_match)
     }
 

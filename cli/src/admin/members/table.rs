@@ -123,10 +123,14 @@ impl Row {
 fn status_of(member: &Member) -> String {
     if member.replaced_by.is_some() {
         "replaced".into()
-    } else if member.readiness.as_deref() == Some("degraded") {
-        "degraded".into()
     } else {
-        escape(&member.status)
+        match member.readiness.as_deref() {
+            Some("degraded") => "degraded".into(),
+            Some(readiness) if readiness != "ready" && member.status == "alive" => {
+                escape(readiness)
+            }
+            _ => escape(&member.status),
+        }
     }
 }
 

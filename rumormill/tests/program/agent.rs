@@ -1,0 +1,158 @@
+//! The program as an agent for scripts and for services in other languages.
+
+mod handle;
+mod nginx;
+mod python;
+mod watch;
+
+use std::{fs, path::PathBuf, process::Command, thread, time::Duration};
+
+use rustix::process::Signal;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::{
+    node::daemon::{Daemon, DaemonCommand},
+    process::{DEADLINE, ProcessOutput, run},
+};
+
+/// A process of `rumormill node`, with a folder for its socket and for the files of its handlers.
+struct Agent {
+    process: Daemon,
+    addr: String,
+    args: Vec<String>,
+    folder: TempDir,
+}
+
+impl Agent {
+    /// Starts a node, and waits until it has joined.
+    fn start(name: &str, join: Option<&Self>, more: &[&str]) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let socket = folder.path().join("admin.sock").display().to_string();
+        let mut args = vec!["--cluster", "agents", "--open", "--name", name, "--admin", &socket];
+        args.extend(
+            join.iter().flat_map(|seed| ["--join", &seed.addr]).chain(more.iter().copied()),
+        );
+        let args: Vec<_> = args.into_iter().map(String::from).collect();
+        let (process, addr) = start_node(&args);
+        Self { process, addr, args, folder }
+    }
+
+    /// Ends the node with a signal, and starts it with a new key and a new port.
+    fn restart(self, signal: Signal) -> Self {
+        self.process.signal(signal);
+        self.process.finish();
+        let (process, addr) = start_node(&self.args);
+        Self { process, addr, ..self }
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.folder.path().join(name).display().to_string()
+    }
+
+    /// Runs a command for this node to its end.
+    fn run(&self, args: &[&str]) -> ProcessOutput {
+        run(&[&args[..1], &["--admin", &self.path("admin.sock")], &args[1..]].concat())
+    }
+
+    /// Prepares a command that goes on. Its handlers find the folder in `$DIR`.
+    fn command(&self, args: &[&str]) -> DaemonCommand {
+        let command = DaemonCommand::command(args[0]).args(&["--admin", &self.path("admin.sock")]);
+        command.args(&args[1..]).env("DIR", &self.path(""))
+    }
+
+    /// Serves a protocol with a shell script.
+    fn handle(&self, options: &[&str], script: &str) -> Daemon {
+        let handle = self.command(&[&["handle"], options, &["--", "sh", "-c", script]].concat());
+        let handle = handle.start();
+        handle.wait_for_stderr(|line| line.starts_with("serving "));
+        handle
+    }
+
+    fn id(&self) -> String {
+        let status: Value =
+            serde_json::from_str(&self.run(&["status", "--json"]).stdout[0]).expect("JSON");
+        status["node"].as_str().expect("an id").into()
+    }
+
+    /// Waits until this node lists so many ready members.
+    fn wait_for_ready(&self, count: usize) {
+        wait_until(|| self.run(&["members", "--status", "ready"]).stdout.len() == count + 1);
+    }
+
+    /// Waits until a handler has written a line to a file, and returns that.
+    fn wait_for_file(&self, name: &str) -> String {
+        let read = || fs::read_to_string(self.path(name)).unwrap_or_default();
+        wait_until(|| read().ends_with('\n'));
+        read().trim().into()
+    }
+}
+
+fn start_node(args: &[String]) -> (Daemon, String) {
+    let args: Vec<_> = args.iter().map(String::as_str).collect();
+    let process = DaemonCommand::new().args(&args).args(&["--listen", "tcp://127.0.0.1:0"]).start();
+    let addr = process.address();
+    process.wait_for_line("ready");
+    (process, addr)
+}
+
+#[track_caller]
+fn wait_until(mut condition: impl FnMut() -> bool) {
+    let pause = Duration::from_millis(20);
+    for _ in 0..DEADLINE.as_millis() / pause.as_millis() {
+        if condition() {
+            return;
+        }
+        thread::sleep(pause);
+    }
+    panic!("the condition does not hold in time");
+}
+
+/// Whether a process has ended, even if its parent has not waited for it.
+fn has_ended(pid: &str) -> bool {
+    !fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+/// Whether a tool is installed. Otherwise the test is reported as skipped.
+fn has_tool(name: &str, option: &str) -> bool {
+    let is_there = Command::new(name).arg(option).output().is_ok();
+    if !is_there {
+        rumormill_testkit::skip(format_args!("{name} is not installed"));
+    }
+    is_there
+}
+
+fn python_example(name: &str) -> String {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../examples/python");
+    folder.join(name).display().to_string()
+}
+
+#[test]
+fn members_and_status_show_a_drain_and_what_has_arrived() {
+    let first = Agent::start("first", None, &[]);
+    let second = Agent::start("second", Some(&first), &["--tag", "role=web"]);
+    first.wait_for_ready(2);
+    assert_eq!(second.run(&["drain"]).code, Some(0));
+    first.wait_for_ready(1);
+    let drained = first.run(&["members", "--status", "draining"]).stdout;
+    assert!(drained.len() == 2 && drained[1].starts_with("draining  node1"), "{drained:?}");
+    let status = first.run(&["status"]).stdout;
+    let messages = status.iter().find(|line| line.starts_with("messages")).unwrap();
+    assert!(messages.contains(" received for messages") && !messages.contains(" 0 received"));
+}
+
+#[test]
+fn mistakes_on_the_command_line_are_reported_at_once() {
+    let agent = Agent::start("a", None, &[]);
+    for (args, expected) in [
+        (&["handle", "a/1", "--", "true"][..], "--from <NODEID>"),
+        (&["handle", "a/1", "--from", "a", "--", "true"], "since a member can choose its name"),
+        (&["handle", "a/1", "--from", "any", "--", "echo a"], "echo a is no executable file"),
+        (&["handle", "rumormill/a", "--from", "any", "--", "true"], "is no name of a protocol"),
+        (&["watch", "--topic", "a", "--", "true"], "--from <NODEID>"),
+        (&["watch", "--topic", "a b", "--from", "any", "--", "true"], "is no name of a topic"),
+    ] {
+        let refused = agent.run(args);
+        assert!(refused.code == Some(2) && refused.stderr.contains(expected), "{refused:?}");
+    }
+}
