@@ -32,14 +32,13 @@ use tokio::{
 };
 use tracing::debug;
 
-use self::{discovery::Gains, lookups::Lookups, screen::Screen};
+#[cfg(feature = "admin")]
+pub(crate) use self::discovery::REMEMBERED;
 pub(crate) use self::{
-    discovery::{Discovery, REMEMBERED},
-    reason::dial_reason,
-    remembered::saved_members,
-    seed::Seed,
+    discovery::Discovery, reason::dial_reason, remembered::saved_members, seed::Seed,
     status::JoinStatus,
 };
+use self::{discovery::Gains, lookups::Lookups, screen::Screen};
 pub use self::{source_task::SourceStatus, status::JoinAttempt};
 use crate::{
     addresses::OwnAddressReader,
