@@ -55,16 +55,14 @@ impl SyncedMembers {
     /// As [`view`](Self::view), but a node that remembers members also waits until it has met one. Its network may
     /// not be up yet, and a list without them would be acted on. Cancel-safe.
     pub(super) async fn cluster_view(&self) -> View {
-        loop {
-            let view = self.view().await;
-            if view.len() > 1 || !self.node.upgrade().is_some_and(|node| misses_its_cluster(&node))
-            {
-                return view;
-            }
+        // By then, the node has read which members it remembers.
+        self.view().await;
+        while self.node.upgrade().is_some_and(|node| misses_its_cluster(&node)) {
             debug!("the node remembers members and has met none, so it has no list yet");
             // It looks again, since the node forgets members that stay away.
             drop(timeout(SYNC_TIMEOUT, self.state.wait_for(|view| view.len() > 1)).await);
         }
+        self.view().await
     }
 }
 
