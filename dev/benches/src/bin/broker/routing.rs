@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use rumormill_benches::{
     Outcome,
-    report::{json, print_line},
+    report::{decimal, grouped, json, print_head, print_line, print_row},
     statistics::median,
 };
 use rumormill_broker::{
@@ -25,6 +25,11 @@ pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome {
         Builder::new_current_thread().enable_all().build()?.block_on(case.run(&addr, options))
     };
     let patterns = if options.is_quick { PATTERNS / 100 } else { PATTERNS };
+    if !options.is_json {
+        print_head(
+            "routing a block of | subscribers | ns | ns for a message | ÷ without patterns",
+        )?;
+    }
     for plain in CASES {
         let by_pattern = (plain.messages == 1).then_some(Case { patterns, ..plain });
         let (mut plain_nanos, mut pattern_nanos) = (Vec::new(), Vec::new());
@@ -68,10 +73,16 @@ impl Case {
                 json(ratio.unwrap_or(f64::NAN))
             ));
         }
-        let among = ratio.map(|it| format!(" by pattern, ratio {it:.2}")).unwrap_or_default();
-        print_line(&format!(
-            "routing blocks of {messages:>2} × {size:>4} B to {subscribers:>3}   \
-             {nanos:>7.0} ns   {each:>7.1} ns a message{among}"
+        let among = if patterns > 0 {
+            format!(", among {} patterns", grouped(patterns as f64))
+        } else {
+            String::new()
+        };
+        print_row(&format!(
+            "{messages} × {size} B | {subscribers}{among} | {} | {} | {}",
+            grouped(nanos),
+            grouped(each),
+            decimal(ratio.unwrap_or(f64::NAN))
         ))
     }
 

@@ -21,11 +21,13 @@ struct Cell {
 }
 
 pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
+    let has_nats = options.rivals.contains(&Rival::Nats);
     let has_relay = options.rivals.iter().any(|rival| rival.bare() == *rival);
     if !options.is_json {
+        let nats = if has_nats { " | ÷ nats-server" } else { "" };
         let relay = if has_relay { " | ÷ bare relay" } else { "" };
         print_head(&format!(
-            "load | server | deliveries/s | ÷ nats-server{relay} | server's processor time for a delivery, ns"
+            "load | server | deliveries/s{nats}{relay} | server's processor time for a delivery, ns"
         ))?;
     }
     let mut all = Vec::new();
@@ -35,10 +37,13 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
             print_line(&cell.json())?;
         } else {
             for rival in Rival::ALL.into_iter().filter(|rival| cell.has_run(*rival)) {
-                print_row(&cell.row(rival, has_relay))?;
+                print_row(&cell.row(rival, has_nats, has_relay))?;
             }
         }
         all.push(cell);
+    }
+    if !has_nats {
+        return Ok(());
     }
     if !options.is_json {
         print_head("÷ nats-server, over all loads of plain messages | geometric mean | least")?;
@@ -79,13 +84,12 @@ impl Cell {
         Ok(Self { workload, rounds })
     }
 
-    fn row(&self, rival: Rival, has_relay: bool) -> String {
-        let mut cells = vec![
-            self.workload.to_string(),
-            rival.description().into(),
-            grouped(self.rate(rival)),
-            decimal(self.ratio(rival, Rival::Nats)),
-        ];
+    fn row(&self, rival: Rival, has_nats: bool, has_relay: bool) -> String {
+        let mut cells =
+            vec![self.workload.to_string(), rival.description().into(), grouped(self.rate(rival))];
+        if has_nats {
+            cells.push(decimal(self.ratio(rival, Rival::Nats)));
+        }
         if has_relay {
             cells.push(decimal(self.ratio(rival, rival.bare())));
         }
