@@ -1,4 +1,4 @@
-"""Measures the figures of docs/reference/performance.md, and writes them there and into the README.
+"""Measures the figures of docs/reference/performance.md, and writes them there, and a summary into the README.
 
 The page names the commands: each paragraph `$ COMMAND` is followed by the tables that it prints, which
 this script replaces. It shows the rest of the output, and notes the date behind the command.
@@ -17,30 +17,60 @@ from datetime import date
 from functools import cache
 from itertools import dropwhile, groupby
 from pathlib import Path
+from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/reference/performance.md"
 README = ROOT / "README.md"
 CHOICE = ROOT / "docs/guide/choosing-a-transport.md"
 TRANSPORTS_HEAD = "| transport | round trip"
-SUMMARY_HEAD = "| summary | rumormill | peer |"
+SUMMARY_HEAD = "| summary |"
+# The first cells of the tables that the summary is taken from.
+TRANSPORTS = "transport"
+CALLS = "calls/s over tcp"
+TOPICS = "a process for each node"
 KILL = "`kill -9`, until all have dropped it"
 SILENCE = "a silent host, until all have dropped it"
 REST = "a node at rest (÷ serf)"
-CALLS = "calls/s over tcp"
-LOADS = ["1 caller, 64 B", "64 callers, 64 B", "4 callers, 1 MB"]
-TOPICS = "a process for each node"
-HIGHEST = "all of 32 nodes publish | highest rate, messages a second"
-# A label, the first cell of a table, the row and column of our figure, the peer, and the row and column of its figure.
+RATE = "messages/s of 1 KiB"
+BENEATH = "÷ the layer beneath"
+TARPC = {"tarpc with TLS": "÷ tarpc with TLS", "plain tarpc": "÷ tarpc"}
+
+
+class Headline(NamedTuple):
+    """A row of the README, which is taken from the first row of a table that begins with `row`."""
+
+    label: str
+    table: str
+    row: str
+    column: str
+    # The column of the ratio to each peer. It may be that of the figure, with the ratio in brackets.
+    ratios: dict[str, str]
+
+
 SUMMARY = [
-    ("until 10 nodes have dropped a killed one", KILL, ("tcp and udp", 3), "serf", ("serf", 3)),
-    ("until they have dropped a silent host", SILENCE, ("tcp and udp", 3), "serf", ("serf", 3)),
-    ("bytes/s of an idle node", REST, ("tcp and udp", 2), "serf", ("serf", 2)),
-    ("its resident MB", REST, ("tcp and udp", 4), "serf", ("serf", 4)),
-    *((load, CALLS, (load, 1), "tarpc", (load, 2)) for load in LOADS),
-    ("messages/s of a topic, 32 publishing processes", TOPICS, (HIGHEST, 2), "nats-server", (HIGHEST, 3)),
+    Headline("`tcp` transport, messages/s of 1 KiB", TRANSPORTS, "`tcp`", RATE, {"tokio's socket": BENEATH}),
+    Headline("`quic` transport, the same", TRANSPORTS, "`quic`", RATE, {"quinn": BENEATH}),
+    Headline("`send_to` over `tcp`, the same", TRANSPORTS, "`tcp`, `send_to`", RATE, {"the plain transport": BENEATH}),
+    *(
+        Headline(f"calls/s, {load}", CALLS, load, "rumormill", TARPC)
+        for load in ["1 caller, 64 B", "64 callers, 64 B", "4 callers, 1 MB"]
+    ),
+    Headline(
+        "messages/s of a topic, 32 publishing processes",
+        TOPICS,
+        "all of 32 nodes publish | highest rate, messages a second",
+        "rumormill",
+        {"plain nats-server": "÷ nats-server"},
+    ),
+    Headline("until 10 nodes have dropped a killed one", KILL, "tcp and udp", "mean", {"serf": "mean ÷ serf"}),
+    Headline("until they have dropped a silent host", SILENCE, "tcp and udp", "mean", {"serf": "mean ÷ serf"}),
+    Headline("bytes/s of an idle node", REST, "tcp and udp", "bytes/s", {"serf": "bytes/s"}),
+    Headline("its resident MB", REST, "tcp and udp", "resident MB", {"serf": "resident MB"}),
 ]
 COMMAND = re.compile(r"`\$ ([^`]+)`(, measured on .*)?")
+HEADING = re.compile(r"^(`\$ (?!machine`).*`, measured on \S+ with version \S+)(?: on (.*))?:$", re.MULTILINE)
+PROCESSOR = re.compile(r"^\| processor \| (.*) \|$", re.MULTILINE)
 # The programs that can run beside those of another commit.
 WITH_BASELINE = ["broadcast", "calls"]
 SIMULATIONS = ["figures", "scale", "soak"]
@@ -71,7 +101,8 @@ def program(name: str) -> list[str | Path]:
         return [sys.executable, "dev/benches/overload.py"]
     if name in SIMULATIONS:
         return [build("-p", "rumormill-simulator", *(f"--bin={it}" for it in SIMULATIONS)) / name]
-    return [build("--manifest-path", "dev/benches/Cargo.toml", "--features", "tarpc", f"--bin={name}") / name]
+    feature = "simulated" if name == "members" else "tarpc"
+    return [build("--manifest-path", "dev/benches/Cargo.toml", "--features", feature, f"--bin={name}") / name]
 
 
 def processor() -> str:
@@ -129,30 +160,43 @@ def replace_output(page: str, command: str, tables: list[str]) -> str:
     start = [command_in(paragraph) for paragraph in paragraphs].index(command)
     rest = dropwhile(lambda paragraph: paragraph.startswith("|"), paragraphs[start + 1 :])
     version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-    is_usual = command == "machine" or f"| processor | {processor()} |" in page
-    where = "" if is_usual else f" on {processor()}"
-    heading = f"`$ {command}`, measured on {date.today()} with version {version}{where}:"
-    return "\n\n".join([*paragraphs[:start], heading, *tables, *rest]) + "\n"
+    heading = f"`$ {command}`, measured on {date.today()} with version {version}"
+    heading += ":" if command == "machine" else f" on {processor()}:"
+    renewed = "\n\n".join([*paragraphs[:start], heading, *tables, *rest]) + "\n"
+    return name_processors(renewed, usual_processor(page))
+
+
+def usual_processor(page: str) -> str:
+    match = PROCESSOR.search(page)
+    return match[1] if match else sys.exit(f"{PAGE.name} has no table of the machine")
+
+
+def name_processors(page: str, former: str) -> str:
+    """Names the processor behind each command that ran on another than the page's. `former` was the page's so far."""
+
+    def heading(match: re.Match[str]) -> str:
+        used = match[2] or former
+        return f"{match[1]}:" if used == usual_processor(page) else f"{match[1]} on {used}:"
+
+    return HEADING.sub(heading, page)
 
 
 def summary(page: str) -> str:
-    """Returns the table of SUMMARY. Each figure is from the first row of its name, without its ratio."""
-
-    def figure(head: str, name: str, column: int) -> str:
-        table = next(table for table in tables_of(page) if table.startswith(f"| {head} |"))
-        row = next(row for row in table.splitlines() if row.startswith(f"| {name} |"))
-        return row.split("|")[column + 1].split("(")[0].strip()
-
-    lines = [SUMMARY_HEAD, "|---|---|---|"]
-    for label, table, ours, peer, theirs in SUMMARY:
-        unit = " calls/s" if table == CALLS else ""
-        lines.append(f"| {label} | {figure(table, *ours)}{unit} | {peer}: {figure(table, *theirs)} |")
+    """Returns the table of SUMMARY."""
+    lines = [f"{SUMMARY_HEAD} rumormill | ratio to a peer |", "|---|---|---|"]
+    for headline in SUMMARY:
+        head, *rows = next(it for it in tables_of(page) if it.startswith(f"| {headline.table} |")).splitlines()
+        row = next(row for row in rows if row.startswith(f"| {headline.row} |"))
+        cells = dict(zip(head[2:-2].split(" | "), row[2:-2].split(" | "), strict=True))
+        figure = cells[headline.column].split(" (")[0]
+        ratios = [f"{cells[at].split('(')[-1].rstrip(')')} of {peer}" for peer, at in headline.ratios.items()]
+        lines.append(f"| {headline.label} | {figure} | {', '.join(ratios)} |")
     return "\n".join(lines)
 
 
 def write_summaries() -> None:
     page = PAGE.read_text()
-    copies = [(path, SUMMARY_HEAD, summary(page)) for path in (PAGE, README)]
+    copies = [(README, SUMMARY_HEAD, summary(page))]
     copies += [(CHOICE, TRANSPORTS_HEAD, table) for table in tables_of(page) if table.startswith(TRANSPORTS_HEAD)]
     for path, head, table in copies:
         paragraphs = path.read_text().split("\n\n")
@@ -161,7 +205,7 @@ def write_summaries() -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("words", nargs="*", help="run only the commands that contain one of these")
+    parser.add_argument("words", nargs="*", help="run only these commands, or those that contain one of these words")
     parser.add_argument("--baseline", type=Path, help="a folder with `calls` and `broadcast` of another commit")
     arguments = parser.parse_args()
     words = arguments.words
@@ -172,7 +216,9 @@ def main() -> None:
     os.environ["PATH"] += ":/usr/sbin"
     if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
         sys.exit(f"the benchmarks need {', '.join(missing)}: install what is missing, or add its folder to PATH")
-    commands = [command for command in commands if not words or any(word in command for word in words)]
+    # A whole command selects only itself, even if a longer one contains it.
+    parts = [word for word in words if word not in commands]
+    commands = [it for it in commands if not words or it in words or any(part in it for part in parts)]
     for command in commands:
         tables = measure(command, arguments.baseline)
         PAGE.write_text(replace_output(PAGE.read_text(), command, tables))

@@ -74,11 +74,22 @@ fn the_figures_of_the_readme_are_those_that_were_measured() {
     let (readme, page) = (tree::text("README.md"), tree::text("docs/reference/performance.md"));
     let section = readme.split("\n## ").find(|section| section.starts_with("Figures"));
     let lines = section.expect("the README has figures").lines();
-    let rows: Vec<_> = lines.filter(|line| line.starts_with("| ")).collect();
+    let rows: Vec<_> = lines.filter(|line| line.starts_with("| ")).skip(1).collect();
     assert!(!rows.is_empty(), "the README has no table of figures");
     for row in rows {
-        assert!(page.lines().any(|line| line == row), "performance.md lacks the row {row}");
+        let [_, _, figure, ratios, _] = cells(row)[..] else { panic!("{row} needs three cells") };
+        let ratios = ratios.split(", ").filter_map(|ratio| ratio.split(' ').next());
+        let figures: Vec<_> = ratios.chain([figure]).collect();
+        let has_all = |line: &str| {
+            let parts: Vec<_> = line.split(['|', '(', ')']).map(str::trim).collect();
+            figures.iter().all(|figure| parts.contains(figure))
+        };
+        assert!(page.lines().any(has_all), "no row of performance.md has the figures of {row}");
     }
+}
+
+fn cells(row: &str) -> Vec<&str> {
+    row.split('|').map(str::trim).collect()
 }
 
 fn code_of(page: &str) -> String {
