@@ -93,8 +93,8 @@ def build(*arguments: str) -> Path:
 
 def program(name: str) -> list[str | Path]:
     """Builds what a command of the page needs, and returns the words that start it."""
-    if name == "hosts.py":
-        return [sys.executable, "dev/benches/hosts.py", build("-p", "rumormill") / "rumormill"]
+    if name in ("handlers.py", "hosts.py"):
+        return [sys.executable, f"dev/benches/{name}", build("-p", "rumormill") / "rumormill"]
     if name == "links.py":
         return [sys.executable, "dev/benches/links.py", *program("link")]
     if name == "overload.py":
