@@ -354,9 +354,9 @@ impl Topics {
             start.hold(batch, now, &mut topics.sink);
             let Some(standing) = standing else { return };
             // An earlier start may have come and gone unnoticed, as did the beginning of this one.
-            let joined_at = topics.baseline.get(short_id(node));
-            let is_met_late = match joined_at {
-                None => start.is_early(first),
+            let by = short_id(node);
+            let is_met_late = match topics.baseline.stated(by) {
+                None => start.is_early(first) || topics.strangers.has_earlier_start(by, epoch),
                 // The start of the watermark may have gone on behind a partition, without its record.
                 Some((earlier, _)) => earlier < epoch,
             };
@@ -409,6 +409,8 @@ impl Topics {
         let floor = self.origins.get(&node).map_or(0, |origin| origin.floor);
         let joined_at = match self.baseline.get(short_id(node)) {
             Some((epoch, _)) => epoch,
+            // The record that was missing at the join bears out the epoch of the watermark.
+            None if self.baseline.is_doubted(short_id(node), current_epoch) => current_epoch,
             None if self.baseline.is_requesting() => current_epoch,
             None => 0,
         };

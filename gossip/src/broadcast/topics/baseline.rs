@@ -3,7 +3,8 @@
 //! A joiner asks members how far each origin has come. An honest watermark is never ahead of its origin, so
 //! all that is published after the reply lies above it. Watermarks are not signed, and one that is too high
 //! would hide a loss. So each needs the word of its origin, or of two members. One that has neither is not
-//! passed on, and an uncertain gap precedes the first message of its start.
+//! passed on, and an uncertain gap precedes the first message of its start. That gap also stands for the batch that
+//! ends at the watermark, which is from before the join unless the member has lied.
 //!
 //! The joiner asks the member that it has joined. For the other origins it asks the two oldest members as well, waits
 //! for a probe interval, and takes the second highest watermark. If those two are joining themselves, or late, it asks
@@ -31,8 +32,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Baseline {
     watermarks: Positions,
-    /// The origins whose watermark may be too high.
-    doubted: BTreeSet<ShortId>,
+    /// The watermarks that may be too high. Those whose epoch no record bore out at the join are only here.
+    doubted: Positions,
     /// The epochs of the members at the join. One that has just restarted has no watermark of its former start.
     epochs: BTreeMap<ShortId, u64>,
     request: Option<Request>,
@@ -88,7 +89,7 @@ impl Baseline {
     pub(super) fn new(capacity: usize, epoch: u64, now: Time) -> Self {
         Self {
             watermarks: Positions::new(),
-            doubted: BTreeSet::new(),
+            doubted: Positions::new(),
             epochs: BTreeMap::new(),
             request: None,
             was_requested: false,
@@ -246,6 +247,7 @@ impl Baseline {
     pub(crate) fn set(&mut self, Watermark { by, epoch, highest }: Watermark, now: Time) {
         if self.watermarks.len() < self.capacity {
             self.watermarks.insert(by, (epoch, highest));
+            self.doubted.remove(&by);
             self.set_at = Some(now);
         }
     }
@@ -266,14 +268,16 @@ impl Baseline {
         self.epochs.get(&by).is_some_and(|current| epoch < *current)
     }
 
-    /// Keeps a watermark that may be too high.
-    pub(crate) fn doubt(&mut self, by: ShortId) {
-        self.doubted.insert(by);
+    /// Keeps a watermark that may be too high, if there is room.
+    pub(crate) fn doubt(&mut self, Watermark { by, epoch, highest }: Watermark) {
+        if self.doubted.len() < self.capacity || self.watermarks.contains_key(&by) {
+            self.doubted.insert(by, (epoch, highest));
+        }
     }
 
     /// Whether owed messages of a start may lie below its watermark.
     pub(super) fn is_doubted(&self, by: ShortId, epoch: u64) -> bool {
-        self.doubted.contains(&by) && self.get(by).is_some_and(|(of, _)| of == epoch)
+        self.doubted.get(&by).is_some_and(|(of, _)| *of == epoch)
     }
 
     /// The epoch and the number up to which the messages of an origin are not owed.
@@ -281,9 +285,14 @@ impl Baseline {
         self.watermarks.get(&by).copied()
     }
 
+    /// The watermark of an origin, even if no record bore out its epoch.
+    pub(super) fn stated(&self, by: ShortId) -> Option<(u64, u64)> {
+        self.get(by).or_else(|| self.doubted.get(&by).copied())
+    }
+
     /// The first owed number of a start.
     pub(super) fn promised(&self, by: ShortId, epoch: u64) -> u64 {
-        let watermark = self.get(by).filter(|(of, _)| *of == epoch);
+        let watermark = self.stated(by).filter(|(of, _)| *of == epoch);
         watermark.map_or(1, |(_, highest)| highest.saturating_add(1))
     }
 

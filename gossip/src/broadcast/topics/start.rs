@@ -191,11 +191,16 @@ impl Start {
             let after = self.settled;
             self.settled = after.max(batch.last);
             self.last_progress = now;
-            if std::mem::take(&mut self.is_doubted) {
+            let was_doubted = std::mem::take(&mut self.is_doubted);
+            if was_doubted {
                 sink.emit(Delivery::Uncertain(Some(self.origin), GapReason::UnconfirmedJoin));
             }
+            // If the watermark is true, this batch is from before the join. If not, the gap covers it.
+            let is_replay = was_doubted && batch.last == self.promised - 1;
             if unnamed_payload(&batch.whole).is_none() {
-                sink.emit(Delivery::Batch { batch, after });
+                if !is_replay {
+                    sink.emit(Delivery::Batch { batch, after });
+                }
             } else if Marker::read(&batch.whole) == Some(Marker::End) {
                 self.close(Phase::Complete, sink);
             }

@@ -40,6 +40,11 @@ impl Strangers {
         }
     }
 
+    /// Whether a start of an origin before this epoch was claimed.
+    pub(super) fn has_earlier_start(&self, by: ShortId, epoch: u64) -> bool {
+        self.claimed.get(&by).is_some_and(|(claimed, _)| *claimed < epoch)
+    }
+
     pub(super) fn next_due(&self) -> Option<Time> {
         self.due.front().map(|(due, _)| *due)
     }

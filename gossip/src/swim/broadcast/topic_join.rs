@@ -337,13 +337,15 @@ impl<S: Signer + ?Sized> Swim<S> {
             let origins = self.origins(by);
             if unconfirmed.contains(&watermark) {
                 // An epoch that no record bears out would hide all starts before it.
-                if origins.iter().all(|(_, current)| *current != epoch) {
-                    continue;
+                if origins.iter().any(|(_, current)| *current == epoch) {
+                    self.tree.topics.baseline.set(watermark, now);
                 }
                 if highest > 0 {
-                    self.tree.topics.baseline.doubt(by);
+                    self.tree.topics.baseline.doubt(watermark);
                 }
-            } else if let [(_, current)] = origins[..]
+                continue;
+            }
+            if let [(_, current)] = origins[..]
                 && current > epoch
                 && !is_dated
             {

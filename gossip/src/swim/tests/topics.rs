@@ -43,6 +43,14 @@ impl World {
         self.processes[at].topics.clone()
     }
 
+    /// Starts a node with the epoch of its clock, and has it join a member.
+    fn join_now(&mut self, at: usize, member: usize) {
+        self.start_at(at, self.time_of(member).seconds() * 1000, CURRENT);
+        self.contact(at, member);
+        self.pass(10 * SECOND);
+        assert!(!self.processes[at].swim.awaits_watermarks());
+    }
+
     /// Starts a node that joins node 1, which lies about the origin. Returns once it is ready.
     fn join_liar(&mut self, at: usize, epoch: u64, highest: u64) {
         self.start_at(at, 2, CURRENT);
@@ -426,7 +434,10 @@ fn one_member_that_lies_about_a_watermark_hides_no_loss() {
 
 #[test]
 fn a_gap_stands_in_for_a_watermark_that_no_second_member_confirms() {
-    for highest in [4, u64::MAX] {
+    // If the last message has the stated number, this node cannot tell it from one from before the join.
+    for (highest, expected) in
+        [(4, vec![UNCERTAIN]), (5, vec![UNCERTAIN, Ok(4)]), (u64::MAX, vec![UNCERTAIN, Ok(4)])]
+    {
         let mut world = World::current(2);
         world.spread(2);
         world.processes[0].is_cut_off = true;
@@ -440,8 +451,69 @@ fn a_gap_stands_in_for_a_watermark_that_no_second_member_confirms() {
         assert_eq!(world.got(2), [], "a gap now would not cover what is lost later");
         world.processes[2].is_deaf = false;
         world.pass(10 * SECOND);
-        assert_eq!(world.got(2), [UNCERTAIN, Ok(4)], "number {highest}");
+        assert_eq!(world.got(2), expected, "number {highest}");
+        world.spread(1);
+        assert_eq!(world.got(2).last(), Some(&Ok(5)), "number {highest}");
     }
+}
+
+#[test]
+fn a_true_watermark_that_no_second_member_confirms_causes_no_replay() {
+    // After a minute the origin has failed, so the joiner gets no record of it.
+    for away in [0, 60] {
+        let mut world = World::current(2);
+        world.spread(1);
+        world.spread(1);
+        world.processes[0].is_cut_off = true;
+        world.pass(away * SECOND);
+        world.join_now(2, 1);
+        world.processes[0].is_cut_off = false;
+        world.pass(40 * SECOND);
+        world.spread(1);
+        let messages: Got = world.got(2).into_iter().filter(Result::is_ok).collect();
+        assert_eq!(messages, [Ok(3)], "away for {away} s");
+    }
+}
+
+#[test]
+fn a_joiner_gets_no_replay_of_the_starts_before_an_unconfirmed_watermark() {
+    let mut world = World::current(2);
+    world.spread(2);
+    world.leave(0);
+    world.start_origin_again(2);
+    world.spread(1);
+    world.processes[0].is_cut_off = true;
+    world.pass(60 * SECOND);
+    world.join_now(2, 1);
+    world.processes[0].is_cut_off = false;
+    world.pass(40 * SECOND);
+    world.spread(1);
+    let messages: Got = world.got(2).into_iter().filter(Result::is_ok).collect();
+    assert_eq!(messages, [Ok(2)]);
+}
+
+#[test]
+fn a_start_that_only_digests_have_named_comes_before_the_next_one() {
+    let mut world = World::current(3);
+    world.processes[2].is_cut_off = true;
+    world.join(3, 1, CURRENT);
+    world.pass(100 * MILLI);
+    world.call(3, |swim, now| swim.publish(now, [tree::entry(), tree::entry()])).unwrap();
+    world.handle(3, Input::Leave(SECOND));
+    world.pass(SECOND);
+    world.call(0, |swim, now| swim.forget(now, node(3))).unwrap();
+    world.call(1, |swim, now| swim.forget(now, node(3))).unwrap();
+    world.processes[2].is_cut_off = false;
+    while world.processes[2].swim.tree.topics.next_due().is_none() {
+        world.pass(MILLI);
+    }
+    // With the epoch of its clock, it does not look like a process that has been apart.
+    world.start_at(3, world.time_of(0).seconds() * 1000, CURRENT);
+    world.contact(3, 2);
+    world.pass(10 * MILLI);
+    world.call(3, |swim, now| swim.publish(now, [tree::entry()])).unwrap();
+    world.pass(20 * SECOND);
+    assert_eq!(world.got(2), [Ok(1), Ok(2), Ok(1)]);
 }
 
 #[test]
