@@ -6,7 +6,6 @@ pub(super) mod watch;
 
 mod child;
 mod follower;
-mod replays;
 
 use std::{str::FromStr, time::Duration};
 

@@ -9,7 +9,7 @@ use rumormill_transport_api::json_line;
 use serde_json::json;
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, timeout},
+    time::timeout,
 };
 use tracing::debug;
 
@@ -18,7 +18,6 @@ use super::{
     child::{Program, Run},
     finish,
     follower::{Follower, StreamRequest},
-    replays::Replays,
 };
 use crate::{
     Result,
@@ -157,11 +156,9 @@ async fn read_messages(args: &Args, topic: &str, messages: mpsc::Sender<Message>
     let is_allowed = |origin: &str| {
         args.from.contains(&Sender::Any) || origin.parse().is_ok_and(|it| args.from.contains(&it))
     };
-    let mut replays = Replays::default();
     loop {
         match follower.next().await? {
             EventKind::Node(_) => {
-                replays.on_new_stream();
                 // Otherwise the first message would be lost to find that out.
                 if let Some(client) = follower.client()
                     && client
@@ -175,13 +172,6 @@ async fn read_messages(args: &Args, topic: &str, messages: mpsc::Sender<Message>
             EventKind::Topic(message) if is_allowed(&message.origin) => {
                 let bytes = message.payload.bytes().filter(|it| it.len() as u64 == message.bytes);
                 let bytes = bytes.ok_or(Error::NoPayloads)?;
-                if !replays.take(&message.origin, &bytes, Instant::now()) {
-                    let origin = message.origin;
-                    output::note(format_args!(
-                        "skipped a message of {origin} that has run before the node restarted"
-                    ));
-                    continue;
-                }
                 // While the queue is full, messages wait in the node, which reports a gap if it drops any.
                 if messages.send(Message { origin: message.origin, bytes }).await.is_err() {
                     return Ok(());
@@ -195,7 +185,6 @@ async fn read_messages(args: &Args, topic: &str, messages: mpsc::Sender<Message>
             }
             EventKind::TopicGap(gap) if gap.origin.as_deref().is_none_or(is_allowed) => {
                 let origin = gap.origin.as_deref().unwrap_or("members");
-                replays.on_gap(origin, Instant::now());
                 if gap.count == TopicGap::UNKNOWN_COUNT {
                     output::error(format_args!("messages of {origin} may have been missed"));
                 } else {
