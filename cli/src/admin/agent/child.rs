@@ -52,6 +52,8 @@ pub(super) struct Exited {
 /// Why a program has no result. Its process group is killed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
+    #[error("the handler was killed, since the deadline of its caller has passed")]
+    Deadline,
     #[error("the handler was killed, since its output could not be read: {0}")]
     Io(#[from] io::Error),
     #[error("the handler cannot be started: {0}")]

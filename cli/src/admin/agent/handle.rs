@@ -125,13 +125,19 @@ impl Handler {
         let Ok(permit) = timeout_at(deadline, self.permits.acquire()).await else {
             return debug!(id, "the deadline of a call has passed while it waited for its turn");
         };
+        let timeout = self.args.timeout.min(deadline.saturating_duration_since(Instant::now()));
         let run = Run {
             input: &payload.bytes().unwrap_or_default(),
             variables: &[("RUMORMILL_FROM", &from), ("RUMORMILL_PROTOCOL", &self.args.protocol)],
-            timeout: self.args.timeout.min(deadline.saturating_duration_since(Instant::now())),
+            timeout,
             max_output: Some(self.args.max_output),
         };
-        let (status, body) = self.reply(self.program.run(run).await);
+        let ran = self.program.run(run).await.map_err(|failure| match failure {
+            // A longer --timeout would not help.
+            Failure::Timeout(_) if timeout < self.args.timeout => Failure::Deadline,
+            other => other,
+        });
+        let (status, body) = self.reply(ran);
         drop(permit);
         if status != "ok" {
             let reason = output::columns::cut(&String::from_utf8_lossy(&body), MAX_LOGGED_COLUMNS);

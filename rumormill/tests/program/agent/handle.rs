@@ -87,6 +87,37 @@ fn a_handler_that_misbehaves_gives_an_error_and_leaves_no_process() {
 }
 
 #[test]
+fn the_log_names_the_deadline_of_the_caller_if_that_ends_a_handler() {
+    let agent = Agent::start("a", None, &[]);
+    let handle = agent.handle(&["a/1", "--from", "any"], r#"echo >"$DIR/began"; exec sleep 600"#);
+    // On a busy machine, the deadline may pass before the handler has begun.
+    wait_until(|| {
+        assert_eq!(agent.run(&["call", "a", "a/1", "--deadline=500ms"]).code, Some(1));
+        fs::exists(agent.path("began")).unwrap()
+    });
+    let line = handle.wait_for_stderr(|line| line.contains("the handler was killed"));
+    assert!(line.contains("deadline") && !line.contains("--timeout"), "{line}");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_closed_terminal_ends_the_command_with_its_handlers() {
+    let agent = Agent::start("a", None, &[]);
+    let script = r#"sleep 600 & echo $! >"$DIR/pid"; wait"#;
+    // Under `nohup`, the command would inherit that the signal is ignored.
+    let mut command = std::process::Command::new("env");
+    command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_rumormill"), "handle", "a/1"]);
+    command.args(["--admin", &agent.path("admin.sock"), "--from", "any", "--", "sh", "-c", script]);
+    let handle = super::DaemonCommand::of(command).env("DIR", &agent.path("")).start();
+    handle.wait_for_stderr(|line| line == "serving a/1");
+    let _call = agent.command(&["call", "a", "a/1", "--deadline=10m"]).start();
+    let pid = agent.wait_for_file("pid");
+    handle.signal(Signal::HUP);
+    assert_eq!(handle.finish().code, Some(0));
+    wait_until(|| has_ended(&pid));
+}
+
+#[test]
 fn a_hanging_handler_blocks_no_other_and_ends_with_the_command() {
     let agent = Agent::start("a", None, &[]);
     let script =
