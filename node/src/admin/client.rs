@@ -26,7 +26,7 @@ use tokio::{
 use super::named_pipe as socket;
 #[cfg(unix)]
 use super::unix_socket as socket;
-use super::{AdminAddr, conns::KEEPALIVE};
+use super::{AdminAddr, conns::KEEPALIVE, response::MAX_ERROR_BYTES};
 
 /// A client of a node's or broker's admin API. Each request has its own conn.
 ///
@@ -454,4 +454,3 @@ fn escaped(text: &str) -> String {
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(10);
 /// The maximum size of a response body, and of a line in a stream.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
-const MAX_ERROR_BYTES: usize = 64 << 10;

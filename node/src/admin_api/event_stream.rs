@@ -164,7 +164,7 @@ impl StreamState {
                     list = watch.next() => list.map(EventKind::Members).ok_or(NODE_LEFT),
                 },
                 Feed::Results(results) => {
-                    results.next().await.map(EventKind::Result).ok_or(QUERY_COMPLETE)
+                    results.next().await.map(EventKind::Result).ok_or(End::QUERY_COMPLETE)
                 }
                 Feed::Topic(topic) => topic.next(*max_payload).await.ok_or(NODE_LEFT),
             };
@@ -183,6 +183,5 @@ fn now(kind: EventKind) -> Event {
 }
 
 const NODE_LEFT: &str = "the node has left";
-const QUERY_COMPLETE: &str = "each member has a result";
 const STOPPED: &str = "the protocol is served no longer";
 const TOKEN_REPLACED: &str = "the token was replaced";

@@ -254,6 +254,11 @@ pub struct End {
     pub reason: String,
 }
 
+impl End {
+    /// The reason with which the stream of a query ends if no result is missing.
+    pub const QUERY_COMPLETE: &str = "each member has a result";
+}
+
 impl EventKind {
     /// Encodes an event of the membership. `find` returns the name and the addresses of a member.
     pub fn of_membership<'a>(

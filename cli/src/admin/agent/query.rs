@@ -67,7 +67,7 @@ pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
                 replies += u64::from(result.reply.is_some());
                 if admin.json { print_json(&value)? } else { print(&result)? }
             }
-            EventKind::End(End { reason, .. }) if reason == QUERY_COMPLETE => break,
+            EventKind::End(End { reason, .. }) if reason == End::QUERY_COMPLETE => break,
             EventKind::End(_) => return Err(Error::QueryCutOff.into()),
             _ => (),
         }
@@ -91,6 +91,3 @@ fn print(result: &QueryResult) -> Result<()> {
         _ => output::line(format_args!("{member} ok")),
     }
 }
-
-/// The reason with which the stream ends if no result is missing.
-const QUERY_COMPLETE: &str = "each member has a result";

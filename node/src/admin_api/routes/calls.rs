@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{Reply, Request, owners::Key};
 use crate::{
-    admin::response::{BYTES, HttpError, bytes_response, line},
+    admin::response::{BYTES, HttpError, MAX_ERROR_BYTES, bytes_response, line},
     admin_api::{
         call_results::{QueryResults, failure, status},
         event_stream::{Feed, StreamState},
@@ -102,6 +102,3 @@ impl Destination {
         HttpError::with_reply(status(error), reply)
     }
 }
-
-/// Released clients read no longer response to a failed request. A longer one leaves out the error of the handler.
-const MAX_ERROR_BYTES: usize = 64 << 10;
