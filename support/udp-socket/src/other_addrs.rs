@@ -95,6 +95,7 @@ const MAX_MESSAGES: usize = 64;
 const MAX_BYTES: usize = 128 << 10;
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::{
         net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -122,7 +123,6 @@ mod tests {
         SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, 0, 1)), 2),
     ];
 
-    #[cfg(target_os = "linux")]
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn all_addresses_of_a_name_are_tried() {
         let udp = sockets();
@@ -153,7 +153,6 @@ mod tests {
         }
     }
 
-    #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_conn_ends_if_all_ports_are_closed() {
         let mut conn = dial(&sockets(), &CLOSED);
