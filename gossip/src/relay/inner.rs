@@ -102,9 +102,11 @@ impl RelayInner {
     /// Handles a message of a relayed conn. Never waits.
     pub(super) fn receive(self: &Arc<Self>, message: &Message) {
         let now = Instant::now();
-        // Otherwise relayed messages could go round in circles.
+        // Otherwise relayed messages could go round in circles. A queued message takes this route if the direct
+        // conn of its sender has just ended, so it is no reason for a warning.
         if message.via.scheme() == SCHEME {
-            return self.stats.dropped(message.from, "they were relayed before", now);
+            tracing::debug!(from = %message.from, "dropped a message that was relayed before");
+            return self.stats.late();
         }
         match RelayMessage::read(&message.bytes) {
             Ok(relayed) if relayed.step == Step::ToRelay => self.relay(message.from, relayed, now),
