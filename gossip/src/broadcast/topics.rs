@@ -401,6 +401,10 @@ impl Topics {
         start.announces_end = standing.announces_end;
         start.is_before_join = self.baseline.has_ended(short_id(node), epoch);
         start.is_doubted = self.baseline.is_doubted(short_id(node), epoch);
+        start.was_apart = epoch < self.last.0 && self.baseline.was_unknown(short_id(node));
+        // The start of the record may still publish, whatever a single member has said.
+        start.is_before_doubted =
+            epoch < standing.epoch && self.baseline.is_before_doubted(short_id(node), epoch);
         start
     }
 
@@ -409,8 +413,6 @@ impl Topics {
         let floor = self.origins.get(&node).map_or(0, |origin| origin.floor);
         let joined_at = match self.baseline.get(short_id(node)) {
             Some((epoch, _)) => epoch,
-            // The record that was missing at the join bears out the epoch of the watermark.
-            None if self.baseline.is_doubted(short_id(node), current_epoch) => current_epoch,
             None if self.baseline.is_requesting() => current_epoch,
             None => 0,
         };
@@ -675,6 +677,15 @@ impl Topics {
     /// Whether the batches of an origin have to wait, because earlier ones may or may not be owed.
     pub(crate) fn awaits_watermark(&self, node: NodeId) -> bool {
         self.baseline.is_dated() && !self.origins.contains_key(&node)
+    }
+
+    /// Whether a batch up to the number `last` would begin the messages of its start before or below the watermark.
+    pub(crate) fn precedes_beginning(&self, id: BatchId, last: u64) -> bool {
+        let by = short_id(id.origin);
+        let is_unsettled = self.baseline.is_requesting() && !self.origins.contains_key(&id.origin);
+        let is_below =
+            last < self.baseline.promised(by, id.epoch) && !self.baseline.is_doubted(by, id.epoch);
+        self.is_first(id) && (is_unsettled || is_below)
     }
 
     /// Whether it is decided where the messages of an origin begin.

@@ -4,7 +4,7 @@
 //! all that is published after the reply lies above it. Watermarks are not signed, and one that is too high
 //! would hide a loss. So each needs the word of its origin, or of two members. One that has neither is not
 //! passed on, and an uncertain gap precedes the first message of its start. That gap also stands for the batch that
-//! ends at the watermark, which is from before the join unless the member has lied.
+//! ends at the watermark, which is from before the join unless the member has lied. An earlier start is such a gap, too.
 //!
 //! The joiner asks the member that it has joined. For the other origins it asks the two oldest members as well, waits
 //! for a probe interval, and takes the second highest watermark. If those two are joining themselves, or late, it asks
@@ -268,6 +268,11 @@ impl Baseline {
         self.epochs.get(&by).is_some_and(|current| epoch < *current)
     }
 
+    /// Whether this node has joined members that knew neither an origin nor its watermark.
+    pub(super) fn was_unknown(&self, by: ShortId) -> bool {
+        !self.epochs.is_empty() && !self.epochs.contains_key(&by) && self.stated(by).is_none()
+    }
+
     /// Keeps a watermark that may be too high, if there is room.
     pub(crate) fn doubt(&mut self, Watermark { by, epoch, highest }: Watermark) {
         if self.doubted.len() < self.capacity || self.watermarks.contains_key(&by) {
@@ -277,7 +282,12 @@ impl Baseline {
 
     /// Whether owed messages of a start may lie below its watermark.
     pub(super) fn is_doubted(&self, by: ShortId, epoch: u64) -> bool {
-        self.doubted.get(&by).is_some_and(|(of, _)| *of == epoch)
+        self.doubted.get(&by).is_some_and(|(of, highest)| *of == epoch && *highest > 0)
+    }
+
+    /// Whether only a watermark that may be too high says that a start is from before the join.
+    pub(super) fn is_before_doubted(&self, by: ShortId, epoch: u64) -> bool {
+        self.doubted.get(&by).is_some_and(|(of, _)| epoch < *of)
     }
 
     /// The epoch and the number up to which the messages of an origin are not owed.

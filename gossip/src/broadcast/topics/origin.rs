@@ -97,7 +97,11 @@ impl Origin {
         while self.starts.len() >= MAX_STARTS {
             self.drop_oldest(now, sink);
         }
-        if start.epoch < self.front {
+        if start.is_before_doubted {
+            // Its messages would be a replay, unless that member has lied.
+            start.phase = Phase::Abandoned;
+            sink.emit(Delivery::Uncertain(Some(self.node), GapReason::UnconfirmedJoin));
+        } else if start.epoch < self.front {
             start.phase = Phase::Abandoned;
             sink.emit(if start.is_before_join {
                 Delivery::SkippedStart(self.node)

@@ -40,6 +40,10 @@ pub(super) struct Start {
     promised: u64,
     /// Whether `promised` may be too high. A gap then precedes the first message, wherever that lies.
     pub(super) is_doubted: bool,
+    /// Whether it has ended, and one member alone has said that a later start had begun when this node joined.
+    pub(super) is_before_doubted: bool,
+    /// Whether it began before this node, whose members knew nothing of it at the join.
+    pub(super) was_apart: bool,
     /// The highest number in a batch that has arrived.
     pub(super) received: u64,
     /// The highest number that a member says it has. It is not signed.
@@ -101,6 +105,8 @@ impl Start {
             settled: 0,
             promised,
             is_doubted: false,
+            is_before_doubted: false,
+            was_apart: false,
             received: 0,
             claimed: 0,
             held: BTreeMap::new(),
@@ -212,7 +218,12 @@ impl Start {
     pub(super) fn skip(&mut self, reason: GapReason, sink: &mut Sink) {
         if let Some(&first) = self.held.keys().next().filter(|first| **first > self.next()) {
             let Self { origin, epoch, .. } = *self;
-            sink.report(Gap { origin, epoch, from: self.next(), to: first - 1 }, reason);
+            if self.was_apart && self.settled == 0 {
+                // A count would include what it has published before this process began.
+                sink.emit(Delivery::Uncertain(Some(origin), GapReason::UnconfirmedJoin));
+            } else {
+                sink.report(Gap { origin, epoch, from: self.next(), to: first - 1 }, reason);
+            }
             self.settled = first - 1;
         }
         self.deliver(self.last_progress, sink);

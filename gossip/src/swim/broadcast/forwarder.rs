@@ -24,7 +24,7 @@ use crate::{
     },
     signed::{
         accusation::short_id,
-        batch::{Batch, BatchId, MAX_ENTRIES, Proof, RawBatch, Sequence},
+        batch::{Batch, BatchId, MAX_ENTRIES, Proof, RawBatch, Sequence, unnamed_payload},
         signer::Signer,
     },
     swim::{
@@ -82,10 +82,27 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Takes requested batches. A forged one ends the message: an honest sender has verified them.
     pub(super) fn handle_batches(&mut self, now: Time, from: NodeId, batches: &[RawBatch<'_>]) {
         for raw in batches {
+            if self.is_for_former_process(raw) {
+                debug!(%from, last = raw.last, "dropped a batch that this process has not requested");
+                self.counters.rumors_stale += 1;
+                continue;
+            }
             if self.take_batch(now, from, raw, Proof::Session) == Err(RumorRejection::Forged) {
                 return;
             }
         }
+    }
+
+    /// Whether only a former process of this node can have requested a batch. The reply may have waited in a queue
+    /// during the restart, and would replay all messages since.
+    fn is_for_former_process(&self, raw: &RawBatch<'_>) -> bool {
+        // A node that leaves sends its end marker without a request.
+        let is_marker = unnamed_payload(raw.whole).is_some();
+        self.table.matching(raw.by).map(|origin| raw.id(origin)).any(|id| {
+            id.sequence == Sequence::Topics
+                && !is_marker
+                && self.tree.topics.precedes_beginning(id, raw.last)
+        })
     }
 
     /// Keeps a batch, so that it can be passed on and requested.

@@ -333,16 +333,14 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         self.tree.topics.finish_baseline(&skipping);
         for mut watermark in exact.into_iter().chain(skipping) {
-            let Watermark { by, epoch, highest } = watermark;
+            let Watermark { by, epoch, .. } = watermark;
             let origins = self.origins(by);
             if unconfirmed.contains(&watermark) {
                 // An epoch that no record bears out would hide all starts before it.
                 if origins.iter().any(|(_, current)| *current == epoch) {
                     self.tree.topics.baseline.set(watermark, now);
                 }
-                if highest > 0 {
-                    self.tree.topics.baseline.doubt(watermark);
-                }
+                self.tree.topics.baseline.doubt(watermark);
                 continue;
             }
             if let [(_, current)] = origins[..]

@@ -477,19 +477,81 @@ fn a_true_watermark_that_no_second_member_confirms_causes_no_replay() {
 
 #[test]
 fn a_joiner_gets_no_replay_of_the_starts_before_an_unconfirmed_watermark() {
+    // After 200 s, members have only the last batch of each start.
+    for (away, restarts) in [(60, false), (60, true), (200, true)] {
+        let mut world = World::current(2);
+        world.spread(2);
+        world.leave(0);
+        world.start_origin_again(2);
+        world.spread(1);
+        world.processes[0].is_cut_off = true;
+        world.pass(away * SECOND);
+        world.join_now(2, 1);
+        world.processes[0].is_cut_off = false;
+        if restarts {
+            world.start_origin_again(3);
+            world.spread(1);
+        }
+        world.pass(40 * SECOND);
+        world.spread(1);
+        let mut got = world.got(2);
+        got.retain(|it| *it != UNCERTAIN);
+        let expected = if restarts { vec![Ok(1), Ok(2)] } else { vec![Ok(2)] };
+        assert_eq!(got, expected, "away for {away} s, restarts: {restarts}");
+    }
+}
+
+#[test]
+fn an_unconfirmed_epoch_hides_no_earlier_start_without_a_gap() {
     let mut world = World::current(2);
+    world.processes[0].is_cut_off = true;
+    world.join_liar(2, 5, 1);
+    world.processes[2].is_deaf = true;
+    world.processes[0].is_cut_off = false;
     world.spread(2);
     world.leave(0);
-    world.start_origin_again(2);
-    world.spread(1);
+    world.start_origin_again(5);
+    world.processes[2].is_deaf = false;
+    world.pass(20 * SECOND);
+    assert_eq!(world.got(2), [UNCERTAIN]);
+}
+
+#[test]
+fn a_gap_counts_no_messages_of_an_origin_that_was_forgotten_before_the_join() {
+    let mut world = World::current(2);
+    world.spread(3);
     world.processes[0].is_cut_off = true;
-    world.pass(60 * SECOND);
+    world.pass(200 * SECOND);
+    world.call(1, |swim, now| swim.forget(now, node(0))).unwrap();
+    world.pass(200 * SECOND);
     world.join_now(2, 1);
     world.processes[0].is_cut_off = false;
-    world.pass(40 * SECOND);
+    world.contact(0, 1);
     world.spread(1);
-    let messages: Got = world.got(2).into_iter().filter(Result::is_ok).collect();
-    assert_eq!(messages, [Ok(2)]);
+    world.pass(60 * SECOND);
+    assert_eq!(world.got(2), [UNCERTAIN, Ok(4)]);
+}
+
+#[test]
+fn a_reply_to_the_repair_request_of_the_former_process_is_no_replay() {
+    for is_ready in [false, true] {
+        let mut world = World::current(4);
+        world.spread(1);
+        let old = world.processes[0].swim.tree.topics.last_batch(node(0), 1).unwrap().clone();
+        world.spread(1);
+        world.join(3, 2, CURRENT);
+        while !world.processes[3].swim.awaits_watermarks() {
+            world.pass(MILLI / 10);
+        }
+        if is_ready {
+            world.pass(SECOND);
+        }
+        let bytes = TreeMessage::Batches(vec![old.whole]).encode();
+        world.handle(3, Input::Received { from: node(0), bytes });
+        world.pass(5 * SECOND);
+        world.spread(1);
+        assert_eq!(world.got(3), [Ok(3)], "ready: {is_ready}");
+    }
 }
 
 #[test]
