@@ -11,7 +11,7 @@ use rumormill::{
     Node, NodeBuilder, NodeId, Owners, Placement, Preset, Protocol, Readiness,
     gossip::Event,
     identity::SecretKey,
-    testing::{Cluster, Transports},
+    testing::{Cluster, Link, Transports},
 };
 use tokio::{
     sync::broadcast::Receiver,
@@ -195,6 +195,24 @@ async fn members_that_are_killed_together_are_dropped_within_ten_seconds() {
         eprintln!("{survivors} of {size} survive: {time:?}");
         assert!(time <= 10 * SECOND, "{survivors} of {size} survive: {time:?}");
         assert_eq!(hosts.false_reports(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_host_is_dropped_within_ten_seconds_on_a_long_path() {
+    for transports in [Transports::Both, Transports::Datagram] {
+        let mut hosts = Hosts::start(1, transports).await;
+        hosts.cluster.network().set_default_link(Link { latency: 75 * MS, ..Link::default() });
+        for at in 1..4 {
+            hosts.start_node(at, |builder| builder).await;
+        }
+        // A node counts as slow for 30 s after the handshakes have delayed its first probes.
+        pass(60 * SECOND).await;
+        hosts.killed.insert(hosts.node(3).id());
+        hosts.cut_off(3..4);
+        let time = time_until(|| hosts.have_dropped(0..3)).await;
+        eprintln!("{transports:?}: {time:?}");
+        assert!(time <= 10 * SECOND, "with {transports:?}: {time:?}");
     }
 }
 

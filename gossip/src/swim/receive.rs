@@ -20,7 +20,7 @@ use crate::{
     time::Time,
 };
 
-/// When a helper without an ack sends a nack, as a part of the probe timeout.
+/// How long after its request a node gets the nack of a helper without an ack, as a part of the probe timeout.
 const NACK_AT: f64 = 0.8;
 
 impl<S: Signer + ?Sized> Swim<S> {
@@ -133,7 +133,9 @@ impl<S: Signer + ?Sized> Swim<S> {
     fn handle_ping_request(&mut self, now: Time, from: NodeId, number: u32, target: NodeId) {
         self.tree.forwards.note_loss(now);
         let is_known = self.table.get(from).is_some() && self.table.get(target).is_some();
-        let nack = self.config.probe_timeout.mul_f64(NACK_AT);
+        // On a long path, the nack would come after the probe has ended, and the requester would think itself slow.
+        let wait = self.config.probe_timeout.mul_f64(NACK_AT);
+        let nack = wait.saturating_sub(self.round_trip_to(from));
         let nack = self.config.lifeguard.probe.then_some(nack);
         let end = self.config.probe_interval;
         let begun =

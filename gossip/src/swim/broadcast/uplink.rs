@@ -79,7 +79,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     /// Returns the round trip of the conn to a member, or zero.
-    pub(super) fn round_trip_to(&self, to: NodeId) -> Duration {
+    pub(in crate::swim) fn round_trip_to(&self, to: NodeId) -> Duration {
         self.progress_to(to).map_or(Duration::ZERO, |status| status.round_trip)
     }
 
