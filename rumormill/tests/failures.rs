@@ -375,5 +375,6 @@ async fn a_path_that_drops_long_packets_is_found() {
         assert!(since.elapsed() < 60 * SECOND);
         pass(SECOND).await;
     }
-    assert!(!is_found());
+    // The ack of the request may wait for 250 ms, if the reply has taken another conn.
+    assert!(time_until(|| !is_found()).await <= 500 * MS);
 }
