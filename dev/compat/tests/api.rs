@@ -18,6 +18,7 @@ mod fixtures {
     mod v0_3;
     mod v0_4;
     mod v0_5;
+    mod v0_6;
 }
 
 /// Compiles while a field has the type that is named.

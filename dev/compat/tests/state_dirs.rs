@@ -14,7 +14,7 @@ use std::{
 };
 
 use rumormill::{
-    Admission, Node, NodeBuilder, NodeId, Preset, Setup, SetupError,
+    Admission, Node, NodeBuilder, NodeId, Preset, Readiness, Setup, SetupError,
     tickets::{IssueRefusal, Ledger, StateDir},
 };
 use rumormill_transport_mem::Network;
@@ -127,6 +127,19 @@ async fn an_open_invitation_still_works_and_a_used_one_does_not() -> Outcome {
     Ok(())
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_drained_node_starts_draining_because_of_its_file() -> Outcome {
+    for (has_file, readiness) in [(true, Readiness::Draining), (false, Readiness::Starting)] {
+        let machines = Machines::new("v0_6")?;
+        if !has_file {
+            fs::remove_file(machines.path("drained/drained"))?;
+        }
+        let node = machines.start("drained").await?;
+        assert_eq!(node.state().local().readiness(), readiness);
+    }
+    Ok(())
+}
+
 /// A copy of the fixture, and a network for its nodes.
 struct Machines {
     folder: TempDir,
@@ -154,7 +167,7 @@ impl Machines {
     /// Starts a node of the fixture, and checks that it is the same node as before.
     async fn start(&self, name: &str) -> Outcome<Node> {
         let dir = StateDir::new(self.path(name));
-        let with_secret = [("first", 7004), ("second", 7005), ("third", 7006)];
+        let with_secret = [("first", 7004), ("second", 7005), ("third", 7006), ("drained", 7007)];
         let builder = if let Some((_, port)) = with_secret.iter().find(|(it, _)| *it == name) {
             let secret = fs::read_to_string(self.path("cluster.secret"))?.trim().parse()?;
             Node::builder("pods", Admission::secret(secret))
@@ -165,6 +178,8 @@ impl Machines {
         } else {
             NodeBuilder::from_state_dir(&dir)
         };
+        let builder =
+            if name == "drained" { builder.set("node.health_ttl", "1h") } else { builder };
         let node = self.launch(builder).await?;
         assert_eq!((&*node.name(), node.id()), (name, self.id(name)?));
         Ok(node)
@@ -217,6 +232,6 @@ fn copy(from: &Path, to: &Path) -> Outcome {
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
-const RELEASES: [&str; 2] = ["v0_3", "v0_4"];
+const RELEASES: [&str; 3] = ["v0_3", "v0_4", "v0_6"];
 /// The deadline of everything that is waited for, in virtual time.
 const DEADLINE: Duration = Duration::from_secs(60);

@@ -86,6 +86,11 @@ fn _suite() {
     suite!(Fixture::new(transport(), "tcp://127.0.0.1:0"));
 }
 
+/// Its error is hidden in this crate.
+fn _secret(text: &str) -> Result<rumormill_endpoint::Secret, rumormill_endpoint::ParseError> {
+    text.parse()
+}
+
 #[test]
 fn a_submitted_factory_is_linked() {
     assert!(Factory::linked().any(|factory| factory.scheme == "submitted"));

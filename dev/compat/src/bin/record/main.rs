@@ -158,6 +158,7 @@ const BY_HAND: &[&str] = &[
     "rumormill_discovery::submit",
     "rumormill_transport_api::submit",
     "rumormill_transport_conformance::suite",
+    "an implementation of FromStr in rumormill_endpoint",
     // Rustdoc omits their types from hidden modules. The record of 0.1 has these functions.
     "rumormill_endpoint::Admission::admit",
     "rumormill_endpoint::Endpoint::send",

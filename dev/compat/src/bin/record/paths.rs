@@ -170,6 +170,7 @@ const FOREIGN: &[(&str, &str)] = &[
     ("hyper::error", "hyper"),
     ("inventory", "rumormill_transport_api::inventory"),
     ("rand_core", "rand"),
+    ("rumormill_endpoint::admission::text", "rumormill_endpoint"),
     ("rumormill_gossip::signed::signer", "rumormill_gossip"),
     ("rustls::client::client_conn", "rustls"),
     ("rustls::enums", "rustls"),
