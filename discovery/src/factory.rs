@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_transport_api::{__private::Submissions, OptionSpec};
+use rumormill_transport_api::OptionSpec;
 
 use crate::{AnySource, Context, Error};
 
@@ -62,7 +62,7 @@ impl Factory {
 
     /// Returns the factories that the linked crates have submitted, sorted by scheme.
     pub fn linked() -> Vec<Self> {
-        let mut factories: Vec<_> = FACTORIES.all().collect();
+        let mut factories: Vec<_> = inventory::iter::<Self>.into_iter().copied().collect();
         factories.sort_by_key(|factory| (factory.scheme, factory.provider));
         factories
     }
@@ -73,7 +73,7 @@ impl Factory {
 #[macro_export]
 macro_rules! submit {
     ($factory:expr) => {
-        $crate::__private::submit_to! { $crate::__private::FACTORIES, $crate::Factory, $factory }
+        $crate::__private::inventory::submit! { $factory }
     };
 }
 
@@ -104,8 +104,6 @@ fn find(linked: &[Factory], scheme: &str) -> Result<Factory, Error> {
 
 const MIN_DURATION: Duration = Duration::from_millis(100);
 const MAX_DURATION: Duration = Duration::from_secs(24 * 3600);
-/// The submitted factories of sources.
-pub static FACTORIES: Submissions<Factory> = Submissions::empty();
 
 #[cfg(test)]
 mod tests {

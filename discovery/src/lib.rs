@@ -72,9 +72,7 @@ pub mod testing;
 /// What the macros of this crate use.
 #[doc(hidden)]
 pub mod __private {
-    pub use rumormill_transport_api::submit_to;
-
-    pub use crate::factory::FACTORIES;
+    pub use inventory;
 }
 
 #[doc(no_inline)]

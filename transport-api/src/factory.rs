@@ -1,6 +1,6 @@
 //! Factories, which transport crates register, and the context from which they build a transport.
 
-pub(crate) mod submit;
+mod submit;
 
 use std::{
     any::{Any, TypeId},

@@ -219,12 +219,6 @@ pub mod cursor;
 
 mod deprecated;
 
-/// What the macros of this crate use.
-#[doc(hidden)]
-pub mod __private {
-    pub use crate::factory::submit::{FACTORIES, Submission, Submissions};
-}
-
 pub use bytes;
 pub use deprecated::*;
 pub use inventory;
