@@ -64,6 +64,10 @@ impl Transport for AnyTransport {
         self.0.listen(addr).await
     }
 
+    fn prefers_resolved_addrs(&self) -> bool {
+        self.0.prefers_resolved_addrs()
+    }
+
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.0.check_addr(addr, purpose)
     }
@@ -159,6 +163,7 @@ trait ErasedTransport: Send + Sync {
         request: Idempotent,
     ) -> BoxFuture<'a, AnyConn>;
     fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, AnyListener>;
+    fn prefers_resolved_addrs(&self) -> bool;
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()>;
     fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()>;
 }
@@ -182,6 +187,10 @@ impl<T: Transport> ErasedTransport for T {
 
     fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, AnyListener> {
         Box::pin(async { Ok(AnyListener(Box::new(Transport::listen(self, addr).await?))) })
+    }
+
+    fn prefers_resolved_addrs(&self) -> bool {
+        Transport::prefers_resolved_addrs(self)
     }
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {

@@ -102,6 +102,15 @@ pub trait Transport: Send + Sync + 'static {
     /// Dropping the future binds nothing.
     fn listen(&self, addr: &Addr) -> impl Future<Output = Result<Self::Listener>> + Send;
 
+    /// Whether an endpoint should look host names up, and choose which of their addresses is dialled.
+    ///
+    /// Nodes that send to one name then meet at the same host, and follow changes of the name. [`dial`](Self::dial)
+    /// gets an IP address, and [`HostPort::parse_named`](crate::HostPort::parse_named) returns the name, as for a
+    /// certificate or a proxy. The default is false, and leaves the name in the address.
+    fn prefers_resolved_addrs(&self) -> bool {
+        false
+    }
+
     /// Checks, without I/O, that `addr` and its options can be used for `purpose`.
     ///
     /// It resolves no name and opens nothing, so programs call it to refuse an address in a

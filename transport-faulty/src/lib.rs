@@ -124,6 +124,10 @@ impl<T: Transport> Transport for Faulty<T> {
         self.inner.check_files(addr, purpose)
     }
 
+    fn prefers_resolved_addrs(&self) -> bool {
+        self.inner.prefers_resolved_addrs()
+    }
+
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.inner.check_addr(addr, purpose)
     }

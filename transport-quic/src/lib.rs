@@ -286,6 +286,10 @@ impl Transport for Quic {
         Ok(listener)
     }
 
+    fn prefers_resolved_addrs(&self) -> bool {
+        true
+    }
+
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         if purpose != AddrUse::Listen {
             self.inner.settings.with_dialled(addr.options())?;

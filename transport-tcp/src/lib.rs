@@ -118,6 +118,10 @@ impl Transport for Tcp {
         TcpListener::bind(addr, settings, event_loops, proxies, self.counters.clone()).await
     }
 
+    fn prefers_resolved_addrs(&self) -> bool {
+        true
+    }
+
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.with(addr.options())?;
         HostPort::parse_for_stream(addr, purpose).map(drop)

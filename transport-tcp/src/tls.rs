@@ -166,6 +166,10 @@ impl Transport for Tls {
         TlsListener::bind(addr, config, settings, event_loops, proxies, counters).await
     }
 
+    fn prefers_resolved_addrs(&self) -> bool {
+        true
+    }
+
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.with(addr.options())?;
         HostPort::parse_for_stream(addr, purpose).map(drop)

@@ -176,6 +176,10 @@ impl Transport for Udp {
         self.sockets.listen(addr, self.settings.with(addr.options())?, None).await
     }
 
+    fn prefers_resolved_addrs(&self) -> bool {
+        true
+    }
+
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         if purpose != AddrUse::Listen {
             check_dialled(addr.options())?;

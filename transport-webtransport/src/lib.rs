@@ -166,6 +166,10 @@ impl Transport for WebTransport {
         WtListener::bind(addr, settings, self.inner.clone()).await
     }
 
+    fn prefers_resolved_addrs(&self) -> bool {
+        true
+    }
+
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         let settings = self.inner.settings.for_addr(addr)?;
         HostPort::parse_for_stream(addr, purpose)?;

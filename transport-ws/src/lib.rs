@@ -123,6 +123,10 @@ impl Transport for Ws {
         WsListener::bind(addr, settings, self.counters.clone()).await
     }
 
+    fn prefers_resolved_addrs(&self) -> bool {
+        true
+    }
+
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.for_addr(addr)?;
         HostPort::parse_for_stream(addr, purpose).map(drop)

@@ -101,6 +101,10 @@ impl Transport for Wss {
         WssListener::bind(addr, self.config.clone(), settings, self.counters.clone()).await
     }
 
+    fn prefers_resolved_addrs(&self) -> bool {
+        true
+    }
+
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.for_addr(addr)?;
         HostPort::parse_for_stream(addr, purpose).map(drop)

@@ -112,6 +112,11 @@ impl Transport for Line {
         LinePort::bind(at, settings, self.counters.clone()).await
     }
 
+    // This protocol has no use for the name of a host.
+    fn prefers_resolved_addrs(&self) -> bool {
+        true
+    }
+
     // Lets programs refuse a misspelt address in a configuration before they use it.
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.with(addr.options())?;
