@@ -72,6 +72,8 @@ pub(crate) async fn run_connection(
     lane: Lane,
     established: Established,
 ) {
+    // A close may find out only with its last messages that this conn is dead.
+    let _connector = endpoint.shared.dials.keep_connector();
     let node = established.peer.node;
     let remote = link.remote();
     let span = tracing::debug_span!(parent: None, "conn", %node, %remote);

@@ -166,6 +166,7 @@ impl Endpoint {
         let _guard = AbortOnDrop(&self.inner);
         let before = *self.dropped_before_close.get_or_init(|| count_unsent(&self.snapshot()));
         self.inner.tasks.close();
+        self.inner.shared.dials.close();
         self.accepting.close();
         self.inner.all_peers().iter().for_each(|peer| peer.drain());
         tokio::join!(biased; self.inner.pool.close_idle(until), self.inner.tasks.join(until));

@@ -20,19 +20,13 @@ use crate::{
     stats::Dropped,
 };
 
-/// Starts a task for each requested dial, until the endpoint is closed. Those that were requested
-/// before the close still run, so that queued messages are sent.
+/// Starts a task for each requested dial, until the endpoint is closed and its conns have ended. Those that
+/// were requested before the close still run, so that queued messages are sent.
 pub(crate) async fn run_connector(
     endpoint: Arc<EndpointInner>,
     mut requests: mpsc::Receiver<DialRequest>,
 ) {
-    loop {
-        let request = tokio::select! {
-            biased;
-            request = requests.recv() => request,
-            () = endpoint.tasks.closed() => requests.try_recv().ok(),
-        };
-        let Some(DialRequest { peer, role, reason }) = request else { return };
+    while let Some(DialRequest { peer, role, reason }) = requests.recv().await {
         let span = peer.span();
         let dialling = handle_request(endpoint.clone(), peer, role, reason);
         endpoint.tasks.spawn_until_aborted(dialling.instrument(span));

@@ -14,8 +14,8 @@ pub(crate) async fn open_conn(transport: &AnyTransport, target: &Target) -> Resu
     loop {
         match transport.dial(&target).await {
             // There is a conn from that listener to the peer already, or another task is dialling one. Or a name
-            // has turned out to be of another family than the listener.
-            Err(Error::Busy { .. } | Error::Unsupported { .. })
+            // has turned out to be of another family than the listener. Or the listener has ended, as in a close.
+            Err(Error::Busy { .. } | Error::Unsupported { .. } | Error::Address { .. })
                 if target.from.is_some() && caps.end == End::None =>
             {
                 target.from = None

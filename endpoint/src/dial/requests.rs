@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rumormill_transport_api::sync::Mutex;
 use tokio::sync::mpsc;
 
 use crate::{
@@ -13,7 +14,9 @@ use crate::{
 
 /// The sending side of the connector's queue.
 pub(crate) struct DialRequests {
-    sender: mpsc::Sender<DialRequest>,
+    sender: mpsc::WeakSender<DialRequest>,
+    /// Keeps the connector running until the close.
+    open: Mutex<Option<mpsc::Sender<DialRequest>>>,
     tasks: Arc<Tasks>,
 }
 
@@ -43,7 +46,17 @@ pub(crate) enum DialReason {
 
 impl DialRequests {
     pub(crate) fn new(sender: mpsc::Sender<DialRequest>, tasks: Arc<Tasks>) -> Self {
-        Self { sender, tasks }
+        Self { sender: sender.downgrade(), open: Mutex::new(Some(sender)), tasks }
+    }
+
+    /// Lets the connector end once nothing [keeps it](Self::keep_connector).
+    pub(crate) fn close(&self) {
+        self.open.lock().take();
+    }
+
+    /// Returns a guard that keeps the connector running during a close.
+    pub(crate) fn keep_connector(&self) -> impl Sized + use<> {
+        self.sender.upgrade()
     }
 
     /// Requests a conn that replaces the one of `role`, so that its handshake agrees on a new session
@@ -92,10 +105,14 @@ impl DialRequests {
         }
     }
 
-    /// Queues a dial for the connector. Does nothing if the endpoint is closed.
+    /// Queues a dial for the connector. A closed endpoint dials only for the last messages of `send_to`.
     pub(crate) fn request_dial(&self, peer: &Arc<Peer>, role: ConnRole, reason: DialReason) {
+        if self.tasks.is_closed() && !(reason == DialReason::NoConn && peer.has_unsent_addressed())
+        {
+            return;
+        }
         let request = DialRequest { peer: peer.clone(), role, reason };
-        if !self.tasks.is_closed() && self.sender.try_send(request).is_err() {
+        if self.sender.upgrade().is_some_and(|sender| sender.try_send(request).is_err()) {
             // Only requests for removed peers can have filled the queue. The next message asks again.
             peer.miss_dial();
             if reason == DialReason::Watch {

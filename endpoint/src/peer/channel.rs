@@ -88,6 +88,13 @@ impl Peer {
         }
     }
 
+    /// Whether messages of `send_to` wait that cannot have arrived. Those that only lack an ack are not worth
+    /// holding up a close, since their receiver has often closed, too.
+    pub(crate) fn has_unsent_addressed(&self) -> bool {
+        self.outbox.is_addressed()
+            && (!self.outbox.is_empty(Lane::Heavy) || self.retransmits().has_unopened())
+    }
+
     /// Moves `first`, and the queued messages for the node's id, to another of its peers.
     pub(crate) fn move_messages(&self, lane: Lane, first: Vec<Payload>, to: &Self) {
         for message in first.into_iter().chain(self.outbox.take_unaddressed(lane)) {

@@ -74,6 +74,10 @@ impl Retransmits {
         self.has_up_to(lane, usize::MAX)
     }
 
+    pub(crate) fn has_unopened(&self) -> bool {
+        self.waiting.iter().any(Retransmit::is_unopened)
+    }
+
     /// Whether a lane has a frame of at most `max_len` bytes.
     pub(crate) fn has_up_to(&self, lane: Lane, max_len: usize) -> bool {
         self.waiting.iter().any(|it| it.sent_frame.lane == lane && it.len() <= max_len)
