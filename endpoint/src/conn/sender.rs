@@ -203,7 +203,7 @@ impl<'a> FrameSender<'a> {
         let is_needed = lane != Lane::Urgent
             && self.payloads.messages() != [0; 3]
             && len <= self.context.max_frame
-            && self.state.sent_frames.window().needs_ack(len);
+            && self.state.sent_frames.needs_ack(lane, len);
         if is_needed {
             self.payloads.push(lane.classes()[0], Kind::Probe, &[]);
         }

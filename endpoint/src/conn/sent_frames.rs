@@ -440,11 +440,7 @@ impl SentFrames {
                 }
                 frame.bytes.into_iter().for_each(long_buffers::keep);
             } else if is_lossy && is_far_back(&frame) {
-                if frame.flight.len > 0 {
-                    self.window.on_lost(frame.last_sent, now);
-                }
-                self.on_given_up(&frame);
-                lost.push(frame);
+                lost.extend(self.on_out_of_range(frame, now));
             } else {
                 frame.is_reported_missing |=
                     frame.lane == ack.lane && ack.reports_missing(frame.counter);
@@ -458,6 +454,10 @@ impl SentFrames {
         if acked > 0 {
             self.window.on_acked(acked, now);
             self.backlog_acked_at = had_backlog.then_some(now).or(self.backlog_acked_at);
+        }
+        let is_missing = |lane| self.is_recovering(lane);
+        if self.window.has_losses() && !is_missing(Lane::Heavy) && !is_missing(Lane::Bulk) {
+            self.window.on_repaired(now);
         }
         AckOutcome { carried, lost, pieces, longest }
     }

@@ -119,6 +119,11 @@ impl SendWindow {
         self.controller.on_lost(sent, now);
     }
 
+    /// Notes that no datagram is missing any more.
+    pub(crate) fn on_repaired(&mut self, now: Instant) {
+        self.controller.on_repaired(now);
+    }
+
     /// Notes how long the latest frame of an ack has taken.
     pub(crate) fn on_sample(
         &mut self,

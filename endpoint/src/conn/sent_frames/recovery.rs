@@ -44,6 +44,28 @@ impl SentFrames {
         given_up
     }
 
+    /// Handles a missing frame on which acks no longer report, and returns it if it is given up.
+    ///
+    /// The peer's replay window is wider than an ack, so the frame is sent once more. No ack can confirm that copy.
+    pub(super) fn on_out_of_range(
+        &mut self,
+        mut frame: SentFrame,
+        now: Instant,
+    ) -> Option<SentFrame> {
+        if frame.retransmits == 0 && frame.flight.len > 0 {
+            frame.is_lost = true;
+            self.window.on_removed(take(&mut frame.flight));
+            self.window.on_lost(frame.last_sent, now);
+        }
+        let has_chance = frame.is_lost || frame.last_number >= self.largest_acked;
+        if has_chance && frame.lane != Lane::Urgent && frame.bytes.is_some() {
+            self.frames.push_back(frame);
+            return None;
+        }
+        self.on_given_up(&frame);
+        Some(frame)
+    }
+
     /// Returns the lost frames for which the window has room. A probe has to follow them.
     pub(crate) fn take_retransmits(&mut self, now: Instant) -> Vec<Bytes> {
         let mut frames = Vec::new();
@@ -77,9 +99,16 @@ impl SentFrames {
         let is_far_back = |frame: &SentFrame| {
             frame.lane != Lane::Urgent
                 && (has_losses || frame.piece.is_some())
-                && self.highest[frame.lane as usize] - frame.counter >= u64::from(u64::BITS)
+                && self.highest[frame.lane as usize] - frame.counter >= ACK_RANGE
         };
         (has_losses || self.datagram_pieces.is_some()) && self.frames.iter().any(is_far_back)
+    }
+
+    /// Whether the next frame has to ask for its ack, so that neither the window nor the range of an ack runs out.
+    pub(crate) fn needs_ack(&self, lane: Lane, len: usize) -> bool {
+        let is_range_short = self.window.has_losses() && self.frames.len() as u64 >= ACK_RANGE / 2;
+        self.window.needs_ack(len)
+            || (is_range_short && self.highest[lane as usize].is_multiple_of(ACK_RANGE / 8))
     }
 
     /// Returns when the next frame counts as lost.
@@ -119,6 +148,9 @@ impl SentFrames {
 fn backed_off(wait: Duration, attempts: u8) -> Duration {
     (wait + GRANULARITY).saturating_mul(1 << attempts.min(16))
 }
+
+/// The frames below its highest one on which an ack reports.
+const ACK_RANGE: u64 = u64::BITS as u64;
 
 /// How often a frame is sent again before it may be given up, however long that takes.
 const MIN_RETRANSMITS: u8 = 3;

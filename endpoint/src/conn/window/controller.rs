@@ -17,18 +17,31 @@ use super::{
 /// | a longer queue, once | stays: a pause of either node or a retransmission of the transport looks the same |
 /// | a longer queue that stands | shrinks to what the path has carried meanwhile |
 /// | a lost datagram | is halved, and grows by a packet in each round trip, as in RFC 9002 |
+/// | the repair of an isolated loss, or seconds without one | goes by the delay again |
 #[derive(Debug)]
 pub(super) struct Controller {
     /// The bytes that may be unacked, going by the delay.
     window: usize,
     /// The same going by losses, and when it was last halved; `None` if they are no limit.
     loss_window: Option<(usize, Instant)>,
+    losses: Option<Losses>,
     /// The bytes per second of the path while it had a queue, or more if it has carried that since.
     rate: f64,
     queue: Option<LongQueue>,
     /// Whether no queue of this conn has stood since the last idle time. On a long path, doubling the window after each shrink
     /// would bring that queue back again and again.
     is_slow_start: bool,
+}
+
+/// The latest losses that have followed each other within [`LOSS_TIMEOUT`].
+#[derive(Debug)]
+struct Losses {
+    /// When the first and the last of them were noticed.
+    first: Instant,
+    last: Instant,
+    count: usize,
+    /// Whether they are few, and of one flight. That is no sign of a path that is full or lossy.
+    is_isolated: bool,
 }
 
 /// A time in which all acks miss the target.
@@ -48,7 +61,14 @@ struct LongQueue {
 
 impl Controller {
     pub(super) fn new(window: usize) -> Self {
-        Self { window, loss_window: None, rate: 0.0, queue: None, is_slow_start: true }
+        Self {
+            window,
+            loss_window: None,
+            losses: None,
+            rate: 0.0,
+            queue: None,
+            is_slow_start: true,
+        }
     }
 
     pub(super) fn window(&self) -> usize {
@@ -107,10 +127,27 @@ impl Controller {
 
     /// Halves the window for a lost datagram, once for all that were in flight together.
     pub(super) fn on_lost(&mut self, sent: Instant, now: Instant) {
+        self.losses.take_if(|losses| now - losses.last >= LOSS_TIMEOUT);
+        let new = Losses { first: now, last: now, count: 0, is_isolated: true };
+        let losses = self.losses.get_or_insert(new);
+        losses.last = now;
+        losses.count = losses.count.saturating_add(1);
+        losses.is_isolated &= sent < losses.first && losses.count <= MAX_ISOLATED_LOSSES;
         if self.loss_window.is_none_or(|(_, halved)| sent >= halved) {
             let window = (self.window() / 2).max(MIN_LOSS_WINDOW);
             debug!(window, "a datagram is lost, and the window is halved");
             self.loss_window = Some((window, now));
+        }
+    }
+
+    /// Notes that no datagram is missing any more. By a packet in each round trip, the window of a long path would
+    /// need minutes to recover.
+    pub(super) fn on_repaired(&mut self, now: Instant) {
+        let is_over = |losses: &Losses| losses.is_isolated || now - losses.last >= LOSS_TIMEOUT;
+        if self.losses.as_ref().is_some_and(is_over) {
+            self.window = self.window();
+            self.loss_window = None;
+            debug!(window = self.window, "the losses are over, and no longer limit the window");
         }
     }
 
@@ -218,6 +255,10 @@ pub(crate) const MAX_WINDOW: usize = 32 << 20;
 const MIN_LOSS_WINDOW: usize = 2 * PACKET;
 /// The bytes by which a window grows in each round trip after a loss.
 const PACKET: usize = 1200;
+/// How long repeated losses limit the window after the last of them.
+const LOSS_TIMEOUT: Duration = Duration::from_secs(3);
+/// A flight that loses more datagrams has probably overflowed a queue.
+const MAX_ISOLATED_LOSSES: usize = 8;
 
 /// How long the frames in flight may make another one wait, as in LEDBAT (RFC 6817).
 const TARGET_QUEUE: Duration = Duration::from_millis(100);
@@ -252,6 +293,21 @@ mod tests {
         assert_eq!(window_after_late_acks(MS), 1_000_000);
         // That is 1 MB/s, for about the target of 110 ms.
         assert!((70_000..110_000).contains(&window_after_late_acks(10 * MS)));
+    }
+
+    #[test]
+    fn only_repeated_losses_outlast_their_repair() {
+        let start = Instant::now();
+        let mut controller = Controller::new(INITIAL_WINDOW);
+        controller.on_lost(start, start + MS);
+        controller.on_repaired(start + 2 * MS);
+        assert!(!controller.has_losses());
+        controller.on_lost(start + 3 * MS, start + 4 * MS);
+        controller.on_repaired(start + 5 * MS);
+        assert!(controller.has_losses());
+        controller.on_repaired(start + 4 * MS + LOSS_TIMEOUT);
+        assert!(!controller.has_losses());
+        assert_eq!(controller.window(), INITIAL_WINDOW / 4);
     }
 
     #[test]
