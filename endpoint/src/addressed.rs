@@ -59,10 +59,13 @@ impl Endpoint {
         self.inner.send_to(addr, message.into())
     }
 
-    /// Waits until less than a mebibyte is queued for an address, and nothing has been queued for long.
+    /// Waits until little is queued for an address, at most a mebibyte, and nothing has been queued for long.
     ///
-    /// A task that calls this before each [`send_to`](Self::send_to) sends as fast as the link carries, and
-    /// displaces no message. The wait also ends when the queue is dropped, or the endpoint is closed.
+    /// A task that calls this right before each [`send_to`](Self::send_to) sends as fast as the link carries, and
+    /// displaces no queued message. The wait also ends when the queue is dropped, or the endpoint is closed.
+    ///
+    /// It does not wait for the receiving program, whose inbox drops the oldest messages when it is full. A
+    /// [`sender`](Self::sender) of bulk messages does.
     ///
     /// # Cancel safety
     /// Dropping the future changes nothing.
@@ -79,6 +82,9 @@ impl Endpoint {
     /// Subscribes to the addresses that [`send_to`](Self::send_to) could not reach, from now on. An address
     /// is reported each time that its messages are dropped. A slow subscriber loses the oldest events, and
     /// gets their number.
+    ///
+    /// A silent host is reported only after all attempts have timed out, by default after more than 10 s. So
+    /// this does not replace the timeout of a probe.
     pub fn unreachable_addrs(&self) -> broadcast::Receiver<UnreachableAddr> {
         self.inner.unreachable_addrs.get_or_init(|| broadcast::Sender::new(MAX_EVENTS)).subscribe()
     }

@@ -34,9 +34,10 @@
 //!   was replayed, altered, redirected, or sent before a restart is refused and counted
 //!   ([`Rejected`]).
 //! - **Delivery:** at most once. Over a stream, the messages of a class arrive in order as long as
-//!   the conn lives, with two exceptions. Messages of up to 64 KiB pass longer ones that would hold
+//!   the conn lives, with these exceptions. Messages of up to 64 KiB pass longer ones that would hold
 //!   them up for more than a quarter of a second, and an urgent message too long for packets may
-//!   arrive after shorter ones. When a better conn takes over a class, its first messages may
+//!   arrive after shorter ones. Short messages of `send_to` also pass a queue that has stood for
+//!   seconds. When a better conn takes over a class, its first messages may
 //!   overtake the last ones on the other. A message that was accepted and never left the node is
 //!   counted by reason ([`Dropped`]); one that a transport had accepted when its connection died is
 //!   *uncertain*. A [`request`](Endpoint::request) is the acknowledged form.

@@ -358,8 +358,10 @@ impl ConnContext {
         let sent_frames = &mut state.sent_frames;
         let was_full = sent_frames.is_full() || sent_frames.is_window_full();
         let outcome = sent_frames.on_ack(ack, arrival, &self.ack_timeouts, now);
-        if ack.lane == Lane::Bulk {
-            self.peer.outbox.follow(Some(sent_frames.window()));
+        match ack.lane {
+            Lane::Bulk => self.peer.outbox.follow(Some(sent_frames.window())),
+            Lane::Heavy => self.peer.outbox.set_addressed_window(sent_frames.window().size()),
+            Lane::Urgent => (),
         }
         self.shared.counters.carried(outcome.carried);
         self.note_acked_frame(outcome.longest);

@@ -56,6 +56,8 @@ pub(crate) struct Outbox {
     is_closed: AtomicBool,
     /// The bytes that a named protocol queues ahead of the conn: as many as that has in its window.
     ahead: AtomicUsize,
+    /// The same for `send_to`.
+    addressed_ahead: AtomicUsize,
     /// Whether the conn of bulk messages was saturated at its last ack.
     is_saturated: AtomicBool,
     /// Its round trip at that time, in microseconds.
@@ -138,6 +140,7 @@ impl Outbox {
             limits,
             is_closed: AtomicBool::new(false),
             ahead: AtomicUsize::new(MAX_AHEAD),
+            addressed_ahead: AtomicUsize::new(MAX_AHEAD),
             is_saturated: AtomicBool::new(false),
             base_micros: AtomicU64::new(0),
         }

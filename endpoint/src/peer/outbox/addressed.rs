@@ -1,8 +1,8 @@
 //! The messages of `send_to` in an outbox.
 //!
-//! They keep their order while the link keeps up. The endpoint cannot tell a probe from data, so on a full link it
-//! goes by length: a message that is much shorter than those before it passes them. One that fits a packet and
-//! cannot pass displaces those that are too old, as the queue of a router would.
+//! They keep their order unless their queue has stood for seconds. The endpoint cannot tell a probe from data, so
+//! it then goes by length: a message that is much shorter than those before it passes them. One that fits a packet
+//! and cannot pass displaces those that are too old, as the queue of a router would.
 
 use std::{iter::from_fn, pin::pin, sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -16,6 +16,35 @@ use crate::{
     flow::Flow,
     frame::{Class, Lane, Payload},
 };
+
+/// How long the messages of a queue wait. Only a conn finds them late, so the time of a first dial does not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Lateness {
+    #[default]
+    OnTime,
+    /// Since this time, the oldest one has always waited long. A slow start, a burst or a pause does that, too.
+    Late(Instant),
+    /// That has lasted, so the link is full.
+    Standing,
+}
+
+impl Lateness {
+    /// Returns the state once the oldest message has waited for `wait`.
+    pub(super) fn after(self, wait: Duration, now: Instant) -> Self {
+        match self {
+            _ if wait < MIN_LATE_WAIT => Self::OnTime,
+            Self::OnTime => Self::Late(now),
+            Self::Late(since) if now - since >= MIN_STANDING_TIME => {
+                tracing::debug!(
+                    ?wait,
+                    "the queue of an address stands, so short messages may pass"
+                );
+                Self::Standing
+            }
+            Self::Late(_) | Self::Standing => self,
+        }
+    }
+}
 
 impl Outbox {
     /// Adds a message of `send_to`. Those that have waited for `max_age` may give way to it.
@@ -31,9 +60,10 @@ impl Outbox {
         let mut pushed = self.push_with(lane, ADDRESSED, Class::Gossip, len, |queue| {
             let (count, cost) = queue.size_of(ADDRESSED);
             let is_shorter = (cost - count * OVERHEAD).checked_div(count) > Some(2 * len);
-            let flow = if is_shorter { PASSING } else { ADDRESSED };
-            // Only a conn finds a queue late, so no message expires during its first dial.
-            if queue.is_late && len <= Caps::DATAGRAM.packet {
+            // A sender that waits for room never adds to a late queue, and so keeps its order on any link.
+            let may_pass = is_shorter && queue.lateness != Lateness::OnTime;
+            let flow = if may_pass { PASSING } else { ADDRESSED };
+            if queue.lateness == Lateness::Standing && len <= Caps::DATAGRAM.packet {
                 let now = Instant::now();
                 while queue.wait_of(flow, now) > max_age && queue.pop_of(flow).is_some() {
                     expired += 1;
@@ -73,12 +103,18 @@ impl Outbox {
         taken
     }
 
+    /// Notes the window of the conn. A sender that queued more than that would only delay the probes behind it.
+    pub(crate) fn set_addressed_window(&self, size: usize) {
+        self.addressed_ahead.store(size.min(MAX_AHEAD), Relaxed);
+    }
+
     /// Whether little is queued, and nothing is late.
     pub(crate) fn has_addressed_room(&self) -> bool {
         let queue = &self.lock()[URGENT_STREAM];
         queue.len <= self.limits.messages / 2
-            && queue.cost + queue.long_size().1 <= MAX_AHEAD.min(self.limits.bytes / 2)
-            && !(queue.is_late && queue.len > 0)
+            && queue.cost + queue.long_size().1
+                <= self.addressed_ahead.load(Relaxed).min(self.limits.bytes / 2)
+            && queue.lateness == Lateness::OnTime
     }
 
     /// Waits until there may be such room. Cancel-safe.
@@ -91,6 +127,10 @@ impl Outbox {
         }
     }
 }
+
+const MIN_LATE_WAIT: Duration = Duration::from_millis(250);
+/// Longer than the slow start of a long path.
+const MIN_STANDING_TIME: Duration = Duration::from_secs(2);
 
 /// The flow of most messages, and that of the much shorter ones.
 pub(super) const ADDRESSED: Flow = Flow::named(b"\0addressed");

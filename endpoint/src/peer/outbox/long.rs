@@ -8,7 +8,11 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use tokio::time::{Duration, Instant};
 
-use super::{Outbox, Passing, Queue, QueueLimits, addressed::PASSING, queues_of};
+use super::{
+    Outbox, Passing, Queue, QueueLimits,
+    addressed::{Lateness, PASSING},
+    queues_of,
+};
 use crate::{
     flow::Flow,
     frame::{
@@ -233,7 +237,11 @@ impl Queue {
     pub(super) fn may_pass(&self, passing: Passing) -> bool {
         match passing {
             Passing::None => self.long.is_none(),
-            Passing::OtherFlows if !self.is_late && self.first_flow() == Some(PASSING) => false,
+            Passing::OtherFlows
+                if self.lateness != Lateness::Standing && self.first_flow() == Some(PASSING) =>
+            {
+                false
+            }
             Passing::OtherFlows => {
                 self.first_flow().is_some_and(|flow| self.long_of(flow).next().is_none())
             }
@@ -511,7 +519,7 @@ impl LongMessages {
 }
 
 /// How long short messages wait behind long ones. On a fast link that keeps all in their order.
-pub(super) const MAX_BUSY: Duration = Duration::from_millis(250);
+const MAX_BUSY: Duration = Duration::from_millis(250);
 /// How much of a pause between two pieces counts for that. Passing a stream that stands still gains
 /// nothing.
 const MAX_COUNTED_PAUSE: Duration = Duration::from_millis(90);

@@ -11,9 +11,9 @@ use bytes::Bytes;
 
 use super::{
     OVERHEAD, QueueLimits, Room,
-    addressed::{ADDRESSED, PASSING},
+    addressed::{ADDRESSED, Lateness, PASSING},
     cost,
-    long::{LongMessages, MAX_BUSY},
+    long::LongMessages,
     queued::Queued,
 };
 use crate::{
@@ -40,8 +40,8 @@ pub(super) struct Queue {
     pub(super) cost: usize,
     /// The number of messages that were taken out so far.
     pub(super) taken: u64,
-    /// Whether a message of `send_to` had waited long when a conn last looked. Until then, they keep their order.
-    pub(super) is_late: bool,
+    /// How the messages of `send_to` fared when a conn last looked.
+    pub(super) lateness: Lateness,
     /// Whether a message was ever pushed that is not of `send_to`.
     pub(super) has_had_others: bool,
     /// Long messages that were taken out of their flows, and are not acked yet.
@@ -188,9 +188,10 @@ impl Queue {
     }
 
     pub(super) fn update_lateness(&mut self) {
-        self.is_late = self
-            .first_addressed()
-            .is_some_and(|flow| self.wait_of(flow, Instant::now()) >= MAX_BUSY);
+        self.lateness = self.first_addressed().map_or(Lateness::OnTime, |flow| {
+            let now = Instant::now();
+            self.lateness.after(self.wait_of(flow, now), now)
+        });
     }
 
     /// Removes the first message of a flow.
@@ -350,7 +351,8 @@ impl Queue {
             let can_pass =
                 waiting[0].queued.single().is_none_or(|bytes| bytes.len() <= max_passing);
             // Longer messages of `send_to` never pass shorter ones.
-            let keeps_order = *flow == ADDRESSED || (*flow == PASSING && !self.is_late);
+            let keeps_order =
+                *flow == ADDRESSED || (*flow == PASSING && self.lateness != Lateness::Standing);
             let is_behind = keeps_order && self.first_addressed() != Some(*flow);
             (is_behind, is_cutting && self.unsent_long(*flow) > 0, is_cutting && !can_pass, *served)
         })
@@ -430,6 +432,9 @@ impl Queue {
         debug_assert_eq!(queue.len == 0, queue.waiting.is_empty());
         if queue.len == 0 {
             self.spare = self.flows.remove(index).waiting;
+            if self.first_addressed().is_none() {
+                self.lateness = Lateness::OnTime;
+            }
         }
     }
 }
