@@ -26,7 +26,26 @@ impl EndpointInner {
         race::order(found).into_iter().map(|socket| addr.resolved_to(socket).ok()).collect()
     }
 
-    pub(crate) fn host_name(&self, addr: &Addr) -> Option<HostPort> {
+    /// Sets the routes of the channel of a name to the addresses that it has now.
+    pub(crate) async fn update_routes(&self, peer: &Peer, addr: Addr) {
+        if !self.resolves(&addr) {
+            return;
+        }
+        // A proxy may know a name that this host does not.
+        let found = self.look_up(&addr).await.unwrap_or_else(|| vec![addr.clone()]);
+        if peer.is_channel_to(&addr) {
+            peer.set_address(Some(addr), self.routes(found));
+        }
+    }
+
+    /// Whether `addr` has a name among whose addresses the endpoint chooses. Other transports may need the name
+    /// in the address, and resolve it themselves.
+    fn resolves(&self, addr: &Addr) -> bool {
+        self.host_name(addr).is_some()
+            && self.transport(addr).is_ok_and(|transport| transport.prefers_resolved_addrs())
+    }
+
+    fn host_name(&self, addr: &Addr) -> Option<HostPort> {
         let is_local = self.transport(addr).ok()?.caps().local_only;
         HostPort::parse(addr).ok().filter(|host| !is_local && matches!(host, HostPort::Name { .. }))
     }
@@ -39,7 +58,7 @@ impl EndpointInner {
         peer: &'a Peer,
         link: &'a Arc<Link>,
     ) -> BoxFuture<'a, Infallible> {
-        let Some(name) = dialled.filter(|addr| self.host_name(addr).is_some()) else {
+        let Some(name) = dialled.filter(|addr| self.resolves(addr)) else {
             return Box::pin(pending());
         };
         Box::pin(async move {

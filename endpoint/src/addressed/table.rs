@@ -67,7 +67,7 @@ impl AddressTable {
         let found = entry.leads_to(addr)?;
         // The next dial of a name may find another host, which must not get the messages for this one.
         if let Some(link) = entry.link.upgrade().filter(|_| entry.peer.channel.is_some())
-            && link.route().is_some_and(|route| route.name().is_some())
+            && link.resolved_route().is_some()
             && link.remote().for_peers() == *addr
         {
             entry.peer.bind_to(&link);

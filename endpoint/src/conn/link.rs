@@ -238,6 +238,16 @@ impl Link {
         self.route() == Some(addr) || self.remote() == addr
     }
 
+    /// If the conn was dialled to a name, returns that route with the IP address at which it has arrived.
+    pub(crate) fn resolved_route(&self) -> Option<Addr> {
+        let route = self.route()?;
+        if route.name().is_some() {
+            return Some(route.clone());
+        }
+        let HostPort::Socket(socket) = HostPort::parse(self.remote()).ok()? else { return None };
+        route.resolved_to(socket).ok().filter(|resolved| resolved.name().is_some())
+    }
+
     /// Has the conn aborted.
     pub(crate) fn abort(&self) {
         self.state.store(ABORTED, SeqCst);

@@ -212,11 +212,7 @@ impl EndpointInner {
         if let Some(addr) = peer.address() {
             // Each attempt queues again, so dead addresses delay a living one, but never keep it out.
             _turn = self.address_dials.acquire().await.ok();
-            // A proxy may know a name that this host does not.
-            let found = self.look_up(&addr).await.unwrap_or_else(|| vec![addr.clone()]);
-            if self.host_name(&addr).is_some() && peer.is_channel_to(&addr) {
-                peer.set_address(Some(addr), self.routes(found));
-            }
+            self.update_routes(peer, addr).await;
         }
         let now = Instant::now();
         let own = role.delivery();

@@ -59,6 +59,9 @@ impl Peer {
         state.address = Some(link.remote().for_peers());
         // That route has the name, which the transport may need for a certificate.
         state.routes.retain(|addr| link.leads_to(addr));
+        if let Some(resolved) = link.resolved_route() {
+            state.routes.redirect(&resolved);
+        }
     }
 
     /// Whether gossip has reported the node as a member. It then looks after the routes of this peer.

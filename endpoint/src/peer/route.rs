@@ -178,6 +178,11 @@ impl Routes {
         self.0.retain(|route| is_kept(&route.addr));
     }
 
+    /// Gives the routes another address of the same transport.
+    pub(crate) fn redirect(&mut self, to: &Addr) {
+        self.0.iter_mut().for_each(|route| route.addr = to.clone());
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

@@ -1,5 +1,7 @@
 //! Names with several addresses. Each test has its own loopback and its own `/etc/hosts`.
 
+mod foreign;
+
 use std::{fs, time::Duration};
 
 use rumormill_endpoint::{AddressedInbox, Endpoint};
@@ -8,11 +10,11 @@ use rumormill_transport_api::Addr;
 use rumormill_transport_mem::Network;
 use tokio::runtime::Builder;
 
-use super::{addr, builder, recv, send_until_received, start};
+use super::{addr, builder, recv, registry, send_until_received, start};
 
 #[test]
 fn a_message_for_one_host_of_a_name_reaches_no_other() {
-    for_each_scheme(async |scheme| {
+    for_each_of(&["tcp", "udp", "quic", "foreign"], async |scheme| {
         set_name(&[1, 2]);
         let (first, mut first_inbox) = host(scheme, 1).await;
         let (_second, mut second_inbox) = host(scheme, 2).await;
@@ -20,7 +22,7 @@ fn a_message_for_one_host_of_a_name_reaches_no_other() {
         client.send_to(&name(scheme), "hello").unwrap();
         first.send_to(&recv(&mut first_inbox).await.reply_to, "reply").unwrap();
         let only_first = recv(&mut replies).await.reply_to;
-        assert_eq!(only_first, first.addresses()[0]);
+        assert_eq!(only_first, addr(&format!("{scheme}://127.0.0.1:7000")));
 
         let mut unreachable = client.unreachable_addrs();
         drop(first);
@@ -66,11 +68,27 @@ fn a_name_is_followed_after_a_connect_and_after_a_reply() {
     });
 }
 
+#[test]
+fn a_transport_gets_the_name_unless_it_prefers_addresses() {
+    for_each_of(&["foreign"], async |scheme| {
+        set_name(&[1]);
+        let (_server, mut inbox) = host(scheme, 1).await;
+        let (client, _replies) = host(scheme, 9).await;
+        client.send_to(&name(scheme), "hello").unwrap();
+        recv(&mut inbox).await;
+        assert_eq!(foreign::DIALLED.take(), [name(scheme)]);
+    });
+}
+
 fn for_each_scheme(test: impl AsyncFn(&str)) {
+    for_each_of(&["tcp", "udp", "quic"], test);
+}
+
+fn for_each_of(schemes: &[&str], test: impl AsyncFn(&str)) {
     let set_up = "ip link set lo up; export RESOLV_MULTI=on
         hosts=$(mktemp); mount --bind $hosts /etc/hosts; rm $hosts";
     in_namespaces(set_up, || {
-        for scheme in ["tcp", "udp", "quic"] {
+        for scheme in schemes {
             let runtime = Builder::new_current_thread().enable_all().build();
             runtime.expect("a runtime starts").block_on(test(scheme));
         }
@@ -87,6 +105,10 @@ fn name(scheme: &str) -> Addr {
 }
 
 async fn host(scheme: &str, number: u8) -> (Endpoint, AddressedInbox) {
-    let host = builder(&Network::new(1)).listen(format!("{scheme}://127.0.0.{number}:7000"));
+    let network = Network::new(1);
+    let mut registry = registry(&network);
+    registry.register(foreign::FACTORY).expect("its scheme is new");
+    let host =
+        builder(&network).registry(registry).listen(format!("{scheme}://127.0.0.{number}:7000"));
     start(host.config(|config| config.timeouts.read = Duration::from_secs(1))).await
 }
