@@ -7,7 +7,6 @@
 mod dial;
 pub(crate) mod inbox;
 mod name;
-pub(crate) mod table;
 
 use std::sync::Arc;
 
@@ -19,22 +18,13 @@ use tokio::sync::broadcast;
 use crate::{
     endpoint::{
         Endpoint,
+        address_table::UnreachableAddr,
         error::{Error, SendError, SendToError},
         inner::{EndpointInner, MAX_EVENTS},
     },
     frame::{Class, HEAD, Lane, PAYLOAD_HEAD, Payload},
     peer::{Peer, outbox::OVERHEAD},
 };
-
-/// An address at which all attempts of a dial have failed. The messages that waited for it were dropped.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct UnreachableAddr {
-    /// The address that [`Endpoint::send_to`] was given, without its options.
-    pub addr: Addr,
-    /// Why the last attempt has failed.
-    pub problem: Box<str>,
-}
 
 /// Messages to addresses.
 impl Endpoint {

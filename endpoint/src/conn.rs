@@ -74,7 +74,7 @@ pub(crate) async fn run_connection(
 ) {
     // A close may find out only with its last messages that this conn is dead.
     let _connector = endpoint.shared.dials.keep_connector();
-    let node = established.peer.node;
+    let node = established.peer.node();
     let remote = link.remote();
     let span = tracing::debug_span!(parent: None, "conn", %node, %remote);
     let conn = pin!(run_established(endpoint, link, lane, established).instrument(span));

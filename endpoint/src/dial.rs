@@ -113,8 +113,8 @@ impl EndpointInner {
         let transport = self.transport(addr)?;
         let caps = transport.caps();
         let mut target = Target::new(addr.clone());
-        if let Some(peer) = expected.filter(|peer| caps.secure && peer.channel.is_none()) {
-            target.expect = Expect::Node(peer.node);
+        if let Some(peer) = expected.filter(|peer| caps.secure && peer.id.is_main()) {
+            target.expect = Expect::Node(peer.node());
         }
         // Where a transport has no connections, the peer recognizes this node by its address alone.
         if caps.end == End::None {
@@ -224,7 +224,7 @@ impl EndpointInner {
         let problem = dial_problem(error);
         // A reached limit of conns says nothing about the route.
         if !matches!(error, Error::Busy { .. }) {
-            if peer.channel.is_none()
+            if peer.id.is_main()
                 && peer.with_routes(|routes| routes.works(addr))
                 && self.is_refusal(addr, error)
             {

@@ -7,6 +7,7 @@ pub(crate) mod request;
 
 pub(crate) mod peer_sender;
 
+pub(crate) mod address_table;
 pub(crate) mod admit;
 mod attach;
 mod awaited;
@@ -309,7 +310,7 @@ impl Endpoint {
 
     /// Starts the task of a conn. Not `async`, so that its code is not compiled in the caller's crate.
     fn run_connected(&self, addr: &Addr, established: Established) -> Result<NodeId, Error> {
-        let node = established.peer.node;
+        let node = established.peer.node();
         established.peer.mark_wanted();
 
         let inner = self.inner.clone();
@@ -317,7 +318,7 @@ impl Endpoint {
         let mut table = self.inner.address_table.write();
         if table
             .connected_at(&addr.for_peers())
-            .is_none_or(|peer| peer.node != node || peer.channel.is_none())
+            .is_none_or(|peer| peer.node() != node || peer.id.is_main())
         {
             table.insert(addr.for_peers(), &established.peer, Some(&link), None);
         }
@@ -423,7 +424,7 @@ impl Endpoint {
     /// Returns the known peers, ordered by id.
     pub fn peers(&self) -> Vec<PeerInfo> {
         let info = |peer: &Arc<Peer>| PeerInfo {
-            is_connected: self.live_session(peer.node).is_some(),
+            is_connected: self.live_session(peer.node()).is_some(),
             ..PeerInfo::of(peer)
         };
         self.inner.peers().iter().map(info).collect()
@@ -502,7 +503,7 @@ impl Endpoint {
 
 impl PeerInfo {
     fn of(peer: &Peer) -> Self {
-        Self { node: peer.node, routes: peer.routes(), is_connected: peer.is_connected() }
+        Self { node: peer.node(), routes: peer.routes(), is_connected: peer.is_connected() }
     }
 }
 

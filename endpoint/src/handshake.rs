@@ -44,7 +44,11 @@ use crate::{
         message::{Nonce, PeerClaims},
         offer::Offer,
     },
-    peer::{Peer, channel::ChannelId, session::Session},
+    peer::{
+        Peer,
+        id::{ChannelId, PeerId},
+        session::Session,
+    },
     seal::NodeSession,
     session::{Sequence, SessionKey},
     stats::Rejected,
@@ -138,8 +142,8 @@ impl HandshakeConn<'_> {
     fn adopt(&self, peer: &Peer, session: Arc<Session>) -> Option<Arc<Session>> {
         let (session, mut is_another) = peer.adopt(session, self.endpoint.counter_floor())?;
         // A restart also ends the conns of the node's other channels, and is reported only once.
-        let others = self.endpoint.peers_of(peer.node);
-        for other in others.iter().filter(|other| other.channel != peer.channel) {
+        let others = self.endpoint.peers_of(peer.node());
+        for other in others.iter().filter(|other| other.id != peer.id) {
             // Two processes with one key can both be sent to at their addresses. But of those that dial,
             // only the latest stays, or it could get the replies for the other.
             if self.dialled.is_none() || other.known_session(session.theirs).is_none() {
@@ -152,11 +156,11 @@ impl HandshakeConn<'_> {
         }
         self.endpoint.counters.links.verified.add(1);
         if is_another {
-            tracing::debug!(node = %peer.node, "the peer has restarted");
+            tracing::debug!(node = %peer.node(), "the peer has restarted");
             let unopened = peer.retransmits().unopened_requests();
             peer.requests.end_earlier_sessions(session.theirs.session, &unopened);
-            self.endpoint.pool.evict(peer.node);
-            self.endpoint.emit_event(Event::Restarted(peer.node));
+            self.endpoint.pool.evict(peer.node());
+            self.endpoint.emit_event(Event::Restarted(peer.node()));
         }
         Some(session)
     }
@@ -174,14 +178,15 @@ impl HandshakeConn<'_> {
             self.check(claims)?;
         }
         let endpoint = self.endpoint;
+        let id = PeerId::of(node, channel);
         let peer = match (expected, &self.dialled) {
-            (Some(peer), _) if peer.node == node && peer.channel == channel => Ok(peer.clone()),
+            (Some(peer), _) if peer.id == id => Ok(peer.clone()),
             // During this dial, the channel has lost its address or was bound to another host of its name.
-            (Some(peer), Some(addr)) if peer.channel.is_some() && !peer.routes().contains(addr) => {
+            (Some(peer), Some(addr)) if !peer.id.is_main() && !peer.routes().contains(addr) => {
                 return Err(HandshakeError::Forgotten);
             }
-            (_, Some(addr)) => endpoint.found_peer(node, channel, addr, expected),
-            (_, None) => endpoint.inbound_peer(node, channel),
+            (_, Some(addr)) => endpoint.found_peer(id, addr, expected),
+            (_, None) => endpoint.inbound_peer(id),
         };
         let peer = peer.map_err(HandshakeError::NoRoom)?;
         if channel.is_some() && self.dialled.is_none() {
@@ -303,9 +308,9 @@ impl EndpointInner {
 }
 
 fn check_expected(expected: Option<&Arc<Peer>>, node: NodeId) -> HandshakeResult<()> {
-    match expected {
+    match expected.map(|peer| peer.id) {
         // A channel leads to whichever node is at its address.
-        Some(peer) if peer.node != node && peer.channel.is_none() => rejected(Rejected::Unproven),
+        Some(PeerId::Main(expected)) if expected != node => rejected(Rejected::Unproven),
         _ => Ok(()),
     }
 }

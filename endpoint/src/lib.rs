@@ -86,10 +86,7 @@ pub mod session;
 
 mod deprecated;
 
-pub use addressed::{
-    UnreachableAddr,
-    inbox::{AddressedInbox, AddressedMessage},
-};
+pub use addressed::inbox::{AddressedInbox, AddressedMessage};
 #[doc(hidden)]
 pub use admission::text;
 #[doc(inline)]
@@ -114,6 +111,7 @@ pub use dial::{
 };
 pub use endpoint::{
     CloseReport, Endpoint, Inboxes, PeerInfo,
+    address_table::UnreachableAddr,
     clock::{Clock, SystemClock},
     error::{Error, RequestError, RequestFailure, SendError, SendToError},
     inner::Event,

@@ -84,7 +84,7 @@ impl Endpoint {
         for peer in self.inner.peers() {
             let ids = peer.requests.abandon();
             if peer.is_connected() {
-                sent.extend(ids.into_iter().map(|id| (peer.node, id)));
+                sent.extend(ids.into_iter().map(|id| (peer.node(), id)));
             }
         }
         sent
@@ -122,7 +122,7 @@ impl NamedSender {
 
     /// The peer and the flow.
     pub fn destination(&self) -> (NodeId, Flow) {
-        (self.peer.node, self.flow)
+        (self.peer.node(), self.flow)
     }
 
     /// Returns the state of the flow; `None` if no conn carries it.
@@ -142,7 +142,7 @@ impl NamedSender {
     pub fn withdraw_reply(&self, id: u64) {
         // The higher ids are reserved, and stand for other payloads.
         if id < REPLY_DROPPED && self.peer.outbox.withdraw_reply(id) {
-            tracing::debug!(node = %self.peer.node, id, "dropped a reply whose caller has gone");
+            tracing::debug!(node = %self.peer.node(), id, "dropped a reply whose caller has gone");
             self.peer.counters.dropped(Class::Bulk, Dropped::Displaced, 1);
         }
     }
@@ -307,7 +307,9 @@ impl NamedSender {
 
     /// Returns the peer, or its successor if it was removed and has returned.
     fn current_peer(&self) -> Arc<Peer> {
-        self.endpoint.carrier(self.peer.node, Delivery::Stream).unwrap_or_else(|| self.peer.clone())
+        self.endpoint
+            .carrier(self.peer.node(), Delivery::Stream)
+            .unwrap_or_else(|| self.peer.clone())
     }
 
     fn add_request(&self, attempt: Attempt) -> OpenRequest<'_> {

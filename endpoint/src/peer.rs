@@ -4,6 +4,7 @@ pub(crate) mod channel;
 pub(crate) mod conns;
 mod features;
 mod flow_status;
+pub(crate) mod id;
 pub(crate) mod long_losses;
 pub(crate) mod lost_replies;
 mod only_datagrams;
@@ -50,8 +51,8 @@ use crate::{
     frame::{HEAD, Lane, PAYLOAD_HEAD},
     inbox::Backlog,
     peer::{
-        channel::ChannelId,
         conns::{ConnRole, Declined, PeerConns},
+        id::PeerId,
         lost_replies::LostReplies,
         outbox::{Outbox, QueueLimits},
         pause::Pause,
@@ -84,10 +85,7 @@ pub enum Presence {
 /// A peer: its queues, sessions, routes and conns.
 #[derive(Debug)]
 pub(crate) struct Peer {
-    /// For a channel at whose address no node has answered yet, this is the id of this node itself.
-    pub(crate) node: NodeId,
-    /// `None` for the main peer of its node.
-    pub(crate) channel: Option<ChannelId>,
+    pub(crate) id: PeerId,
     /// Pays for the retries of a channel, so that a dead address takes none from others.
     pub(crate) retry_budget: Mutex<RetryBudget>,
     pub(crate) outbox: Outbox,
@@ -196,15 +194,14 @@ impl PeerState {
 impl Peer {
     /// Creates a peer. `session` is the one that it had when it was removed, if any.
     pub(crate) fn new(
-        node: NodeId,
+        id: PeerId,
         limits: QueueLimits,
         counters: Arc<EndpointCounters>,
         lost_replies: Arc<LostReplies>,
         session: Option<Arc<Session>>,
     ) -> Self {
         Self {
-            node,
-            channel: None,
+            id,
             retry_budget: Mutex::default(),
             outbox: Outbox::new(limits),
             counters,
@@ -231,9 +228,15 @@ impl Peer {
         }
     }
 
+    /// Returns the node of a peer that has had a handshake, or that was looked up by its node. Code that dials
+    /// or lists channels matches on [`id`](Self::id) instead.
+    pub(crate) fn node(&self) -> NodeId {
+        self.id.node().expect("invariant: no handshake and no node leads to an unanswered channel")
+    }
+
     /// Returns the span of the tasks that dial the peer.
     pub(crate) fn span(&self) -> tracing::Span {
-        tracing::debug_span!(parent: None, "peer", node = %self.node)
+        tracing::debug_span!(parent: None, "peer", node = self.id.node().map(tracing::field::display))
     }
 
     pub(crate) fn routes(&self) -> Vec<Addr> {
@@ -624,7 +627,7 @@ impl Peer {
 
     /// Returns the role to dial for `lane`, if a conn is needed, and marks it as being dialled.
     pub(crate) fn begin_dialling(&self, lane: Lane) -> Option<ConnRole> {
-        if self.channel.is_some() {
+        if !self.id.is_main() {
             // It has one transport, so no dial has to find out which kind of conn it gets.
             self.substitute_unroutable();
         }
@@ -636,7 +639,7 @@ impl Peer {
     /// carries its lane.
     pub(crate) fn better_routes(&self, role: ConnRole) -> Vec<Addr> {
         let state = self.lock();
-        if state.is_forgotten || self.channel.is_some() || !state.conns.carries(role.lane()) {
+        if state.is_forgotten || !self.id.is_main() || !state.conns.carries(role.lane()) {
             return Vec::new();
         }
         let routes = &state.routes;
@@ -791,7 +794,7 @@ mod tests {
             (Cluster::named("test"), NodeSession { node: NodeId([1; 32]), session: 1 });
         let node = SecretKey::from_bytes(&[2; 32]).node();
         let limits = QueueLimits { messages: 1, bytes: 1 };
-        let peer = Peer::new(node, limits, Arc::default(), Arc::default(), None);
+        let peer = Peer::new(PeerId::Main(node), limits, Arc::default(), Arc::default(), None);
         let enter = |session| {
             let session = peer.session_for(&cluster, ours, NodeSession { node, session });
             peer.adopt(session.expect("it is a key"), 0).expect("it is not forgotten")

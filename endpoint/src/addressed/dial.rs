@@ -5,10 +5,10 @@ use std::sync::Arc;
 use rumormill_transport_api::Addr;
 use tracing::{debug, info};
 
-use super::{CLASS, UnreachableAddr};
+use super::CLASS;
 use crate::{
     conn::link::Link,
-    endpoint::inner::EndpointInner,
+    endpoint::{address_table::UnreachableAddr, inner::EndpointInner},
     frame::Lane,
     handshake::Established,
     peer::{Peer, conns::ConnRole},
@@ -20,16 +20,16 @@ impl EndpointInner {
     pub(crate) fn hand_over(&self, from: &Arc<Peer>, to: &Established, link: &Arc<Link>) {
         let Some(addr) = from.address() else { return self.shared.dials.dial_for_all(from) };
         let peer = &to.peer;
-        debug!(%addr, node = %peer.node, "found a peer at the address");
+        debug!(%addr, node = %peer.node(), "found a peer at the address");
         // Without channels, the conns to two addresses of a node would replace each other for ever.
-        let session = peer.channel.is_none().then_some(to.session.theirs.session);
+        let session = peer.id.is_main().then_some(to.session.theirs.session);
         // A message for an id must reach no other node, and a frame does not show how it was sent.
         let unopened = if from.outbox.is_only_addressed() {
             from.take_unopened(Lane::Heavy, to.session.theirs)
         } else {
             Vec::new()
         };
-        if from.node == peer.node {
+        if from.id.node() == peer.id.node() {
             for lane in Lane::ALL {
                 from.move_messages(lane, from.take_unopened(lane, to.session.theirs), peer);
             }
@@ -44,7 +44,7 @@ impl EndpointInner {
                 Err(_) => self.counters.dropped(CLASS, Dropped::Forgotten, 1),
             }
         }
-        if [self.us.node, peer.node].contains(&from.node)
+        if from.id.node().is_none_or(|former| former == peer.node())
             || self.peer_count() > self.config.max_peers
         {
             self.remove_channel(from);
@@ -57,12 +57,13 @@ impl EndpointInner {
 
     /// Lets a better peer of the same node take the messages for its id, for which a dial has no success.
     pub(crate) fn reroute(&self, from: &Peer, role: ConnRole) {
+        let Some(node) = from.id.node() else { return };
         let lanes: Vec<Lane> = from.with_conns(|conns| conns.waiting_for(role).collect());
         for lane in lanes {
-            if let Some(to) = self.carrier(from.node, ConnRole::of(lane).delivery())
-                && to.channel != from.channel
+            if let Some(to) = self.carrier(node, ConnRole::of(lane).delivery())
+                && to.id != from.id
             {
-                debug!(?lane, channel = to.channel, "another peer takes the messages for the id");
+                debug!(?lane, to = ?to.id, "another peer takes the messages for the id");
                 from.move_messages(lane, Vec::new(), &to);
                 self.shared.dials.dial_for_all(&to);
             }

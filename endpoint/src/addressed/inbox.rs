@@ -83,7 +83,7 @@ impl EndpointInner {
         let transport = self.transport(&addr).ok()?;
         let peers = self.peers_of(node);
         let mut table = self.address_table.write();
-        let holder = table.connected_at(&addr).map(|peer| peer.node);
+        let holder = table.connected_at(&addr).map(|peer| peer.node());
         // The dialers of a Unix socket have no address, and those behind a proxy may share one.
         let is_distinct = holder.map_or_else(
             || transport.check_addr(&addr, AddrUse::DialReceived).is_ok(),
@@ -101,8 +101,7 @@ impl EndpointInner {
             // Nothing listens at the port from which a stream was dialled, so its successor takes the replies.
             let is_accepted_stream =
                 link.route().is_none() && transport.caps().delivery == Delivery::Stream;
-            let session =
-                peer.live_session().filter(|_| is_accepted_stream || peer.channel.is_none());
+            let session = peer.live_session().filter(|_| is_accepted_stream || peer.id.is_main());
             table.insert(addr.clone(), peer, Some(&link), session);
         }
         Some((Arc::downgrade(&link), addr))

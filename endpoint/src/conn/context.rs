@@ -75,7 +75,7 @@ impl ConnContext {
 
     /// Whether the transport has authenticated the peer, and encrypts.
     pub(crate) fn is_authenticated_by_transport(&self) -> bool {
-        !self.info.early && self.info.proof == Some(PeerIdentity::Node(self.peer.node))
+        !self.info.early && self.info.proof == Some(PeerIdentity::Node(self.peer.node()))
     }
 
     /// Whether frames of the peer that are not encrypted have to be signed; `None` if they are

@@ -31,7 +31,7 @@ impl ConnContext {
             let class = piece.class;
             let len = piece.total;
             if lane == Lane::Heavy {
-                self.shared.gossip_flows.on_piece(self.peer.node, &piece);
+                self.shared.gossip_flows.on_piece(self.peer.node(), &piece);
             }
             match reassembly.add(lane as usize, piece, self.shared.config.max_message) {
                 Reassembled::Complete(payload) => match OpenedFrame::read(payload, lane) {
@@ -64,7 +64,7 @@ impl ConnContext {
         if dispatched > 0 {
             self.shared.counters.dispatched.add(dispatched);
         }
-        for (class, messages) in frame.batches(self.peer.node, &self.via) {
+        for (class, messages) in frame.batches(self.peer.node(), &self.via) {
             if class == Class::Bulk && self.shared.inbox(class).is_closed() {
                 self.refuse_requests(&messages);
             }
@@ -81,7 +81,7 @@ impl ConnContext {
         }
         if let Some(receiver) = shared.named_receiver() {
             for (_, request) in requests {
-                receiver.on_invited_request(peer.node, session.theirs.session, request);
+                receiver.on_invited_request(peer.node(), session.theirs.session, request);
             }
         }
     }
@@ -100,15 +100,15 @@ impl ConnContext {
         match id {
             NAMED_MESSAGE | NAMED_REQUEST => match shared.named_receiver() {
                 Some(receiver) if id == NAMED_REQUEST => {
-                    receiver.on_request(peer.node, session.theirs.session, bytes)
+                    receiver.on_request(peer.node(), session.theirs.session, bytes)
                 }
-                Some(receiver) => receiver.on_message(peer.node, bytes),
+                Some(receiver) => receiver.on_message(peer.node(), bytes),
                 None => shared.counters.overflowed(Class::Bulk, 1),
             },
             INBOX_PAUSE => peer.pause.begin(shared.config.outbox),
             INBOX_RESUME => peer.pause.end(),
             INBOX_CANCEL => match bytes.try_get_u64() {
-                Ok(id) => shared.inbox(Class::Bulk).cancel(peer.node, id),
+                Ok(id) => shared.inbox(Class::Bulk).cancel(peer.node(), id),
                 Err(_) => shared.counters.rejected(Rejected::Malformed),
             },
             REPLY_DROPPED => match bytes.try_get_u64() {
@@ -132,7 +132,7 @@ impl ConnContext {
     /// Counts a received message that is not delivered, and logs the first one of the conn.
     fn drop_received(&self, class: Class, len: usize) {
         self.shared.counters.overflowed(class, 1);
-        let node = self.peer.node;
+        let node = self.peer.node();
         let max = self.shared.config.max_message;
         self.warned_of_drop.call_once(|| {
             if len > max {

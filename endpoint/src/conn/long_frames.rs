@@ -21,7 +21,7 @@ impl ConnContext {
             && let Some(unreported) = self.shared.mtu_warnings.lock().admit(Instant::now())
         {
             tracing::warn!(
-                node = %self.peer.node,
+                node = %self.peer.node(),
                 addr = %self.info.remote,
                 len,
                 unreported = (unreported > 0).then_some(unreported),
@@ -34,7 +34,7 @@ impl ConnContext {
     /// Notes the longest frame of an ack.
     pub(crate) fn note_acked_frame(&self, len: usize) {
         if self.peer.long_losses.on_acked(len) {
-            tracing::info!(node = %self.peer.node, "long messages reach the peer again");
+            tracing::info!(node = %self.peer.node(), "long messages reach the peer again");
         }
     }
 }

@@ -155,7 +155,7 @@ impl ConnContext {
         }
         self.link.lock().pending_acks.on_progress(Instant::now());
         if self.link.lanes().has(Lane::Heavy) {
-            self.shared.gossip_flows.on_part(self.peer.node, PROGRESS_INTERVAL);
+            self.shared.gossip_flows.on_part(self.peer.node(), PROGRESS_INTERVAL);
         }
         self.link.wake();
     }
@@ -167,7 +167,7 @@ impl ConnContext {
         // A frame that is sent again after its conn has broken has its place in the sequence.
         if self.is_sequenced() && !matches!(why, Rejected::Replayed | Rejected::Old) {
             tracing::warn!(
-                node = %self.peer.node, remote = %self.info.remote, ?why,
+                node = %self.peer.node(), remote = %self.info.remote, ?why,
                 "closed a connection whose frames were altered, dropped or reordered on the way"
             );
             return false;

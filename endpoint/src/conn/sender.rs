@@ -227,7 +227,7 @@ impl<'a> FrameSender<'a> {
                 let counter = sealer.next_counter(lane);
                 position = self.state.sequence.as_mut().map(Sequence::advance);
                 let Some(frame) = key.seal_payloads((lane, counter), position, payloads) else {
-                    tracing::warn!(node = %peer.node, "renewing a key that has refused a nonce");
+                    tracing::warn!(node = %peer.node(), "renewing a key that has refused a nonce");
                     shared.counters.uncertain(messages);
                     key.retire();
                     return link.abort();
@@ -315,7 +315,7 @@ impl<'a> FrameSender<'a> {
         let is_hopeless =
             len > MAX_SHORT_MESSAGE && sent_frame.failed_conns >= MAX_LONG_RETRANSMITS;
         if is_hopeless {
-            tracing::warn!(node = %peer.node, len, "gave up a long frame: no connection has carried it");
+            tracing::warn!(node = %peer.node(), len, "gave up a long frame: no connection has carried it");
         }
         let frame = match &self.sealing {
             _ if !in_order || len > self.context.max_frame || is_hopeless => None,

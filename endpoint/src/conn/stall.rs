@@ -87,7 +87,7 @@ impl ConnContext {
                 None if others().iter().any(is_busy) => (),
                 None if since.elapsed() >= grace && !link.set_stalled(true) => {
                     // An error means that there is no subscriber.
-                    shared.stalled_peers.send(peer.node).ok();
+                    shared.stalled_peers.send(peer.node()).ok();
                 }
                 Some(_) | None => (),
             }

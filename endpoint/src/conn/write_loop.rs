@@ -223,7 +223,7 @@ impl<'a> WriteLoop<'a> {
         if let Some(frame) = lost.iter().find(|frame| frame.piece.is_some())
             && link.lanes().has(frame.lane)
         {
-            tracing::warn!(node = %peer.node, "dropped long messages: a piece was lost each time that it was sent");
+            tracing::warn!(node = %peer.node(), "dropped long messages: a piece was lost each time that it was sent");
             peer.count_given_up(&peer.outbox.take_long(frame.lane, 0), Dropped::TooLarge);
         }
     }

@@ -360,7 +360,7 @@ impl EndpointInner {
         if peer.routes().is_empty() {
             return Some(delay);
         }
-        let is_channel = peer.channel.is_some();
+        let is_channel = !peer.id.is_main();
         // A node that has refused this one would do so again.
         if is_channel && attempt > 0 && peer.with_routes(|routes| routes.is_refused()) {
             return None;
@@ -382,9 +382,9 @@ impl EndpointInner {
     fn give_up(&self, peer: &Peer, role: ConnRole, until: &QueuePositions) {
         if let Some(addr) = peer.address() {
             self.report_unreachable(peer, addr);
-        } else if !peer.has_failed() {
+        } else if let Some(node) = peer.id.node().filter(|_| !peer.has_failed()) {
             let failures = peer.status().failures;
-            tracing::info!(node = %peer.node, ?failures, "no route leads to the peer");
+            tracing::info!(%node, ?failures, "no route leads to the peer");
         }
         peer.count_failure();
         let lanes: Vec<Lane> = peer.with_conns(|conns| {
@@ -399,12 +399,10 @@ impl EndpointInner {
             peer.give_up_retransmits(lane);
         }
         // One address says nothing about a node that has other routes.
-        if peer.channel.is_none()
-            || self
-                .carrier(peer.node, role.delivery())
-                .is_some_and(|used| used.channel == peer.channel)
-        {
-            self.emit_event(Event::Unreachable(peer.node));
+        let is_carrier =
+            |node| self.carrier(node, role.delivery()).is_some_and(|used| used.id == peer.id);
+        if let Some(node) = peer.id.node().filter(|node| peer.id.is_main() || is_carrier(*node)) {
+            self.emit_event(Event::Unreachable(node));
         }
     }
 }

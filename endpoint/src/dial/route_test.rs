@@ -86,7 +86,7 @@ impl EndpointInner {
     ) -> Result<(), Interrupted> {
         let Some(conn) = self.conn_to_test(addr, member, report).await else { return Ok(()) };
         report.connects = true;
-        report.node = Some(conn.peer.node);
+        report.node = Some(conn.peer.node());
         report.round_trip = conn.measure(0).await?;
         if report.round_trip.is_none() {
             report.problem = Some("the connection is open, but nothing is acked on it".into());

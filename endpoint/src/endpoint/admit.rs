@@ -95,8 +95,8 @@ impl EndpointInner {
 
     /// Removes those of `peers` that are not admitted now, and returns their ids.
     pub(super) fn remove_denied(&self, mut peers: Vec<Arc<Peer>>) -> Vec<NodeId> {
-        peers.retain(|peer| peer.ticket().is_some_and(|it| self.admit(peer.node, &it).is_err()));
-        peers.iter().map(|peer| peer.node).filter(|node| self.remove_peer(*node)).collect()
+        peers.retain(|peer| peer.ticket().is_some_and(|it| self.admit(peer.node(), &it).is_err()));
+        peers.iter().map(|peer| peer.node()).filter(|node| self.remove_peer(*node)).collect()
     }
 
     /// Waits until the peer of a conn is not admitted any more because of the time, or because the
@@ -111,8 +111,8 @@ impl EndpointInner {
     ) {
         // The ticket in a record reaches only the main peer.
         let ticket =
-            || self.main_peer(peer.node).and_then(|main| main.ticket()).or_else(|| peer.ticket());
-        let admit = || self.admit(peer.node, &ticket()?).ok();
+            || self.main_peer(peer.node()).and_then(|main| main.ticket()).or_else(|| peer.ticket());
+        let admit = || self.admit(peer.node(), &ticket()?).ok();
         let mut admitted = if checked == self.rules_version() { Some(expires) } else { admit() };
         while let Some(expires) = admitted {
             match expires {
@@ -133,7 +133,7 @@ impl EndpointInner {
     /// Whether a peer is connected by an invitation, even one that has ended meanwhile.
     pub(crate) fn is_only_invited(&self, peer: &Peer) -> bool {
         let invitation = peer.ticket().filter(|ticket| is_marked(ticket));
-        invitation.is_some_and(|ticket| self.check_ticket(peer.node, &ticket).is_err())
+        invitation.is_some_and(|ticket| self.check_ticket(peer.node(), &ticket).is_err())
     }
 
     /// Waits for the turn of a dialer that has presented an invitation. Other dialers need none.

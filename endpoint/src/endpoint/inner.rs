@@ -21,7 +21,6 @@ use tokio::{
 
 use crate::{
     accept::limit::AcceptLimiter,
-    addressed::{UnreachableAddr, table::AddressTable},
     admission::{Admission, refusal_log::RefusalLog, turns::Turns},
     config::{Config, Signing},
     conn::{
@@ -34,15 +33,15 @@ use crate::{
         retry::RetryBudget,
     },
     endpoint::{
+        address_table::{AddressTable, UnreachableAddr},
         error::{Error, RequestFailure},
-        peer_table::PeerKey,
         tasks::Tasks,
     },
     features::Features,
     flow::GossipFlows,
     handshake::message::{CookieKey, Nonce},
     inbox::{self, reassembly::StalledMessages},
-    peer::{Peer, long_losses, route::Route, session::Session, status::dial_problem},
+    peer::{Peer, id::PeerId, long_losses, route::Route, session::Session, status::dial_problem},
     pool::{Pool, dialer::Dialer},
     seal::{Cluster, NodeSession},
     session::exchange,
@@ -72,13 +71,13 @@ pub(crate) struct EndpointInner {
     pub(super) turns: Turns,
     pub(crate) stalled: Mutex<StalledMessages>,
     registry: Arc<Registry>,
-    pub(super) peers: RwLock<BTreeMap<PeerKey, Arc<Peer>>>,
+    pub(super) peers: RwLock<BTreeMap<PeerId, Arc<Peer>>>,
     pub(crate) address_table: RwLock<AddressTable>,
     pub(crate) unreachable_addrs: OnceLock<broadcast::Sender<UnreachableAddr>>,
     /// The turns to dial an address of that table. Dials that hang must leave conns to the peers.
     pub(crate) address_dials: Semaphore,
     /// The sessions of removed peers, the latest last.
-    pub(super) retired: Mutex<VecDeque<(PeerKey, Arc<Session>)>>,
+    pub(super) retired: Mutex<VecDeque<(PeerId, Arc<Session>)>>,
     pub(super) counter_floor: AtomicU64,
     listeners: Mutex<Vec<Addr>>,
     events: broadcast::Sender<Event>,
@@ -190,7 +189,7 @@ impl EndpointInner {
             self.stalled.lock().expire(now);
             self.all_peers().iter().for_each(|peer| peer.expire_keys(now));
             self.retired.lock().iter().for_each(|(_, session)| session.keys.expire(now));
-            peers.retain(|peer| self.has_conn_to(peer.node));
+            peers.retain(|peer| self.has_conn_to(peer.node()));
             self.remove_denied(peers);
         }
     }
@@ -255,14 +254,14 @@ impl EndpointInner {
     /// Notes that a conn to `peer` is in use.
     pub(crate) fn connected(&self, peer: &Peer) {
         peer.reset_failures();
-        self.emit_event(Event::Connected(peer.node));
+        self.emit_event(Event::Connected(peer.node()));
     }
 
     /// Notes that a conn to `peer` has ended. If messages are queued, another one is dialled.
     pub(crate) fn ended(&self, peer: &Arc<Peer>) {
         self.counters.links.ended.add(1);
-        if !self.has_conn_to(peer.node) {
-            self.emit_event(Event::Disconnected(peer.node));
+        if !self.has_conn_to(peer.node()) {
+            self.emit_event(Event::Disconnected(peer.node()));
         }
         self.shared.dials.dial_for_all(peer);
     }
@@ -290,11 +289,11 @@ impl EndpointInner {
     /// Reports that messages wait for `peer` and no dial has reached it yet, unless there is a conn.
     pub(crate) fn report_stuck(&self, peer: &Peer) {
         if let Some(stuck_peers) = self.stuck_peers.get()
-            && peer.channel.is_none()
+            && let PeerId::Main(node) = peer.id
             && !peer.is_connected()
         {
             // If there is no room, the next attempt reports the peer again.
-            stuck_peers.try_send(peer.node).ok();
+            stuck_peers.try_send(node).ok();
         }
     }
 

@@ -64,7 +64,7 @@ impl Endpoint {
 impl PeerSender {
     /// The id of the peer.
     pub fn node(&self) -> NodeId {
-        self.peer.node
+        self.peer.node()
     }
 
     /// Queues a message. Never waits.
@@ -214,10 +214,10 @@ impl PeerSender {
 
     /// Returns the peer that leads to the node now. A node that restarts or moves comes back on another channel.
     fn carrier(&self) -> Cow<'_, Arc<Peer>> {
-        if self.peer.channel.is_none() && self.peer.has_connected_features() {
+        if self.peer.id.is_main() && self.peer.has_connected_features() {
             return Cow::Borrowed(&self.peer);
         }
-        let current = self.endpoint.carrier(self.peer.node, Delivery::Stream);
+        let current = self.endpoint.carrier(self.peer.node(), Delivery::Stream);
         // A node that was removed in between has other requests.
         let current = current.filter(|peer| Arc::ptr_eq(&peer.requests, &self.peer.requests));
         current.map_or(Cow::Borrowed(&self.peer), Cow::Owned)

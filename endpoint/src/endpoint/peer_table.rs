@@ -15,13 +15,11 @@ use crate::{
         inner::EndpointInner,
     },
     frame::Lane,
-    peer::{Peer, channel::ChannelId, session::Session},
+    peer::{Peer, id::PeerId, session::Session},
     stats::Dropped,
 };
 
-/// A node, and one of its channels or its main peer.
-pub(super) type PeerKey = (NodeId, Option<ChannelId>);
-type Peers = BTreeMap<PeerKey, Arc<Peer>>;
+type Peers = BTreeMap<PeerId, Arc<Peer>>;
 
 /// Which side wants a peer to be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,16 +65,13 @@ impl EndpointInner {
 
     fn best_peer<R: Ord>(&self, node: NodeId, rank: impl Fn(&Peer) -> R) -> Option<Arc<Peer>> {
         let peers = self.peers.read();
-        // The channels with the id of this node have found no node yet.
-        let all =
-            of_node(&peers, node).take_while(|peer| peer.channel.is_none() || node != self.us.node);
         // A single peer needs no rank, and so no lock.
         let key = |peer: &Peer| (peer.is_member(), rank(peer));
-        all.max_by(|one, other| key(one).cmp(&key(other))).cloned()
+        of_node(&peers, node).max_by(|one, other| key(one).cmp(&key(other))).cloned()
     }
 
     pub(crate) fn main_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.peers.read().get(&(node, None)).cloned()
+        self.peers.read().get(&PeerId::Main(node)).cloned()
     }
 
     /// Returns the main peer of a node, and its channels.
@@ -88,10 +83,10 @@ impl EndpointInner {
     pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
         let all = self.all_peers();
         let choose = |peers: &[Arc<Peer>]| match peers {
-            [only] if only.channel.is_none() => Some(only.clone()),
-            _ => self.peer(peers[0].node),
+            [only] if only.id.is_main() => Some(only.clone()),
+            _ => self.peer(peers[0].id.node()?),
         };
-        all.chunk_by(|one, next| one.node == next.node).filter_map(choose).collect()
+        all.chunk_by(|one, next| one.id.node() == next.id.node()).filter_map(choose).collect()
     }
 
     /// Returns all main peers and channels.
@@ -109,13 +104,13 @@ impl EndpointInner {
         node: NodeId,
         routes: impl FnOnce() -> Vec<Addr>,
     ) -> Result<Arc<Peer>, Error> {
-        self.find_or_add((node, None), Interest::Wanted, routes)
+        self.find_or_add(PeerId::Main(node), Interest::Wanted, routes)
     }
 
     /// Adds a channel for an address at which no node is known yet.
     pub(crate) fn new_channel(&self, addr: &Addr) -> Result<Arc<Peer>, Error> {
         let channel = self.rng().random();
-        let peer = self.find_or_add((self.us.node, Some(channel)), Interest::Found, Vec::new)?;
+        let peer = self.find_or_add(PeerId::Unanswered(channel), Interest::Found, Vec::new)?;
         peer.set_address(Some(addr.clone()), self.routes(vec![addr.clone()]));
         Ok(peer)
     }
@@ -124,15 +119,14 @@ impl EndpointInner {
     /// wanted, so it gives way once it is idle: each restart at that address may bring a new key.
     pub(crate) fn found_peer(
         &self,
-        node: NodeId,
-        channel: Option<ChannelId>,
+        id: PeerId,
         addr: &Addr,
         dialled_for: Option<&Arc<Peer>>,
     ) -> Result<Arc<Peer>, Error> {
-        let former = dialled_for.filter(|peer| peer.channel.is_some());
+        let former = dialled_for.filter(|peer| !peer.id.is_main());
         let interest = if former.is_some() { Interest::Successor } else { Interest::Found };
-        let peer = self.find_or_add((node, channel), interest, Vec::new)?;
-        match former.filter(|_| channel.is_some()) {
+        let peer = self.find_or_add(id, interest, Vec::new)?;
+        match former.filter(|_| !id.is_main()) {
             Some(former) => peer.set_address(former.address(), self.routes(former.routes())),
             None => self
                 .routes(self.reached_at(addr))
@@ -145,12 +139,8 @@ impl EndpointInner {
     /// Returns the peer, which has connected by itself and is authenticated, and adds it if there is
     /// room. Such peers get at most half of the table, so that they cannot keep out the peers that
     /// this node wants.
-    pub(crate) fn inbound_peer(
-        &self,
-        node: NodeId,
-        channel: Option<ChannelId>,
-    ) -> Result<Arc<Peer>, Error> {
-        self.find_or_add((node, channel), Interest::Inbound, Vec::new)
+    pub(crate) fn inbound_peer(&self, id: PeerId) -> Result<Arc<Peer>, Error> {
+        self.find_or_add(id, Interest::Inbound, Vec::new)
     }
 
     /// Removes a peer, closes its conns and drops its messages. Returns whether it was known.
@@ -158,7 +148,7 @@ impl EndpointInner {
         let mut peers = self.peers.write();
         let removed: Vec<_> = of_node(&peers, node).cloned().collect();
         for peer in &removed {
-            self.take_peer(&mut peers, (node, peer.channel));
+            self.take_peer(&mut peers, peer.id);
         }
         drop(peers);
         removed.iter().for_each(|removed| self.drop_work(removed));
@@ -167,16 +157,18 @@ impl EndpointInner {
 
     /// Like [`remove_peer`](Self::remove_peer), for one channel of a node.
     pub(crate) fn remove_channel(&self, peer: &Peer) {
-        self.take_peer(&mut self.peers.write(), (peer.node, peer.channel));
+        self.take_peer(&mut self.peers.write(), peer.id);
         self.drop_work(peer);
     }
 
     /// Ends the requests to a peer that is removed, and drops its messages.
     fn drop_work(&self, peer: &Peer) {
         let is_shared = |other: &Arc<Peer>| Arc::ptr_eq(&other.requests, &peer.requests);
-        if !of_node(&self.peers.read(), peer.node).any(is_shared) {
+        if let Some(node) = peer.id.node()
+            && !of_node(&self.peers.read(), node).any(is_shared)
+        {
             peer.requests.end_all(RequestFailure::PeerRemoved);
-            self.pool.evict(peer.node);
+            self.pool.evict(node);
         }
         for lane in Lane::ALL {
             peer.drop_waiting(lane, Dropped::Forgotten);
@@ -185,31 +177,29 @@ impl EndpointInner {
 
     fn find_or_add(
         &self,
-        key: PeerKey,
+        id: PeerId,
         interest: Interest,
         routes: impl FnOnce() -> Vec<Addr>,
     ) -> Result<Arc<Peer>, Error> {
         let mut peers = self.peers.write();
         let mut removed = None;
-        let (node, channel) = key;
-        let peer = match peers.get(&key) {
+        let peer = match peers.get(&id) {
             Some(known) => known.clone(),
             None => {
-                removed = self.make_room(&mut peers, key, interest)?;
+                removed = self.make_room(&mut peers, id, interest)?;
                 let limits = self.config.outbox;
                 let counters = self.counters.clone();
                 let lost_replies = self.shared.lost_replies.clone();
-                let mut peer = Peer::new(node, limits, counters, lost_replies, self.revive(key));
-                peer.channel = channel;
-                if let Some(other) = of_node(&peers, node).next() {
+                let mut peer = Peer::new(id, limits, counters, lost_replies, self.revive(id));
+                if let Some(other) = id.node().and_then(|node| of_node(&peers, node).next()) {
                     peer.requests = other.requests.clone();
                     // A change of the admission rules judges a node by any one of its peers.
                     other.ticket().into_iter().for_each(|ticket| peer.set_ticket(ticket));
                 }
                 let peer = Arc::new(peer);
                 peer.set_routes(self.routes(routes()));
-                peers.insert(key, peer.clone());
-                tracing::debug!(%node, channel, "a new peer");
+                peers.insert(id, peer.clone());
+                tracing::debug!(?id, "a new peer");
                 peer
             }
         };
@@ -225,15 +215,15 @@ impl EndpointInner {
     fn make_room(
         &self,
         peers: &mut Peers,
-        key: PeerKey,
+        id: PeerId,
         interest: Interest,
     ) -> Result<Option<Arc<Peer>>, Error> {
-        let (node, channel) = key;
-        if channel.is_some() && node != self.us.node && of_node(peers, node).count() >= MAX_CHANNELS
+        if let PeerId::Channel(node, _) = id
+            && of_node(peers, node).count() >= MAX_CHANNELS
         {
             let idle = of_node(peers, node).find(|peer| peer.is_idle_inbound());
-            if let Some(idle) = idle.map(|peer| peer.channel) {
-                return Ok(self.take_peer(peers, (node, idle)));
+            if let Some(idle) = idle.map(|peer| peer.id) {
+                return Ok(self.take_peer(peers, idle));
             } else if interest == Interest::Inbound {
                 return Err(Error::TooManyPeers { limit: MAX_CHANNELS });
             }
@@ -250,23 +240,22 @@ impl EndpointInner {
             return Ok(None);
         }
         let candidates = peers.values().filter(|peer| !has_its_share || peer.is_inbound_only());
-        let ranked =
-            candidates.filter_map(|peer| Some((Dispensable::of(peer)?, (peer.node, peer.channel))));
-        let (_, key) = ranked.min().ok_or(Error::TooManyPeers { limit })?;
-        Ok(self.take_peer(peers, key))
+        let ranked = candidates.filter_map(|peer| Some((Dispensable::of(peer)?, peer.id)));
+        let (_, id) = ranked.min().ok_or(Error::TooManyPeers { limit })?;
+        Ok(self.take_peer(peers, id))
     }
 
     /// Takes a peer out of the table, and closes its conns.
-    fn take_peer(&self, peers: &mut Peers, key: PeerKey) -> Option<Arc<Peer>> {
-        let peer = peers.remove(&key)?;
-        tracing::debug!(node = %peer.node, channel = peer.channel, "removed the peer");
+    fn take_peer(&self, peers: &mut Peers, id: PeerId) -> Option<Arc<Peer>> {
+        let peer = peers.remove(&id)?;
+        tracing::debug!(?id, "removed the peer");
         let (current, former) = peer.forget();
         for session in current.iter().chain(&former) {
             // Conns that are being aborted may still seal some frames.
             let next = session.sealer.highest_counter().saturating_add(COUNTER_MARGIN);
             self.counter_floor.fetch_max(next, SeqCst);
         }
-        current.into_iter().for_each(|session| self.retire(key, session));
+        current.into_iter().for_each(|session| self.retire(id, session));
         Some(peer)
     }
 
@@ -278,18 +267,18 @@ impl EndpointInner {
 
     /// Keeps the replay windows of a removed peer, so that its old frames are still refused if it
     /// comes back in the same session. The next handshake agrees on a new key.
-    fn retire(&self, key: PeerKey, session: Arc<Session>) {
+    fn retire(&self, id: PeerId, session: Arc<Session>) {
         session.keys.clear();
         let mut retired = self.retired.lock();
         if self.config.max_peers.min(MAX_RETIRED) <= retired.len() {
             retired.pop_front();
         }
-        retired.push_back((key, session));
+        retired.push_back((id, session));
     }
 
-    fn revive(&self, key: PeerKey) -> Option<Arc<Session>> {
+    fn revive(&self, id: PeerId) -> Option<Arc<Session>> {
         let mut retired = self.retired.lock();
-        let index = retired.iter().position(|(retired, _)| *retired == key)?;
+        let index = retired.iter().position(|(retired, _)| *retired == id)?;
         retired.remove(index).map(|(_, session)| session)
     }
 }
@@ -305,7 +294,7 @@ impl Dispensable {
 }
 
 fn of_node(peers: &Peers, node: NodeId) -> impl Iterator<Item = &Arc<Peer>> {
-    peers.range((node, None)..=(node, Some(ChannelId::MAX))).map(|(_, peer)| peer)
+    peers.range(PeerId::all_of(node)).map(|(_, peer)| peer)
 }
 
 /// The channels that one node may open. A further one displaces an idle one, or is refused.

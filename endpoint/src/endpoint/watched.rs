@@ -43,7 +43,7 @@ impl EndpointInner {
 
     pub(crate) fn report_lost(&self, peer: &Peer) {
         // An error means that there is no subscriber.
-        self.lost_peers.send(peer.node).ok();
+        self.lost_peers.send(peer.node()).ok();
     }
 
     fn dial_watched(&self, peer: &Arc<Peer>) {

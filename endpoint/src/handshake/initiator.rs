@@ -55,7 +55,7 @@ pub(crate) async fn initiate(
     let span = debug_span!("handshake", %addr, ?lane);
     let error = match conn.run_initiator(expected, lane, deadline).instrument(span).await {
         Ok(data) => {
-            debug!(node = %data.peer.node, %addr, ?lane, "the listener is authenticated");
+            debug!(node = %data.peer.node(), %addr, ?lane, "the listener is authenticated");
             return Ok(conn.into_established(data, (permit, None)));
         }
         Err(error) => conn.with_refusal(error),
@@ -197,8 +197,8 @@ impl HandshakeConn<'_> {
         check_expected(expected, theirs.node)?;
         begin_confirming();
         let has_channels = answer.offer().features.contains(Features::CHANNELS);
-        let channel = expected.and_then(|peer| peer.channel).filter(|_| has_channels);
-        let main = expected.filter(|peer| peer.channel.is_none());
+        let channel = expected.and_then(|peer| peer.id.channel()).filter(|_| has_channels);
+        let main = expected.filter(|peer| peer.id.is_main());
         let (_turn, session, known) = endpoint.shared_key(main, answer, deadline).await?;
         // Under a shared key, a frame of one channel could be replayed on another.
         let known = known.filter(|_| channel.is_none());

@@ -2,9 +2,7 @@
 
 use bytes::{Buf, Bytes};
 
-use crate::{
-    features::Features, frame::Malformed, handshake::message::Nonce, peer::channel::ChannelId,
-};
+use crate::{features::Features, frame::Malformed, handshake::message::Nonce, peer::id::ChannelId};
 
 /// What a node accepts. Its signature or proof covers the offer, so no third party can alter it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

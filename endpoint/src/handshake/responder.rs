@@ -88,7 +88,7 @@ async fn authenticate_dialer(
     let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
     let error = match conn.run_responder(None, deadline).instrument(span).await {
         Ok(data) => {
-            let node = data.peer.node;
+            let node = data.peer.node();
             let from = &conn.info.remote;
             debug!(%node, %from, lane = ?data.lane, "the dialer is authenticated");
             accept_permit.mark_authenticated();
@@ -306,7 +306,7 @@ impl HandshakeConn<'_> {
         let peer_max = hello.claim.max_frame;
         let hello = hello.nonce;
         let last_flight = self.is_lossy().then_some(LastFlight { hello, confirm, reply });
-        let dialer = peer.node;
+        let dialer = peer.node();
         Ok(HandshakeData { peer, session, key, lane, dialer, peer_max, expires, last_flight })
     }
 

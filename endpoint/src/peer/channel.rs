@@ -4,7 +4,7 @@
 //! reached by `send_to` has a [`Peer`] of its own on both sides, with its own queues, keys and replay windows. The
 //! dialer names it in the handshake. The *main* peer of a node has no channel, and chooses among routes.
 
-use std::{cmp::Reverse, num::NonZeroU64};
+use std::cmp::Reverse;
 
 use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::Instant;
@@ -16,9 +16,6 @@ use crate::{
     seal::NodeSession,
     stats::Dropped,
 };
-
-/// Identifies a channel between two nodes. The node that first dials it draws the id at random.
-pub(crate) type ChannelId = NonZeroU64;
 
 /// How well a peer suits the messages for the id of its node. The first field counts most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,7 +63,7 @@ impl Peer {
 
     /// Whether gossip has reported the node as a member. It then looks after the routes of this peer.
     pub(crate) fn is_member(&self) -> bool {
-        self.channel.is_none() && self.lock().membership.is_some()
+        self.id.is_main() && self.lock().membership.is_some()
     }
 
     pub(crate) fn rank(&self, preferred: Delivery) -> Rank {
@@ -83,7 +80,7 @@ impl Peer {
         // A route that has failed must not win over a conn of the other delivery.
         let preferred = readiness(preferred).max(Readiness::Failed);
         Rank {
-            is_first_choice: self.channel.is_none() && preferred > Readiness::Failed,
+            is_first_choice: self.id.is_main() && preferred > Readiness::Failed,
             preferred,
             any: readiness(Delivery::Stream).max(readiness(Delivery::Datagram)),
             is_wanted: !self.is_inbound_only(),
@@ -132,7 +129,7 @@ impl Peer {
 
     /// Sets the address of a channel, and the routes that it stands for.
     pub(crate) fn set_address(&self, address: Option<Addr>, routes: Vec<Route>) {
-        debug_assert!(self.channel.is_some(), "a main peer has routes instead");
+        debug_assert!(!self.id.is_main(), "a main peer has routes instead");
         self.lock().address = address;
         self.set_routes(routes);
         self.substitute_unroutable();

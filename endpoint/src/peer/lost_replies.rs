@@ -125,7 +125,7 @@ impl Peer {
 
     /// Like [`lose_reply`](Self::lose_reply), but wakes no conn.
     pub(crate) fn keep_lost_reply(&self, id: u64, reply: Option<&[u8]>) {
-        self.lost_replies.add(self.node, id, reply, Instant::now());
+        self.lost_replies.add(self.node(), id, reply, Instant::now());
         self.has_lost_replies.store(true, SeqCst);
     }
 }

@@ -284,7 +284,7 @@ impl FrameSender<'_> {
             let mut below = session.sealer.last_counter(lane).saturating_sub(MAX_COUNTERS_BEHIND);
             if until <= now {
                 tracing::warn!(
-                    node = %peer.node,
+                    node = %peer.node(),
                     "dropped messages that are too long for datagrams: no stream leads to the peer"
                 );
                 peer.count_given_up(&peer.outbox.take_long(lane, max_cut), Dropped::TooLarge);

@@ -90,7 +90,7 @@ impl Shared {
         if !peer.take_has_lost_replies() {
             return;
         }
-        while let Some((id, reply)) = self.lost_replies.pop(peer.node) {
+        while let Some((id, reply)) = self.lost_replies.pop(peer.node()) {
             tracing::debug!(id, is_kept = reply.is_some(), "reporting a lost reply");
             let (kind, bytes) = match reply.clone() {
                 Some(reply) => (Kind::Reply(id), reply),

@@ -13,6 +13,16 @@ use crate::{
     peer::Peer,
 };
 
+/// An address at which all attempts of a dial have failed. The messages that waited for it were dropped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnreachableAddr {
+    /// The address that [`Endpoint::send_to`](crate::Endpoint::send_to) was given, without its options.
+    pub addr: Addr,
+    /// Why the last attempt has failed.
+    pub problem: Box<str>,
+}
+
 /// The addresses that the program sends to. Its lock is taken before that of the table of peers.
 #[derive(Debug, Default)]
 pub(crate) struct AddressTable {
@@ -40,7 +50,7 @@ impl Entry {
         let Some(link) = link.upgrade().filter(|link| link.state() == OPEN) else {
             return (peer.live_session()? == (*session)?).then_some((peer, Lane::Heavy));
         };
-        if peer.channel.is_some() {
+        if !peer.id.is_main() {
             return Some((peer, Lane::Heavy));
         }
         // The conn also serves `send`, which may move its lanes to another route.
@@ -54,19 +64,19 @@ impl Entry {
 
 impl AddressTable {
     /// Returns the peer and the lane that lead to `addr`.
-    pub(super) fn find(&self, addr: &Addr) -> Option<(&Arc<Peer>, Lane)> {
+    pub(crate) fn find(&self, addr: &Addr) -> Option<(&Arc<Peer>, Lane)> {
         self.entries.get(addr)?.leads_to(addr)
     }
 
     /// Like [`find`](Self::find), for a message that is about to be queued.
-    pub(super) fn claim(&self, addr: &Addr) -> Option<(&Arc<Peer>, Lane)> {
+    pub(crate) fn claim(&self, addr: &Addr) -> Option<(&Arc<Peer>, Lane)> {
         let entry = self.entries.get(addr)?;
         if entry.peer.is_channel_to(addr) {
             return Some((&entry.peer, Lane::Heavy));
         }
         let found = entry.leads_to(addr)?;
         // The next dial of a name may find another host, which must not get the messages for this one.
-        if let Some(link) = entry.link.upgrade().filter(|_| entry.peer.channel.is_some())
+        if let Some(link) = entry.link.upgrade().filter(|_| !entry.peer.id.is_main())
             && link.resolved_route().is_some()
             && link.remote().for_peers() == *addr
         {
@@ -76,12 +86,12 @@ impl AddressTable {
     }
 
     /// Whether `link` is the latest conn for `addr`.
-    pub(super) fn has_link(&self, addr: &Addr, link: &Arc<Link>) -> bool {
+    pub(crate) fn has_link(&self, addr: &Addr, link: &Arc<Link>) -> bool {
         self.entries.get(addr).is_some_and(|entry| entry.link.as_ptr() == Arc::as_ptr(link))
     }
 
     /// Has the next message for `addr` dial it, unless a later conn than `link` leads there.
-    pub(super) fn remove(&mut self, addr: &Addr, link: &Arc<Link>) {
+    pub(crate) fn remove(&mut self, addr: &Addr, link: &Arc<Link>) {
         if self.has_link(addr, link) {
             self.entries.remove(addr);
         }
