@@ -5,6 +5,7 @@
 //! their own.
 
 mod dial;
+mod expiry;
 pub(crate) mod inbox;
 mod name;
 

@@ -235,6 +235,8 @@ impl Endpoint {
         inner.tasks.spawn(async move { cloned.expire_keys_and_tickets().await });
         let cloned = inner.clone();
         inner.tasks.spawn(async move { cloned.keep_headroom().await });
+        let cloned = inner.clone();
+        inner.tasks.spawn(async move { cloned.expire_channels().await });
         let inboxes = Inboxes { control: control.1, gossip: gossip.1, bulk: bulk.1 };
         Ok((Self { inner, accepting, dropped_before_close: OnceLock::new() }, inboxes))
     }

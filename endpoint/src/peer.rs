@@ -131,6 +131,8 @@ struct PeerState {
     excluded: Vec<(Addr, Box<str>)>,
     /// When anything was received from the peer last, on a conn that has ended.
     last_heard: Option<Instant>,
+    /// When the peer was last added or found, or a conn or the dials to it have ended.
+    last_used: Option<Instant>,
     /// When a conn was closed last because it had stalled.
     last_stall: Option<Instant>,
     /// When a conn was closed last because it had no usable key.
@@ -343,6 +345,7 @@ impl Peer {
         let window = link.lock().sent_frames.window().size();
         let mut state = self.lock();
         state.last_heard = state.last_heard.max(Some(heard));
+        state.last_used = Some(Instant::now());
         state.conns.withdraw(link, window);
         self.on_conns_changed(&mut state);
         if !state.conns.carries(Lane::Bulk) {
@@ -722,6 +725,7 @@ impl Peer {
 
     pub(crate) fn count_failure(&self) {
         self.failures.fetch_add(1, Relaxed);
+        self.mark_used();
     }
 
     pub(crate) fn reset_failures(&self) {

@@ -97,6 +97,12 @@ impl AddressTable {
         }
     }
 
+    /// Releases the peers that were removed.
+    pub(crate) fn remove_forgotten(&mut self) {
+        self.entries.retain(|_, entry| !entry.peer.is_forgotten());
+        self.kept = self.kept.min(self.entries.len());
+    }
+
     /// Notes a new conn of the channel that serves `addr`.
     pub(crate) fn set_link(&mut self, addr: &Addr, peer: &Arc<Peer>, link: &Arc<Link>) {
         if let Some(entry) =

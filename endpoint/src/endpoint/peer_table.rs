@@ -190,7 +190,8 @@ impl EndpointInner {
                 let limits = self.config.outbox;
                 let counters = self.counters.clone();
                 let lost_replies = self.shared.lost_replies.clone();
-                let mut peer = Peer::new(id, limits, counters, lost_replies, self.revive(id));
+                let session = id.node().and_then(|_| self.revive(id));
+                let mut peer = Peer::new(id, limits, counters, lost_replies, session);
                 if let Some(other) = id.node().and_then(|node| of_node(&peers, node).next()) {
                     peer.requests = other.requests.clone();
                     // A change of the admission rules judges a node by any one of its peers.
@@ -203,6 +204,7 @@ impl EndpointInner {
                 peer
             }
         };
+        peer.mark_used();
         if interest == Interest::Wanted {
             peer.mark_wanted();
         }
@@ -239,9 +241,22 @@ impl EndpointInner {
         if peers.len() < limit && !has_its_share {
             return Ok(None);
         }
-        let candidates = peers.values().filter(|peer| !has_its_share || peer.is_inbound_only());
-        let ranked = candidates.filter_map(|peer| Some((Dispensable::of(peer)?, peer.id)));
-        let (_, id) = ranked.min().ok_or(Error::TooManyPeers { limit })?;
+        // A member is worth a search to the end. Addresses may come in floods.
+        let max_searched = if id.is_main() { usize::MAX } else { MAX_SEARCHED };
+        let search = |part: &mut dyn Iterator<Item = (&PeerId, &Arc<Peer>)>| {
+            part.take(max_searched)
+                .filter(|(_, peer)| !has_its_share || peer.is_inbound_only())
+                .filter_map(|(id, peer)| Some((Dispensable::of(peer)?, *id)))
+                .take(MAX_COMPARED)
+                .min()
+        };
+        // From a fixed start, the search would soon meet only the nodes that never give way.
+        let start = PeerId::Main(NodeId(self.rng().random()));
+        let first = PeerId::Main(NodeId([0; 32]));
+        let of_nodes = search(&mut peers.range(start..).chain(peers.range(first..start)));
+        let unanswered = search(&mut peers.range(..first));
+        let (_, id) =
+            of_nodes.into_iter().chain(unanswered).min().ok_or(Error::TooManyPeers { limit })?;
         Ok(self.take_peer(peers, id))
     }
 
@@ -299,6 +314,10 @@ fn of_node(peers: &Peers, node: NodeId) -> impl Iterator<Item = &Arc<Peer>> {
 
 /// The channels that one node may open. A further one displaces an idle one, or is refused.
 const MAX_CHANNELS: usize = 64;
+/// How many peers a full table looks at to make room for a channel, which is refused if none of them is idle.
+const MAX_SEARCHED: usize = 1024;
+/// The search ends once it has found so many peers that may give way.
+const MAX_COMPARED: usize = 32;
 /// The number of removed peers whose replay windows are kept, unless `max_peers` is lower. The
 /// oldest gives way.
 const MAX_RETIRED: usize = 4096;

@@ -4,7 +4,7 @@
 //! reached by `send_to` has a [`Peer`] of its own on both sides, with its own queues, keys and replay windows. The
 //! dialer names it in the handshake. The *main* peer of a node has no channel, and chooses among routes.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, time::Duration};
 
 use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::Instant;
@@ -59,6 +59,18 @@ impl Peer {
         if let Some(resolved) = link.resolved_route() {
             state.routes.redirect(&resolved);
         }
+    }
+
+    pub(crate) fn mark_used(&self) {
+        self.lock().last_used = Some(Instant::now());
+    }
+
+    /// Whether this is a channel that has had no conn and no message for so long.
+    pub(crate) fn is_unused_for(&self, time: Duration) -> bool {
+        let last_used = self.lock().last_used;
+        !self.id.is_main()
+            && last_used.is_some_and(|at| at.elapsed() >= time)
+            && self.is_idle_inbound()
     }
 
     /// Whether gossip has reported the node as a member. It then looks after the routes of this peer.

@@ -85,6 +85,13 @@ impl Outbox {
         !self.lock()[URGENT_STREAM].has_had_others
     }
 
+    /// Whether a message was ever queued for the id of the node.
+    pub(crate) fn has_had_unaddressed(&self) -> bool {
+        self.lock().all.iter().enumerate().any(|(index, queue)| {
+            if index == URGENT_STREAM { queue.has_had_others } else { queue.end() > 0 }
+        })
+    }
+
     /// Removes and returns the messages of `send_to` that no conn has begun to send, in order.
     pub(crate) fn take_addressed(&self) -> Vec<Bytes> {
         let queue = &mut self.lock()[URGENT_STREAM];
