@@ -1,9 +1,11 @@
 //! Tests of the builder, and of messages to addresses.
 
+mod healthy;
 mod ids;
 mod links;
 #[cfg(target_os = "linux")]
 mod names;
+mod random;
 mod scenarios;
 
 use std::{collections::BTreeSet, time::Duration};

@@ -234,6 +234,8 @@ pub(super) fn on(network: &Network, host: &str, delivery: &str) -> EndpointBuild
     context.extensions.insert(network.clone());
     context.options.insert("host", host);
     context.options.insert("delivery", delivery);
+    // The default is less than a long path holds.
+    context.options.insert("window", "16MiB");
     registry.configure("mem", context).expect("mem is linked");
     Endpoint::builder("test", Admission::Open).registry(registry).listen(format!("mem://{host}:1"))
 }
