@@ -5,6 +5,7 @@ use std::{
     fmt,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     str::FromStr,
+    sync::Arc,
 };
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
@@ -48,8 +49,8 @@ use crate::{Error, Options, Result, excerpt};
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Addr {
-    scheme: Box<str>,
-    rest: Box<str>,
+    scheme: Arc<str>,
+    rest: Arc<str>,
     /// `None` if it would be empty. Most addresses have none, and errors that hold an address stay small.
     extra: Option<Box<Extra>>,
 }

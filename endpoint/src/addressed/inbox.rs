@@ -79,6 +79,10 @@ impl EndpointInner {
     /// Returns the conn of `node` that has the remote address `via`, and an address that leads back over it.
     /// That is `via` itself, unless it does not tell this node from others.
     fn reply_addr(&self, node: NodeId, via: &Addr) -> Option<(Weak<Link>, Addr)> {
+        // Most senders are known, and need neither a new address nor the write lock.
+        if let Some(link) = self.address_table.read().link_of(node, via) {
+            return Some((link, via.clone()));
+        }
         let addr = via.for_peers();
         let transport = self.transport(&addr).ok()?;
         let peers = self.peers_of(node);

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, NodeId};
 
 use crate::{
     conn::link::{Link, OPEN},
@@ -83,6 +83,13 @@ impl AddressTable {
             entry.peer.bind_to(&link);
         }
         Some(found)
+    }
+
+    /// Returns the conn for `addr`, if that address leads to `node` already.
+    pub(crate) fn link_of(&self, node: NodeId, addr: &Addr) -> Option<Weak<Link>> {
+        let entry = self.entries.get(addr)?;
+        let (peer, _) = entry.leads_to(addr)?;
+        (peer.id.node() == Some(node) && peer.is_connected()).then(|| entry.link.clone())
     }
 
     /// Whether `link` is the latest conn for `addr`.
