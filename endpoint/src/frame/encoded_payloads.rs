@@ -46,14 +46,6 @@ impl EncodedPayloads {
         encoded
     }
 
-    /// Like [`with_capacity`](Self::with_capacity), in the buffer of an earlier frame if that is long.
-    pub(crate) fn in_long_buffer(bytes: usize) -> Self {
-        let buffer = long_buffers::take(HEAD + bytes + MAX_ACK_BYTES + SIGNATURE_LEN);
-        let mut encoded = Self { buffer, ..Self::default() };
-        encoded.reserve(bytes);
-        encoded
-    }
-
     pub(crate) fn of<'a>(payloads: impl Iterator<Item = &'a Payload> + Clone) -> Self {
         let len = payloads.clone().map(|payload| PAYLOAD_HEAD + payload.bytes.len()).sum();
         let mut encoded = Self::with_capacity(len);
@@ -64,7 +56,7 @@ impl EncodedPayloads {
     /// Makes room for payloads of so many more bytes.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         let head = HEAD.saturating_sub(self.buffer.len());
-        self.buffer.reserve(head + bytes + MAX_ACK_BYTES + SIGNATURE_LEN);
+        long_buffers::reserve(&mut self.buffer, head + bytes + MAX_ACK_BYTES + SIGNATURE_LEN);
         if head > 0 {
             self.buffer.resize(HEAD, 0);
             self.start = HEAD;
@@ -114,30 +106,18 @@ impl EncodedPayloads {
     ) -> Option<&'a [u8]> {
         let room = max.saturating_sub(self.len()).min(expected);
         self.reserve(room);
-        let mut end = self.buffer.len();
-        let mut count = 0;
-        let mut contents = 0;
-        // Overwriting costs less than appending each short message.
-        self.buffer.resize(end + room, 0);
-        let refused = loop {
-            let Some(message) = messages.next() else { break None };
-            let next = end + MESSAGE_HEAD + message.len();
-            if self.start + max < next {
-                break Some(message);
+        for message in messages {
+            if max < self.len() + MESSAGE_HEAD + message.len() {
+                return Some(message);
             }
-            let (head, payload) = self.buffer[end..next].split_at_mut(MESSAGE_HEAD);
-            head.copy_from_slice(&PayloadHead::of_message(Class::Bulk, message.len()));
-            payload.copy_from_slice(message);
-            end = next;
-            count += 1;
-            contents += message.len();
+            self.buffer.extend_from_slice(&PayloadHead::of_message(Class::Bulk, message.len()));
+            self.buffer.extend_from_slice(message);
+            self.count += 1;
+            self.contents += message.len();
             self.largest = self.largest.max(message.len());
-        };
-        self.buffer.truncate(end);
-        self.count += count;
-        self.contents += contents;
-        self.messages[Class::Bulk as usize] += count as u32;
-        refused
+            self.messages[Class::Bulk as usize] += 1;
+        }
+        None
     }
 
     /// Moves the payloads of `other` to the end. Nothing is copied if there are none yet.

@@ -23,6 +23,18 @@ pub fn take(len: usize) -> Vec<u8> {
     unused.unwrap_or_else(|| Vec::with_capacity(size_class(len)))
 }
 
+/// Like [`Vec::reserve`], but a buffer that becomes long is exchanged for an unused one.
+#[inline]
+pub fn reserve(buffer: &mut Vec<u8>, additional: usize) {
+    let needed = buffer.len() + additional;
+    if needed <= buffer.capacity() || needed < MIN_LEN {
+        return buffer.reserve(additional);
+    }
+    let mut longer = take(needed.max(2 * buffer.len()));
+    longer.extend_from_slice(buffer);
+    keep(mem::replace(buffer, longer).into());
+}
+
 /// Keeps the buffer of `bytes`, if they are long and nothing else refers to it.
 pub fn keep(bytes: Bytes) {
     if bytes.len() >= MIN_LEN

@@ -197,7 +197,7 @@ impl FrameSender<'_> {
             if !self.payloads.is_empty() {
                 self.payloads.reserve(rest);
             } else if matches!(queued, Queued::Single(_)) {
-                self.payloads = EncodedPayloads::in_long_buffer(rest);
+                self.payloads = EncodedPayloads::with_capacity(rest);
             }
             rest -= queued.len();
             match queued {

@@ -177,7 +177,16 @@ impl<R> FrameReader<R> {
             buffer_pool::keep_read(short, capacity);
         } else if room < MIN_SPARE_CAPACITY || (room < missing && len < MIN_SPARE_CAPACITY) {
             let needed = (len + missing + HEADER_LEN).clamp(capacity, 2 * len.max(capacity));
-            self.buffer.reserve(needed - len);
+            self.reserve(needed);
+        }
+    }
+
+    /// Makes room for `total` bytes. A long message takes its buffer along, which comes back through the pool.
+    fn reserve(&mut self, total: usize) {
+        if !self.buffer.try_reclaim(total - self.buffer.len()) {
+            let mut longer = long_buffers::take(total);
+            longer.extend_from_slice(&self.buffer);
+            self.buffer = Bytes::from(longer).into();
         }
     }
 }
@@ -246,7 +255,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.is_busy = arrived.len() == SCRATCH_LEN;
         if self.is_busy {
             self.buffer = buffer_pool::take_read();
-            self.buffer.reserve(self.limits.buffer().max(SCRATCH_LEN));
+            self.reserve(self.limits.buffer().max(SCRATCH_LEN));
         }
         self.buffer.extend_from_slice(arrived);
         Poll::Ready(Ok(arrived.len()))
