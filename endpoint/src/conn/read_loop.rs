@@ -80,6 +80,7 @@ impl ConnContext {
             memory: BytesMut::new(),
         };
         let mut arrivals = Arrivals::default();
+        let mut had_due = false;
         let mut timer = pin!(sleep_until(Instant::now() + IDLE_GRACE_PERIOD));
         loop {
             let bytes = arrived.iter().map(Bytes::len).sum();
@@ -110,6 +111,10 @@ impl ConnContext {
                 (self.silent_at(&state), state.pending_acks.due())
             };
             let until = ack_due.unwrap_or(silent);
+            // A timer that is only put off still wakes the process at its former time.
+            if replace(&mut had_due, ack_due.is_some()) && ack_due.is_none() && self.is_lossy() {
+                timer.set(sleep_until(until));
+            }
             // Putting a timer off costs little, and saves a wake-up for an ack that has left with a frame.
             // Bringing it forward costs more, so it is not moved to the idle deadline.
             if ack_due.is_some() || until < timer.deadline() || timer.is_elapsed() {

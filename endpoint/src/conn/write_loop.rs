@@ -39,6 +39,8 @@ pub(crate) struct WriteLoop<'a> {
     /// Ends the wait for something to do.
     timer: Pin<Box<Sleep>>,
     is_timer_over: bool,
+    /// Whether anything was due when the timer was last set.
+    had_due: bool,
     /// Whether a probe has asked for the last acks before a close.
     has_probed_for_close: bool,
 }
@@ -73,6 +75,7 @@ impl<'a> WriteLoop<'a> {
             budget: CoopBudget::default(),
             timer: Box::pin(sleep_until(state.wakes_at)),
             is_timer_over: true,
+            had_due: false,
             has_probed_for_close: false,
         }
     }
@@ -282,6 +285,11 @@ impl<'a> WriteLoop<'a> {
     /// Has the next wait end by `due`, and when the conn is idle or has to be kept alive.
     fn set_timer(&mut self, state: &mut ConnState, due: Option<Instant>, now: Instant) {
         let due = state.next_deadline(due);
+        // The probe timer of acked datagrams would wake the process for nothing.
+        if replace(&mut self.had_due, due.is_some()) && due.is_none() && self.context.is_lossy() {
+            self.is_timer_over = true;
+            self.timer.set(sleep_until(now));
+        }
         // A timer that is early costs less than one for each wait. While it runs, messages can only
         // put off when the conn is idle.
         let until = if take(&mut self.is_timer_over) {
