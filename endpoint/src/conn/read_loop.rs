@@ -110,7 +110,10 @@ impl ConnContext {
                 let state = self.link.lock();
                 (self.silent_at(&state), state.pending_acks.due())
             };
-            let until = ack_due.unwrap_or(silent);
+            let until = match ack_due {
+                Some(due) if self.is_lossy() => self.shared.config.clock.tick_before(due),
+                _ => ack_due.unwrap_or(silent),
+            };
             // A timer that is only put off still wakes the process at its former time.
             if replace(&mut had_due, ack_due.is_some()) && ack_due.is_none() && self.is_lossy() {
                 timer.set(sleep_until(until));

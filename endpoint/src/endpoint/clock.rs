@@ -57,6 +57,12 @@ impl Clock {
         self.unix_nanos() / 1_000_000_000
     }
 
+    /// Returns the last tick up to `at`. Timers that end on ticks wake the process once for many conns.
+    pub(crate) fn tick_before(&self, at: Instant) -> Instant {
+        let past_tick = at.saturating_duration_since(self.anchored).as_nanos() % TICK.as_nanos();
+        at - Duration::from_nanos(clamped(past_tick))
+    }
+
     /// Returns the time by the monotonic clock and by the system clock.
     pub(crate) fn moment(&self) -> Moment {
         self.moment_at(Instant::now())
@@ -121,6 +127,8 @@ pub(crate) fn saturating_add(from: Instant, by: Duration) -> Instant {
     from + by.min(DECADE)
 }
 
+/// An eighth of the time for which an ack may wait.
+const TICK: Duration = Duration::from_millis(32);
 /// The difference of two clocks that agree.
 const MAX_DIFFERENCE: Duration = Duration::from_millis(250);
 const DECADE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
