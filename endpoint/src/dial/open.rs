@@ -3,8 +3,9 @@
 use rumormill_transport_api::{
     Addr, AnyConn, AnyTransport, Delivery, End, Error, Listener, Target, Transport, backoff_delay,
 };
+use tokio::time::{Instant, sleep_until};
 
-use crate::dial::{connector::wait, race::ATTEMPT_DELAY};
+use crate::dial::race::ATTEMPT_DELAY;
 
 /// Dials `target`. The caller sets the deadline.
 pub(crate) async fn open_conn(transport: &AnyTransport, target: &Target) -> Result<AnyConn, Error> {
@@ -25,7 +26,8 @@ pub(crate) async fn open_conn(transport: &AnyTransport, target: &Target) -> Resu
             }
             // The listener's backlog is full. Over TCP the kernel would try again.
             Err(Error::Busy { .. }) if caps.delivery == Delivery::Stream && caps.local_only => {
-                wait(backoff_delay(ATTEMPT_DELAY / 64, ATTEMPT_DELAY, failures)).await;
+                let delay = backoff_delay(ATTEMPT_DELAY / 64, ATTEMPT_DELAY, failures);
+                sleep_until(Instant::now() + delay).await;
                 failures += 1;
             }
             dialled => return dialled,
