@@ -333,8 +333,9 @@ impl SentFrames {
         self.bytes += frame.len();
         self.fresh += 1;
         self.frames.push_back(frame);
-        // A frame that is not kept any more counts as arrived.
-        if self.frames.len() > MAX_FRAMES
+        // A frame that is not kept any more counts as arrived. So those of the window stay, or it would never fill.
+        while self.frames.len() > MAX_FRAMES
+            && (self.frames[0].lane == Lane::Urgent || self.frames.len() > MAX_WINDOW_FRAMES)
             && let Some(first) = self.frames.pop_front()
         {
             self.on_given_up(&first);
@@ -537,8 +538,10 @@ impl SentFrames {
 
     /// Whether only urgent frames may be sent until an ack arrives.
     pub(crate) fn is_window_full(&self) -> bool {
+        let has_max_frames = self.frames.len() + MAX_FRAMES >= MAX_WINDOW_FRAMES;
         // A program that sends before it reads its full inbox would wait for its own acks for ever.
-        !self.is_read_paused && (self.window.is_full() || self.is_ack_range_full())
+        !self.is_read_paused
+            && (self.window.is_full() || has_max_frames || self.is_ack_range_full())
     }
 
     /// Whether a stream must wait for acks before it sends more. Messages of frames that are not
@@ -671,6 +674,9 @@ fn add(messages: &mut [u32; 3], frame: &SentFrame) {
 /// The maximum number of frames that are kept for a conn. The oldest ones beyond it count as
 /// arrived.
 const MAX_FRAMES: usize = 1024;
+/// The same while the oldest is not urgent, since a window holds many datagrams. It counts as full while there is
+/// still room for [`MAX_FRAMES`] urgent ones.
+const MAX_WINDOW_FRAMES: usize = 8192;
 /// The room that is left for the frames of a batch.
 const MAX_BATCH: usize = 4;
 /// The maximum number of bytes that are kept for a conn: the largest window, and the frame that exceeds it. Only a

@@ -112,6 +112,20 @@ async fn a_sender_that_waits_for_room_leaves_no_long_queue_before_probes() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_window_of_thousands_of_datagrams_still_makes_its_sender_wait() {
+    let (sender, receiver, _inbox) = pair(&network(150, QUICK), "datagram").await;
+    let mut arrived = 0;
+    for sent in 0..12_000 {
+        sender.wait_for_room(&addr(RECEIVER)).await;
+        sender.send_to(&addr(RECEIVER), vec![0; 1000]).unwrap();
+        if sent % 500 == 0 {
+            arrived = receiver.snapshot().transport("mem").unwrap().frames_in;
+        }
+        assert!(sent < arrived + 6000, "{sent} are sent, and only {arrived} have arrived");
+    }
+}
+
 /// The guide offers this for data that must not be dropped.
 #[tokio::test(start_paused = true)]
 async fn bulk_messages_wait_for_a_slow_reader() {
