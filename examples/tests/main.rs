@@ -4,4 +4,5 @@ mod broker;
 mod member;
 mod node;
 mod pool;
+mod rumor;
 mod transports;
