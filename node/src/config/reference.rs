@@ -62,7 +62,8 @@ fn headline(section: &str) -> String {
         "" => "Before all sections".into(),
         section => format!("[{section}]"),
     };
-    format!("\n## {title}\n{COLUMNS}")
+    let note = if section == "pool" { POOL } else { "" };
+    format!("\n## {title}\n{note}{COLUMNS}")
 }
 
 fn row<K>(key: &Key<K>, default: &str) -> String {
@@ -101,6 +102,10 @@ fn default(key: &Key<Draft>) -> String {
 fn cell(text: &str) -> String {
     text.replace('|', "\\|")
 }
+
+const POOL: &str = "
+These keys limit the `Pool` of `Endpoint::pool`, which lends raw connections to a program. Gossip and calls do not use it: `endpoint.max_conns` and `endpoint.idle` limit their connections.
+";
 
 const COLUMNS: &str = "
 | key | takes | default | change | meaning |
