@@ -154,7 +154,8 @@ async fn run_established(
     }
     // A peer that completes the handshake and hangs up, again and again, must not be dialled
     // without a pause. Nor may an attacker that sees the frames cause that with stateless resets.
-    if since.elapsed() < MIN_STABLE_LIFETIME && !link.is_replaced() && !endpoint.tasks.is_closed() {
+    let may_dial = !endpoint.tasks.is_closed() || peer.outbox.is_addressed();
+    if since.elapsed() < MIN_STABLE_LIFETIME && !link.is_replaced() && may_dial {
         peer.count_failure();
     }
     if let CloseReason::Broken(why) = reason {
