@@ -80,6 +80,8 @@ pub(crate) struct SentFrame {
     is_ack_eliciting: bool,
     /// Whether the peer has acked later frames, but not this one.
     is_reported_missing: bool,
+    /// Whether acks no longer report on it.
+    is_out_of_range: bool,
     /// Whether the peer acks it at once.
     is_prompt: bool,
     /// Whether it waits to be sent again over this conn, and how often it was.
@@ -183,6 +185,7 @@ impl SentFrame {
             is_retransmit: false,
             is_ack_eliciting: false,
             is_reported_missing: false,
+            is_out_of_range: false,
             is_prompt: false,
             is_lost: false,
             retransmits: 0,
@@ -283,6 +286,7 @@ impl SentFrame {
             failed_conns: self.failed_conns.saturating_add(1),
             is_unopened,
             is_reported_missing,
+            is_out_of_range: false,
             ..self
         }
     }
@@ -440,7 +444,7 @@ impl SentFrames {
                     add(&mut carried, &frame);
                 }
                 frame.bytes.into_iter().for_each(long_buffers::keep);
-            } else if is_lossy && is_far_back(&frame) {
+            } else if frame.is_out_of_range || (is_lossy && is_far_back(&frame)) {
                 lost.extend(self.on_out_of_range(frame, now));
             } else {
                 frame.is_reported_missing |=

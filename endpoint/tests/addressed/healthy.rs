@@ -70,6 +70,32 @@ async fn a_lost_datagram_is_sent_again_and_does_not_throttle_a_long_path() {
     tokio::join!(send, receive);
 }
 
+/// The peer refuses their copies, and so sends no further ack for their lane.
+#[tokio::test(start_paused = true)]
+async fn datagrams_that_are_lost_beyond_the_replay_window_do_not_stall_the_rest() {
+    let network = network(150, QUICK);
+    let (sender, _receiver, mut inbox) = pair(&network, "datagram").await;
+    let since = Instant::now();
+    let send = async {
+        for millis in 0..5000 {
+            sleep_until(since + MS * millis).await;
+            match millis {
+                4000 => network.partition("sender", "receiver"),
+                4001 => network.heal("sender", "receiver"),
+                _ => (),
+            }
+            (0..8).for_each(|_| sender.send_to(&addr(RECEIVER), vec![0; 1000]).unwrap());
+        }
+    };
+    let receive = async {
+        for _ in 0..8 * 4999 {
+            recv(&mut inbox).await;
+        }
+    };
+    tokio::join!(send, receive);
+    assert!(since.elapsed() < 6 * SECOND, "{:?}", since.elapsed());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_sender_that_waits_for_room_keeps_its_order_on_any_link() {
     for (round_trip_ms, rate) in [(40, QUICK), (150, QUICK), (20, SLOW)] {

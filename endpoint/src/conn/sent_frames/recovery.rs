@@ -46,12 +46,14 @@ impl SentFrames {
 
     /// Handles a missing frame on which acks no longer report, and returns it if it is given up.
     ///
-    /// The peer's replay window is wider than an ack, so the frame is sent once more. No ack can confirm that copy.
+    /// The peer's replay window is wider than an ack, so the frame is sent once more. No ack can confirm that copy,
+    /// so the ack of any later frame ends the wait, whatever its lane.
     pub(super) fn on_out_of_range(
         &mut self,
         mut frame: SentFrame,
         now: Instant,
     ) -> Option<SentFrame> {
+        frame.is_out_of_range = true;
         if frame.retransmits == 0 && frame.flight.len > 0 {
             frame.is_lost = true;
             self.window.on_removed(take(&mut frame.flight));
