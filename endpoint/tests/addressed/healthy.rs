@@ -139,6 +139,19 @@ async fn a_sender_that_waits_for_room_leaves_no_long_queue_before_probes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_message_in_pieces_is_not_passed_in_a_queue_that_was_only_late() {
+    let (sender, _receiver, mut inbox) = pair(&network(20, SLOW), "stream").await;
+    let messages = [(0, 60_000), (0, 60_000), (0, 60_000), (500, 25_000), (700, 10)];
+    for (pause_ms, len) in messages {
+        pass(MS * pause_ms).await;
+        sender.send_to(&addr(RECEIVER), vec![0; len]).unwrap();
+    }
+    for (_, len) in messages {
+        assert_eq!(recv(&mut inbox).await.bytes.len(), len);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_window_of_thousands_of_datagrams_still_makes_its_sender_wait() {
     let (sender, receiver, _inbox) = pair(&network(150, QUICK), "datagram").await;
     let mut arrived = 0;

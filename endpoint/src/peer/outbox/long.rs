@@ -10,7 +10,7 @@ use tokio::time::{Duration, Instant};
 
 use super::{
     Outbox, Passing, Queue, QueueLimits,
-    addressed::{Lateness, PASSING},
+    addressed::{ADDRESSED, Lateness, PASSING},
     queues_of,
 };
 use crate::{
@@ -239,6 +239,11 @@ impl Queue {
             Passing::None => self.long.is_none(),
             Passing::OtherFlows
                 if self.lateness != Lateness::Standing && self.first_flow() == Some(PASSING) =>
+            {
+                false
+            }
+            Passing::OtherFlows
+                if self.first_flow() == Some(ADDRESSED) && self.unsent_long(PASSING) > 0 =>
             {
                 false
             }
