@@ -745,6 +745,10 @@ impl Peer {
     fn on_conns_changed(&self, state: &mut PeerState) {
         self.lift_call_limit(state);
         self.update_connected_features(state);
+        let roles = [ConnRole::UrgentStream, ConnRole::Bulk, ConnRole::Packets];
+        if let Some(role) = roles.into_iter().find(|role| state.conns.link(*role).is_some()) {
+            self.outbox.set_delivery(role.delivery());
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, PeerState> {

@@ -34,6 +34,7 @@ impl EndpointInner {
                 from.move_messages(lane, from.take_unopened(lane, to.session.theirs), peer);
             }
         }
+        peer.outbox.set_delivery(to.info.caps.delivery);
         // With the lock, no later message overtakes these.
         let mut table = self.address_table.write();
         table.insert(addr, peer, Some(link), session);

@@ -48,6 +48,7 @@ pub(crate) struct Outbox {
     /// The lanes that may have messages. A conn takes no lock for the others.
     used_lanes: AtomicLanes,
     is_addressed: AtomicBool,
+    is_over_datagrams: AtomicBool,
     /// How many urgent messages had left their queues when a conn last looked.
     urgent_taken: AtomicU64,
     /// Notified when bulk messages were taken, and there is room for [more](Outbox::wait_for_room).
@@ -138,6 +139,7 @@ impl Outbox {
             urgent_taken: AtomicU64::new(0),
             room: Notify::new(),
             limits,
+            is_over_datagrams: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
             ahead: AtomicUsize::new(MAX_AHEAD),
             addressed_ahead: AtomicUsize::new(MAX_AHEAD),
@@ -421,7 +423,7 @@ impl Outbox {
         let mut has_long = false;
         for queue in queues_of(lane) {
             let queue = &mut queues[*queue];
-            queue.update_lateness();
+            queue.update_lateness(self.delivery());
             let is_held_up =
                 |queue: &Queue| !queue.may_pass(room.passing) || queue.first_len() > room.max_len;
             while !is_held_up(queue)

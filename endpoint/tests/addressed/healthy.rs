@@ -152,6 +152,24 @@ async fn a_message_in_pieces_is_not_passed_in_a_queue_that_was_only_late() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_probe_right_behind_a_long_burst_passes_it() {
+    for (delivery, is_connected, max_delay) in
+        [("datagram", false, SECOND), ("datagram", true, SECOND), ("stream", true, 3 * SECOND)]
+    {
+        let (sender, _receiver, mut inbox) = pair(&network(20, SLOW), delivery).await;
+        if is_connected {
+            sender.send_to(&addr(RECEIVER), "hello").unwrap();
+            pass(SECOND).await;
+        }
+        let since = Instant::now();
+        (0..800).for_each(|_| sender.send_to(&addr(RECEIVER), vec![0; 1000]).unwrap());
+        sender.send_to(&addr(RECEIVER), "probe").unwrap();
+        while recv(&mut inbox).await.bytes != "probe" {}
+        assert!(since.elapsed() < max_delay, "{delivery}: {:?}", since.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_window_of_thousands_of_datagrams_still_makes_its_sender_wait() {
     let (sender, receiver, _inbox) = pair(&network(150, QUICK), "datagram").await;
     let mut arrived = 0;

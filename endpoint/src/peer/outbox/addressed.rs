@@ -3,14 +3,16 @@
 //! They keep their order unless their queue has stood for seconds. The endpoint cannot tell a probe from data, so
 //! it then goes by length: a message that is much shorter than those before it passes them. One that fits a packet
 //! and cannot pass displaces those that are too old, as the queue of a router would.
+//!
+//! Datagrams promise no order, so their queue counts as standing as soon as it is late.
 
 use std::{iter::from_fn, pin::pin, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use bytes::Bytes;
-use rumormill_transport_api::Caps;
+use rumormill_transport_api::{Caps, Delivery};
 use tokio::time::Instant;
 
-use super::{MAX_AHEAD, OVERHEAD, Outbox, Pushed, URGENT_STREAM};
+use super::{MAX_AHEAD, OVERHEAD, Outbox, Pushed, Queue, URGENT_STREAM};
 use crate::{
     endpoint::error::SendError,
     flow::Flow,
@@ -30,9 +32,10 @@ pub(super) enum Lateness {
 
 impl Lateness {
     /// Returns the state once the oldest message has waited for `wait`.
-    pub(super) fn after(self, wait: Duration, now: Instant) -> Self {
+    pub(super) fn after(self, wait: Duration, delivery: Delivery, now: Instant) -> Self {
         match self {
             _ if wait < MIN_LATE_WAIT => Self::OnTime,
+            _ if delivery == Delivery::Datagram => Self::Standing,
             Self::OnTime => Self::Late(now),
             Self::Late(since) if now - since >= MIN_STANDING_TIME => {
                 tracing::debug!(
@@ -60,8 +63,9 @@ impl Outbox {
         let mut pushed = self.push_with(lane, ADDRESSED, Class::Gossip, len, |queue| {
             let (count, cost) = queue.size_of(ADDRESSED);
             let is_shorter = (cost - count * OVERHEAD).checked_div(count) > Some(2 * len);
-            // A sender that waits for room never adds to a late queue, and so keeps its order on any link.
-            let may_pass = is_shorter && queue.lateness != Lateness::OnTime;
+            // A sender that waits for room keeps its order on any stream.
+            let may_pass =
+                is_shorter && (self.delivery() == Delivery::Datagram || !self.is_short(queue));
             let flow = if may_pass { PASSING } else { ADDRESSED };
             if queue.lateness == Lateness::Standing && len <= Caps::DATAGRAM.packet {
                 let now = Instant::now();
@@ -115,9 +119,21 @@ impl Outbox {
         self.addressed_ahead.store(size.min(MAX_AHEAD), Relaxed);
     }
 
+    /// Notes what carries the messages of `send_to`.
+    pub(crate) fn set_delivery(&self, delivery: Delivery) {
+        self.is_over_datagrams.store(delivery == Delivery::Datagram, Relaxed);
+    }
+
+    pub(super) fn delivery(&self) -> Delivery {
+        if self.is_over_datagrams.load(Relaxed) { Delivery::Datagram } else { Delivery::Stream }
+    }
+
     /// Whether little is queued, and nothing is late.
     pub(crate) fn has_addressed_room(&self) -> bool {
-        let queue = &self.lock()[URGENT_STREAM];
+        self.is_short(&self.lock()[URGENT_STREAM])
+    }
+
+    fn is_short(&self, queue: &Queue) -> bool {
         queue.len <= self.limits.messages / 2
             && queue.cost + queue.long_size().1
                 <= self.addressed_ahead.load(Relaxed).min(self.limits.bytes / 2)

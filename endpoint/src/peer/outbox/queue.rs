@@ -8,6 +8,7 @@ use std::{collections::VecDeque, mem::take, time::Duration};
 use tokio::time::Instant;
 
 use bytes::Bytes;
+use rumormill_transport_api::Delivery;
 
 use super::{
     OVERHEAD, QueueLimits, Room,
@@ -187,10 +188,10 @@ impl Queue {
         since.map_or(Duration::ZERO, |since| now - since)
     }
 
-    pub(super) fn update_lateness(&mut self) {
+    pub(super) fn update_lateness(&mut self, delivery: Delivery) {
         self.lateness = self.first_addressed().map_or(Lateness::OnTime, |flow| {
             let now = Instant::now();
-            self.lateness.after(self.wait_of(flow, now), now)
+            self.lateness.after(self.wait_of(flow, now), delivery, now)
         });
     }
 
