@@ -92,6 +92,8 @@ pub(crate) struct Peer {
     pub(crate) counters: Arc<EndpointCounters>,
     /// All peers of a node share them, since a reply may take another channel than its request.
     pub(crate) requests: Arc<Requests>,
+    /// Each `PeerSender` has a clone. It would fail for good if its channel expired.
+    pub(crate) senders: Arc<()>,
     pub(crate) refused_replies: RefusedReplies,
     /// The table of the endpoint, and whether it may have replies to this peer.
     lost_replies: Arc<LostReplies>,
@@ -209,6 +211,7 @@ impl Peer {
             counters,
             state: Mutex::new(PeerState { session, ..PeerState::default() }),
             requests: Arc::default(),
+            senders: Arc::default(),
             refused_replies: RefusedReplies::default(),
             lost_replies,
             // It may have been a peer before.

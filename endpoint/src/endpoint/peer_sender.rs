@@ -37,6 +37,7 @@ use crate::{
 pub struct PeerSender {
     endpoint: Arc<EndpointInner>,
     peer: Arc<Peer>,
+    _counted: Arc<()>,
 }
 
 /// A message that was not queued, and why.
@@ -57,7 +58,7 @@ impl Endpoint {
     /// [`SendError::UnknownPeer`].
     pub fn sender(&self, to: NodeId) -> Result<PeerSender, SendError> {
         let peer = self.inner.carrier(to, Delivery::Stream).ok_or(SendError::UnknownPeer)?;
-        Ok(PeerSender { endpoint: self.inner.clone(), peer })
+        Ok(PeerSender { endpoint: self.inner.clone(), _counted: peer.senders.clone(), peer })
     }
 }
 

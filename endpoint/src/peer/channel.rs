@@ -4,7 +4,7 @@
 //! reached by `send_to` has a [`Peer`] of its own on both sides, with its own queues, keys and replay windows. The
 //! dialer names it in the handshake. The *main* peer of a node has no channel, and chooses among routes.
 
-use std::{cmp::Reverse, time::Duration};
+use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::Instant;
@@ -65,11 +65,12 @@ impl Peer {
         self.lock().last_used = Some(Instant::now());
     }
 
-    /// Whether this is a channel that has had no conn and no message for so long.
+    /// Whether this is a channel without a sender that has had no conn and no message for so long.
     pub(crate) fn is_unused_for(&self, time: Duration) -> bool {
         let last_used = self.lock().last_used;
         !self.id.is_main()
             && last_used.is_some_and(|at| at.elapsed() >= time)
+            && Arc::strong_count(&self.senders) == 1
             && self.is_idle_inbound()
     }
 

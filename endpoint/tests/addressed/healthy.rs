@@ -227,6 +227,17 @@ async fn a_node_that_is_gone_stays_known_only_if_its_id_was_used() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_stays_known_while_the_program_has_a_sender_to_it() {
+    let (client, server, mut inbox) = pair(&network(2, QUICK), "stream").await;
+    client.send_to(&addr(RECEIVER), "hello").unwrap();
+    let sender = server.sender(recv(&mut inbox).await.from).unwrap();
+    pass(600 * SECOND).await;
+    client.send_to(&addr(RECEIVER), "again").unwrap();
+    recv(&mut inbox).await;
+    sender.send("state").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_large_table_that_is_full_of_dead_addresses_takes_further_ones() {
     let limited = on(&Network::new(1), "sender", "stream").config(|config| config.max_peers = 300);
     let (sender, _inbox) = start(limited).await;
