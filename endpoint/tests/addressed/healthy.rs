@@ -187,10 +187,11 @@ async fn a_window_of_thousands_of_datagrams_still_makes_its_sender_wait() {
 #[tokio::test(start_paused = true)]
 async fn bulk_messages_wait_for_a_slow_reader() {
     let network = network(2, QUICK);
-    let (endpoint, _inbox) = start(on(&network, "sender", "stream")).await;
+    let (endpoint, mut requests) = start(on(&network, "sender", "stream")).await;
     let small = on(&network, "receiver", "stream").config(|config| config.inbox.bytes = 200_000);
     let (receiver, mut inbox) = start(small).await;
-    let sender = endpoint.sender(endpoint.connect(&addr(RECEIVER)).await.unwrap()).unwrap();
+    receiver.send_to(&endpoint.addresses()[0], "pull").unwrap();
+    let sender = endpoint.sender(recv(&mut requests).await.from).unwrap();
     let send = async {
         for number in 0..250 {
             sender.send(vec![number; 16_384]).await.unwrap();
