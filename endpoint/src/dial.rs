@@ -1,5 +1,6 @@
 //! Dials the addresses of a peer, several at once if the first ones are slow.
 
+pub(crate) mod budget;
 pub(crate) mod check;
 pub(crate) mod connector;
 pub(crate) mod open;
@@ -61,8 +62,13 @@ impl EndpointInner {
         expected: Option<&'a Arc<Peer>>,
         lane: Lane,
     ) -> BoxFuture<'a, Result<Established, Error>> {
-        let deadline = Instant::now() + self.config.timeouts.dial;
+        let deadline = Instant::now() + self.dial_timeout();
         Box::pin(self.dial_and_authenticate(addr, expected, lane, deadline))
+    }
+
+    /// A starved node finishes the handshakes that it has begun, instead of beginning them again.
+    fn dial_timeout(&self) -> Duration {
+        self.config.timeouts.dial * self.shared.slowdown()
     }
 
     /// Connects to whichever node is at `addr`, and retries within the timeout of one dial.
@@ -187,7 +193,7 @@ impl EndpointInner {
         tracing::debug!(%addr, ?role, "dialling");
         let since = Instant::now();
         let dialling = self.connect(addr, Some(peer), role.handshake_lane());
-        let until = until.unwrap_or(since + 2 * self.config.timeouts.dial);
+        let until = until.unwrap_or_else(|| since + 2 * self.dial_timeout());
         let timed_out = |_| Error::Timeout { addr: addr.clone(), after: since.elapsed() };
         timeout_at(until, dialling).await.unwrap_or_else(|elapsed| Err(timed_out(elapsed)))
     }

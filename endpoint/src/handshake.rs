@@ -13,6 +13,7 @@
 //! Known peers could do without a handshake. It costs one round trip of a long-lived connection,
 //! and reaches a restarted peer without losing a message.
 
+pub(crate) mod answered;
 pub(crate) mod conn;
 mod initiator;
 pub mod message;

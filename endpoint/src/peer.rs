@@ -2,6 +2,7 @@
 
 pub(crate) mod channel;
 pub(crate) mod conns;
+mod doubt;
 mod features;
 mod flow_status;
 pub(crate) mod id;
@@ -120,6 +121,8 @@ pub(crate) struct Peer {
     /// The bits of its features while it is connected, and otherwise 0.
     connected_features: AtomicU64,
     routes_changed: Notify,
+    /// Notified when its conns change, or a doubt about it ends.
+    changed: Notify,
     /// Held while a dialled conn agrees on a session key, which others can then use.
     pub(crate) exchange: tokio::sync::Mutex<()>,
 }
@@ -135,6 +138,8 @@ struct PeerState {
     last_heard: Option<Instant>,
     /// When the peer was last added or found, or a conn or the dials to it have ended.
     last_used: Option<Instant>,
+    /// When a listener at one of its addresses last accepted a dial.
+    accepted_at: Option<Instant>,
     /// When a conn was closed last because it had stalled.
     last_stall: Option<Instant>,
     /// When a conn was closed last because it had no usable key.
@@ -158,6 +163,8 @@ struct PeerState {
     ticket: Option<Bytes>,
     /// What gossip has reported; `None` if the peer is no member.
     membership: Option<Membership>,
+    /// Whether gossip suspects it, or has dropped it.
+    is_in_doubt: bool,
     watch: Watch,
     is_forgotten: bool,
 }
@@ -229,6 +236,7 @@ impl Peer {
             connected_features: AtomicU64::new(0),
             long_losses: long_losses::LongLosses::default(),
             routes_changed: Notify::new(),
+            changed: Notify::new(),
             exchange: tokio::sync::Mutex::default(),
         }
     }
@@ -746,6 +754,7 @@ impl Peer {
     }
 
     fn on_conns_changed(&self, state: &mut PeerState) {
+        self.changed.notify_waiters();
         self.lift_call_limit(state);
         self.update_connected_features(state);
         let roles = [ConnRole::UrgentStream, ConnRole::Bulk, ConnRole::Packets];

@@ -93,7 +93,9 @@ impl ConnContext {
             && link.lanes().intersection(peer.outbox.used_lanes()).is_empty()
             && !peer.has_retransmits()
             && !self.shared.tasks.is_closed();
-        is_done.then(|| state.sent_frames.next_action(ack_timeouts, now))
+        is_done.then(|| {
+            state.sent_frames.next_action(&ack_timeouts.times(self.shared.slowdown()), now)
+        })
     }
 }
 

@@ -159,6 +159,10 @@ impl AckTimeouts {
         self.silence
     }
 
+    pub(crate) fn times(self, factor: u32) -> Self {
+        Self { silence: self.silence * factor, probe: self.probe.map(|probe| probe * factor) }
+    }
+
     /// Returns the timeouts of conns of this kind. In a data centre the peer of a stream, which
     /// loses no frames while it lives, may be silent for 5 s; that of datagrams for 2 s.
     pub(crate) fn of(delivery: Delivery, timeouts: Timeouts) -> Self {

@@ -4,7 +4,7 @@ mod queueing;
 
 use std::sync::{
     Arc, Weak,
-    atomic::{AtomicU64, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
 use rumormill_identity::SecretKey;
@@ -43,9 +43,15 @@ pub(crate) struct Shared {
     pub(crate) gossip_flows: GossipFlows,
     pub(crate) stalled_peers: broadcast::Sender<NodeId>,
     pub(crate) mtu_warnings: Mutex<EventLimiter>,
+    pub(crate) is_starved: AtomicBool,
 }
 
 impl Shared {
+    /// Returns how many times as long as usual a peer may take to reply.
+    pub(crate) fn slowdown(&self) -> u32 {
+        if self.is_starved.load(Relaxed) { STARVED_SLOWDOWN } else { 1 }
+    }
+
     pub(crate) fn inbox(&self, class: Class) -> &inbox::InboxSender {
         &self.inboxes[class as usize]
     }
@@ -76,3 +82,6 @@ impl Shared {
         self.cookies.challenge(info, hello, len, self.config.clock.seconds())
     }
 }
+
+/// On a starved machine each hop takes up to a second, and a handshake over datagrams has six.
+const STARVED_SLOWDOWN: u32 = 4;

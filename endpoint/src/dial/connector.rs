@@ -1,7 +1,7 @@
 //! Keeps peers connected: dials those for which messages wait, searches for better routes, and gives
 //! up if no route leads to a peer.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use rumormill_transport_api::Addr;
 use tokio::{
@@ -119,7 +119,7 @@ async fn try_routes(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRol
     let found = tokio::select! {
         biased;
         () = endpoint.tasks.closed() => None,
-        found = endpoint.dial_fastest(&addrs, &peer, role, None) => found,
+        found = endpoint.dial_in_turn(&addrs, &peer, role, None) => found,
     };
     peer.with_conns(|conns| conns.end_restoring(role));
     if let Some((established, addr)) = found {
@@ -152,7 +152,7 @@ async fn dial_watched(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnR
     let dialled = tokio::select! {
         biased;
         () = endpoint.tasks.closed() => None,
-        dialled = endpoint.dial_fastest(&addrs, &peer, role, None) => dialled,
+        dialled = endpoint.dial_in_turn(&addrs, &peer, role, None) => dialled,
     };
     peer.end_watch_dial();
     if let Some((established, addr)) = dialled {
@@ -170,7 +170,7 @@ async fn replace_conn(
     let dialled = tokio::select! {
         biased;
         () = endpoint.tasks.closed() => None,
-        dialled = endpoint.dial_fastest(addrs, peer, role, None) => dialled,
+        dialled = endpoint.dial_in_turn(addrs, peer, role, None) => dialled,
     };
     if let Some((established, addr)) = dialled {
         endpoint.run_dialled(established, addr, role).await;
@@ -185,24 +185,35 @@ impl EndpointInner {
         peer: &Arc<Peer>,
         role: ConnRole,
     ) -> DialOutcome {
-        let since = Instant::now();
-        let mut is_reported = false;
-        let mut dialling = pin!(self.dial_routes(peer, role));
-        let outcome = loop {
-            if let Ok(outcome) = timeout(DIAL_CHECK_INTERVAL, &mut dialling).await {
-                break outcome;
-            }
-            let is_slow = peer.dial_head_start(role.delivery()) <= since.elapsed();
-            let has_other = is_slow && self.try_substitute(peer, role, false);
-            if !has_other && !is_reported && since.elapsed() >= MAX_UNREPORTED {
-                self.report_stuck(peer);
-                is_reported = true;
-            }
+        let outcome = tokio::select! {
+            biased;
+            outcome = self.dial_routes(peer, role) => outcome,
+            never = self.bridge_slow_dial(peer, role) => match never {},
         };
         if matches!(outcome, DialOutcome::Unreachable) {
             self.report_stuck(peer);
         }
         outcome
+    }
+
+    async fn bridge_slow_dial(self: &Arc<Self>, peer: &Arc<Peer>, role: ConnRole) -> Infallible {
+        let since = Instant::now();
+        let round_trips = *self.handshake_round_trip.lock() * UNREPORTED_ROUND_TRIPS;
+        let unreported = round_trips.max(MIN_UNREPORTED * self.shared.slowdown());
+        let is_connected = timeout(unreported, peer.until(Peer::is_connected)).await.is_ok();
+        // A handshake that is slow would be no quicker through a relay.
+        if !is_connected && !peer.has_accepted_since(since) {
+            self.report_stuck(peer);
+        }
+        loop {
+            // Many dials hang when a zone is lost, and none of them should wake the node.
+            peer.until(Peer::is_connected).await;
+            if since.elapsed() >= peer.dial_head_start(role.delivery()) * self.shared.slowdown() {
+                self.try_substitute(peer, role, false);
+                peer.until(|peer| !peer.with_conns(|conns| conns.carries(role.lane()))).await;
+            }
+            wait(DIAL_CHECK_INTERVAL).await;
+        }
     }
 
     /// Dials the routes that suit `role`. If none leads to the peer, and there may be another kind
@@ -226,7 +237,7 @@ impl EndpointInner {
         }
         let routes =
             if up.is_empty() { peer.with_routes(|routes| routes.to_try(own, now)) } else { up };
-        if let Some((established, addr)) = self.dial_fastest(&routes, peer, role, None).await {
+        if let Some((established, addr)) = self.dial_in_turn(&routes, peer, role, None).await {
             return DialOutcome::Connected(Box::new(established), addr);
         }
         // A route that was down may be up again, which only a dial can tell.
@@ -265,7 +276,7 @@ impl EndpointInner {
             }
             // All together get the time of one dial.
             let until = Some(Instant::now() + self.config.timeouts.dial);
-            if let Some((established, addr)) = self.dial_fastest(&better, peer, role, until).await {
+            if let Some((established, addr)) = self.dial_in_turn(&better, peer, role, until).await {
                 return Some((Box::new(established), addr));
             }
         }
@@ -409,8 +420,10 @@ impl EndpointInner {
 
 /// How often to check whether another conn can carry the messages that wait for a dial.
 const DIAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a dial may take before the peer is reported as stuck.
-const MAX_UNREPORTED: Duration = Duration::from_millis(500);
+/// How long a dial may take before the peer is reported as stuck: this time, and so many times what
+/// replies in other handshakes have lately taken.
+const MIN_UNREPORTED: Duration = Duration::from_millis(500);
+const UNREPORTED_ROUND_TRIPS: u32 = 3;
 
 /// Sleeps before an attempt. No other function of an endpoint waits for time alone.
 #[expect(clippy::disallowed_methods, reason = "a retry waits before it tries again")]

@@ -33,6 +33,22 @@ impl Endpoint {
         self.inner.peer(to)?.flow_status(Lane::Heavy, flow)
     }
 
+    /// Whether a conn carries short messages to a peer, and no ack is overdue on it.
+    #[doc(hidden)]
+    pub fn is_responsive(&self, node: NodeId) -> bool {
+        let peer = self.inner.peer(node);
+        let status = peer.and_then(|peer| peer.flow_status(Lane::Urgent, Flow::DEFAULT));
+        status.is_some_and(|status| status.has_progress)
+    }
+
+    /// Whether a request, a bulk message or a message of this flow of gossip waits for a peer.
+    #[doc(hidden)]
+    pub fn has_waiting(&self, node: NodeId, flow: Flow) -> bool {
+        self.inner.peer(node).is_some_and(|peer| {
+            peer.has_bulk_work() || peer.outbox.backlog(Lane::Heavy, flow, 0).bytes > 0
+        })
+    }
+
     /// Returns how long ago a full conn to a peer has last made progress, in either direction. Short messages,
     /// such as probes, are late on such a conn, and not lost.
     #[doc(hidden)]

@@ -29,6 +29,7 @@ use crate::{
         shared::Shared,
     },
     dial::{
+        budget::MAX_DOUBTFUL_DIALS,
         requests::{DialRequest, DialRequests},
         retry::RetryBudget,
     },
@@ -39,7 +40,10 @@ use crate::{
     },
     features::Features,
     flow::GossipFlows,
-    handshake::message::{CookieKey, Nonce},
+    handshake::{
+        answered::AnsweredHellos,
+        message::{CookieKey, Nonce},
+    },
     inbox::{self, reassembly::StalledMessages},
     peer::{Peer, id::PeerId, long_losses, route::Route, session::Session, status::dial_problem},
     pool::{Pool, dialer::Dialer},
@@ -85,6 +89,9 @@ pub(crate) struct EndpointInner {
     pub(crate) lost_peers: broadcast::Sender<NodeId>,
     /// How long replies in handshakes with any peer have taken of late.
     pub(crate) handshake_round_trip: Mutex<Duration>,
+    /// The turns to dial a member that is suspected or gone.
+    pub(crate) doubtful_dials: Semaphore,
+    pub(crate) answered_hellos: AnsweredHellos,
     pub(crate) retry_budget: Mutex<RetryBudget>,
     rng: Mutex<StdRng>,
 }
@@ -125,6 +132,7 @@ impl EndpointInner {
             cookies: CookieKey::new(rng.random()),
             gossip_flows: GossipFlows::default(),
             stalled_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
+            is_starved: false.into(),
             mtu_warnings: Mutex::new(EventLimiter::new(long_losses::MAX_WARNINGS)),
         };
         Self {
@@ -161,6 +169,8 @@ impl EndpointInner {
             stuck_peers: OnceLock::new(),
             lost_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
             handshake_round_trip: Mutex::default(),
+            doubtful_dials: Semaphore::new(MAX_DOUBTFUL_DIALS),
+            answered_hellos: AnsweredHellos::default(),
             retry_budget: Mutex::default(),
             rng: Mutex::new(rng),
         }

@@ -1,6 +1,10 @@
 //! Applies what a membership protocol reports about peers, and dials those that may be back.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_transport_api::{NodeId, task::BoxFuture};
@@ -43,6 +47,10 @@ impl Endpoint {
         let before =
             peer.set_membership(Membership { presence, since: Instant::now(), session, ticket });
         let is_changed = before.as_ref().is_none_or(|before| before.presence != presence);
+        if is_changed && presence == Presence::Live && before.is_some() {
+            // Otherwise every node would dial every member of a healed partition, only to find that it can.
+            peer.with_routes(|routes| routes.forget_problems());
+        }
         let has_restarted = before.is_some_and(|before| before.session != session);
         let has_other_session = peer.live_session().is_some_and(|live| live != session);
         match presence {
@@ -63,6 +71,27 @@ impl Endpoint {
         }
     }
 
+    /// Sets whether a member is suspected or gone. Only a few such members are dialled at a time, unless
+    /// requests or bulk messages wait for them.
+    pub fn set_in_doubt(&self, node: NodeId, is_in_doubt: bool) {
+        if let Some(peer) = self.inner.peer(node) {
+            peer.set_in_doubt(is_in_doubt);
+        }
+    }
+
+    /// Sets whether this node is short of processor time. Conns and dials then get longer before they
+    /// count as dead, since a new handshake would be slower still.
+    pub fn set_starved(&self, is_starved: bool) {
+        if self.inner.shared.is_starved.swap(is_starved, Relaxed) != is_starved {
+            tracing::info!(is_starved, "late timers have changed the timeouts of connections");
+        }
+    }
+
+    /// Returns what [`set_starved`](Self::set_starved) has set.
+    pub fn is_starved(&self) -> bool {
+        self.inner.shared.is_starved.load(Relaxed)
+    }
+
     /// Returns the session and the ticket that [`set_member`](Self::set_member) has reported last.
     pub fn member_session(&self, node: NodeId) -> Option<(u64, Bytes)> {
         self.inner.peer(node)?.session_in_record()
@@ -71,6 +100,17 @@ impl Endpoint {
     /// Whether a request to a peer waits for its reply, or a stream to it is open.
     pub fn awaits_reply(&self, node: NodeId) -> bool {
         self.inner.peer(node).is_some_and(|peer| !peer.requests.is_empty())
+    }
+
+    /// Whether a peer has lost its conns, and has a route left that has not failed.
+    pub fn is_newly_silent(&self, node: NodeId) -> bool {
+        self.inner.peer(node).is_some_and(|peer| {
+            let may_work = |role: ConnRole| peer.with_routes(|it| it.may_work(role.delivery()));
+            let status = peer.status();
+            status.route.is_none()
+                && status.last_heard.is_some()
+                && ConnRole::ALL.into_iter().any(may_work)
+        })
     }
 
     /// Dials a known peer at all its addresses, whatever their back-off, unless it is connected. Returns

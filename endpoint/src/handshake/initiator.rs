@@ -117,6 +117,10 @@ impl HandshakeConn<'_> {
         let mut hellos = 0..MAX_HELLOS;
         let reply = loop {
             hellos.next().ok_or(HandshakeError::Silent)?;
+            // Over datagrams, only the cookie shows that there is a listener.
+            if let Some(peer) = expected.filter(|_| !self.is_lossy() || hello.cookie.is_some()) {
+                peer.on_dial_accepted();
+            }
             let request = self.encode_hello(&hello);
             let is_reply = |conn: &Self, reply: &ListenerReply| conn.is_reply_to(reply, &nonce);
             let (whole, reply) = self.send_hello(request, deadline, is_reply).await?;

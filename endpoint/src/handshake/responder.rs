@@ -23,7 +23,7 @@ use crate::{
     peer::{Peer, session::Session},
     session::{
         EncryptedHead,
-        exchange::{Confirmed, ListenerExchange, is_marked},
+        exchange::{Confirmed, ExchangeError, ListenerExchange, is_marked, is_message},
     },
     stats::Rejected,
 };
@@ -36,6 +36,8 @@ struct PendingHandshake {
     reply: Bytes,
     /// The exchange of a session key; `None` if the dialer can do none.
     exchange: Option<ListenerExchange>,
+    /// Whether the Hello has had another answer before, in a handshake that has timed out.
+    is_repeated: bool,
 }
 
 /// What has authenticated the dialer.
@@ -85,7 +87,7 @@ async fn authenticate_dialer(
     };
     let mut conn = HandshakeConn::new(endpoint, conn, None);
     let span = debug_span!("handshake", from = %conn.info.remote);
-    let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
+    let deadline = Instant::now() + HANDSHAKE_TIMEOUT * endpoint.shared.slowdown();
     let error = match conn.run_responder(None, deadline).instrument(span).await {
         Ok(data) => {
             let node = data.peer.node();
@@ -173,6 +175,10 @@ impl HandshakeConn<'_> {
                 .map(|()| None);
         }
         let Some(pending) = pending else {
+            // A late datagram of a handshake that this side has given up.
+            if is_message(&whole) {
+                return rejected(Rejected::Unexpected);
+            }
             return self.send_reset(&whole, deadline).await.map(|()| None);
         };
         if let Some(exchange) = &mut pending.exchange {
@@ -184,9 +190,12 @@ impl HandshakeConn<'_> {
                 let session = self.endpoint.peek_session(pending.session.theirs)?;
                 session.keys.find(tag).filter(|known| known.is_usable(now))
             };
-            return match exchange.on_message(&whole, keys, find, now)? {
-                Some(confirmed) => Ok(Some(DialerProof::Exchange(confirmed, whole))),
-                None => rejected(Rejected::Unexpected),
+            return match exchange.on_message(&whole, keys, find, now) {
+                Ok(Some(confirmed)) => Ok(Some(DialerProof::Exchange(confirmed, whole))),
+                Ok(None) => rejected(Rejected::Unexpected),
+                // The dialer has confirmed the first answer, whose key is gone.
+                Err(ExchangeError::Forged) if pending.is_repeated => rejected(Rejected::Unexpected),
+                Err(error) => Err(error.into()),
             };
         }
         let frame = parse_frame(whole)?;
@@ -232,7 +241,8 @@ impl HandshakeConn<'_> {
         let session = session.ok_or(HandshakeError::Rejected(Rejected::Forged))?;
         let (exchange, reply) = self.answer(&hello, &session, *challenge)?;
         self.send(reply.clone(), deadline).await?;
-        *pending = Some(PendingHandshake { hello, expires, session, reply, exchange });
+        let is_repeated = self.is_lossy() && !self.endpoint.answered_hellos.insert(hello.nonce);
+        *pending = Some(PendingHandshake { hello, expires, session, reply, exchange, is_repeated });
         Ok(())
     }
 

@@ -402,6 +402,13 @@ impl Routes {
         self.0.iter_mut().for_each(|route| route.down = None);
     }
 
+    /// Takes the usable routes for untested, since the peer was away when they failed.
+    pub(crate) fn forget_problems(&mut self) {
+        for route in self.0.iter_mut().filter(|route| route.caps.is_some() && !route.is_refused) {
+            route.problem = None;
+        }
+    }
+
     fn of(&self, delivery: Delivery) -> impl Iterator<Item = &Route> {
         self.0.iter().filter(move |route| route.is(delivery))
     }

@@ -211,6 +211,24 @@ async fn a_forged_confirmation_does_not_end_an_exchange_over_datagrams() {
     assert_eq!(exchange.is_confirmed(&conn.recv().await.expect("a reply")), Ok(true));
 }
 
+/// On a starved machine, the datagrams of an honest dialer arrive after the listener has given up.
+#[tokio::test(start_paused = true)]
+async fn a_late_confirmation_is_neither_malformed_nor_forged() {
+    for is_hello_repeated in [false, true] {
+        let victim = Victim::at(&[DATAGRAM]).await;
+        let mut conn = RawConn::dial(&victim.registry, DATAGRAM, 3, 1).await;
+        let (hello, answer) = exchange_hellos(&mut conn).await.expect("an answer");
+        let (_, late) = confirm(&conn, (&hello, &answer), &key(3), None);
+        sleep_until(Instant::now() + Duration::from_secs(6)).await;
+        if is_hello_repeated {
+            exchange_hellos(&mut conn).await.expect("another answer");
+        }
+        conn.send(late).await;
+        victim.expect_rejected(Rejected::Unexpected, 1).await;
+        assert_eq!(victim.refused(), 1);
+    }
+}
+
 /// A restored machine continues with the counters that it had. Its clock has jumped.
 #[tokio::test(start_paused = true)]
 async fn a_machine_restored_from_a_snapshot_agrees_on_a_new_key() {

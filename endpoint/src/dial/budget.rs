@@ -1,0 +1,47 @@
+//! Limits the dials of members that have probably failed.
+//!
+//! One unacked probe leads to about a dozen dials: of each route, for each role, and again. When a zone is lost,
+//! that happens for all its members on every node. So these dials take turns, unless a program waits for them.
+
+use std::sync::Arc;
+
+use rumormill_transport_api::Addr;
+use tokio::time::{Instant, timeout_at};
+
+use crate::{
+    endpoint::inner::EndpointInner,
+    handshake::Established,
+    peer::{Peer, conns::ConnRole},
+};
+
+/// The dials that have a turn at a time. A further one fails if it gets none within the timeout of a dial.
+pub(crate) const MAX_DOUBTFUL_DIALS: usize = 4;
+
+impl EndpointInner {
+    /// Like [`dial_fastest`](Self::dial_fastest), but waits for a turn while the peer is in doubt.
+    pub(super) async fn dial_in_turn(
+        &self,
+        addrs: &[Addr],
+        peer: &Arc<Peer>,
+        role: ConnRole,
+        until: Option<Instant>,
+    ) -> Option<(Established, Addr)> {
+        let mut _turn = None;
+        if peer.is_in_doubt() && !peer.has_bulk_work() && !addrs.is_empty() {
+            let deadline = until.unwrap_or_else(|| Instant::now() + self.config.timeouts.dial);
+            tokio::select! {
+                biased;
+                () = peer.until(|peer| !peer.is_in_doubt()) => (),
+                turn = timeout_at(deadline, self.doubtful_dials.acquire()) => {
+                    // A call may have come meanwhile, and must not fail without a dial.
+                    if turn.is_err() && !peer.has_bulk_work() {
+                        tracing::debug!(?role, "a member in doubt is not dialled, since others are");
+                        return None;
+                    }
+                    _turn = turn.ok();
+                }
+            }
+        }
+        self.dial_fastest(addrs, peer, role, until).await
+    }
+}

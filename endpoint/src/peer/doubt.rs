@@ -1,0 +1,47 @@
+//! What tells a peer that is slow from one that is gone, and so decides how much a dial of it is worth.
+
+use tokio::time::Instant;
+
+use super::Peer;
+use crate::frame::Lane;
+
+impl Peer {
+    /// Whether the peer is a member that is suspected or gone.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.lock().is_in_doubt
+    }
+
+    pub(crate) fn set_in_doubt(&self, is_in_doubt: bool) {
+        let was_in_doubt = std::mem::replace(&mut self.lock().is_in_doubt, is_in_doubt);
+        if was_in_doubt && !is_in_doubt {
+            // The dials have failed while it was away, so the next one needs neither a pause nor a relay.
+            self.reset_failures();
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// Whether a request or a bulk message waits for the peer.
+    pub(crate) fn has_bulk_work(&self) -> bool {
+        !self.requests.is_empty() || self.has_work(Lane::Bulk)
+    }
+
+    /// Notes that a listener has accepted a dial, whose handshake is still to come.
+    pub(crate) fn on_dial_accepted(&self) {
+        self.lock().accepted_at = Some(Instant::now());
+    }
+
+    pub(crate) fn has_accepted_since(&self, since: Instant) -> bool {
+        self.lock().accepted_at >= Some(since)
+    }
+
+    /// Waits for a condition on the conns of the peer, or for the end of a doubt. Cancel-safe.
+    pub(crate) async fn until(&self, condition: impl Fn(&Self) -> bool) {
+        loop {
+            let changed = self.changed.notified();
+            if condition(self) {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
