@@ -22,6 +22,7 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::{NodeId, Rate, RateUsage};
+use tracing::{info, warn};
 
 use crate::{
     edit::Edit,
@@ -82,6 +83,8 @@ pub(crate) struct Replica {
     /// Whether the first pushes of this node's state have ended.
     has_pushed_first: bool,
     signing_quota: RateUsage<Duration>,
+    /// The warnings about states that do not arrive.
+    warnings: RateUsage<Duration>,
     /// Whether the program reads states, so that members are asked for those that are missing.
     is_wanted: bool,
     view: View,
@@ -158,6 +161,7 @@ impl Replica {
             open_pushes: BTreeMap::new(),
             has_pushed_first: false,
             signing_quota: RateUsage::default(),
+            warnings: RateUsage::default(),
             is_wanted: false,
             view: View::default(),
             has_view_changed: false,
@@ -375,6 +379,16 @@ impl Replica {
         self.repair.schedule.on_change(now);
     }
 
+    /// Logs that the state of a member does not arrive. One cause often affects many members.
+    fn report_missing(&mut self, now: Duration, member: NodeId, problem: &str) {
+        let name = self.view.get(member).map(crate::Member::name);
+        if self.warnings.try_take(1, WARNING_RATE, now) {
+            warn!(%member, name, "{problem}");
+        } else {
+            info!(%member, name, "{problem}");
+        }
+    }
+
     /// Puts the state and the summary of a live member into the view.
     fn show(&mut self, node: NodeId, state: Option<MemberState>, summary: Option<MemberState>) {
         let Some(index) = self.view.index(node) else { return };
@@ -397,6 +411,8 @@ pub const MAX_ALL_STATES: usize = 64 << 20;
 const SIGNING_RATE: Rate = Rate::per_second(10, 10);
 /// It accepts twice as many of each other member.
 const ACCEPTED_RATE: Rate = Rate::per_second(20, 20);
+/// Further states that do not arrive are logged at a lower level.
+const WARNING_RATE: Rate = Rate::new(1, Duration::from_secs(60), 1);
 
 #[cfg(test)]
 mod tests;

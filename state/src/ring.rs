@@ -1,12 +1,12 @@
 //! How a change of a state or of a shared value reaches all members: who is next, when to give up, and what
 //! was passed on already. Pure.
 //!
-//! The members are a ring in the order of their ids. A node sends a change to the members 1, 2, 3, 4, 8,
+//! The members are a ring in the order of their ids. A node sends a change to the members about 1, 2, 3, 4, 8,
 //! 12, 16, 32 … places after it, and each of them is responsible for the members up to the next one, its
-//! *bound*. Ranges never overlap, so each member gets one copy, within 3 hops among 64 members and 5
+//! *bound*. Ranges never overlap, so each member gets one copy, after about 3 hops among 64 members and 5
 //! among 1,000.
 
-use std::iter;
+use std::{iter, mem};
 
 use rumormill_transport_api::NodeId;
 
@@ -17,6 +17,8 @@ use crate::view::{Member, View};
 pub(crate) struct Ring {
     own: NodeId,
     members: Vec<NodeId>,
+    /// In the same order.
+    children: Vec<NodeId>,
 }
 
 /// A push to one member, which passes it on to the members before `bound`.
@@ -38,7 +40,26 @@ impl Ring {
         let mut members: Vec<_> = members.collect();
         let before = members.partition_point(|member| *member < own);
         members.rotate_left(before);
-        Self { own, members }
+        let children = places(members.len()).map(|place| members[place - 1]).collect();
+        Self { own, members, children }
+    }
+
+    /// Replaces the members. A child stays while it is near any of the places, or each join would cost
+    /// every node new conns.
+    pub(crate) fn set_members(&mut self, members: impl Iterator<Item = NodeId>) {
+        let former = mem::replace(self, Self::new(self.own, members)).children;
+        for (child, place) in self.children.iter_mut().zip(places(self.members.len())) {
+            // Half of the way to the places before and behind, so that the children keep their order.
+            let first = place - step_after(place - 1) / 2;
+            let last = (place + (step_after(place) - 1) / 2).min(self.members.len());
+            let near = &self.members[first - 1..last];
+            *child = *near.iter().find(|member| former.contains(member)).unwrap_or(child);
+        }
+        debug_assert_eq!(
+            self.children.first(),
+            self.members.first(),
+            "invariant: no member is left out"
+        );
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -52,11 +73,8 @@ impl Ring {
     /// Returns the children before `bound`, each with its own bound. The id of this node as a bound
     /// stands for the whole ring.
     pub(crate) fn children(&self, bound: NodeId) -> Vec<(NodeId, NodeId)> {
-        let len = self.members.partition_point(|member| self.is_before(*member, bound));
-        let places =
-            iter::successors(Some(1_usize), |place| Some(place + (1 << (place.ilog2() & !1))));
-        let children: Vec<_> =
-            places.take_while(|place| *place <= len).map(|place| self.members[place - 1]).collect();
+        let len = self.children.partition_point(|child| self.is_before(*child, bound));
+        let children = &self.children[..len];
         let bounds = children.iter().skip(1).copied().chain([bound]);
         children.iter().copied().zip(bounds).collect()
     }
@@ -128,6 +146,17 @@ pub(crate) fn id_after(mut node: NodeId) -> NodeId {
     node
 }
 
+/// Returns the places of the children among so many other members.
+fn places(len: usize) -> impl Iterator<Item = usize> {
+    iter::successors(Some(1), |place| Some(place + step_after(*place)))
+        .take_while(move |it| *it <= len)
+}
+
+/// Returns the distance between the places of children from this place on: 1, 4, 16 and so on.
+fn step_after(place: usize) -> usize {
+    1 << (place.max(1).ilog2() & !1)
+}
+
 /// How many further members of a range are tried. If they fail too, the sender is probably at fault.
 const MAX_TAKEOVERS: u8 = 6;
 /// How often a node passes one change on.
@@ -135,6 +164,8 @@ const MAX_FORWARDS: u8 = 2;
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn ring() -> Ring {
@@ -154,6 +185,23 @@ mod tests {
         let mut forwarded = Forwarded::default();
         let admitted = [8, 8, 4, 16, 32].map(|byte| forwarded.admit(&ring(), NodeId([byte; 32])));
         assert_eq!(admitted, [true, false, false, true, false]);
+    }
+
+    #[test]
+    fn a_growing_ring_keeps_most_children_and_their_order() {
+        let id = |index: u8| NodeId([index.wrapping_mul(157); 32]);
+        let mut ring = Ring::new(id(0), iter::empty());
+        let mut members = BTreeSet::new();
+        let mut kept = BTreeSet::new();
+        let mut exact = BTreeSet::new();
+        for index in 1..=200 {
+            members.insert(id(index));
+            ring.set_members(members.iter().copied());
+            assert!(ring.children.is_sorted_by(|one, next| one < next));
+            kept.extend(ring.children.clone());
+            exact.extend(Ring::new(id(0), members.iter().copied()).children);
+        }
+        assert!(2 * kept.len() < exact.len(), "{} and {}", kept.len(), exact.len());
     }
 
     #[test]

@@ -26,6 +26,12 @@ impl Schedule {
         self.due = self.due.min(now + MIN_INTERVAL);
     }
 
+    /// Notes that a member is gone, which may not have passed a change on. That change has caused rounds of
+    /// its own, and one further round serves all members of a lost zone.
+    pub(crate) fn on_departure(&mut self, now: Duration) {
+        self.due = self.due.min(now + INTERVAL_AFTER_FAILURE);
+    }
+
     /// Notes that repair has brought something, which other nodes probably lack, too.
     pub(crate) fn on_news(&mut self, now: Duration) {
         self.due = self.due.min(now + INTERVAL_AFTER_NEWS);

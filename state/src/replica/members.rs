@@ -8,7 +8,6 @@ use rumormill_transport_api::NodeId;
 use super::{Replica, entry::Held};
 use crate::{
     member_state::{MemberState, join},
-    ring::Ring,
     view::{Departed, Member, MemberKind, View},
     wire::Head,
 };
@@ -121,7 +120,7 @@ impl Replica {
     fn on_members_changed(&mut self, now: Duration, changed: &[NodeId]) {
         let was_alone = self.ring.len() == 0;
         let others = self.view.iter().filter(|member| member.kind == MemberKind::Remote);
-        self.ring = Ring::new(self.own, others.map(Member::id));
+        self.ring.set_members(others.map(Member::id));
         for &node in changed {
             // The head of this node has to have the epoch of its record.
             self.has_unsigned |= node == self.own && self.store.get(node).is_some();
@@ -133,7 +132,11 @@ impl Replica {
         if was_alone {
             self.push_to_children(self.own, self.own);
         }
-        self.repair.schedule.on_change(now);
+        if changed.iter().any(|node| self.view.get(*node).is_some()) {
+            self.repair.schedule.on_change(now);
+        } else {
+            self.repair.schedule.on_departure(now);
+        }
     }
 
     fn new_member(&self, info: &MemberInfo, has_feature: impl Fn(NodeId) -> bool) -> Member {

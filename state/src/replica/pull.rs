@@ -12,7 +12,6 @@ use bytes::Bytes;
 use rand::seq::IteratorRandom;
 use rumormill_endpoint::{Jitter, Retry};
 use rumormill_transport_api::NodeId;
-use tracing::warn;
 
 use super::{
     Call, Replica, Step,
@@ -214,8 +213,7 @@ impl Replica {
         pull.due = now + BACK_OFF.wait(pull.failures.saturating_add(1), &mut self.rng);
         pull.failures = pull.failures.wrapping_add(1);
         if pull.failures == u32::from(MAX_FAILED_ASKS) {
-            let name = self.view.get(member).map(Member::name);
-            warn!(%member, name, "the large state of a member does not arrive; only its tags and readiness are current");
+            self.report_missing(now, member, "the large state of a member does not arrive; only its tags and readiness are current");
         }
     }
 

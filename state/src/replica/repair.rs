@@ -13,7 +13,6 @@ use rand::{
     seq::{IndexedRandom, IteratorRandom},
 };
 use rumormill_transport_api::NodeId;
-use tracing::warn;
 
 use super::{
     Call, Replica, Step,
@@ -83,7 +82,11 @@ impl Replica {
         let successor = self.successor();
         let is_new = std::mem::replace(&mut self.repair.successor, successor) != successor;
         // Children only, since this node has conns to them already.
-        let children = self.ring.children(self.own);
+        let mut children = self.ring.children(self.own);
+        let is_suspected = |node| self.view.get(node).is_some_and(crate::Member::is_suspected);
+        if !is_new && children.iter().any(|(child, _)| !is_suspected(*child)) {
+            children.retain(|(child, _)| !is_suspected(*child));
+        }
         let child = if is_new { children.first() } else { children.choose(&mut self.rng) };
         let partner = self.repair.partner.take_if(|_| !is_new);
         if let Some(to) = partner.or_else(|| Some(child?.0)) {
@@ -266,7 +269,7 @@ impl Replica {
         match call.step {
             Step::Sum | Step::Versions => self.end_round(now),
             Step::Ask => {
-                let pause = self.count_failed_ask(call.to, has_more);
+                let pause = self.count_failed_ask(now, call.to, has_more);
                 self.repair.next_asks = self.repair.next_asks.max(Some(now + pause));
             }
             Step::Fetch | Step::Push(_) | Step::Pull { .. } => (),
@@ -282,13 +285,16 @@ impl Replica {
 
     /// Counts a request that has not brought the member's state, if it is one. Returns the pause before the
     /// next requests, which grows if the member is busy pushing its state.
-    fn count_failed_ask(&mut self, member: NodeId, is_pushing: bool) -> Duration {
+    fn count_failed_ask(&mut self, now: Duration, member: NodeId, is_pushing: bool) -> Duration {
         let Some(failures) = self.missing.get_mut(&member) else { return Duration::ZERO };
         let pause = if is_pushing { ASK_RETRY * (1 << (*failures).min(5)) } else { ASK_RETRY };
         *failures = failures.saturating_add(1);
         if *failures == MAX_FAILED_ASKS {
-            let name = self.view.get(member).map(crate::Member::name);
-            warn!(%member, name, "the state of a member does not arrive; it counts as not ready");
+            self.report_missing(
+                now,
+                member,
+                "the state of a member does not arrive; it counts as not ready",
+            );
             self.has_view_changed = true;
         }
         if self.is_synced() { MAX_INTERVAL } else { pause }
