@@ -37,7 +37,7 @@ use std::{
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
-use rumormill_endpoint::{Clock, Endpoint, Error as EndpointError, Inbox, Message};
+use rumormill_endpoint::{Clock, Endpoint, Error as EndpointError, Inbox, Message, flow::Flow};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 use tokio::{
@@ -118,7 +118,7 @@ pub enum JoinError {
     #[error("membership has ended; start it again")]
     Over,
     /// The node at the address sent no members: it runs no membership, or has left.
-    #[error("{0} replies but sends no members; join another one")]
+    #[error("{0} replies but sends no members; unless it is only busy, join another one")]
     Silent(NodeId),
 }
 
@@ -291,8 +291,12 @@ impl Gossip {
     pub async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
         let node = self.endpoint.connect_once(addr).await?;
         let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
-        for _ in 0..MAX_JOIN_ATTEMPTS {
-            self.commands.send(Command::Contact(node)).await.map_err(|_| JoinError::Over)?;
+        for attempt in 0..MAX_JOIN_ATTEMPTS {
+            // A seed that many nodes join is slow, and would reply to each request with all its members.
+            let status = self.endpoint.gossip_status(node, Flow::DEFAULT);
+            if attempt == 0 || status.is_none_or(|status| status.in_flight == 0) {
+                self.commands.send(Command::Contact(node)).await.map_err(|_| JoinError::Over)?;
+            }
             if node == self.endpoint.node() {
                 return Ok(node);
             }
@@ -486,6 +490,7 @@ impl Gossip {
 
 impl Drop for Gossip {
     fn drop(&mut self) {
+        self.endpoint.set_starved(false);
         self.topics.queue.close();
         let task = self.task.lock().take();
         task.iter().for_each(JoinHandle::abort);
@@ -563,6 +568,7 @@ impl Driver {
                 None => self.swim.wake(now, &mut rng),
             }
             self.check_crashes(&mut sources.crash_checks, now, &mut rng);
+            self.endpoint.set_starved(self.swim.is_starved(now));
             self.handle_outputs(now);
             self.check_reachability();
             self.broadcasts.hub.trim(now);

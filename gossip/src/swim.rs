@@ -10,6 +10,7 @@ mod queue;
 
 mod receive;
 mod send;
+mod targets;
 mod timers;
 
 pub(crate) mod crash;
@@ -48,6 +49,7 @@ use crate::{
         detector::{
             neighbors::Contacts,
             probe::{Awareness, Prober},
+            starvation::Starvation,
             sweep::Sweeper,
         },
         legacy::Legacy,
@@ -80,6 +82,7 @@ pub struct Swim<S: ?Sized> {
     prober: Prober,
     sweeper: Sweeper,
     awareness: Awareness,
+    starvation: Starvation,
     crashes: crash::Crashes,
     degradation: degradation::Degradation,
     incident_log: incidents::IncidentLog,
@@ -132,6 +135,8 @@ pub struct Start {
 #[derive(Debug)]
 struct Timers {
     probe: Time,
+    /// When the current probe was sent.
+    probe_began: Time,
     gossip: Time,
     exchange: Option<Time>,
     heal: Option<Time>,
@@ -177,6 +182,7 @@ impl<S: Signer> Swim<S> {
             prober: Prober::new(own.node),
             sweeper: Sweeper::default(),
             awareness: Awareness::default(),
+            starvation: Starvation::default(),
             crashes: crash::Crashes::default(),
             degradation: degradation::Degradation::new(&config),
             rumors: RumorState::new(&config.rumors, own.node, start.epoch, config.members_max, now),
@@ -451,6 +457,7 @@ impl Timers {
         let mut within = |interval: Duration| now + interval.mul_f64(rng.random());
         Self {
             probe: within(config.probe_interval),
+            probe_began: now,
             gossip: now,
             exchange: config.exchange_interval.map(&mut within),
             heal: config.heal_interval.map(&mut within),

@@ -65,7 +65,10 @@ impl Driver {
                     changed.insert(node);
                 }
                 Output::Event(event) => {
-                    if let Event::Failed { node, .. } | Event::Left(node) = event {
+                    if let Event::Suspected { node, .. }
+                    | Event::Failed { node, .. }
+                    | Event::Left(node) = event
+                    {
                         self.update_peer(node);
                     }
                     changed.extend(event.member());
@@ -121,7 +124,8 @@ impl Driver {
         let former = self.swim.member(to).map(Member::status).filter(|status| !status.is_live());
         // A message over a stream answers the member, or follows the dial that has reached it.
         if former.is_some() && via != Via::Stream && self.endpoint.live_session(to).is_none() {
-            if via == Via::Anew || former == Some(MemberStatus::Failed) {
+            let has_failed = former == Some(MemberStatus::Failed);
+            if via == Via::Anew || (has_failed && self.former_members.has_room_for_gossip()) {
                 self.former_members.dial(&self.endpoint, to);
             }
             return;
@@ -171,5 +175,9 @@ impl Traffic for Endpoint {
 
     fn since_backlog_moved(&self, node: NodeId) -> Option<Duration> {
         Self::since_backlog_moved(self, node)
+    }
+
+    fn is_responsive(&self, node: NodeId) -> bool {
+        Self::is_responsive(self, node)
     }
 }

@@ -36,6 +36,7 @@ impl Driver {
         let features = unpack_features(&record.addresses);
         self.endpoint.set_advertised_features(node, record.session, features);
         self.endpoint.set_member(node, presence, record.session, record.ticket.clone());
+        self.endpoint.set_in_doubt(node, member.status() != MemberStatus::Alive);
     }
 
     /// Adds the live members again that the endpoint has removed, and admits now.
@@ -68,6 +69,11 @@ impl FormerMembers {
             let dial = async move { (node, endpoint.dial_peer(node).await) };
             self.dials.spawn(dial.in_current_span());
         }
+    }
+
+    /// Whether so few dials are under way that gossip may cause one. It would do so several times a second.
+    pub(super) fn has_room_for_gossip(&self) -> bool {
+        self.dialling.len() < MAX_DIALS_FOR_GOSSIP
     }
 
     /// Waits until a dial has reached its member. Cancel-safe.
@@ -106,3 +112,4 @@ fn members_max(config: &Config, max_peers: usize) -> usize {
 
 /// Dials at a time. Beyond it, a member waits for its next turn.
 const MAX_DIALS: usize = 16;
+const MAX_DIALS_FOR_GOSSIP: usize = 2;

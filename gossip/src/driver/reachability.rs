@@ -1,15 +1,15 @@
 //! Warns of live members that this node cannot reach, or only by datagrams, and of addresses that it does
 //! not dial.
 //!
-//! Each is told once. Members choose their addresses, so the number of lines is bounded, and the rest
-//! is summed up.
+//! Each is reported once. One cause often affects many members, so the first of them gets a warning, and the
+//! others are summed up.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_endpoint::{DialDenied, PeerInfo};
 use rumormill_transport_api::{Addr, EventLimiter, NodeId, Rate, excerpt};
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::{
     Member, MemberStatus, Time, Via,
@@ -28,7 +28,7 @@ pub(super) struct Reachability {
     /// The live members to which no address leads, or none for streams.
     unreached: BTreeMap<(NodeId, Loss), Unreached>,
     excluded_lines: EventLimiter,
-    unreached_lines: EventLimiter,
+    unreached_lines: BTreeMap<(Change, Loss), EventLimiter>,
     next_check: Time,
     relay_use: RelayUse,
 }
@@ -51,7 +51,7 @@ enum Loss {
 }
 
 /// A change that a member's warnings are about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
     Lost,
     Found,
@@ -76,8 +76,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const MEMBERS_PER_CHECK: f64 = 256.0;
 /// How long no address leads to a live member before that is reported.
 const UNREACHED_TIMEOUT: Duration = Duration::from_secs(10);
-/// The lines about one subject.
-const MAX_LINES: Rate = Rate::new(1, Duration::from_secs(60), 16);
+/// The lines about addresses that are not dialled. One member may have several, for different reasons.
+const MAX_EXCLUDED_LINES: Rate = Rate::new(1, Duration::from_secs(60), 4);
+/// The lines about each kind of change.
+const MAX_UNREACHED_LINES: Rate = Rate::new(1, Duration::from_secs(60), 1);
 
 /// How long relays have to be in use. A shorter use bridges a slow dial.
 const MIN_USE: Duration = Duration::from_secs(30);
@@ -118,6 +120,10 @@ impl Driver {
         reachability.excluded.retain(|node, _| swim.member(*node).is_some());
         if self.swim.live() == 0 && self.reachability.unreached.is_empty() {
             return;
+        }
+        if self.swim.is_cut_off_or_slow(now) {
+            // The warnings would blame the wrong side, and the dials would add to the trouble.
+            return self.reachability.unreached.retain(|_, known| known.is_told);
         }
         let troubled = self.endpoint.troubled_peers();
         let mut is_relayed = false;
@@ -169,10 +175,19 @@ impl Driver {
 
     fn check_loss(&mut self, key: (NodeId, Loss), failures: Option<Failures>, now: Time) {
         let status = self.swim.member(key.0).map(Member::status);
-        if let Some(change) = self.reachability.update(key, status, failures.is_some(), now)
-            && let Some(dropped) = self.reachability.unreached_lines.admit(Instant::now())
+        let Some(change) = self.reachability.update(key, status, failures.is_some(), now) else {
+            return;
+        };
+        let (node, loss) = key;
+        let lines = self.reachability.unreached_lines.entry((change, loss));
+        match lines.or_insert_with(|| EventLimiter::new(MAX_UNREACHED_LINES)).admit(Instant::now())
         {
-            self.report_change(key, change, &failures.unwrap_or_default(), dropped);
+            Some(dropped) => {
+                self.report_change(key, change, &failures.unwrap_or_default(), dropped)
+            }
+            None => {
+                info!(%node, ?change, ?loss, ?failures, "the routes to a further member have changed")
+            }
         }
     }
 
@@ -260,20 +275,24 @@ impl Reachability {
         if let Some(count) = self.excluded_lines.sum_up(now) {
             warn!(count, "more addresses of members are not dialled");
         }
-        if let Some(count) = self.unreached_lines.sum_up(now) {
-            warn!(count, "more members have become unreachable or reachable");
+        for (kind, lines) in &mut self.unreached_lines {
+            let Some(count) = lines.sum_up(now) else { continue };
+            match kind {
+                (Change::Lost, Loss::All) => warn!(count, "more members have become unreachable"),
+                (Change::Lost, Loss::Streams) => warn!(count, "more members get only datagrams"),
+                (Change::Found, _) => warn!(count, "more members are reached again"),
+            }
         }
     }
 }
 
 impl Default for Reachability {
     fn default() -> Self {
-        let lines = EventLimiter::new(MAX_LINES);
         Self {
             excluded: BTreeMap::new(),
             unreached: BTreeMap::new(),
-            excluded_lines: lines,
-            unreached_lines: lines,
+            excluded_lines: EventLimiter::new(MAX_EXCLUDED_LINES),
+            unreached_lines: BTreeMap::new(),
             next_check: Time::default(),
             relay_use: RelayUse::default(),
         }

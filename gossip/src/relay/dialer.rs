@@ -18,12 +18,13 @@ use tracing::Instrument;
 
 use crate::{
     MemberStatus,
+    broadcast::tree::wire::FORWARDS,
     relay::{
         any_conn::relayed_conn,
         inner::{ConnKey, RelayInner, RelayedConn},
         message::Body,
     },
-    swim::detector::neighbors::{MAX_NEIGHBORS, closest},
+    swim::detector::neighbors::{FEW_MEMBERS, MAX_NEIGHBORS, closest},
 };
 
 /// The members that this one tries to reach through others, or has failed to reach.
@@ -89,7 +90,7 @@ pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<Rel
             },
         };
         let now = Instant::now();
-        if inner.needs_relay(stuck) && dials.is_due(stuck, now) {
+        if dials.is_due(stuck, now) && inner.needs_relay(stuck) && inner.is_worth_asking(stuck) {
             dials.begin(stuck);
             tasks.spawn(boxed(dial(inner.clone(), stuck, dials.failures(stuck)).in_current_span()));
         }
@@ -117,28 +118,47 @@ impl RelayInner {
             && self.endpoint.peer_status(node).is_none_or(|it| it.route.is_none() || it.is_stalled)
     }
 
+    /// Whether members should be asked for a conn to `node`. Most members that are not reached have failed, and
+    /// all their neighbors would ask at once. Gossip can take other members, so it waits for a sign of life.
+    fn is_worth_asking(&self, node: NodeId) -> bool {
+        // A member that has fallen silent is suspected before all its routes have failed, unless helpers reach it.
+        self.endpoint.has_waiting(node, FORWARDS)
+            || (self.is_alive(node)
+                && !self.endpoint.is_newly_silent(node)
+                && !self.endpoint.is_starved())
+    }
+
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.status(node) == Some(MemberStatus::Alive)
+    }
+
     /// Returns the members to ask for a conn to `target`. In a large cluster, few of those that this one
     /// is connected to have a conn to the target, but its neighbors do.
     fn candidates(&self, target: NodeId, attempt: u32) -> VecDeque<NodeId> {
         let mut others = self.live_members();
         others.retain(|node| *node != target);
-        let connected: Vec<_> =
-            others.iter().copied().filter(|it| self.is_connected(*it)).collect();
-        let mut nodes = Vec::new();
-        if others.len() >= MAX_NEIGHBORS {
-            let neighbors = self.shuffled(closest(others, target, MAX_NEIGHBORS), target, attempt);
-            let (near, far): (Vec<_>, Vec<_>) =
-                neighbors.into_iter().partition(|node| connected.contains(node));
-            nodes.extend(near.into_iter().take(MAX_REQUESTS));
-            nodes.extend(far.into_iter().take(MAX_REQUESTS));
-            // Most targets have crashed, and each request may cost a stream.
-            if attempt == 0 || self.status(target) != Some(MemberStatus::Alive) {
-                return nodes.into();
-            }
+        let connected = others.iter().copied().filter(|it| self.is_connected(*it)).collect();
+        let mut connected = self.shuffled(connected, target, attempt);
+        let is_awaited = self.is_alive(target) && self.endpoint.has_waiting(target, FORWARDS);
+        let few = if is_awaited { MAX_NEIGHBORS } else { FEW_MEMBERS };
+        if others.len() < few {
+            connected.truncate(MAX_CANDIDATES);
+            return connected.into();
         }
-        let mut rest = self.shuffled(connected, target, attempt);
-        rest.retain(|node| !nodes.contains(node));
-        nodes.into_iter().chain(rest).take(MAX_CANDIDATES).collect()
+        // Most targets have failed or are only slow, and a request to a member without a stream costs a dial.
+        let is_thorough = attempt > 0 && self.is_alive(target);
+        let has_stream = |node| self.endpoint.gossip_status(node, FORWARDS).is_some();
+        let neighbors = self.shuffled(closest(others, target, MAX_NEIGHBORS), target, attempt);
+        connected.sort_by_key(|node| !neighbors.contains(node));
+        if !is_thorough {
+            connected.sort_by_cached_key(|node| !has_stream(*node));
+            connected.truncate(MAX_REQUESTS);
+            return connected.into();
+        }
+        let unconnected = neighbors.into_iter().filter(|node| !connected.contains(node));
+        let (first, rest) = connected.split_at(connected.len().min(MAX_REQUESTS));
+        let first = first.iter().copied().chain(unconnected.take(MAX_REQUESTS));
+        first.chain(self.shuffled(rest.to_vec(), target, attempt)).take(MAX_CANDIDATES).collect()
     }
 
     /// Returns the nodes in an order that differs between members, targets and attempts. It is derived

@@ -82,6 +82,11 @@ pub trait Traffic {
 
     /// How long ago a full conn to a member has last made progress.
     fn since_backlog_moved(&self, node: NodeId) -> Option<Duration>;
+
+    /// Whether a conn carries packets to a member, and no ack is overdue on it.
+    fn is_responsive(&self, _node: NodeId) -> bool {
+        true
+    }
 }
 
 /// Whether a node may be a member.

@@ -250,7 +250,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         };
         let of_member = successors(about).filter(|_| from.is_none());
         let ring = successors(self.node()).chain(of_member).map(|to| (to, Via::Stream));
-        let random = self.prober.random_members(ALERT_FANOUT, about, rng).into_iter();
+        let random = self.packet_targets(ALERT_FANOUT, about, rng).into_iter();
         let random = random.filter(|to| self.checkable(*to).is_some() && Some(*to) != from);
         random.map(|to| (to, Via::Packet)).chain(ring).collect()
     }

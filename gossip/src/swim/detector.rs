@@ -3,5 +3,6 @@
 pub(crate) mod neighbors;
 pub(crate) mod probe;
 pub(crate) mod reach;
+pub(crate) mod starvation;
 pub(crate) mod suspicion;
 pub(crate) mod sweep;

@@ -15,6 +15,7 @@ use crate::{
     signed::{record::Version, signer::Signer},
     swim::{
         Swim,
+        detector::neighbors::FEW_MEMBERS,
         members::{
             member::{Member, MemberStatus},
             ranges::{MIN_MEMBERS, RangeSums},
@@ -77,6 +78,9 @@ const MANY_MEMBERS: usize = 8;
 /// The joins that are gossiped at a time. Beyond it, the oldest are left to exchanges: a thousand would
 /// fill all packets for three minutes.
 const MAX_GOSSIPED_JOINS: usize = 64;
+
+/// How many new members in one exchange show that gossip does not keep up with the joins.
+const MIN_MISSED_JOINS: usize = 2;
 
 /// The partners at a time. Beyond it, one of them is chosen instead of any other member.
 const MAX_PARTNERS: usize = 4;
@@ -167,15 +171,36 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
+    /// Notes that a member has failed. Nodes drop it at different moments, so their digests differ meanwhile.
+    pub(super) fn expect_digest_mismatch(&mut self) {
+        if self.table.suspected_count() > 0 {
+            self.exchanges.differs_since = None;
+        }
+    }
+
     /// Notes that the first record of a member was queued for gossip.
     pub(super) fn on_join_queued(&mut self, node: NodeId, version: Version) {
         self.exchanges.joins.push_back((node, version));
-        if self.exchanges.joins.len() > MAX_GOSSIPED_JOINS
-            && let Some((oldest, version)) = self.exchanges.joins.pop_front()
-            && self.config.exchange_interval.is_some()
-            && self.table.get(oldest).is_some_and(|member| member.record.version == version)
-        {
-            self.member_queue.remove(UpdateKey::Record(oldest));
+        self.keep_latest_joins(MAX_GOSSIPED_JOINS);
+    }
+
+    /// Handles that a state exchange has added so many live members. If they are several, this node is new or
+    /// members join faster than gossip spreads them. Its packets would then mostly repeat what exchanges bring.
+    pub(super) fn on_members_exchanged(&mut self, count: usize) {
+        if count >= MIN_MISSED_JOINS && self.live() > FEW_MEMBERS {
+            debug!(count, "an exchange is ahead of gossip; joins are left to exchanges");
+            self.keep_latest_joins(0);
+        }
+    }
+
+    fn keep_latest_joins(&mut self, count: usize) {
+        let surplus = self.exchanges.joins.len().saturating_sub(count);
+        for (node, version) in self.exchanges.joins.drain(..surplus) {
+            let is_first_record =
+                self.table.get(node).is_some_and(|it| it.record.version == version);
+            if is_first_record && self.config.exchange_interval.is_some() {
+                self.member_queue.remove(UpdateKey::Record(node));
+            }
         }
     }
 
@@ -197,6 +222,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         let is_alive = |node| self.table.get(node).map(Member::status) == Some(MemberStatus::Alive);
         let partner = self.exchanges.partners.choose(wanted, is_alive, now, rng);
         self.exchange(partner);
+    }
+
+    /// Notes that a member has a stream to this node, so that it costs nothing as a partner.
+    pub(super) fn on_exchange_requested(&mut self, from: NodeId, now: Time) {
+        self.exchanges.partners.admit(from, now);
     }
 
     /// Replies to the sums of another node with the fingerprints of the ranges that differ.
@@ -230,13 +260,17 @@ impl Partners {
         rng: &mut dyn Rng,
     ) -> NodeId {
         self.0.retain(|(node, since)| now.since(*since) < PARTNER_TIMEOUT && is_alive(*node));
-        if self.0.iter().any(|(node, _)| *node == wanted) {
-            return wanted;
-        }
-        if self.0.len() < MAX_PARTNERS {
-            self.0.push((wanted, now));
+        if self.admit(wanted, now) {
             return wanted;
         }
         self.0.choose(rng).map_or(wanted, |(node, _)| *node)
+    }
+
+    /// Adds a partner if there is room. Returns whether it is one.
+    fn admit(&mut self, node: NodeId, now: Time) -> bool {
+        let is_known = self.0.iter().any(|(partner, _)| *partner == node);
+        let is_added = !is_known && self.0.len() < MAX_PARTNERS;
+        self.0.extend(is_added.then_some((node, now)));
+        is_known || is_added
     }
 }

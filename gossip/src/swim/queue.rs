@@ -139,6 +139,26 @@ impl<K: Copy + Ord> BroadcastQueue<K> {
         picked.into_iter().for_each(|key| self.sent(key, limit));
     }
 
+    /// Returns `count` packets that begin with `head` and have different updates, if further ones are left over.
+    pub(crate) fn fill_packets(
+        &mut self,
+        head: &BytesMut,
+        count: usize,
+        room: usize,
+        limit: u32,
+    ) -> Option<Vec<BytesMut>> {
+        let mut packets = vec![head.clone(); count];
+        let mut picked = Vec::new();
+        for packet in &mut packets {
+            self.pick(packet, room, usize::MAX, None, &mut picked);
+        }
+        if picked.len() == self.items.len() {
+            return None;
+        }
+        picked.into_iter().for_each(|key| self.sent(key, limit));
+        Some(packets)
+    }
+
     /// Appends the updates that `buf` has room for and that are not in `picked`, until that has
     /// `max_picked`.
     fn pick(

@@ -48,7 +48,11 @@ impl<S: Signer + ?Sized> Swim<S> {
             return;
         }
         if known < self.prober.order().len() {
-            self.on_members_added(self.prober.order().len() - known, now);
+            let added = self.prober.order().len() - known;
+            self.on_members_added(added, now);
+            if matches!(body, Body::State { .. }) {
+                self.on_members_exchanged(added);
+            }
         }
         if self.owes_record {
             self.send_own_record(from, Via::Packet, &Body::Gossip);
@@ -59,7 +63,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         self.answer_forgotten(from);
         self.review_alerts(from, now);
-        if self.spares_handshakes(now) {
+        if self.spares_handshakes(now) && self.is_responsive(from) {
             self.contacts.add(from);
         }
         self.handle_body(now, from, body, rng);
@@ -119,7 +123,10 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.prober.note_straggler(number, now);
         self.sweeper.on_reply(from);
         match self.prober.on_ack(from, number) {
-            AckMatch::Own => self.sweeper.last_acked = Some(from),
+            AckMatch::Own => {
+                self.sweeper.last_acked = Some(from);
+                self.end_period_if_prompt(now);
+            }
             AckMatch::Indirect { requester, number } => {
                 let digest = self.digest();
                 self.send(requester, Via::Packet, &Body::Ack { number, digest });
@@ -141,6 +148,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         let begun =
             is_known.then(|| self.prober.begin_indirect(from, number, target, now, nack, end));
         match begun.flatten() {
+            Some(_) if self.is_given_up(target) => {
+                debug!(%from, %target, "the member is not dialled for a helper's ping")
+            }
             Some(number) => self.ping(target, Via::Packet, number),
             None => {
                 debug!(%from, %target, "dropped a request to probe a member");
@@ -179,6 +189,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         rng: &mut dyn Rng,
     ) {
         if self.may_serve(from, now) {
+            self.on_exchange_requested(from, now);
             self.probe_lacking(from, Lacking::NotIn(request), now, rng);
             let pages = push_pull::reply(self.local_state(), request);
             self.serve(from, pages);

@@ -10,6 +10,7 @@ use crate::{
     swim::{
         Swim,
         detector::neighbors::{FEW_MEMBERS, MAX_NEIGHBORS},
+        members::member::{Member, MemberStatus},
         message::{Body, encode_accusation, encode_body, encode_record},
         output::{Output, Via},
         push_pull::{self, LocalState},
@@ -70,10 +71,14 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Sends updates to random members, and to some that failed recently.
     pub(super) fn gossip(&mut self, now: Time, rng: &mut dyn Rng) {
-        let mut targets = self.prober.random_members(self.config.gossip_fanout, self.node(), rng);
+        let mut targets = self.packet_targets(self.config.gossip_fanout, self.node(), rng);
         if self.spares_handshakes(now) {
-            let is_live = |node| self.table.get(node).is_some_and(|it| it.standing.is_live());
-            targets = self.contacts.choose(targets, is_live, rng);
+            let is_alive =
+                |node| self.table.get(node).map(Member::status) == Some(MemberStatus::Alive);
+            targets = self.contacts.choose(targets, is_alive, rng);
+        }
+        if targets.first().is_some_and(|to| self.gossip_backlog(*to)) {
+            targets.clear();
         }
         targets.extend(self.random_recently_failed(now, rng));
         for to in targets {
@@ -85,6 +90,24 @@ impl<S: Signer + ?Sized> Swim<S> {
             }
             self.gossip_forgotten(to);
         }
+    }
+
+    /// Sends all packets of a turn to one member, if the updates fill them. Returns whether they do.
+    ///
+    /// As many updates spread as with a member for each packet. But one member wakes and acks instead of several,
+    /// which is most of what a packet costs.
+    fn gossip_backlog(&mut self, to: NodeId) -> bool {
+        if self.prober.has_only_neighbors() || self.legacy.has_queued() || !self.is_responsive(to) {
+            return false;
+        }
+        let head = encode_body(&Body::Gossip);
+        let limit = self.config.retransmits(self.size());
+        let packets =
+            self.member_queue.fill_packets(&head, self.config.gossip_fanout, self.room(), limit);
+        let Some(packets) = packets else { return false };
+        self.push_all(to, Via::Packet, packets.into_iter().map(BytesMut::freeze).collect());
+        self.gossip_forgotten(to);
+        true
     }
 
     /// Whether this node has joined many members so lately that its probes have not reached all neighbors.

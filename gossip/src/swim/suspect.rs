@@ -69,7 +69,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         let moved = self.signer.traffic().and_then(|traffic| traffic.since_backlog_moved(node));
         if moved.is_some_and(|ago| self.table.extend_suspicion(node, ago, now)) {
             debug!(%node, "a full conn to a suspected member makes progress; the suspicion goes on");
-        } else if self.slow_suspicion(now).is_some_and(|it| self.table.stretch(node, it, now)) {
+        } else if self.slow_suspicion(node, now).is_some_and(|it| self.table.stretch(node, it, now))
+        {
             debug!(%node, "replies are late or this node was paused; the suspicion goes on");
         } else {
             self.declare_failed(node, now);
@@ -79,10 +80,17 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Returns the shortest suspicion of a node that is slow. A refutation takes as long as its probes do.
     ///
     /// Failed helpers raise the local health score, too. So it counts only after a late reply or a pause.
-    fn slow_suspicion(&self, now: Time) -> Option<Duration> {
+    fn slow_suspicion(&self, node: NodeId, now: Time) -> Option<Duration> {
         let shortest = Timing::new(&self.config, self.size()).shortest();
         let longest = scaled(shortest, self.config.suspicion_max_mult);
-        let is_slow = self.prober.late_acks.has_stragglers(now);
+        let suspicion = self.table.get(node)?.suspicion.as_ref()?;
+        let late_acks = &self.prober.late_acks;
+        // Once another node has given the member up, one calm suspicion without a refutation is enough.
+        let is_slow = if suspicion.is_hastened() {
+            late_acks.has_stragglers_within(shortest, now)
+        } else {
+            late_acks.has_stragglers(now)
+        };
         is_slow.then(|| self.awareness.stretch(shortest).min(longest))
     }
 

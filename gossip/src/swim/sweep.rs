@@ -11,7 +11,7 @@ use crate::{
     swim::{
         Swim,
         detector::{
-            neighbors::MAX_NEIGHBORS,
+            neighbors::{FEW_MEMBERS, MAX_NEIGHBORS, distance},
             reach::Reach,
             suspicion::Timing,
             sweep::{MAX_TARGETS, RoundOutcome, Sweep, Target},
@@ -44,6 +44,12 @@ impl<S: Signer + ?Sized> Swim<S> {
         sweep.excuse(|node| self.has_moving_backlog(node));
         let outcome = sweep.end_round(now + interval);
         match outcome {
+            // This node would have to dial the further members, and so few witnesses are no narrow majority.
+            RoundOutcome::Widen
+                if self.is_starved(now) && sweep.witnesses().len() < MAX_WITNESSES =>
+            {
+                debug!("this node is starved, so its sweep keeps to the neighbors")
+            }
             RoundOutcome::Widen => {
                 let mut nodes = self.prober.random_members(MAX_TARGETS, self.node(), rng);
                 nodes.retain(|node| !sweep.targets().contains(node));
@@ -66,6 +72,21 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
+    /// Makes up for a pause, in which the acks of the current sweep were not read.
+    pub(super) fn on_sweep_paused(&mut self, now: Time) {
+        let is_starved = self.is_starved(now);
+        match &mut self.sweeper.current {
+            // The pings may have caused the pause, and so would those of a new sweep.
+            Some(sweep) if is_starved => sweep.round_end = now + self.config.probe_interval,
+            current => *current = None,
+        }
+    }
+
+    /// Whether most members are silent or this node is starved, so that a failed dial says little about its member.
+    pub(crate) fn is_cut_off_or_slow(&self, now: Time) -> bool {
+        self.sweeper.is_outage() || self.is_starved(now)
+    }
+
     /// Returns which members this node reaches, if that has changed since the last call.
     pub(crate) fn take_new_reach(&mut self) -> Option<Reach> {
         self.sweeper.take_new_reach()
@@ -75,6 +96,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let is_allowed = self.config.lifeguard.haste && self.config.lifeguard.probe;
         let suspected = self.table.suspected_count();
         let live = self.table.live_count();
+        self.sweeper.on_suspicions(suspected, live);
         let has_reason = self.sweeper.is_needed(suspected, live)
             || (self.sweeper.has_doubt(suspected, live) && !self.is_busy_joining(now));
         // With one other member, there is no witness.
@@ -92,9 +114,13 @@ impl<S: Signer + ?Sized> Swim<S> {
         let sweep = Sweep::new(self.sweep_targets(nodes), live, now + self.config.probe_interval);
         // Loss alone should not widen a sweep, since the further members cost a handshake each.
         let pings = if sweep.may_widen() { 2 } else { 1 };
+        // Only acks end a partial reach, so a node that has one pings them all.
+        let mut targets = sweep.silent();
+        targets
+            .retain(|(_, (node, _))| self.sweeper.reach().is_partial() || !self.is_given_up(*node));
         for _ in 0..pings {
-            for (number, (node, _)) in sweep.silent() {
-                self.ping_alone(node, Via::Packet, number);
+            for (number, (node, _)) in &targets {
+                self.ping_alone(*node, Via::Packet, *number);
             }
         }
         self.sweeper.current = Some(sweep);
@@ -117,18 +143,31 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Pings the silent members again, in the last round in all the ways of a probe, and some witnesses.
     fn repeat_sweep(&mut self, now: Time, rng: &mut dyn Rng) {
         let Some(sweep) = &self.sweeper.current else { return };
-        let silent = sweep.silent();
+        let mut silent = sweep.silent();
+        silent.retain(|(_, (node, _))| !self.is_given_up(*node));
         let witnesses = sweep.witnesses();
+        // Of so many witnesses, the closest to a member has a conn to it, and this node need not dial.
+        let is_indirect = witnesses.len() >= MAX_WITNESSES && !self.prober.has_only_neighbors();
+        // A request costs four packets, and often a dial of the helper.
+        let asks_helpers =
+            sweep.is_first_round() || sweep.is_last_round() || silent.len() <= FEW_MEMBERS;
         let uses_streams = sweep.is_last_round() && self.probes_over_streams(now);
         for (number, witness) in witnesses.sample(rng, MAX_WITNESSES) {
             self.ping(*witness, Via::Packet, *number);
         }
         for (number, (target, _)) in silent {
-            self.ping_alone(target, Via::Packet, number);
-            if uses_streams {
-                self.ping_alone(target, Via::Stream, number);
+            if !is_indirect || self.is_responsive(target) {
+                self.ping_alone(target, Via::Packet, number);
+                if uses_streams {
+                    self.ping_alone(target, Via::Stream, number);
+                }
             }
-            if let Some((_, helper)) = witnesses.choose(rng) {
+            let helper = if is_indirect {
+                witnesses.iter().min_by_key(|(_, witness)| distance(*witness, target))
+            } else {
+                witnesses.choose(rng)
+            };
+            if let Some((_, helper)) = helper.filter(|_| asks_helpers) {
                 let request = encode_body(&Body::PingRequest { number, target });
                 self.push(*helper, Via::Packet, request.freeze());
             }

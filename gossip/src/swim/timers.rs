@@ -10,6 +10,7 @@ use crate::{
     signed::{record::RecordState, signer::Signer},
     swim::{
         EXPIRE_EVERY, Swim,
+        detector::neighbors::FEW_MEMBERS,
         members::{leave::Leave, member::MemberStatus, metadata::MetadataRequest},
         message::{Body, encode_body},
         output::{Output, Via},
@@ -66,19 +67,28 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn handle_pause(&mut self, now: Time) {
         let late = self.next_due().map(|deadline| now.since(deadline.max(self.last_call)));
         self.last_call = self.last_call.max(now);
+        if late.is_some_and(|late| late > self.config.probe_timeout / 2) {
+            self.starvation.on_late_timer(now);
+        }
         let Some(late) = late.filter(|late| self.config.probe_timeout < *late) else { return };
         debug!(?late, "this node was paused; its current probe is void");
         self.note_stall(late, now);
         self.degradation.on_pause(late, now);
         if self.config.lifeguard.pause {
             self.prober.current = None;
-            self.sweeper.current = None;
             self.table.postpone(late);
             self.prober.late_acks.on_straggler(now);
+            self.on_sweep_paused(now);
         }
         if self.config.lifeguard.pause && self.config.lifeguard.probe {
             self.awareness.paused();
         }
+    }
+
+    /// Whether this node is short of processor time, in a cluster so large that dials and pings for each late
+    /// ack would keep it so.
+    pub(crate) fn is_starved(&self, now: Time) -> bool {
+        self.live() > FEW_MEMBERS && self.starvation.lasts(now)
     }
 
     fn on_probe_timer(&mut self, now: Time, rng: &mut dyn Rng) {
@@ -99,7 +109,17 @@ impl<S: Signer + ?Sized> Swim<S> {
         let is_short = next.since(now) < interval.mul_f64(0.9);
         self.timers.probe = if is_short { next + interval } else { next };
         if let Some((target, number)) = self.prober.begin(now + timeout, rng) {
+            self.timers.probe_began = now;
             self.ping(target, Via::Packet, number);
+        }
+    }
+
+    /// Cuts a stretched period short if its ack has come in the usual time, as memberlist does. A node would
+    /// otherwise count as slow for most of a minute after it has recovered.
+    pub(super) fn end_period_if_prompt(&mut self, now: Time) {
+        let began = self.timers.probe_began;
+        if self.awareness.score() > 0 && now.since(began) < self.config.probe_timeout {
+            self.timers.probe = self.timers.probe.min(began + self.config.probe_interval);
         }
     }
 
@@ -119,7 +139,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.prober.current = None;
             return;
         }
-        let helpers = self.prober.helpers(self.config.indirect_probes, target, rng);
+        let helpers = self.helpers(target, rng);
         debug!(node = %target, number, helpers = helpers.len(), "no ack yet; asking helpers");
         for helper in &helpers {
             self.send(*helper, Via::Packet, &Body::PingRequest { number, target });
@@ -135,12 +155,15 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Whether a probe without an ack is repeated over a stream now.
     pub(super) fn probes_over_streams(&self, now: Time) -> bool {
-        self.config.stream_probe && !self.prober.late_acks.is_recent(now)
+        self.config.stream_probe && !self.prober.late_acks.is_recent(now) && !self.is_starved(now)
     }
 
     fn on_gossip_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         let Some(interval) = self.config.gossip_interval else { return };
         if self.has_updates() && self.timers.gossip <= now {
+            // Where replies are late, further packets only make them later.
+            let interval =
+                if self.is_starved(now) { self.awareness.stretch(interval) } else { interval };
             self.timers.gossip = next_tick(self.timers.gossip, interval, now);
             self.gossip(now, rng);
         }

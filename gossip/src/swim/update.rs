@@ -519,6 +519,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.degradation.release(node);
         self.prober.remove(node);
         self.crashes.forget(node);
+        self.expect_digest_mismatch();
         self.on_origin_failed(node, now);
         debug!(%node, %by, "a member has failed");
         self.event(Event::Failed { node, by });

@@ -1,4 +1,4 @@
-//! The warnings of an orderly update, and of a seed that is down.
+//! The warnings of an orderly update, of a seed that is down, and of members that are out of reach.
 
 use rumormill::{
     Admission, Node, Preset,
@@ -65,3 +65,23 @@ async fn start(cluster: &Cluster, index: usize, generation: u8) -> Node {
 }
 
 const SEEDS: [&str; 3] = ["mem://n0:1", "mem://n1:1", "mem://n2:1"];
+
+#[tokio::test(start_paused = true)]
+async fn a_firewall_before_several_members_is_one_warning_and_a_sum() {
+    let warnings = Warnings::capture();
+    let mut cluster = Cluster::new(shifted(1));
+    for number in 0..12 {
+        let name = format!("n{number}");
+        cluster.start_with(&name, |node| node.set("gossip.relay", false)).await.unwrap();
+    }
+    cluster.converged().await;
+    for name in ["n1", "n2", "n3"] {
+        cluster.network().partition_both("n0", name);
+    }
+    sleep_until(Instant::now() + 100 * SECOND).await;
+    let lines = warnings.take_false(None);
+    let count = |text| lines.iter().filter(|line| line.contains(text)).count();
+    // One of each of the four nodes.
+    assert_eq!(count("this node cannot reach it"), 4, "{lines:#?}");
+    assert_eq!(count("more members have become unreachable count=2"), 1, "{lines:#?}");
+}

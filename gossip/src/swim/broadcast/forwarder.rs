@@ -209,7 +209,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    pub(super) fn is_alive(&self, node: NodeId) -> bool {
+    pub(in crate::swim) fn is_alive(&self, node: NodeId) -> bool {
         self.table.get(node).is_some_and(|member| member.standing == MemberStatus::Alive)
     }
 

@@ -16,7 +16,7 @@ use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    swim::detector::neighbors::{MAX_NEIGHBORS, ProbeOrder, closest},
+    swim::detector::neighbors::{MAX_NEIGHBORS, ProbeOrder},
     time::Time,
 };
 
@@ -134,6 +134,10 @@ impl Prober {
         self.order.members()
     }
 
+    pub(crate) fn neighbors(&self) -> &[NodeId] {
+        self.order.neighbors()
+    }
+
     /// Whether the cluster is so small that all members are neighbors.
     pub(crate) fn has_only_neighbors(&self) -> bool {
         self.order().len() <= MAX_NEIGHBORS
@@ -189,18 +193,6 @@ impl Prober {
         Some((target, number))
     }
 
-    /// Returns up to `count` helpers for a probe of `target`. In a large cluster they are among the
-    /// neighbors that are closest to it, which are the most likely to have a conn to it.
-    pub(crate) fn helpers(&self, count: usize, target: NodeId, rng: &mut dyn Rng) -> Vec<NodeId> {
-        if self.has_only_neighbors() {
-            return self.random_members(count, target, rng);
-        }
-        let others = self.order.neighbors().iter().copied().filter(|node| *node != target);
-        let closest = closest(others.collect(), target, count.saturating_mul(2));
-        let mut draw = Draw::new(&closest);
-        std::iter::from_fn(|| draw.draw(rng)).take(count).collect()
-    }
-
     /// Returns up to `count` distinct random members, without `except`. They are neighbors, unless
     /// more are asked for than a node has.
     pub(crate) fn random_members(
@@ -209,13 +201,23 @@ impl Prober {
         except: NodeId,
         rng: &mut dyn Rng,
     ) -> Vec<NodeId> {
+        self.random_members_where(count, |node| node != except, rng)
+    }
+
+    /// Like [`random_members`](Self::random_members), of those that meet a condition.
+    pub(crate) fn random_members_where(
+        &self,
+        count: usize,
+        is_wanted: impl Fn(NodeId) -> bool,
+        rng: &mut dyn Rng,
+    ) -> Vec<NodeId> {
         let from = if count <= MAX_NEIGHBORS { self.order.neighbors() } else { self.order() };
         let mut order = Draw::new(from);
         let mut chosen = Vec::new();
         while chosen.len() < count
             && let Some(node) = order.draw(rng)
         {
-            if node != except {
+            if is_wanted(node) {
                 chosen.push(node);
             }
         }
@@ -352,7 +354,11 @@ impl LateAcks {
 
     /// Whether a reply has recently missed the end of its probe.
     pub(crate) fn has_stragglers(&self, now: Time) -> bool {
-        self.last_straggler.is_some_and(|last| now.since(last) < LATE_TIMEOUT)
+        self.has_stragglers_within(LATE_TIMEOUT, now)
+    }
+
+    pub(crate) fn has_stragglers_within(&self, time: Duration, now: Time) -> bool {
+        self.last_straggler.is_some_and(|last| now.since(last) < time)
     }
 
     pub(crate) fn on_straggler(&mut self, now: Time) {

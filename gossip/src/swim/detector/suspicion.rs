@@ -120,6 +120,10 @@ impl Suspicion {
         self.is_hastened = true;
     }
 
+    pub(crate) fn is_hastened(&self) -> bool {
+        self.is_hastened
+    }
+
     pub(crate) fn deadline(&self) -> Time {
         let timeout = self.timing.after(self.accusers.len() - 1).saturating_add(self.grace);
         self.extended.max(self.since + timeout)
@@ -133,9 +137,11 @@ impl Suspicion {
         self.extended > now
     }
 
-    /// Lets it last for at least `timeout` in all. Returns whether it goes on.
+    /// Lets it go on if it has lasted for less than `timeout`, and returns whether it does. It is soon due
+    /// again, since the node may have recovered by then.
     pub(crate) fn stretch(&mut self, timeout: Duration, now: Time) -> bool {
-        self.extended = self.since + timeout.saturating_add(self.grace);
+        let end = self.since + timeout.saturating_add(self.grace);
+        self.extended = end.min(now + self.timing.min / 4);
         self.extended > now
     }
 

@@ -23,6 +23,8 @@ pub(crate) struct Sweeper {
     unanswered: usize,
     /// Whether the target of the latest probe was silent, and one of its helpers, too.
     has_silent_helper: bool,
+    /// Whether a sweep has ended since the present suspicions began.
+    has_swept: bool,
     reach: Reach,
     /// Whether the reach has changed since the driver took it.
     has_news: bool,
@@ -101,7 +103,12 @@ impl Sweeper {
 
     /// Whether there is a first sign that several members are silent at once.
     pub(crate) fn has_doubt(&self, suspected: usize, live: usize) -> bool {
-        self.has_silent_helper || (suspected >= 2 && 8 * suspected >= live)
+        self.has_silent_helper || (are_many(suspected, live) && !self.has_swept)
+    }
+
+    /// Notes how many members are suspected. Suspicions outlast a sweep, and are a reason for only one.
+    pub(crate) fn on_suspicions(&mut self, suspected: usize, live: usize) {
+        self.has_swept &= are_many(suspected, live);
     }
 
     pub(crate) fn may_begin(&self, now: Time) -> bool {
@@ -112,6 +119,7 @@ impl Sweeper {
     pub(crate) fn pause_until(&mut self, not_before: Time) {
         self.has_silent_helper = false;
         self.unanswered = 0;
+        self.has_swept = true;
         self.not_before = not_before;
     }
 
@@ -214,6 +222,10 @@ impl Sweep {
         }
     }
 
+    pub(crate) fn is_first_round(&self) -> bool {
+        self.rounds == 0
+    }
+
     /// Whether the members that stay silent in this round are suspected.
     pub(crate) fn is_last_round(&self) -> bool {
         self.is_witnessed && self.rounds + 1 == ROUNDS
@@ -234,6 +246,10 @@ impl Sweep {
     pub(crate) fn witnesses(&self) -> Vec<(u32, NodeId)> {
         self.witnesses.iter().map(|(number, node)| (*number, *node)).collect()
     }
+}
+
+fn are_many(suspected: usize, live: usize) -> bool {
+    suspected >= 2 && 8 * suspected >= live
 }
 
 #[cfg(test)]
