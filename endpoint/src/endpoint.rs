@@ -454,7 +454,7 @@ impl Endpoint {
         self.inner.counters.dispatched.get()
     }
 
-    /// Returns the receiver of peers for which messages wait although no dial is through after half
+    /// Returns the receiver of peers for which messages wait although no dial is accepted after about half
     /// a second, or after the first failed attempt. `None` if it was taken before: there is one for
     /// each endpoint.
     ///
