@@ -150,7 +150,7 @@ impl RelayInner {
         let has_stream = |node| self.endpoint.gossip_status(node, FORWARDS).is_some();
         let neighbors = self.shuffled(closest(others, target, MAX_NEIGHBORS), target, attempt);
         connected.sort_by_key(|node| !neighbors.contains(node));
-        if !is_thorough {
+        if !is_thorough && !is_awaited {
             connected.sort_by_cached_key(|node| !has_stream(*node));
             connected.truncate(MAX_REQUESTS);
             return connected.into();
@@ -158,6 +158,9 @@ impl RelayInner {
         let unconnected = neighbors.into_iter().filter(|node| !connected.contains(node));
         let (first, rest) = connected.split_at(connected.len().min(MAX_REQUESTS));
         let first = first.iter().copied().chain(unconnected.take(MAX_REQUESTS));
+        if !is_thorough {
+            return first.collect();
+        }
         first.chain(self.shuffled(rest.to_vec(), target, attempt)).take(MAX_CANDIDATES).collect()
     }
 
