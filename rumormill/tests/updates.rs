@@ -73,7 +73,7 @@ async fn a_key_has_two_owners_only_briefly_while_the_cluster_grows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn changes_within_settle_move_keys_once_and_a_brief_one_moves_none() {
+async fn each_change_moves_keys_after_settle_and_a_brief_one_moves_none() {
     let mut cluster = Cluster::new(shifted(1));
     let nodes = start(&mut cluster, 4).await;
     let mut owners = nodes[0].owners(placement());
@@ -82,12 +82,57 @@ async fn changes_within_settle_move_keys_once_and_a_brief_one_moves_none() {
         nodes[1].state().set_readiness(readiness).unwrap();
         pause(400 * MS).await;
     }
+    let start = Instant::now();
     for node in &nodes[1..] {
         node.state().set_readiness(Readiness::Draining).unwrap();
         assert!(timeout(300 * MS, owners.changed()).await.is_err());
     }
-    let change = timeout(300 * MS, owners.changed()).await.unwrap().unwrap();
-    assert!(change.new.members().eq([nodes[0].id()]));
+    for (tenths, members) in [(10, 3), (13, 2), (16, 1)] {
+        let change = timeout(SECOND, owners.changed()).await.unwrap().unwrap();
+        assert_eq!(
+            (start.elapsed().as_millis() / 100, change.new.members().len()),
+            (tenths, members)
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarts_within_settle_move_no_key() {
+    let mut cluster = Cluster::new(shifted(1));
+    let nodes = start(&mut cluster, 5).await;
+    let mut owners = nodes[0].owners(placement().settle(12 * SECOND));
+    let fingerprint = owners.changed().await.unwrap().new.fingerprint();
+    let restarts = async {
+        for name in ["n1", "n2", "n3", "n4"] {
+            cluster.leave(name).await;
+            pause(5 * SECOND).await;
+            cluster.start_with(name, server).await.unwrap();
+            pause(SECOND).await;
+        }
+        pause(15 * SECOND).await;
+    };
+    tokio::select! {
+        biased;
+        moved = owners.wait_for(|table| table.fingerprint() != fingerprint) => panic!("{moved:?}"),
+        () = restarts => (),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_becomes_ready_gets_its_keys_after_settle_even_at_a_joiner() {
+    let mut cluster = Cluster::new(shifted(1));
+    let nodes = start(&mut cluster, 2).await;
+    nodes[1].state().set_readiness(Readiness::Starting).unwrap();
+    let joiner = cluster.start_with("joiner", server).await.unwrap();
+    let tables = [&joiner, &nodes[1]].map(|node| node.owners(placement()));
+    pause(600 * MS).await;
+    nodes[1].state().set_readiness(Readiness::Ready).unwrap();
+    for (time, is_owner) in [(950 * MS, false), (250 * MS, true)] {
+        pause(time).await;
+        for table in &tables {
+            assert_eq!(table.current().members().any(|id| id == nodes[1].id()), is_owner);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

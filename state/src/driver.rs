@@ -53,7 +53,7 @@ pub(crate) struct Driver {
     /// It is locked after the replica.
     pub(crate) key_watches: Mutex<KeyWatches>,
     values: Mutex<Vec<Weak<dyn Flush>>>,
-    has_joined: watch::Receiver<bool>,
+    pub(crate) has_joined: watch::Receiver<bool>,
     view_changes: AtomicU64,
     /// Whether the node has announced the drain of its leave, which no change takes back.
     pub(crate) is_leaving: AtomicBool,

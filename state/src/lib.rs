@@ -48,6 +48,7 @@ mod pages;
 mod replica;
 mod ring;
 mod schedule;
+mod settled;
 mod signal;
 mod wire;
 

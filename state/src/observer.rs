@@ -64,6 +64,11 @@ impl Observer {
         }
     }
 
+    /// Whether it is a member that has yet to join its cluster.
+    pub(crate) fn is_joining(&self) -> bool {
+        matches!(self, Self::Member(driver) if !*driver.has_joined.borrow())
+    }
+
     /// Waits until its view is complete, as that of a client is from its start. Returns false if it ends first.
     pub(crate) async fn synced(&self) -> bool {
         match self {

@@ -1,6 +1,6 @@
 //! Follows the members, and computes the owners of keys.
 //!
-//! A change of the candidates takes effect within `settle`, whatever follows it. A node that drains relies on
+//! A change of the candidates takes effect after `settle`, whatever follows it. A node that drains relies on
 //! that: it serves for so long, and its keys have then moved everywhere.
 
 use std::{
@@ -24,8 +24,9 @@ use crate::{
     ownership::{Ownership, OwnershipChange},
     placement::{DEFAULT_SETTLE, Placement},
     services::send_candidates,
+    settled::Settled,
     signal::Signal,
-    view::View,
+    view::{Member, View},
 };
 
 /// Which members are responsible for a key. It follows the members until its last clone is dropped.
@@ -221,6 +222,7 @@ async fn follow(
     publisher: Publisher,
     sender: CandidateSender,
 ) {
+    let is_joiner = observer.is_joining();
     if !observer.synced().await {
         return;
     }
@@ -228,22 +230,23 @@ async fn follow(
     let mut view = views.current();
     let mut reach = observer.reach();
     let own = observer.node();
-    let mut candidates = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
-    let own_epoch = candidates.iter().find(|it| it.node == own).map(|it| it.epoch);
-    let is_joiner = candidates.iter().any(|other| Some(other.epoch) < own_epoch);
+    let first = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
     // A joiner needs its first table at once, so it is ahead of the members for `settle` and the time of gossip.
-    let ahead_until = is_joiner.then(|| Instant::now() + placement.settle + DEFAULT_SETTLE);
-    let mut due = Some(Instant::now());
+    let is_ahead = is_joiner && first.iter().any(|candidate| candidate.node == own);
+    let ahead_until = is_ahead.then(|| Instant::now() + placement.settle + DEFAULT_SETTLE);
+    let mut settled = Settled::new(first.clone(), placement.settle);
+    publisher.publish(Ownership::among(first, placement, own));
     loop {
+        let before = view.clone();
         *publisher.0.view.write() = view.clone();
         // After a change of the owners, this wakes the calls that wait for one.
         send_candidates(observer, &sender, &view, &placement.selector);
         tokio::select! {
             biased;
-            () = sleep_until_some(due) => {
-                due = None;
+            () = sleep_until_some(settled.next_due()) => {
+                let candidates = placement.if_enough(settled.advance(Instant::now()));
                 debug!(placement = %placement.name, candidates = candidates.len(), "keys move");
-                publisher.publish(Ownership::among(candidates.clone(), placement, own));
+                publisher.publish(Ownership::among(candidates, placement, own));
                 continue;
             }
             changed = views.changed() => {
@@ -252,16 +255,14 @@ async fn follow(
             }
             Ok(()) = reach.changed() => (),
         }
-        let new = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
         let now = Instant::now();
-        due = if publisher.0.ownership.read().candidates() == new {
-            None
-        } else if new.len() > candidates.len() && ahead_until.is_some_and(|until| now < until) {
-            // If each joiner held on to the keys of the next one, their times with two owners would add up.
-            Some(now)
-        } else {
-            due.or(Some(now + placement.settle))
+        // A member that is ready when it appears has claimed its keys, too. If each joiner held on to those of the
+        // next one, their times with two owners would add up.
+        let is_fellow_joiner = |node| {
+            ahead_until.is_some_and(|until| now < until)
+                && before.get(node).and_then(Member::readiness).is_none()
         };
-        candidates = new;
+        let candidates = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
+        settled.observe(candidates, is_fellow_joiner, now);
     }
 }

@@ -45,10 +45,10 @@ pub struct Placement {
 pub(crate) struct Candidate {
     pub(crate) node: NodeId,
     pub(crate) epoch: u64,
-    seed: u64,
-    weight: u8,
-    /// The number of its value of the spread tag.
-    group: usize,
+    pub(crate) seed: u64,
+    pub(crate) weight: u8,
+    /// Its value of the spread tag.
+    pub(crate) group: Option<Box<str>>,
 }
 
 impl Placement {
@@ -134,8 +134,8 @@ impl Placement {
     }
 
     /// Sets how long after a change of the candidates keys move, which is at most an hour; 1 s by default.
-    /// Further changes in that time take effect with the first, so ten failures cause one move. A change that
-    /// is undone by then causes none.
+    /// Each member's change has its own time, and one that is undone by then moves no key. So a restart that is
+    /// shorter than this moves none, and is only [reported](crate::OwnershipChange::new_owners).
     pub fn settle(self, settle: Duration) -> Self {
         Self { settle: settle.min(MAX_SETTLE), ..self }
     }
@@ -171,7 +171,6 @@ impl Placement {
         view: &View,
         wants_work: impl Fn(&Member) -> bool,
     ) -> Vec<Candidate> {
-        let mut groups = BTreeMap::new();
         let ready =
             view.iter().filter(|member| wants_work(member) && member.matches(&self.selector));
         let mut members: Vec<_> = ready.filter(|member| self.weight(member) > 0).collect();
@@ -182,14 +181,16 @@ impl Placement {
             members.sort_by_key(|member| member.id());
         }
         let candidates = members.into_iter().map(|member| {
-            let value = self.spread_tag.as_ref().and_then(|tag| member.tag(tag));
-            let next = groups.len();
+            let group = self.spread_tag.as_ref().and_then(|tag| member.tag(tag)).map(Box::from);
             let seed = self.seed(member);
             let weight = self.weight(member);
-            let group = *groups.entry(value).or_insert(next);
             Candidate { node: member.id(), epoch: member.epoch(), seed, weight, group }
         });
-        let candidates: Vec<_> = candidates.collect();
+        self.if_enough(candidates.collect())
+    }
+
+    /// Returns the candidates, or none if they are fewer than the minimum.
+    pub(crate) fn if_enough(&self, candidates: Vec<Candidate>) -> Vec<Candidate> {
         if candidates.len() < self.min_members { Vec::new() } else { candidates }
     }
 
@@ -209,19 +210,23 @@ impl Placement {
         let mut owners = Vec::with_capacity(partitions.len() * replicas);
         let mut scores = Vec::new();
         let mut used = vec![0_u8; candidates.len()];
+        let mut numbers = BTreeMap::new();
+        let groups: Vec<usize> = (candidates.iter().enumerate())
+            .map(|(index, candidate)| *numbers.entry(&candidate.group).or_insert(index))
+            .collect();
         for partition in partitions {
             let point = mix(u64::from(partition).wrapping_add(GOLDEN));
             scores.clear();
-            scores.extend(candidates.iter().map(|candidate| (candidate.score(point), candidate)));
+            scores.extend(candidates.iter().map(|candidate| candidate.score(point)).enumerate());
             used.fill(0);
             for _ in 0..replicas {
-                let rank = |(score, candidate): &(u64, &Candidate)| {
-                    (Reverse(used[candidate.group]), *score, candidate.node)
+                let rank = |(index, score): (usize, u64)| {
+                    (Reverse(used[groups[index]]), score, &candidates[index].node)
                 };
-                let best = (0..scores.len()).max_by_key(|index| rank(&scores[*index]));
-                let (_, best) = scores.swap_remove(best.unwrap_or_default());
-                used[best.group] += 1;
-                owners.push(best.node);
+                let best = (0..scores.len()).max_by_key(|at| rank(scores[*at]));
+                let (best, _) = scores.swap_remove(best.unwrap_or_default());
+                used[groups[best]] += 1;
+                owners.push(candidates[best].node);
             }
         }
         owners
