@@ -309,7 +309,11 @@ impl Dispensable {
 }
 
 fn of_node(peers: &Peers, node: NodeId) -> impl Iterator<Item = &Arc<Peer>> {
-    peers.range(PeerId::all_of(node)).map(|(_, peer)| peer)
+    // Each call comes here twice, and a range with an end would search the tree twice.
+    peers
+        .range(PeerId::Main(node)..)
+        .take_while(move |(id, _)| id.node() == Some(node))
+        .map(|(_, peer)| peer)
 }
 
 /// The channels that one node may open. A further one displaces an idle one, or is refused.

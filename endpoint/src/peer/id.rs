@@ -1,6 +1,6 @@
 //! What a peer stands for: a node, or one address of `send_to`.
 
-use std::{cmp::Ordering, num::NonZeroU64, ops::RangeInclusive};
+use std::{cmp::Ordering, num::NonZeroU64};
 
 use rumormill_transport_api::NodeId;
 
@@ -25,11 +25,6 @@ impl PeerId {
         channel.map_or(Self::Main(node), |channel| Self::Channel(node, channel))
     }
 
-    /// Returns the range of the main peer of a node and its channels.
-    pub(crate) fn all_of(node: NodeId) -> RangeInclusive<Self> {
-        Self::Main(node)..=Self::Channel(node, ChannelId::MAX)
-    }
-
     pub(crate) fn node(self) -> Option<NodeId> {
         match self {
             Self::Main(node) | Self::Channel(node, _) => Some(node),
@@ -52,7 +47,10 @@ impl PeerId {
 /// Unanswered channels come first, and the peers of one node follow each other.
 impl Ord for PeerId {
     fn cmp(&self, other: &Self) -> Ordering {
-        (self.node(), self.channel()).cmp(&(other.node(), other.channel()))
+        match (self, other) {
+            (Self::Main(one), Self::Main(other)) => one.cmp(other),
+            _ => (self.node(), self.channel()).cmp(&(other.node(), other.channel())),
+        }
     }
 }
 

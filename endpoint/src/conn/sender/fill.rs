@@ -110,6 +110,7 @@ impl FrameSender<'_> {
     fn capacity(&mut self, now: Instant) -> (ConnCaps, usize, bool) {
         let ConnContext { session, link, info, offer, id, max_frame, .. } = self.context;
         let room = |frame: usize| frame.min(*max_frame).saturating_sub(HEAD + SIGNATURE_LEN);
+        let round_trip = self.state.sent_frames.window().rtt().base();
         let caps = |max_short, max_whole, pieces| ConnCaps {
             session: session.theirs.session,
             conn: *id,
@@ -117,6 +118,7 @@ impl FrameSender<'_> {
             max_whole,
             max_message: offer.max_message,
             pieces,
+            round_trip,
         };
         let fitting = self.max_message();
         self.state.sent_frames.window_at(now);

@@ -66,6 +66,8 @@ pub(crate) struct ConnCaps {
     /// The length of the longest message that the peer accepts.
     pub(crate) max_message: usize,
     pub(crate) pieces: Pieces,
+    /// The round trip without a queue.
+    pub(crate) round_trip: Duration,
 }
 
 /// Whether a conn carries pieces.
@@ -336,7 +338,7 @@ impl Scheduler<'_> {
     }
 
     fn turn_of_stream(&mut self, room: usize, now: Instant) -> Turn {
-        let ConnCaps { max_short, max_whole, .. } = *self.caps;
+        let ConnCaps { max_short, max_whole, round_trip, .. } = *self.caps;
         if let Some(long) = &mut self.queue.long {
             long.resume(self.caps, now);
         }
@@ -347,8 +349,11 @@ impl Scheduler<'_> {
                     long.busy = if len == 0 { long.busy } else { Duration::ZERO };
                     return Turn::Whole(max_short.min(max_whole), Passing::All);
                 }
-                // It would overtake the pieces before it if they had to be sent again.
-                (len, Some(_)) if len <= max_whole => return Turn::Wait,
+                // Sent whole, it would overtake the pieces before it if they had to be sent again. So it follows them
+                // in pieces. That costs its receiver a copy, which is worse than a wait only if their ack is near.
+                (len, Some(_)) if len <= max_whole && round_trip <= MAX_ACK_WAIT => {
+                    return Turn::Wait;
+                }
                 _ => (),
             }
             if !self.promote() {
@@ -523,6 +528,8 @@ impl LongMessages {
     }
 }
 
+/// The round trip up to which a conn stays idle so that it can send whole messages again.
+const MAX_ACK_WAIT: Duration = Duration::from_micros(500);
 /// How long short messages wait behind long ones. On a fast link that keeps all in their order.
 const MAX_BUSY: Duration = Duration::from_millis(250);
 /// How much of a pause between two pieces counts for that. Passing a stream that stands still gains
