@@ -1,6 +1,5 @@
 //! The encodings of typed calls, topics and shared values. See [`Codec`].
 
-mod debug_text;
 mod error;
 mod limited_codec;
 
@@ -15,8 +14,6 @@ mod tests;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-#[doc(hidden)]
-pub use debug_text::matches_debug;
 pub use error::CodecError;
 pub use limited_codec::LimitedCodec;
 

@@ -369,11 +369,13 @@ impl SentRequest<'_> {
             sleep_until(Instant::now() + MAX_REFUSAL_DELAY.min(time_left(deadline)? / 10)).await;
         }
         let mut queued = queued?;
-        tokio::select! {
+        let reply = tokio::select! {
             biased;
             reply = self.open.reply() => reply.map_err(|failure| error_of(self.sender, failure)),
             Err(kind) = queued.sent() => Err(kind),
-        }
+        };
+        queued.complete();
+        reply
     }
 }
 

@@ -30,6 +30,7 @@ pub struct Caller {
     pub(crate) deadline: Option<Instant>,
     pub(crate) handler: HandlerId,
     pub(crate) has_metadata: bool,
+    pub(crate) earlier_hand_overs: u32,
 }
 
 /// Names a handler within this process. A [`Caller`] is `Copy`, so it cannot hold a reference to one. The default
@@ -75,11 +76,14 @@ impl Caller {
     /// it at another member, even if it is not idempotent, and leaves this one out for a while. If no member
     /// takes it, the caller gets [`Unavailable`](crate::ErrorKind::Unavailable) with the error as its text.
     ///
-    /// Return the error at once: a handler that marks an error and then waits loses the mark. So does one that
-    /// returns another error. Text, bytes, and plain structs and enums that derive `Debug` are compared. An error
-    /// that `?` has converted cannot be, so call this only once the call has failed: in `ok_or_else`, not `ok_or`.
+    /// This is for protocols of bytes. A typed call implements `Call::is_unavailable` instead, which needs no mark.
     ///
-    /// The mark of another task or thread counts only if the handler returns an error that compares as equal.
+    /// Return the error at once: a handler that marks an error and then waits loses the mark. So does one that
+    /// returns another text, other bytes, or another variant of an enum. Fields are not compared, and neither is an
+    /// error that `?` has converted. So call this only once the call has failed: in `ok_or_else`, not `ok_or`.
+    ///
+    /// The mark of another task or thread counts only if the handler returns an error that compares as equal: the same
+    /// text or bytes, or the same value without fields.
     ///
     /// A handler of items can use this until it sends an item. A stream of bytes is declined with
     /// [`IncomingStream::unavailable`](crate::IncomingStream::unavailable) instead.
@@ -126,14 +130,15 @@ impl Caller {
     }
 
     /// Waits until this node [drains](crate::Stream::draining), with or without a leave. A long poll can then reply early,
-    /// and its caller polls another member. Cancel-safe.
+    /// and its caller polls another member. For a call that arrives at a drained node, this waits until the node
+    /// leaves. Cancel-safe.
     pub async fn draining(self) {
         let tasks = self.handler.protocol().and_then(|protocol| match protocol {
             WeakProtocol::Calls(service) => Some(service.upgrade()?.tasks.clone()),
             WeakProtocol::Streams(slots) => Some(slots.upgrade()?.tasks.clone()),
         });
         if let Some(tasks) = tasks {
-            tasks.draining().await;
+            tasks.draining(self.earlier_hand_overs).await;
         }
     }
 }

@@ -223,8 +223,17 @@ impl Dispatcher {
                     let Request { id, metadata, body, timeout, .. } = request;
                     let arrival = Instant::now();
                     let deadline = arrival + timeout;
-                    let job =
-                        Job { from, id, metadata, body, arrival, deadline, reply_to, may_queue };
+                    let job = Job {
+                        from,
+                        id,
+                        metadata,
+                        body,
+                        arrival,
+                        deadline,
+                        reply_to,
+                        may_queue,
+                        earlier_hand_overs: self.tasks.hand_overs(),
+                    };
                     return service.offer(job);
                 };
                 service.count(Status::Denied);

@@ -200,7 +200,7 @@ impl Handlers {
         self.entry(key).map(|entry| &mut entry.metadata)
     }
 
-    /// Returns the errors that other tasks have marked for a handler; `None` if it has ended.
+    /// Returns the errors that were marked for a handler; `None` if it has ended.
     pub(crate) fn marks(&mut self, key: Key) -> Option<&mut Vec<Mark>> {
         self.entry(key).map(|entry| &mut entry.marks)
     }

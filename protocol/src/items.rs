@@ -64,6 +64,11 @@ pub trait StreamCall: Serialize + DeserializeOwned + Send + 'static {
     type Item: Serialize + DeserializeOwned + Send + 'static;
     /// The error with which the handler can end; [`Never`](crate::Never) if it cannot fail.
     type Error: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Like [`Call::is_unavailable`](crate::Call::is_unavailable). After the first item, each error is an ordinary one.
+    fn is_unavailable(_error: &Self::Error) -> bool {
+        false
+    }
 }
 
 /// A longer request is not sent, or else refused. Each open stream may hold one while it arrives.

@@ -44,6 +44,7 @@ mod called;
 mod error;
 mod stats;
 
+mod call_queue;
 mod dispatcher;
 mod handlers;
 mod link;

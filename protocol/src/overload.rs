@@ -7,7 +7,7 @@
 //!
 //! As in CoDel, a call is judged at its turn. A queue that stands still says nothing about the speed of its service.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use tokio::time::Instant;
 use tracing::debug;
@@ -68,10 +68,9 @@ impl Overload {
             return true;
         }
         self.on_late(head, now);
-        // With the last tenth, the caller would probably get `Timeout`, after which it cannot repeat the call.
         // The wait for the link is an estimate, so it refuses no call that has half of its time left.
         !self.is_refusing()
-            && waited <= timeout * 9 / 10
+            && now <= last_turn(head.arrival..head.deadline)
             && waited + head.remaining.wait.min(waited) <= timeout
     }
 
@@ -123,11 +122,23 @@ impl Overload {
     }
 }
 
+impl Remaining {
+    pub(crate) fn total(self) -> Duration {
+        self.wait + self.work
+    }
+}
+
 impl Head {
     /// A queue that is too long for a short timeout may be only a burst for a much longer one.
     fn is_as_hasty_as(self, timeout: Duration) -> bool {
         (self.deadline - self.arrival) / 2 <= timeout
     }
+}
+
+/// Returns the time after which a call with this arrival and deadline is refused in any case. With the last tenth of
+/// its time, the caller would probably get `Timeout`, after which it cannot repeat the call.
+pub(crate) fn last_turn(call: Range<Instant>) -> Instant {
+    call.end - (call.end - call.start) / 10
 }
 
 #[cfg(test)]

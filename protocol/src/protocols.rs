@@ -119,9 +119,9 @@ impl Protocols {
         self.0.tasks.set_handed_over(has_handed_over);
     }
 
-    /// Waits as `draining()` of a handler does. Cancel-safe.
+    /// Waits as `draining()` of a handler does that began with the node. Cancel-safe.
     pub async fn draining(&self) {
-        self.0.tasks.clone().draining().await;
+        self.0.tasks.clone().draining(0).await;
     }
 
     /// Refuses the calls and streams of other nodes with `Busy` from now on, and waits for those that have

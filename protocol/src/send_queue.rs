@@ -6,6 +6,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -24,6 +25,7 @@ use rumormill_transport_api::{NodeId, long_buffers, sync::Mutex};
 use tokio::{runtime::Handle, sync::oneshot, time::Instant};
 
 use crate::{
+    call_queue::{CallQueue, Timed},
     error::ErrorKind,
     overload::{Head, Overload, Remaining},
     wire::Request,
@@ -50,6 +52,9 @@ pub(crate) struct Queued {
     queues: Arc<SendQueues>,
     key: Key,
     number: u64,
+    /// The arrival and the deadline of a request whose caller waits.
+    pending: Option<Range<Instant>>,
+    sent_at: Option<Instant>,
     result: oneshot::Receiver<Result<(), ErrorKind>>,
 }
 
@@ -71,15 +76,17 @@ struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     destination: (NodeId, Flow),
-    /// Short messages pass long ones in the outbox, so they do here.
+    /// Short messages pass long ones in the outbox, so they do here while those have no room.
     is_long: bool,
 }
 
 #[derive(Default)]
 struct SendQueue {
-    waiting: BTreeMap<u64, Waiting>,
+    waiting: CallQueue<u64, Waiting>,
     bytes: usize,
     overload: Overload,
+    /// The moving average of the time from the turn of a request to its reply.
+    reply_time: Duration,
     has_task: bool,
 }
 
@@ -132,6 +139,7 @@ impl SendQueues {
         // Behind a long message, the turn of the late ones is seconds away.
         while queue.overload.is_refusing() && queue.refuse_first(arrival) {}
         *last_number += 1;
+        let pending = matches!(message, Outgoing::Request(..)).then_some(arrival..deadline);
         let (result, receiver) = oneshot::channel();
         queue.insert(
             *last_number,
@@ -141,7 +149,14 @@ impl SendQueues {
             self.active.fetch_add(1, Relaxed);
             self.runtime.spawn(self.clone().run(key));
         }
-        Ok(Some(Queued { queues: self.clone(), key, number: *last_number, result: receiver }))
+        Ok(Some(Queued {
+            queues: self.clone(),
+            key,
+            number: *last_number,
+            pending,
+            sent_at: None,
+            result: receiver,
+        }))
     }
 
     /// Returns what would be sent before a reply of this length; `None` unless the link is saturated.
@@ -182,9 +197,18 @@ impl SendQueues {
     /// Sends what has room. Returns the sender and the length of the next message.
     fn advance(&self, key: Key) -> Option<(NamedSender, usize)> {
         let queues = &mut self.state.lock().queues;
-        let queue = queues.get_mut(&key).expect("invariant: a queue outlives its task");
         let now = Instant::now();
-        let next = queue.advance(now);
+        // Short and long messages wait for the same room. The older one gets it, whichever task has woken first.
+        while let Some((_, oldest)) = queues
+            .range_mut(Key { is_long: false, ..key }..=Key { is_long: true, ..key })
+            .filter_map(|(_, queue)| Some((queue.first_with_room(now)?, queue)))
+            .min_by_key(|(number, _)| *number)
+        {
+            oldest.send_first(now);
+        }
+        let queue = queues.get_mut(&key).expect("invariant: a queue outlives its task");
+        let next =
+            queue.waiting.first(now).map(|(_, first)| (first.sender.clone(), first.message.len()));
         if next.is_none() {
             debug_assert_eq!(queue.bytes, 0);
             queue.has_task = false;
@@ -198,41 +222,39 @@ impl SendQueues {
 }
 
 impl SendQueue {
-    fn advance(&mut self, now: Instant) -> Option<(NamedSender, usize)> {
-        loop {
-            let (&number, first) = self.waiting.first_key_value()?;
-            let len = first.message.len();
-            if first.sender.has_room(len) == Ok(false) {
-                return Some((first.sender.clone(), len));
-            }
-            if self.refuse_first(now) {
-                continue;
-            }
-            let first = self.remove(number)?;
-            match first.message.try_send(&first.sender, first.deadline, &mut Unflushed::default()) {
-                // Another protocol has taken the room.
-                Ok(Some(message)) => self.insert(number, Waiting { message, ..first }),
-                sent => _ = first.result.send(sent.map(drop)),
-            }
+    /// Returns the number of the first message, unless it has to wait for the outbox.
+    fn first_with_room(&mut self, now: Instant) -> Option<u64> {
+        self.waiting.defer(|first| first.remaining().total().max(self.reply_time), now);
+        let (&number, first) = self.waiting.first(now)?;
+        (first.sender.has_room(first.message.len()) != Ok(false)).then_some(number)
+    }
+
+    /// Sends or refuses the first message.
+    fn send_first(&mut self, now: Instant) {
+        if self.refuse_first(now) {
+            return;
+        }
+        let (&number, _) = self.waiting.first(now).expect("invariant: a message has room");
+        let first = self.remove(number).expect("invariant: it was just found");
+        match first.message.try_send(&first.sender, first.deadline, &mut Unflushed::default()) {
+            // Another protocol has taken the room.
+            Ok(Some(message)) => self.insert(number, Waiting { message, ..first }),
+            sent => _ = first.result.send(sent.map(drop)),
         }
     }
 
     /// Removes the first message if it is too late. Returns whether it was.
     fn refuse_first(&mut self, now: Instant) -> bool {
-        let Some((&number, first)) = self.waiting.first_key_value() else { return false };
+        let Some((&number, first)) = self.waiting.first(now) else { return false };
         let Waiting { arrival, deadline, .. } = *first;
-        let len = first.message.len();
-        let backlog = Backlog::of_outbox(&first.sender, len);
-        let remaining = backlog.map(|backlog| backlog.remaining(0, len)).unwrap_or_default();
+        let remaining = first.remaining();
         let is_late = match first.message {
             Outgoing::Request(..) => {
                 let followers = self.waiting.len() - 1;
                 !self.overload.admits(Head { arrival, deadline, remaining, followers }, now)
             }
             // Its handler has run, so no estimate drops it while its call has half of its time left.
-            Outgoing::Reply(.., began) => {
-                deadline - now < (remaining.wait + remaining.work).min(now - began)
-            }
+            Outgoing::Reply(.., began) => deadline - now < remaining.total().min(now - began),
         };
         // The dropped sender of the result stands for `Busy`.
         is_late && self.remove(number).is_some()
@@ -245,8 +267,22 @@ impl SendQueue {
 
     fn remove(&mut self, number: u64) -> Option<Waiting> {
         self.waiting
-            .remove(&number)
+            .remove(number)
             .inspect(|waiting| self.bytes -= PAYLOAD_HEAD + waiting.message.len())
+    }
+}
+
+impl Waiting {
+    fn remaining(&self) -> Remaining {
+        let len = self.message.len();
+        let backlog = Backlog::of_outbox(&self.sender, len);
+        backlog.map(|backlog| backlog.remaining(0, len)).unwrap_or_default()
+    }
+}
+
+impl Timed for Waiting {
+    fn lifetime(&self) -> Range<Instant> {
+        self.arrival..self.deadline
     }
 }
 
@@ -290,7 +326,14 @@ impl Outgoing {
 impl Queued {
     /// Waits until the message is in the outbox. `Busy` means that it would have been too late. Cancel-safe.
     pub(crate) async fn sent(&mut self) -> Result<(), ErrorKind> {
-        (&mut self.result).await.unwrap_or(Err(ErrorKind::Busy))
+        (&mut self.result).await.unwrap_or(Err(ErrorKind::Busy))?;
+        self.sent_at = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Notes that the call has its result. A request that is dropped before that counts as given up.
+    pub(crate) fn complete(mut self) {
+        self.pending = None;
     }
 }
 
@@ -298,6 +341,11 @@ impl Drop for Queued {
     fn drop(&mut self) {
         if let Some(queue) = self.queues.state.lock().queues.get_mut(&self.key) {
             queue.remove(self.number);
+            if let Some(call) = self.pending.take() {
+                queue.waiting.on_given_up(call, Instant::now());
+            } else if let Some(sent_at) = self.sent_at {
+                queue.reply_time = (queue.reply_time * 7 + sent_at.elapsed()) / 8;
+            }
         }
     }
 }

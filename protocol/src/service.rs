@@ -8,6 +8,7 @@ mod turns;
 use std::{
     collections::BTreeMap,
     iter::from_fn,
+    ops::Range,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -22,11 +23,12 @@ use tokio::{sync::watch, time::Instant};
 
 use self::{pace::Pace, queue::FairQueue, turns::Turns};
 use crate::{
+    call_queue::Timed,
     caller::{Caller, Registration, WeakProtocol},
     handlers::{Cancellation, Handlers, Key, Origin, Phase},
     link::ReplyTo,
     metadata::{Metadata, Propagation},
-    overload::{Head, Overload},
+    overload::{Head, Overload, Remaining},
     send_queue::Backlog,
     stats::ProtocolStats,
     tasks::Tasks,
@@ -65,6 +67,7 @@ pub(crate) struct Job {
     pub(crate) deadline: Instant,
     pub(crate) reply_to: ReplyTo,
     pub(crate) may_queue: bool,
+    pub(crate) earlier_hand_overs: u32,
 }
 
 struct State {
@@ -144,8 +147,11 @@ impl Service {
         }
         if can_start {
             // It waits for no handler, but its reply may wait for the link.
-            let head = self.head(&state, &job);
-            if !head.remaining.wait.is_zero() && !state.overload.admits(head, job.arrival) {
+            if matches!(&job.reply_to, ReplyTo::Remote(sender, _) if sender.is_saturated())
+                && let head = self.head(&state, &job)
+                && !head.remaining.wait.is_zero()
+                && !state.overload.admits(head, job.arrival)
+            {
                 return state.refuse_late(job, head);
             }
             state.handlers.make_room(job.arrival);
@@ -173,7 +179,7 @@ impl Service {
     fn shed(&self, state: &mut State, peer: NodeId, now: Instant) {
         while state.overload.is_refusing()
             && let Some((id, head)) =
-                state.queue.first_of(peer).map(|job| (job.id, self.head(state, job)))
+                state.queue.first_of(peer, now).map(|job| (job.id, self.head(state, job)))
             && !state.overload.admits(head, now)
             && let Some(job) = state.queue.remove(peer, id)
         {
@@ -183,32 +189,37 @@ impl Service {
 
     /// Describes a call whose turn it is.
     fn head(&self, state: &State, job: &Job) -> Head {
-        let backlog = self.backlog(state, &job.reply_to);
-        let running = backlog.map_or(0, |_| state.handlers.len_of(job.from));
         Head {
             arrival: job.arrival,
             deadline: job.deadline,
-            remaining: state.pace.remaining(job.reply_to.round_trip(), backlog, running),
+            remaining: self.remaining(&state.pace, &state.handlers, job),
             followers: state.queue.len(),
         }
     }
 
-    fn backlog(&self, state: &State, reply_to: &ReplyTo) -> Option<Backlog> {
+    fn remaining(&self, pace: &Pace, handlers: &Handlers, job: &Job) -> Remaining {
+        let backlog = self.backlog(pace, &job.reply_to);
+        let running = backlog.map_or(0, |_| handlers.len_of(job.from));
+        pace.remaining(job.reply_to.round_trip(), backlog, running)
+    }
+
+    fn backlog(&self, pace: &Pace, reply_to: &ReplyTo) -> Option<Backlog> {
         let ReplyTo::Remote(sender, _) = reply_to else { return None };
-        self.tasks.send_queues.backlog(sender, state.pace.reply_len)
+        self.tasks.send_queues.backlog(sender, pace.reply_len)
     }
 
     /// Removes a call from the queue, or notes that its handler has no caller any more. Returns whether it
     /// was there.
     pub(crate) fn cancel(self: &Arc<Self>, from: NodeId, id: u64) -> bool {
         let mut state = self.state.lock();
-        if state.queue.remove(from, id).is_some() {
+        let now = Instant::now();
+        if state.queue.cancel(from, id, now) {
             state.stats.cancelled += 1;
             self.start_queued(state);
             return true;
         }
         let Some(key) = state.handlers.find(from, id) else { return false };
-        state.handlers.orphan(key, Instant::now());
+        state.handlers.orphan(key, now);
         self.start_queued(state);
         true
     }
@@ -260,7 +271,8 @@ impl Service {
     }
 
     fn refuse_queued_in(&self, mut state: MutexGuard<'_, State>) {
-        let jobs: Vec<_> = from_fn(|| state.queue.pop(|_| true)).collect();
+        let jobs: Vec<_> =
+            from_fn(|| state.queue.pop(|_| true, |_| Duration::ZERO, Instant::now())).collect();
         self.tasks.refused_calls.fetch_add(jobs.len(), Relaxed);
         Self::refuse_with(state, jobs, &Status::Busy.with_body(LEAVING));
         self.tasks.on_idle();
@@ -309,7 +321,7 @@ impl Service {
         let mut jobs = Vec::new();
         let room = self.turns.room();
         while jobs.len() < room
-            && let Some(job) = state.pop_ready()
+            && let Some(job) = self.pop_ready(&mut state)
         {
             let now = Instant::now();
             let head = self.head(&state, &job);
@@ -322,11 +334,47 @@ impl Service {
                 state.refuse_late(job, head);
             }
         }
+        if !jobs.is_empty() {
+            self.refuse_expiring(&mut state);
+        }
         if state.handlers.len() == 0 {
             self.tasks.on_idle();
         } else if !jobs.is_empty() && !self.tasks.is_closed() {
             self.start(state, jobs);
         }
+    }
+
+    /// Refuses the calls that would expire behind those with more time, as retries do. After `Timeout`, their callers
+    /// could not know that they have not run.
+    fn refuse_expiring(&self, state: &mut State) {
+        let now = Instant::now();
+        while let Some(job) = state.queue.pop_expiring(now) {
+            if job.deadline <= now {
+                state.stats.expired += 1;
+            } else {
+                let head = self.head(state, &job);
+                state.refuse_late(job, head);
+            }
+        }
+    }
+
+    /// Takes the next queued call for which there is a handler, and room for the reply.
+    fn pop_ready(&self, state: &mut State) -> Option<Job> {
+        let State { handlers, queue, unsent, pace, .. } = state;
+        if queue.len() == 0 || !handlers.has_room() {
+            return None;
+        }
+        queue.pop(
+            |job| is_ready(handlers, unsent, job.from),
+            |job| self.remaining(pace, handlers, job).total(),
+            Instant::now(),
+        )
+    }
+}
+
+impl Timed for Job {
+    fn lifetime(&self) -> Range<Instant> {
+        self.arrival..self.deadline
     }
 }
 
@@ -335,12 +383,6 @@ impl State {
     fn is_quick(&self) -> bool {
         self.pace.handling_time < MAX_QUICK_TIME
             && self.stats.ok + self.stats.failed >= MIN_QUICK_CALLS
-    }
-
-    /// Takes the next queued call for which there is a handler, and room for the reply.
-    fn pop_ready(&mut self) -> Option<Job> {
-        let Self { handlers, queue, unsent, .. } = self;
-        handlers.has_room().then(|| queue.pop(|job| is_ready(handlers, unsent, job.from)))?
     }
 
     fn refuse_late(&mut self, job: Job, head: Head) {

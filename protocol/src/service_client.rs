@@ -50,7 +50,7 @@ use crate::{
 ///
 /// A call that has not run is repeated at another member, within its deadline and a retry budget. One that
 /// may have run is repeated only if its type is idempotent. The error of a handler is a reply, and ends the
-/// call, unless the handler marks it as [unavailable](crate::Caller::unavailable).
+/// call, unless its type or the handler says that it is [unavailable](crate::Caller::unavailable).
 /// [`may_have_run`](crate::CallError::may_have_run) covers all attempts.
 ///
 /// It is cheap to clone and does not keep its node running, so it suits the state of a handler.

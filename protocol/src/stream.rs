@@ -48,6 +48,7 @@ pub struct Stream {
     metadata: Metadata,
     pub(crate) tasks: Arc<Tasks>,
     slot: Option<Arc<Slot>>,
+    earlier_hand_overs: u32,
 }
 
 impl Stream {
@@ -74,7 +75,16 @@ impl Stream {
             drop(tracked);
         });
         let tasks = dispatcher.tasks.clone();
-        Self { driver, peer: peer.node, protocol: protocol.into(), metadata, tasks, slot }
+        let earlier_hand_overs = tasks.hand_overs();
+        Self {
+            driver,
+            peer: peer.node,
+            protocol: protocol.into(),
+            metadata,
+            tasks,
+            slot,
+            earlier_hand_overs,
+        }
     }
 
     /// Waits until the stream is over: both directions have ended, the other side has dropped it, or its node
@@ -104,6 +114,8 @@ impl Stream {
     /// have had time to learn of that, so a stream that they open again goes to another member. A stream that never
     /// ends by itself holds a leave up until its deadline, and is then cut off.
     ///
+    /// For a stream that is opened to a drained node all the same, as by its id, this waits until the node leaves.
+    ///
     /// The future does not borrow the stream. Cancel-safe.
     ///
     /// ```
@@ -120,7 +132,7 @@ impl Stream {
     /// }
     /// ```
     pub fn draining(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.tasks.clone().draining()
+        self.tasks.clone().draining(self.earlier_hand_overs)
     }
 
     /// The node at the other end.
@@ -132,7 +144,13 @@ impl Stream {
     /// At the opener, it is a caller that has gone.
     pub fn caller(&self) -> Caller {
         let handler = self.slot.as_deref().map(Slot::handler).unwrap_or_default();
-        Caller { node: self.peer, deadline: None, handler, has_metadata: !self.metadata.is_empty() }
+        Caller {
+            node: self.peer,
+            deadline: None,
+            handler,
+            has_metadata: !self.metadata.is_empty(),
+            earlier_hand_overs: self.earlier_hand_overs,
+        }
     }
 
     /// The name of the protocol.

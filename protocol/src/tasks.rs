@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst},
 };
 
 use rumormill_transport_api::sync::Mutex;
@@ -21,6 +21,8 @@ pub(crate) struct Tasks {
     is_draining: AtomicBool,
     /// Whether callers choose other members. Unlike the drain of a leave, this refuses nothing, and can end.
     has_handed_over: AtomicBool,
+    /// How often that has begun.
+    hand_overs: AtomicU32,
     on_drain: Notify,
     /// When a drain stops waiting.
     drain_end: Mutex<Option<Instant>>,
@@ -50,6 +52,7 @@ impl Tasks {
             on_close: Notify::new(),
             is_draining: AtomicBool::new(false),
             has_handed_over: AtomicBool::new(false),
+            hand_overs: AtomicU32::new(0),
             on_drain: Notify::new(),
             drain_end: Mutex::default(),
             refused_calls: AtomicUsize::new(0),
@@ -99,14 +102,25 @@ impl Tasks {
     pub(crate) fn set_handed_over(&self, has_handed_over: bool) {
         self.has_handed_over.store(has_handed_over, SeqCst);
         if has_handed_over {
+            self.hand_overs.fetch_add(1, SeqCst);
             self.on_drain.notify_waiters();
         }
     }
 
+    /// Returns what a call or a stream that begins now passes to [`draining`](Self::draining).
+    pub(crate) fn hand_overs(&self) -> u32 {
+        self.hand_overs.load(SeqCst)
+    }
+
     /// Waits until callers choose other members, a drain has begun, or the protocols are closed.
-    pub(crate) async fn draining(self: Arc<Self>) {
+    ///
+    /// The hand-overs before a call do not count. Its caller has chosen this node regardless, and would only call
+    /// again at once.
+    pub(crate) async fn draining(self: Arc<Self>, earlier_hand_overs: u32) {
         let notified = self.on_drain.notified();
-        if !self.is_draining() && !self.has_handed_over.load(SeqCst) {
+        let has_handed_over =
+            self.has_handed_over.load(SeqCst) && self.hand_overs() != earlier_hand_overs;
+        if !self.is_draining() && !has_handed_over {
             self.until_closed(notified).await;
         }
     }

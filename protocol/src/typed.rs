@@ -64,6 +64,37 @@ pub trait Call: Serialize + DeserializeOwned + Send + 'static {
     /// Whether the call may run several times, even at once. A call to a [service](crate::ServiceClient) or
     /// to an owner is then also repeated if it may have run. A call to one node never is.
     const IDEMPOTENT: bool = false;
+
+    /// Returns whether an error of the handler means "unavailable, try another member". By default none does.
+    ///
+    /// Such an error promises that the call has had no effect. A [service](crate::ServiceClient) repeats the call at
+    /// another member, even if it is not idempotent, and leaves this one out for a while. If no member takes it, the
+    /// caller gets [`Unavailable`](crate::ErrorKind::Unavailable), which names the error without its fields.
+    ///
+    /// ```
+    /// # mod rumormill { pub use rumormill_protocol::Call; }
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Serialize, Deserialize)]
+    /// # struct Pay;
+    /// #[derive(Serialize, Deserialize)]
+    /// enum PayError {
+    ///     Declined,
+    ///     NoDatabase,
+    /// }
+    ///
+    /// impl rumormill::Call for Pay {
+    ///     const NAME: &str = "pay/1";
+    ///     type Reply = ();
+    ///     type Error = PayError;
+    ///
+    ///     fn is_unavailable(error: &PayError) -> bool {
+    ///         matches!(error, PayError::NoDatabase)
+    ///     }
+    /// }
+    /// ```
+    fn is_unavailable(_error: &Self::Error) -> bool {
+        false
+    }
 }
 
 /// The error of a handler that cannot fail: `Infallible`, with serde's traits.
@@ -97,7 +128,7 @@ impl Protocol {
                 };
                 let encoded = match reply {
                     Ok(reply) => encode_reply::<C, _>(Status::Ok, &reply),
-                    Err(error) => match marks.cause(|mark| mark.is_value(&error)) {
+                    Err(error) => match marks.cause_of(&error, C::is_unavailable) {
                         Some(cause) => Ok(Status::Unavailable.with_body(cause.as_bytes())),
                         None => encode_reply::<C, _>(Status::Failed, &error),
                     },

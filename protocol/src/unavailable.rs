@@ -2,13 +2,19 @@
 //!
 //! That reply lets a call run again, even if it is not idempotent. The error has the program's type, so it cannot
 //! carry the mark itself. It is compared with the marked errors when the handler returns, inside the interceptors.
+//! The program's `Debug` has no part in that, since it may hide fields or print anything.
+
+#[cfg(feature = "typed")]
+mod typed;
 
 use std::{
     any::type_name,
-    cell::RefCell,
+    borrow::Cow,
+    cell::Cell,
     fmt,
     future::poll_fn,
-    mem::{replace, take},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    mem::{discriminant, replace, take},
     pin::Pin,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
@@ -25,22 +31,29 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Mark {
     serial: u64,
+    /// Whether the handler has set it, and not another task.
+    is_own: bool,
     type_name: &'static str,
+    #[cfg_attr(not(feature = "typed"), expect(dead_code, reason = "bytes have no variants"))]
+    variant: u64,
     pub(crate) debug: String,
 }
 
 /// The marks of a handler.
 pub(crate) struct Marks {
     handler: HandlerId,
-    /// Those that the handler has set itself since it last waited.
-    own: Vec<Mark>,
+    /// The serial at which the handler last waited. Its own marks before that have lapsed.
+    waited: u64,
     /// The serial below which the marks of other tasks have lapsed.
     lapsed: u64,
 }
 
-tokio::task_local! {
-    /// The marks of the handler whose code is running.
-    static RUNNING: RefCell<Marks>;
+/// Restores the handler that was running before, even after a panic.
+struct Outer(Option<HandlerId>);
+
+thread_local! {
+    /// The handler whose code is running.
+    static RUNNING: Cell<Option<HandlerId>> = const { Cell::new(None) };
 }
 
 /// Orders marks and polls, so that a poll needs no lock.
@@ -49,24 +62,26 @@ static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);
 /// Marks an error for a handler.
 pub(crate) fn mark<E: fmt::Debug>(handler: HandlerId, error: &E) {
     let serial = NEXT_SERIAL.fetch_add(1, Relaxed);
-    let mark = Mark { serial, type_name: type_name::<E>(), debug: format!("{error:?}") };
+    let mark = Mark {
+        serial,
+        is_own: RUNNING.get() == Some(handler),
+        type_name: type_name::<E>(),
+        variant: variant_of(error),
+        debug: format!("{error:?}"),
+    };
     let add = |marks: &mut Vec<Mark>| {
         marks.insert(0, mark);
         marks.truncate(MAX_MARKS);
     };
-    if RUNNING.try_with(|marks| marks.borrow().handler == handler).unwrap_or(false) {
-        RUNNING.with(|marks| add(&mut marks.borrow_mut().own));
-    } else {
-        handler.with(|handlers, key| handlers.marks(key).map(add));
-    }
+    handler.with(|handlers, key| handlers.marks(key).map(add));
 }
 
 impl Marks {
     /// Calls a handler, which may mark an error before it returns its future.
     pub(crate) fn start<R>(caller: Caller, handler: impl FnOnce() -> R) -> (R, Self) {
-        let mut marks =
-            Self { handler: caller.handler, own: Vec::new(), lapsed: NEXT_SERIAL.load(Relaxed) };
-        (marks.collect(handler), marks)
+        let serial = NEXT_SERIAL.load(Relaxed);
+        let marks = Self { handler: caller.handler, waited: serial, lapsed: serial };
+        (marks.as_running(handler), marks)
     }
 
     /// Runs the future of the handler.
@@ -77,12 +92,10 @@ impl Marks {
         let mut before_last_poll = self.lapsed;
         poll_fn(move |cx| {
             let before_poll = NEXT_SERIAL.load(Relaxed);
-            let polled = self.collect(|| handling.as_mut().poll(cx));
+            let polled = self.as_running(|| handling.as_mut().poll(cx));
             if polled.is_pending() {
                 // Even an equal error may follow an effect from now on.
-                if !take(&mut self.own).is_empty() {
-                    debug!("the handler waits after it has marked an error, so the mark lapses");
-                }
+                self.waited = NEXT_SERIAL.load(Relaxed);
                 // The mark of another task survives one poll, which may come before that task has returned.
                 self.lapsed = replace(&mut before_last_poll, before_poll);
             }
@@ -97,12 +110,11 @@ impl Marks {
         if NEXT_SERIAL.load(Relaxed) == self.lapsed {
             return None;
         }
-        let of_other_tasks = self.handler.with(|handlers, key| handlers.marks(key).map(take));
-        let own = self.own.into_iter().map(|mark| (mark, true));
-        let others = of_other_tasks.into_iter().flatten().map(|mark| (mark, false));
-        for (mark, is_own) in own.chain(others) {
+        for mark in self.handler.with(|handlers, key| handlers.marks(key).map(take))? {
+            let is_own = mark.is_own;
+            let lapsed = if is_own { self.waited } else { self.lapsed };
             // `?` may have converted the handler's own error. That of another task may have been discarded long ago.
-            if mark.serial >= self.lapsed && is_returned(&mark).unwrap_or(is_own) {
+            if mark.serial >= lapsed && is_returned(&mark).unwrap_or(is_own) {
                 return Some(Cause::of_unavailable(mark.debug));
             }
             debug!(
@@ -113,14 +125,16 @@ impl Marks {
         None
     }
 
-    /// Runs code of the handler, and notes the marks that it sets.
-    fn collect<T>(&mut self, code: impl FnOnce() -> T) -> T {
-        let running = Self { own: take(&mut self.own), ..*self };
-        RUNNING.sync_scope(RefCell::new(running), || {
-            let output = code();
-            self.own = RUNNING.with(|marks| take(&mut marks.borrow_mut().own));
-            output
-        })
+    /// Runs code of the handler, so that the marks that it sets count as its own.
+    fn as_running<T>(&self, code: impl FnOnce() -> T) -> T {
+        let _outer = Outer(RUNNING.replace(Some(self.handler)));
+        code()
+    }
+}
+
+impl Drop for Outer {
+    fn drop(&mut self) {
+        RUNNING.set(self.0);
     }
 }
 
@@ -128,9 +142,17 @@ impl Mark {
     /// Returns whether the marked error has these bytes; `None` if it is neither text nor bytes, or they only
     /// add context to it.
     pub(crate) fn is_bytes(&self, error: &[u8]) -> Option<bool> {
-        let returned = if self.debug.starts_with("b\"") {
+        // `Debug` is all that a mark can read of its error. For these types, it is an exact encoding.
+        let marked = self.type_name.trim_start_matches('&');
+        let texts = [
+            type_name::<str>(),
+            type_name::<String>(),
+            type_name::<Box<str>>(),
+            type_name::<Cow<'_, str>>(),
+        ];
+        let returned = if marked == type_name::<Bytes>() {
             format!("{:?}", Bytes::copy_from_slice(error))
-        } else if self.debug.starts_with('"') {
+        } else if texts.contains(&marked) {
             format!("{:?}", String::from_utf8_lossy(error))
         } else {
             return None;
@@ -139,21 +161,11 @@ impl Mark {
         let has_context = returned.strip_suffix(text).is_some_and(|start| start.ends_with(": "));
         (!has_context).then_some(returned == self.debug)
     }
+}
 
-    /// Returns whether the marked error equals this one; `None` if that cannot be told.
-    #[cfg(feature = "typed")]
-    pub(crate) fn is_value<E>(&self, error: &E) -> Option<bool>
-    where
-        E: serde::Serialize + serde::de::DeserializeOwned + 'static,
-    {
-        match <dyn std::any::Any>::downcast_ref::<String>(error) {
-            Some(text) => self.is_bytes(text.as_bytes()),
-            None if self.type_name == type_name::<E>() => {
-                rumormill_codec::matches_debug(error, &self.debug)
-            }
-            None => None,
-        }
-    }
+/// Returns a number for the variant of an enum, and the same one for all values of another type.
+fn variant_of<E>(error: &E) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(discriminant(error))
 }
 
 /// The latest marks that are kept for a handler. An earlier error counts as an ordinary one.

@@ -110,3 +110,39 @@ async fn handlers_that_await_the_drain_end_with_it() {
     tail.await.unwrap().unwrap();
     poll.await.unwrap().unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_hand_over_ends_the_open_polls_and_later_ones_wait_for_the_leave() {
+    let (a, b) = pair(&network(), "stream").await;
+    let poll = Protocol::bytes("poll/1", (), async |(), caller: Caller, bytes| {
+        caller.draining().await;
+        Ok(bytes)
+    });
+    b.serve(poll.concurrency(1));
+    b.serve(Protocol::streams("tail/1", (), async |(), mut stream: Stream| {
+        stream.draining().await;
+        stream.shutdown().await.unwrap();
+    }));
+    let start = Instant::now();
+    let call = async || {
+        a.protocols.call_bytes(b.id, "poll/1", "").await.unwrap();
+        start.elapsed().as_secs()
+    };
+    let tail = async || {
+        let mut stream = a.protocols.open(b.id, "tail/1").await.unwrap();
+        stream.read_to_end(&mut Vec::new()).await.unwrap();
+        start.elapsed().as_secs()
+    };
+    let poll_twice = async {
+        // The second call still waits for a handler at the hand-over.
+        assert_eq!(tokio::join!(biased; call(), call(), tail()), (1, 1, 1));
+        assert_eq!(tokio::join!(biased; call(), tail()), (2, 2));
+    };
+    let leave = async {
+        pause(SECOND).await;
+        b.protocols.set_handed_over(true);
+        pause(SECOND).await;
+        assert!(b.protocols.drain(start + 60 * SECOND).await);
+    };
+    tokio::join!(biased; poll_twice, leave);
+}

@@ -53,6 +53,17 @@ async fn twice_the_capacity_is_half_served_and_half_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_call_that_would_expire_behind_a_burst_is_refused() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(echo("work/1", 10 * MS).concurrency(1));
+    let call = || a.protocols.call_bytes(b.id, "work/1", "");
+    let burst: JoinSet<_> = (0..200).map(|_| call().into_future()).collect();
+    pause(100 * MS).await;
+    assert_eq!(call().timeout(SECOND).await.unwrap_err().kind(), Some(ErrorKind::Busy));
+    assert!(burst.join_all().await.iter().all(Result::is_ok));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stuck_protocol_holds_up_no_other() {
     let (a, b) = pair(&network(), "stream").await;
     b.serve(echo("stuck/1", 1000 * SECOND).concurrency(1).queue(100));

@@ -5,8 +5,10 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod calls;
+mod given_up;
 mod hiccups;
 mod members;
+mod mixed_sizes;
 mod streams;
 mod topics;
 

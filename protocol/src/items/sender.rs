@@ -100,7 +100,6 @@ impl<T> ItemSender<T> {
     }
 
     /// The caller, from which the handler's own requests can [inherit](crate::PendingCall::inherit) the metadata.
-    /// Before its first item, the handler can fail as [unavailable](Caller::unavailable).
     pub fn caller(&self) -> Caller {
         self.caller
     }
@@ -112,7 +111,7 @@ impl<T> ItemSender<T> {
 
     /// Waits until this node drains, with or without a leave, as [`Stream::draining`] does.
     pub fn draining(&self) -> impl Future<Output = ()> + Send + use<T> {
-        self.tasks.clone().draining()
+        self.tasks.clone().draining(self.caller.earlier_hand_overs)
     }
 }
 
@@ -201,7 +200,7 @@ where
         let error = marks.run(pin!(handling)).await.err()?;
         Some(match error {
             CallError::Failed(error) => {
-                unavailable = marks.cause(|mark| mark.is_value(&error));
+                unavailable = marks.cause_of(&error, C::is_unavailable);
                 encode(C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH), Status::Failed, &error)
                     .unwrap_or_else(|cause| refusal(Status::InvalidReply, &cause))
             }

@@ -117,6 +117,7 @@ impl Service {
             deadline: Some(job.deadline),
             handler: self.registration.handler(key),
             has_metadata,
+            earlier_hand_overs: job.earlier_hand_overs,
         };
         let polled = without_panic(&self.name, || {
             let mut handling = (self.handler)(caller, take(&mut job.body));
@@ -229,7 +230,7 @@ impl Service {
         let (Some((reply_to, queued)), Ok((_, len))) = (unsent, status) else {
             return self.start_queued(state);
         };
-        let backlog = self.backlog(&state, &reply_to);
+        let backlog = self.backlog(&state.pace, &reply_to);
         state.add_unsent(from.node, len, backlog);
         self.start_queued(state);
 
@@ -257,7 +258,7 @@ impl Service {
         let is_last = {
             let mut state = self.state.lock();
             state.stats.expired += u64::from(matches!(sent, Ok(Err(ErrorKind::Busy)) | Err(_)));
-            let backlog = self.backlog(&state, reply_to);
+            let backlog = self.backlog(&state.pace, reply_to);
             state.on_sent(to, len, backlog)
         };
         // The link may be as full as before. Without its limit, all queued calls would run at once.

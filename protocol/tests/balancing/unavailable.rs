@@ -1,7 +1,7 @@
 //! Which errors count as unavailable, for calls, items and streams.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::{future::ready, sync::Arc};
+use std::{fmt, future::ready, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_protocol::{
@@ -79,19 +79,83 @@ async fn only_the_marked_error_is_unavailable() {
         let if_unknown = matches!(place, Place::Handler);
         for (marked, returned, is_unavailable) in [
             (Fault::Down, Fault::Down, if_equal),
-            (text("no \"db\""), text("no \"db\""), if_equal),
+            (text("no \"db\""), text("no \"db\""), if_unknown),
             (Fault::Down, Fault::Unsent, false),
             (Fault::Down, Fault::Code(1), false),
             (Fault::Code(1), Fault::Renamed, false),
-            (text("no db"), text("paid"), false),
-            (Fault::Code(1), Fault::Code(1), if_equal),
-            (Fault::Code(1), Fault::Code(2), false),
-            (Fault::Renamed, Fault::Renamed, if_unknown),
+            (text("no db"), text("paid"), if_unknown),
+            (Fault::Code(1), Fault::Code(1), if_unknown),
+            (Fault::Code(1), Fault::Code(2), if_unknown),
+            (Fault::Renamed, Fault::Renamed, if_equal),
         ] {
             let request = Pay(place, marked, returned);
             let case = format!("{request:?}");
             let error = a.protocols.call(b.id, request).await.unwrap_err();
             assert_eq!(error.kind(), is_unavailable.then_some(ErrorKind::Unavailable), "{case}");
+        }
+    }
+}
+
+/// A request that is also its error, and whose `Debug` shows another value.
+#[derive(Serialize, Deserialize)]
+enum Secret {
+    Down { url: String },
+    Marked { url: String },
+    Paid,
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Paid")
+    }
+}
+
+impl Call for Secret {
+    const NAME: &str = "secret/1";
+    type Reply = ();
+    type Error = Self;
+
+    fn is_unavailable(error: &Self) -> bool {
+        matches!(error, Self::Down { .. })
+    }
+}
+
+impl StreamCall for Secret {
+    const NAME: &str = "secrets/1";
+    type Item = ();
+    type Error = Self;
+
+    fn is_unavailable(error: &Self) -> bool {
+        <Self as Call>::is_unavailable(error)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_type_of_an_error_decides_and_not_its_debug_text() {
+    let fail = |caller: Caller, error: Secret| {
+        _ = caller.unavailable(Secret::Marked { url: "password".into() });
+        error
+    };
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(Protocol::calls((), move |(), caller, error| ready(Err(fail(caller, error)))));
+    b.serve(Protocol::stream_calls((), move |(), error: Secret, items: ItemSender<()>| {
+        ready(Err(CallError::Failed(fail(items.caller(), error))))
+    }));
+    let cases: [(fn() -> Secret, _); 3] = [
+        (|| Secret::Down { url: "password".into() }, Some("Secret::Down")),
+        (|| Secret::Marked { url: "password".into() }, Some("unavailable: Paid")),
+        (|| Secret::Paid, None),
+    ];
+    for (request, cause) in cases {
+        let mut items = a.protocols.call_stream(b.id, request()).await.unwrap();
+        for result in [a.protocols.call(b.id, request()).await, items.next().await.unwrap()] {
+            let error = result.unwrap_err();
+            assert_eq!(error.kind(), cause.and(Some(ErrorKind::Unavailable)));
+            let text = format!("{error:?}");
+            assert!(
+                text.contains(cause.unwrap_or("Failed")) && !text.contains("password"),
+                "{text}"
+            );
         }
     }
 }
