@@ -1,7 +1,7 @@
 //! Random ordinary days, among whole nodes with default settings.
 //!
-//! Such a day has quick links, idle times and bursts, and small troubles: pauses, a slow database, a dead host.
-//! It ends with a rolling update, in which replacements and restarts overlap. Four rules hold:
+//! Such a day has quick links, idle times, bursts and lasting load, and small troubles: pauses, a slow database, a dead
+//! host. It ends with a rolling update, in which replacements, restarts and a trouble overlap. Four rules hold:
 //!
 //! 1. Work between live nodes succeeds, if it fits half of its timeout and the stated bounds of memory.
 //! 2. Ten seconds after a trouble, work is as quick as before it.
@@ -97,8 +97,8 @@ async fn run(day: &Day) -> Vec<String> {
         violations
             .extend(found.iter().map(|text| format!("episode {number}, {trouble:?}: {text}")));
     }
-    let mut found = day.update.run(day, &hosts).await;
-    found.extend(warnings.take_false(None));
+    let mut found = day.update.run(day, &mut hosts).await;
+    found.extend(warnings.take_false(day.update.trouble));
     if !found.is_empty() {
         violations.push(format!("{:?}:\n    {}", day.update, found.join("\n    ")));
     }

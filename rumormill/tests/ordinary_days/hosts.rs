@@ -3,10 +3,11 @@
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use rumormill::{
-    Admission, Node, NodeBuilder, Owners, Placement, Preset, Protocol, Stream,
+    Admission, Caller, Node, NodeBuilder, Owners, Placement, Preset, Protocol, Stream,
     endpoint::Inbox,
     testing::{Cluster, Link},
 };
+use rumormill_transport_api::bytes::Bytes;
 use tokio::{
     io::{AsyncWriteExt, copy, split},
     sync::{Mutex, watch},
@@ -54,7 +55,8 @@ impl Hosts {
                 .join_all(services.iter().take(1).flat_map(|first| first.node.addresses()));
             let (node, inbox) = builder.start_with_inbox().await.unwrap();
             let placement = Placement::new("rows").among(OWNERS.parse().unwrap());
-            let owners = node.owners(placement.min_members(day.owners));
+            let owners = node.owners(placement.min_members(day.owners).replicas(day.replicas));
+            node.serve(Protocol::bytes(Kind::Nested.name(), owners.clone(), forward)).unwrap();
             services.push(Service { node, inbox: Mutex::new(inbox), owners, database });
         }
         let mut hosts =
@@ -148,6 +150,11 @@ fn configure(builder: NodeBuilder, database: &watch::Sender<Instant>) -> NodeBui
     // The preset is the default one, and a simulated conn holds as much as a socket of Linux.
     let builder = builder.preset(Preset::Lan).set("transports.mem.window", 4 << 20).serve(echo);
     calls.into_iter().fold(builder, NodeBuilder::serve)
+}
+
+async fn forward(owners: Owners, caller: Caller, request: Bytes) -> Result<Bytes, Bytes> {
+    let call = owners.call_bytes(request.len().to_be_bytes(), Kind::Owners.name(), request);
+    call.inherit(caller).await.map_err(|error| error.to_string().into())
 }
 
 async fn find_dropped_member(services: Arc<[Service]>, index: usize) -> String {

@@ -15,7 +15,7 @@ use super::{
     pause,
 };
 
-/// So many calls, streams or messages of one length.
+/// So many calls, streams or messages.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Work {
     pub(super) kind: Kind,
@@ -24,6 +24,11 @@ pub(super) struct Work {
     pub(super) to: usize,
     pub(super) count: u32,
     pub(super) len: usize,
+    /// One in `long_every` has this length instead.
+    pub(super) long_len: usize,
+    pub(super) long_every: u32,
+    /// The time after which one in three calls is dropped, if any is.
+    pub(super) give_up: Option<Duration>,
     /// The time within which all of them begin.
     pub(super) spread: Duration,
     /// How long a handler of calls or a subscriber takes for each.
@@ -38,6 +43,8 @@ pub(super) enum Kind {
     Replies,
     Owners,
     Service,
+    /// Calls whose handler calls an owner.
+    Nested,
     Sends,
     Streams,
     Topic,
@@ -46,19 +53,24 @@ pub(super) enum Kind {
 type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
 
 impl Kind {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::Requests,
         Self::Replies,
         Self::Owners,
         Self::Service,
+        Self::Nested,
         Self::Sends,
         Self::Streams,
         Self::Topic,
     ];
 
+    pub(super) fn is_call(self) -> bool {
+        !matches!(self, Self::Sends | Self::Streams | Self::Topic)
+    }
+
     /// The name of its protocol or topic.
     pub(super) fn name(self) -> &'static str {
-        ["put/1", "get/1", "row/1", "job/1", "inbox", "echo/1", "news"][self as usize]
+        ["put/1", "get/1", "row/1", "job/1", "gateway/1", "inbox", "echo/1", "news"][self as usize]
     }
 }
 
@@ -66,7 +78,18 @@ impl Work {
     /// Returns a little work, whose time shows how quick the nodes are.
     pub(super) fn probe(kind: Kind) -> Self {
         let zero = Duration::ZERO;
-        Self { kind, from: 1, to: 0, count: 10, len: 3000, spread: zero, handling: zero }
+        Self {
+            kind,
+            from: 1,
+            to: 0,
+            count: 10,
+            len: 3000,
+            long_len: 3000,
+            long_every: 1,
+            give_up: None,
+            spread: zero,
+            handling: zero,
+        }
     }
 
     /// Returns when all has arrived, or with what has failed.
@@ -101,8 +124,8 @@ impl Work {
         let Service { node, owners, .. } = &services[self.from];
         let to = services[self.to].node.id();
         let name = self.kind.name();
-        let (len, reply_len) =
-            if self.kind == Kind::Replies { (8, self.len) } else { (self.len, 8) };
+        let len = self.len_of(number);
+        let (len, reply_len) = if self.kind == Kind::Replies { (8, len) } else { (len, 8) };
         let request = request(len, reply_len, self.handling);
         let call = match self.kind {
             Kind::Streams => return echo(node.open(to, name).await?, &request).await,
@@ -110,7 +133,10 @@ impl Work {
             Kind::Service => node.service(OWNERS.parse().unwrap()).call_bytes(name, request),
             _ => node.call_bytes(to, name, request),
         };
-        assert_eq!(call.await?.len(), reply_len);
+        let give_up = self.give_up.filter(|_| number % 3 == 1).unwrap_or(Duration::MAX);
+        if let Ok(reply) = timeout(give_up, call).await {
+            assert_eq!(reply?.len(), reply_len);
+        }
         Ok(())
     }
 
@@ -126,7 +152,7 @@ impl Work {
         let receive = async {
             let mut inbox = to.inbox.lock().await;
             for _ in 0..self.count {
-                if inbox.recv().await.unwrap().bytes.len() != self.len {
+                if ![self.len, self.long_len].contains(&inbox.recv().await.unwrap().bytes.len()) {
                     return Err("a message of earlier work has arrived".into());
                 }
             }
@@ -160,8 +186,12 @@ impl Work {
         tokio::try_join!(biased; publish, receive).map(drop)
     }
 
+    fn len_of(self, number: u32) -> usize {
+        if number.is_multiple_of(self.long_every) { self.long_len } else { self.len }
+    }
+
     fn message(self, number: u32) -> Vec<u8> {
-        let mut message = vec![0; self.len];
+        let mut message = vec![0; self.len_of(number)];
         message[..4].copy_from_slice(&number.to_be_bytes());
         message
     }
