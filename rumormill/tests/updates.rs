@@ -97,6 +97,18 @@ async fn each_change_moves_keys_after_settle_and_a_brief_one_moves_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn keys_do_not_wait_without_an_owner_for_a_replacement_to_settle() {
+    let mut cluster = Cluster::new(shifted(1));
+    let nodes = start(&mut cluster, 2).await;
+    let mut owners = nodes[0].owners(placement().min_members(2));
+    owners.changed().await;
+    nodes[1].state().set_readiness(Readiness::Draining).unwrap();
+    pause(600 * MS).await;
+    cluster.start_with("new", server).await.unwrap();
+    assert_eq!(timeout(SECOND, owners.changed()).await.unwrap().unwrap().new.members().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn restarts_within_settle_move_no_key() {
     let mut cluster = Cluster::new(shifted(1));
     let nodes = start(&mut cluster, 5).await;

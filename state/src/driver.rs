@@ -54,6 +54,7 @@ pub(crate) struct Driver {
     pub(crate) key_watches: Mutex<KeyWatches>,
     values: Mutex<Vec<Weak<dyn Flush>>>,
     pub(crate) has_joined: watch::Receiver<bool>,
+    pub(crate) started: Instant,
     view_changes: AtomicU64,
     /// Whether the node has announced the drain of its leave, which no change takes back.
     pub(crate) is_leaving: AtomicBool,
@@ -139,6 +140,7 @@ impl Driver {
             key_watches: Mutex::default(),
             values: Mutex::default(),
             has_joined,
+            started: Instant::now(),
             view_changes: AtomicU64::new(0),
             is_leaving: AtomicBool::new(false),
             refuses_changes: AtomicBool::new(false),

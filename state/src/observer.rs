@@ -10,6 +10,7 @@ use tokio::{sync::watch, task::JoinHandle};
 use crate::{
     driver::{Driver, ViewReceiver},
     mirror::{Mirror, MirrorReceiver},
+    placement::DEFAULT_SETTLE,
     view::View,
 };
 
@@ -64,9 +65,10 @@ impl Observer {
         }
     }
 
-    /// Whether it is a member that has yet to join its cluster.
-    pub(crate) fn is_joining(&self) -> bool {
-        matches!(self, Self::Member(driver) if !*driver.has_joined.borrow())
+    /// Whether it is a member that has only just started, or has yet to join its cluster.
+    pub(crate) fn is_joiner(&self) -> bool {
+        let Self::Member(driver) = self else { return false };
+        driver.started.elapsed() < DEFAULT_SETTLE || !*driver.has_joined.borrow()
     }
 
     /// Waits until its view is complete, as that of a client is from its start. Returns false if it ends first.

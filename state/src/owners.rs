@@ -222,7 +222,7 @@ async fn follow(
     publisher: Publisher,
     sender: CandidateSender,
 ) {
-    let is_joiner = observer.is_joining();
+    let is_joiner = observer.is_joiner();
     if !observer.synced().await {
         return;
     }
@@ -232,7 +232,8 @@ async fn follow(
     let own = observer.node();
     let first = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
     // A joiner needs its first table at once, so it is ahead of the members for `settle` and the time of gossip.
-    let is_ahead = is_joiner && first.iter().any(|candidate| candidate.node == own);
+    let own_epoch = first.iter().find(|it| it.node == own).map(|it| it.epoch);
+    let is_ahead = is_joiner && first.iter().any(|other| Some(other.epoch) < own_epoch);
     let ahead_until = is_ahead.then(|| Instant::now() + placement.settle + DEFAULT_SETTLE);
     let mut settled = Settled::new(first.clone(), placement.settle);
     publisher.publish(Ownership::among(first, placement, own));
@@ -244,7 +245,13 @@ async fn follow(
         tokio::select! {
             biased;
             () = sleep_until_some(settled.next_due()) => {
-                let candidates = placement.if_enough(settled.advance(Instant::now()));
+                let now = Instant::now();
+                let mut candidates = placement.if_enough(settled.advance(now));
+                // Keys that have to move anyway must not be without an owner while their next ones settle.
+                if candidates.is_empty() {
+                    settled.hasten(now);
+                    candidates = placement.if_enough(settled.advance(now));
+                }
                 debug!(placement = %placement.name, candidates = candidates.len(), "keys move");
                 publisher.publish(Ownership::among(candidates, placement, own));
                 continue;

@@ -135,7 +135,8 @@ impl Placement {
 
     /// Sets how long after a change of the candidates keys move, which is at most an hour; 1 s by default.
     /// Each member's change has its own time, and one that is undone by then moves no key. So a restart that is
-    /// shorter than this moves none, and is only [reported](crate::OwnershipChange::new_owners).
+    /// shorter than this moves none, if the member keeps its key pair or names are hashed. A new candidate takes over
+    /// sooner only if a change would otherwise leave the keys without owners.
     pub fn settle(self, settle: Duration) -> Self {
         Self { settle: settle.min(MAX_SETTLE), ..self }
     }

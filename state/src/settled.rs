@@ -69,6 +69,13 @@ impl Settled {
         }
     }
 
+    /// Makes all pending candidates due.
+    pub(crate) fn hasten(&mut self, now: Instant) {
+        for share in self.shares.values_mut() {
+            share.update_due = share.update_due.and(Some(now));
+        }
+    }
+
     /// Returns when to [advance](Self::advance) next.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         let times =
