@@ -5,7 +5,7 @@
 //! queue notes how long such callers wait, and defers the calls that come close to that time. Younger ones pass them.
 //!
 //! It refuses none, since it cannot know which callers will give up, or whether a hedge has only lost. A deferred
-//! call that outlasts the others has a caller that waits longer, and is next.
+//! call that outlasts the others has a caller that waits longer, and is next. A queue that shrinks defers nothing.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -30,9 +30,13 @@ pub(crate) trait Timed {
 /// The recent calls that were given up at about the time of their turn.
 #[derive(Clone, Copy, Debug)]
 struct GivenUp {
-    count: u32,
-    /// How long the last of them has waited.
+    count: usize,
+    /// The lowest sum of that count and the length of the queue at any turn. The sum grows only while more calls
+    /// arrive than succeed.
+    min_unserved: usize,
+    /// How long the last of them has waited, and the longest such time.
     after: Duration,
+    longest: Duration,
     expires: Instant,
 }
 
@@ -70,35 +74,57 @@ impl<K: Copy + Ord, T: Timed> CallQueue<K, T> {
 
     /// Notes that the caller of a call has given up, before or after its turn.
     pub(crate) fn on_given_up(&mut self, call: Range<Instant>, now: Instant) {
-        let Some((_, oldest)) = self.iter().next() else { return };
+        let wait_of = |(_, call): (&K, &T)| now - call.lifetime().start;
+        let longest_wait = self.iter().next().map_or(Duration::ZERO, wait_of);
+        let usual_wait = self.waiting.first_key_value().map_or(longest_wait, wait_of);
         let after = now - call.start;
-        // A call that is dropped long before its turn wastes no work.
-        if after < (now - oldest.lifetime().start) * 3 / 4 || !is_early(after, &call) {
+        // A call that is dropped long before its turn wastes no work. Long after it, its handler is the cause.
+        if !(usual_wait * 3 / 4..longest_wait * 2).contains(&after)
+            || after >= max_wait_of(&call, Duration::ZERO)
+        {
             return;
         }
         let earlier = self.given_up.filter(|earlier| now < earlier.expires);
-        let count = earlier.map_or(0, |earlier| earlier.count).saturating_add(1);
-        if count == MIN_GIVEN_UP {
-            debug!(?after, "callers give up at about their turn, so younger calls pass them");
-        }
-        self.given_up = Some(GivenUp { count, after, expires: now + 2 * after });
+        self.given_up = Some(GivenUp {
+            count: earlier.map_or(0, |earlier| earlier.count).saturating_add(1),
+            min_unserved: earlier.map_or(usize::MAX, |earlier| earlier.min_unserved),
+            after,
+            longest: earlier.map_or(after, |earlier| earlier.longest.max(after)),
+            expires: now + 2 * after,
+        });
     }
 
     /// Defers the first calls, if their callers would probably give up within the time that `remaining` returns.
     pub(crate) fn defer(&mut self, remaining: impl Fn(&T) -> Duration, now: Instant) {
         self.given_up.take_if(|given_up| given_up.expires <= now);
-        let Some(GivenUp { count: MIN_GIVEN_UP.., after, .. }) = self.given_up else { return };
+        let len = self.len();
+        let Some(given_up) = &mut self.given_up else { return };
+        let GivenUp { count, after, longest, .. } = *given_up;
+        let unserved = len.saturating_add(count);
+        given_up.min_unserved = given_up.min_unserved.min(unserved);
+        // The margin is for chance: calls arrive and end in bunches, even while the queue of a burst shrinks.
+        if count.min(unserved - given_up.min_unserved) < MIN_GIVEN_UP + len / 16 {
+            return;
+        }
         // The youngest call has the best chance, however small.
         while self.waiting.len() > 1
             && let Some(first) = self.waiting.first_entry()
         {
             let call = first.get().lifetime();
+            let remaining = remaining(first.get());
+            let max_wait = max_wait_of(&call, remaining);
             // With less, workers that always wait this long would be deferred for good after one stall.
-            let max_wait = after.saturating_sub(remaining(first.get())) * 3 / 4;
-            if now - call.start <= max_wait || !is_early(after, &call) {
+            let safe_wait = after.saturating_sub(remaining) * 3 / 4;
+            if now - call.start <= safe_wait || after >= max_wait {
                 return;
             }
-            let due = call.start + (after * 5 / 4).min(max_early_wait(&call));
+            if self.deferred.is_empty() {
+                debug!(
+                    ?after,
+                    len, "callers give up at about their turn, so younger calls pass them"
+                );
+            }
+            let due = call.start + max_wait.min(longest * 5 / 4);
             let (key, first) = first.remove_entry();
             self.deferred.insert(key, (due, first));
         }
@@ -111,14 +137,10 @@ impl<K, T> Default for CallQueue<K, T> {
     }
 }
 
-fn is_early(wait: Duration, call: &Range<Instant>) -> bool {
-    wait < max_early_wait(call)
-}
-
 /// Beyond this wait, a call is [late](crate::overload) by its own deadline.
-fn max_early_wait(call: &Range<Instant>) -> Duration {
-    (call.end - call.start) * 4 / 5
+fn max_wait_of(call: &Range<Instant>, remaining: Duration) -> Duration {
+    (call.end - call.start).saturating_sub(remaining) * 4 / 5
 }
 
 /// Fewer calls that are given up do not change the order.
-const MIN_GIVEN_UP: u32 = 4;
+const MIN_GIVEN_UP: usize = 8;

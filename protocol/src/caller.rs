@@ -79,8 +79,8 @@ impl Caller {
     /// This is for protocols of bytes. A typed call implements `Call::is_unavailable` instead, which needs no mark.
     ///
     /// Return the error at once: a handler that marks an error and then waits loses the mark. So does one that
-    /// returns another text, other bytes, or another variant of an enum. Fields are not compared, and neither is an
-    /// error that `?` has converted. So call this only once the call has failed: in `ok_or_else`, not `ok_or`.
+    /// returns another text, number or variant of an enum, or other bytes. Fields and boxed values are not compared, nor
+    /// is an error that `?` has converted. So call this only once the call has failed: in `ok_or_else`, not `ok_or`.
     ///
     /// The mark of another task or thread counts only if the handler returns an error that compares as equal: the same
     /// text or bytes, or the same value without fields.

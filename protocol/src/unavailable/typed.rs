@@ -2,7 +2,9 @@
 
 use std::{
     any::{Any, type_name},
+    borrow::Cow,
     collections::BTreeMap,
+    fmt::Debug,
 };
 
 use bytes::Bytes;
@@ -33,6 +35,8 @@ impl Mark {
             self.is_bytes(bytes)
         } else if self.type_name != type_name::<E>() {
             None
+        } else if let Some(text) = exact_text(error) {
+            Some(text == self.debug)
         } else if self.variant != variant_of(error) {
             Some(false)
         } else {
@@ -52,6 +56,17 @@ fn describe<E: Serialize + DeserializeOwned + 'static>(error: &E) -> String {
         Some(variant) => format!("{}::{variant}", type_name::<E>()),
         None => type_name::<E>().to_owned(),
     }
+}
+
+/// Returns the `Debug` text of the standard types for which it is an exact encoding.
+fn exact_text(error: &dyn Any) -> Option<String> {
+    fn of<T: Debug + 'static>(error: &dyn Any) -> Option<String> {
+        error.downcast_ref::<T>().map(|error| format!("{error:?}"))
+    }
+    let texts = [of::<Box<str>>, of::<Cow<'static, str>>, of::<Vec<u8>>];
+    let numbers =
+        [of::<u8>, of::<u16>, of::<u32>, of::<u64>, of::<i8>, of::<i16>, of::<i32>, of::<i64>];
+    texts.iter().chain(&numbers).find_map(|text_of| text_of(error))
 }
 
 fn as_bytes(error: &dyn Any) -> Option<&[u8]> {

@@ -68,3 +68,23 @@ async fn workers_that_have_given_up_in_a_stall_are_all_served_again() {
     // Each call takes 2 s.
     vec![net.nodes[1].clone(); 40].into_iter().map(work).collect::<JoinSet<_>>().join_all().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn callers_that_give_up_early_in_a_burst_delay_no_other() {
+    let net = Net::start(2, Path::new(100_000, 2), |node| node).await;
+    net.nodes[0].serve(work(100 * MS, 0).concurrency(16)).unwrap();
+    let mut calls = JoinSet::new();
+    // The burst takes 2.3 s, and two thirds of the capacity follow it.
+    for number in 0..800 {
+        let call = net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", "");
+        if number % 10 == 0 {
+            calls.spawn(async { _ = timeout(2 * SECOND, call).await });
+        } else {
+            calls.spawn(async { _ = timeout(2500 * MS, call).await.unwrap().unwrap() });
+        }
+        if number >= 368 {
+            pause(9 * MS).await;
+        }
+    }
+    calls.join_all().await;
+}

@@ -55,7 +55,9 @@ async fn forward(router: Arc<Router>, caller: Caller, Get(key): Get) -> Result<S
 pub(crate) async fn serve(node: &Node) -> Result<(), Box<dyn Error>> {
     let router = Router { owners: node.owners(Placement::new("keys")), limits: Mutex::default() };
     node.serve(Protocol::calls((), async |(), _, GetOwned(key)| Ok(format!("value of {key}"))))?;
-    node.serve(Protocol::calls(Arc::new(router), forward).concurrency(8 * MAX_FORWARDS))?;
+    let forwards = Protocol::calls(Arc::new(router), forward).concurrency(8 * MAX_FORWARDS);
+    // An overloaded owner has to learn that a caller has given up.
+    node.serve(forwards.cancel_with_caller())?;
     node.synced().await;
     Ok(node.state().set_readiness(Readiness::Ready)?)
 }
