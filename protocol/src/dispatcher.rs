@@ -140,11 +140,16 @@ impl Dispatcher {
         }
     }
 
-    pub(crate) fn add(&self, protocol: Served) -> Result<(), ServeError> {
+    /// Serves a protocol. Returns the one that it has replaced.
+    pub(crate) fn add(
+        &self,
+        protocol: Served,
+        may_replace: bool,
+    ) -> Result<Option<Arc<Served>>, ServeError> {
         let mut served = self.served.write();
         if self.tasks.is_closed() {
             Err(ServeError::Closed)
-        } else if served.contains_key(&protocol.name) {
+        } else if !may_replace && served.contains_key(&protocol.name) {
             Err(ServeError::Duplicate { name: protocol.name.clone() })
         } else {
             if let Handler::Calls(service) = &protocol.handler
@@ -154,8 +159,15 @@ impl Dispatcher {
                 services.retain(|service| service.strong_count() > 0);
                 services.push(Arc::downgrade(service));
             }
-            served.insert(protocol.name.clone(), Arc::new(protocol));
-            Ok(())
+            Ok(served.insert(protocol.name.clone(), Arc::new(protocol)))
+        }
+    }
+
+    /// Returns a protocol of calls that is served.
+    pub(crate) fn service(&self, name: &str) -> Option<Arc<Service>> {
+        match &self.served.read().get(name)?.handler {
+            Handler::Calls(service) => Some(service.clone()),
+            Handler::Streams(..) => None,
         }
     }
 

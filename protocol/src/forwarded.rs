@@ -2,7 +2,15 @@
 
 use bytes::Bytes;
 
-use crate::{caller::Caller, error::Cause, protocol::Protocol, wire::Status};
+use crate::{
+    call::PendingCall,
+    caller::Caller,
+    error::Cause,
+    protocol::Protocol,
+    protocols::Protocols,
+    service_client::Destination,
+    wire::{LEAVING, Status},
+};
 
 /// The outcome of a forwarded call.
 #[derive(Debug)]
@@ -17,6 +25,8 @@ pub enum Forwarded {
     Gone,
     /// The handler has refused the request for this reason.
     InvalidRequest(String),
+    /// The process has ended without the call, and callers are about to choose other members.
+    Leaving,
     /// The handler has returned this reply.
     Reply(Bytes),
     /// The call has had no effect for this reason, and another member may take it.
@@ -38,6 +48,34 @@ impl Protocol {
             async move { handling.await.encode() }
         })
     }
+
+    /// Sets whether it takes the place of a protocol with its name, so that no call finds that name unknown.
+    #[doc(hidden)]
+    pub fn replacing(mut self, is_replacing: bool) -> Self {
+        self.is_replacing = is_replacing;
+        self
+    }
+}
+
+impl Protocols {
+    /// Changes the concurrency of a protocol of calls, when the processes behind it change.
+    #[doc(hidden)]
+    pub fn set_concurrency(&self, name: &str, concurrency: usize) {
+        if let Some(service) = self.0.service(name) {
+            service.set_concurrency(concurrency.max(1));
+        }
+    }
+}
+
+impl PendingCall {
+    /// Sets whether the call of another process may run several times. A program says that by the type of its call.
+    #[doc(hidden)]
+    pub fn idempotent(mut self, is_idempotent: bool) -> Self {
+        if let Destination::Service(selection) = &mut self.to {
+            selection.work.is_idempotent = is_idempotent;
+        }
+        self
+    }
 }
 
 impl Forwarded {
@@ -45,6 +83,7 @@ impl Forwarded {
         let (status, cause) = match self {
             Self::Error(error) => return Status::Failed.with_body(&error),
             Self::Gone => return Status::Panicked.encode(),
+            Self::Leaving => return Status::Busy.with_body(LEAVING),
             Self::Reply(reply) => return Status::Ok.with_body(&reply),
             Self::Aborted(text) => (Status::InvalidReply, Cause::new(text)),
             Self::InvalidRequest(text) => (Status::InvalidRequest, Cause::new(text)),

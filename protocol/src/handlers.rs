@@ -91,6 +91,17 @@ impl Handlers {
         self.entries.len() - self.free.len()
     }
 
+    /// The part of the limit that no handler takes.
+    pub(crate) fn unused(&self) -> usize {
+        self.limit.saturating_sub(self.len())
+    }
+
+    /// Sets the limit, all of which one caller may use. Handlers beyond it go on.
+    pub(crate) fn set_limit(&mut self, limit: usize) {
+        self.limit = limit;
+        self.share = limit;
+    }
+
     /// Whether the limit leaves room for some caller.
     pub(crate) fn has_room(&self) -> bool {
         self.attended < self.limit

@@ -34,6 +34,7 @@ pub struct Protocol {
     queue: usize,
     cancellation: Cancellation,
     is_reserved: bool,
+    pub(crate) is_replacing: bool,
     handler_accepts: bool,
 }
 
@@ -220,7 +221,9 @@ impl Protocol {
                 Handler::Streams(slots, handler)
             }
         };
-        dispatcher.add(Served { name, allow, handler, handler_accepts: self.handler_accepts })
+        let served = Served { name, allow, handler, handler_accepts: self.handler_accepts };
+        // The state of a replaced handler is dropped without the lock.
+        dispatcher.add(served, self.is_replacing).map(drop)
     }
 
     /// Serves calls with a handler that does not wait, and that fails a call by returning `None`. In place
@@ -249,6 +252,7 @@ impl Protocol {
             queue: usize::MAX,
             cancellation: Cancellation::WhenEvicted,
             is_reserved: false,
+            is_replacing: false,
             handler_accepts: false,
         }
     }

@@ -163,8 +163,7 @@ impl Service {
             job.body = Bytes::copy_from_slice(&job.body);
         }
         // Calls that wait only for a thread are within the concurrency, and take no room of the queue.
-        let unused =
-            if is_ready { self.limits.concurrency.saturating_sub(state.handlers.len()) } else { 0 };
+        let unused = if is_ready { state.handlers.unused() } else { 0 };
         state.queue.set_max_len(self.limits.queue.saturating_add(unused));
         let cost = job.body.len() + job.metadata.encoded().len() + CALL_OVERHEAD;
         self.shed(&mut state, from, job.arrival);
@@ -222,6 +221,12 @@ impl Service {
         state.handlers.orphan(key, now);
         self.start_queued(state);
         true
+    }
+
+    pub(crate) fn set_concurrency(self: &Arc<Self>, concurrency: usize) {
+        let mut state = self.state.lock();
+        state.handlers.set_limit(concurrency);
+        self.start_queued(state);
     }
 
     /// Returns a receiver of the phase of a handler; `None` if it has ended.

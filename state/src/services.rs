@@ -38,18 +38,28 @@ impl Services {
     }
 }
 
-/// Gives a client the ready members of a view that match a selector. If none of them is free of suspicion,
-/// it also gets the degraded ones, which may fail calls but are better than no member.
+impl View {
+    /// Returns the ready members that match a selector. If none of them is free of suspicion, it also returns the
+    /// degraded ones, which may fail calls but are better than no member.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn working(&self, selector: &Selector) -> Self {
+        let has_healthy =
+            self.iter().any(|it| it.is_ready() && !it.is_suspected() && it.matches(selector));
+        self.filter(|it| {
+            it.matches(selector) && (it.is_ready() || (it.is_degraded() && !has_healthy))
+        })
+    }
+}
+
+/// Gives a client the [working](View::working) members of a view.
 pub(crate) fn send_candidates(
     observer: &Observer,
     sender: &CandidateSender,
     view: &View,
     selector: &Selector,
 ) {
-    let matching = || view.iter().filter(|member| member.matches(selector));
-    let has_healthy = matching().any(|member| member.is_ready() && !member.is_suspected());
-    let members = matching().filter(|it| it.is_ready() || (it.is_degraded() && !has_healthy));
-    sender.send(observer.zone(view), members.map(candidate).collect());
+    sender.send(observer.zone(view), view.working(selector).iter().map(candidate).collect());
 }
 
 /// Returns a client, and starts the task that follows the members until the client is dropped.

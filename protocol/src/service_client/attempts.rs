@@ -40,7 +40,7 @@ pub(crate) struct Selection {
 /// What an attempt does.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Work {
-    is_idempotent: bool,
+    pub(crate) is_idempotent: bool,
     is_open: bool,
     pub(crate) hedging: Hedging,
 }
