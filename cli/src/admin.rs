@@ -58,6 +58,8 @@ pub(crate) enum Command {
     Call(call::Args),
     /// Cancel an invitation that was not used yet
     Cancel(cancel::Args),
+    /// Keep a node ready while a program finds its service healthy
+    Check(agent::check::Args),
     /// Show the cluster or the broker as a live page in the browser
     Dashboard(dashboard::Args),
     /// Take a running node out of its work, without leaving
@@ -110,6 +112,7 @@ impl Command {
             Self::Broadcast(args) => broadcast::run(args).await,
             Self::Call(args) => call::run(args).await,
             Self::Cancel(args) => cancel::run(args).await,
+            Self::Check(args) => agent::check::run(args).await,
             Self::Dashboard(args) => dashboard::run(args).await,
             Self::Drain(args) => readiness::run(&args.admin, "/drain").await,
             Self::Events(args) => events::run(args).await,
@@ -138,7 +141,7 @@ impl Command {
     /// Whether it runs programs of the user.
     #[cfg(unix)]
     pub(crate) fn runs_handlers(&self) -> bool {
-        matches!(self, Self::Handle(_) | Self::Watch(_))
+        matches!(self, Self::Check(_) | Self::Handle(_) | Self::Watch(_))
     }
 }
 

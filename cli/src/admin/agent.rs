@@ -1,11 +1,12 @@
 //! The commands that connect scripts to the cluster. The node runs no program: these commands do, as its clients.
 
+pub(super) mod check;
 pub(super) mod handle;
 pub(super) mod query;
 pub(super) mod watch;
 
-mod child;
 mod follower;
+mod program;
 
 use std::{str::FromStr, time::Duration};
 

@@ -47,7 +47,6 @@ pub(super) enum Error {
     )]
     NoPayloads,
     /// The program of a handler does not exist.
-    #[cfg(unix)]
     #[error(
         "{} is no executable file; name a program and its arguments as separate words, since no shell parses them",
         .path.display()
@@ -64,14 +63,13 @@ pub(super) enum Error {
         "the node has ended the query before all members had a result; their handlers may have run"
     )]
     QueryCutOff,
+    /// The system would not start the script of a handler.
+    #[error("{} cannot be started", .path.display())]
+    Script { path: PathBuf, source: io::Error },
 }
 
 impl CommandError for Error {
     fn is_usage(&self) -> bool {
-        #[cfg(unix)]
-        if matches!(self, Self::NoProgram { .. }) {
-            return true;
-        }
         matches!(
             self,
             Self::AdminAddr(_)
@@ -79,7 +77,9 @@ impl CommandError for Error {
                 | Self::Invitation(_)
                 | Self::LongInput { .. }
                 | Self::NoPayloads
+                | Self::NoProgram { .. }
                 | Self::NoToken { .. }
+                | Self::Script { .. }
         )
     }
 }

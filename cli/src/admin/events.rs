@@ -70,6 +70,9 @@ async fn follow(args: &Args) -> Result<ExitCode> {
         let value = line.and_then(|line| serde_json::from_slice::<Value>(&line).ok());
         let Some(value) = value else { break };
         let event: Event = typed(&client, &value)?;
+        if event.kind == EventKind::Heartbeat {
+            continue;
+        }
         if let EventKind::End(End { reason, .. }) = &event.kind {
             end = Some(if reason == NODE_LEFT { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }

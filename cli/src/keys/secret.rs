@@ -11,7 +11,7 @@ use crate::{Result, output};
 Every node that has the secret is a member. Give it to nodes by --secret-file, by the variable RUMORMILL_SECRET,
 or by the key admission.secrets. Only replacing the secret excludes a machine that has had it.
 
-Example: rumormill secret > cluster.secret")]
+Example: (umask 077; rumormill secret > cluster.secret)")]
 pub(crate) struct Args {}
 
 pub(super) fn run(_: &Args) -> Result<ExitCode> {

@@ -111,6 +111,9 @@ struct KeyFlags {
     /// The file of a token that can only read, for Prometheus (admin.read_token)
     #[arg(long, value_name = "FILE")]
     admin_read_token: Option<String>,
+    /// The file of a token for services, which cannot operate the node (admin.service_token)
+    #[arg(long, value_name = "FILE")]
+    admin_service_token: Option<String>,
     /// Data for applications, which all members receive (node.metadata)
     #[arg(long, value_name = "TEXT")]
     metadata: Option<String>,
@@ -182,6 +185,7 @@ impl KeyFlags {
             ("--admin-tcp", "admin.tcp", self.admin_tcp.map(|addr| addr.to_string())),
             ("--admin-token", "admin.token", self.admin_token),
             ("--admin-read-token", "admin.read_token", self.admin_read_token),
+            ("--admin-service-token", "admin.service_token", self.admin_service_token),
             ("--metadata", "node.metadata", self.metadata),
             ("--tag", "node.tags", list(&self.tag)),
             ("--health-ttl", "node.health_ttl", self.health_ttl),

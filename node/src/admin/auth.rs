@@ -3,7 +3,7 @@
 use std::hint::black_box;
 
 use hyper::{
-    Method,
+    StatusCode,
     header::{AUTHORIZATION, HeaderMap, HeaderValue},
 };
 use tokio::sync::watch;
@@ -12,12 +12,14 @@ use super::response::HttpError;
 use crate::config::{AdminTokens, Token};
 
 /// What a client may do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Access {
     /// Health checks, and the files of the page.
     None,
     /// Requests that change nothing. Events come without their payloads.
     Read,
+    /// Also payloads, and the requests with which a service does its work.
+    Service,
     Full,
 }
 
@@ -41,13 +43,16 @@ impl Grant {
         Self { access, shown: Some((header.clone(), tokens)) }
     }
 
-    /// Checks that the client may send a request with this method to a path that needs a token.
-    pub(crate) fn check(&self, method: &Method) -> Result<(), HttpError> {
-        match self.access {
-            Access::None => Err(HttpError::unauthorized()),
-            Access::Read if !method.is_safe() => Err(HttpError::forbidden()),
-            Access::Read | Access::Full => Ok(()),
-        }
+    /// Checks that the client has the access that a request needs.
+    pub(crate) fn check(&self, needed: Access) -> Result<(), HttpError> {
+        let limit = match self.access {
+            access if access >= needed => return Ok(()),
+            Access::None => return Err(HttpError::unauthorized()),
+            Access::Read => "can only read",
+            Access::Service | Access::Full => "is for services, which cannot operate the node",
+        };
+        let text = format!("this token {limit}; use the one in the file that admin.token names");
+        Err(HttpError::new(StatusCode::FORBIDDEN, text))
     }
 
     /// Waits until the token no longer gives this access. Cancel-safe.
@@ -70,10 +75,11 @@ fn access(header: &HeaderValue, tokens: &AdminTokens) -> Access {
         scheme.eq_ignore_ascii_case(BEARER)
             && token.is_some_and(|token| are_equal(shown, token.reveal().as_bytes()))
     };
-    match (is_shown(tokens.full.as_ref()), is_shown(tokens.read.as_ref())) {
-        (true, _) => Access::Full,
-        (false, true) => Access::Read,
-        (false, false) => Access::None,
+    match [&tokens.full, &tokens.service, &tokens.read].map(Option::as_ref).map(is_shown) {
+        [true, ..] => Access::Full,
+        [_, true, _] => Access::Service,
+        [.., true] => Access::Read,
+        _ => Access::None,
     }
 }
 

@@ -395,7 +395,9 @@ impl Lines {
                 let mut line = self.buffer.split_to(self.searched + end + 1);
                 line.truncate(self.searched + end);
                 self.searched = 0;
-                return Ok(Some(line.freeze()));
+                // The spaces before it are the heartbeats of a quiet stream.
+                let line = line.freeze();
+                return Ok(Some(line.slice_ref(line.trim_ascii_start())));
             }
             self.searched = self.buffer.len();
             let Some(frame) = self.body.frame().await else { return Ok(None) };

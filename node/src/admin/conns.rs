@@ -1,29 +1,41 @@
 //! Accepts and serves the conns of the admin server, and bounds their number and duration.
 //!
-//! Each connection serves one request, so no idle one keeps a slot. The oldest one that has
-//! sent no request, or one without a token, makes room for a new one, so attackers cannot keep out a probe.
+//! The oldest one that has sent no request, or one without a token, makes room for a new one, so attackers cannot keep
+//! out a probe. Those that are kept alive have a limit of their own, so none is closed just when it is used again.
 
-use std::{collections::BTreeMap, convert::Infallible, io, sync::Arc, time::Duration};
+mod idle;
+
+use std::{
+    convert::Infallible,
+    io,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use hyper::{
-    HeaderMap, Request, Response, body::Incoming, server::conn::http1, service::service_fn,
+    HeaderMap, Request, Response,
+    body::{Body as _, Incoming},
+    header::{CONNECTION, HeaderValue},
+    server::conn::http1,
+    service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use rumormill_transport_api::{
-    sync::{Mutex, MutexGuard},
-    task::boxed,
-    warn_if_descriptors_are_exhausted,
-};
+use rumormill_transport_api::{sync::Mutex, task::boxed, warn_if_descriptors_are_exhausted};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore, watch},
-    task::{AbortHandle, JoinSet},
+    task::JoinSet,
     time::{Instant, sleep_until, timeout},
 };
 use tracing::debug;
 
+use self::idle::{IdleConn, IdleConns};
 use super::{
     counters::{AdminCounters, add},
     response::Body,
@@ -50,11 +62,18 @@ impl Ingress {
     /// Conns at a time, beside those that count against [another limit](ConnPermit::replace). A further one
     /// replaces the oldest idle conn.
     pub(crate) fn max_conns(self) -> usize {
-        match self {
+        let min = match self {
             Self::Socket => 64,
             // So many conns of a flood are replaced in each grace, ahead of a probe in the backlog.
             Self::Tcp => 256,
-        }
+        };
+        // A client may open all conns of a burst before its first request. But a flood must leave descriptors for peers.
+        #[cfg(unix)]
+        let descriptors = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+        #[cfg(not(unix))]
+        let descriptors = None;
+        descriptors.map_or(MAX_CONNS, |descriptors: u64| descriptors / 4).clamp(min, MAX_CONNS)
+            as usize
     }
 
     /// How long a conn without a request keeps its permit while a further conn waits for one.
@@ -120,6 +139,12 @@ pub(crate) async fn serve<L: AdminListener, H: RequestHandler>(
     mut shutdown: watch::Receiver<bool>,
 ) {
     let permits = Arc::new(Semaphore::new(L::INGRESS.max_conns()));
+    let shared = Arc::new(Shared {
+        ingress: L::INGRESS,
+        handler,
+        kept_alive: Arc::new(Semaphore::new(L::INGRESS.max_conns() / 4)),
+        shutdown: shutdown.clone(),
+    });
     let idle_conns = Arc::<IdleConns>::default();
     let mut conns = JoinSet::new();
     let accepting = async {
@@ -135,19 +160,9 @@ pub(crate) async fn serve<L: AdminListener, H: RequestHandler>(
                     continue;
                 }
             };
-            let permit =
-                idle_conns.acquire_permit(&permits, L::INGRESS.grace(), handler.counters()).await;
+            let permit = idle_conns.acquire_permit(&permits, L::INGRESS.grace()).await;
             while conns.try_join_next().is_some() {}
-            idle_conns.insert(|number| {
-                let idle_conn = IdleConn { number, idle_conns: idle_conns.clone() };
-                conns.spawn(boxed(serve_conn(
-                    stream,
-                    L::INGRESS,
-                    handler.clone(),
-                    idle_conn,
-                    permit,
-                )))
-            });
+            conns.spawn(boxed(shared.clone().serve_conn(stream, idle_conns.insert(), permit)));
         }
     };
     tokio::select! {
@@ -156,38 +171,94 @@ pub(crate) async fn serve<L: AdminListener, H: RequestHandler>(
         () = accepting => (),
     }
     drop(listener);
-    idle_conns.abort_all();
+    idle_conns.evict_all();
     // Dropping `conns` cuts off those that are still open after the timeout.
     let ended = async { while conns.join_next().await.is_some() {} };
     timeout(SHUTDOWN_TIMEOUT, ended).await.unwrap_or_default();
 }
 
-async fn serve_conn<S: AsyncRead + AsyncWrite + Unpin, H: RequestHandler>(
-    stream: S,
+/// What the conns of one listener share.
+struct Shared<H> {
     ingress: Ingress,
     handler: Arc<H>,
-    idle_conn: IdleConn,
-    permit: OwnedSemaphorePermit,
-) {
-    let permit = &ConnPermit(Mutex::new(permit));
-    let _gauge = handler.counters().conn();
-    let conn_deadline = watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT));
-    let handler = &handler;
-    let conn_deadline = &conn_deadline;
-    let service = service_fn(|request: Request<Incoming>| {
-        if handler.is_trusted(ingress, request.headers()) {
+    /// For the conns that wait for a further request. Without a permit, a conn ends with its response.
+    kept_alive: Arc<Semaphore>,
+    shutdown: watch::Receiver<bool>,
+}
+
+impl<H: RequestHandler> Shared<H> {
+    async fn serve_conn(
+        self: Arc<Self>,
+        mut stream: impl AsyncRead + AsyncWrite + Unpin,
+        idle_conn: IdleConn,
+        permit: OwnedSemaphorePermit,
+    ) {
+        let permit = ConnPermit(Mutex::new(permit));
+        let _gauge = self.handler.counters().conn();
+        let deadline = watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT));
+        let has_request = AtomicBool::new(false);
+        let service = service_fn(|request| {
+            has_request.store(true, Relaxed);
+            self.respond(request, &idle_conn, &deadline, &permit)
+        });
+        let serving = async {
+            let mut http = http1::Builder::new();
+            http.max_buf_size(MAX_HEADER_BYTES);
+            let mut conn = pin!(http.serve_connection(TokioIo::new(&mut stream), service));
+            let mut shutdown = self.shutdown.clone();
+            tokio::select! {
+                biased;
+                // An error concerns the client alone, which sees it, too.
+                _ = &mut conn => return,
+                _ = shutdown.wait_for(|is_shutdown| *is_shutdown) => conn.as_mut().graceful_shutdown(),
+            }
+            conn.await.unwrap_or_default();
+        };
+        tokio::select! {
+            biased;
+            () = deadline_passed(deadline.subscribe()) => {
+                if Arc::ptr_eq(permit.0.lock().semaphore(), &self.kept_alive) {
+                    return;
+                }
+            }
+            () = idle_conn.evicted() => {
+                if !has_request.load(Relaxed) {
+                    drop(timeout(Duration::ZERO, stream.write_all(EVICTED.as_bytes())).await);
+                }
+            }
+            () = serving => return,
+        }
+        add(&self.handler.counters().turned_away, 1);
+    }
+
+    async fn respond(
+        &self,
+        request: Request<Incoming>,
+        idle_conn: &IdleConn,
+        deadline: &watch::Sender<Option<Instant>>,
+        permit: &ConnPermit,
+    ) -> Result<Response<Body>, Infallible> {
+        let is_trusted = self.handler.is_trusted(self.ingress, request.headers());
+        if is_trusted {
             idle_conn.mark_active();
         }
-        async move { Ok::<_, Infallible>(handler.handle(ingress, request, conn_deadline, permit).await) }
-    });
-    let mut http = http1::Builder::new();
-    // One request for each conn, so that no conn keeps a permit that it does not use.
-    http.keep_alive(false).max_buf_size(MAX_HEADER_BYTES);
-    tokio::select! {
-        biased;
-        () = deadline_passed(conn_deadline.subscribe()) => add(&handler.counters().turned_away, 1),
-        // An error concerns the client alone, which sees it, too.
-        _ = http.serve_connection(TokioIo::new(stream), service) => (),
+        // Released clients rely on the end of the conn unless they ask for this, although HTTP/1.1 has it by default.
+        let wanted = request.headers().get(CONNECTION).and_then(|value| value.to_str().ok());
+        let wants_more =
+            wanted.is_some_and(|value| value.to_ascii_lowercase().contains("keep-alive"));
+        let mut response = self.handler.handle(self.ingress, request, deadline, permit).await;
+        let is_endless = response.body().size_hint().upper().is_none();
+        if is_trusted
+            && wants_more
+            && !is_endless
+            && let Ok(kept) = self.kept_alive.clone().try_acquire_owned()
+        {
+            permit.replace(kept);
+            response.headers_mut().insert("keep-alive", HeaderValue::from_static(KEEP_ALIVE_HINT));
+        } else {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        Ok(response)
     }
 }
 
@@ -209,84 +280,14 @@ async fn deadline_passed(mut deadline: watch::Receiver<Option<Instant>>) {
     }
 }
 
-/// Conns that have not sent a trusted request, oldest first. A further conn may take their permits.
-#[derive(Debug, Default)]
-struct IdleConns(Mutex<IdleConnTable>);
-
-#[derive(Debug, Default)]
-struct IdleConnTable {
-    next: u64,
-    conns: BTreeMap<u64, (Instant, AbortHandle)>,
-}
-
-/// Keeps a conn among the [`IdleConns`] until it is active, or dropped.
-#[derive(Debug)]
-struct IdleConn {
-    number: u64,
-    idle_conns: Arc<IdleConns>,
-}
-
-impl IdleConns {
-    /// Acquires the permit for a further conn. If there is none, cuts off the oldest idle conn once
-    /// it has been idle for `grace`.
-    async fn acquire_permit(
-        &self,
-        permits: &Arc<Semaphore>,
-        grace: Duration,
-        counters: &AdminCounters,
-    ) -> OwnedSemaphorePermit {
-        loop {
-            tokio::select! {
-                biased;
-                permit = permits.clone().acquire_owned() => {
-                    return permit.expect("invariant: nothing closes the semaphore");
-                }
-                () = self.oldest_expired(grace) => (),
-            }
-            if let Some((_, (_, oldest))) = self.lock().conns.pop_first() {
-                oldest.abort();
-                add(&counters.turned_away, 1);
-            }
-        }
-    }
-
-    /// Waits until the oldest conn has been idle for `grace`.
-    async fn oldest_expired(&self, grace: Duration) {
-        let oldest = self.lock().conns.first_key_value().map(|(_, (since, _))| *since);
-        // If no conn is idle, the caller looks again after `grace`.
-        sleep_until(oldest.unwrap_or_else(Instant::now) + grace).await;
-    }
-
-    /// Inserts the conn that `spawn` starts, before it can become active.
-    fn insert(&self, spawn: impl FnOnce(u64) -> AbortHandle) {
-        let mut table = self.lock();
-        let number = table.next;
-        table.next += 1;
-        let conn = spawn(number);
-        table.conns.insert(number, (Instant::now(), conn));
-    }
-
-    fn abort_all(&self) {
-        self.lock().conns.values().for_each(|(_, conn)| conn.abort());
-    }
-
-    fn lock(&self) -> MutexGuard<'_, IdleConnTable> {
-        self.0.lock()
-    }
-}
-
-impl IdleConn {
-    fn mark_active(&self) {
-        self.idle_conns.lock().conns.remove(&self.number);
-    }
-}
-
-impl Drop for IdleConn {
-    fn drop(&mut self) {
-        self.mark_active();
-    }
-}
-
+/// The conns of a listener if the process has enough descriptors. That is twice the calls that may run or wait.
+const MAX_CONNS: u64 = 2048;
+/// The deadline for reading a response also ends a conn that is kept alive. Clients should stop using it before.
+const KEEP_ALIVE_HINT: &str = "timeout=20";
+/// What a conn gets that has to give way before its request has arrived.
+const EVICTED: &str = "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\nretry-after: 1\r\n\
+    content-type: application/json\r\ncontent-length: 64\r\n\r\n\
+    {\"error\":\"the node has no room for this connection; try again\"}\n";
 /// How long the headers of a request may take, from when its conn was accepted.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of the headers of a request.

@@ -110,11 +110,6 @@ impl HttpError {
         Self::new(StatusCode::UNAUTHORIZED, text).with(WWW_AUTHENTICATE, bearer)
     }
 
-    pub(crate) fn forbidden() -> Self {
-        let text = "this token can only read; use the one in the file that admin.token names";
-        Self::new(StatusCode::FORBIDDEN, text)
-    }
-
     fn with(self, name: HeaderName, value: HeaderValue) -> Self {
         Self { header: Some((name, value)), ..self }
     }

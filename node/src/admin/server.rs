@@ -18,6 +18,7 @@ use rumormill_transport_api::{
     sync::{Mutex, MutexGuard},
     task::boxed,
 };
+use socket2::SockRef;
 use tokio::{
     net::TcpListener,
     sync::watch,
@@ -27,7 +28,7 @@ use tokio::{
 use crate::config;
 
 pub use hooks::{Hooks, Reload};
-pub(crate) use hooks::{MirroredMessage, ReloadRecord};
+pub(crate) use hooks::{MirroredMessage, OpenCall, ReloadRecord};
 #[cfg(windows)]
 pub(crate) use named_pipe::{
     SocketListener, SocketPath, keep_inherited, listen as listen_at_socket,
@@ -198,8 +199,12 @@ impl Drop for AdminServer {
 async fn listen(addr: SocketAddr) -> Result<(SocketAddr, TcpListener), Error> {
     let failure = |source| Error::io(format!("listening at {addr}"), source);
     let listener = TcpListener::bind(addr).await.map_err(|it| failure(bind_error(addr, it)))?;
+    // The default holds 128 conns. A further one of a burst would try again only after a second.
+    SockRef::from(&listener).listen(BACKLOG).map_err(failure)?;
     Ok((listener.local_addr().map_err(failure)?, listener))
 }
 
+/// The conns that wait to be accepted, if the system allows so many.
+const BACKLOG: i32 = 4096;
 /// How long open requests may take once the server stops.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);

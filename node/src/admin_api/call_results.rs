@@ -5,6 +5,7 @@ use rumormill_protocol::{CallError, ErrorKind, Query};
 use rumormill_state::{Member, View};
 
 use crate::{
+    admin::server::OpenCall,
     json::{ErrorReply, Payload, QueryResult},
     metrics::snake,
 };
@@ -14,6 +15,7 @@ pub(super) struct QueryResults {
     pub(super) query: Query,
     /// The members that are called.
     pub(super) members: View,
+    pub(super) _call: OpenCall,
 }
 
 impl QueryResults {

@@ -4,8 +4,8 @@ use std::{
     convert::Infallible,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
-    time::SystemTime,
+    task::{Context, Poll, ready},
+    time::{Duration, SystemTime},
 };
 
 use bytes::Bytes;
@@ -16,7 +16,10 @@ use hyper::{
 };
 use rumormill_gossip::{Subscription, TopicError};
 
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::{
+    sync::{OwnedSemaphorePermit, watch},
+    time::{Instant, Sleep, sleep_until},
+};
 
 use super::{
     call_results::QueryResults,
@@ -39,6 +42,11 @@ use crate::{
 /// yet wait in the log. When the log drops events before the client has taken them, a line says so.
 struct EventStream {
     next: Pin<Box<dyn Future<Output = (Option<Event>, StreamState)> + Send>>,
+    heartbeat: Pin<Box<Sleep>>,
+    /// The heartbeats since the last line.
+    spaces: usize,
+    /// What ends a long line of them. Clients of `/watch` take each line for a list, so there it is the last one.
+    filler: EventKind,
     is_over: bool,
 }
 
@@ -98,14 +106,43 @@ impl Body for EventStream {
             return Poll::Ready(None);
         }
         let Poll::Ready((value, state)) = self.next.as_mut().poll(context) else {
-            return Poll::Pending;
+            ready!(self.heartbeat.as_mut().poll(context));
+            return Poll::Ready(Some(Ok(self.encode(None))));
         };
         let Some(value) = value else {
             self.is_over = true;
             return Poll::Ready(None);
         };
         self.next = Box::pin(state.next());
-        Poll::Ready(Some(Ok(Frame::data(line(&value).into()))))
+        Poll::Ready(Some(Ok(self.encode(Some(value)))))
+    }
+}
+
+impl EventStream {
+    fn new(next: impl Future<Output = (Option<Event>, StreamState)> + Send + 'static) -> Self {
+        Self {
+            next: Box::pin(next),
+            heartbeat: Box::pin(sleep_until(Instant::now() + HEARTBEAT_INTERVAL)),
+            spaces: 0,
+            filler: EventKind::Heartbeat,
+            is_over: false,
+        }
+    }
+
+    /// Returns the line of an event, or else a heartbeat. Readers of JSON do not notice a space before a line.
+    fn encode(&mut self, event: Option<Event>) -> Frame<Bytes> {
+        self.heartbeat.as_mut().reset(Instant::now() + HEARTBEAT_INTERVAL);
+        if event.is_none() && self.spaces < MAX_SPACES {
+            self.spaces += 1;
+            return Frame::data(Bytes::from_static(b" "));
+        }
+        self.spaces = 0;
+        let event = event.unwrap_or_else(|| now(self.filler.clone()));
+        let frame = Frame::data(line(&event).into());
+        if matches!(event.kind, EventKind::Members(_)) {
+            self.filler = event.kind;
+        }
+        frame
     }
 }
 
@@ -126,7 +163,7 @@ impl StreamState {
     }
 
     pub(super) fn into_response(self) -> Response<response::Body> {
-        stream_response(EventStream { next: Box::pin(self.next()), is_over: false }.boxed_unsync())
+        stream_response(EventStream::new(self.next()).boxed_unsync())
     }
 
     /// Waits for the next line. Returns it with the state for the line after it.
@@ -182,6 +219,28 @@ fn now(kind: EventKind) -> Event {
     Event { kind, at: SystemTime::now().into() }
 }
 
+/// Among the usual clients and proxies, httpx has the shortest default timeout for a read: 5 s.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// The heartbeats in one line, which last nine hours. The readers of Go and asyncio fail at a line of 64 KiB.
+const MAX_SPACES: usize = 16 << 10;
 const NODE_LEFT: &str = "the node has left";
 const STOPPED: &str = "the protocol is served no longer";
 const TOKEN_REPLACED: &str = "the token was replaced";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeats_make_no_endless_line() {
+        let mut stream = EventStream::new(std::future::pending());
+        for filler in [EventKind::Heartbeat, EventKind::Members(Default::default())] {
+            stream.encode(Some(now(filler.clone())));
+            let mut line = Vec::new();
+            while !line.ends_with(b"\n") && line.len() < 64 << 10 {
+                line.extend(stream.encode(None).into_data().unwrap());
+            }
+            assert_eq!(serde_json::from_slice::<Event>(&line).unwrap().kind, filler);
+        }
+    }
+}

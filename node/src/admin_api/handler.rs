@@ -24,6 +24,7 @@ use super::{
     resolve::is_name_of_member,
     routes::{self, RecentOwners},
     served::Served,
+    synced_members::DISCOVERY_TIMEOUT,
 };
 use crate::{
     Node,
@@ -34,7 +35,9 @@ use crate::{
         counters::AdminCounters,
         page,
         response::{Body, HttpError},
+        server::OpenCall,
     },
+    json::ErrorReply,
 };
 
 /// Handles the requests of all conns.
@@ -47,6 +50,8 @@ pub(super) struct Handler {
     pub(super) log: watch::Receiver<EventLog>,
     pub(super) served: Served,
     pub(super) owners: RecentOwners,
+    /// Until when the cluster may not have found this node yet.
+    pub(super) discovery_end: Instant,
     limits: Limits,
     /// Pages are made one at a time. Making one takes milliseconds, in which its thread runs no
     /// other task.
@@ -61,6 +66,7 @@ pub(super) struct Request<'a> {
     pub(super) handler: &'a Handler,
     pub(super) grant: &'a Grant,
     pub(super) query: Query<'a>,
+    pub(super) headers: &'a HeaderMap,
     target: Target,
     body: &'a mut Incoming,
     conn_deadline: &'a watch::Sender<Option<Instant>>,
@@ -126,6 +132,7 @@ impl Handler {
             log,
             served: Served::new(),
             owners: RecentOwners::default(),
+            discovery_end: Instant::now() + DISCOVERY_TIMEOUT,
             limits: Limits::default(),
             pages: Semaphore::new(1),
         }
@@ -159,14 +166,26 @@ impl Handler {
         if let Some(file) = page::file(path).filter(|_| head.method == Method::GET) {
             return Ok(file);
         }
-        if !routes::is_open(path) {
-            grant.check(&head.method)?;
-        }
+        grant.check(routes::access(&head.method, path))?;
         let handle = routes::find(&head.method, path)?;
         let is_name = |name: &str| target.node().is_some_and(|node| is_name_of_member(node, name));
         let query = Query::parse(head.uri.query().unwrap_or_default(), is_name)?;
-        handle(Request { handler: self, grant, query, target, body, conn_deadline, conn_permit })
-            .await
+        let headers = &head.headers;
+        let mut request = Request {
+            handler: self,
+            grant,
+            query,
+            headers,
+            target,
+            body,
+            conn_deadline,
+            conn_permit,
+        };
+        if !routes::reads_body(&head.method, path) {
+            let body = request.read_body(MAX_PARAMETER_BYTES).await?;
+            request.query.add_body(&body)?;
+        }
+        handle(request).await
     }
 
     /// Makes a long response when no other one is being made.
@@ -196,6 +215,19 @@ impl Request<'_> {
         limit: fn(&Limits) -> &Limit,
     ) -> impl Future<Output = Result<OwnedSemaphorePermit, HttpError>> {
         limit(&self.handler.limits).acquire(self.conn_permit)
+    }
+
+    /// Counts a call that a leave of the node waits for, unless that wait has begun.
+    pub(super) fn begin_call(&self) -> Result<OpenCall, HttpError> {
+        self.handler.hooks.begin_call().ok_or_else(|| {
+            let reply = ErrorReply {
+                error: "the node leaves, and makes no further calls (no handler has run)".into(),
+                kind: Some("closed".into()),
+                may_have_run: Some(false),
+                payload: None,
+            };
+            HttpError::with_reply(StatusCode::SERVICE_UNAVAILABLE, reply)
+        })
     }
 
     /// Keeps the conn open until the response is made. The handler has a deadline of its own.
@@ -261,5 +293,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a client whose token was replaced may take to read the end of its stream.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest body with parameters, which is as long as a query can be.
+const MAX_PARAMETER_BYTES: usize = 16 << 10;
 /// How much of an unused body is read.
 const MAX_DRAIN_BYTES: usize = 32 << 20;

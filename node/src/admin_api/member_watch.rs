@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use rumormill_state::{Member, Selector, View};
 use rumormill_transport_api::{Addr, HostPort};
+use tokio::time::Instant;
 
 use super::synced_members::{SyncedMembers, is_alone};
 use crate::{
@@ -15,32 +16,46 @@ use crate::{
 pub(super) struct MemberWatch {
     members: SyncedMembers,
     selector: Selector,
-    /// Whether the node has met no member since its start.
+    discovery_end: Instant,
+    /// Whether each list so far was that of a node that [is alone](is_alone).
     is_alone: bool,
     listed: Option<View>,
 }
 
 impl MemberWatch {
-    pub(super) fn new(node: &Node, selector: Selector) -> Self {
-        Self { members: SyncedMembers::of(node), selector, is_alone: is_alone(node), listed: None }
+    pub(super) fn new(node: &Node, selector: Selector, discovery_end: Instant) -> Self {
+        Self {
+            members: SyncedMembers::of(node),
+            selector,
+            discovery_end,
+            is_alone: true,
+            listed: None,
+        }
     }
 
     /// Waits for the next list. Returns `None`, or never, once the node has left. Cancel-safe.
     pub(super) async fn next(&mut self) -> Option<MemberList> {
-        let ready = |view: &View| view.filter(|it| it.is_ready() && it.matches(&self.selector));
+        let Self { members, selector, discovery_end, .. } = &*self;
         let view = if let Some(listed) = &self.listed {
-            let has_met = |view: &View| self.is_alone && view.len() > 1;
-            let has_changed =
-                |view: &View| has_met(view) || !are_listed_alike(&ready(view), listed);
-            let view = self.members.state.wait_for(has_changed).await?;
-            // The first members come all at once, and their tags one by one. Later lists wait for no tags, since
-            // a joiner must not delay the report of a failure.
-            if has_met(&view) { self.members.view().await } else { view }
+            let has_changed = |view: &View| !are_listed_alike(&view.working(selector), listed);
+            let changed = members.state.wait_for(has_changed);
+            if self.is_alone {
+                tokio::select! {
+                    biased;
+                    () = members.wait_for_cluster(selector, *discovery_end) => (),
+                    view = changed => drop(view?),
+                }
+                // The first members come all at once, and their tags one by one. Later lists wait for no tags,
+                // since a joiner must not delay the report of a failure.
+                members.view().await
+            } else {
+                changed.await?
+            }
         } else {
-            self.members.cluster_view().await
+            members.cluster_view(selector, *discovery_end).await
         };
-        let listed = self.listed.insert(ready(&view));
-        self.is_alone &= view.len() == 1;
+        self.is_alone &= is_alone(&view, &self.selector, self.discovery_end);
+        let listed = self.listed.insert(view.working(&self.selector));
         let mut members: Vec<_> = listed.iter().map(ready_member).collect();
         members.sort_by(|one, other| one.name.cmp(&other.name));
         Some(MemberList { members, alone: self.is_alone })

@@ -2,9 +2,12 @@
 
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
+use hyper::HeaderMap;
 use percent_encoding::percent_decode_str;
+use rumormill_protocol::Metadata;
 use rumormill_state::Selector;
 use rumormill_transport_api::{Options, excerpt};
+use serde_json::{Map, Value};
 
 use crate::admin::response::HttpError;
 
@@ -14,16 +17,69 @@ pub(super) struct Query<'a>(BTreeMap<Cow<'a, str>, String>);
 impl<'a> Query<'a> {
     /// `is_name` says whether a member has a name.
     pub(super) fn parse(text: &'a str, is_name: impl Fn(&str) -> bool) -> Result<Self, HttpError> {
-        let mut pairs = BTreeMap::new();
+        let mut query = Self(BTreeMap::new());
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let value = decode(name, value, &is_name)
-                .ok_or_else(|| HttpError::bad_request(format!("{} is not UTF-8", excerpt(name))))?;
-            if pairs.insert(name.into(), value).is_some() {
-                return Err(HttpError::bad_request(format!("{} is given twice", excerpt(name))));
+            let name = if name.starts_with(METADATA) {
+                percent_decode_str(name).decode_utf8_lossy()
+            } else {
+                name.into()
+            };
+            let value = decode(&name, value, &is_name).ok_or_else(|| {
+                HttpError::bad_request(format!("{} is not UTF-8", excerpt(&name)))
+            })?;
+            query.insert(name, value)?;
+        }
+        Ok(query)
+    }
+
+    /// Adds the fields of a body, which is empty or an object of JSON.
+    pub(super) fn add_body(&mut self, body: &[u8]) -> Result<(), HttpError> {
+        if body.trim_ascii().is_empty() {
+            return Ok(());
+        }
+        let invalid = || {
+            let body = excerpt(&String::from_utf8_lossy(body));
+            HttpError::bad_request(format!(
+                "this path takes no body such as '{body}'; give its parameters in the query, or as a JSON object"
+            ))
+        };
+        let fields: Option<Map<_, _>> = serde_json::from_slice(body).map_err(|_| invalid())?;
+        fields.into_iter().flatten().try_for_each(|(name, value)| match value {
+            Value::String(text) => self.insert(name.into(), text),
+            Value::Bool(_) | Value::Number(_) => self.insert(name.into(), value.to_string()),
+            _ => Err(invalid()),
+        })
+    }
+
+    fn insert(&mut self, name: Cow<'a, str>, value: String) -> Result<(), HttpError> {
+        if self.has(&name) {
+            return Err(HttpError::bad_request(format!("{} is given twice", excerpt(&name))));
+        }
+        self.0.insert(name, value);
+        Ok(())
+    }
+
+    /// Reads the parameters `metadata.KEY`, and the headers that the clients of tracing libraries add by themselves.
+    pub(super) fn metadata(&mut self, headers: &HeaderMap) -> Result<Metadata, HttpError> {
+        let mut metadata = Metadata::new();
+        for name in ["traceparent", "tracestate", "baggage"]
+            .into_iter()
+            .filter(|name| headers.contains_key(*name))
+        {
+            let values =
+                headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+            metadata
+                .insert(name, &Vec::from_iter(values).join(","))
+                .map_err(HttpError::bad_request)?;
+        }
+        for (name, value) in &self.0 {
+            if let Some(key) = name.strip_prefix(METADATA) {
+                metadata.insert(key, value).map_err(HttpError::bad_request)?;
             }
         }
-        Ok(Self(pairs))
+        self.0.retain(|name, _| !name.starts_with(METADATA));
+        Ok(metadata)
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
@@ -41,8 +97,8 @@ impl<'a> Query<'a> {
 
     pub(super) fn boolean(&mut self, name: &str) -> Result<bool, HttpError> {
         match self.0.remove(name).as_deref() {
-            None | Some("false") => Ok(false),
-            Some("true" | "") => Ok(true),
+            None | Some("false" | "False") => Ok(false),
+            Some("true" | "True" | "") => Ok(true),
             Some(_) => Err(HttpError::bad_request(format!("{name} is true or false"))),
         }
     }
@@ -111,11 +167,12 @@ fn decode(name: &str, value: &str, is_name: impl Fn(&str) -> bool) -> Option<Str
     let means_spaces = match name {
         "among" | "key" | "placement" | "prefix" => true,
         "node" | "to" => is_name(&spaced) && !is_name(&literal),
-        _ => false,
+        _ => name.starts_with(METADATA),
     };
     Some(if means_spaces { spaced } else { literal })
 }
 
+const METADATA: &str = "metadata.";
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
 const MIN_DURATION: Duration = Duration::from_millis(1);
 const MAX_DEADLINE: Duration = Duration::from_secs(600);

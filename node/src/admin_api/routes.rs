@@ -20,7 +20,7 @@ use hyper::{Method, StatusCode};
 
 pub(super) use self::owners::RecentOwners;
 use super::handler::{Reply, Request};
-use crate::admin::response::HttpError;
+use crate::admin::{auth::Access, response::HttpError};
 
 /// The handler of a route.
 type Handle = for<'a> fn(Request<'a>) -> Handling<'a>;
@@ -86,9 +86,22 @@ pub(super) fn find(method: &Method, path: &str) -> Result<Handle, HttpError> {
     })
 }
 
-/// Whether a path needs no token, since it reveals only that the process runs, and whether or why not it is ready.
-pub(super) fn is_open(path: &str) -> bool {
-    matches!(path, "/healthz" | "/readyz")
+/// Returns the access that a request needs.
+pub(super) fn access(method: &Method, path: &str) -> Access {
+    match path {
+        // They reveal only that the process runs, and whether or why not it is ready.
+        "/healthz" | "/readyz" => Access::None,
+        _ if method.is_safe() => Access::Read,
+        "/broadcast" | "/call" | "/health" | "/query" | "/reply" | "/request" | "/send"
+        | "/serve" | "/state" | "/stop-serving" | "/tags" => Access::Service,
+        _ => Access::Full,
+    }
+}
+
+/// Whether the handler of a route reads the body. The body of any other request holds further parameters.
+pub(super) fn reads_body(method: &Method, path: &str) -> bool {
+    let paths = ["/broadcast", "/call", "/query", "/reply", "/request", "/send", "/state", "/tags"];
+    method == Method::POST && paths.contains(&path)
 }
 
 fn at_once<'a>(reply: Reply) -> Handling<'a> {
@@ -128,8 +141,11 @@ mod tests {
 
     #[test]
     fn only_health_checks_need_no_token() {
-        let open: Vec<_> =
-            ROUTES.iter().map(|route| route.1).filter(|path| is_open(path)).collect();
+        let open: Vec<_> = ROUTES
+            .iter()
+            .map(|route| route.1)
+            .filter(|path| access(&Method::GET, path) == Access::None)
+            .collect();
         assert_eq!(open, ["/healthz", "/readyz"]);
     }
 
@@ -140,6 +156,12 @@ mod tests {
             let query = query.trim_start_matches('?').replace("ADDR", "tcp://127.0.0.1:1");
             let refused = fixture.refused(method, &format!("{path}?{query}&now"), "").await;
             assert_eq!(refused, (400, "'now' is not known here".into()), "{path}");
+            if *method == "POST" && !reads_body(&Method::POST, path) {
+                for body in [r#"{"now":true}"#, "now=true"] {
+                    let refused = fixture.refused(method, &format!("{path}?{query}"), body).await;
+                    assert!(refused.0 == 400 && refused.1.contains("now"), "{path}: {refused:?}");
+                }
+            }
         }
     }
 }

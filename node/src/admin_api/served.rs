@@ -1,28 +1,78 @@
 //! The protocols that clients of the admin API serve, and the calls that wait for their replies.
 //!
 //! Each is an ordinary protocol of the node, whose queue and deadlines apply. Its handler passes a call to the
-//! stream of the client, and waits for the reply.
+//! stream of one of its [workers](Workers), and waits for the reply.
 
-use std::{collections::BTreeMap, sync::Arc};
+mod workers;
 
-use bytes::Bytes;
-use rumormill_protocol::{Caller, Forwarded, Protocol, Protocols, ServeError};
-use rumormill_transport_api::sync::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use rumormill_protocol::{Forwarded, ServeError};
+use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
 use tracing::debug;
 
-use crate::json::{IncomingCall, Payload};
+use self::workers::{QueuedCall, Workers};
+use super::limit::MAX_STREAMS;
+use crate::{
+    Node,
+    json::{IncomingCall, Payload},
+    node::WeakNode,
+};
 
 /// The protocols of all clients.
 #[derive(Clone)]
 pub(super) struct Served(Arc<Mutex<Table>>);
 
-/// The calls of one protocol, as its client takes them. Dropping it stops the protocol, and fails its calls.
+/// What a client asks to serve.
+#[derive(Default)]
+pub(super) struct Offer {
+    pub(super) protocol: String,
+    /// Its name among the workers that share the protocol. Without one, it serves alone.
+    pub(super) worker: Option<String>,
+    /// The nodes that may call, unless all may.
+    pub(super) callers: Option<BTreeSet<NodeId>>,
+    pub(super) concurrency: usize,
+}
+
+/// Why an offer was refused. Nothing has changed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OfferError {
+    #[error("the other workers of this protocol allow other callers; give all the same `from`")]
+    OtherCallers,
+    #[error(transparent)]
+    Serve(#[from] ServeError),
+    #[error(
+        "this protocol is served already; to share it, give each client its own `worker`, or each `handle` --shared"
+    )]
+    Taken,
+}
+
+/// The service that has made a report of health. The report ends when that service stops serving.
+#[derive(Debug, Default)]
+pub(super) enum Reporter {
+    /// The clients that serve any protocol.
+    #[default]
+    AllWorkers,
+    /// A service that does not use this API to serve.
+    Other,
+    WorkersOf(String),
+}
+
+/// The calls of one protocol, as a client takes them. Dropping it fails the calls that it has taken.
 pub(super) struct Server {
     id: u64,
-    name: String,
+    protocol: String,
     served: Served,
-    protocols: Protocols,
+    node: WeakNode,
     calls: mpsc::Receiver<QueuedCall>,
 }
 
@@ -30,16 +80,13 @@ struct Table {
     /// For servers and calls. It begins at a random number, so that a late reply to a call from before a restart
     /// of the node answers no other call.
     next_id: u64,
-    /// The server that has each name.
-    servers: BTreeMap<String, u64>,
+    /// The handler of a protocol owns its workers, so their streams end when the node drops that.
+    protocols: BTreeMap<String, Weak<Workers>>,
+    /// The protocols that have lost their last worker, each with the task that frees its name.
+    vacant: BTreeMap<String, JoinSet<()>>,
+    reporter: Reporter,
     /// The calls that were sent to clients. The concurrency of each protocol bounds them.
     calls: BTreeMap<u64, OpenCall>,
-}
-
-struct QueuedCall {
-    caller: Caller,
-    request: Bytes,
-    reply: oneshot::Sender<Forwarded>,
 }
 
 struct OpenCall {
@@ -49,33 +96,58 @@ struct OpenCall {
 
 impl Served {
     pub(super) fn new() -> Self {
-        let next_id = rand::random_range(0..MAX_FIRST_ID);
-        let table = Table { next_id, servers: BTreeMap::new(), calls: BTreeMap::new() };
-        Self(Arc::new(Mutex::new(table)))
+        Self(Arc::new(Mutex::new(Table {
+            next_id: rand::random_range(0..MAX_FIRST_ID),
+            protocols: BTreeMap::new(),
+            vacant: BTreeMap::new(),
+            reporter: Reporter::default(),
+            calls: BTreeMap::new(),
+        })))
     }
 
-    /// Serves a protocol, to which `configure` adds its limits.
-    pub(super) fn serve(
-        &self,
-        protocols: &Protocols,
-        name: String,
-        configure: impl FnOnce(Protocol) -> Protocol,
-    ) -> Result<Server, ServeError> {
-        let (sender, calls) = mpsc::channel(1);
-        let handler = move |caller, request| forward(sender.clone(), caller, request);
+    pub(super) fn serve(&self, node: &Node, offer: Offer) -> Result<Server, OfferError> {
+        let name = &offer.protocol;
         let mut table = self.0.lock();
-        protocols.serve(configure(Protocol::forwarded(&name, handler)))?;
         let id = table.take_id();
-        table.servers.insert(name.clone(), id);
-        debug!(protocol = name, "a client of the admin API serves a protocol");
-        Ok(Server { id, name, served: self.clone(), protocols: protocols.clone(), calls })
+        let others = table.workers(name);
+        let workers = others.clone().unwrap_or_else(|| Workers::new(node, offer.callers.clone()));
+        let calls = workers.add(id, &offer)?;
+        if others.is_some() {
+            node.protocols().set_concurrency(name, workers.concurrency());
+        } else {
+            let protocol = workers.protocol(name).replacing(table.vacant.contains_key(name));
+            node.protocols().serve(protocol)?;
+            table.vacant.remove(name);
+            table.protocols.insert(name.clone(), Arc::downgrade(&workers));
+        }
+        debug!(protocol = name, offer.worker, "a client of the admin API serves a protocol");
+        Ok(Server {
+            id,
+            protocol: offer.protocol,
+            served: self.clone(),
+            node: node.downgrade(),
+            calls,
+        })
     }
 
-    /// Refuses further calls of a client's protocol. Its stream ends once the others have their replies. Returns
-    /// whether a client has served it.
-    pub(super) fn stop(&self, protocols: &Protocols, name: &str) -> bool {
+    /// Gives a client no further calls. Its stream ends once the others have their replies. Returns whether there
+    /// was such a client.
+    pub(super) fn stop(&self, node: &Node, protocol: &str, worker: Option<&str>) -> bool {
         let mut table = self.0.lock();
-        table.servers.remove(name).is_some() && protocols.stop_serving(name)
+        let id = table.workers(protocol).and_then(|workers| workers.id_of(worker));
+        id.inspect(|id| self.remove(&mut table, node, protocol, *id)).is_some()
+    }
+
+    /// Notes that a service is healthy for so long. Zero says that it is unhealthy.
+    pub(super) fn report_health(&self, node: &Node, reporter: Reporter, ttl: Duration) {
+        let mut table = self.0.lock();
+        // The report may have been under way while its service stopped.
+        if matches!(&reporter, Reporter::WorkersOf(name) if table.workers(name).is_none()) {
+            node.end_health(STOPPED_SERVING);
+        } else {
+            node.report_health(ttl);
+        }
+        table.reporter = reporter;
     }
 
     /// Removes a call, and returns what takes its reply, if its handler still waits.
@@ -88,15 +160,63 @@ impl Served {
     pub(super) fn open_calls(&self) -> usize {
         self.0.lock().calls.len()
     }
+
+    /// Removes a worker. The last one still gets the calls that the node has accepted.
+    fn remove(&self, table: &mut Table, node: &Node, protocol: &str, id: u64) {
+        // After a stop, the name may be that of another client, or of the program that embeds the node.
+        let Some(workers) = table.workers(protocol).filter(|workers| workers.has(id)) else {
+            return;
+        };
+        if workers.remove_unless_last(id) {
+            return node.protocols().set_concurrency(protocol, workers.concurrency());
+        }
+        table.protocols.remove(protocol);
+        if node.has_health_reports() && table.vacant.len() < MAX_STREAMS {
+            // Callers move keys only a while after the node has stopped being ready. Until then they have to get
+            // the refusal of a member that leaves, since they do not wait after `UnknownProtocol`.
+            drop(
+                node.protocols().serve(Workers::new(node, None).protocol(protocol).replacing(true)),
+            );
+            table.vacant.insert(protocol.into(), self.free_later(node, protocol.into()));
+        } else {
+            node.protocols().stop_serving(protocol);
+        }
+        let has_reporter_gone = match &table.reporter {
+            Reporter::AllWorkers => table.protocols.is_empty(),
+            Reporter::Other => false,
+            Reporter::WorkersOf(name) => name == protocol,
+        };
+        if has_reporter_gone && node.has_health_reports() {
+            node.end_health(STOPPED_SERVING);
+        }
+    }
+
+    fn free_later(&self, node: &Node, protocol: String) -> JoinSet<()> {
+        let table = Arc::downgrade(&self.0);
+        let protocols = node.protocols().clone();
+        let free = async move {
+            sleep_until(Instant::now() + VACANCY_TIMEOUT).await;
+            let Some(table) = table.upgrade() else { return };
+            let mut table = table.lock();
+            if table.vacant.remove(&protocol).is_some() {
+                debug!(protocol, "no client has served a protocol again, so its name is free");
+                protocols.stop_serving(&protocol);
+            }
+        };
+        let mut task = JoinSet::new();
+        task.spawn_on(boxed(free), node.endpoint().runtime());
+        task
+    }
 }
 
 impl Server {
-    /// Waits for the next call. Returns `None` once the protocol is stopped and has no calls left. Cancel-safe.
+    /// Waits for the next call. Returns `None` once it is stopped and has no calls left. Cancel-safe.
     pub(super) async fn next(&mut self) -> Option<IncomingCall> {
         loop {
-            let QueuedCall { caller, request, reply } = self.calls.recv().await?;
-            if reply.is_closed() {
-                debug!(protocol = self.name, "a call has ended before its client could take it");
+            let QueuedCall { caller, request, taken } = self.calls.recv().await?;
+            let (reply, replied) = oneshot::channel();
+            if taken.send(replied).is_err() {
+                debug!(self.protocol, "a call has ended before its client could take it");
                 continue;
             }
             let mut table = self.served.0.lock();
@@ -109,56 +229,48 @@ impl Server {
                 id,
                 from: caller.node().to_string(),
                 timeout_seconds: caller.time_left().as_secs_f64(),
+                metadata: caller
+                    .metadata()
+                    .iter()
+                    .map(|(key, value)| (key.into(), value.into()))
+                    .collect(),
                 payload: Payload::new(&request),
             });
         }
     }
 
-    /// Whether a client has [stopped](Served::stop) the protocol.
+    /// Whether its stream has ended because a client has [stopped](Served::stop) it, and not with the node.
     pub(super) fn is_stopped(&self) -> bool {
-        self.served.0.lock().servers.get(&self.name) != Some(&self.id)
+        let table = self.served.0.lock();
+        table.protocols.get(&self.protocol).is_none_or(|workers| workers.strong_count() > 0)
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
+        debug!(self.protocol, "a client of the admin API serves its protocol no longer");
+        let node = self.node.upgrade();
         let mut table = self.served.0.lock();
-        // After a stop, the name may be that of another client, or of the program that embeds the node.
-        if table.servers.get(&self.name) == Some(&self.id) {
-            table.servers.remove(&self.name);
-            if !self.calls.is_closed() {
-                self.protocols.stop_serving(&self.name);
-            }
+        if let Some(node) = &node {
+            self.served.remove(&mut table, node, &self.protocol, self.id);
         }
         table.calls.retain(|_, call| call.server != self.id);
-        drop(table);
-        debug!(protocol = self.name, "a client of the admin API serves its protocol no longer");
-        self.calls.close();
-        while let Ok(call) = self.calls.try_recv() {
-            drop(call.reply.send(not_taken()));
-        }
     }
 }
 
 impl Table {
+    fn workers(&self, protocol: &str) -> Option<Arc<Workers>> {
+        self.protocols.get(protocol)?.upgrade()
+    }
+
     fn take_id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id
     }
 }
 
-async fn forward(calls: mpsc::Sender<QueuedCall>, caller: Caller, request: Bytes) -> Forwarded {
-    let (reply, replied) = oneshot::channel();
-    if calls.send(QueuedCall { caller, request, reply }).await.is_err() {
-        return not_taken();
-    }
-    replied.await.unwrap_or(Forwarded::Gone)
-}
-
-/// The outcome of a call that its client has never seen, so that another member can take it.
-fn not_taken() -> Forwarded {
-    Forwarded::Unavailable("the service has disconnected from its node".into())
-}
-
 /// Ids stay below 2^53, up to which JavaScript's numbers are exact.
 const MAX_FIRST_ID: u64 = 1 << 52;
+/// How long a protocol without workers stays. Callers whose `settle` is longer get `UnknownProtocol` after it.
+const VACANCY_TIMEOUT: Duration = Duration::from_secs(60);
+const STOPPED_SERVING: &str = "its service has stopped serving";

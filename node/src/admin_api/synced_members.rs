@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use hyper::StatusCode;
-use rumormill_state::{ClusterState, Member, View};
-use tokio::time::timeout;
-use tracing::debug;
+use rumormill_state::{ClusterState, Member, Selector, View};
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::{debug, info};
 
 use crate::{
     Node,
@@ -52,17 +52,27 @@ impl SyncedMembers {
         }
     }
 
-    /// As [`view`](Self::view), but a node that remembers members also waits until it has met one. Its network may
-    /// not be up yet, and a list without them would be acted on. Cancel-safe.
-    pub(super) async fn cluster_view(&self) -> View {
+    /// As [`view`](Self::view), but a node that remembers members [waits for its cluster](Self::wait_for_cluster)
+    /// first. Its network may not be up yet, and a list without them would be acted on. Cancel-safe.
+    pub(super) async fn cluster_view(&self, selector: &Selector, until: Instant) -> View {
         // By then, the node has read which members it remembers.
         self.view().await;
-        while self.node.upgrade().is_some_and(|node| misses_its_cluster(&node)) {
-            debug!("the node remembers members and has met none, so it has no list yet");
-            // It looks again, since the node forgets members that stay away.
-            drop(timeout(SYNC_TIMEOUT, self.state.wait_for(|view| view.len() > 1)).await);
+        if self.node.upgrade().is_some_and(|node| remembers_members(&node)) {
+            self.wait_for_cluster(selector, until).await;
         }
         self.view().await
+    }
+
+    /// Waits while the node [is alone](is_alone). Cancel-safe.
+    pub(super) async fn wait_for_cluster(&self, selector: &Selector, until: Instant) {
+        if !is_alone(&self.state.view(), selector, until) {
+            return;
+        }
+        let seconds = (until - Instant::now()).as_secs();
+        info!(%selector, seconds, "the node has just started, and waits for another member that matches");
+        if timeout_at(until, self.state.wait_for(|view| has_other(view, selector))).await.is_err() {
+            info!(%selector, "no other member matches, so the list of members counts as complete");
+        }
     }
 }
 
@@ -85,15 +95,21 @@ pub(super) async fn wait_for_tags(node: &Node) {
     }
 }
 
-/// Whether the node has met no member since its start.
-pub(super) fn is_alone(node: &Node) -> bool {
-    node.gossip().read_members(|all| all.is_empty())
+/// Whether the cluster may still find the node. To have met members proves nothing, since seeds that restart
+/// together meet each other first.
+pub(super) fn is_alone(view: &View, selector: &Selector, until: Instant) -> bool {
+    Instant::now() < until && !has_other(view, selector)
 }
 
-fn misses_its_cluster(node: &Node) -> bool {
-    let sources = node.operator().sources();
-    is_alone(node) && sources.iter().any(|it| *it.source == *REMEMBERED && it.found > 0)
+fn has_other(view: &View, selector: &Selector) -> bool {
+    view.iter().any(|member| !member.is_local() && member.matches(selector))
 }
 
+fn remembers_members(node: &Node) -> bool {
+    node.operator().sources().iter().any(|it| *it.source == *REMEMBERED && it.found > 0)
+}
+
+/// How long after its start a node may be [alone](is_alone). Members dial a missing seed every 5 s.
+pub(super) const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a request waits for the states of members. A node fetches them only from their first use on.
 pub(super) const SYNC_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,8 +1,10 @@
 //! The admin API of a node, over real sockets.
 
 mod calls;
+mod conns;
 mod readiness;
 mod released_bytes;
+mod services;
 mod serving;
 mod tokens;
 

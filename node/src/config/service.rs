@@ -14,6 +14,7 @@ pub(super) struct Common {
     pub(super) admin: Admin,
     pub(super) admin_origins: Vec<Box<str>>,
     pub(super) admin_read_token: Option<PathBuf>,
+    pub(super) admin_service_token: Option<PathBuf>,
 }
 
 /// The tokens that clients of the admin API show over TCP.
@@ -23,19 +24,26 @@ pub(crate) struct AdminTokens {
     pub(crate) full: Option<Token>,
     /// The token of `admin.read_token`, which allows those that change nothing.
     pub(crate) read: Option<Token>,
+    /// The token of `admin.service_token`, which allows all but those of operators.
+    pub(crate) service: Option<Token>,
 }
 
 impl Common {
     /// Returns the files that a reload reads again.
     pub(super) fn watched_files(self) -> impl Iterator<Item = PathBuf> {
-        self.admin.token.into_iter().chain(self.admin_read_token)
+        self.admin.token.into_iter().chain(self.admin_read_token).chain(self.admin_service_token)
     }
 }
 
 impl<K: ConfigKind> Checks<'_, K> {
     pub(super) fn check_common(&mut self) {
-        let Common { admin, admin_origins, admin_read_token } = self.draft.common();
-        let tokens = [(TOKEN, &admin.token), (READ_TOKEN, &admin_read_token)];
+        let Common { admin, admin_origins, admin_read_token, admin_service_token } =
+            self.draft.common();
+        let tokens = [
+            (TOKEN, &admin.token),
+            (READ_TOKEN, &admin_read_token),
+            (SERVICE_TOKEN, &admin_service_token),
+        ];
         if admin.tcp.is_some() && tokens.iter().all(|(_, file)| file.is_none()) {
             let problem =
                 "where every client could use it; name the file of a token by admin.token";
@@ -59,23 +67,32 @@ impl<K: ConfigKind> Checks<'_, K> {
 }
 
 impl FileLoader<'_> {
-    /// Reads the tokens. They have to differ, or the holders of the second one could change the node.
+    /// Reads the tokens. They have to differ, or the holders of one would have the rights of another.
     pub(super) fn admin_tokens(&mut self, common: &Common) -> AdminTokens {
         let full = self.load(TOKEN, common.admin.token.as_deref(), load_token);
         let read = self.load(READ_TOKEN, common.admin_read_token.as_deref(), load_token);
-        if let Some(path) = &common.admin_read_token
-            && read.is_some()
-            && read == full
-        {
-            let problem = "holds the same token as admin.token; write another one into it";
-            let location = self.location(READ_TOKEN, None);
-            self.push(&location, READ_TOKEN, path, problem.into());
+        let service = self.load(SERVICE_TOKEN, common.admin_service_token.as_deref(), load_token);
+        for (key, path, token, other_key, other) in [
+            (READ_TOKEN, &common.admin_read_token, &read, TOKEN, &full),
+            (SERVICE_TOKEN, &common.admin_service_token, &service, TOKEN, &full),
+            (SERVICE_TOKEN, &common.admin_service_token, &service, READ_TOKEN, &read),
+        ] {
+            if let Some(path) = path
+                && token.is_some()
+                && token == other
+            {
+                let problem =
+                    format!("holds the same token as {other_key}; write another one into it");
+                let location = self.location(key, None);
+                self.push(&location, key, path, problem);
+            }
         }
-        AdminTokens { full, read }
+        AdminTokens { full, read, service }
     }
 }
 
 const TOKEN: &str = "admin.token";
 const READ_TOKEN: &str = "admin.read_token";
+const SERVICE_TOKEN: &str = "admin.service_token";
 /// The size of `sun_path` on Linux, without the zero at its end.
 const MAX_SOCKET_PATH_BYTES: usize = 107;

@@ -72,6 +72,8 @@ pub struct Settings {
     /// The file of a second token for the admin API over TCP, which allows only requests that change
     /// nothing. The default is none.
     pub admin_read_token: Option<PathBuf>,
+    /// The file of a token for services, which can call and serve but cannot operate the node. The default is none.
+    pub admin_service_token: Option<PathBuf>,
     /// Further settings of the hosted broker.
     #[cfg(feature = "broker")]
     pub broker: BrokerSettings,
@@ -115,6 +117,7 @@ impl Settings {
             admin: self.config.admin.clone(),
             admin_origins: self.admin_origins.clone(),
             admin_read_token: self.admin_read_token.clone(),
+            admin_service_token: self.admin_service_token.clone(),
         }
     }
 
@@ -151,6 +154,7 @@ impl Settings {
             degradation: true,
             admin_origins: Vec::new(),
             admin_read_token: None,
+            admin_service_token: None,
             #[cfg(feature = "broker")]
             broker: BrokerSettings::default(),
         }
@@ -201,6 +205,7 @@ pub(super) mod of_broker {
                 admin: self.config.admin.clone(),
                 admin_origins: self.admin_origins.clone(),
                 admin_read_token: self.admin_read_token.clone(),
+                admin_service_token: None,
             }
         }
     }

@@ -46,7 +46,7 @@ pub(super) const OF_NODE: &[&[Key<Draft>]] = &[
 
 /// The rows that nodes and brokers have in common. The settings of both have these fields.
 macro_rules! common {
-    ($kind:ty) => {
+    ($kind:ty $(, $($tokens:tt)+)?) => {
         keys! {
             $kind:
             "admin.socket", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/admin.sock")), |c| c.settings.config.admin.socket,
@@ -57,6 +57,7 @@ macro_rules! common {
                 "The file of that token: 16 to 256 letters, digits and signs. Only the user of the process may read it.";
             "admin.read_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/read.token")), |c| c.settings.admin_read_token,
                 "The file of a second token, for Prometheus for example. It allows only requests that change nothing, and shows no payloads.";
+            $($($tokens)+)?
             "admin.origins", Live list(page_origin()), |c| c.settings.admin_origins,
                 "Web pages of other origins that may use the admin API over TCP, with the token. Empty: only the page that it serves itself.";
             "log.level", Live OneOf(LEVELS), |c| c.settings.config.log.level,
@@ -67,7 +68,11 @@ macro_rules! common {
     };
 }
 
-const COMMON_OF_NODE: &[Key<Draft>] = common!(Draft);
+const COMMON_OF_NODE: &[Key<Draft>] = common! {
+    Draft,
+    "admin.service_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/service.token")), |c| c.settings.admin_service_token,
+        "The file of a token for services. It can read, call, serve, publish and report health, but cannot invite, remove, drain, reload or leave.";
+};
 #[cfg(feature = "broker")]
 const COMMON_OF_BROKER: &[Key<super::broker::Draft>] = common!(super::broker::Draft);
 

@@ -13,8 +13,8 @@ use super::{action::ErrorReply, value::Payload};
 pub struct MemberList {
     /// The members, by name and then by id.
     pub members: Vec<ReadyMember>,
-    /// Whether the node has met no member since its start. If it was restarted and has no address to join, its
-    /// cluster may not have found it yet, so a client that has an earlier list should keep that.
+    /// Whether the node has just started, and has met no other member that matches. Its cluster may not have found
+    /// it yet, so a client that has an earlier list should keep that. Within 20 s, a list without this follows.
     pub alone: bool,
 }
 
@@ -49,6 +49,8 @@ pub struct IncomingCall {
     pub from: String,
     /// How much longer the caller waits.
     pub timeout_seconds: f64,
+    /// The metadata of the call, such as `traceparent`.
+    pub metadata: BTreeMap<String, String>,
     /// The request.
     pub payload: Payload,
 }

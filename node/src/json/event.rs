@@ -79,6 +79,8 @@ pub enum EventKind {
     Call(IncomingCall),
     /// The result of one member, in a stream of `/query`.
     Result(QueryResult),
+    /// Nothing has happened for hours. It ends the line of spaces with which a quiet stream stays open.
+    Heartbeat,
     /// An event of a later version.
     #[serde(other)]
     Unknown,

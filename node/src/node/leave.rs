@@ -111,7 +111,14 @@ impl Node {
                 state.announce_drain();
                 timeout(schedule.allowed / 3, protocols.draining()).await.unwrap_or_default();
             }
-            protocols.drain(schedule.drain_end).await
+            let has_ended = protocols.drain(schedule.drain_end).await;
+            // A service in another process cannot await its calls before the leave. Its handlers may have made some.
+            #[cfg(feature = "admin")]
+            if let Some(hooks) = self.0.admin.hooks() {
+                return timeout_at(schedule.drain_end, hooks.finish_calls()).await.is_ok()
+                    && has_ended;
+            }
+            has_ended
         };
         tokio::select! {
             biased;

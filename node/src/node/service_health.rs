@@ -47,6 +47,18 @@ impl Node {
         self.apply_health("its service has reported that it is unhealthy");
     }
 
+    /// Ends the last report now, since its service has gone.
+    pub(crate) fn end_health(&self, cause: &str) {
+        let ended = Report { expires: Instant::now(), _timer: JoinSet::new() };
+        *self.0.service_health.last.lock() = Some(ended);
+        self.apply_health(cause);
+    }
+
+    /// Whether a service has ever reported its health.
+    pub(crate) fn has_health_reports(&self) -> bool {
+        self.0.service_health.last.lock().is_some()
+    }
+
     /// Begins or ends the drain of an operator. Blocks while it writes to the state directory.
     ///
     /// # Errors

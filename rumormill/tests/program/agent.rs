@@ -3,9 +3,12 @@
 mod handle;
 mod nginx;
 mod python;
+mod services;
 mod watch;
 
-use std::{fs, path::PathBuf, process::Command, thread, time::Duration};
+use std::{
+    fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Command, thread, time::Duration,
+};
 
 use rustix::process::Signal;
 use serde_json::Value;
@@ -155,4 +158,42 @@ fn mistakes_on_the_command_line_are_reported_at_once() {
         let refused = agent.run(args);
         assert!(refused.code == Some(2) && refused.stderr.contains(expected), "{refused:?}");
     }
+}
+
+#[test]
+fn a_script_that_cannot_start_is_refused_with_the_cause() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = folder.path().join("script").display().to_string();
+    for (text, cause) in
+        [("#!/bin/sh\r\n", "CRLF"), ("\u{feff}#!/bin/sh\n", "BOM"), ("true\n", "#!")]
+    {
+        fs::write(&script, text).unwrap();
+        fs::set_permissions(&script, fs::Permissions::from_mode(0o700)).unwrap();
+        for command in [&["watch"][..], &["check"], &["handle", "a/1", "--from", "any"]] {
+            let refused = run(&[command, &["--", &script]].concat());
+            assert!(refused.code == Some(2) && refused.stderr.contains(cause), "{refused:?}");
+        }
+    }
+}
+
+#[test]
+fn a_node_is_ready_while_its_check_runs_and_succeeds() {
+    let agent = Agent::start("a", None, &["--health-ttl", "1h"]);
+    let file = agent.path("healthy");
+    let check =
+        agent.command(&["check", "--interval=50ms", "--timeout=1h", "--", "cat", &file]).start();
+    let wait_for = |agent: &Agent, status| {
+        wait_until(|| agent.run(&["members", "--status", status]).stdout.len() == 2)
+    };
+    check.wait_for_stderr(|line| line.contains("unhealthy: exit status: 1: cat"));
+    fs::write(&file, "").unwrap();
+    wait_for(&agent, "ready");
+    fs::remove_file(&file).unwrap();
+    wait_for(&agent, "starting");
+    fs::write(&file, "").unwrap();
+    let agent = agent.restart(Signal::KILL);
+    wait_for(&agent, "ready");
+    check.signal(Signal::TERM);
+    assert_eq!(check.finish().code, Some(0));
+    wait_for(&agent, "starting");
 }

@@ -41,6 +41,9 @@ fn unit_values(key: &str) -> Vec<&str> {
 fn systemd_accepts_the_units() {
     check_unit(UNIT);
     check_unit(BROKER);
+    check_unit(include_str!("../../../deploy/rumormill-check.service"));
+    check_unit(include_str!("../../../deploy/rumormill-handle@.service"));
+    check_unit(include_str!("../../../deploy/rumormill-watch@.service"));
 }
 
 fn check_unit(unit: &str) {
@@ -49,7 +52,7 @@ fn check_unit(unit: &str) {
     assert!(has_run, "{version}");
     let version = version.split_whitespace().nth(1).and_then(|it| it.parse::<u32>().ok());
     let folder = folder();
-    let file = folder.path().join("rumormill.service");
+    let file = folder.path().join("checked.service");
     let mut unit = unit.replace("/usr/local/bin/rumormill", env!("CARGO_BIN_EXE_rumormill"));
     // Older versions do not know notify-reload, as a comment in the unit says.
     if version.is_none_or(|version| version < 253) {
@@ -58,7 +61,7 @@ fn check_unit(unit: &str) {
     fs::write(&file, unit).expect("a file");
     let verified = tool(Command::new("systemd-analyze").arg("verify").arg(&file));
     let (is_valid, text) = verified.expect("it has just told its version");
-    let ours: Vec<_> = text.lines().filter(|line| line.contains("rumormill.service")).collect();
+    let ours: Vec<_> = text.lines().filter(|line| line.contains("checked.service")).collect();
     assert!(is_valid && ours.is_empty(), "{text}");
 }
 

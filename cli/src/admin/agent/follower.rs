@@ -122,12 +122,12 @@ impl StreamRequest {
     }
 }
 
-fn is_temporary(error: &ClientError) -> bool {
+pub(super) fn is_temporary(error: &ClientError) -> bool {
     matches!(
         error,
         ClientError::HungUp { .. }
             | ClientError::Nobody { .. }
-            | ClientError::Refused { status: 503, .. }
+            | ClientError::Refused { status: 502 | 503, .. }
             | ClientError::Slow { .. }
     )
 }

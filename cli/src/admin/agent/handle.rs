@@ -1,7 +1,14 @@
 //! `rumormill handle`: serves a protocol with a program, which runs once for each call.
 
-use std::{ffi::OsString, process::ExitCode, sync::Arc, time::Duration};
+use std::{
+    ffi::OsString,
+    hash::{BuildHasher, RandomState},
+    process::{self, ExitCode},
+    sync::Arc,
+    time::Duration,
+};
 
+use rumormill_child_process::{Exited, Failure, Output, Program};
 use rumormill_node::{
     admin::Client,
     json::{EventKind, IncomingCall},
@@ -15,10 +22,9 @@ use tokio::{
 use tracing::debug;
 
 use super::{
-    Sender,
-    child::{Exited, Failure, Program, Run},
-    finish,
+    Sender, finish,
     follower::{Follower, StreamRequest},
+    program,
 };
 use crate::{
     Result,
@@ -33,7 +39,7 @@ use crate::{
     after_help = "\
 The program gets the request on its standard input, and the id of the calling node in RUMORMILL_FROM. What it prints is
 the reply. If it exits with another code than 0, the caller gets an error with the end of its standard error.
-The program is killed at the caller's deadline, which is 5 s for `call` and `query` unless their --deadline is longer.
+The program gets SIGTERM at the caller's deadline, which is 5 s for `call` and `query` by default, and SIGKILL 2 s later.
 
 No shell parses the arguments. When the program ends, its process group is killed. The command waits for the node,
 and outlasts its restarts. After SIGTERM or SIGINT, it finishes the calls that the node has accepted, for up to 5 s.
@@ -50,6 +56,9 @@ pub(crate) struct Args {
     /// How many programs run at a time. Further calls wait
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=128))]
     concurrency: u8,
+    /// Share the protocol with other commands that have this option, so that their restarts can overlap
+    #[arg(long)]
+    shared: bool,
     /// Kill the program after this time, or at the caller's deadline if that is earlier
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = quantity::duration)]
     timeout: Duration,
@@ -72,13 +81,16 @@ struct Handler {
 }
 
 pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
-    let program = Program::new(&args.program)?;
+    let program = program::parse(&args.program, Output::Captured(args.max_output))?;
     let permits = Semaphore::new(args.concurrency.into());
     let handler = Arc::new(Handler { args, program, permits });
     let args = &handler.args;
-    let protocol = percent_encode(&args.protocol);
-    let path =
-        format!("/serve?protocol={protocol}&concurrency={}{}", args.concurrency, from(&args.from));
+    let mut server = format!("protocol={}", percent_encode(&args.protocol));
+    if args.shared {
+        // Processes in different containers can have the same id.
+        server += &format!("&worker={:x}", RandomState::new().hash_one(process::id()));
+    }
+    let path = format!("/serve?{server}&concurrency={}{}", args.concurrency, from(&args.from));
     let request = StreamRequest::Post(path);
     let purpose = format!("serving {}", args.protocol);
     let mut follower = Follower::new(&args.admin, request, purpose, "no call is served meanwhile");
@@ -94,7 +106,7 @@ pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
     let finishing = async {
         // Closing the stream instead would fail the calls that are on their way.
         if let Some(client) = follower.client()
-            && client.post(&format!("/stop-serving?protocol={protocol}"), "").await.is_ok()
+            && client.post(&format!("/stop-serving?{server}"), "").await.is_ok()
         {
             while let Ok(event) = follower.next_of_stream().await {
                 handler.start(event, &follower, &mut calls);
@@ -104,6 +116,7 @@ pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
     };
     finish(&mut signals, finishing).await;
     calls.shutdown().await;
+    handler.program.ended().await;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -126,18 +139,10 @@ impl Handler {
             return debug!(id, "the deadline of a call has passed while it waited for its turn");
         };
         let timeout = self.args.timeout.min(deadline.saturating_duration_since(Instant::now()));
-        let run = Run {
-            input: &payload.bytes().unwrap_or_default(),
-            variables: &[("RUMORMILL_FROM", &from), ("RUMORMILL_PROTOCOL", &self.args.protocol)],
-            timeout,
-            max_output: Some(self.args.max_output),
-        };
-        let ran = self.program.run(run).await.map_err(|failure| match failure {
-            // A longer --timeout would not help.
-            Failure::Timeout(_) if timeout < self.args.timeout => Failure::Deadline,
-            other => other,
-        });
-        let (status, body) = self.reply(ran);
+        let input = payload.bytes().unwrap_or_default();
+        let variables = [("RUMORMILL_FROM", &*from), ("RUMORMILL_PROTOCOL", &self.args.protocol)];
+        let ran = self.program.run(&input, &variables, timeout).await;
+        let (status, body) = self.reply(ran.inspect(program::note_left_processes));
         drop(permit);
         if status != "ok" {
             let reason = output::columns::cut(&String::from_utf8_lossy(&body), MAX_LOGGED_COLUMNS);
@@ -153,13 +158,13 @@ impl Handler {
     fn reply(&self, ran: std::result::Result<Exited, Failure>) -> (&'static str, Vec<u8>) {
         let is_json = |bytes: &[u8]| serde_json::from_slice::<IgnoredAny>(bytes).is_ok();
         match ran {
-            Ok(Exited { status, output, messages })
+            Ok(Exited { status, output, messages, .. })
                 if status.success() || (self.args.admin.json && is_json(&output)) =>
             {
                 messages.lines().for_each(|line| output::note(output::columns::escape(line)));
                 (if status.success() { "ok" } else { "error" }, output)
             }
-            Ok(Exited { status, output, messages }) => {
+            Ok(Exited { status, output, messages, .. }) => {
                 let start = String::from_utf8_lossy(&output[..output.len().min(MAX_QUOTED_BYTES)]);
                 // Some programs print their messages to standard output.
                 let reason = if messages.is_empty() { start.trim() } else { &messages };
@@ -171,8 +176,15 @@ impl Handler {
                 // A typed caller expects JSON in an error, and a text only for a call without a result.
                 (if self.args.admin.json { "aborted" } else { "error" }, text.into())
             }
-            Err(failure @ Failure::NotStarted(_)) => ("unavailable", failure.to_string().into()),
-            Err(failure) => ("aborted", failure.to_string().into()),
+            Err(failure @ Failure::NotStarted(_)) => {
+                ("unavailable", program::explain(&failure).into())
+            }
+            // A longer --timeout would not help.
+            Err(Failure::Timeout(limit)) if limit < self.args.timeout => (
+                "aborted",
+                "the handler was killed, since the deadline of its caller has passed".into(),
+            ),
+            Err(failure) => ("aborted", program::explain(&failure).into()),
         }
     }
 }

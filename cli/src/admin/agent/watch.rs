@@ -2,6 +2,7 @@
 
 use std::{ffi::OsString, pin::pin, process::ExitCode, time::Duration};
 
+use rumormill_child_process::{Output, Program};
 use rumormill_gossip::TopicGap;
 use rumormill_node::json::{EventKind, Process, ReadyMember};
 use rumormill_state::Selector;
@@ -14,10 +15,9 @@ use tokio::{
 use tracing::debug;
 
 use super::{
-    Sender, among,
-    child::{Program, Run},
-    finish,
+    Sender, among, finish,
     follower::{Follower, StreamRequest},
+    program,
 };
 use crate::{
     Result,
@@ -70,15 +70,21 @@ struct Message {
 }
 
 pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
-    let program = (!args.program.is_empty()).then(|| Program::new(&args.program)).transpose()?;
-    if let (Some(topic), Some(program)) = (&args.topic, &program) {
+    let program = (!args.program.is_empty())
+        .then(|| program::parse(&args.program, Output::Inherited))
+        .transpose()?;
+    let result = if let (Some(topic), Some(program)) = (&args.topic, &program) {
         let (sender, messages) = mpsc::channel(MAX_QUEUED_MESSAGES);
         let running = run_for_messages(&args, topic, program, messages);
         until_signal(read_messages(&args, topic, sender), running).await
     } else {
         let (sender, lists) = watch::channel(None);
         until_signal(read_lists(&args, sender), run_for_lists(&args, program.as_ref(), lists)).await
+    };
+    if let Some(program) = program {
+        program.ended().await;
     }
+    result
 }
 
 /// Reads and runs until a signal comes. `running` has to end soon after `reading` is dropped.
@@ -107,7 +113,9 @@ async fn read_lists(args: &Args, lists: watch::Sender<Option<Vec<ReadyMember>>>)
         let EventKind::Members(list) = follower.next().await? else { continue };
         let had_others = lists.borrow().iter().flatten().any(|member| !member.is_self);
         if list.alone && had_others {
-            output::note("the node has not met its cluster again yet; the last list stays");
+            output::note(
+                "the node has not met its cluster again yet; the last list stays while it waits",
+            );
         } else if lists.borrow().as_ref() != Some(&list.members) {
             lists.send_replace(Some(list.members));
         }
@@ -225,10 +233,10 @@ async fn run_once(
     input: &[u8],
     variables: &[(&str, &str)],
 ) -> std::result::Result<(), String> {
-    match program.run(Run { input, variables, timeout: args.timeout, max_output: None }).await {
+    match program.run(input, variables, args.timeout).await.inspect(program::note_left_processes) {
         Ok(exited) if exited.status.success() => Ok(()),
         Ok(exited) => Err(format!("the handler has ended with {}", exited.status)),
-        Err(failure) => Err(failure.to_string()),
+        Err(failure) => Err(program::explain(&failure)),
     }
 }
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::SystemTime};
 use bytes::Bytes;
 use rumormill_endpoint::Message;
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
-use tokio::sync::{broadcast, mpsc, oneshot};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, broadcast, mpsc, oneshot};
 
 use crate::config::Difference;
 
@@ -19,7 +19,12 @@ struct HooksInner {
     reloads: Mutex<Option<mpsc::Sender<Reload>>>,
     messages: broadcast::Sender<MirroredMessage>,
     last_reload: Mutex<Option<ReloadRecord>>,
+    /// Each call of a client holds it for reading, and a leave takes it for good.
+    calls: Arc<RwLock<()>>,
 }
+
+/// Holds up a leave until it is dropped.
+pub(crate) type OpenCall = OwnedRwLockReadGuard<()>;
 
 /// A reload that has ended.
 #[derive(Clone, Debug)]
@@ -54,6 +59,7 @@ impl Hooks {
             reloads: Mutex::default(),
             messages: broadcast::Sender::new(MIRROR_CAPACITY),
             last_reload: Mutex::default(),
+            calls: Arc::default(),
         }))
     }
 
@@ -84,6 +90,15 @@ impl Hooks {
     pub fn record_reload(&self, result: Result<Vec<Difference>, String>) {
         let record = ReloadRecord { at: SystemTime::now(), result };
         *self.0.last_reload.lock() = Some(record);
+    }
+
+    pub(crate) fn begin_call(&self) -> Option<OpenCall> {
+        self.0.calls.clone().try_read_owned().ok()
+    }
+
+    /// Refuses further calls of clients, and waits for the open ones.
+    pub(crate) async fn finish_calls(&self) {
+        std::mem::forget(self.0.calls.write().await);
     }
 
     pub(crate) fn last_reload(&self) -> Option<ReloadRecord> {

@@ -68,7 +68,7 @@ fn create(path: &Path) -> Result<(SocketPath, SocketListener), Error> {
         FileError::Io { doing, source } => Error::Io { doing, source },
         FileError::Path { problem } => Error::Path { path: path.into(), problem },
     };
-    let (file, listener) = SocketPath::create(&absolute, OWNER, BACKLOG).map_err(refused)?;
+    let (file, listener) = SocketPath::create(&absolute, OWNER, super::BACKLOG).map_err(refused)?;
     Ok((file, SocketListener::from_std(listener).map_err(failure)?))
 }
 
@@ -83,8 +83,6 @@ fn make_directory(socket: &Path) -> Result<(), Error> {
 }
 
 const OWNER: u32 = 0o600;
-/// Conns that the kernel queues. Beyond them, clients have to try again.
-const BACKLOG: i32 = 1024;
 
 /// Takes the socket that was handed over, if it has this path. Must be called inside a tokio
 /// runtime.

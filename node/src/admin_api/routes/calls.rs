@@ -29,8 +29,11 @@ enum Destination {
 pub(super) async fn call(mut request: Request<'_>) -> Reply {
     let protocol = request.query.required("protocol")?;
     let deadline = request.query.deadline()?;
+    let metadata = request.query.metadata(request.headers)?;
+    let is_idempotent = request.query.boolean("idempotent")?;
     let destination = Destination::read(&mut request.query)?;
     let node = request.node()?;
+    let _call = request.begin_call()?;
     let _permit = request.acquire(|limits| &limits.calls).await?;
     let body = request.read_body(node.endpoint().max_message()).await?;
     request.lift_deadline();
@@ -47,7 +50,8 @@ pub(super) async fn call(mut request: Request<'_>) -> Reply {
             node.service(selector.clone()).call_bytes(&protocol, body)
         }
     };
-    let reply = call.timeout(deadline).await;
+    let call = metadata.iter().fold(call, |call, (key, value)| call.metadata(key, value));
+    let reply = call.idempotent(is_idempotent).timeout(deadline).await;
     let reply = reply.map_err(|error| destination.http_error(&protocol, &error))?;
     Ok(bytes_response(StatusCode::OK, BYTES, reply))
 }
@@ -56,21 +60,25 @@ pub(super) async fn call(mut request: Request<'_>) -> Reply {
 pub(super) async fn query(mut request: Request<'_>) -> Reply {
     let protocol = request.query.required("protocol")?;
     let deadline = request.query.deadline()?;
+    let metadata = request.query.metadata(request.headers)?;
     let selector = request.query.selector()?.unwrap_or_default();
     let node = request.node()?;
+    let _call = request.begin_call()?;
     let permit = request.acquire(|limits| &limits.calls).await?;
     let body = request.read_body(node.endpoint().max_message()).await?;
     request.lift_deadline();
     let end = Instant::now() + deadline;
-    let members =
-        within(deadline, SyncedMembers::of(&node).cluster_view()).await?.select(&selector);
+    let synced = SyncedMembers::of(&node);
+    let view = synced.cluster_view(&selector, request.handler.discovery_end);
+    let members = within(deadline, view).await?.select(&selector);
     if members.is_empty() {
         let text = format!("no live member matches '{selector}'; `rumormill members` lists all");
         return Err(HttpError::new(StatusCode::NOT_FOUND, text));
     }
     let remaining = end.saturating_duration_since(Instant::now());
     let query = node.query_bytes(members.ids(), &protocol, body).timeout(remaining);
-    let feed = Feed::Results(Box::new(QueryResults { query, members }));
+    let query = metadata.iter().fold(query, |query, (key, value)| query.metadata(key, value));
+    let feed = Feed::Results(Box::new(QueryResults { query, members, _call }));
     Ok(StreamState::new(&request, feed, permit).into_response())
 }
 

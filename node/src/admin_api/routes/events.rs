@@ -35,7 +35,7 @@ pub(super) async fn follow(mut request: Request<'_>) -> Reply {
     };
     let members = members_json::of_node(&node, log);
     state.head = Some(json::Snapshot { info: node_json::node(&node), members });
-    state.max_payload = if request.grant.access == Access::Full { max_payload } else { 0 };
+    state.max_payload = if request.grant.access >= Access::Service { max_payload } else { 0 };
     Ok(state.into_response())
 }
 
@@ -44,6 +44,7 @@ pub(super) async fn watch(mut request: Request<'_>) -> Reply {
     let selector = request.query.selector()?.unwrap_or_default();
     let node = request.node()?;
     let permit = request.acquire(|limits| &limits.subscriptions).await?;
-    let feed = Feed::Members(Box::new(MemberWatch::new(&node, selector)));
+    let feed =
+        Feed::Members(Box::new(MemberWatch::new(&node, selector, request.handler.discovery_end)));
     Ok(StreamState::new(&request, feed, permit).into_response())
 }

@@ -44,6 +44,7 @@ pub(super) async fn request(mut request: Request<'_>) -> Reply {
     let to = request.query.required("to")?;
     let deadline = request.query.deadline()?;
     let node = request.node()?;
+    let _call = request.begin_call()?;
     let _permit = request.acquire(|limits| &limits.calls).await?;
     let to = find_member(&node, &to)?;
     let body = request.read_body(node.endpoint().max_message()).await?;

@@ -10,6 +10,7 @@ use super::{Reply, Request};
 use crate::{
     Node,
     admin::response::{HttpError, json_response},
+    admin_api::served::Reporter,
     json,
     node::NotReady,
 };
@@ -33,6 +34,11 @@ pub(super) async fn ready(request: Request<'_>) -> Reply {
 pub(super) fn health(mut request: Request<'_>) -> Reply {
     let ttl = request.query.duration("ttl", MAX_TTL, "1d")?;
     let is_healthy = !request.query.has("healthy") || request.query.boolean("healthy")?;
+    let reporter = match request.query.optional("protocol") {
+        None => Reporter::AllWorkers,
+        Some(name) if name.is_empty() => Reporter::Other,
+        Some(name) => Reporter::WorkersOf(name),
+    };
     let node = request.node()?;
     let ttl = if is_healthy {
         let text = "ttl is missing; write ?ttl=10s, or start the node with node.health_ttl";
@@ -41,7 +47,7 @@ pub(super) fn health(mut request: Request<'_>) -> Reply {
     } else {
         Duration::ZERO
     };
-    node.report_health(ttl);
+    request.handler.served.report_health(&node, reporter, ttl);
     readiness_set(&node)
 }
 

@@ -4,18 +4,22 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use rumormill_protocol::{Forwarded, Protocol, ServeError};
+use rumormill_protocol::{Forwarded, ServeError};
 use rumormill_transport_api::{NodeId, excerpt};
 
 use super::{Reply, Request};
 use crate::{
     admin::response::{HttpError, empty_response},
-    admin_api::event_stream::{Feed, StreamState},
+    admin_api::{
+        event_stream::{Feed, StreamState},
+        served::{Offer, OfferError},
+    },
 };
 
 /// Serves a protocol while the conn lasts, and streams its calls.
 pub(super) async fn serve(mut request: Request<'_>) -> Reply {
-    let name = request.query.required("protocol")?;
+    let protocol = request.query.required("protocol")?;
+    let worker = request.query.optional("worker");
     let callers = request.query.optional("from").filter(|text| text != "any");
     let callers = callers.as_deref().map(node_ids).transpose()?;
     let concurrency = request.query.number("concurrency", DEFAULT_CONCURRENCY)?;
@@ -23,14 +27,9 @@ pub(super) async fn serve(mut request: Request<'_>) -> Reply {
         return Err(HttpError::bad_request(format!("concurrency is 1 to {MAX_CONCURRENCY}")));
     }
     let node = request.node()?;
-    // Behind an unread body, the server would not notice that the client has closed the conn.
-    request.read_body(0).await.map_err(|_| HttpError::bad_request("this path takes no body"))?;
     let permit = request.acquire(|limits| &limits.subscriptions).await?;
-    let configure = |protocol: Protocol| {
-        let allow = move |node| callers.as_ref().is_none_or(|callers| callers.contains(&node));
-        protocol.concurrency(concurrency).allow(allow)
-    };
-    let server = request.handler.served.serve(node.protocols(), name, configure);
+    let server =
+        request.handler.served.serve(&node, Offer { protocol, worker, callers, concurrency });
     let feed = Feed::Calls(server.map_err(serve_error)?);
     Ok(StreamState::new(&request, feed, permit).into_response())
 }
@@ -68,13 +67,15 @@ pub(super) async fn reply(mut request: Request<'_>) -> Reply {
     Ok(empty_response())
 }
 
-/// Frees the name of a protocol, and lets its client finish the calls that the node has accepted.
+/// Gives a client no further calls, and lets it finish those that the node has accepted.
 pub(super) fn stop(mut request: Request<'_>) -> Reply {
-    let name = request.query.required("protocol")?;
-    if request.handler.served.stop(request.node()?.protocols(), &name) {
+    let protocol = request.query.required("protocol")?;
+    let worker = request.query.optional("worker");
+    if request.handler.served.stop(&request.node()?, &protocol, worker.as_deref()) {
         Ok(empty_response())
     } else {
-        let text = format!("no client of this API serves '{}'", excerpt(&name));
+        let text =
+            format!("no client of this API serves '{}' as this `worker`", excerpt(&protocol));
         Err(HttpError::new(StatusCode::NOT_FOUND, text))
     }
 }
@@ -93,11 +94,11 @@ fn text(body: &[u8]) -> String {
     String::from_utf8_lossy(body).trim().into()
 }
 
-fn serve_error(error: ServeError) -> HttpError {
+fn serve_error(error: OfferError) -> HttpError {
     match error {
-        ServeError::Duplicate { .. } => HttpError::new(StatusCode::CONFLICT, error),
-        ServeError::InvalidName { .. } => HttpError::bad_request(error),
-        _ => HttpError::node_ended(),
+        OfferError::Serve(ServeError::Closed) => HttpError::node_ended(),
+        OfferError::Serve(ServeError::InvalidName { .. }) => HttpError::bad_request(error),
+        _ => HttpError::new(StatusCode::CONFLICT, error),
     }
 }
 

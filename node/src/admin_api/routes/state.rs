@@ -38,8 +38,8 @@ pub(super) async fn states(mut request: Request<'_>) -> Reply {
         let text = "that member is not live, and so has no state";
         return Err(HttpError::new(StatusCode::NOT_FOUND, text));
     }
-    // As in events, the data of programs need the full token.
-    let max_value = if request.grant.access == Access::Full { usize::MAX } else { 0 };
+    // As in events, the data of programs need more than the token that only reads.
+    let max_value = if request.grant.access >= Access::Service { usize::MAX } else { 0 };
     let entries = view.iter().filter_map(Member::state).flat_map(|it| it.with_prefix(&prefix));
     let mut room = MAX_STATE_BYTES;
     for (key, value) in entries {

@@ -58,7 +58,7 @@ async fn responses_have_the_released_bytes() {
     lines.push(client.post("/broadcast", "hello").await.unwrap());
     lines.push(send_and_forget().await.into());
     for path in ["/reload", "/leave"] {
-        lines.push(client.post(path, "hello").await.unwrap());
+        lines.push(client.post(path, "").await.unwrap());
     }
     let text = String::from_utf8(lines.concat()).unwrap().replace(&node.id().to_string(), "OWN");
     assert_lines(&masked(&text), include_str!("responses.jsonl"));

@@ -12,28 +12,28 @@ use crate::{
     admin::Lines,
     admin_api::{
         limit::{MAX_CALLS, MAX_STREAMS},
-        served::Served,
+        served::{Offer, Served},
     },
 };
 
 impl Fixture {
-    async fn serve(&self, query: &str) -> Lines {
+    pub(super) async fn serve(&self, query: &str) -> Lines {
         self.client.post_and_follow(&format!("/serve?{query}"), "").await.unwrap()
     }
 
     /// Has the first peer call the node.
-    fn call(&self, request: &'static [u8]) -> JoinHandle<Result<Bytes, CallError>> {
+    pub(super) fn call(&self, request: &'static [u8]) -> JoinHandle<Result<Bytes, CallError>> {
         let call = self.peers[0].call_bytes(self.node.id(), "a/1", request).timeout(DEADLINE);
         tokio::spawn(call.into_future())
     }
 
-    async fn reply(&self, call: &Value, status: &str, body: &'static str) {
+    pub(super) async fn reply(&self, call: &Value, status: &str, body: &'static str) {
         let path = format!("/reply?id={}&status={status}", call["id"]);
         self.client.post(&path, body).await.unwrap();
     }
 }
 
-async fn next(lines: &mut Lines) -> Value {
+pub(super) async fn next(lines: &mut Lines) -> Value {
     event(soon(lines.next()).await.unwrap())
 }
 
@@ -107,7 +107,8 @@ async fn calls_without_a_reply_leave_nothing_behind_and_ids_differ_between_start
     let node = super::builder().start().await.unwrap();
     let mut first_ids = Vec::new();
     for served in [Served::new(), Served::new()] {
-        let mut server = served.serve(node.protocols(), "a/1".into(), |it| it).unwrap();
+        let offer = Offer { protocol: "a/1".into(), concurrency: 16, ..Offer::default() };
+        let mut server = served.serve(&node, offer).unwrap();
         for number in 0..100 {
             let call = node.call_bytes(node.id(), "a/1", "").into_future();
             let (result, call) = tokio::join!(call, server.next());

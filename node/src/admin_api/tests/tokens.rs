@@ -23,12 +23,12 @@ use crate::{
 };
 
 /// The files of tokens.
-struct TokenFiles(TempDir);
+pub(super) struct TokenFiles(TempDir);
 
 impl TokenFiles {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let files = Self(tempfile::tempdir().unwrap());
-        for (name, token) in [("token", FULL), ("read_token", READ)] {
+        for (name, token) in [("token", FULL), ("read_token", READ), ("service_token", SERVICE)] {
             // The file of a key has the permissions that a token needs, too.
             SecretKey::generate().save(files.0.path().join(name)).unwrap();
             files.write(name, token);
@@ -40,11 +40,12 @@ impl TokenFiles {
         fs::write(self.0.path().join(name), token).unwrap();
     }
 
-    fn builder(&self) -> NodeBuilder {
+    pub(super) fn builder(&self) -> NodeBuilder {
         Node::builder("tokens", Admission::Open)
             .set("admin.tcp", "127.0.0.1:0")
             .set("admin.token", self.0.path().join("token").display())
             .set("admin.read_token", self.0.path().join("read_token").display())
+            .set("admin.service_token", self.0.path().join("service_token").display())
     }
 
     async fn replace(&self, node: &Node, name: &str) {
@@ -69,14 +70,14 @@ impl AdminListener for MemoryListener {
 }
 
 /// The admin API of a node at a [`MemoryListener`].
-struct MemoryServer {
+pub(super) struct MemoryServer {
     conns: mpsc::Sender<DuplexStream>,
     _server: AdminServer,
     _log: watch::Sender<EventLog>,
 }
 
 impl MemoryServer {
-    async fn of(node: Node) -> Self {
+    pub(super) async fn of(node: Node) -> Self {
         let (server, _) = AdminServer::listen(&config::Admin::default()).await.unwrap();
         let log = watch::Sender::new(EventLog::default());
         let handler =
@@ -87,7 +88,7 @@ impl MemoryServer {
     }
 
     /// Opens a conn that has no room for a whole response, and sends a request.
-    async fn send(&self, request: &str) -> DuplexStream {
+    pub(super) async fn send(&self, request: &str) -> DuplexStream {
         let (mut client, server) = duplex(request.len());
         client.write_all(request.as_bytes()).await.unwrap();
         self.conns.send(server).await.unwrap();
@@ -95,7 +96,7 @@ impl MemoryServer {
     }
 }
 
-async fn status(conn: &mut DuplexStream) -> String {
+pub(super) async fn status(conn: &mut DuplexStream) -> String {
     let mut start = [0; 12];
     conn.read_exact(&mut start).await.unwrap();
     String::from_utf8_lossy(&start[9..]).into()
@@ -207,7 +208,8 @@ async fn requests_without_a_token_make_room_for_a_health_check() {
     assert_eq!(status(last).await, "401");
 }
 
-const FULL: &str = "full-token-0123456789";
+pub(super) const FULL: &str = "full-token-0123456789";
+const SERVICE: &str = "service-token-0123456789";
 const READ: &str = "read-token-0123456789";
 
 #[tokio::test]
@@ -217,7 +219,7 @@ async fn the_token_that_only_reads_sees_no_values_and_changes_nothing() {
     node.state().set("key", "value").unwrap();
     let addr = AdminAddr::Tcp(node.operator().admin_tcp().unwrap().to_string().into());
     let client = |token| Client::new(addr.clone()).with_token(token).unwrap();
-    for (token, value) in [(FULL, "value"), (READ, "")] {
+    for (token, value) in [(FULL, "value"), (SERVICE, "value"), (READ, "")] {
         let states = client(token).get_json("/state").await.unwrap();
         assert_eq!(states[0]["keys"]["key"]["text"], value);
     }
@@ -227,4 +229,23 @@ async fn the_token_that_only_reads_sees_no_values_and_changes_nothing() {
         let posted = client(READ).post(path, "").await;
         assert!(matches!(posted, Err(ClientError::Refused { status: 403, .. })), "{posted:?}");
     }
+}
+
+#[tokio::test]
+async fn the_token_of_services_does_their_work_and_none_of_operators() {
+    let files = TokenFiles::new();
+    let node = files.builder().start().await.unwrap();
+    let service = client(&node, SERVICE);
+    let _calls = service.post_and_follow("/serve?protocol=a", "").await.unwrap();
+    for path in ["/health?ttl=1h", "/state", "/tags", "/broadcast", "/stop-serving?protocol=a"] {
+        service.post(path, "{}").await.unwrap();
+    }
+    for route in
+        ["invite", "cancel", "remove", "reload", "leave", "join", "forget", "drain", "ready"]
+    {
+        let posted = service.post(&format!("/{route}"), "").await;
+        assert!(matches!(posted, Err(ClientError::Refused { status: 403, .. })), "{posted:?}");
+    }
+    files.write("read_token", SERVICE);
+    assert!(files.builder().load().is_err(), "a reader could serve");
 }

@@ -155,3 +155,27 @@ fn a_handler_outlasts_restarts_of_the_node_and_finishes_its_calls_after_a_signal
     let old = old.finish();
     assert!(old.code == Some(0) && !old.stderr.contains("kills"), "{old:?}");
 }
+
+#[test]
+fn a_script_can_clean_up_and_is_killed_if_it_goes_on() {
+    let agent = Agent::start("a", None, &[]);
+    let script = r#"trap 'echo bye; echo >"$DIR/cleaned"' TERM; echo $$ >"$DIR/pid"; cat; while :; do sleep 1; done"#;
+    let options = ["a/1", "--from", "any", "--shared", "--max-output", "4B"];
+    let other = agent.handle(&options, script);
+    let handle = agent.handle(&options, script);
+    other.signal(Signal::TERM);
+    other.finish();
+    let assert_cleaned = || {
+        assert!(has_ended(&agent.wait_for_file("pid")));
+        for name in ["cleaned", "pid"] {
+            fs::remove_file(agent.path(name)).unwrap();
+        }
+    };
+    assert_eq!(agent.run(&["call", "a", "a/1", "too long", "--deadline=20s"]).code, Some(1));
+    assert_cleaned();
+    let _call = agent.command(&["call", "a", "a/1", "--deadline=10m"]).start();
+    agent.wait_for_file("pid");
+    handle.signal(Signal::TERM);
+    handle.finish();
+    assert_cleaned();
+}

@@ -89,7 +89,7 @@ async fn python_and_rust_call_each_other_with_their_errors() {
 
     python.kill();
     soon(node.state().wait_for(|view| view.select(&selector).ready().is_empty())).await;
-    agent.process.wait_for_stderr(|line| line.contains("has not reported its health in time"));
+    agent.process.wait_for_stderr(|line| line.contains("its service has stopped serving"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

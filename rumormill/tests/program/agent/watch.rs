@@ -51,6 +51,8 @@ fn the_last_list_stays_until_a_restarted_first_node_has_its_cluster_again() {
     assert_eq!(next_list(&watch), "web-1");
     let seed = seed.restart(Signal::TERM);
     watch.wait_for_stderr(|line| line.contains("has not met its cluster again"));
+    let _fellow_seed = Agent::start("fellow", Some(&seed), &[]);
+    seed.wait_for_ready(2);
     let _second = web("web-2", Some(&first));
     assert_eq!(seed.run(&["join", &first.addr]).code, Some(0));
     assert_eq!(next_list(&watch), "web-1 web-2");

@@ -1,0 +1,124 @@
+//! The clients that serve one protocol, and the handler that spreads its calls over them.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use rumormill_protocol::{Caller, Forwarded, Protocol};
+use rumormill_transport_api::{NodeId, sync::Mutex};
+use tokio::sync::{mpsc, oneshot};
+use tracing::debug;
+
+use super::{Offer, OfferError};
+use crate::{Node, node::WeakNode};
+
+/// The clients that serve one protocol.
+pub(super) struct Workers {
+    node: WeakNode,
+    callers: Option<BTreeSet<NodeId>>,
+    /// The one that has had the last call is last.
+    all: Mutex<VecDeque<Worker>>,
+}
+
+/// A call that a worker has yet to take.
+pub(super) struct QueuedCall {
+    pub(super) caller: Caller,
+    pub(super) request: Bytes,
+    /// Takes the receiver of the reply. If this is dropped instead, the worker has never seen the call.
+    pub(super) taken: oneshot::Sender<oneshot::Receiver<Forwarded>>,
+}
+
+struct Worker {
+    id: u64,
+    name: Option<String>,
+    concurrency: usize,
+    /// Each of its calls holds a clone until it has its reply, which keeps the stream of a stopped worker open.
+    calls: mpsc::Sender<QueuedCall>,
+}
+
+impl Workers {
+    pub(super) fn new(node: &Node, callers: Option<BTreeSet<NodeId>>) -> Arc<Self> {
+        Arc::new(Self { node: node.downgrade(), callers, all: Mutex::default() })
+    }
+
+    /// Returns the protocol that passes its calls to these workers.
+    pub(super) fn protocol(self: &Arc<Self>, name: &str) -> Protocol {
+        let workers = self.clone();
+        let callers = self.callers.clone();
+        Protocol::forwarded(name, move |caller, request| workers.clone().forward(caller, request))
+            .concurrency(self.concurrency())
+            .allow(move |node| callers.as_ref().is_none_or(|callers| callers.contains(&node)))
+    }
+
+    /// Adds a worker, and returns its calls.
+    pub(super) fn add(
+        &self,
+        id: u64,
+        offer: &Offer,
+    ) -> Result<mpsc::Receiver<QueuedCall>, OfferError> {
+        let mut all = self.all.lock();
+        let name = offer.worker.clone();
+        if all.iter().any(|other| name.is_none() || other.name.is_none() || other.name == name) {
+            return Err(OfferError::Taken);
+        }
+        if offer.callers != self.callers {
+            return Err(OfferError::OtherCallers);
+        }
+        let (calls, receiver) = mpsc::channel(1);
+        all.push_front(Worker { id, name, concurrency: offer.concurrency, calls });
+        Ok(receiver)
+    }
+
+    /// Returns whether other workers are left.
+    pub(super) fn remove_unless_last(&self, id: u64) -> bool {
+        let mut all = self.all.lock();
+        let has_others = all.len() > 1;
+        all.retain(|worker| !has_others || worker.id != id);
+        has_others
+    }
+
+    pub(super) fn has(&self, id: u64) -> bool {
+        self.all.lock().iter().any(|worker| worker.id == id)
+    }
+
+    pub(super) fn id_of(&self, name: Option<&str>) -> Option<u64> {
+        self.all.lock().iter().find(|worker| worker.name.as_deref() == name).map(|worker| worker.id)
+    }
+
+    pub(super) fn concurrency(&self) -> usize {
+        self.all.lock().iter().map(|worker| worker.concurrency).sum()
+    }
+
+    async fn forward(self: Arc<Self>, caller: Caller, request: Bytes) -> Forwarded {
+        while let Some(worker) = self.choose() {
+            let (taken, on_taken) = oneshot::channel();
+            if worker.send(QueuedCall { caller, request: request.clone(), taken }).await.is_ok()
+                && let Ok(replied) = on_taken.await
+            {
+                return replied.await.unwrap_or(Forwarded::Gone);
+            }
+            debug!("a worker has gone before it has taken a call");
+        }
+        // Only such a node gives up its keys, so only there is it worth waiting for their next owner.
+        if self.node.upgrade().is_some_and(|node| node.has_health_reports()) {
+            Forwarded::Leaving
+        } else {
+            Forwarded::Unavailable("the service has disconnected from its node".into())
+        }
+    }
+
+    /// Returns the worker that uses the least part of its concurrency. Equal ones take turns.
+    fn choose(&self) -> Option<mpsc::Sender<QueuedCall>> {
+        let mut all = self.all.lock();
+        let connected = all.iter().enumerate().filter(|(_, worker)| !worker.calls.is_closed());
+        let (index, _) = connected.min_by_key(|(_, worker)| {
+            (worker.calls.strong_count() - 1) * 1024 / worker.concurrency
+        })?;
+        let worker = all.remove(index)?;
+        let calls = worker.calls.clone();
+        all.push_back(worker);
+        Some(calls)
+    }
+}
