@@ -1,12 +1,12 @@
 //! `rumormill sub`: prints the messages of topics.
 
 use std::{
+    future::poll_fn,
     io::{self, IsTerminal, Write},
+    pin::pin,
     process::ExitCode,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::Arc,
+    task::{Poll, ready},
     time::Duration,
 };
 
@@ -16,7 +16,7 @@ use rumormill_broker::{
     Subscription, SubscriptionEvent, TopicName,
     wire::{RefusedWhy, StartAt},
 };
-use rumormill_transport_api::json_line;
+use rumormill_transport_api::{json_line, sync::Mutex};
 use serde_json::json;
 use tokio::{
     task::{JoinSet, block_in_place},
@@ -113,7 +113,7 @@ async fn print_messages(
         is_escaped: io::stdout().is_terminal(),
         has_topics: args.topics.len() > 1 || args.topics.iter().any(TopicName::is_pattern),
     };
-    let remaining = Arc::new(AtomicU64::new(args.count.unwrap_or(u64::MAX)));
+    let remaining = Arc::new(Remaining(args.count.map(Mutex::new)));
     for topic in args.topics {
         let subscription = subscribe(client, topic, args.group.as_ref(), args.start).await?;
         readers.spawn(read(subscription, printer, remaining.clone()));
@@ -178,19 +178,45 @@ enum EndReason {
     Enough,
 }
 
+/// How many messages all readers together may still take, if `--count` limits that.
+struct Remaining(Option<Mutex<u64>>);
+
+impl Remaining {
+    /// Calls `next` and counts its message in one step, since a message of a queue that is taken and not
+    /// printed uses up a delivery. After the last message this is pending, and its reader ends the command.
+    fn take(
+        &self,
+        next: impl FnOnce() -> Poll<Option<SubscriptionEvent>>,
+    ) -> Poll<Option<SubscriptionEvent>> {
+        let Some(mut remaining) = self.0.as_ref().map(Mutex::lock) else { return next() };
+        if *remaining == 0 {
+            return Poll::Pending;
+        }
+        let event = ready!(next());
+        *remaining -= u64::from(matches!(event, Some(SubscriptionEvent::Message(_))));
+        Poll::Ready(event)
+    }
+
+    fn is_zero(&self) -> bool {
+        self.0.as_ref().is_some_and(|remaining| *remaining.lock() == 0)
+    }
+}
+
 async fn read(
     mut subscription: Subscription,
     printer: MessagePrinter,
-    remaining: Arc<AtomicU64>,
+    remaining: Arc<Remaining>,
 ) -> Result<EndReason> {
     let topic = subscription.topic().clone();
     let mut lines = Vec::new();
     loop {
-        let first = subscription.next().await;
+        // Cancel-safe: a `next` that is pending has taken nothing.
+        let first =
+            poll_fn(|context| remaining.take(|| pin!(subscription.next()).poll(context))).await;
         // The reader of standard output may be slow; other tasks go on meanwhile.
         block_in_place(|| print_arrived(first, &mut subscription, printer, &remaining, &mut lines))
             .map_err(|source| crate::Error::Output { source })?;
-        if remaining.load(Relaxed) == 0 {
+        if remaining.is_zero() {
             return Ok(EndReason::Enough);
         }
         if let Some(ended) = subscription.ended() {
@@ -205,7 +231,7 @@ fn print_arrived(
     mut next: Option<SubscriptionEvent>,
     subscription: &mut Subscription,
     printer: MessagePrinter,
-    remaining: &AtomicU64,
+    remaining: &Remaining,
     lines: &mut Vec<u8>,
 ) -> io::Result<()> {
     let is_queue = subscription.routing() == Routing::Queue;
@@ -214,22 +240,20 @@ fn print_arrived(
     while let Some(event) = next {
         match event {
             SubscriptionEvent::Message(delivery) => {
-                if remaining.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1)).is_ok() {
-                    printer.format(subscription.last_topic(), &delivery, lines);
-                    printed.push(delivery);
-                }
+                printer.format(subscription.last_topic(), &delivery, lines);
+                printed.push(delivery);
             }
             SubscriptionEvent::Gap(gap) => print_gap(subscription.last_topic(), &gap),
         }
-        // A message that is taken from a queue counts as delivered, so none is taken beyond the count.
-        if written + lines.len() > FLUSH_THRESHOLD_BYTES || remaining.load(Relaxed) == 0 {
+        if written + lines.len() > FLUSH_THRESHOLD_BYTES {
             break;
         }
         if is_queue && lines.len() >= QUEUE_FLUSH_THRESHOLD_BYTES {
             written += lines.len();
             write_and_ack(lines, &mut printed, subscription)?;
         }
-        next = subscription.try_next();
+        let Poll::Ready(event) = remaining.take(|| subscription.try_next().into()) else { break };
+        next = event;
     }
     write_and_ack(lines, &mut printed, subscription)
 }

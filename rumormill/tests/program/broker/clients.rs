@@ -305,3 +305,19 @@ fn reply_serves_the_requests_of_topics_and_queues() {
     }
     assert_eq!(stop(broker).code, Some(0));
 }
+
+#[test]
+fn sub_takes_no_job_of_several_queues_beyond_its_count() {
+    let folder = Folder::new();
+    let topics = ["--topic", "high:queue", "--topic", "mid:queue", "--topic", "low:queue"];
+    let (broker, addr) = folder.broker(&[&["--listen", "tcp://127.0.0.1:0"], &topics[..]].concat());
+    for queue in ["high", "mid", "low"] {
+        assert_eq!(publish(&addr, &[queue, "job", "--count", "10", "--ack"]).code, Some(0));
+    }
+    for _ in 0..30 {
+        let sub = run(&["sub", "high", "mid", "low", "--count", "1", "--json", "--broker", &addr]);
+        let [line] = &sub.stdout[..] else { panic!("{sub:?}") };
+        assert!(line.contains(r#""redelivered":0"#), "{line}");
+    }
+    assert_eq!(stop(broker).code, Some(0));
+}
