@@ -8,8 +8,8 @@ use rumormill_transport_api::{Addr, AnyConn};
 use tokio::time::Instant;
 
 use crate::{
-    Changes, Config, ConfigError, ConnStats, Discarded, GroupPermission, ListenError, Retention,
-    ServeError, Stats, StopReport, TopicName,
+    Backoff, Changes, Config, ConfigError, ConnStats, Discarded, GroupPermission, ListenError,
+    Retention, ServeError, Stats, StopReport, TopicName,
     config::GroupPermissions,
     server::{BrokerInner, timer_loop, validate},
 };
@@ -238,6 +238,24 @@ impl Broker {
     /// when more than three quarters of it are used, beginning with the topics that keep the most.
     pub fn set_retention(&self, retention: BTreeMap<TopicName, Retention>) {
         self.inner().set_retention(retention);
+    }
+
+    /// Replaces how long queues wait before they redeliver a message, by the names of the topics in the
+    /// configuration. Queues without an entry have the default. A reload changes nothing of it.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use rumormill_broker::*;
+    /// # fn configure(broker: Broker) -> Result<(), Box<dyn std::error::Error>> {
+    /// let slow = Backoff::new([10, 60, 600].map(Duration::from_secs));
+    /// broker.set_backoff([("mails".parse()?, slow), ("thumbnails".parse()?, Backoff::off())].into());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Messages that wait already keep their delays, unless the back-off is switched off.
+    pub fn set_backoff(&self, backoff: BTreeMap<TopicName, Backoff>) {
+        self.inner().set_backoff(backoff);
     }
 
     /// Returns the broker's statistics.

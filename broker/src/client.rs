@@ -28,6 +28,7 @@ mod prefetch;
 mod publish_ack;
 mod rounds;
 mod topic_queue;
+mod waits;
 
 use std::{sync::Arc, time::Duration};
 

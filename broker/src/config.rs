@@ -76,7 +76,7 @@ pub struct TopicConfig {
     /// one, from when its program takes the message; 30 s by default.
     pub ack_timeout: Duration,
     /// How often programs may take a message of a queue before it is given up, 1 to 255; 5 by
-    /// default.
+    /// default. A [`Backoff`](crate::Backoff) spaces these deliveries.
     pub max_deliveries: u8,
     /// The topic of this broker that gets messages after their last delivery. With `None`, the
     /// default, they are dropped and counted.

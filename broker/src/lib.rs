@@ -44,6 +44,7 @@ mod client;
 pub mod nats;
 pub mod wire;
 
+mod backoff;
 mod config;
 mod error;
 mod proof;
@@ -57,6 +58,7 @@ mod topic;
 
 mod deprecated;
 
+pub use backoff::Backoff;
 pub use broker::Broker;
 pub use client::{
     AckPolicy, Client, ClientConfig, ClientError, ClientEvent, ClientReport, ClientStats,

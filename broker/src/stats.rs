@@ -18,7 +18,7 @@ pub struct TopicStats {
     /// Messages that were accepted and numbered.
     pub published: Traffic,
     /// Messages that were handed to the write loops of subscribers, counted once for each
-    /// subscriber.
+    /// subscriber. In a queue, the messages that programs are known to have taken.
     pub delivered: Traffic,
     /// Messages that subscribers have acked.
     pub confirmed: u64,

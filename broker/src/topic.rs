@@ -27,6 +27,7 @@ mod slab;
 mod subscriber;
 mod trouble;
 mod unacked;
+mod unassigned;
 
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,7 @@ use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
 use self::{
+    attempts::Cause,
     consumer::Flow,
     context::TopicContext,
     limits::{Capacity, FetchRemaining},
@@ -49,7 +51,7 @@ pub(crate) use self::{
 };
 pub(crate) use crate::stats::ConnId;
 use crate::{
-    OverflowPolicy, Retention, Routing, TopicConfig, TopicName,
+    Backoff, OverflowPolicy, Retention, Routing, TopicConfig, TopicName,
     memory::MemoryLimiter,
     stats::{TopicStats, UndeliveredRange, UndeliveredState},
     wire::{AckKind, Block, EndReason, Pull, RefusedWhy, Resume, lengths},
@@ -293,7 +295,19 @@ impl Topic {
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
         let Router::Queue(queue) = &mut self.router else { return Err(RefusedWhy::NotSubscribed) };
-        queue.pull(&self.context, now, conn, pull, out)
+        queue.pull(&mut self.context, now, conn, pull, out)
+    }
+
+    /// Starts the ack timeout of a consumer's messages again. Those that it does not have are ignored.
+    pub(crate) fn in_progress(
+        &mut self,
+        now: Instant,
+        conn: ConnId,
+        runs: &[(u64, u32)],
+        out: &mut Vec<Output>,
+    ) -> Result<(), RefusedWhy> {
+        let Router::Queue(queue) = &mut self.router else { return Err(RefusedWhy::NotSubscribed) };
+        queue.extend_timeouts(conn, runs, now + self.context.config.ack_timeout, out)
     }
 
     /// Adds a subscription to a pattern, unless this is a queue. The server limits what is in flight
@@ -325,7 +339,27 @@ impl Topic {
         conn: ConnId,
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
-        if !self.router.remove(&mut self.context, conn, out) {
+        self.end_subscription(now, conn, Cause::Leave, out)
+    }
+
+    /// Does the same for a conn whose client has closed it. The kernel also does that after a crash.
+    pub(crate) fn unsubscribe_closed(
+        &mut self,
+        now: Instant,
+        conn: ConnId,
+        out: &mut Vec<Output>,
+    ) -> Result<(), RefusedWhy> {
+        self.end_subscription(now, conn, Cause::Crash, out)
+    }
+
+    fn end_subscription(
+        &mut self,
+        now: Instant,
+        conn: ConnId,
+        cause: Cause,
+        out: &mut Vec<Output>,
+    ) -> Result<(), RefusedWhy> {
+        if !self.router.remove(&mut self.context, now, conn, cause, out) {
             return Err(RefusedWhy::NotSubscribed);
         }
         out.push(Output::Send(conn, self.context.ended(EndReason::Unsubscribed)));
@@ -333,12 +367,24 @@ impl Topic {
         Ok(())
     }
 
+    /// Returns whether the end of a conn would give up an isolated message of this queue.
+    pub(crate) fn has_last_attempt(&self, conn: ConnId) -> bool {
+        matches!(&self.router, Router::Queue(queue) if queue.has_last_attempt(conn))
+    }
+
+    /// Lets that message repeat its last attempt when the conn is removed.
+    pub(crate) fn excuse(&mut self, conn: ConnId) {
+        if let Router::Queue(queue) = &mut self.router {
+            queue.excuse(conn);
+        }
+    }
+
     /// Removes a closed conn. To be called for every conn that has published or subscribed.
     pub(crate) fn remove_conn(&mut self, now: Instant, conn: ConnId, out: &mut Vec<Output>) {
         if self.is_stopping {
             self.router.note_departure(&self.context, conn, &mut self.departed);
         }
-        self.router.remove(&mut self.context, conn, out);
+        self.router.remove(&mut self.context, now, conn, Cause::Crash, out);
         self.publishers.remove_conn(&mut self.context, conn);
         self.mark_full_subscribers(now);
         self.admit_parked_if_room(now, out);
@@ -371,7 +417,8 @@ impl Topic {
         }
     }
 
-    /// Handles acks and nacks of a queue's consumer. Messages that it does not have are ignored.
+    /// Handles acks and nacks of a queue's consumer. Messages that it does not have are ignored,
+    /// except for acks of those that have timed out.
     pub(crate) fn settle(
         &mut self,
         now: Instant,
@@ -538,6 +585,20 @@ impl Topic {
     /// Changes which messages are kept for later subscribers.
     pub(crate) fn set_retention(&mut self, now: Instant, retention: Retention) {
         self.router.set_retention(&self.context, now, retention);
+    }
+
+    /// Changes the back-off of a queue. A new one has none.
+    pub(crate) fn set_backoff(&mut self, backoff: Backoff, out: &mut Vec<Output>) {
+        if let Router::Queue(queue) = &mut self.router {
+            queue.set_backoff(backoff, out);
+        }
+    }
+
+    /// Redelivers the messages of a queue that wait for their back-off.
+    pub(crate) fn end_delays(&mut self, out: &mut Vec<Output>) {
+        if let Router::Queue(queue) = &mut self.router {
+            queue.end_delays(out);
+        }
     }
 
     /// Returns about the bytes that are kept for later subscribers; 0 only if there are no messages.

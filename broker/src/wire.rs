@@ -12,6 +12,7 @@ mod block;
 mod broker_frame;
 mod client_frame;
 mod cursor;
+mod features;
 mod matched;
 mod pull;
 mod reason;
@@ -25,7 +26,7 @@ pub use self::{
     client_frame::{AckKind, ClientFrame, Hello, Publish, Resume, StartAt, Subscribe},
     cursor::Malformed,
     matched::{Matched, SubscriptionName},
-    pull::{Pull, PullStart, PullState, Recall},
+    pull::{InProgress, Pull, PullStart, PullState, Recall},
     reason::{EndReason, GapReason, RefusedWhy},
 };
 pub use crate::deprecated::wire::*;

@@ -7,9 +7,9 @@ use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use rumormill_broker::{
     Routing, Side, proof_digest,
     wire::{
-        AckKind, Block, BrokerFrame, ClientFrame, Deliver, EndReason, GapReason, Hello, MAGIC,
-        Malformed, Matched, NONCE, Publish, Pull, PullStart, PullState, Recall, RefusedWhy, Resume,
-        Subscribe, Subscribed, Welcome,
+        AckKind, Block, BrokerFrame, ClientFrame, Deliver, EndReason, GapReason, Hello, InProgress,
+        MAGIC, Malformed, Matched, NONCE, Publish, Pull, PullStart, PullState, Recall, RefusedWhy,
+        Resume, Subscribe, Subscribed, Welcome,
     },
 };
 use rumormill_identity::{Purpose, SIGNATURE_LEN, SecretKey};
@@ -20,6 +20,7 @@ enum Frame<'a> {
     Client(ClientFrame<'a>),
     Broker(BrokerFrame<'a>),
     Matched(Matched<'a>),
+    InProgress(InProgress<'a>),
     Pull(Pull<'a>),
     PullStart(PullStart<'a>),
     Recall(Recall<'a>),
@@ -30,6 +31,7 @@ impl<'a> Frame<'a> {
         match self {
             Self::Client(frame) => frame.encode(),
             Self::Broker(frame) => frame.encode(),
+            Self::InProgress(frame) => frame.encode(),
             Self::Pull(frame) => frame.encode(),
             Self::PullStart(frame) => frame.encode(),
             Self::Recall(frame) => frame.encode(),
@@ -42,6 +44,7 @@ impl<'a> Frame<'a> {
         match self {
             Self::Client(_) => ClientFrame::decode(bytes).map(Self::Client),
             Self::Broker(_) => BrokerFrame::decode(bytes).map(Self::Broker),
+            Self::InProgress(_) => InProgress::decode(bytes).map(Self::InProgress),
             Self::Pull(_) => Pull::decode(bytes).map(Self::Pull),
             Self::PullStart(_) => PullStart::decode(bytes).map(Self::PullStart),
             Self::Recall(_) => Recall::decode(bytes).map(Self::Recall),
@@ -128,7 +131,7 @@ fn broker_frames() -> Vec<(&'static str, BrokerFrame<'static>)> {
     ]
 }
 
-fn pull_frames() -> [(&'static str, Frame<'static>); 5] {
+fn pull_frames() -> [(&'static str, Frame<'static>); 6] {
     let pull =
         Pull { topic: "t", state: PullState::Waiting, taken: 7, limit: 9, wants_spare: false };
     let hello = Hello { nonce: [3; NONCE], node: None }.with_headers().with_pulls();
@@ -138,6 +141,7 @@ fn pull_frames() -> [(&'static str, Frame<'static>); 5] {
         ("Pull for spare messages", Frame::Pull(Pull { wants_spare: true, ..pull })),
         ("PullStart", Frame::PullStart(PullStart { topic: "t", hold_ms: 30_000 })),
         ("Recall", Frame::Recall(Recall { topic: "t" })),
+        ("InProgress", Frame::InProgress(InProgress { topic: "t", runs: vec![(7, 2)] })),
     ]
 }
 

@@ -58,6 +58,7 @@ fn a_dead_workers_job_is_done_by_another() {
         let out = stdout(&run(env!("CARGO_BIN_EXE_work-queue"), args));
         assert!(out.contains("a worker takes job 1, and dies"), "{out}");
         assert!(out.contains(" did job 1, which was taken before"), "{out}");
+        assert!(out.contains(" did job 5, which was taken before"), "{out}");
         assert!(out.trim_end().ends_with("all 10 jobs are done"), "{out}");
     }
 }

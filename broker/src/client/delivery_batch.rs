@@ -22,10 +22,18 @@ pub enum SubscriptionBatch {
 pub struct DeliveryBatch {
     pub(super) first: u64,
     pub(super) count: u32,
+    pub(super) conn: u64,
+    /// Most batches have one part, which needs no allocation.
+    pub(super) head: BatchPart,
+    pub(super) rest: Vec<BatchPart>,
+}
+
+/// The messages of a batch that came in one frame, at least one.
+#[derive(Clone, Debug)]
+pub(super) struct BatchPart {
     pub(super) redelivered: u8,
     /// The messages, each with its length before it.
     pub(super) block: Bytes,
-    pub(super) conn: u64,
     pub(super) annotation: Option<Arc<Annotation>>,
 }
 
@@ -39,7 +47,7 @@ impl DeliveryBatch {
     /// Returns an iterator over the messages in the order of the topic.
     #[inline]
     pub fn iter(&self) -> DeliveryRefs<'_> {
-        DeliveryRefs { batch: self, at: 0, seq: self.first }
+        DeliveryRefs { batch: self, part: &self.head, rest: &self.rest, at: 0, seq: self.first }
     }
 }
 
@@ -57,6 +65,8 @@ impl<'a> IntoIterator for &'a DeliveryBatch {
 #[derive(Clone, Debug)]
 pub struct DeliveryRefs<'a> {
     batch: &'a DeliveryBatch,
+    part: &'a BatchPart,
+    rest: &'a [BatchPart],
     at: usize,
     seq: u64,
 }
@@ -66,12 +76,16 @@ impl<'a> Iterator for DeliveryRefs<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<DeliveryRef<'a>> {
-        let place = message_at(&self.batch.block, self.at)?;
-        let payload = self.batch.block.get(place.clone())?;
+        if self.at == self.part.block.len() {
+            (self.part, self.rest) = self.rest.split_first()?;
+            self.at = 0;
+        }
+        let place = message_at(&self.part.block, self.at)?;
+        let payload = self.part.block.get(place.clone())?;
         let seq = self.seq;
         self.at = place.end;
         self.seq = seq + 1;
-        Some(DeliveryRef { seq, payload, batch: self.batch })
+        Some(DeliveryRef { seq, payload, conn: self.batch.conn, part: self.part })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -87,7 +101,8 @@ impl ExactSizeIterator for DeliveryRefs<'_> {}
 pub struct DeliveryRef<'a> {
     seq: u64,
     payload: &'a [u8],
-    batch: &'a DeliveryBatch,
+    conn: u64,
+    part: &'a BatchPart,
 }
 
 impl<'a> DeliveryRef<'a> {
@@ -99,7 +114,7 @@ impl<'a> DeliveryRef<'a> {
 
     /// Returns how often the message was delivered before, as [`Delivery::redelivered`] is.
     pub fn redelivered(&self) -> u8 {
-        self.batch.redelivered
+        self.part.redelivered
     }
 
     /// Returns the payload.
@@ -112,10 +127,10 @@ impl<'a> DeliveryRef<'a> {
     /// [acked](crate::Subscription::ack) with
     /// [`AckPolicy::Manual`](crate::AckPolicy::Manual). It shares the buffer of the whole batch.
     pub fn to_delivery(&self) -> Delivery {
-        let DeliveryBatch { redelivered, ref block, conn, ref annotation, .. } = *self.batch;
+        let BatchPart { redelivered, ref block, ref annotation } = *self.part;
         let payload = block.slice_ref(self.payload);
         let annotation = annotation.clone();
-        Delivery { seq: self.seq, redelivered, payload, conn, annotation }
+        Delivery { seq: self.seq, redelivered, payload, conn: self.conn, annotation }
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     ClientConfig, Side, proof_digest,
-    wire::{BrokerFrame, ClientFrame, Hello, NONCE, Welcome},
+    wire::{BrokerFrame, ClientFrame, Hello, InProgress, NONCE, Welcome},
 };
 
 /// A conn after the handshake.
@@ -28,6 +28,7 @@ pub(super) struct Established {
     pub(super) broker: Option<NodeId>,
     pub(super) limits: PublishLimits,
     pub(super) idle: Duration,
+    pub(super) accepts_in_progress: bool,
 }
 
 /// Connects to the first broker that answers. The addresses are tried in turn.
@@ -102,7 +103,15 @@ impl Handshake<'_> {
         let max_frame = (welcome.max_frame as usize).min(self.info.caps.max_message);
         let limits = PublishLimits { max_frame, window: welcome.publish_window.into() };
         let idle = Duration::from_millis(welcome.idle_ms.into()).max(MIN_IDLE_TIMEOUT);
-        Ok(Established { addr, reader: self.reader, writer: self.writer, broker, limits, idle })
+        Ok(Established {
+            addr,
+            reader: self.reader,
+            writer: self.writer,
+            broker,
+            limits,
+            idle,
+            accepts_in_progress: InProgress::is_offered_by(&welcome),
+        })
     }
 
     async fn send(&mut self, frame: &ClientFrame<'_>) -> Result<(), ConnectAttemptError> {

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     Routing, TopicName,
     wire::{
-        AckKind, Block, ClientFrame, GapReason, Resume, StartAt, Subscribe, Subscribed,
+        AckKind, Block, ClientFrame, GapReason, InProgress, Resume, StartAt, Subscribe, Subscribed,
         SubscriptionName,
     },
 };
@@ -109,6 +109,7 @@ struct State {
     gaps: usize,
     acked: SeqRanges,
     nacked: SeqRanges,
+    in_progress: SeqRanges,
     /// Whether the inbox is in the outbox's list.
     is_listed: bool,
     /// Whether the write loop was told to send its acks at once.
@@ -427,6 +428,10 @@ impl Inbox {
         {
             into(pull.encode());
         }
+        // After the Pull, since only messages that were taken have an ack timeout.
+        for runs in std::mem::take(&mut state.in_progress).chunks() {
+            into(InProgress { topic, runs }.encode());
+        }
         state.is_listed
     }
 }
@@ -454,6 +459,7 @@ impl State {
         }
         self.acked = SeqRanges::default();
         self.nacked = SeqRanges::default();
+        self.in_progress = SeqRanges::default();
         self.acked_bytes = 0;
         if self.routing == Routing::Queue {
             self.entries.retain(|entry| !entry.is_of_queue());

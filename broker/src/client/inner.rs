@@ -26,14 +26,15 @@ use super::{
     report::{ClientEvent, ClientStats},
     subscriptions::Subscriptions,
     topic_queue::{MAX_BLOCK_LEN, PublishAckMode},
+    waits::Waits,
 };
 use crate::{
     ClientConfig, PublishError, TopicName,
     wire::{Block, RefusedWhy, encoded_len},
 };
 
-/// The state that handles and tasks share. The lock order is: `subscriptions`, `outbox`, then an
-/// inbox.
+/// The state that handles and tasks share. The lock order is: `subscriptions`, `outbox`, `waits`,
+/// then an inbox.
 #[derive(Debug)]
 pub(super) struct ClientInner {
     pub(super) registry: Arc<Registry>,
@@ -48,6 +49,9 @@ pub(super) struct ClientInner {
     pub(super) received: AtomicU64,
     /// Notified when there is room for messages, and when the client is closed.
     pub(super) room: Notify,
+    /// The last conn whose broker accepts an InProgress, or 0.
+    pub(super) in_progress_conn: AtomicU64,
+    pub(super) waits: Waits,
     outbox: Mutex<Outbox>,
     subscriptions: Mutex<Subscriptions>,
 }
@@ -64,6 +68,8 @@ impl ClientInner {
             closing: Notify::new(),
             received: AtomicU64::new(0),
             room: Notify::new(),
+            in_progress_conn: AtomicU64::new(0),
+            waits: Waits::default(),
             subscriptions: Mutex::default(),
         }
     }
@@ -189,6 +195,9 @@ impl ClientInner {
     }
 
     pub(super) fn opened(&self, established: &Established, conn: u64) {
+        if established.accepts_in_progress {
+            self.in_progress_conn.store(conn, Relaxed);
+        }
         let mut subscriptions = self.subscriptions();
         let control = subscriptions.opened(conn);
         let params = ConnParams {

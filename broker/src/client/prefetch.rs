@@ -5,6 +5,9 @@
 //!
 //! A program that polls finds only what is here already. So it also gets *spare* messages, up to its
 //! window, until another consumer asks for any and the broker recalls them.
+//!
+//! A stream does not show that a wait was cancelled. So a wait counts as over when the program *misses*
+//! its message: that has arrived, and is not taken.
 
 use std::time::Duration;
 
@@ -19,6 +22,8 @@ pub(super) struct Prefetch {
     mode: ReadMode,
     rounds: Rounds,
     horizon: Duration,
+    /// How long the broker may take to send a message that it has.
+    reply_time: Duration,
     /// How long the program has last worked on a batch of one message.
     batch_time: Duration,
     /// Half of the time after which the broker takes messages back by itself.
@@ -29,7 +34,11 @@ pub(super) struct Prefetch {
     taken: u64,
     received: u64,
     limit: u64,
-    is_waiting: bool,
+    wait: Option<Wait>,
+    /// A limit that the broker was told and has not reached. If that was long ago, the queue is empty.
+    unfilled: Option<Mark>,
+    /// Whether the program has missed a message, and has not waited long enough for one since.
+    has_missed: bool,
     is_returning: bool,
     /// Where the measurement of the program's speed began. Waits are left out.
     sample: Option<Mark>,
@@ -50,6 +59,14 @@ pub(super) enum ReadMode {
     Polls,
 }
 
+/// The program has asked for a message, and has not taken one since.
+#[derive(Clone, Copy, Debug)]
+struct Wait {
+    since: Instant,
+    /// Whether it has gone on with a message of another queue.
+    is_passed_over: bool,
+}
+
 /// A number of messages at a time.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
@@ -66,13 +83,16 @@ impl Prefetch {
             mode: ReadMode::Unknown,
             rounds: Rounds::new(horizon, now),
             horizon,
+            reply_time: (MIN_HORIZON + round_trip * REPLY_ROUND_TRIPS).min(horizon),
             batch_time: Duration::ZERO,
             max_hold,
             target: 0,
             taken: 0,
             received: 0,
             limit: 0,
-            is_waiting: false,
+            wait: None,
+            unfilled: None,
+            has_missed: false,
             is_returning: false,
             sample: None,
             held: None,
@@ -108,6 +128,7 @@ impl Prefetch {
     pub(super) fn on_received(&mut self, count: u32, now: Instant) -> bool {
         if !self.is_returning {
             self.received += u64::from(count);
+            self.unfilled.take_if(|limit| self.received >= limit.count);
             self.held.get_or_insert(Mark { at: now, count: self.received });
         }
         !self.is_returning
@@ -121,12 +142,16 @@ impl Prefetch {
         let sample_len = (self.target / 4).min(MAX_SAMPLE_LEN);
         if self.sample.is_none_or(|sample| self.taken - sample.count >= sample_len) {
             let now = clock();
-            // The write loop checks this, too, but a program that never yields may keep it from running.
-            if self.is_overdue(now) {
-                return false;
-            }
-            if std::mem::take(&mut self.is_waiting) {
+            // The write loop checks the time, too, but a program that never yields may keep it from running.
+            if self.wait.take().is_some() {
+                let held_for = self.held.map_or(Duration::ZERO, |held| now - held.at);
+                if held_for > self.max_hold {
+                    return false;
+                }
+                self.has_missed &= held_for > self.miss_timeout();
                 self.restart_hold(now);
+            } else if self.is_overdue(now) {
+                return false;
             }
             self.measure(count, now);
         }
@@ -142,9 +167,33 @@ impl Prefetch {
     /// Notes that the program has asked for a message, and there is none.
     pub(super) fn on_wait(&mut self, now: Instant) {
         self.measure(0, now);
-        self.is_waiting = true;
+        let since = self.wait.map_or(now, |wait| wait.since);
+        self.wait = Some(Wait { since, is_passed_over: false });
         self.held = None;
         self.raise_limit();
+    }
+
+    /// Notes that the program has taken a message of another queue instead.
+    pub(super) fn on_passed_over(&mut self) {
+        self.has_missed = false;
+        if let Some(wait) = &mut self.wait {
+            wait.is_passed_over = true;
+        }
+    }
+
+    pub(super) fn has_missed(&self) -> bool {
+        self.has_missed
+    }
+
+    /// Returns by when the message should arrive that the program waits for, if the queue has one.
+    pub(super) fn expected_by(&self) -> Option<Instant> {
+        let since = self.wait?.since;
+        Some(self.unfilled.map_or(since, |limit| limit.at) + self.reply_time)
+    }
+
+    /// Returns as many messages as a program that waits asks for. Spare ones would make a batch too slow.
+    pub(super) fn max_batch_len(&self) -> u64 {
+        self.target + 1
     }
 
     /// Updates the target when the program reads, and finds `count` messages.
@@ -184,7 +233,7 @@ impl Prefetch {
 
     fn raise_limit(&mut self) {
         if !self.is_returning {
-            self.limit = self.limit.max(self.taken + self.target + u64::from(self.is_waiting));
+            self.limit = self.limit.max(self.taken + self.target + u64::from(self.wait.is_some()));
         }
     }
 
@@ -201,13 +250,22 @@ impl Prefetch {
         };
         // A program that polls comes back later for what it has asked for.
         let is_for_next_round = self.mode == ReadMode::Polls
-            && self.received - self.taken <= self.target * Rounds::GROWTH;
-        let hold = if self.is_waiting || is_for_next_round || self.has_spare() {
+            && (self.wait.is_some() || self.received - self.taken <= self.target * Rounds::GROWTH);
+        let hold = if is_for_next_round || self.has_spare() {
             self.max_hold
+        } else if let Some(wait) = self.wait {
+            // A program whose waits are all shorter than a round trip would never get a message.
+            let waits_briefly = self.has_missed && held.at - wait.since <= self.miss_timeout();
+            if waits_briefly { self.max_hold } else { self.miss_timeout() }
         } else {
             MIN_HOLD + self.horizon() * HOLD_HORIZONS
         };
         now - held.at > hold.min(self.max_hold)
+    }
+
+    /// Returns how soon a program that waits takes its message. It may wait for another queue first.
+    fn miss_timeout(&self) -> Duration {
+        MIN_HOLD + self.reply_time
     }
 
     fn restart_hold(&mut self, now: Instant) {
@@ -224,6 +282,11 @@ impl Prefetch {
 
     /// Returns all messages that the program has not taken to the broker. The caller drops them.
     pub(super) fn return_all(&mut self) {
+        // A program that still waits is woken by the next PullStart, and asks again.
+        if self.mode != ReadMode::Polls && self.wait.take().is_some() {
+            self.has_missed |= self.is_holding();
+        }
+        self.unfilled = None;
         self.is_returning = true;
         self.received = self.taken;
         self.limit = self.taken;
@@ -239,10 +302,14 @@ impl Prefetch {
         if self.mode == ReadMode::Unknown && !self.is_returning {
             return false;
         }
+        // The program is back in a moment if the other queue has quick jobs.
+        if self.wait.is_some_and(|wait| wait.is_passed_over) && self.limit == self.reported.limit {
+            return false;
+        }
         let is_running_low = self.reported.limit <= self.taken + self.target / 2;
         // A slow program reports each message, so that the broker knows what it had in a crash.
         let is_slow = self.target < MAX_SAMPLE_LEN;
-        (self.is_waiting || is_running_low || is_slow) && self.current() != self.reported
+        (self.wait.is_some() || is_running_low || is_slow) && self.current() != self.reported
     }
 
     /// Returns the Pull to send, if anything has changed since the last one.
@@ -250,6 +317,9 @@ impl Prefetch {
         let pull = self.current();
         if std::mem::replace(&mut self.reported, pull) == pull {
             return None;
+        }
+        if self.limit > self.received {
+            self.unfilled.get_or_insert(Mark { at: now, count: self.limit });
         }
         // No other consumer wants them, and the broker's timeout starts again with each Pull.
         if self.has_spare() {
@@ -259,7 +329,8 @@ impl Prefetch {
     }
 
     fn current(&self) -> Pull<'static> {
-        let state = match (self.is_returning, self.is_waiting) {
+        let is_waiting = self.wait.is_some_and(|wait| !wait.is_passed_over);
+        let state = match (self.is_returning, is_waiting) {
             (true, _) => PullState::Returning,
             (false, true) => PullState::Waiting,
             (false, false) => PullState::Working,
@@ -279,6 +350,8 @@ const MIN_HORIZON: Duration = Duration::from_millis(10);
 const MAX_HORIZON: Duration = Duration::from_secs(2);
 /// So a program whose messages are too slow for any prefetching waits for at most a tenth of its time.
 const HORIZON_ROUND_TRIPS: u32 = 9;
+/// A reply takes two round trips after messages were returned, and the third is a margin.
+const REPLY_ROUND_TRIPS: u32 = 3;
 /// Messages are returned after `MIN_HOLD` and so many horizons.
 const HOLD_HORIZONS: u32 = 3;
 const MIN_HOLD: Duration = Duration::from_millis(50);

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::{
     collections::VecDeque,
     future::poll_fn,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll},
 };
 
@@ -15,12 +15,13 @@ use tokio::time::timeout;
 use super::{
     config::{AckPolicy, ClientConfig, SubscribeOptions},
     delivery::{Delivery, Gap, SubscriptionEvent},
-    delivery_batch::{DeliveryBatch, SubscriptionBatch},
+    delivery_batch::{BatchPart, DeliveryBatch, SubscriptionBatch},
     error::{Ended, SubscribeError},
     handle::ClientHandle,
     inbox::{AckNotice, Entry, Inbox, ReceivedBlock, TakeResult, Unacked},
     outbox::AckTiming,
     prefetch::ReadMode,
+    waits::Waiter,
 };
 use crate::{
     Routing, TopicName,
@@ -43,6 +44,8 @@ pub struct Subscription {
     inbox: Arc<Inbox>,
     ack_policy: AckPolicy,
     read_mode: ReadMode,
+    /// Only for a queue.
+    waiter: Option<Waiter>,
     /// Entries that were taken out of the inbox.
     taken: VecDeque<Entry>,
     /// The generation of the inbox at that time.
@@ -94,11 +97,12 @@ impl Subscription {
         if !handle.add_subscription(&inbox) {
             return Err(SubscribeError::Already(topic));
         }
-        let subscription = Self {
+        let mut subscription = Self {
             handle,
             inbox,
             ack_policy: options.settle,
             read_mode: ReadMode::Unknown,
+            waiter: None,
             taken: VecDeque::new(),
             generation: 0,
             current: None,
@@ -108,7 +112,12 @@ impl Subscription {
             is_removed: false,
         };
         match timeout(timeouts.read, subscription.inbox.wait_for(Inbox::status)).await {
-            Ok(Ok(_)) => Ok(subscription),
+            Ok(Ok(Routing::Fanout)) => Ok(subscription),
+            Ok(Ok(Routing::Queue)) => {
+                let client = subscription.handle.inner().clone();
+                subscription.waiter = Some(Waiter::new(client, subscription.inbox.clone()));
+                Ok(subscription)
+            }
             Ok(Err(ended)) => Err(subscribe_error(ended, &topic)),
             Err(_) => Err(SubscribeError::Timeout(timeouts.read)),
         }
@@ -180,7 +189,9 @@ impl Subscription {
     /// Each call acks the messages before, so that the broker sends more. With
     /// [`AckPolicy::Manual`], messages of a queue are not acked.
     ///
-    /// Cancel-safe: what has arrived waits for the next call.
+    /// In a biased `select!` over queues of one client, the backlog of an earlier branch goes first.
+    ///
+    /// Cancel-safe: what has arrived waits for the next call, or goes back to its queue.
     pub async fn next(&mut self) -> Option<SubscriptionEvent> {
         poll_fn(|context| self.poll_until(context, Self::next_buffered)).await
     }
@@ -233,13 +244,20 @@ impl Subscription {
     #[inline]
     fn poll_until<T>(
         &mut self,
-        context: &Context<'_>,
+        context: &mut Context<'_>,
         next: impl Fn(&mut Self) -> Option<T>,
     ) -> Poll<Option<T>> {
         self.note_read(ReadMode::Single);
         let mut is_waiting = false;
         loop {
+            if self.waiter.as_mut().is_some_and(|waiter| waiter.poll_turn(context).is_pending()) {
+                self.ack_previous();
+                return Poll::Pending;
+            }
             if let Some(event) = next(self) {
+                if let Some(waiter) = &self.waiter {
+                    waiter.on_take();
+                }
                 return Poll::Ready(Some(event));
             }
             match self.inbox.take(&mut self.taken, &mut self.generation) {
@@ -252,6 +270,9 @@ impl Subscription {
                     // Only now, so that a PullStart that comes after this wakes the task.
                     self.schedule_acks(self.inbox.ask());
                     self.flush();
+                    if let Some(waiter) = &mut self.waiter {
+                        waiter.on_wait();
+                    }
                     return Poll::Pending;
                 }
                 TakeResult::Nothing => {
@@ -358,13 +379,15 @@ impl Subscription {
         let annotation = current.annotation.clone();
         let payload = current.block.slice(payload);
         let bytes = encoded_len(payload.len());
-        if routing == Routing::Queue && !self.claim(Unacked { seq, count: 1, conn, bytes }) {
+        if routing == Routing::Queue
+            && !self.claim(Unacked { seq, count: 1, conn, bytes }, self.generation)
+        {
             return None;
         }
         Some(Delivery { seq, redelivered, payload, conn, annotation })
     }
 
-    /// Returns the messages of the current block that are left.
+    /// Returns the messages of the current block that are left. In a queue, further blocks may follow.
     fn pop_all(&mut self) -> Option<DeliveryBatch> {
         let current = self.current.as_mut()?;
         let block = current.block.slice(current.at..);
@@ -373,17 +396,47 @@ impl Subscription {
         current.at = current.block.len();
         current.seq = end;
         let annotation = current.annotation.clone();
-        let bytes = block.len();
-        if routing == Routing::Queue && !self.claim(Unacked { seq, count, conn, bytes }) {
-            return None;
+        let head = BatchPart { redelivered, block, annotation };
+        let mut batch = DeliveryBatch { first: seq, count, conn, head, rest: Vec::new() };
+        if routing == Routing::Fanout {
+            return Some(batch);
         }
-        Some(DeliveryBatch { first: seq, count, redelivered, block, conn, annotation })
+        let generation = self.generation;
+        self.join_blocks(&mut batch);
+        let bytes = batch.rest.iter().chain([&batch.head]).map(|part| part.block.len()).sum();
+        self.claim(Unacked { seq, count: batch.count, conn, bytes }, generation).then_some(batch)
+    }
+
+    /// Adds the blocks of a queue whose numbers follow those of a batch.
+    fn join_blocks(&mut self, batch: &mut DeliveryBatch) {
+        let max_len = self.inbox.max_batch_len();
+        let generation = self.generation;
+        loop {
+            if self.taken.is_empty() {
+                self.inbox.take(&mut self.taken, &mut self.generation);
+            }
+            let Some(Entry::Block(next, Routing::Queue)) = self.taken.front() else { return };
+            let len = u64::from(batch.count);
+            // In a later generation, the batch has gone back to the queue, and this block has not.
+            let follows = self.generation == generation
+                && next.conn == batch.conn
+                && next.first == batch.first + len;
+            if !follows || len + u64::from(next.block.count()) > max_len {
+                return;
+            }
+            batch.count += next.block.count();
+            batch.rest.push(BatchPart {
+                redelivered: next.redelivered,
+                block: next.block.bytes().clone(),
+                annotation: next.block.annotation().cloned(),
+            });
+            self.taken.pop_front();
+        }
     }
 
     /// Returns whether the user may have these messages of a queue, and acks those before them.
-    fn claim(&mut self, messages: Unacked) -> bool {
-        let (is_claimed, notice) =
-            self.inbox.claim(self.unacked.take(), &messages, self.generation);
+    fn claim(&mut self, messages: Unacked, generation: u64) -> bool {
+        let (is_claimed, notice) = self.inbox.claim(self.unacked.take(), &messages, generation);
         self.schedule_acks(notice);
         if is_claimed && self.ack_policy == AckPolicy::Auto {
             self.unacked = Some(messages);
@@ -440,10 +493,34 @@ impl Subscription {
         self.settle(delivery, AckKind::Done);
     }
 
-    /// Nacks a message of a queue, so that it is redelivered, to another consumer if there is one.
-    /// Otherwise like [`ack`](Self::ack).
+    /// Nacks a message of a queue, so that it is redelivered after its [`Backoff`](crate::Backoff), to
+    /// another consumer if there is one. Otherwise like [`ack`](Self::ack).
     pub fn nack(&mut self, delivery: &Delivery) {
         self.settle(delivery, AckKind::GiveBack);
+    }
+
+    /// Says that the program still works on a message of a queue, so that its
+    /// [`ack_timeout`](crate::TopicConfig::ack_timeout) starts again. This works with each [`AckPolicy`].
+    ///
+    /// ```
+    /// # use std::{pin::pin, time::Duration};
+    /// # use rumormill_broker::*;
+    /// # async fn render(_: &[u8]) {}
+    /// # async fn work(mut jobs: Subscription) {
+    /// while let Some(SubscriptionEvent::Message(job)) = jobs.next().await {
+    ///     let mut work = pin!(render(&job.payload));
+    ///     while tokio::time::timeout(Duration::from_secs(10), &mut work).await.is_err() {
+    ///         jobs.in_progress(&job);
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// It has no effect once the message has timed out or its conn is lost, or with a broker before 0.7.
+    pub fn in_progress(&self, delivery: &Delivery) {
+        if self.handle.inner().in_progress_conn.load(Relaxed) == delivery.conn {
+            self.schedule_acks(self.inbox.in_progress(delivery.conn, delivery.seq));
+        }
     }
 
     fn settle(&mut self, delivery: &Delivery, kind: AckKind) {

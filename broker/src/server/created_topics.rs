@@ -159,11 +159,13 @@ impl BrokerInner {
         let window = config.get().limits.initial_credit();
         let groups = config.groups(name.as_str());
         let retention = config.retention(name);
+        let backoff = config.backoff(name);
         let (_, config) = config.entry(name)?;
         let mut topic =
             Topic::new(name.clone(), (*config).clone(), epoch, self.memory.clone(), window);
         let now = Instant::now();
         topic.set_retention(now, retention);
+        topic.set_backoff(backoff, &mut Vec::new());
         let covering = topics.subscriptions.find(name.as_str()).into_iter();
         let admitted = covering.filter(|it| it.is_admitted(it.access(&groups, &config.subscribe)));
         admitted.for_each(|subscription| topic.add_subscription(now, subscription.id));

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{group_access::GroupAccess, restrictions};
-use crate::{Config, Retention, TopicConfig, TopicName, config::GroupPermissions};
+use crate::{Backoff, Config, Retention, TopicConfig, TopicName, config::GroupPermissions};
 
 /// The current configuration.
 #[derive(Default)]
@@ -17,6 +17,8 @@ pub(crate) struct CurrentConfig {
     pub(crate) patterns: Vec<TopicName>,
     /// What the topics of an entry keep, if it is anything.
     pub(crate) retention: BTreeMap<TopicName, Retention>,
+    /// The back-off of the queues of an entry, if it is set.
+    pub(crate) backoff: BTreeMap<TopicName, Backoff>,
     /// The patterns of which some topics have the restrictions of other patterns, too.
     pub(crate) crossed: BTreeSet<TopicName>,
     /// Dead-letter topics with the restrictions of their queues.
@@ -42,6 +44,12 @@ impl CurrentConfig {
     pub(crate) fn retention(&self, name: &TopicName) -> Retention {
         let entry = self.entry(name).map_or(name, |(entry, _)| entry);
         self.retention.get(entry).copied().unwrap_or_default()
+    }
+
+    /// Returns the back-off of a queue.
+    pub(crate) fn backoff(&self, name: &TopicName) -> Backoff {
+        let entry = self.entry(name).map_or(name, |(entry, _)| entry);
+        self.backoff.get(entry).cloned().unwrap_or_default()
     }
 
     /// Returns the groups in which a topic admits further clients, with the [`restrictions`] of other

@@ -11,7 +11,7 @@ use rumormill_transport_api::{
 use super::BrokerInner;
 use crate::{
     Limits, Side, proof_digest,
-    wire::{BrokerFrame, ClientFrame, Hello, Malformed, RefusedWhy, Welcome},
+    wire::{BrokerFrame, ClientFrame, Hello, InProgress, Malformed, RefusedWhy, Welcome},
 };
 
 /// Why a handshake has failed.
@@ -74,7 +74,10 @@ pub(crate) async fn handshake(
 }
 
 fn welcome(inner: &BrokerInner, hello: &Hello, info: &Info, limits: &Limits) -> Welcome {
-    let nonce = rand::random();
+    let mut nonce = rand::random();
+    if hello.wants_pulls() {
+        InProgress::offer(&mut nonce);
+    }
     let broker = inner.key.as_ref().map(|key| {
         let node = key.node();
         let digest = proof_digest(Side::Broker, hello.node, &hello.nonce, Some(node), &nonce);

@@ -35,7 +35,7 @@ use super::{
     topic_table::TopicTable,
 };
 use crate::{
-    Config, Limits, Retention, TopicName, Undelivered, config::GroupPermissions,
+    Backoff, Config, Limits, Retention, TopicName, Undelivered, config::GroupPermissions,
     memory::MemoryLimiter, topic::Trouble,
 };
 
@@ -124,12 +124,17 @@ impl BrokerInner {
     pub(crate) fn set_config(&self, config: Config, groups: GroupPermissions) {
         let mut current = self.config.write();
         let retention = mem::take(&mut current.retention);
-        *current = CurrentConfig { retention, ..CurrentConfig::new(config, groups) };
+        let backoff = mem::take(&mut current.backoff);
+        *current = CurrentConfig { retention, backoff, ..CurrentConfig::new(config, groups) };
         self.troubles.retain(&current);
     }
 
     pub(crate) fn keep_retention(&self, retention: BTreeMap<TopicName, Retention>) {
         self.config.write().retention = retention;
+    }
+
+    pub(crate) fn keep_backoff(&self, backoff: BTreeMap<TopicName, Backoff>) {
+        self.config.write().backoff = backoff;
     }
 
     pub(crate) fn limits(&self) -> Limits {

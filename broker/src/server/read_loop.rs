@@ -22,8 +22,8 @@ use crate::{
     CutReason, Stats, TopicName,
     topic::Output,
     wire::{
-        Block, BrokerFrame, ClientFrame, Deliver, EndReason, LENGTH_PREFIX_LEN, Publish, Pull,
-        RefusedWhy, Subscribe, SubscriptionName,
+        Block, BrokerFrame, ClientFrame, Deliver, EndReason, InProgress, LENGTH_PREFIX_LEN,
+        Publish, Pull, RefusedWhy, Subscribe, SubscriptionName,
     },
 };
 
@@ -136,6 +136,9 @@ impl<'a> ReadLoop<'a> {
         if self.wants_pulls && Pull::is_kind_of(frame) {
             return self.pull(frame);
         }
+        if self.wants_pulls && InProgress::is_kind_of(frame) {
+            return self.in_progress(frame);
+        }
         let decoded = match ClientFrame::decode(frame) {
             Ok(decoded) => decoded,
             Err(error) => {
@@ -180,6 +183,14 @@ impl<'a> ReadLoop<'a> {
             .map_err(|error| self.protocol_error(RefusedWhy::Malformed, &error.to_string()))?;
         let id = self.conn.id;
         self.ack(pull.topic, |_, state, now, out| state.topic.pull(now, id, &pull, out));
+        Ok(())
+    }
+
+    fn in_progress(&mut self, frame: &Bytes) -> Result<(), CloseReason> {
+        let InProgress { topic, runs } = InProgress::decode(frame)
+            .map_err(|error| self.protocol_error(RefusedWhy::Malformed, &error.to_string()))?;
+        let id = self.conn.id;
+        self.ack(topic, |_, state, now, out| state.topic.in_progress(now, id, &runs, out));
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use super::{
     validate,
 };
 use crate::{
-    Changes, Config, ConfigError, ConfigFault, Limits, Retention, TopicName, Undelivered,
+    Backoff, Changes, Config, ConfigError, ConfigFault, Limits, Retention, TopicName, Undelivered,
     config::{GroupPermissions, TopicConfig},
     topic::Output,
     wire::{BrokerFrame, EndReason},
@@ -58,6 +58,8 @@ impl BrokerInner {
                 }
             }
         }
+        // A queue may belong to another entry now.
+        self.apply_backoff(&mut deferred);
         self.end_disallowed_patterns(&mut deferred);
         self.add_configured_topics();
         self.on_interest(None);
@@ -73,6 +75,20 @@ impl BrokerInner {
             deferred.with(&topic, |state, now, _| state.topic.set_retention(now, retention));
         }
         self.on_interest(None);
+    }
+
+    /// Replaces the back-off of queues.
+    pub(crate) fn set_backoff(self: &Arc<Self>, backoff: BTreeMap<TopicName, Backoff>) {
+        let _guard = self.reloading.lock();
+        self.keep_backoff(backoff);
+        self.apply_backoff(&mut Deferred::new(self));
+    }
+
+    fn apply_backoff(&self, deferred: &mut Deferred) {
+        for topic in self.topics.all() {
+            let backoff = self.current_config().backoff(&topic.name);
+            deferred.with(&topic, |state, _, out| state.topic.set_backoff(backoff, out));
+        }
     }
 
     /// Ends a topic that was removed from the table of topics. Returns its undelivered messages.

@@ -22,7 +22,11 @@ impl BrokerInner {
         drop(self.reloading.lock());
         let mut deferred = Deferred::new(self);
         for topic in self.topics.all() {
-            deferred.with(&topic, |state, _, _| state.topic.stop_accepting());
+            deferred.with(&topic, |state, _, out| {
+                state.topic.stop_accepting();
+                // A message that waits beyond the deadline would be lost.
+                state.topic.end_delays(out);
+            });
         }
         drop(deferred);
         // The rest of the time is for closing the conns.

@@ -5,11 +5,14 @@ use std::{collections::VecDeque, iter, time::Duration};
 use tokio::time::Instant;
 
 use super::{
-    ConnId, FetchRemaining,
-    attempts::{Attempts, Failure, Taken},
+    ConnId, FetchRemaining, TopicContext,
+    attempts::{Attempts, Cause, Failure, Taken},
     unacked::{SentRange, Unacked},
 };
-use crate::wire::{Block, LENGTH_PREFIX_LEN, Pull, PullState, lengths};
+use crate::{
+    TopicStats,
+    wire::{Block, LENGTH_PREFIX_LEN, Pull, PullState, lengths},
+};
 
 /// Consecutive messages of one block.
 #[derive(Clone, Debug)]
@@ -42,15 +45,6 @@ enum Isolation {
     Disabled,
 }
 
-/// Why a consumer loses messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Loss {
-    /// It has unsubscribed, or its conn has ended.
-    Gone,
-    /// Those that are due at this time.
-    Timeout(Instant),
-}
-
 /// A consumer of a queue.
 #[derive(Debug)]
 pub(super) struct Consumer {
@@ -78,6 +72,10 @@ pub(super) struct Consumer {
     pub(super) is_sharing: bool,
     /// Whether it wants messages beyond its limit while it does not share the queue.
     wants_spare: bool,
+    /// Whether its last Pull has returned its messages, as that of a client that closes does.
+    has_returned: bool,
+    /// Whether its conn has ended with the last attempt of another queue, too.
+    pub(super) is_excused: bool,
     /// When it has last shown what its program has taken.
     progress_at: Option<Instant>,
     /// What `sent` was at the last ack, with [`Flow::Push`].
@@ -92,10 +90,11 @@ pub(super) struct Consumer {
     pub(super) rank: Option<Rank>,
 }
 
-/// The order in which free consumers get messages: those without messages first, then those with
-/// the most room, then those that have waited the longest.
+/// The order in which free consumers get messages: those whose programs wait first, then those without
+/// messages, then those with the most room, then those that have waited the longest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
+    is_busy: bool,
     has_messages: bool,
     missing_room: u64,
     turn: u64,
@@ -114,6 +113,26 @@ impl MessageRange {
         self.first += u64::from(block.count());
         Self { first, block, ..*self }
     }
+
+    /// Counts that a program has taken the messages.
+    pub(super) fn count_delivered(&self, stats: &mut TopicStats) {
+        stats.delivered.add(self.block.count(), self.block.payload());
+        if self.attempts.possible > 0 {
+            stats.redelivered += u64::from(self.block.count());
+        }
+    }
+}
+
+/// Removes one message from the range that has it.
+pub(super) fn remove_message(from: &mut VecDeque<MessageRange>, seq: u64) -> Option<MessageRange> {
+    let at = from.iter().position(|range| (range.first..=range.last()).contains(&seq))?;
+    let mut after = from.remove(at)?;
+    let before = after.split_front((seq - after.first) as u32);
+    let message = after.split_front(1);
+    for rest in [after, before].into_iter().filter(|rest| rest.block.count() > 0) {
+        from.insert(at, rest);
+    }
+    Some(message)
 }
 
 impl Consumer {
@@ -142,6 +161,8 @@ impl Consumer {
             has_asked: flow == Flow::Push,
             is_sharing: false,
             wants_spare: false,
+            has_returned: false,
+            is_excused: false,
             progress_at: None,
             sent_at_ack: 0,
             hangs_at: None,
@@ -158,25 +179,47 @@ impl Consumer {
         let has_messages = self.load() > 0;
         let has_room =
             !has_messages || (self.load() < self.window && self.unsent_bytes < MAX_UNSENT_BYTES);
-        let is_isolated = matches!(self.isolation, Isolation::Pending(_) | Isolation::Active);
         let wants_more = self.assigned < self.limit || (self.wants_spare && !self.is_sharing);
-        let is_free = has_room && !is_isolated && wants_more;
+        let is_free = has_room && !self.is_isolated() && wants_more;
         let missing_room = u64::MAX - self.window.saturating_sub(self.load());
-        is_free.then_some(Rank { has_messages, missing_room, turn: self.turn, index: self.index })
+        let is_busy = if self.flow == Flow::Pull { !self.awaits_next() } else { has_messages };
+        is_free.then_some(Rank {
+            is_busy,
+            has_messages,
+            missing_room,
+            turn: self.turn,
+            index: self.index,
+        })
     }
 
-    /// Returns whether the consumer may get messages of a range, if it is free. An isolated message
-    /// counts as taken, so it is never prefetched.
+    pub(super) fn is_isolated(&self) -> bool {
+        matches!(self.isolation, Isolation::Pending(_) | Isolation::Active)
+    }
+
+    /// Returns whether it has a message alone that the next failure gives up.
+    pub(super) fn has_last_attempt(&self) -> bool {
+        matches!(self.isolation, Isolation::Active)
+            && self.unacked().any(|range| range.attempts.is_last)
+    }
+
+    /// Returns whether its program waits for the next message that is assigned.
+    pub(super) fn awaits_next(&self) -> bool {
+        self.awaited == Some(self.assigned)
+    }
+
+    /// Returns whether the consumer may get messages of a range, if it is free.
     pub(super) fn accepts(&self, range: &MessageRange) -> bool {
-        let is_awaited = self.flow == Flow::Push || self.awaited == Some(self.assigned);
-        self.wanted(range) > 0 && (is_awaited || !self.isolates(range))
+        self.wanted(range) > 0
     }
 
     /// Returns how many messages of a range it may get, if its window has room.
     fn wanted(&self, range: &MessageRange) -> u64 {
-        // A second crash would isolate a whole window. But a program that polls only once gets
-        // nothing except for spare messages.
-        let may_be_spare = range.attempts.crashes == 0 || !self.has_asked;
+        if self.flow == Flow::Pull && !range.attempts.allows_prefetch() {
+            return (self.awaits_next() && self.assigned < self.limit).into();
+        }
+        // A crash says too little about spare messages to find its cause. But a program that polls only
+        // once gets no others.
+        let may_be_spare = !range.attempts.was_in_crash || !self.has_asked;
         if self.wants_spare && !self.is_sharing && may_be_spare {
             u64::MAX
         } else {
@@ -189,7 +232,12 @@ impl Consumer {
     }
 
     fn isolates(&self, range: &MessageRange) -> bool {
-        range.attempts.needs_isolation && !matches!(self.isolation, Isolation::Disabled)
+        let is_needed = match self.flow {
+            Flow::Pull => range.attempts.needs_isolation,
+            // Its client prefetches all that it is sent.
+            Flow::Push => !range.attempts.allows_prefetch(),
+        };
+        is_needed && !matches!(self.isolation, Isolation::Disabled)
     }
 
     /// Returns how many of the range's first `max` messages a free consumer gets. If it has no
@@ -313,7 +361,7 @@ impl Consumer {
         &mut self,
         runs: &[(u64, u32)],
         now: Instant,
-        ack_timeout: Duration,
+        context: &mut TopicContext,
         mut on_unknown: impl FnMut((u64, u32)),
     ) -> Vec<MessageRange> {
         let mut settled = Vec::new();
@@ -322,14 +370,39 @@ impl Consumer {
                 on_unknown((first, count));
             }
         }
+        // The ack of a quick message comes before the Pull that reports it as taken.
+        for range in settled.iter().filter(|range| range.deadline.is_none()) {
+            range.messages.count_delivered(&mut context.stats);
+        }
         if self.flow == Flow::Push {
             self.sent_at_ack = self.sent;
             // A late ack is for an earlier copy. The program has not come to the one that was sent again.
             let in_order = settled.iter().filter(|range| !range.messages.attempts.has_timed_out);
             let taken = in_order.map(SentRange::end).max().unwrap_or(0);
-            self.on_progress(taken, now, ack_timeout);
+            self.on_progress(taken, now, context);
         }
         settled.into_iter().map(|range| range.messages).collect()
+    }
+
+    /// Removes a message whose earlier delivery was acked.
+    pub(super) fn remove(&mut self, seq: u64) -> Option<MessageRange> {
+        let mut sent = Vec::new();
+        if self.unacked.remove_run(seq, 1, &mut sent) > 0 {
+            return sent.pop().map(|range| range.messages);
+        }
+        let message = if self.pending().is_some_and(|pending| pending.first == seq) {
+            self.take_pending()?
+        } else {
+            let message = remove_message(&mut self.unsent, seq)?;
+            self.unsent_bytes -= message.block.cost() as u64;
+            message
+        };
+        self.assigned -= 1;
+        Some(message)
+    }
+
+    pub(super) fn extend_timeouts(&mut self, runs: &[(u64, u32)], deadline: Instant) {
+        self.unacked.extend_timeouts(runs, deadline);
     }
 
     /// Handles a Pull. Returns the messages that the consumer returns with it.
@@ -337,13 +410,14 @@ impl Consumer {
         &mut self,
         pull: &Pull<'_>,
         now: Instant,
-        ack_timeout: Duration,
+        context: &mut TopicContext,
     ) -> Vec<MessageRange> {
-        self.on_progress(pull.taken, now, ack_timeout);
+        self.on_progress(pull.taken, now, context);
         self.awaited = (pull.state == PullState::Waiting).then_some(self.taken);
         self.has_asked |= pull.state == PullState::Waiting;
-        self.wants_spare = pull.wants_spare && pull.state != PullState::Returning;
-        if pull.state != PullState::Returning {
+        self.has_returned = pull.state == PullState::Returning;
+        self.wants_spare = pull.wants_spare && !self.has_returned;
+        if !self.has_returned {
             self.limit = pull.limit;
             return Vec::new();
         }
@@ -355,10 +429,10 @@ impl Consumer {
         returned
     }
 
-    fn on_progress(&mut self, taken: u64, now: Instant, ack_timeout: Duration) {
+    fn on_progress(&mut self, taken: u64, now: Instant, context: &mut TopicContext) {
         // A client may claim any number.
         self.taken = taken.clamp(self.taken, self.sent);
-        self.unacked.mark_taken(self.taken, now + ack_timeout);
+        self.unacked.mark_taken(self.taken, now + context.config.ack_timeout, &mut context.stats);
         self.progress_at = Some(now);
         self.hangs_at = None;
     }
@@ -382,53 +456,67 @@ impl Consumer {
         Some(self.progress_at.map_or(sent_at, |at| at.max(sent_at)) + self.hold_timeout)
     }
 
-    /// Removes and returns unacked messages, each with what is known of its delivery.
-    pub(super) fn lose(&mut self, loss: Loss) -> Vec<(MessageRange, Failure)> {
-        let is_gone = loss == Loss::Gone;
-        let is_lost = |deadline| match loss {
-            Loss::Gone => true,
-            Loss::Timeout(now) => deadline <= now,
-        };
+    /// Removes and returns unacked messages, each with what is known of its delivery: those that have
+    /// timed out, or all if the consumer is gone.
+    pub(super) fn lose(
+        &mut self,
+        cause: Cause,
+        now: Instant,
+        stats: &mut TopicStats,
+    ) -> Vec<(MessageRange, Failure)> {
+        let cause = if cause == Cause::Crash && self.has_returned { Cause::Leave } else { cause };
+        let is_lost = |deadline| cause != Cause::Timeout || deadline <= now;
         let mut lost = Vec::new();
         if self.hold_deadline().is_some_and(is_lost) {
-            lost.extend(self.lose_next(loss));
+            lost.extend(self.lose_next(cause, stats));
         }
         while self.hold_deadline().is_some_and(is_lost)
             && let Some(range) = self.unacked.pop_prefetched()
         {
-            // Otherwise each restart of a consumer that works would count for its whole window.
-            let is_crash = is_gone && range.position >= self.sent_at_ack;
-            lost.push((range.messages, Failure { taken: Taken::Possibly, is_crash }));
+            // Otherwise each restart would count for the spare messages, or for the whole window of a
+            // consumer that does not pull.
+            let was_wanted = (self.sent_at_ack..self.limit).contains(&range.position);
+            let taken = if was_wanted { Taken::Possibly } else { Taken::Unlikely };
+            lost.push((range.messages, Failure { taken, cause }));
         }
         while self.unacked.ack_deadline().is_some_and(is_lost)
             && let Some(range) = self.unacked.pop_taken()
         {
-            lost.push((range.messages, Failure { taken: Taken::Yes, is_crash: is_gone }));
+            lost.push((range.messages, Failure { taken: Taken::Yes, cause }));
         }
         if matches!(self.isolation, Isolation::Active) {
             self.isolation = Isolation::Disabled;
         } else if self.isolation_deadline().is_some_and(is_lost) {
             self.advance_isolation();
         }
-        for (range, _) in &mut lost {
-            range.attempts.has_timed_out |= !is_gone;
+        for (range, failure) in &mut lost {
+            if self.is_excused && range.attempts.may_be_excused() {
+                failure.taken = Taken::Probably;
+            }
         }
         lost
     }
 
     /// Removes the first prefetched message. The program may have crashed or hung with it, before
     /// its client could say that it was taken.
-    fn lose_next(&mut self, loss: Loss) -> Option<(MessageRange, Failure)> {
+    fn lose_next(
+        &mut self,
+        cause: Cause,
+        stats: &mut TopicStats,
+    ) -> Option<(MessageRange, Failure)> {
         let mut rest = self.unacked.pop_prefetched()?;
         let SentRange { messages, position, .. } = rest.split_front(1);
         self.unacked.insert(rest);
-        let is_gone = loss == Loss::Gone;
+        let is_gone = cause != Cause::Timeout;
         let mut was_alone = matches!(self.isolation, Isolation::Active);
         let was_wanted = if self.flow == Flow::Pull {
             // The client is silent, so it gets nothing until it pulls again.
             self.limit = self.limit.min(self.assigned);
             self.wants_spare = false;
-            self.awaited == Some(position) && self.unacked.ack_deadline().is_none()
+            // At first, a message that the program is known to have is the more likely cause.
+            let has_other_cause =
+                self.unacked.ack_deadline().is_some() && messages.attempts.allows_prefetch();
+            self.awaited == Some(position) && !has_other_cause
         } else {
             // A program that has acked and left may not have wanted another message.
             was_alone |= self.unacked.bytes() == 0 && !(is_gone && self.progress_at.is_some());
@@ -436,11 +524,14 @@ impl Consumer {
             *self.hangs_at.get_or_insert(messages.first) == messages.first
         };
         let taken = match (was_wanted, was_alone) {
-            (true, true) => Taken::Yes,
+            (true, true) => Taken::Alone,
             (true, false) => Taken::Probably,
             (false, _) => Taken::Possibly,
         };
-        Some((messages, Failure { taken, is_crash: is_gone }))
+        if taken == Taken::Alone {
+            messages.count_delivered(stats);
+        }
+        Some((messages, Failure { taken, cause }))
     }
 
     pub(super) fn unacked(&self) -> impl Iterator<Item = &MessageRange> {

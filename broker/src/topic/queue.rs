@@ -1,6 +1,6 @@
 //! Queue routing: each message goes to one consumer at a time, until one acks it.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 use bytes::BytesMut;
 use rumormill_transport_api::Batch;
@@ -8,12 +8,14 @@ use tokio::time::Instant;
 
 use super::{
     Capacity, ConnId, FetchRemaining, Output, TopicContext,
-    attempts::{Attempts, Failure},
-    consumer::{Consumer, Flow, Loss, MessageRange, Rank},
+    attempts::{Attempts, Cause, Failure, Taken},
+    consumer::{Consumer, Flow, MessageRange, Rank},
     slab::Slab,
+    unassigned::Unassigned,
 };
 use crate::{
-    OverflowPolicy,
+    Backoff, OverflowPolicy,
+    backoff::with_jitter,
     stats::{TopicStats, Traffic, UndeliveredRange, UndeliveredState},
     wire::{AckKind, Block, Deliver, EndReason, Pull, PullStart, PullState, Recall, RefusedWhy},
 };
@@ -21,9 +23,11 @@ use crate::{
 /// The unacked messages and the consumers of a queue.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// Messages without a consumer. There are some only while no free consumer accepts the first.
-    unassigned: VecDeque<MessageRange>,
-    unassigned_size: Traffic,
+    unassigned: Unassigned,
+    /// `None` if the back-off is switched off.
+    backoff: Option<Backoff>,
+    /// The numbers of the messages that have timed out and are still here. A late ack ends them.
+    timed_out: BTreeSet<u64>,
     /// All messages: unassigned, unsent and unacked.
     total: Traffic,
     consumers: Slab<Consumer>,
@@ -67,8 +71,8 @@ impl Queue {
     /// Returns the size of the messages that consumers have.
     fn assigned_size(&self) -> Traffic {
         Traffic {
-            messages: self.total.messages - self.unassigned_size.messages,
-            bytes: self.total.bytes - self.unassigned_size.bytes,
+            messages: self.total.messages - self.unassigned.size().messages,
+            bytes: self.total.bytes - self.unassigned.size().bytes,
         }
     }
 
@@ -77,8 +81,7 @@ impl Queue {
         let first = context.next;
         context.next += u64::from(block.count());
         self.total.add(block.count(), block.payload());
-        self.unassigned_size.add(block.count(), block.payload());
-        self.unassigned.push_back(MessageRange {
+        self.unassigned.push(MessageRange {
             first,
             block,
             attempts: Attempts::default(),
@@ -94,32 +97,73 @@ impl Queue {
             return;
         }
         let limits = context.limits();
-        while (limits.messages < self.total.messages || limits.bytes < self.total.bytes)
-            && let Some(range) = self.unassigned.front_mut()
-        {
+        while limits.messages < self.total.messages || limits.bytes < self.total.bytes {
             let excess = self.total.messages.saturating_sub(limits.messages).max(1);
             let count = if limits.bytes < self.total.bytes { 1 } else { excess };
-            let dropped = range.split_front(u32::try_from(count).unwrap_or(u32::MAX)).block;
-            if range.block.count() == 0 {
-                self.unassigned.pop_front();
-            }
-            self.unassigned_size.sub(dropped.count(), dropped.payload());
-            self.total.sub(dropped.count(), dropped.payload());
-            context.stats.dropped.oldest += u64::from(dropped.count());
+            let count = u32::try_from(count).unwrap_or(u32::MAX);
+            let Some(dropped) = self.unassigned.pop_oldest(count) else { return };
+            self.forget(&dropped);
+            context.stats.dropped.oldest += u64::from(dropped.block.count());
         }
     }
 
-    /// Assigns messages to the free consumers, in equal parts.
+    /// Notes that messages have left the queue for good.
+    fn forget(&mut self, range: &MessageRange) {
+        self.total.sub(range.block.count(), range.block.payload());
+        if range.attempts.has_timed_out {
+            for seq in range.first..=range.last() {
+                self.timed_out.remove(&seq);
+            }
+        }
+        debug_assert!(
+            self.timed_out.len() as u64 <= self.total.messages,
+            "a number was left behind"
+        );
+    }
+
+    /// Assigns the messages that are due to the free consumers.
     fn assign(&mut self, out: &mut Vec<Output>) {
-        while let Some(mut range) = self.unassigned.pop_front() {
+        // Isolation empties a consumer, so only one at a time is taken from the other messages.
+        while self.unassigned.first_suspect().is_some()
+            && !self.consumers.iter().any(Consumer::is_isolated)
+        {
+            if !self.assign_suspect(|_| true, out) {
+                // No program would ever wait for it if they could go on prefetching.
+                return;
+            }
+        }
+        self.assign_ready(out);
+        while self.assign_suspect(|consumer| consumer.load() == 0, out) {}
+    }
+
+    /// Assigns one message that needs isolation. Returns false if there is none, or no consumer for it.
+    fn assign_suspect(
+        &mut self,
+        is_eligible: impl Fn(&Consumer) -> bool,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        let Some(suspect) = self.unassigned.first_suspect() else { return false };
+        let chosen =
+            self.choose_consumer(suspect, 1).and_then(|(index, _)| self.consumers.get(index));
+        let Some(&Consumer { index, conn, .. }) = chosen.filter(|consumer| is_eligible(consumer))
+        else {
+            return false;
+        };
+        let Some(message) = self.unassigned.remove(suspect.first) else { return false };
+        tracing::debug!(seq = message.first, ?conn, "a message is isolated for its last attempt");
+        self.assign_to(index, message, out);
+        true
+    }
+
+    /// Assigns the other messages, each range in equal parts.
+    fn assign_ready(&mut self, out: &mut Vec<Output>) {
+        while let Some(range) = self.unassigned.first_ready() {
+            let last = range.last();
             let part = (range.block.count() / self.free.len().max(1) as u32).max(1);
-            while range.block.count() > 0 {
-                let Some((index, count)) = self.choose_consumer(&range, part) else {
-                    self.unassigned.push_front(range);
-                    return;
-                };
-                let front = range.split_front(count);
-                self.unassigned_size.sub(front.block.count(), front.block.payload());
+            while let Some(rest) = self.unassigned.first_ready().filter(|rest| rest.last() == last)
+            {
+                let Some((index, count)) = self.choose_consumer(rest, part) else { return };
+                let Some(front) = self.unassigned.pop_ready(count) else { return };
                 self.assign_to(index, front, out);
             }
         }
@@ -130,8 +174,9 @@ impl Queue {
         let free = self.free.iter().filter_map(|rank| self.consumers.get(rank.index));
         let mut candidates = free.filter(|consumer| consumer.accepts(range));
         let first = candidates.next()?;
-        // Prefer another consumer than the last one.
+        // Prefer another consumer than the last one, unless the message would wait there for a busy program.
         let other = if range.last_consumer == Some(first.conn) { candidates.next() } else { None };
+        let other = other.filter(|other| other.awaits_next() || !first.awaits_next());
         other.into_iter().chain([first]).find_map(|consumer| {
             let count = consumer.fitting(range, part);
             (count > 0).then_some((consumer.index, count))
@@ -203,7 +248,7 @@ impl Queue {
 
     pub(super) fn pull(
         &mut self,
-        context: &TopicContext,
+        context: &mut TopicContext,
         now: Instant,
         conn: ConnId,
         pull: &Pull<'_>,
@@ -212,14 +257,14 @@ impl Queue {
         let index = self.consumers.find(conn).ok_or(RefusedWhy::NotSubscribed)?;
         let Some(consumer) = self.consumers.get_mut(index) else { return Ok(()) };
         let had_asked = consumer.has_asked;
-        let returned = consumer.pull(pull, now, context.config.ack_timeout);
+        let returned = consumer.pull(pull, now, context);
         if pull.state == PullState::Returning {
             out.push(pull_start(context, consumer));
         }
         if consumer.has_asked && !had_asked {
             self.set_asking(context, self.asking + 1, out);
         }
-        self.put_back(0, returned);
+        self.unassigned.put_back(0, returned);
         self.update(index, out);
         self.assign(out);
         Ok(())
@@ -247,11 +292,26 @@ impl Queue {
         changed.into_iter().for_each(|index| self.update(index, out));
     }
 
+    pub(super) fn has_last_attempt(&self, conn: ConnId) -> bool {
+        let consumer = self.consumers.find(conn).and_then(|index| self.consumers.get(index));
+        consumer.is_some_and(Consumer::has_last_attempt)
+    }
+
+    pub(super) fn excuse(&mut self, conn: ConnId) {
+        if let Some(consumer) =
+            self.consumers.find(conn).and_then(|index| self.consumers.get_mut(index))
+        {
+            consumer.is_excused = consumer.has_last_attempt();
+        }
+    }
+
     /// Removes a consumer. Its messages go to others. Returns whether there was one.
     pub(super) fn remove(
         &mut self,
         context: &mut TopicContext,
+        now: Instant,
         conn: ConnId,
+        cause: Cause,
         out: &mut Vec<Output>,
     ) -> bool {
         let Some(mut consumer) = self.consumers.remove(conn) else { return false };
@@ -264,25 +324,19 @@ impl Queue {
         if consumer.has_asked {
             self.set_asking(context, self.asking - 1, out);
         }
-        let again = self.count_failures(context, conn, consumer.lose(Loss::Gone), out);
-        self.put_back(0, consumer.take_unsent());
-        self.put_back(0, again);
+        let lost = consumer.lose(cause, now, &mut context.stats);
+        let again = self.count_failures(context, now, conn, lost, out);
+        self.unassigned.put_back(0, consumer.take_unsent());
+        self.unassigned.put_back(0, again);
         self.assign(out);
         true
     }
 
-    /// Puts messages back in their order, behind so many unassigned ranges.
-    fn put_back(&mut self, behind: usize, ranges: Vec<MessageRange>) {
-        for range in ranges.into_iter().rev() {
-            self.unassigned_size.add(range.block.count(), range.block.payload());
-            self.unassigned.insert(behind, range);
-        }
-    }
-
-    /// Gives up the messages that have failed too often, and returns the others in order.
+    /// Gives up the messages that have failed too often, and delays others. Returns the rest in order.
     fn count_failures(
         &mut self,
         context: &mut TopicContext,
+        now: Instant,
         from: ConnId,
         mut failed: Vec<(MessageRange, Failure)>,
         out: &mut Vec<Output>,
@@ -292,6 +346,7 @@ impl Queue {
         for (mut range, failure) in failed {
             range.last_consumer = Some(from);
             let is_retried = range.attempts.on_failure(failure, context.config.max_deliveries);
+            let delay = self.backoff.as_ref().map(|backoff| range.attempts.delay(failure, backoff));
             tracing::debug!(
                 topic = %context.name,
                 first = range.first,
@@ -299,13 +354,25 @@ impl Queue {
                 ?failure,
                 attempts = ?range.attempts,
                 is_retried,
+                ?delay,
                 "messages of a queue were not acked"
             );
-            if is_retried {
-                again.push(range);
-            } else {
-                self.total.sub(range.block.count(), range.block.payload());
+            if !is_retried {
+                self.forget(&range);
                 give_up(context, &range, out);
+                continue;
+            }
+            if failure.cause == Cause::Timeout {
+                self.timed_out.extend(range.first..=range.last());
+            }
+            let Some(delay) = delay.filter(|delay| !delay.is_zero()) else {
+                again.push(range);
+                continue;
+            };
+            for seq in range.first..=range.last() {
+                let delay =
+                    with_jitter(delay, (context.name.as_str(), seq, range.attempts.possible));
+                self.unassigned.delay(range.split_front(1), now + delay);
             }
         }
         again
@@ -324,21 +391,18 @@ impl Queue {
         let Some(consumer) = self.consumers.get_mut(index) else { return Ok(()) };
         let room = consumer.window.saturating_sub(consumer.load());
         let mut unknown = Vec::new();
-        let mut settled =
-            consumer.settle(runs, now, context.config.ack_timeout, |run| unknown.push(run));
+        let settled = consumer.settle(runs, now, context, |run| unknown.push(run));
         match verdict {
             AckKind::Done => {
-                unknown.retain(|run| !self.take_timed_out(conn, *run, &mut settled));
-                for MessageRange { block, .. } in settled {
-                    self.total.sub(block.count(), block.payload());
-                    context.stats.confirmed += u64::from(block.count());
-                }
+                settled.iter().for_each(|range| self.confirm(context, range));
+                unknown.retain(|run| !self.confirm_late(context, *run, out));
             }
             AckKind::GiveBack => {
-                let failed = settled.into_iter().map(|range| (range, Failure::OF_PROGRAM));
-                let again = self.count_failures(context, conn, failed.collect(), out);
-                // At the very front, they would use up all their deliveries in a moment.
-                self.put_back(self.ranges_within(room), again);
+                let failure = Failure { taken: Taken::Yes, cause: Cause::Nack };
+                let failed = settled.into_iter().map(|range| (range, failure));
+                let again = self.count_failures(context, now, conn, failed.collect(), out);
+                // At the very front, those without a delay would fail again in a moment.
+                self.unassigned.put_back(room, again);
             }
         }
         context.stats.ignored += unknown.len() as u64;
@@ -347,38 +411,57 @@ impl Queue {
         Ok(())
     }
 
-    /// Moves messages whose ack comes late to `into`, if no consumer has got them since. Returns
-    /// whether there were any.
-    fn take_timed_out(
-        &mut self,
-        conn: ConnId,
-        run: (u64, u32),
-        into: &mut Vec<MessageRange>,
-    ) -> bool {
-        let (first, count) = run;
-        let is_acked = |range: &MessageRange| {
-            range.last_consumer == Some(conn)
-                && range.first >= first
-                && range.last() - first < count.into()
-        };
-        let before = into.len();
-        while let Some(at) = self.unassigned.iter().take(MAX_SCANNED_RANGES).position(is_acked)
-            && let Some(range) = self.unassigned.remove(at)
-        {
-            self.unassigned_size.sub(range.block.count(), range.block.payload());
-            into.push(range);
-        }
-        into.len() > before
+    fn confirm(&mut self, context: &mut TopicContext, range: &MessageRange) {
+        self.forget(range);
+        context.stats.confirmed += u64::from(range.block.count());
     }
 
-    /// Returns how many of the first unassigned ranges fit into `room` bytes.
-    fn ranges_within(&self, room: u64) -> usize {
-        let mut bytes = 0;
-        let fits = |range: &&MessageRange| {
-            bytes += range.block.cost() as u64;
-            bytes <= room
-        };
-        self.unassigned.iter().take(MAX_SCANNED_RANGES).take_while(fits).count()
+    /// Ends the messages of an acked run that have timed out, wherever they are by now. Returns whether
+    /// there were any.
+    fn confirm_late(
+        &mut self,
+        context: &mut TopicContext,
+        run: (u64, u32),
+        out: &mut Vec<Output>,
+    ) -> bool {
+        let (first, count) = run;
+        let late = Vec::from_iter(
+            self.timed_out.range(first..first.saturating_add(count.into())).copied(),
+        );
+        for &seq in &late {
+            let message = self.remove_assigned(seq, out).or_else(|| self.unassigned.remove(seq));
+            let message = message.expect("invariant: the queue has each message of `timed_out`");
+            tracing::debug!(topic = %context.name, seq, "a late ack ends a message");
+            if !message.attempts.was_taken {
+                context.stats.delivered.add(1, message.block.payload());
+            }
+            self.confirm(context, &message);
+        }
+        !late.is_empty()
+    }
+
+    fn remove_assigned(&mut self, seq: u64, out: &mut Vec<Output>) -> Option<MessageRange> {
+        let (index, message) = self
+            .consumers
+            .iter_mut()
+            .find_map(|consumer| Some((consumer.index, consumer.remove(seq)?)))?;
+        self.update(index, out);
+        Some(message)
+    }
+
+    /// Gives a consumer until `deadline` to ack these messages.
+    pub(super) fn extend_timeouts(
+        &mut self,
+        conn: ConnId,
+        runs: &[(u64, u32)],
+        deadline: Instant,
+        out: &mut Vec<Output>,
+    ) -> Result<(), RefusedWhy> {
+        let index = self.consumers.find(conn).ok_or(RefusedWhy::NotSubscribed)?;
+        let Some(consumer) = self.consumers.get_mut(index) else { return Ok(()) };
+        consumer.extend_timeouts(runs, deadline);
+        self.update(index, out);
+        Ok(())
     }
 
     /// Counts an ack that is not valid for a queue.
@@ -414,10 +497,6 @@ impl Queue {
             let count = range.block.count();
             let block = range.block.bytes().clone();
             remaining.subtract(count as usize, range.block.cost());
-            context.stats.delivered.add(count, range.block.payload());
-            if range.attempts.possible > 0 {
-                context.stats.redelivered += u64::from(count);
-            }
             heads.reserve(Deliver::head_len(name));
             let annotation = range.block.annotation().filter(|_| remaining.has_headers);
             let numbers = (range.first, range.attempts.possible);
@@ -442,10 +521,11 @@ impl Queue {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+        let timeout = self.deadlines.first().map(|(deadline, _)| *deadline);
+        timeout.into_iter().chain(self.unassigned.deadline()).min()
     }
 
-    /// Redelivers messages that were not acked in time.
+    /// Redelivers messages that were not acked in time, or whose delay is over.
     pub(super) fn wake(&mut self, context: &mut TopicContext, now: Instant, out: &mut Vec<Output>) {
         let mut late = Vec::new();
         while let Some(&(deadline, index)) = self.deadlines.first()
@@ -453,17 +533,31 @@ impl Queue {
             && let Some(consumer) = self.consumers.get_mut(index)
         {
             let conn = consumer.conn;
-            let lost = consumer.lose(Loss::Timeout(now));
-            late.extend(self.count_failures(context, conn, lost, out));
+            let lost = consumer.lose(Cause::Timeout, now, &mut context.stats);
+            late.extend(self.count_failures(context, now, conn, lost, out));
             self.update(index, out);
         }
         late.sort_by_key(|range| range.first);
-        self.put_back(0, late);
+        self.unassigned.put_back(0, late);
+        self.unassigned.release(|due| due <= now);
         self.assign(out);
     }
 
-    pub(super) fn reconfigure(&mut self, context: &mut TopicContext) {
+    pub(super) fn set_backoff(&mut self, backoff: Backoff, out: &mut Vec<Output>) {
+        self.backoff = backoff.delays().iter().any(|delay| !delay.is_zero()).then_some(backoff);
+        if self.backoff.is_none() {
+            self.end_delays(out);
+        }
+    }
+
+    pub(super) fn end_delays(&mut self, out: &mut Vec<Output>) {
+        self.unassigned.release(|_| true);
+        self.assign(out);
+    }
+
+    pub(super) fn reconfigure(&mut self, context: &mut TopicContext, out: &mut Vec<Output>) {
         self.trim(context);
+        self.assign(out);
     }
 
     /// Ends all subscriptions, and drops all messages.
@@ -525,6 +619,3 @@ fn give_up(context: &mut TopicContext, range: &MessageRange, out: &mut Vec<Outpu
         }
     }
 }
-
-/// An ack or a nack looks at no more unassigned ranges, so that a backlog does not make it slow.
-const MAX_SCANNED_RANGES: usize = 64;

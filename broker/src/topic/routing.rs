@@ -4,8 +4,8 @@ use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
 use super::{
-    Capacity, ConnId, FetchRemaining, Flow, Output, TopicContext, context::Frame, fanout::Fanout,
-    queue::Queue,
+    Capacity, Cause, ConnId, FetchRemaining, Flow, Output, TopicContext, context::Frame,
+    fanout::Fanout, queue::Queue,
 };
 use crate::{
     OverflowPolicy, Retention, Routing, TopicConfig,
@@ -236,12 +236,14 @@ impl Router {
     pub(super) fn remove(
         &mut self,
         context: &mut TopicContext,
+        now: Instant,
         conn: ConnId,
+        cause: Cause,
         out: &mut Vec<Output>,
     ) -> bool {
         match self {
             Self::Fanout(fanout) => fanout.remove(context, conn),
-            Self::Queue(queue) => queue.remove(context, conn, out),
+            Self::Queue(queue) => queue.remove(context, now, conn, cause, out),
         }
     }
 
@@ -321,7 +323,7 @@ impl Router {
     pub(super) fn reconfigure(&mut self, context: &mut TopicContext, out: &mut Vec<Output>) {
         match self {
             Self::Fanout(fanout) => fanout.reconfigure(context, out),
-            Self::Queue(queue) => queue.reconfigure(context),
+            Self::Queue(queue) => queue.reconfigure(context, out),
         }
     }
 

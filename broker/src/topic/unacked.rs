@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 use super::consumer::MessageRange;
+use crate::TopicStats;
 
 /// The unacked messages of a consumer.
 #[derive(Debug, Default)]
@@ -103,14 +104,26 @@ impl Unacked {
         found
     }
 
-    /// Starts the ack timeout of the prefetched messages before a position.
-    pub(super) fn mark_taken(&mut self, end: u64, deadline: Instant) {
+    /// Starts the ack timeout of the prefetched messages before a position, and counts them.
+    pub(super) fn mark_taken(&mut self, end: u64, deadline: Instant, stats: &mut TopicStats) {
         while self.first_prefetched().is_some_and(|range| range.position < end)
             && let Some(mut range) = self.pop_prefetched()
         {
             let taken = range.split_front(end - range.position);
+            taken.messages.count_delivered(stats);
             self.insert(SentRange { deadline: Some(deadline), ..taken });
             self.insert(range);
+        }
+    }
+
+    /// Moves the deadline of those messages of the runs that the program has taken.
+    pub(super) fn extend_timeouts(&mut self, runs: &[(u64, u32)], deadline: Instant) {
+        let mut found = Vec::new();
+        for &(first, count) in runs {
+            self.remove_run(first, count, &mut found);
+        }
+        for range in found {
+            self.insert(SentRange { deadline: range.deadline.and(Some(deadline)), ..range });
         }
     }
 

@@ -9,6 +9,7 @@ use rumormill_transport_api::NodeId;
 use super::{
     Block, MAGIC, Malformed, NONCE,
     cursor::{array, end, name, take},
+    features,
 };
 
 /// A frame from a client. Names are borrowed from its bytes.
@@ -198,10 +199,7 @@ impl<'a> ClientFrame<'a> {
             Self::Settle { topic, verdict, runs } => {
                 named(SETTLE, topic, &mut into);
                 into.put_u8(*verdict as u8);
-                for (first, count) in runs.iter().take(Self::MAX_RUNS) {
-                    into.put_u64(*first);
-                    into.put_u32(*count);
-                }
+                put_runs(runs, &mut into);
             }
             Self::Ping { token } => {
                 into.put_u8(PING);
@@ -223,7 +221,7 @@ impl Hello {
 
     /// Returns whether the client has asked for that.
     pub fn wants_headers(&self) -> bool {
-        self.features() & HEADERS_FEATURE != 0
+        features::of(&self.nonce) & HEADERS_FEATURE != 0
     }
 
     /// Asks that queues send only the messages that the client [pulls](super::Pull). Brokers before
@@ -235,17 +233,12 @@ impl Hello {
 
     /// Returns whether the client has asked for that.
     pub fn wants_pulls(&self) -> bool {
-        self.features() & PULLS_FEATURE != 0
+        features::of(&self.nonce) & PULLS_FEATURE != 0
     }
 
     fn with_feature(mut self, feature: u8) -> Self {
-        self.nonce[FEATURES_MARK.len()] = self.features() | feature;
-        self.nonce[..FEATURES_MARK.len()].copy_from_slice(FEATURES_MARK);
+        features::add(&mut self.nonce, feature);
         self
-    }
-
-    fn features(&self) -> u8 {
-        if self.nonce.starts_with(FEATURES_MARK) { self.nonce[FEATURES_MARK.len()] } else { 0 }
     }
 
     fn decode(rest: &mut Bytes) -> Result<Self, Malformed> {
@@ -325,7 +318,7 @@ impl AckKind {
 }
 
 /// Reads the runs of a Settle: at least one, and at most [`ClientFrame::MAX_RUNS`].
-fn runs(rest: &mut Bytes) -> Result<Vec<(u64, u32)>, Malformed> {
+pub(super) fn runs(rest: &mut Bytes) -> Result<Vec<(u64, u32)>, Malformed> {
     let count = rest.len() / RUN_LEN;
     if count == 0 || !rest.len().is_multiple_of(RUN_LEN) {
         return Err(Malformed::Short);
@@ -334,6 +327,13 @@ fn runs(rest: &mut Bytes) -> Result<Vec<(u64, u32)>, Malformed> {
         return Err(Malformed::Long);
     }
     (0..count).map(|_| Ok((rest.try_get_u64()?, rest.try_get_u32()?))).collect()
+}
+
+pub(super) fn put_runs(runs: &[(u64, u32)], into: &mut BytesMut) {
+    for (first, count) in runs.iter().take(ClientFrame::MAX_RUNS) {
+        into.put_u64(*first);
+        into.put_u32(*count);
+    }
 }
 
 pub(super) fn flag(rest: &mut Bytes, what: &'static str) -> Result<bool, Malformed> {
@@ -363,8 +363,6 @@ pub(super) fn cut(text: &str, max_len: usize) -> &str {
 
 pub(super) const KIND: &str = "the kind of a frame";
 const RUN_LEN: usize = 12;
-/// What a nonce begins with whose next byte has a bit for each feature of the client.
-const FEATURES_MARK: &[u8; 7] = b"rmbfeat";
 const HEADERS_FEATURE: u8 = 1;
 const PULLS_FEATURE: u8 = 2;
 

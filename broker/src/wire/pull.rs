@@ -1,11 +1,12 @@
-//! The frames with which a consumer of a queue pulls its messages.
+//! The frames with which a consumer of a queue pulls its messages, and keeps them.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
-    Malformed,
-    client_frame::{KIND, named},
+    Malformed, NONCE, Welcome,
+    client_frame::{KIND, named, put_runs, runs},
     cursor::{end, name},
+    features,
 };
 
 /// A consumer reports what its program has taken, and asks for more.
@@ -57,6 +58,16 @@ pub struct PullStart<'a> {
 pub struct Recall<'a> {
     /// The queue.
     pub topic: &'a str,
+}
+
+/// A consumer's program is still working on messages, so their ack timeout starts again.
+// Complete: the layout of a frame does not change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InProgress<'a> {
+    /// The queue.
+    pub topic: &'a str,
+    /// The messages, as in a [`Settle`](super::ClientFrame::Settle).
+    pub runs: Vec<(u64, u32)>,
 }
 
 impl<'a> Pull<'a> {
@@ -143,6 +154,40 @@ impl<'a> Recall<'a> {
     }
 }
 
+impl<'a> InProgress<'a> {
+    /// Says in the nonce of a Welcome that the broker accepts this frame.
+    pub(crate) fn offer(nonce: &mut [u8; NONCE]) {
+        features::add(nonce, IN_PROGRESS_FEATURE);
+    }
+
+    /// Returns whether a broker accepts this frame. Those before 0.7 would close the conn.
+    pub fn is_offered_by(welcome: &Welcome) -> bool {
+        features::of(&welcome.nonce) & IN_PROGRESS_FEATURE != 0
+    }
+
+    /// Returns whether a frame from a client is of this kind.
+    pub(crate) fn is_kind_of(frame: &[u8]) -> bool {
+        frame.first() == Some(&IN_PROGRESS)
+    }
+
+    /// Decodes a frame.
+    ///
+    /// # Errors
+    /// [`Malformed`].
+    pub fn decode(frame: &'a Bytes) -> Result<Self, Malformed> {
+        let rest = &mut after_kind(frame, IN_PROGRESS)?;
+        end(Self { topic: name(frame, rest)?, runs: runs(rest)? }, rest)
+    }
+
+    /// Encodes the frame.
+    pub fn encode(&self) -> Bytes {
+        let mut into = BytesMut::new();
+        named(IN_PROGRESS, self.topic, &mut into);
+        put_runs(&self.runs, &mut into);
+        into.freeze()
+    }
+}
+
 /// Checks the kind of a frame, and returns its fields.
 fn after_kind(frame: &Bytes, kind: u8) -> Result<Bytes, Malformed> {
     let mut rest = frame.clone();
@@ -151,8 +196,11 @@ fn after_kind(frame: &Bytes, kind: u8) -> Result<Bytes, Malformed> {
 }
 
 const PULL: u8 = 0x09;
+const IN_PROGRESS: u8 = 0x0a;
 const PULL_START: u8 = 0x8b;
 const RECALL: u8 = 0x8c;
+/// A bit in the features of a Welcome.
+const IN_PROGRESS_FEATURE: u8 = 1;
 /// A bit in the state of a Pull.
 const WANTS_SPARE: u8 = 0x80;
 /// The length of a Pull without its topic.

@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_broker::{
-    AckPolicy, Client, ClientConfig, Config, Ended, OverflowPolicy, PublishAckFuture, PublishError,
-    Publisher, Receipt, SubscribeError, SubscribeOptions, Subscription, SubscriptionEvent,
-    TopicConfig,
+    AckPolicy, Backoff, Client, ClientConfig, Config, Ended, OverflowPolicy, PublishAckFuture,
+    PublishError, Publisher, Receipt, SubscribeError, SubscribeOptions, Subscription,
+    SubscriptionEvent, TopicConfig,
     wire::{EndReason, GapReason, RefusedWhy},
 };
 use rumormill_endpoint::QueueLimits;
@@ -260,6 +260,7 @@ async fn a_queue_shares_and_redelivers() {
 #[tokio::test]
 async fn a_nacked_message_is_redelivered() {
     let server = TestBroker::new("mem").await;
+    server.broker.set_backoff([(name("queue"), Backoff::off())].into());
     let client = server.client().await;
     let options = SubscribeOptions { settle: AckPolicy::Manual, window: None };
     let mut subscription = soon(client.subscribe(name("queue"), options)).await.unwrap();

@@ -172,3 +172,32 @@ async fn workers_share_slow_jobs_in_batches() {
     assert!(elapsed.iter().all(|seconds| *seconds < 60), "{elapsed:?}");
     assert_done_once(&backlog);
 }
+
+#[tokio::test(start_paused = true)]
+async fn batches_join_jobs_that_were_published_singly() {
+    // A program that pauses first gets spare messages.
+    for pause_ms in [0, 1_000] {
+        let backlog = backlog(0).await;
+        let client = backlog.connect().await;
+        for number in (1..=300).map(|seq| seq.to_string()) {
+            client.publish_to("jobs", number.clone()).header("Number", &number).await.unwrap();
+        }
+        let mut queue = client.subscribe_to("jobs").await.unwrap();
+        pass(Duration::from_millis(pause_ms)).await;
+        let mut lens = Vec::new();
+        while lens.iter().sum::<usize>() < 300 {
+            let Some(SubscriptionBatch::Messages(batch)) = queue.next_batch().await else {
+                panic!("no jobs")
+            };
+            for job in batch.iter().map(|job| job.to_delivery()) {
+                assert_eq!(job.payload, job.seq.to_string());
+                assert_eq!(job.headers().get("Number"), Some(&*job.seq.to_string()));
+            }
+            lens.push(batch.iter().count());
+            pass(Duration::from_millis(50)).await;
+        }
+        assert!(lens[0] == 1 && lens.len() < 20, "{lens:?}");
+        queue.unsubscribe().await;
+        assert_done_once(&backlog);
+    }
+}

@@ -104,12 +104,13 @@ async fn a_kept_message_is_replayed_with_its_headers() -> Result<(), ClientError
 async fn headers_count_for_the_window() -> Result<(), ClientError> {
     let server = broker("mem").await;
     let (client, long) = (server.client().await, "x".repeat(1_000));
-    for (topic, entry) in [("events", ">"), ("jobs", "jobs")] {
+    for topic in ["events", "jobs"] {
+        let before = client.stats().received;
         let mut subscription = client.subscribe_to(topic).window(3_500).await?;
         for _ in 0..20 {
             client.publish_to(topic, "").header("Long", &long).await?;
         }
-        assert_eq!(server.broker.stats().topics[entry].delivered.messages, 3, "{topic}");
+        assert_eq!(client.stats().received - before, 3, "{topic}");
         for seq in 1..=20 {
             assert_eq!(message(&mut subscription).await.seq, seq);
         }

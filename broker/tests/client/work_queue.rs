@@ -2,7 +2,7 @@
 //!
 //! `SEED=7` repeats one seed, and `SEED_FACTOR=5` runs five times as many.
 
-use std::{env, iter, time::Duration};
+use std::{env, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_broker::{AckPolicy, SubscriptionEvent};
@@ -105,6 +105,66 @@ async fn a_late_ack_counts_if_no_other_worker_has_the_job() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_first_ack_ends_a_job_that_other_workers_have_by_then() {
+    for version in VERSIONS {
+        for (seconds, runs) in [(31, 2), (61, 2), (100, 3)] {
+            let outcome = run(jobs(1, seconds * 1_000), version, &[WORKER; 4]).await;
+            assert_eq!((outcome.runs[0], outcome.given_up), (runs, 0), "{version:?}, {seconds} s");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_job_stays_with_a_worker_that_reports_progress() {
+    let workers = [Worker { reports_progress: true, ..WORKER }; 2];
+    assert_each_once(&run(jobs(1, 600_000), Version::Current, &workers).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rolling_restart_keeps_no_job_waiting() {
+    let job = Job { urgent_after: Some(Duration::from_millis(100)), ..jobs(1, 5_000)[0] };
+    let workers = [6, 8, 10, 12].map(|seconds| Worker {
+        concurrency: 25,
+        restarts_after: Some(Duration::from_secs(seconds)),
+        ..WORKER
+    });
+    for version in VERSIONS {
+        let outcome = run(vec![job; 200], version, &workers).await;
+        let wait = outcome.timeline.longest_needless_wait();
+        assert!(outcome.given_up == 0 && wait < Duration::from_secs(1), "{version:?}: {wait:?}");
+        assert!(outcome.elapsed < Duration::from_secs(27), "{version:?}: {:?}", outcome.elapsed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_that_no_program_has_taken_are_neither_counted_nor_isolated() {
+    let backlog = Backlog::new(jobs(50, 1_000), Version::Current, Duration::ZERO).await;
+    for _crash in 0..10 {
+        let _worker = backlog.subscribe().await;
+        pass(Duration::from_secs(1)).await;
+    }
+    assert_eq!((backlog.stats().delivered.messages, backlog.stats().redelivered), (0, 0));
+    let outcome = backlog.run(&[Worker { concurrency: 50, ..WORKER }]).await;
+    assert_each_once(&outcome);
+    assert_eq!(outcome.elapsed.as_secs(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn delivered_counts_the_jobs_that_programs_took() {
+    for version in VERSIONS {
+        let backlog = Backlog::new(jobs(20, 0), version, Duration::ZERO).await;
+        for taken in 1..=20 {
+            let (_client, mut queue) = backlog.subscribe().await;
+            pass(Duration::from_secs(1)).await;
+            let job = message(&mut queue).await;
+            queue.ack(&job);
+            queue.unsubscribe().await;
+            assert_eq!(backlog.stats().delivered.messages, taken, "{version:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_late_ack_repeats_no_other_job() {
     for version in VERSIONS {
         let jobs = [jobs(1, 40_000), jobs(300, 1_000)].concat();
@@ -175,26 +235,24 @@ async fn random_workers_lose_no_job() {
 async fn run_seed(rng: &mut StdRng) {
     let version = if rng.random_bool(0.7) { Version::Current } else { Version::WithoutPulls };
     let has_crashes = rng.random_bool(0.4);
-    let mut jobs = Vec::new();
-    for _phase in 0..4 {
-        let max_ms = [0, 5, 500, 20_000][rng.random_range(0..4)];
-        for _ in 0..rng.random_range(1..40) {
-            let time = Duration::from_millis(rng.random_range(0..=max_ms));
-            jobs.push(Job { time, is_poisoned: false });
-        }
-    }
+    let has_restarts = !has_crashes && rng.random();
+    let mut jobs = random_jobs(rng, version);
+    let expected = Vec::from_iter(jobs.iter().map(|job| job.nacks + 1));
     let poisoned = rng.random_bool(0.4).then(|| rng.random_range(0..jobs.len()));
     if let Some(index) = poisoned {
         jobs[index].is_poisoned = true;
     }
     let count = rng.random_range(1..5);
-    let worker = || Worker {
-        concurrency: [1, 1, 3, 16][rng.random_range(0..4)],
+    let step = Duration::from_millis(rng.random_range(500..8_000));
+    let worker = |number| Worker {
+        concurrency: [1, 1, 3, 16, 100][rng.random_range(0..5)],
+        restarts_after: has_restarts.then(|| step * number),
+        reports_progress: true,
         closes_after: if rng.random() { rng.random_range(1..30) } else { usize::MAX },
         crashes_after: has_crashes.then(|| Duration::from_millis(rng.random_range(0..30_000))),
         ..WORKER
     };
-    let workers: Vec<_> = iter::repeat_with(worker).take(count).collect();
+    let workers: Vec<_> = (1..=count).map(worker).collect();
     let latency = Duration::from_millis([0, 1, 75][rng.random_range(0..3)]);
     let outcome = Backlog::new(jobs, version, latency).await.run(&workers).await;
     let Outcome { runs, given_up, .. } = &outcome;
@@ -204,9 +262,37 @@ async fn run_seed(rng: &mut StdRng) {
     match poisoned {
         // Without pulls, the broker can only guess how often a job was taken.
         Some(index) if version == Version::Current => assert!(runs[index] >= 5, "{runs:?}"),
-        None if !has_crashes => assert_each_once(&outcome),
+        None if !has_crashes && !has_restarts => assert_eq!(*runs, expected, "{version:?}"),
         _ => (),
     }
+    // A worker that has a job for its last attempt gets no others.
+    if version == Version::Current && runs.iter().all(|runs| *runs < 5) {
+        let wait = outcome.timeline.longest_needless_wait();
+        // A worker that slows down returns its jobs after 27 round trips.
+        assert!(wait < Duration::from_millis(300) + latency * 64, "{wait:?}, {latency:?}");
+    }
+}
+
+fn random_jobs(rng: &mut StdRng, version: Version) -> Vec<Job> {
+    let max_nacks = rng.random_range(0..3);
+    // Without pulls, a worker cannot say that it still works, or that another queue keeps it busy.
+    let is_current = version == Version::Current;
+    let has_two_queues = is_current && rng.random();
+    let long_ms = if is_current { 90_000 } else { 20_000 };
+    let mut jobs = Vec::new();
+    for _phase in 0..4 {
+        let max_ms = [0, 5, 500, 20_000, long_ms][rng.random_range(0..5)];
+        let is_urgent = has_two_queues && rng.random();
+        for _ in 0..rng.random_range(1..40) {
+            jobs.push(Job {
+                time: Duration::from_millis(rng.random_range(0..=max_ms)),
+                nacks: if rng.random_bool(0.3) { max_nacks } else { 0 },
+                urgent_after: is_urgent.then(|| Duration::from_millis(rng.random_range(0..8_000))),
+                is_poisoned: false,
+            });
+        }
+    }
+    jobs
 }
 
 const VERSIONS: [Version; 2] = [Version::Current, Version::WithoutPulls];

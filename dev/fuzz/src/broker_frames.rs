@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rumormill_broker::{
     TopicName,
-    wire::{BrokerFrame, ClientFrame, Matched, Pull, PullStart, Recall},
+    wire::{BrokerFrame, ClientFrame, InProgress, Matched, Pull, PullStart, Recall},
 };
 
 /// Decodes a frame as a broker and as a client, and encodes it again.
@@ -25,6 +25,9 @@ pub fn broker_frames(input: &[u8]) {
     }
     if let Ok(pull) = Pull::decode(&whole) {
         assert_eq!(pull.encode(), whole, "{pull:?}");
+    }
+    if let Ok(progress) = InProgress::decode(&whole) {
+        assert_eq!(progress.encode(), whole, "{progress:?}");
     }
     if let Ok(start) = PullStart::decode(&whole) {
         assert_eq!(start.encode(), whole, "{start:?}");

@@ -3,10 +3,11 @@
 //! `cargo run -p rumormill-examples --bin work-queue -- tcp://127.0.0.1:0`
 //!
 //! Each job is delivered to one worker. If a worker disconnects before its ack, the job is
-//! redelivered to another one, with a count of earlier deliveries.
+//! redelivered to another one, with a count of earlier deliveries. So is a job that a worker nacks,
+//! with a longer delay each time.
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
 
-use std::{collections::BTreeSet, env, error::Error, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, env, error::Error, pin::pin, sync::Arc, time::Duration};
 
 use rumormill::{
     Registry,
@@ -16,7 +17,7 @@ use rumormill::{
     },
     identity::SecretKey,
 };
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::timeout};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -50,6 +51,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let done = done.clone();
         workers.spawn(async move {
             while let Ok(job) = next_job(&mut subscription).await {
+                if let Err(error) = with_progress(&subscription, &job, store(&job)).await {
+                    println!("  {name} nacks {}: {error}", text(&job));
+                    subscription.nack(&job);
+                    continue;
+                }
                 subscription.ack(&job);
                 if done.send((name, text(&job), job.redelivered)).await.is_err() {
                     break;
@@ -72,6 +78,23 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let _ = producer.close(CLOSE_TIMEOUT).await;
     let _ = broker.stop(CLOSE_TIMEOUT).await;
     Ok(())
+}
+
+/// Stands for the work on a job, which fails once.
+async fn store(job: &Delivery) -> Result<(), &'static str> {
+    tokio::task::yield_now().await;
+    if job.seq == 5 && job.redelivered == 0 { Err("the database is away") } else { Ok(()) }
+}
+
+/// Keeps a job from timing out, however long its work takes.
+async fn with_progress<T>(jobs: &Subscription, job: &Delivery, work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    loop {
+        match timeout(PROGRESS_INTERVAL, &mut work).await {
+            Ok(result) => return result,
+            Err(_) => jobs.in_progress(job),
+        }
+    }
 }
 
 /// Returns the transports, with a new key for those that encrypt.
@@ -100,3 +123,5 @@ fn text(job: &Delivery) -> String {
 
 const JOBS: u32 = 10;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A third of the default ack timeout.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);

@@ -165,6 +165,7 @@ fn configure(
 ) -> Result<(), ConfigError> {
     broker.reload_with_groups(config, settings.groups.clone())?;
     broker.set_retention(settings.retention.clone());
+    broker.set_backoff(settings.backoff.clone());
     Ok(())
 }
 

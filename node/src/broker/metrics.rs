@@ -32,10 +32,10 @@ const BROKER: &[Family<Stats>] = families! { |stats|
         by_topic(stats, |topic| topic.published.messages);
     /// Bytes of published messages that were accepted.
     Counter "rumormill_topic_published_bytes_total" ["topic"] => by_topic(stats, |topic| topic.published.bytes);
-    /// Messages that were sent to subscribers, once for each of them.
+    /// Messages that were sent to subscribers, once for each of them. In a queue, those that programs took.
     Counter "rumormill_topic_delivered_messages_total" ["topic"] =>
         by_topic(stats, |topic| topic.delivered.messages);
-    /// Bytes that were sent to subscribers, once for each of them.
+    /// Bytes that were sent to subscribers, once for each of them. In a queue, those that programs took.
     Counter "rumormill_topic_delivered_bytes_total" ["topic"] => by_topic(stats, |topic| topic.delivered.bytes);
     /// Messages that subscribers have acked.
     Counter "rumormill_topic_confirmed_total" ["topic"] => by_topic(stats, |topic| topic.confirmed);

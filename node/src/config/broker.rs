@@ -330,6 +330,7 @@ impl HostedDraft {
         let Self { limits, mut settings, topics, certificates, publish_window } = self;
         settings.certificates = certificates.files();
         settings.retention = topic::retention(&topics);
+        settings.backoff = topic::backoff(&topics);
         settings.groups = topic::groups(&topics);
         (topic::config(limits, topics, publish_window), settings)
     }

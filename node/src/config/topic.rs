@@ -7,8 +7,8 @@ use std::{
 };
 
 use rumormill_broker::{
-    Access, Config, GroupPermission, Limits, OverflowPolicy, Principal, Retention, Routing,
-    TopicConfig, TopicName,
+    Access, Backoff, Config, GroupPermission, Limits, OverflowPolicy, Principal, Retention,
+    Routing, TopicConfig, TopicName,
 };
 
 use super::{
@@ -40,6 +40,7 @@ pub(super) struct Draft {
     pub(super) keep_messages: usize,
     pub(super) keep_time: Option<Duration>,
     pub(super) groups: Vec<GroupPermission>,
+    pub(super) backoff: Backoff,
 }
 
 pub(super) const KEYS: &[Key<Draft>] = keys! {
@@ -62,6 +63,8 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
         "How long a subscriber of a queue may take to ack a message before another one gets it.";
     "max_deliveries", Live IntegerRange { min: 1, max: 255 }, |c| c.topic.max_deliveries,
         "How often programs may take a message of a queue before it is given up.";
+    "redelivery_delays", Live Delays, |c| c.backoff,
+        "How long a message of a queue waits before its first redelivery, its second, and so on; the last delay repeats. Jitter makes each up to half longer. \"off\": it does not wait.";
     "dead_letter", Live OrKeyword("off", name()), |c| c.topic.dead_letter,
         "The topic for messages of a queue that were given up. \"off\": they are dropped, and counted.";
     "keep_messages", Live IntegerRange { min: 0, max: 16_777_216 }, |c| c.keep_messages,
@@ -87,6 +90,7 @@ impl Draft {
             keep_messages: retention.messages,
             keep_time: retention.max_age,
             groups: settings.groups.get(name).cloned().unwrap_or_default(),
+            backoff: settings.backoff.get(name).cloned().unwrap_or_default(),
         }
     }
 
@@ -128,6 +132,12 @@ pub(super) fn retention(drafts: &[Draft]) -> BTreeMap<TopicName, Retention> {
         Some((draft.name.clone()?, retention))
     });
     named.collect()
+}
+
+/// Returns the back-off of those topics that do not have the default.
+pub(super) fn backoff(drafts: &[Draft]) -> BTreeMap<TopicName, Backoff> {
+    let changed = drafts.iter().filter(|draft| draft.backoff != Backoff::default());
+    changed.filter_map(|draft| Some((draft.name.clone()?, draft.backoff.clone()))).collect()
 }
 
 /// Returns the permissions for groups of those topics that have any.
@@ -195,6 +205,33 @@ pub(super) fn find_joined(name: &str) -> Option<String> {
 /// Returns the keyword of a routing.
 fn routing_name(routing: Routing) -> &'static str {
     ROUTING.iter().find(|(_, known)| *known == routing).map_or("", |(word, _)| word)
+}
+
+/// The delays of a back-off. Unlike the items of other lists, they may repeat.
+struct Delays;
+
+impl Rule for Delays {
+    type Value = Backoff;
+
+    fn takes(&self) -> String {
+        format!("\"off\", or a list of up to {MAX_DELAYS} delays, each {}", DELAY.takes())
+    }
+
+    fn read(&self, from: &RawValue, invalid: &mut Vec<InvalidValue>) -> Option<Backoff> {
+        if from.text() == Some("off") {
+            return Some(Backoff::off());
+        }
+        let Some(items) = from.list().filter(|items| items.len() <= MAX_DELAYS) else {
+            invalid.push(InvalidValue::malformed(from, self));
+            return None;
+        };
+        Some(Backoff::new(items.iter().filter_map(|item| DELAY.read(item, invalid))))
+    }
+
+    fn show(&self, value: &Backoff) -> Option<Value> {
+        let delays = Vec::from_iter(value.delays().iter().filter_map(|delay| DELAY.show(delay)));
+        Some(if delays.is_empty() { Value::text("off") } else { Value::List(delays) })
+    }
 }
 
 /// A list of principals, or all clients.
@@ -489,6 +526,9 @@ const POLICY: &[(&str, OverflowPolicy)] = &[
 pub(super) const LIST: &str = "topics";
 const MS: Duration = Duration::from_millis(1);
 const DAY: Duration = Duration::from_secs(24 * 3600);
+const DELAY: DurationRange = DurationRange { min: Duration::ZERO, max: DAY };
+/// No message is redelivered more often.
+const MAX_DELAYS: usize = 254;
 const GROUP_PERMISSIONS: ListOf<GroupPermission, Vec<GroupPermission>> = ListOf {
     item: ValueParser {
         one: "a client with its group",

@@ -21,7 +21,7 @@ pub struct Topic {
     pub next: u64,
     /// Messages that were accepted.
     pub published: Traffic,
-    /// Messages that were passed on, counted once for each subscriber.
+    /// Messages that were passed on, counted once for each subscriber. In a queue, those that programs took.
     pub delivered: Traffic,
     /// Messages that subscribers have acked.
     #[serde(rename = "confirmed")]

@@ -85,6 +85,42 @@ impl Inbox {
         if prefetch.is_urgent() { state.finish(0) } else { AckNotice::Already }
     }
 
+    /// Notes that the program has taken a message of another queue while it waited for this one.
+    pub(in crate::client) fn pass_over(&self) -> AckNotice {
+        let mut state = self.lock();
+        let Some(prefetch) = state.open_prefetch() else { return AckNotice::Already };
+        prefetch.on_passed_over();
+        state.finish(0)
+    }
+
+    /// Notes that the program still works on a message that came over `conn`.
+    pub(in crate::client) fn in_progress(&self, conn: u64, seq: u64) -> AckNotice {
+        let mut state = self.lock();
+        if state.conn != conn || state.open_prefetch().is_none() {
+            return AckNotice::Already;
+        }
+        state.in_progress.push(seq, 1);
+        state.finish(0)
+    }
+
+    pub(in crate::client) fn expected_by(&self) -> Option<Instant> {
+        self.lock().open_prefetch()?.expected_by()
+    }
+
+    pub(in crate::client) fn is_holding(&self) -> bool {
+        self.lock().open_prefetch().is_some_and(|prefetch| prefetch.is_holding())
+    }
+
+    pub(in crate::client) fn has_missed(&self) -> bool {
+        self.lock().open_prefetch().is_some_and(|prefetch| prefetch.has_missed())
+    }
+
+    /// Returns up to how many messages the blocks of a batch are joined. Without pulls none are, since
+    /// the speed of the program is not known.
+    pub(in crate::client) fn max_batch_len(&self) -> u64 {
+        self.lock().open_prefetch().map_or(0, |prefetch| prefetch.max_batch_len())
+    }
+
     /// Returns what the program has not taken with the next acks, and asks for no more.
     pub(in crate::client) fn stop_pulling(&self) {
         let mut state = self.lock();

@@ -1,7 +1,10 @@
 //! Random operations on queues, with the expected state of every message. The consumers take each
 //! message at once, so each delivery counts.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
@@ -29,8 +32,8 @@ struct RandomTest {
     harness: TopicHarness,
     config: TopicConfig,
     messages: BTreeMap<u64, MessageState>,
-    /// The consumer that had each message last.
-    last_consumers: BTreeMap<u64, u64>,
+    /// The messages that have ever timed out.
+    timed_out: BTreeSet<u64>,
     consumers: Vec<u64>,
     notified: Vec<u64>,
     acked: u64,
@@ -60,7 +63,7 @@ impl RandomTest {
             harness: TopicHarness::new(config.clone()),
             config,
             messages: BTreeMap::new(),
-            last_consumers: BTreeMap::new(),
+            timed_out: BTreeSet::new(),
             consumers: Vec::new(),
             notified: Vec::new(),
             acked: 0,
@@ -125,7 +128,6 @@ impl RandomTest {
                         .messages
                         .insert(*seq, MessageState::Unacked(conn, deadline, redelivered));
                     assert_eq!(before, Some(MessageState::Queued(redelivered)), "{seq}");
-                    self.last_consumers.insert(*seq, conn);
                     redelivered = 0;
                 }
                 ReceivedItem::Gap(..) => panic!("a queue has no gaps"),
@@ -150,11 +152,9 @@ impl RandomTest {
             .collect();
         let verdict = if self.rng.random_bool(0.7) { AckKind::Done } else { AckKind::GiveBack };
         let held = self.held();
-        let confirmed = self.harness.topic.stats().confirmed;
         let result = self.harness.settle(conn, verdict, &runs);
         assert_eq!(result.is_ok(), self.consumers.contains(&conn));
-        let still_held = self.held();
-        let has_acked = self.harness.topic.stats().confirmed > confirmed;
+        let has_acked = result.is_ok() && verdict == AckKind::Done;
         for (first, count) in runs {
             for seq in first..first + u64::from(count) {
                 match self.messages.get(&seq).copied() {
@@ -167,11 +167,10 @@ impl RandomTest {
                             AckKind::GiveBack => self.requeue(seq, times),
                         }
                     }
-                    // A late ack counts if no consumer has got the message since.
-                    Some(MessageState::Queued(_))
-                        if has_acked && held.contains(&seq) && !still_held.contains(&seq) =>
+                    // A late ack counts, wherever the message is by now.
+                    Some(MessageState::Queued(_) | MessageState::Unacked(..))
+                        if has_acked && held.contains(&seq) && self.timed_out.contains(&seq) =>
                     {
-                        assert_eq!(self.last_consumers.get(&seq), Some(&conn));
                         self.messages.insert(seq, MessageState::Done);
                         self.acked += 1;
                     }
@@ -243,6 +242,11 @@ impl RandomTest {
         self.harness.advance(Duration::from_millis(self.rng.random_range(0..20_000)));
         self.harness.wake();
         let now = self.harness.now;
+        for (seq, state) in &self.messages {
+            if matches!(state, MessageState::Unacked(_, deadline, _) if *deadline <= now) {
+                self.timed_out.insert(*seq);
+            }
+        }
         self.requeue_where(|_, deadline| deadline <= now);
     }
 
@@ -300,13 +304,14 @@ impl RandomTest {
         self.handle_outputs();
         while self.take_up_to(6, ALL) {
             self.handle_outputs();
-            self.harness.ack(6, &[(0, u32::MAX)]);
-            for state in
-                self.messages.values_mut().filter(|it| matches!(it, MessageState::Unacked(..)))
-            {
-                *state = MessageState::Done;
-                self.acked += 1;
+            let mut runs = Vec::new();
+            for (seq, state) in &mut self.messages {
+                if matches!(state, MessageState::Unacked(..)) {
+                    *state = MessageState::Done;
+                    runs.push((*seq, 1));
+                }
             }
+            self.harness.ack(6, &runs);
             self.number();
         }
         self.handle_outputs();

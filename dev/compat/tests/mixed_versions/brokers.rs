@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use rumormill::broker::{self, SubscriptionEvent};
 use serde_json::Value;
 use tempfile::tempdir;
+use tokio::{runtime, time::timeout};
 
 use super::{
-    Outcome,
+    DEADLINE, Outcome,
     process::Process,
     programs::{Programs, Version},
 };
@@ -58,6 +60,8 @@ pub(crate) fn check(programs: &Programs, version: Version) -> Outcome {
         let jobs = Process::start(client, &["sub", "jobs", "--from", &addr, "--count", "1"])?;
         assert!(jobs.finish()?.contains(&"a job".into()));
         check_backlog(programs, version, &addr)?;
+        let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async { timeout(DEADLINE, check_progress(&addr)).await })??;
     }
     let topics = Process::start(client, &["topics", "--once", "--admin", admin])?.finish()?;
     assert!(topics.iter().any(|line| line.starts_with("news ")), "{topics:?}");
@@ -79,5 +83,22 @@ fn check_backlog(programs: &Programs, broker: Version, addr: &str) -> Outcome {
         done.extend(printed.filter_map(|job| job["seq"].as_u64()));
     }
     assert_eq!(done.len(), workers * 3, "{done:?}");
+    Ok(())
+}
+
+/// A worker that reports progress keeps its conn, even if the broker does not know that frame.
+async fn check_progress(addr: &str) -> Outcome {
+    let client = broker::connect(addr).await?;
+    let mut jobs = client.subscribe_to("jobs").await?;
+    for _ in 0..3 {
+        client.publish_to("jobs", "long").await?;
+        let Some(SubscriptionEvent::Message(job)) = jobs.next().await else {
+            return Err("no job".into());
+        };
+        assert_eq!(job.redelivered, 0);
+        jobs.in_progress(&job);
+    }
+    jobs.unsubscribe().await;
+    assert_eq!(client.stats().reconnects, 0);
     Ok(())
 }
