@@ -7,6 +7,14 @@ import { isPattern } from "./topic-name.js";
 import type { Deliver, Matched, Routing, Subscribed } from "./wire/broker-frame.js";
 import * as frames from "./wire/client-frame.js";
 
+/** How a subscription pulls over one conn. */
+export interface PullSettings {
+  readonly holdMs: number;
+  readonly acceptsInProgress: boolean;
+  /** Returns whether the client also pulls from other queues. */
+  readonly hasOtherQueues: () => boolean;
+}
+
 /** The broker has sent more than the window. */
 export class OverrunError extends Error {
   override readonly name = "OverrunError";
@@ -49,6 +57,7 @@ export class Inbox {
   /** Only for a queue, and only if the broker lets its consumers pull. */
   #prefetch: Prefetch | undefined;
   #isLeaving = false;
+  #acceptsInProgress = false;
 
   constructor(name: string, window: number, send: (frame: Uint8Array<ArrayBuffer>) => void, start?: frames.Resume) {
     this.name = name;
@@ -89,6 +98,7 @@ export class Inbox {
     this.#ackTimer = undefined;
     this.#conn = 0;
     this.#prefetch = undefined;
+    this.#acceptsInProgress = false;
     this.#unreportedBytes = 0;
     this.#seen = undefined;
     this.#seenBytes = 0;
@@ -114,9 +124,10 @@ export class Inbox {
     this.#routing = routing;
   }
 
-  onPullStart(holdMs: number): void {
+  onPullStart({ holdMs, acceptsInProgress, hasOtherQueues }: PullSettings): void {
     if (!this.#isLeaving && this.#routing === "queue") {
-      this.#prefetch ??= new Prefetch(performance.now() - this.#requestedAt, holdMs);
+      this.#prefetch ??= new Prefetch(performance.now() - this.#requestedAt, holdMs, hasOtherQueues);
+      this.#acceptsInProgress = acceptsInProgress;
       this.#prefetch.onStart();
     }
   }
@@ -223,6 +234,15 @@ export class Inbox {
         runs.push([seq, 1]);
       }
       this.#report(cost);
+    }
+  }
+
+  /** Starts the ack timeout of a queue's message again. */
+  inProgress({ seq, conn }: Waiting): void {
+    if (conn === this.#conn && this.#acceptsInProgress) {
+      // The Pull comes first, since only messages that were taken have an ack timeout.
+      this.flush();
+      this.#send(frames.inProgress(this.name, [[seq, 1]]));
     }
   }
 

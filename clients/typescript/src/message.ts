@@ -48,9 +48,19 @@ export class Message {
     this.#settle("ack");
   }
 
-  /** Nacks a message of a queue, so that it is redelivered, to another consumer if there is one. */
+  /** Nacks a message of a queue, so that it is redelivered after its back-off, to another consumer if there is one. */
   nack(): void {
     this.#settle("nack");
+  }
+
+  /**
+   * Says that the program still works on a message of a queue, so that its ack timeout starts again. Without effect
+   * once the message is acked, is nacked or has timed out, if its conn is lost, and with a broker before 0.7.
+   */
+  inProgress(): void {
+    if (!this.#isSettled) {
+      this.#inbox.inProgress(this.#waiting);
+    }
   }
 
   /** @internal The consumer asks for the next message. */

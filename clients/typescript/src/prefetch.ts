@@ -11,11 +11,15 @@ interface Mark {
 /**
  * The prefetching of one subscription over one conn. It asks for as many messages as the program takes in a short time,
  * the horizon, and for one more when the program waits. Times are in milliseconds.
+ *
+ * A promise of `next` cannot be cancelled, so in a `Promise.race` over several queues, one that waits for the broker
+ * loses to any other. A client with several queues therefore keeps one message of each at hand, for a short time.
  */
 export class Prefetch {
   readonly #horizon: number;
   /** Half of the time after which the broker takes messages back by itself. */
   readonly #maxHold: number;
+  readonly #hasOtherQueues: () => boolean;
   /** How many messages should be here or in flight. */
   #target = 0;
   /** The messages that were taken, received and asked for, as a Pull counts them. */
@@ -31,7 +35,8 @@ export class Prefetch {
   /** What the broker knows. */
   #reported: Pull = { state: "working", taken: 0, limit: 0 };
 
-  constructor(roundTrip: number, holdTimeout: number) {
+  constructor(roundTrip: number, holdTimeout: number, hasOtherQueues: () => boolean) {
+    this.#hasOtherQueues = hasOtherQueues;
     this.#maxHold = holdTimeout / 2;
     const horizon = MIN_HORIZON_MS + roundTrip * HORIZON_ROUND_TRIPS;
     this.#horizon = Math.min(horizon, MAX_HORIZON_MS, this.#maxHold / HOLD_HORIZONS);
@@ -59,8 +64,9 @@ export class Prefetch {
   }
 
   onReceived(count: number, now: number): void {
+    const held = this.isHolding ? this.#held : undefined;
     this.#received += count;
-    this.#held ??= { at: now, count: this.#received };
+    this.#held = held ?? { at: now, count: this.#received };
   }
 
   /** Counts a message that the program takes. */
@@ -88,7 +94,8 @@ export class Prefetch {
       this.#held = this.isHolding ? { at: now, count: this.#received } : undefined;
       return false;
     }
-    return now - this.#held.at > Math.min(MIN_HOLD_MS + this.#horizon * HOLD_HORIZONS, this.#maxHold);
+    const minHold = this.#hasOtherQueues() ? MIN_RACE_HOLD_MS : MIN_HOLD_MS;
+    return now - this.#held.at > Math.min(minHold + this.#horizon * HOLD_HORIZONS, this.#maxHold);
   }
 
   /** Returns all messages that the program has not taken to the broker. The caller drops them. */
@@ -126,10 +133,14 @@ export class Prefetch {
 
   #raiseLimit(): void {
     if (!this.#isReturning) {
-      this.#limit = Math.max(this.#limit, this.#taken + this.#target + Number(this.#isWaiting));
+      const wanted = Math.max(this.#target + Number(this.#isWaiting), Number(this.#hasOtherQueues()));
+      this.#limit = Math.max(this.#limit, this.#taken + wanted);
     }
   }
 }
+
+/** A job may wait so long beside an idle worker. Longer jobs of several queues take turns in a race. */
+const MIN_RACE_HOLD_MS = 750;
 
 // The client in Rust has the same numbers, and the reasons for them: broker/src/client/prefetch.rs.
 const MIN_HORIZON_MS = 10;

@@ -25,6 +25,8 @@ interface Topic {
 /** A broker has at most one subscription for each topic and conn. */
 export class Subscriptions {
   readonly #topics = new Map<string, Topic>();
+  /** The names of the subscriptions that pull over this conn. */
+  readonly #queues = new Set<string>();
   readonly #maxFrame: number;
   readonly #send: (frame: Uint8Array<ArrayBuffer>) => void;
   /** The number of the conn, or 0. */
@@ -57,6 +59,7 @@ export class Subscriptions {
       return;
     }
     inbox.stopPulling();
+    this.#queues.delete(inbox.name);
     topic.entry = undefined;
     if (this.#conn !== 0) {
       topic.unsubscribing += 1;
@@ -77,6 +80,7 @@ export class Subscriptions {
   }
 
   onLost(): void {
+    this.#queues.clear();
     this.#conn = 0;
     for (const [name, topic] of this.#topics) {
       topic.unsubscribing = 0;
@@ -125,10 +129,13 @@ export class Subscriptions {
     entry?.subscription.notify();
   }
 
-  onPullStart({ topic, holdMs }: PullStart): void {
+  onPullStart({ topic, holdMs }: PullStart, acceptsInProgress: boolean): void {
     const entry = this.#current(topic);
-    entry?.inbox.onPullStart(holdMs);
-    entry?.subscription.notify();
+    if (entry) {
+      this.#queues.add(topic);
+      entry.inbox.onPullStart({ holdMs, acceptsInProgress, hasOtherQueues: () => this.#queues.size > 1 });
+      entry.subscription.notify();
+    }
   }
 
   onDeliver(frame: Deliver): void {
@@ -177,6 +184,7 @@ export class Subscriptions {
 
   #finish({ subscription, inbox }: Entry, error: SubscribeError): void {
     inbox.lose();
+    this.#queues.delete(inbox.name);
     this.#topics.delete(inbox.name);
     subscription.end(error);
   }

@@ -88,3 +88,35 @@ test("a broker that ignores the window is found out", () => {
   deliver(1);
   assert.throws(() => deliver(2), { name: "OverrunError" });
 });
+
+/** An inbox that has taken the first job of a queue, that job, and the frames that it has sent. */
+function working(t, settings) {
+  const { inbox, sent } = open(1000);
+  t.after(() => inbox.close());
+  inbox.onSubscribed({ epoch: 1n, next: 1, routing: "queue" });
+  inbox.onPullStart({ holdMs: 30_000, acceptsInProgress: false, hasOtherQueues: () => false, ...settings });
+  inbox.flushQueue();
+  inbox.onDeliver({ first: 1, redelivered: 0, block: block("a") });
+  return { inbox, sent, job: inbox.take().message };
+}
+
+test("progress is reported only to a broker that accepts it", (t) => {
+  t.mock.method(performance, "now", () => 0);
+  for (const acceptsInProgress of [false, true]) {
+    const { inbox, sent, job } = working(t, { acceptsInProgress });
+    inbox.inProgress(job);
+    assert.equal(sent.includes("0a0174000000000000000100000001"), acceptsInProgress);
+  }
+});
+
+test("a client with several queues has the next job at hand, for a short time", (t) => {
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  for (const jobMs of [100, 1000]) {
+    const { inbox, sent } = working(t, { hasOtherQueues: () => true });
+    assert.equal(sent.at(-1), "0901740000000000000000010000000000000002", "it has taken 1, and asks for 2");
+    inbox.onDeliver({ first: 2, redelivered: 0, block: block("b") });
+    now += jobMs;
+    assert.equal(inbox.take()?.message.seq, jobMs === 100 ? 2 : undefined);
+  }
+});

@@ -46,3 +46,16 @@ test("a worker that slows down leaves the backlog to others", { skip: noBroker }
   done.push(...(await work(quick.jobs, JOBS - 100)));
   assert.deepEqual(new Set(done), new Set(ALL));
 });
+
+test("a job in progress times out after one that was taken later", { skip: noBroker }, async (t) => {
+  const set = ["topics.q.ack_timeout=2s", "topics.q.redelivery_delays=off"];
+  const worker = await client(t, (await Broker.start(t, { set })).address());
+  await worker.publishAcknowledged("q", "long");
+  await worker.publishAcknowledged("q", "forgotten");
+  const jobs = worker.subscribe("q", { ack: "manual" });
+  const [long] = await take(jobs, 2);
+  const timer = setInterval(() => long.inProgress(), 50);
+  t.after(() => clearInterval(timer));
+  const [again] = await take(jobs, 1);
+  assert.equal(again.text, "forgotten");
+});

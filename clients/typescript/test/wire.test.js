@@ -37,6 +37,7 @@ test("frames of a client are encoded as documented", async () => {
     "Settle back": frames.settle("t", "nack", runs),
     "Hello for pulls": frames.hello(frames.withPulls(fill(32, 3)), undefined),
     Pull: frames.pull("t", { state: "waiting", taken: 7, limit: 9 }),
+    InProgress: frames.inProgress("t", [[7, 2]]),
     Ping: frames.ping(11),
   };
   for (const [name, frame] of Object.entries(encoded)) {

@@ -103,11 +103,18 @@ export function seen(topic: string, through: number): Uint8Array<ArrayBuffer> {
 
 /** Encodes 1 to {@link MAX_RUNS} runs. */
 export function settle(topic: string, verdict: "ack" | "nack", runs: readonly Run[]): Uint8Array<ArrayBuffer> {
-  const frame = named(0x07, topic, 1 + runs.length * 12).u8(verdict === "ack" ? 0 : 1);
-  for (const [first, count] of runs) {
-    frame.u64(first).u32(count);
-  }
-  return frame.finish();
+  return withRuns(named(0x07, topic, 1 + runs.length * 12).u8(verdict === "ack" ? 0 : 1), runs);
+}
+
+/** Encodes 1 to {@link MAX_RUNS} runs. */
+export function inProgress(topic: string, runs: readonly Run[]): Uint8Array<ArrayBuffer> {
+  return withRuns(named(0x0a, topic, runs.length * 12), runs);
+}
+
+/** Returns whether the nonce of a Welcome offers that frame. A broker before 0.7 would close the conn. */
+export function offersInProgress(nonce: Uint8Array): boolean {
+  const mark = FEATURES.subarray(0, -1);
+  return mark.every((byte, at) => nonce[at] === byte) && ((nonce[mark.length] ?? 0) & IN_PROGRESS) !== 0;
 }
 
 export function pull(topic: string, { state, taken, limit }: Pull): Uint8Array<ArrayBuffer> {
@@ -121,6 +128,7 @@ export function ping(token: number): Uint8Array<ArrayBuffer> {
 const MAGIC = new TextEncoder().encode("rmb1");
 const FEATURES = new TextEncoder().encode("rmbfeat\x01");
 const HEADERS_AND_PULLS = 0b11;
+const IN_PROGRESS = 0b1;
 const PULL_STATES = ["working", "waiting", "returning"] as const;
 
 /** Begins a frame: its kind, what `before` adds, and its topic. */
@@ -131,4 +139,11 @@ function named(
   before: (head: FrameWriter) => FrameWriter = (head) => head,
 ): FrameWriter {
   return before(new FrameWriter(3 + nameCapacity(topic) + rest).u8(kind)).name(topic);
+}
+
+function withRuns(frame: FrameWriter, runs: readonly Run[]): Uint8Array<ArrayBuffer> {
+  for (const [first, count] of runs) {
+    frame.u64(first).u32(count);
+  }
+  return frame.finish();
 }
