@@ -24,8 +24,12 @@ pub(super) struct Prefetch {
     horizon: Duration,
     /// How long the broker may take to send a message that it has.
     reply_time: Duration,
+    /// How many limits in a row it has not reached promptly, as in a queue without a backlog.
+    late_replies: u8,
     /// How long the program has last worked on a batch of one message.
     batch_time: Duration,
+    /// Whether a batch has ended at its first message because another consumer got the second.
+    is_interleaved: bool,
     /// Half of the time after which the broker takes messages back by itself.
     max_hold: Duration,
     /// How many messages should be here or in flight.
@@ -84,7 +88,9 @@ impl Prefetch {
             rounds: Rounds::new(horizon, now),
             horizon,
             reply_time: (MIN_HORIZON + round_trip * REPLY_ROUND_TRIPS).min(horizon),
+            late_replies: 0,
             batch_time: Duration::ZERO,
+            is_interleaved: false,
             max_hold,
             target: 0,
             taken: 0,
@@ -128,7 +134,10 @@ impl Prefetch {
     pub(super) fn on_received(&mut self, count: u32, now: Instant) -> bool {
         if !self.is_returning {
             self.received += u64::from(count);
-            self.unfilled.take_if(|limit| self.received >= limit.count);
+            if let Some(limit) = self.unfilled.take_if(|limit| self.received >= limit.count) {
+                let is_late = now - limit.at > self.prompt_reply_time();
+                self.late_replies = if is_late { self.late_replies.saturating_add(1) } else { 0 };
+            }
             self.held.get_or_insert(Mark { at: now, count: self.received });
         }
         !self.is_returning
@@ -157,8 +166,14 @@ impl Prefetch {
         }
         self.taken += u64::from(count);
         debug_assert!(self.taken <= self.received, "only received messages are taken");
-        // A batch is no longer than the step by which the limit has risen.
-        if self.mode != ReadMode::Batches || self.limit < self.taken + self.target.div_ceil(2) {
+        if self.mode != ReadMode::Batches {
+            self.raise_limit();
+        } else if self.is_interleaved && self.batch_time > self.horizon {
+            // New messages stay consecutive if they wait in the queue. That is worth a round trip.
+            self.limit = self.limit.min(self.received);
+            self.unfilled = None;
+        } else if self.limit < self.taken + self.target.div_ceil(2) {
+            // A batch is no longer than the step by which the limit has risen.
             self.raise_limit();
         }
         true
@@ -173,12 +188,22 @@ impl Prefetch {
         self.raise_limit();
     }
 
-    /// Notes that the program has taken a message of another queue instead.
-    pub(super) fn on_passed_over(&mut self) {
+    /// Notes that the program has taken a message of another queue instead. If it is back soon, the wait
+    /// goes on: otherwise the broker would never learn of it, and never send a last attempt.
+    pub(super) fn on_passed_over(&mut self, is_back_soon: bool) {
         self.has_missed = false;
         if let Some(wait) = &mut self.wait {
-            wait.is_passed_over = true;
+            wait.is_passed_over = !is_back_soon;
         }
+    }
+
+    pub(super) fn on_interleaved(&mut self) {
+        self.is_interleaved = true;
+    }
+
+    /// Returns whether the program may take its next message without a wait.
+    pub(super) fn is_prefetching(&self) -> bool {
+        self.target > 0 || self.is_holding()
     }
 
     pub(super) fn has_missed(&self) -> bool {
@@ -188,7 +213,15 @@ impl Prefetch {
     /// Returns by when the message should arrive that the program waits for, if the queue has one.
     pub(super) fn expected_by(&self) -> Option<Instant> {
         let since = self.wait?.since;
-        Some(self.unfilled.map_or(since, |limit| limit.at) + self.reply_time)
+        // Otherwise the pauses of a steady flow would pass in waiting, and other queues would starve.
+        let has_backlog = self.late_replies <= MAX_LATE_REPLIES;
+        let reply_time = if has_backlog { self.reply_time } else { self.prompt_reply_time() };
+        Some(self.unfilled.map_or(since, |limit| limit.at) + reply_time)
+    }
+
+    /// Returns the reply time on a machine that is not busy.
+    fn prompt_reply_time(&self) -> Duration {
+        self.reply_time.saturating_sub(MIN_HORIZON) + PROMPT_REPLY_MARGIN
     }
 
     /// Returns as many messages as a program that waits asks for. Spare ones would make a batch too slow.
@@ -302,7 +335,10 @@ impl Prefetch {
         if self.mode == ReadMode::Unknown && !self.is_returning {
             return false;
         }
-        // The program is back in a moment if the other queue has quick jobs.
+        if self.limit < self.reported.limit {
+            return true;
+        }
+        // The end of a wait can go with the next acks.
         if self.wait.is_some_and(|wait| wait.is_passed_over) && self.limit == self.reported.limit {
             return false;
         }
@@ -352,6 +388,9 @@ const MAX_HORIZON: Duration = Duration::from_secs(2);
 const HORIZON_ROUND_TRIPS: u32 = 9;
 /// A reply takes two round trips after messages were returned, and the third is a margin.
 const REPLY_ROUND_TRIPS: u32 = 3;
+const PROMPT_REPLY_MARGIN: Duration = Duration::from_millis(1);
+/// After more late replies in a row, a queue counts as having no backlog.
+const MAX_LATE_REPLIES: u8 = 3;
 /// Messages are returned after `MIN_HOLD` and so many horizons.
 const HOLD_HORIZONS: u32 = 3;
 const MIN_HOLD: Duration = Duration::from_millis(50);

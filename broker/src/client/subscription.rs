@@ -421,6 +421,9 @@ impl Subscription {
             let follows = self.generation == generation
                 && next.conn == batch.conn
                 && next.first == batch.first + len;
+            if !follows && len == 1 {
+                self.inbox.note_interleaved();
+            }
             if !follows || len + u64::from(next.block.count()) > max_len {
                 return;
             }

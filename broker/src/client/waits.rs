@@ -89,7 +89,7 @@ impl Waiter {
         for queue in self.edit(task::try_id(), std::mem::take) {
             // A program whose waits are that brief comes back for the other queues, too.
             if self.is_other(&queue) && !self.inbox.has_missed() {
-                self.client.on_ack_notice(&queue, queue.pass_over());
+                self.client.on_ack_notice(&queue, queue.pass_over(self.inbox.is_prefetching()));
             }
         }
     }

@@ -201,3 +201,30 @@ async fn batches_join_jobs_that_were_published_singly() {
         assert_done_once(&backlog);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn batches_grow_while_workers_share_a_flow_of_single_jobs() {
+    let backlog = backlog(0).await;
+    let mut workers = Vec::new();
+    for _ in 0..4 {
+        let client = backlog.connect().await;
+        let mut queue = client.subscribe_to("jobs").await.unwrap();
+        workers.push(tokio::spawn(async move {
+            while let Some(SubscriptionBatch::Messages(batch)) = queue.next_batch().await {
+                for job in &batch {
+                    assert_eq!(job.payload(), job.seq().to_string().as_bytes());
+                }
+                pass(Duration::from_millis(50)).await;
+            }
+        }));
+    }
+    let producer = backlog.connect().await;
+    for seq in 1..=2_000 {
+        producer.publish_to("jobs", seq.to_string()).await.unwrap();
+        pass(Duration::from_millis(1)).await;
+    }
+    pass(Duration::from_millis(500)).await;
+    assert!(workers.iter().all(|worker| !worker.is_finished()));
+    assert_eq!(backlog.stats().confirmed, 2_000);
+    assert_done_once(&backlog);
+}

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use rumormill_broker::SubscriptionEvent;
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use rumormill_broker::{Subscription, SubscriptionEvent};
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -95,4 +95,69 @@ async fn a_crash_with_the_last_attempts_of_two_queues_gives_up_neither() {
     }
     pass(Duration::from_secs(1)).await;
     assert_eq!((backlog.stats().queued.messages, backlog.stats().given_up), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_last_attempt_reaches_a_wait_that_is_polled_only_when_woken() {
+    let backlog = Backlog::new(jobs(1, 0), Version::Current, Duration::ZERO).await;
+    fail_four_times(&backlog).await;
+    let (client, mut first) = backlog.subscribe().await;
+    let mut second = client.subscribe_to("urgent").await.unwrap();
+    client.publish_to("urgent", "job").await.unwrap();
+    let mut waits = FuturesUnordered::from_iter([&mut first, &mut second].map(Subscription::next));
+    for _ in 0..2 {
+        timeout(Duration::from_secs(100), waits.next()).await.expect("a job of each queue");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_last_attempt_passes_the_quick_jobs_of_a_later_branch() {
+    let backlog = Backlog::new(jobs(1, 0), Version::Current, Duration::ZERO).await;
+    fail_four_times(&backlog).await;
+    pass(Duration::from_secs(49)).await;
+    let (client, mut first) = backlog.subscribe().await;
+    let mut second = client.subscribe_to("urgent").await.unwrap();
+    let publisher = client.publisher("urgent".parse().unwrap());
+    (0..8_000).for_each(|_| publisher.publish("job").unwrap());
+    for _ in 0..7_000 {
+        tokio::select! {
+            biased;
+            _ = first.next() => return,
+            _ = second.next() => pass(Duration::from_millis(4)).await,
+        }
+    }
+    panic!("the job is due, and still waits");
+}
+
+#[tokio::test(start_paused = true)]
+async fn steady_jobs_of_the_first_branch_leave_their_pauses_to_the_second() {
+    let backlog = Backlog::new(jobs(200, 0), Version::Current, Duration::ZERO).await;
+    let (client, mut other) = backlog.subscribe().await;
+    let mut urgent = client.subscribe_to("urgent").await.unwrap();
+    tokio::spawn(async move {
+        loop {
+            tokio::select! {
+                biased;
+                _ = message(&mut urgent) => pass(Duration::from_millis(12)).await,
+                job = message(&mut other) => {
+                    pass(Duration::from_millis(1)).await;
+                    other.ack(&job);
+                }
+            }
+        }
+    });
+    for _ in 0..50 {
+        client.publish_to("urgent", "job").await.unwrap();
+        pass(Duration::from_millis(20)).await;
+    }
+    assert_eq!(backlog.stats().confirmed, 200);
+}
+
+/// Leaves the first job of `jobs` waiting for its last attempt, for 50 to 75 s.
+async fn fail_four_times(backlog: &Backlog) {
+    for _ in 0..4 {
+        let (_client, mut queue) = backlog.subscribe().await;
+        message(&mut queue).await;
+        queue.unsubscribe().await;
+    }
 }

@@ -86,11 +86,25 @@ impl Inbox {
     }
 
     /// Notes that the program has taken a message of another queue while it waited for this one.
-    pub(in crate::client) fn pass_over(&self) -> AckNotice {
+    pub(in crate::client) fn pass_over(&self, is_back_soon: bool) -> AckNotice {
         let mut state = self.lock();
         let Some(prefetch) = state.open_prefetch() else { return AckNotice::Already };
-        prefetch.on_passed_over();
-        state.finish(0)
+        prefetch.on_passed_over(is_back_soon);
+        if is_back_soon {
+            return AckNotice::Already;
+        }
+        let notice = state.finish(0);
+        drop(state);
+        // A wait that was not cancelled, as in a `FuturesUnordered`, asks again.
+        self.notify();
+        notice
+    }
+
+    /// Notes that a batch has only one message because the next one here does not follow it.
+    pub(in crate::client) fn note_interleaved(&self) {
+        if let Some(prefetch) = self.lock().open_prefetch() {
+            prefetch.on_interleaved();
+        }
     }
 
     /// Notes that the program still works on a message that came over `conn`.
@@ -109,6 +123,10 @@ impl Inbox {
 
     pub(in crate::client) fn is_holding(&self) -> bool {
         self.lock().open_prefetch().is_some_and(|prefetch| prefetch.is_holding())
+    }
+
+    pub(in crate::client) fn is_prefetching(&self) -> bool {
+        self.lock().open_prefetch().is_some_and(|prefetch| prefetch.is_prefetching())
     }
 
     pub(in crate::client) fn has_missed(&self) -> bool {
