@@ -594,13 +594,6 @@ impl Topic {
         }
     }
 
-    /// Redelivers the messages of a queue that wait for their back-off.
-    pub(crate) fn end_delays(&mut self, out: &mut Vec<Output>) {
-        if let Router::Queue(queue) = &mut self.router {
-            queue.end_delays(out);
-        }
-    }
-
     /// Returns about the bytes that are kept for later subscribers; 0 only if there are no messages.
     pub(crate) fn kept_len(&self) -> u64 {
         let Router::Fanout(fanout) = &self.router else { return 0 };

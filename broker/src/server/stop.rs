@@ -9,7 +9,7 @@ use super::{
     shared_topic::SharedTopic,
 };
 use crate::{
-    ConnId, StopReport, TopicName, Undelivered, UndeliveredState, stats::UndeliveredRange,
+    Backoff, ConnId, StopReport, TopicName, Undelivered, UndeliveredState, stats::UndeliveredRange,
     wire::EndReason,
 };
 
@@ -25,7 +25,7 @@ impl BrokerInner {
             deferred.with(&topic, |state, _, out| {
                 state.topic.stop_accepting();
                 // A message that waits beyond the deadline would be lost.
-                state.topic.end_delays(out);
+                state.topic.set_backoff(Backoff::off(), out);
             });
         }
         drop(deferred);

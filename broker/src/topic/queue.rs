@@ -546,13 +546,9 @@ impl Queue {
     pub(super) fn set_backoff(&mut self, backoff: Backoff, out: &mut Vec<Output>) {
         self.backoff = backoff.delays().iter().any(|delay| !delay.is_zero()).then_some(backoff);
         if self.backoff.is_none() {
-            self.end_delays(out);
+            self.unassigned.release(|_| true);
+            self.assign(out);
         }
-    }
-
-    pub(super) fn end_delays(&mut self, out: &mut Vec<Output>) {
-        self.unassigned.release(|_| true);
-        self.assign(out);
     }
 
     pub(super) fn reconfigure(&mut self, context: &mut TopicContext, out: &mut Vec<Output>) {

@@ -122,16 +122,15 @@ async fn switching_the_backoff_off_ends_the_delays() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_delivers_delayed_jobs_once_more_and_reports_the_rest() {
+async fn a_stop_redelivers_without_delays() {
     let mut queue = Queue::with_delayed(TopicConfig::queue(), 2).await;
     let broker = queue.server.broker.clone();
     let stop = tokio::spawn(async move { broker.stop(SECOND * 5).await });
-    for settle in [Subscription::ack, Subscription::nack] {
+    for settle in [Subscription::ack, Subscription::nack, Subscription::ack] {
         let job = queue.next().await.unwrap();
         settle(&mut queue.jobs, &job);
     }
-    let left = stop.await.unwrap().left;
-    assert_eq!(Vec::from_iter(left.iter().map(|range| (range.left.from, range.left.to))), [(2, 2)]);
+    assert_eq!(stop.await.unwrap().left, []);
 }
 
 #[tokio::test(start_paused = true)]
