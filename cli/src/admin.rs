@@ -310,6 +310,10 @@ fn explain_route_since(version: &'static str, error: ClientError) -> crate::Erro
         ClientError::Refused { status: 404, text } if text.starts_with("no such path") => {
             Error::OldNode { version }.into()
         }
+        // Since these routes were added, only 0.7 has given them further parameters.
+        ClientError::Refused { status: 400, text } if text.ends_with("is not known here") => {
+            Error::OldNode { version: "0.7" }.into()
+        }
         error => error.into(),
     }
 }

@@ -31,6 +31,8 @@ pub enum Forwarded {
     Reply(Bytes),
     /// The call has had no effect for this reason, and another member may take it.
     Unavailable(String),
+    /// No process serves the protocol.
+    UnknownProtocol,
 }
 
 impl Protocol {
@@ -83,6 +85,7 @@ impl Forwarded {
         let (status, cause) = match self {
             Self::Error(error) => return Status::Failed.with_body(&error),
             Self::Gone => return Status::Panicked.encode(),
+            Self::UnknownProtocol => return Status::UnknownProtocol.encode(),
             Self::Leaving => return Status::Busy.with_body(LEAVING),
             Self::Reply(reply) => return Status::Ok.with_body(&reply),
             Self::Aborted(text) => (Status::InvalidReply, Cause::new(text)),

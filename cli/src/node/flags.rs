@@ -102,7 +102,7 @@ struct KeyFlags {
     /// The Unix socket for administration, or off (admin.socket)
     #[arg(long, value_name = "PATH")]
     admin: Option<String>,
-    /// The TCP address for administration (admin.tcp); needs --admin-token
+    /// The TCP address for administration (admin.tcp); needs a token, such as --admin-token
     #[arg(long, value_name = "ADDR")]
     admin_tcp: Option<SocketAddr>,
     /// The file of the token for --admin-tcp (admin.token)

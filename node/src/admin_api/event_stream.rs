@@ -13,6 +13,7 @@ use http_body_util::BodyExt;
 use hyper::{
     Response,
     body::{Body, Frame},
+    header::{ACCEPT_ENCODING, HeaderMap, USER_AGENT},
 };
 use rumormill_gossip::{Subscription, TopicError};
 
@@ -45,6 +46,7 @@ struct EventStream {
     heartbeat: Pin<Box<Sleep>>,
     /// The heartbeats since the last line.
     spaces: usize,
+    max_spaces: usize,
     /// What ends a long line of them. Clients of `/watch` take each line for a list, so there it is the last one.
     filler: EventKind,
     is_over: bool,
@@ -56,6 +58,7 @@ pub(super) struct StreamState {
     pub(super) head: Option<Snapshot>,
     /// The bytes of a payload that the client wants.
     pub(super) max_payload: usize,
+    max_spaces: usize,
     feed: Feed,
     /// The events of the node. Its sender is dropped when the stream has to end.
     log: watch::Receiver<EventLog>,
@@ -119,11 +122,15 @@ impl Body for EventStream {
 }
 
 impl EventStream {
-    fn new(next: impl Future<Output = (Option<Event>, StreamState)> + Send + 'static) -> Self {
+    fn new(
+        next: impl Future<Output = (Option<Event>, StreamState)> + Send + 'static,
+        max_spaces: usize,
+    ) -> Self {
         Self {
             next: Box::pin(next),
             heartbeat: Box::pin(sleep_until(Instant::now() + HEARTBEAT_INTERVAL)),
             spaces: 0,
+            max_spaces,
             filler: EventKind::Heartbeat,
             is_over: false,
         }
@@ -132,7 +139,7 @@ impl EventStream {
     /// Returns the line of an event, or else a heartbeat. Readers of JSON do not notice a space before a line.
     fn encode(&mut self, event: Option<Event>) -> Frame<Bytes> {
         self.heartbeat.as_mut().reset(Instant::now() + HEARTBEAT_INTERVAL);
-        if event.is_none() && self.spaces < MAX_SPACES {
+        if event.is_none() && self.spaces < self.max_spaces {
             self.spaces += 1;
             return Frame::data(Bytes::from_static(b" "));
         }
@@ -150,7 +157,10 @@ impl StreamState {
     /// Returns a stream without a head, which has whole payloads.
     pub(super) fn new(request: &Request<'_>, feed: Feed, permit: OwnedSemaphorePermit) -> Self {
         let counters = request.handler.counters.clone();
+        // The released example for Python would end for good when its node crashes. It ignores unknown events.
+        let needs_lines = matches!(feed, Feed::Calls(_)) && yields_cut_lines(request.headers);
         Self {
+            max_spaces: if needs_lines { 0 } else { MAX_SPACES },
             head: None,
             max_payload: usize::MAX,
             feed,
@@ -163,7 +173,8 @@ impl StreamState {
     }
 
     pub(super) fn into_response(self) -> Response<response::Body> {
-        stream_response(EventStream::new(self.next()).boxed_unsync())
+        let max_spaces = self.max_spaces;
+        stream_response(EventStream::new(self.next(), max_spaces).boxed_unsync())
     }
 
     /// Waits for the next line. Returns it with the state for the line after it.
@@ -215,6 +226,12 @@ impl StreamState {
     }
 }
 
+/// Whether a request is from Python's `http.client`, which yields the spaces of a broken stream as a last line.
+fn yields_cut_lines(headers: &HeaderMap) -> bool {
+    !headers.contains_key(USER_AGENT)
+        && headers.get(ACCEPT_ENCODING).is_some_and(|value| value == "identity")
+}
+
 fn now(kind: EventKind) -> Event {
     Event { kind, at: SystemTime::now().into() }
 }
@@ -233,7 +250,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_make_no_endless_line() {
-        let mut stream = EventStream::new(std::future::pending());
+        let mut stream = EventStream::new(std::future::pending(), MAX_SPACES);
         for filler in [EventKind::Heartbeat, EventKind::Members(Default::default())] {
             stream.encode(Some(now(filler.clone())));
             let mut line = Vec::new();

@@ -11,7 +11,10 @@ use tokio::{
     time::timeout,
 };
 
-use crate::admin::{conns::ConnPermit, response::HttpError};
+use crate::admin::{
+    conns::{ConnPermit, Ingress},
+    response::HttpError,
+};
 
 /// The limits of all kinds of requests.
 pub(super) struct Limits {
@@ -37,12 +40,14 @@ pub(super) struct Limit {
 
 impl Default for Limits {
     fn default() -> Self {
+        // That bound follows the descriptors of the process, of which peers need some.
+        let waiting = MAX_WAITING.min(Ingress::Tcp.max_conns());
         Self {
             events: Limit::new(MAX_STREAMS, 0, "streams are open; end one of them"),
             subscriptions: Limit::new(MAX_STREAMS, 0, "subscriptions are open; end one of them"),
-            calls: Limit::new(MAX_CALLS, MAX_WAITING, "calls are open; try again"),
-            sends: Limit::new(MAX_SENDS, MAX_WAITING, "messages are being sent; try again"),
-            actions: Limit::new(MAX_ACTIONS, MAX_WAITING, "others are being served; try again"),
+            calls: Limit::new(MAX_CALLS, waiting, "calls are open; try again"),
+            sends: Limit::new(MAX_SENDS, waiting, "messages are being sent; try again"),
+            actions: Limit::new(MAX_ACTIONS, waiting, "others are being served; try again"),
         }
     }
 }

@@ -8,6 +8,7 @@ use rumormill_protocol::Metadata;
 use rumormill_state::Selector;
 use rumormill_transport_api::{Options, excerpt};
 use serde_json::{Map, Value};
+use tracing::debug;
 
 use crate::admin::response::HttpError;
 
@@ -48,7 +49,10 @@ impl<'a> Query<'a> {
         fields.into_iter().flatten().try_for_each(|(name, value)| match value {
             Value::String(text) => self.insert(name.into(), text),
             Value::Bool(_) | Value::Number(_) => self.insert(name.into(), value.to_string()),
-            _ => Err(invalid()),
+            _ => Err(HttpError::bad_request(format!(
+                "{} is a string, a number or a boolean",
+                excerpt(&name)
+            ))),
         })
     }
 
@@ -63,19 +67,21 @@ impl<'a> Query<'a> {
     /// Reads the parameters `metadata.KEY`, and the headers that the clients of tracing libraries add by themselves.
     pub(super) fn metadata(&mut self, headers: &HeaderMap) -> Result<Metadata, HttpError> {
         let mut metadata = Metadata::new();
-        for name in ["traceparent", "tracestate", "baggage"]
-            .into_iter()
-            .filter(|name| headers.contains_key(*name))
-        {
-            let values =
-                headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
-            metadata
-                .insert(name, &Vec::from_iter(values).join(","))
-                .map_err(HttpError::bad_request)?;
-        }
         for (name, value) in &self.0 {
             if let Some(key) = name.strip_prefix(METADATA) {
                 metadata.insert(key, value).map_err(HttpError::bad_request)?;
+            }
+        }
+        for name in ["traceparent", "tracestate", "baggage"] {
+            let values = Vec::from_iter(
+                headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes())),
+            );
+            if !values.is_empty()
+                && metadata.get(name).is_none()
+                && let Err(error) = metadata.insert(name, &values.join(","))
+            {
+                // The program has not asked for it, and tracing must not fail a call.
+                debug!(name, %error, "a header is left out of the metadata");
             }
         }
         self.0.retain(|name, _| !name.starts_with(METADATA));

@@ -7,6 +7,7 @@ mod workers;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem::replace,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -18,7 +19,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},
 };
-use tracing::debug;
+use tracing::{debug, warn};
 
 use self::workers::{QueuedCall, Workers};
 use super::limit::MAX_STREAMS;
@@ -57,7 +58,7 @@ pub(super) enum OfferError {
 }
 
 /// The service that has made a report of health. The report ends when that service stops serving.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) enum Reporter {
     /// The clients that serve any protocol.
     #[default]
@@ -85,6 +86,8 @@ struct Table {
     /// The protocols that have lost their last worker, each with the task that frees its name.
     vacant: BTreeMap<String, JoinSet<()>>,
     reporter: Reporter,
+    /// Whether a second reporter was logged.
+    has_warned: bool,
     /// The calls that were sent to clients. The concurrency of each protocol bounds them.
     calls: BTreeMap<u64, OpenCall>,
 }
@@ -101,6 +104,7 @@ impl Served {
             protocols: BTreeMap::new(),
             vacant: BTreeMap::new(),
             reporter: Reporter::default(),
+            has_warned: false,
             calls: BTreeMap::new(),
         })))
     }
@@ -141,9 +145,17 @@ impl Served {
     /// Notes that a service is healthy for so long. Zero says that it is unhealthy.
     pub(super) fn report_health(&self, node: &Node, reporter: Reporter, ttl: Duration) {
         let mut table = self.0.lock();
+        if reporter != table.reporter
+            && node.has_health_reports()
+            && !replace(&mut table.has_warned, true)
+        {
+            warn!(
+                "reports of health name different protocols, and each replaces the last one; let one process report for the node"
+            );
+        }
         // The report may have been under way while its service stopped.
         if matches!(&reporter, Reporter::WorkersOf(name) if table.workers(name).is_none()) {
-            node.end_health(STOPPED_SERVING);
+            node.end_health("no worker serves the protocol that its report of health names");
         } else {
             node.report_health(ttl);
         }
@@ -171,6 +183,14 @@ impl Served {
             return node.protocols().set_concurrency(protocol, workers.concurrency());
         }
         table.protocols.remove(protocol);
+        let has_reporter_gone = match &table.reporter {
+            Reporter::AllWorkers => table.protocols.is_empty(),
+            Reporter::Other => false,
+            Reporter::WorkersOf(name) => name == protocol,
+        };
+        if has_reporter_gone && node.has_health_reports() {
+            node.end_health("its service has stopped serving");
+        }
         if node.has_health_reports() && table.vacant.len() < MAX_STREAMS {
             // Callers move keys only a while after the node has stopped being ready. Until then they have to get
             // the refusal of a member that leaves, since they do not wait after `UnknownProtocol`.
@@ -180,14 +200,6 @@ impl Served {
             table.vacant.insert(protocol.into(), self.free_later(node, protocol.into()));
         } else {
             node.protocols().stop_serving(protocol);
-        }
-        let has_reporter_gone = match &table.reporter {
-            Reporter::AllWorkers => table.protocols.is_empty(),
-            Reporter::Other => false,
-            Reporter::WorkersOf(name) => name == protocol,
-        };
-        if has_reporter_gone && node.has_health_reports() {
-            node.end_health(STOPPED_SERVING);
         }
     }
 
@@ -273,4 +285,3 @@ impl Table {
 const MAX_FIRST_ID: u64 = 1 << 52;
 /// How long a protocol without workers stays. Callers whose `settle` is longer get `UnknownProtocol` after it.
 const VACANCY_TIMEOUT: Duration = Duration::from_secs(60);
-const STOPPED_SERVING: &str = "its service has stopped serving";

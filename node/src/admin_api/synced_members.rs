@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use hyper::StatusCode;
 use rumormill_state::{ClusterState, Member, Selector, View};
 use tokio::time::{Instant, timeout, timeout_at};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use crate::{
     Node,
@@ -52,13 +52,16 @@ impl SyncedMembers {
         }
     }
 
-    /// As [`view`](Self::view), but a node that remembers members [waits for its cluster](Self::wait_for_cluster)
+    /// As [`view`](Self::view), but a node that misses members that it remembers [waits for its cluster](Self::wait_for_cluster)
     /// first. Its network may not be up yet, and a list without them would be acted on. Cancel-safe.
     pub(super) async fn cluster_view(&self, selector: &Selector, until: Instant) -> View {
         // By then, the node has read which members it remembers.
         self.view().await;
-        if self.node.upgrade().is_some_and(|node| remembers_members(&node)) {
-            self.wait_for_cluster(selector, until).await;
+        let remembered = self.node.upgrade().map_or(0, |node| remembered_addrs(&node));
+        tokio::select! {
+            biased;
+            _ = self.state.wait_for(|view| view.len() > remembered) => (),
+            () = self.wait_for_cluster(selector, until) => (),
         }
         self.view().await
     }
@@ -71,7 +74,7 @@ impl SyncedMembers {
         let seconds = (until - Instant::now()).as_secs();
         info!(%selector, seconds, "the node has just started, and waits for another member that matches");
         if timeout_at(until, self.state.wait_for(|view| has_other(view, selector))).await.is_err() {
-            info!(%selector, "no other member matches, so the list of members counts as complete");
+            warn!(%selector, "the node has waited in vain for another member that matches, so the list of members counts as complete");
         }
     }
 }
@@ -105,8 +108,8 @@ fn has_other(view: &View, selector: &Selector) -> bool {
     view.iter().any(|member| !member.is_local() && member.matches(selector))
 }
 
-fn remembers_members(node: &Node) -> bool {
-    node.operator().sources().iter().any(|it| *it.source == *REMEMBERED && it.found > 0)
+fn remembered_addrs(node: &Node) -> usize {
+    node.operator().sources().iter().find(|it| *it.source == *REMEMBERED).map_or(0, |it| it.found)
 }
 
 /// How long after its start a node may be [alone](is_alone). Members dial a missing seed every 5 s.

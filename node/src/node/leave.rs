@@ -115,7 +115,7 @@ impl Node {
             // A service in another process cannot await its calls before the leave. Its handlers may have made some.
             #[cfg(feature = "admin")]
             if let Some(hooks) = self.0.admin.hooks() {
-                return timeout_at(schedule.drain_end, hooks.finish_calls()).await.is_ok()
+                return timeout_at(schedule.drain_end, hooks.wait_for_open_calls()).await.is_ok()
                     && has_ended;
             }
             has_ended
@@ -182,6 +182,13 @@ impl Node {
         drained.note("state and shared values", timeout_at(until, state.flushed()).await.is_ok());
         let leave = gossip.leave(schedule.remaining()).await;
         drained.note("topics", !gossip.has_undelivered_topics());
+        #[cfg(feature = "admin")]
+        if let Some(hooks) = self.0.admin.hooks() {
+            drained.note(
+                "calls of the admin API",
+                timeout_at(schedule.drain_end, hooks.finish_calls()).await.is_ok(),
+            );
+        }
         // Handlers have gone on meanwhile. From here on, their replies are not sent.
         drained.refused_calls = protocols.refused_calls();
         drained.dropped_calls = protocols.unfinished_calls();

@@ -84,7 +84,7 @@ impl Node {
     }
 
     /// Whether the node expects reports, and has none that is valid.
-    pub(super) fn is_unhealthy(&self) -> bool {
+    pub(crate) fn is_unhealthy(&self) -> bool {
         let is_valid = self.0.service_health.last.lock().as_ref().map(Report::is_valid);
         is_valid.map_or_else(|| self.0.settings().health_ttl.is_some(), |is_valid| !is_valid)
     }

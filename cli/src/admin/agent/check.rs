@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 use super::{follower::is_temporary, program};
 use crate::{
     Result,
-    admin::{AdminArgs, Error, explain_route_since},
+    admin::{AdminArgs, explain_route_since},
     output::{self, columns::escape, quantity},
     signals::Signals,
 };
@@ -87,11 +87,6 @@ async fn check_repeatedly(
                     output::error(format_args!("{text}; trying again"));
                     logged = Some(text);
                 }
-            }
-            Err(ClientError::Refused { status: 400, text })
-                if text.ends_with("is not known here") =>
-            {
-                return Err(Error::OldNode { version: "0.7" }.into());
             }
             Err(error) => return Err(explain_route_since("0.7", error)),
         }

@@ -20,7 +20,7 @@ struct HooksInner {
     messages: broadcast::Sender<MirroredMessage>,
     last_reload: Mutex<Option<ReloadRecord>>,
     /// Each call of a client holds it for reading, and a leave takes it for good.
-    calls: Arc<RwLock<()>>,
+    calls: Mutex<Arc<RwLock<()>>>,
 }
 
 /// Holds up a leave until it is dropped.
@@ -59,7 +59,7 @@ impl Hooks {
             reloads: Mutex::default(),
             messages: broadcast::Sender::new(MIRROR_CAPACITY),
             last_reload: Mutex::default(),
-            calls: Arc::default(),
+            calls: Mutex::default(),
         }))
     }
 
@@ -93,12 +93,19 @@ impl Hooks {
     }
 
     pub(crate) fn begin_call(&self) -> Option<OpenCall> {
-        self.0.calls.clone().try_read_owned().ok()
+        self.0.calls.lock().clone().try_read_owned().ok()
+    }
+
+    /// Waits for the calls of clients that are open now.
+    pub(crate) async fn wait_for_open_calls(&self) {
+        let calls = std::mem::take(&mut *self.0.calls.lock());
+        drop(calls.write().await);
     }
 
     /// Refuses further calls of clients, and waits for the open ones.
     pub(crate) async fn finish_calls(&self) {
-        std::mem::forget(self.0.calls.write().await);
+        let calls = self.0.calls.lock().clone();
+        std::mem::forget(calls.write().await);
     }
 
     pub(crate) fn last_reload(&self) -> Option<ReloadRecord> {

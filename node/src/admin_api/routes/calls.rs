@@ -32,6 +32,10 @@ pub(super) async fn call(mut request: Request<'_>) -> Reply {
     let metadata = request.query.metadata(request.headers)?;
     let is_idempotent = request.query.boolean("idempotent")?;
     let destination = Destination::read(&mut request.query)?;
+    if is_idempotent && matches!(destination, Destination::Member(_)) {
+        let text = "idempotent repeats a call at another member; leave it out, or write ?among= in place of ?to=";
+        return Err(HttpError::bad_request(text));
+    }
     let node = request.node()?;
     let _call = request.begin_call()?;
     let _permit = request.acquire(|limits| &limits.calls).await?;
@@ -69,7 +73,8 @@ pub(super) async fn query(mut request: Request<'_>) -> Reply {
     request.lift_deadline();
     let end = Instant::now() + deadline;
     let synced = SyncedMembers::of(&node);
-    let view = synced.cluster_view(&selector, request.handler.discovery_end);
+    let any = Selector::default();
+    let view = synced.cluster_view(&any, request.handler.discovery_end);
     let members = within(deadline, view).await?.select(&selector);
     if members.is_empty() {
         let text = format!("no live member matches '{selector}'; `rumormill members` lists all");

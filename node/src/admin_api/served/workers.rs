@@ -34,6 +34,8 @@ struct Worker {
     id: u64,
     name: Option<String>,
     concurrency: usize,
+    /// Whether it has not replied since it was last chosen. Deadlines end the calls of a hung worker, so it looks idle.
+    is_silent: bool,
     /// Each of its calls holds a clone until it has its reply, which keeps the stream of a stopped worker open.
     calls: mpsc::Sender<QueuedCall>,
 }
@@ -67,7 +69,13 @@ impl Workers {
             return Err(OfferError::OtherCallers);
         }
         let (calls, receiver) = mpsc::channel(1);
-        all.push_front(Worker { id, name, concurrency: offer.concurrency, calls });
+        all.push_front(Worker {
+            id,
+            name,
+            concurrency: offer.concurrency,
+            is_silent: false,
+            calls,
+        });
         Ok(receiver)
     }
 
@@ -97,13 +105,21 @@ impl Workers {
             if worker.send(QueuedCall { caller, request: request.clone(), taken }).await.is_ok()
                 && let Ok(replied) = on_taken.await
             {
-                return replied.await.unwrap_or(Forwarded::Gone);
+                let reply = replied.await.unwrap_or(Forwarded::Gone);
+                if let Some(worker) =
+                    self.all.lock().iter_mut().find(|it| it.calls.same_channel(&worker))
+                {
+                    worker.is_silent = false;
+                }
+                return reply;
             }
             debug!("a worker has gone before it has taken a call");
         }
         // Only such a node gives up its keys, so only there is it worth waiting for their next owner.
-        if self.node.upgrade().is_some_and(|node| node.has_health_reports()) {
+        if self.node.upgrade().is_some_and(|node| node.is_unhealthy()) {
             Forwarded::Leaving
+        } else if self.all.lock().is_empty() {
+            Forwarded::UnknownProtocol
         } else {
             Forwarded::Unavailable("the service has disconnected from its node".into())
         }
@@ -114,9 +130,10 @@ impl Workers {
         let mut all = self.all.lock();
         let connected = all.iter().enumerate().filter(|(_, worker)| !worker.calls.is_closed());
         let (index, _) = connected.min_by_key(|(_, worker)| {
-            (worker.calls.strong_count() - 1) * 1024 / worker.concurrency
+            ((worker.calls.strong_count() - 1) * 1024 / worker.concurrency, worker.is_silent)
         })?;
-        let worker = all.remove(index)?;
+        let mut worker = all.remove(index)?;
+        worker.is_silent = true;
         let calls = worker.calls.clone();
         all.push_back(worker);
         Some(calls)

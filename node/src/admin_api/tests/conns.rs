@@ -64,11 +64,22 @@ async fn a_quiet_stream_has_heartbeats_and_each_line_stays_json() {
     while !head.ends_with(b"\r\n\r\n   ") {
         head.push(timeout(Duration::from_secs(3), stream.read_u8()).await.unwrap().unwrap());
     }
-    let call = request("POST /call?protocol=a/1&among= HTTP/1.1", "traceparent: 00-1-2-01\r\n");
+    let headers = format!("traceparent: 00-1-2-01\r\nbaggage: {}\r\n", "x".repeat(8192));
+    let call = request("POST /call?protocol=a/1&among= HTTP/1.1", &headers);
     let _caller = server.send(&call).await;
     let line = BufReader::new(stream).lines().next_line().await.unwrap().unwrap();
     assert_eq!(
         serde_json::from_str::<Value>(&line).unwrap()["metadata"]["traceparent"],
         "00-1-2-01"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_released_example_for_python_gets_whole_lines_as_heartbeats() {
+    let server = start().await;
+    let request = request("POST /serve?protocol=a/1 HTTP/1.0", "Accept-Encoding: identity\r\n");
+    let mut lines = BufReader::new(server.send(&request).await).lines();
+    while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+    let line = timeout(Duration::from_secs(3), lines.next_line()).await.unwrap().unwrap().unwrap();
+    assert!(line.contains(r#""event":"heartbeat""#), "{line}");
 }

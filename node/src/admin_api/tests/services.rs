@@ -59,6 +59,22 @@ async fn workers_share_the_calls_and_each_stops_alone() {
 }
 
 #[tokio::test]
+async fn an_idle_worker_is_preferred_to_one_that_has_missed_a_deadline() {
+    let fixture = Fixture::with(1).await;
+    let mut hung = fixture.serve("protocol=a/1&worker=1").await;
+    let path = format!("/call?protocol=a/1&deadline=2s&to={}", fixture.node.id());
+    assert_eq!(fixture.refused("POST", &format!("{path}&idempotent=true"), "").await.0, 400);
+    assert_eq!(fixture.refused("POST", &path, "").await.0, 504);
+    next(&mut hung).await;
+    let mut working = fixture.serve("protocol=a/1&worker=2").await;
+    for _ in 0..20 {
+        let result = fixture.call(b"");
+        fixture.reply(&next(&mut working).await, "ok", "").await;
+        result.await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_report_of_health_ends_with_its_own_service() {
     let fixture = Fixture::with(1).await;
     for (reporter, after_first, after_both) in
@@ -70,10 +86,10 @@ async fn a_report_of_health_ends_with_its_own_service() {
         assert!(fixture.is_ready());
         drop(crashing);
         let mut error = fixture.call(b"").await.unwrap().unwrap_err();
-        while error.kind() == Some(ErrorKind::Panicked) {
+        while !error.is_leaving() && error.kind() != Some(ErrorKind::UnknownProtocol) {
             error = fixture.call(b"").await.unwrap().unwrap_err();
         }
-        assert!(error.is_leaving(), "{error}");
+        assert_eq!(error.is_leaving(), !after_first, "{error}");
         assert_eq!(fixture.is_ready(), after_first, "{reporter}");
         fixture.client.post("/stop-serving?protocol=b/1", "").await.unwrap();
         assert_eq!(fixture.is_ready(), after_both, "{reporter}");
@@ -109,7 +125,7 @@ async fn an_idempotent_call_outlasts_the_crash_of_its_service_and_keeps_its_meta
 }
 
 #[tokio::test]
-async fn a_leave_waits_for_the_open_calls_of_clients_and_refuses_new_ones() {
+async fn a_leave_waits_for_the_open_calls_of_clients_and_takes_new_ones_meanwhile() {
     let mut fixture = Fixture::with(0).await;
     // The server of a fixture stands beside its node, and takes no part in the leave.
     let socket = fixture.socket.with_extension("own");
@@ -123,8 +139,9 @@ async fn a_leave_waits_for_the_open_calls_of_clients_and_refuses_new_ones() {
     let result = fixture.post_call(&to);
     let call = next(&mut calls).await;
     let reply = async {
-        let refused = fixture.post_call(&to).await.unwrap().unwrap_err();
-        assert!(refused.to_string().contains("makes no further calls"), "{refused}");
+        let late = fixture.post_call(&to);
+        other.reply(&next(&mut calls).await, "ok", "8").await;
+        assert_eq!(late.await.unwrap().unwrap(), 8);
         other.reply(&call, "ok", "7").await;
     };
     tokio::join!(biased; fixture.node.leave(), reply);
