@@ -78,13 +78,86 @@ async fn a_ready_node_that_dials_a_younger_member_gets_the_messages_since_its_st
 
 #[tokio::test(start_paused = true)]
 async fn the_former_start_of_a_publisher_that_is_met_first_causes_no_gap() {
+    // After a second, the watermarks still leave out the end marker.
+    meet_restarted_publisher_first(SECOND).await;
+    meet_restarted_publisher_first(20 * SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_joiner_of_a_node_that_still_dials_gets_the_messages_since_its_start() {
+    let members = Publishers::start(3, SECOND / 200).await;
+    pause(130 * SECOND).await;
+    for key in 1..4 {
+        let dialling =
+            members.start_subscriber(10 + key, &["mem://absent:1".parse().unwrap()]).await;
+        let seeds = [dialling.addresses(), members.cluster.node("p1").addresses()].concat();
+        members.check(&members.start_subscriber(key, &seeds).await).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_gets_exactly_the_rumors_since_it_was_ready() {
+    let members = Publishers::start(2, SECOND / 1000).await;
+    let origin = members.cluster.node("p0");
+    origin.broadcast("old").await.unwrap();
+    pause(20 * SECOND).await;
+    let first = members.start_subscriber(1, &[]).await;
+    let second = members.start_subscriber(2, &first.addresses()).await;
+    let alone = members.start_subscriber(3, &[]).await;
+    let greeting = members.start_subscriber(4, &origin.addresses()).await;
+    greeting.broadcast("hello").await.unwrap();
+    let mut receivers = Vec::new();
+    for node in [&first, &second, &alone, &greeting] {
+        receivers.push(node.rumors());
+        node.ready().await;
+    }
+    origin.broadcast("new").await.unwrap();
+    pause(SECOND).await;
+    for node in [&first, &alone] {
+        origin.gossip().join(&node.addresses()[0]).await.unwrap();
+    }
+    let end = Instant::now() + 150 * SECOND;
+    for (index, rumors) in receivers.iter_mut().enumerate() {
+        let mut got = Vec::new();
+        while let Ok(event) = timeout_at(end, rumors.recv()).await {
+            let Some(RumorEvent::Rumor(rumor)) = event else { panic!("{index}: {event:?}") };
+            got.extend((rumor.origin == origin.id()).then_some(rumor.bytes));
+        }
+        assert_eq!(got, ["new"], "{index}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_killed_publisher_is_one_gap_within_seconds_and_none_for_a_later_joiner() {
+    let members = Publishers::start(2, SECOND / 1000).await;
+    let seeds = members.cluster.node("p0").addresses();
+    let writer = members.start_subscriber(1, &seeds).await;
+    writer.topic("other").unwrap().publish("old").await.unwrap();
+    pause(20 * SECOND).await;
+    let mut events = members.cluster.node("p0").topic("other").unwrap().subscribe();
+    writer.crash().await;
+    let event = timeout_at(Instant::now() + 11 * SECOND, events.recv()).await;
+    assert!(matches!(event, Ok(Some(TopicEvent::Gap(_)))), "{event:?}");
+    pause(20 * SECOND).await;
+    let joiner = members.start_subscriber(2, &seeds).await;
+    let later = joiner.topic("other").unwrap().subscribe();
+    pause(20 * SECOND).await;
+    let writer = members.start_subscriber(1, &seeds).await;
+    writer.topic("other").unwrap().publish("new").await.unwrap();
+    for mut events in [events, later] {
+        let event = timeout_at(Instant::now() + 20 * SECOND, events.recv()).await;
+        assert!(matches!(event, Ok(Some(TopicEvent::Message(_)))), "{event:?}");
+    }
+}
+
+async fn meet_restarted_publisher_first(downtime: Duration) {
     let members = Publishers::start(1, SECOND / 1000).await;
     let survivor = members.cluster.node("p0");
     let former = members.start_subscriber(2, &survivor.addresses()).await;
     former.ready().await;
     former.topic("other").unwrap().publish("old").await.unwrap();
     former.leave().await;
-    pause(20 * SECOND).await;
+    pause(downtime).await;
     let first = members.start_subscriber(1, &[]).await;
     let merge = async {
         let second = members.start_subscriber(2, &first.addresses()).await;

@@ -384,6 +384,26 @@ async fn a_node_that_was_ready_before_it_found_the_cluster_gets_a_gap() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_message_has_the_same_id_at_each_member_however_it_is_batched() {
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    let subscriptions = [&alice, &bob].map(|node| node.topic("a").unwrap().subscribe());
+    let names = ["a", "a", "b", "a", "b", "b", "a"].repeat(30);
+    let names = [names, vec!["a"; 3000]].concat();
+    for name in &names {
+        alice.topic(name).unwrap().publish("").await.unwrap();
+    }
+    let epoch = alice.broadcast("").await.unwrap().epoch;
+    for mut subscription in subscriptions {
+        for (_, number) in names.iter().zip(1..).filter(|(name, _)| **name == "a") {
+            let TopicEvent::Message(message) = next(&mut subscription).await else {
+                panic!("a gap")
+            };
+            assert_eq!((message.epoch, message.number), (epoch, number));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_saturated_runtime_makes_batches_larger_and_an_idle_one_holds_nothing() {
     let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
     let topic = |node: &Node| node.topic("numbers").unwrap().typed::<u32>();

@@ -287,9 +287,9 @@ impl RumorState {
         })
     }
 
-    /// Whether this node has neither received nor broadcast a rumor.
+    /// Whether this node has received no rumor.
     pub(crate) fn is_fresh(&self) -> bool {
-        self.origins.is_empty() && self.own.last == 0
+        self.origins.is_empty()
     }
 
     /// Whether a node may be served this many bytes now. If so, they are counted.

@@ -28,6 +28,7 @@ use crate::{
         topics::{
             baseline::Baseline,
             gap_reason::GapReason,
+            marker::Marker,
             origin::{Inquiry, Origin, Timeouts},
             start::{Phase, Sink, Start},
             strangers::Strangers,
@@ -38,7 +39,7 @@ use crate::{
     config::{Config, Dissemination},
     signed::{
         accusation::{ShortId, short_id},
-        batch::{Batch, BatchId, Proof},
+        batch::{Batch, BatchId, Proof, Sequence},
         rumor::Gap,
     },
     time::Time,
@@ -83,10 +84,6 @@ pub(crate) enum Delivery {
     Uncertain(Option<NodeId>, GapReason),
     /// The messages from before the join are left out. That is a gap if the node was ready before.
     Skipped,
-    /// The join is over.
-    Joined,
-    /// The messages of a start that had ended by then are left out. That is a gap if the node was ready before.
-    SkippedStart(NodeId),
 }
 
 /// What the table of members says of an origin.
@@ -97,6 +94,8 @@ pub(crate) struct Standing {
     pub(crate) presence: Presence,
     /// Whether it has the feature `TOPIC_ENDS`.
     pub(crate) announces_end: bool,
+    /// Whether this node has known it alive.
+    pub(crate) was_live: bool,
     /// Whether this node has known it in another epoch.
     pub(crate) has_restarted: bool,
     /// The latest of those epochs that has ended without a leave.
@@ -142,7 +141,7 @@ impl Topics {
             returned: BTreeMap::new(),
             reunited_until: Time::default(),
             last: (epoch, 0),
-            baseline: Baseline::new(origins_max, epoch, now),
+            baseline: Baseline::new(origins_max, now),
             sink: Sink::new(config.rumors.max_backlog(), kept_bytes),
         }
     }
@@ -348,14 +347,14 @@ impl Topics {
             origin.usage.take_batch(&batch, topics.quota, now);
             origin.last_received = now;
             if let Some(standing) = standing.filter(|_| origin.start(epoch).is_none()) {
-                topics.add_by_batch(origin, batch.id, standing, now);
+                topics.add_by_batch(origin, &batch, standing, now);
             }
             let Some(start) = origin.start_mut(epoch) else { return };
             start.hold(batch, now, &mut topics.sink);
             let Some(standing) = standing else { return };
             // An earlier start may have come and gone unnoticed, as did the beginning of this one.
             let by = short_id(node);
-            let is_met_late = match topics.baseline.stated(by) {
+            let is_met_late = match topics.baseline.get(by) {
                 None => start.is_early(first) || topics.strangers.has_earlier_start(by, epoch),
                 // The start of the watermark may have gone on behind a partition, without its record.
                 Some((earlier, _)) => earlier < epoch,
@@ -373,22 +372,29 @@ impl Topics {
         self.start(node, epoch).is_some_and(|start| start.is_early(first))
     }
 
-    fn add_by_batch(&mut self, origin: &mut Origin, id: BatchId, standing: Standing, now: Time) {
+    fn add_by_batch(&mut self, origin: &mut Origin, batch: &Batch, standing: Standing, now: Time) {
+        let id = batch.id;
         let mut start = self.new_start(id.origin, id.epoch, standing, now);
-        if self.baseline.is_requesting() && origin.starts.is_empty() {
+        if self.baseline.owes_nothing() && origin.starts.is_empty() {
             // It was signed before this node is ready, so it is as good as a watermark.
             start = Start::new(id.origin, id.epoch, id.first, now);
             origin.floor = id.epoch;
             if id.first > 1 {
-                self.sink.emit(Delivery::Skipped);
+                self.report_skipped();
             }
+        } else if id.epoch < origin.front
+            && id.first <= start.next()
+            && Marker::read(&batch.whole) == Some(Marker::End)
+        {
+            // It comes too late, but all its messages are old.
+            start.phase = Phase::Complete;
         }
         origin.insert(start, now, &mut self.sink);
     }
 
     /// Adds a start that has crashed unheard. Its node turns out to publish, so it may have done that, too.
     fn add_crashed(&mut self, origin: &mut Origin, node: NodeId, epoch: u64, now: Time) {
-        let joined_at = self.baseline.get(short_id(node)).map_or(0, |(epoch, _)| epoch);
+        let (joined_at, _) = self.baseline.certain(short_id(node));
         if origin.start(epoch).is_none() && epoch >= origin.front.max(origin.floor).max(joined_at) {
             let promised = self.baseline.promised(short_id(node), epoch);
             origin.insert(Start::new(node, epoch, promised, now), now, &mut self.sink);
@@ -399,12 +405,7 @@ impl Topics {
         let promised = self.baseline.promised(short_id(node), epoch);
         let mut start = Start::new(node, epoch, promised, now);
         start.announces_end = standing.announces_end;
-        start.is_before_join = self.baseline.has_ended(short_id(node), epoch);
-        start.is_doubted = self.baseline.is_doubted(short_id(node), epoch);
-        start.was_apart = epoch < self.last.0 && self.baseline.was_unknown(short_id(node));
-        // The start of the record may still publish, whatever a single member has said.
-        start.is_before_doubted =
-            epoch < standing.epoch && self.baseline.is_before_doubted(short_id(node), epoch);
+        start.was_apart = epoch < self.last.0 && self.baseline.certain(short_id(node)) < (epoch, 0);
         start
     }
 
@@ -413,8 +414,8 @@ impl Topics {
         let floor = self.origins.get(&node).map_or(0, |origin| origin.floor);
         let joined_at = match self.baseline.get(short_id(node)) {
             Some((epoch, _)) => epoch,
-            None if self.baseline.is_requesting() => current_epoch,
-            None => 0,
+            None if self.baseline.owes_nothing() => current_epoch,
+            None => self.baseline.epoch_at_join(short_id(node)),
         };
         epoch == current_epoch || epoch >= floor.max(joined_at)
     }
@@ -441,6 +442,9 @@ impl Topics {
                 if standing.presence != Presence::Live {
                     // It has failed before this node joined.
                     start.phase = Phase::Reported { after: 0 };
+                    let is_before_ready =
+                        topics.baseline.epoch_at_join(short_id(node)) == standing.epoch;
+                    start.final_gap = (is_before_ready && !standing.was_live).then_some(0);
                 }
                 origin.insert(start, now, &mut topics.sink);
             }
@@ -456,6 +460,16 @@ impl Topics {
                     let start = topics.new_start(node, standing.epoch, standing, now);
                     origin.insert(start, now, &mut topics.sink);
                 }
+            });
+        }
+    }
+
+    /// Notes that the process of a failed origin has ended. Its gap then waits only for repair.
+    pub(crate) fn note_crash(&mut self, node: NodeId, now: Time) {
+        if self.origins.contains_key(&node) {
+            let due = now + self.timeouts.gap.saturating_sub(self.timeouts.inquiry);
+            self.update(node, now, |_, origin| {
+                origin.starts.iter_mut().for_each(|start| start.note_crash(due))
             });
         }
     }
@@ -512,11 +526,8 @@ impl Topics {
         if let Some(start) = origin.and_then(|origin| origin.start(epoch)) {
             return start.missing(highest);
         }
-        let mut promised = self.baseline.promised(short_id(node), epoch);
-        if self.baseline.is_doubted(short_id(node), epoch) {
-            promised = promised.min(highest).max(1);
-        }
-        let is_unsettled = origin.is_none() && self.baseline.is_requesting();
+        let promised = self.baseline.promised(short_id(node), epoch);
+        let is_unsettled = origin.is_none() && self.baseline.is_joining();
         // A start without a record may be an earlier one whose clock was ahead. Otherwise its record follows.
         let is_owed = epoch <= current_epoch && self.is_owed(node, epoch, current_epoch);
         if highest < promised || is_unsettled || !is_owed {
@@ -582,7 +593,7 @@ impl Topics {
         };
         let is_owed = highest > 0
             && by != short_id(self.own)
-            && !self.baseline.is_requesting()
+            && !self.baseline.is_joining()
             && self.baseline.get(by).is_none_or(|joined_at| joined_at < (epoch, highest));
         if is_owed && !self.matching(by).any(is_settled) {
             self.strangers.note(by, (epoch, highest), now + self.timeouts.gap);
@@ -597,7 +608,7 @@ impl Topics {
     /// Has the digests for a member name older messages for a while, because it was away since then.
     /// Other members may have joined after the origins of those were forgotten, and would report a gap.
     pub(crate) fn catch_up(&mut self, member: NodeId, away_since: Time, now: Time) {
-        if !self.baseline.is_requesting() {
+        if !self.baseline.owes_nothing() {
             self.reunited_until = now + self.config.kept;
         }
         // It was cut off for some time before it was declared failed.
@@ -637,9 +648,7 @@ impl Topics {
 impl Topics {
     /// The watermarks of all origins, for a joiner.
     pub(crate) fn all_watermarks(&self, now: Time) -> Vec<Watermark> {
-        let received = self.baseline.watermarks();
-        let confirmed = received.filter(|it| !self.baseline.is_doubted(it.by, it.epoch));
-        let mut all: BTreeMap<_, _> = confirmed.map(|it| (it.by, it)).collect();
+        let mut all: BTreeMap<_, _> = self.baseline.watermarks().map(|it| (it.by, it)).collect();
         for (node, origin) in &self.origins {
             let Some(start) = origin.latest() else { continue };
             // The joiner may not know of the leave yet, and then needs the end marker.
@@ -665,7 +674,9 @@ impl Topics {
         for watermark in watermarks {
             for origin in self.matching(watermark.by) {
                 let Some(start) = origin.starts.iter().find(is_later) else { continue };
-                let first = store.first_since(origin.node, start.epoch, to).unwrap_or(u64::MAX);
+                let first = store
+                    .first_since(Sequence::Topics, origin.node, start.epoch, to)
+                    .unwrap_or(u64::MAX);
                 watermark.epoch = start.epoch;
                 watermark.highest = first.min(start.next()) - 1;
                 has_published = true;
@@ -674,46 +685,33 @@ impl Topics {
         has_published
     }
 
-    /// Whether the batches of an origin have to wait, because earlier ones may or may not be owed.
-    pub(crate) fn awaits_watermark(&self, node: NodeId) -> bool {
-        self.baseline.is_dated() && !self.origins.contains_key(&node)
-    }
-
-    /// Whether a batch up to the number `last` would begin the messages of its start before or below the watermark.
+    /// Whether a batch up to the number `last` would begin the messages of its start before or below the floor.
     pub(crate) fn precedes_beginning(&self, id: BatchId, last: u64) -> bool {
-        let by = short_id(id.origin);
-        let is_unsettled = self.baseline.is_requesting() && !self.origins.contains_key(&id.origin);
-        let is_below =
-            last < self.baseline.promised(by, id.epoch) && !self.baseline.is_doubted(by, id.epoch);
-        self.is_first(id) && (is_unsettled || is_below)
+        let is_unsettled = self.baseline.is_joining() && !self.origins.contains_key(&id.origin);
+        self.is_first(id)
+            && (is_unsettled || last < self.baseline.promised(short_id(id.origin), id.epoch))
     }
 
-    /// Whether it is decided where the messages of an origin begin.
-    pub(crate) fn has_beginning(&self, by: ShortId) -> bool {
-        let mut starts = self.matching(by).flat_map(|origin| &origin.starts);
-        // An exact watermark hides nothing that is owed. Without it, a former start would become a gap.
-        let is_exact = self.baseline.exact(by).is_some();
-        self.baseline.get(by).is_some() || (!is_exact && starts.any(|start| start.settled > 0))
+    /// Whether it is decided where the messages of a start begin.
+    pub(crate) fn has_begun(&self, by: ShortId, epoch: u64) -> bool {
+        self.matching(by)
+            .filter_map(|origin| origin.start(epoch))
+            .any(|start| start.settled > 0 || !start.is_open())
     }
 
-    /// Stops waiting for the messages below the watermark of an origin that was heard before the request began.
-    pub(crate) fn skip_to_watermark(&mut self, node: NodeId, now: Time) {
-        let by = short_id(node);
-        let Some((epoch, _)) = self.baseline.get(by) else { return };
-        if self.start(node, epoch).is_some() && !self.baseline.is_doubted(by, epoch) {
+    /// Stops waiting for the messages of an origin that have turned out to be old.
+    pub(crate) fn skip_to_floor(&mut self, node: NodeId, now: Time) {
+        if let Some(floor) =
+            self.baseline.get(short_id(node)).filter(|_| self.origins.contains_key(&node))
+        {
             self.update(node, now, |topics, origin| {
-                let promised = topics.baseline.promised(by, epoch);
-                origin.start_mut(epoch).into_iter().for_each(|start| start.promise(promised));
+                origin.starts.retain_mut(|start| start.skip_to(floor, &mut topics.sink))
             });
         }
     }
 
-    /// Ends the request for watermarks. Those in `skipping` may lie above messages from the time of this process.
-    pub(crate) fn finish_baseline(&mut self, skipping: &[Watermark]) {
-        self.baseline.finish();
-        self.sink.emit(Delivery::Joined);
-        if skipping.iter().any(|it| it.by != short_id(self.own)) {
-            self.sink.emit(Delivery::Skipped);
-        }
+    /// Reports that messages from the time of this process may lie below a floor.
+    pub(crate) fn report_skipped(&mut self) {
+        self.sink.emit(Delivery::Skipped);
     }
 }

@@ -1,6 +1,6 @@
 //! From which number on a joiner is promised the rumors of each origin.
 //!
-//! A joining node receives once how far each origin has come. This is not signed, so it moves no
+//! A joining node receives how far each origin has come. This is not signed, so it moves no
 //! window: it only decides which rumors the joiner requests and which it reports as a gap.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -13,6 +13,10 @@ pub(crate) struct Watermarks {
     received: BTreeMap<ShortId, Watermark>,
     request: Option<WatermarkRequest>,
     capacity: usize,
+    /// A time by which all rumors up to the watermarks were broadcast.
+    pub(crate) set_at: Option<Time>,
+    /// Whether they have arrived after the join, and so may hide owed rumors. Dated ones replace them.
+    pub(crate) is_provisional: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +34,13 @@ impl Watermarks {
     /// Creates the watermarks of a node that starts a cluster: all rumors are promised. At most
     /// `capacity` of them are stored; other origins count as new.
     pub(crate) fn new(capacity: usize) -> Self {
-        Self { received: BTreeMap::new(), request: None, capacity }
+        Self {
+            received: BTreeMap::new(),
+            request: None,
+            capacity,
+            set_at: None,
+            is_provisional: false,
+        }
     }
 
     /// Starts to request watermarks, because this node has joined others.
@@ -72,6 +82,26 @@ impl Watermarks {
         if self.received.len() < self.capacity || self.received.contains_key(&watermark.by) {
             self.received.insert(watermark.by, watermark);
         }
+    }
+
+    /// Takes the watermarks of the time `date`.
+    pub(crate) fn raise(&mut self, dated: impl Iterator<Item = Watermark>, date: Time) {
+        if self.is_provisional {
+            *self = Self::new(self.capacity);
+        }
+        self.set_at = self.set_at.max(Some(date));
+        for watermark in dated {
+            if watermark.highest > 0
+                && self.get(watermark.by) < (watermark.epoch, watermark.highest)
+            {
+                self.insert(watermark);
+            }
+        }
+    }
+
+    /// The epoch and the number of an origin's watermark, or zeros.
+    pub(crate) fn get(&self, by: ShortId) -> (u64, u64) {
+        self.received.get(&by).map_or((0, 0), |watermark| (watermark.epoch, watermark.highest))
     }
 
     /// Ends the requests for watermarks.

@@ -5,6 +5,7 @@
 
 use std::{
     collections::VecDeque,
+    num::NonZeroU64,
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -45,6 +46,9 @@ pub(super) enum Item {
 #[derive(Clone, Debug)]
 pub(super) struct Messages {
     pub(super) origin: NodeId,
+    pub(super) epoch: u64,
+    /// The number of the first entry. Without it, other topics lay in between, and its number precedes each entry.
+    pub(super) next: Option<NonZeroU64>,
     /// As they are encoded in a batch.
     pub(super) entries: Bytes,
     pub(super) count: u64,
@@ -139,8 +143,10 @@ impl Burst {
 }
 
 impl Messages {
-    /// Takes the first payload. A short one is copied, or a program that keeps it would keep its whole batch.
-    pub(super) fn take(&mut self) -> Option<Bytes> {
+    /// Takes the first number and payload. A short one is copied, or a program that keeps it would keep its whole batch.
+    pub(super) fn take(&mut self) -> Option<(u64, Bytes)> {
+        let number = self.next.map(NonZeroU64::get).or_else(|| self.entries.try_get_u64().ok())?;
+        self.next = self.next.map(|next| next.saturating_add(1));
         let entry = topic_entries(&self.entries).next()?;
         let payload = if entry.payload.len() > self.buffer_len / 2 {
             self.entries.slice_ref(entry.payload)
@@ -150,7 +156,7 @@ impl Messages {
         let len = entry.whole.len();
         self.entries.advance(len);
         self.count -= 1;
-        Some(payload)
+        Some((number, payload))
     }
 }
 
@@ -208,7 +214,14 @@ mod tests {
     /// Returns 100 messages, each of which is its index.
     fn messages(buffer_len: usize) -> Item {
         let entries = (0..100).flat_map(|index| [1, b't', 0, 0, 0, 1, index]).collect();
-        Item::Messages(Messages { origin: NodeId([1; 32]), entries, count: 100, buffer_len })
+        Item::Messages(Messages {
+            origin: NodeId([1; 32]),
+            epoch: 1,
+            next: NonZeroU64::new(1),
+            entries,
+            count: 100,
+            buffer_len,
+        })
     }
 
     fn take(queue: &SubscriberQueue) -> Result<Messages, u64> {
@@ -242,7 +255,7 @@ mod tests {
         queue.trim(burst);
         assert_eq!(take(&queue).err(), Some(100 * (19 - 15)));
         let mut rest = take(&queue).unwrap();
-        assert!(std::iter::from_fn(|| rest.take()).map(|payload| payload[0]).eq(0..100));
+        assert!(std::iter::from_fn(|| rest.take()).map(|(_, payload)| payload[0]).eq(0..100));
     }
 
     #[test]

@@ -59,6 +59,10 @@ pub enum TopicEvent<T = Bytes> {
 pub struct TopicMessage<T = Bytes> {
     /// The node that has published it.
     pub origin: NodeId,
+    /// When the process of that node started, in milliseconds since 1970.
+    pub epoch: u64,
+    /// With `origin` and `epoch`, it identifies the message. It grows, and skips the numbers of the origin's other topics.
+    pub number: u64,
     /// What was published.
     pub value: T,
 }
@@ -119,10 +123,10 @@ impl<T> Subscription<T> {
     fn poll_recv(&mut self, context: &Context<'_>) -> Poll<Option<TopicEvent<T>>> {
         loop {
             if let Some(messages) = &mut self.taken
-                && let Some(payload) = messages.take()
+                && let Some((number, payload)) = messages.take()
             {
-                let origin = messages.origin;
-                return Poll::Ready(Some(self.decode(origin, payload)));
+                let Messages { origin, epoch, .. } = *messages;
+                return Poll::Ready(Some(self.decode(origin, epoch, number, payload)));
             }
             self.taken = None;
             let in_a_row = std::mem::take(&mut self.taken_in_a_row);
@@ -142,9 +146,9 @@ impl<T> Subscription<T> {
         }
     }
 
-    fn decode(&self, origin: NodeId, payload: Bytes) -> TopicEvent<T> {
+    fn decode(&self, origin: NodeId, epoch: u64, number: u64, payload: Bytes) -> TopicEvent<T> {
         match (self.decode)(payload, self.max_depth) {
-            Some(value) => TopicEvent::Message(TopicMessage { origin, value }),
+            Some(value) => TopicEvent::Message(TopicMessage { origin, epoch, number, value }),
             None => self.report(TopicGap {
                 cause: GapCause::Undecodable,
                 origin: Some(origin),

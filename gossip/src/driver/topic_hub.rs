@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    num::NonZeroU64,
     sync::{
         Arc, Weak,
         atomic::{
@@ -44,8 +45,6 @@ pub(super) struct TopicHub {
     watermarks_changed: Notify,
     /// Whether the program was told that it gets each message or a gap from now on.
     pub(super) is_promised: AtomicBool,
-    /// Whether that was so before the node had joined.
-    was_promised_early: AtomicBool,
     /// Whether the leave has ended before members confirmed all messages of this node.
     pub(super) has_undelivered: AtomicBool,
 }
@@ -82,7 +81,6 @@ impl TopicHub {
             awaits_watermarks: AtomicBool::new(false),
             watermarks_changed: Notify::new(),
             is_promised: AtomicBool::new(false),
-            was_promised_early: AtomicBool::new(false),
             has_undelivered: AtomicBool::new(false),
         }
     }
@@ -114,13 +112,7 @@ impl TopicHub {
             Delivery::Skipped if self.is_promised.load(Relaxed) => {
                 (None, None, GapReason::LateJoin)
             }
-            Delivery::SkippedStart(origin) if self.was_promised_early.load(Relaxed) => {
-                (Some(origin), None, GapReason::LateStart)
-            }
-            Delivery::Skipped | Delivery::SkippedStart(_) => return,
-            Delivery::Joined => {
-                return self.was_promised_early.store(self.is_promised.load(Relaxed), Relaxed);
-            }
+            Delivery::Skipped => return,
         };
         // A node that only forwards has missed nothing that its program wants.
         if subscribers.all().next().is_some() {
@@ -225,23 +217,36 @@ impl Subscribers {
             return;
         };
         let origin = batch.id.origin;
+        let epoch = batch.id.epoch;
+        let numbers = batch.id.first.max(after.saturating_add(1))..=batch.last;
         if topic_entries(body).all(|entry| entry.topic == first.topic) {
             let count = batch.last - after.max(batch.id.first - 1);
             let entries = batch.whole.slice_ref(body);
-            let messages = Messages { origin, entries, count, buffer_len: batch.whole.len() };
+            let messages = Messages {
+                origin,
+                epoch,
+                next: NonZeroU64::new(*numbers.start()),
+                entries,
+                count,
+                buffer_len: batch.whole.len(),
+            };
             return self.push(first.topic, messages);
         }
         // Each topic gets a copy, or the messages of the others would count against its subscribers' limit.
         let mut topics = BTreeMap::<&[u8], (Vec<u8>, u64)>::new();
-        for entry in topic_entries(body).filter(|entry| self.queues.contains_key(entry.topic)) {
+        for (entry, number) in topic_entries(body)
+            .zip(numbers)
+            .filter(|(entry, _)| self.queues.contains_key(entry.topic))
+        {
             let (entries, count) = topics.entry(entry.topic).or_default();
+            entries.extend_from_slice(&number.to_be_bytes());
             entries.extend_from_slice(entry.whole);
             *count += 1;
         }
         for (topic, (entries, count)) in topics {
             let buffer_len = entries.len();
             let entries = entries.into_boxed_slice().into();
-            self.push(topic, Messages { origin, entries, count, buffer_len });
+            self.push(topic, Messages { origin, epoch, next: None, entries, count, buffer_len });
         }
     }
 

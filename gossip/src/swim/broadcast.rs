@@ -174,7 +174,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.sign_if_due(sequence, now);
         }
         self.on_forward_timer(now);
-        self.on_watermarks_timer(now, rng);
+        self.on_watermarks_timer(now);
         self.tree.topics.on_timer(now, |by| self.table.matching(by).next().is_some());
         self.send_inquiries(None, now, rng);
         self.on_batch_repair_timer(now, rng);

@@ -100,8 +100,7 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Has a member checked whose process may have ended.
     pub(crate) fn request_check(&mut self, node: NodeId) {
-        let is_refused = self.crashes.alerts.get(&node).is_some_and(|it| it.refused_at.is_some());
-        if let Some(record) = self.checkable(node).filter(|_| !is_refused) {
+        if let Some(record) = self.checkable(node).filter(|_| !self.refuses_dials(node)) {
             self.crashes.wanted.insert(node, record.version);
         }
     }
@@ -123,6 +122,11 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// How long a conn has to answer in a check.
     pub(crate) fn check_timeout(&self) -> Duration {
         self.config.probe_timeout / 5
+    }
+
+    /// Whether a suspected member has refused this node's own dials.
+    pub(super) fn refuses_dials(&self, node: NodeId) -> bool {
+        self.crashes.alerts.get(&node).is_some_and(|alert| alert.refused_at.is_some())
     }
 
     pub(crate) fn has_alert(&self, node: NodeId) -> bool {
@@ -305,6 +309,7 @@ impl<S: Signer + ?Sized> Swim<S> {
                 alert.withdraw_refusal();
             } else if is_confirmed {
                 self.declare_failed(node, now);
+                self.tree.topics.note_crash(node, now);
                 continue;
             } else {
                 alert.confirmation = Confirmation::Requested;

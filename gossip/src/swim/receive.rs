@@ -111,7 +111,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             Body::RumorRequest(wants) => self.serve_rumors(now, from, &wants),
             Body::WatermarksRequest => self.send_watermarks(now, from),
             Body::Watermarks { watermarks, pages_left } => {
-                self.handle_watermarks(now, watermarks, pages_left)
+                self.handle_watermarks(now, from, watermarks, pages_left)
             }
             Body::Forget | Body::Gossip | Body::Rumors => (),
         }

@@ -518,9 +518,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.table.fail(accusation, now);
         self.degradation.release(node);
         self.prober.remove(node);
+        self.on_origin_failed(node, self.refuses_dials(node), now);
         self.crashes.forget(node);
         self.expect_digest_mismatch();
-        self.on_origin_failed(node, now);
         debug!(%node, %by, "a member has failed");
         self.event(Event::Failed { node, by });
     }

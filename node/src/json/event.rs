@@ -199,6 +199,10 @@ pub struct TopicMessage {
     pub topic: String,
     /// The node that has published it.
     pub origin: String,
+    /// When that node started, in milliseconds since 1970.
+    pub epoch: u64,
+    /// Its number since that start. All topics of the origin share the numbers.
+    pub number: u64,
     /// Its whole length.
     pub bytes: u64,
     /// Its bytes, up to `max_payload`.
@@ -352,6 +356,8 @@ impl EventKind {
             TopicEvent::Message(message) => Self::Topic(TopicMessage {
                 topic: topic.into(),
                 origin: message.origin.to_string(),
+                epoch: message.epoch,
+                number: message.number,
                 bytes: message.value.len() as u64,
                 payload: Payload::start(&message.value, max_payload),
             }),

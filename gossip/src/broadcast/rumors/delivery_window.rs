@@ -122,6 +122,14 @@ impl DeliveryWindow {
         self.update_missing_since(now);
     }
 
+    /// Promises exactly the numbers from this one on. Returns those that have left the window unpromised.
+    pub(crate) fn move_promise(&mut self, from: u64, now: Time) -> Option<NumberRange> {
+        let last = self.floor.min(std::mem::replace(&mut self.promised, from) - 1);
+        self.scanned = 0;
+        self.update_missing_since(now);
+        (from <= last).then_some((from, last))
+    }
+
     /// The promised numbers that exist and are missing.
     pub(crate) fn missing(&self) -> impl Iterator<Item = u64> {
         (self.first_unscanned()..=self.highest).filter(|number| !self.has(*number))

@@ -9,9 +9,14 @@ use rumormill_transport_api::NodeId;
 use crate::{
     broadcast::{
         rumors::{LocalOrigin, RemoteOrigin, RumorState, delivery_window::DeliveryWindow},
+        tree::store::BatchStore,
         wire::{DigestEntry, Watermark},
     },
-    signed::{accusation::short_id, rumor::RumorId},
+    signed::{
+        accusation::short_id,
+        batch::Sequence,
+        rumor::{Gap, RumorId},
+    },
     time::Time,
 };
 
@@ -111,6 +116,58 @@ impl RumorState {
         });
         watermarks.extend(own.map(|own| (own.by, own)));
         watermarks.into_values().collect()
+    }
+
+    /// Returns the watermarks of an earlier time. The number is 0 where this node cannot tell; it keeps nothing of
+    /// that origin from long before that time then.
+    pub(crate) fn dated_watermarks(&self, date: Time, store: &BatchStore) -> Vec<Watermark> {
+        let is_old = self.watermarks.set_at < Some(date) && !self.watermarks.is_requesting();
+        let received = self
+            .watermarks
+            .received()
+            .map(|it| Watermark { highest: if is_old { it.highest } else { 0 }, ..*it });
+        let mut all: BTreeMap<_, _> = received.map(|it| (it.by, it)).collect();
+        let windows = self
+            .origins
+            .iter()
+            .map(|(node, it)| (*node, it.window.last_received(), digest_entry(*node, &it.window)));
+        let own = self.own_entry().map(|entry| (self.own.node, self.own.last_broadcast, entry));
+        for (node, last_active, DigestEntry { by, epoch, prefix, highest }) in windows.chain(own) {
+            let is_complete = store.removed_until < Some(date) && (is_old || node == self.own.node);
+            let highest = match store.first_since(Sequence::Rumors, node, epoch, date) {
+                _ if last_active < date => highest,
+                Some(first) if is_complete => prefix.min(first - 1),
+                _ => 0,
+            };
+            let floor = all.get(&by).filter(|it| it.epoch == epoch).map_or(0, |it| it.highest);
+            all.insert(by, Watermark { by, epoch, highest: highest.max(floor) });
+        }
+        all.into_values().collect()
+    }
+
+    /// Promises the rumors above the watermarks of the time when this process began. Returns those for which the
+    /// windows have no room any more.
+    pub(crate) fn take_dated_watermarks(
+        &mut self,
+        dated: impl Iterator<Item = Watermark>,
+        date: Time,
+        now: Time,
+    ) -> Vec<Gap> {
+        self.watermarks.raise(dated, date);
+        self.watermarks.finish();
+        let mut gaps = Vec::new();
+        for (node, epoch) in
+            Vec::from_iter(self.origins.iter().map(|(node, it)| (*node, it.window.epoch)))
+        {
+            let (of, highest) = self.watermarks.get(short_id(node));
+            if of <= epoch {
+                let first = if of == epoch { highest.saturating_add(1) } else { 1 };
+                gaps.extend(self.update_origin(node, |origin| {
+                    Vec::from_iter(origin.window.move_promise(first, now))
+                }));
+            }
+        }
+        gaps
     }
 
     /// Applies the watermarks to the rumors that arrived before them. Called once all watermarks

@@ -89,7 +89,7 @@ impl Origin {
     pub(super) fn latest(&self) -> Option<&Start> {
         let is_current = |start: &&Start| start.is_open() || start.epoch <= self.front;
         let mut current = self.starts.iter().rev().filter(is_current);
-        current.find(|start| start.highest() > 0 && !start.is_doubted)
+        current.find(|start| start.highest() > 0)
     }
 
     /// Adds a start. One that comes too late for its place in the order is a gap.
@@ -97,17 +97,9 @@ impl Origin {
         while self.starts.len() >= MAX_STARTS {
             self.drop_oldest(now, sink);
         }
-        if start.is_before_doubted {
-            // Its messages would be a replay, unless that member has lied.
+        if start.epoch < self.front && start.is_open() {
             start.phase = Phase::Abandoned;
-            sink.emit(Delivery::Uncertain(Some(self.node), GapReason::UnconfirmedJoin));
-        } else if start.epoch < self.front {
-            start.phase = Phase::Abandoned;
-            sink.emit(if start.is_before_join {
-                Delivery::SkippedStart(self.node)
-            } else {
-                Delivery::Uncertain(Some(self.node), GapReason::LateStart)
-            });
+            sink.emit(Delivery::Uncertain(Some(self.node), GapReason::LateStart));
         }
         self.place(start);
     }
@@ -266,6 +258,10 @@ impl Origin {
         for start in self.starts.iter_mut().filter(|start| start.is_open()) {
             if start.epoch == standing.epoch {
                 start.announces_end = standing.announces_end;
+            }
+            if is_accounted(start) {
+                start.has_crashed = false;
+                start.final_gap = None;
             }
             let phase = match (standing.presence, start.phase) {
                 (_, Phase::Ending) => continue,

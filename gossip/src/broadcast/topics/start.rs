@@ -32,17 +32,15 @@ pub(super) struct Start {
     pub(super) announces_end: bool,
     /// Whether members were asked what they have of it, since it has ended.
     pub(super) is_inquired: bool,
-    /// Whether it had ended when this node joined.
-    pub(super) is_before_join: bool,
+    /// Whether refused dials have shown that it publishes no more.
+    pub(super) has_crashed: bool,
+    /// The number behind which its end needs no further gap.
+    pub(super) final_gap: Option<u64>,
     /// The highest number that was delivered or given up.
     pub(super) settled: u64,
     /// Until a message is delivered, those below this number are not owed.
     promised: u64,
-    /// Whether `promised` may be too high. A gap then precedes the first message, wherever that lies.
-    pub(super) is_doubted: bool,
-    /// Whether it has ended, and one member alone has said that a later start had begun when this node joined.
-    pub(super) is_before_doubted: bool,
-    /// Whether it began before this node, whose members knew nothing of it at the join.
+    /// Whether it began before this node, and no member has said how far it had come by then.
     pub(super) was_apart: bool,
     /// The highest number in a batch that has arrived.
     pub(super) received: u64,
@@ -101,11 +99,10 @@ impl Start {
             phase: Phase::Running,
             announces_end: true,
             is_inquired: false,
-            is_before_join: false,
+            has_crashed: false,
+            final_gap: None,
             settled: 0,
             promised,
-            is_doubted: false,
-            is_before_doubted: false,
             was_apart: false,
             received: 0,
             claimed: 0,
@@ -116,9 +113,30 @@ impl Start {
         }
     }
 
-    /// Raises the first number that is owed. That has no effect once a message is delivered.
-    pub(super) fn promise(&mut self, first: u64) {
-        self.promised = self.promised.max(first);
+    /// Applies the floor of its origin, unless a message is delivered. Returns whether anything of it may be owed.
+    pub(super) fn skip_to(&mut self, floor: (u64, u64), sink: &mut Sink) -> bool {
+        if self.epoch == floor.0 {
+            self.promised = self.promised.max(floor.1.saturating_add(1));
+            self.was_apart = false;
+        }
+        let known = self.received.max(self.claimed);
+        let is_old = self.phase == Phase::Ending
+            && self.settled == 0
+            && known > 0
+            && (self.epoch, known) <= floor;
+        if is_old {
+            self.close(Phase::Complete, sink);
+            self.keep_last(None, sink);
+        }
+        !is_old
+    }
+
+    /// Brings its gap forward, if it is silent.
+    pub(super) fn note_crash(&mut self, due: Time) {
+        if matches!(self.phase, Phase::Silent { .. }) {
+            self.phase = Phase::Silent { due };
+            self.has_crashed = true;
+        }
     }
 
     /// Whether further messages can be delivered.
@@ -197,16 +215,8 @@ impl Start {
             let after = self.settled;
             self.settled = after.max(batch.last);
             self.last_progress = now;
-            let was_doubted = std::mem::take(&mut self.is_doubted);
-            if was_doubted {
-                sink.emit(Delivery::Uncertain(Some(self.origin), GapReason::UnconfirmedJoin));
-            }
-            // If the watermark is true, this batch is from before the join. If not, the gap covers it.
-            let is_replay = was_doubted && batch.last == self.promised - 1;
             if unnamed_payload(&batch.whole).is_none() {
-                if !is_replay {
-                    sink.emit(Delivery::Batch { batch, after });
-                }
+                sink.emit(Delivery::Batch { batch, after });
             } else if Marker::read(&batch.whole) == Some(Marker::End) {
                 self.close(Phase::Complete, sink);
             }
@@ -265,7 +275,9 @@ impl Start {
     /// Reports that the origin may have published more than has arrived.
     pub(super) fn report_silence(&mut self, reason: GapReason, sink: &mut Sink) {
         self.phase = Phase::Reported { after: self.settled };
-        if self.announces_end {
+        let is_reported = self.final_gap == Some(self.settled) && self.claimed < self.next();
+        self.final_gap = self.has_crashed.then_some(self.settled);
+        if self.announces_end && !is_reported {
             sink.emit(Delivery::Uncertain(Some(self.origin), reason));
         }
     }
@@ -273,8 +285,7 @@ impl Start {
     /// The owed numbers up to `highest` that are missing.
     pub(super) fn missing(&self, highest: u64) -> Vec<NumberRange> {
         let mut ranges = Vec::new();
-        let first = if self.is_doubted { self.next().min(highest).max(1) } else { self.next() };
-        let next = self.held.values().fold(first, |next, (_, batch)| {
+        let next = self.held.values().fold(self.next(), |next, (_, batch)| {
             ranges.push((next, highest.min(batch.id.first - 1)));
             next.max(batch.last + 1)
         });

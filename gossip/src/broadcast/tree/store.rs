@@ -147,9 +147,15 @@ impl BatchStore {
         before.into_iter().chain(rest).map(|(_, kept)| &kept.batch)
     }
 
-    /// The lowest number of the kept topic messages of a start that have arrived since a time.
-    pub(crate) fn first_since(&self, origin: NodeId, epoch: u64, time: Time) -> Option<u64> {
-        let id = |first| BatchId { sequence: Sequence::Topics, origin, epoch, first };
+    /// The lowest number of the kept messages of a start that have arrived since a time.
+    pub(crate) fn first_since(
+        &self,
+        sequence: Sequence,
+        origin: NodeId,
+        epoch: u64,
+        time: Time,
+    ) -> Option<u64> {
+        let id = |first| BatchId { sequence, origin, epoch, first };
         let mut batches = self.batches.range(id(0)..=id(u64::MAX));
         batches.find(|(_, kept)| kept.since >= time).map(|(id, _)| id.first)
     }

@@ -109,13 +109,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         for &entry in entries {
             let DigestEntry { by, epoch, highest, .. } = entry;
-            // A member that is younger than this node may know starts that are older.
-            if highest > 0 && !self.tree.topics.baseline.was_requested() {
-                self.note_epoch(epoch, now);
-                self.ask_topic_watermarks(peer, now);
-            }
+            let may_be_old = self.ask_before_fetching(peer, Sequence::Topics, entry, now);
             let origins = self.origins(by);
-            if origins.is_empty() {
+            if origins.is_empty() && !may_be_old {
                 self.tree.topics.note_stranger(entry, now);
             }
             for (origin, _) in origins {
@@ -167,6 +163,13 @@ impl<S: Signer + ?Sized> Swim<S> {
         let Claim { sequence, origin, epoch, .. } = claim;
         let mut ranges = self.missing_ranges(claim);
         let &(number, _) = ranges.first()?;
+        let entry = DigestEntry { by: short_id(origin), epoch, prefix: 0, highest: claim.highest };
+        if self.ask_before_fetching(claim.peer, sequence, entry, now) {
+            if self.is_live(claim.peer) {
+                self.tree.claims.insert(claim, now + self.tree.forwards.min_timeout);
+            }
+            return None;
+        }
         // The last messages of a running origin may be queued behind much else. One that later messages have
         // passed is lost, or has taken another path.
         let is_running = self.is_live(origin)
@@ -203,7 +206,11 @@ impl<S: Signer + ?Sized> Swim<S> {
             ranges.truncate(WantedRange::MAX_COUNT);
         }
         let is_for_origin = is_for_origin || self.needs_reserve(claim, ranges[0]);
-        let peer = if is_for_origin { origin } else { claim.peer };
+        let peer = if is_for_origin && !self.ask_before_fetching(origin, sequence, entry, now) {
+            origin
+        } else {
+            claim.peer
+        };
         debug!(%peer, %origin, ?sequence, number, ?arriving, "requesting missing messages");
         Some((peer, ranges))
     }

@@ -286,9 +286,6 @@ impl<S: Signer + ?Sized> Swim<S> {
         let id = raw.id(origin);
         let precheck = match id.sequence {
             Sequence::Rumors => self.rumors.precheck_batch(id, raw.last, current_epoch, now),
-            Sequence::Topics if self.tree.topics.awaits_watermark(origin) => {
-                return Err(RumorRejection::Unknown);
-            }
             Sequence::Topics => self.tree.topics.precheck(id, raw.last, current_epoch, proof, now),
         };
         match precheck {

@@ -1,5 +1,6 @@
 //! Repair of rumors: comparing digests, and the watermarks of a joiner.
 
+use bytes::Bytes;
 use rand::Rng;
 use rumormill_transport_api::NodeId;
 
@@ -156,7 +157,15 @@ impl<S: Signer + ?Sized> Swim<S> {
         if self.rumors.watermarks.is_requesting() || !self.may_serve(to, now) {
             return;
         }
-        let mut watermarks = self.rumors.all_watermarks();
+        self.serve(to, self.watermark_pages(None, now));
+    }
+
+    /// Returns the messages with the watermarks of rumors, as they are now or were at an earlier time.
+    pub(super) fn watermark_pages(&self, date: Option<Time>, now: Time) -> Vec<Bytes> {
+        let mut watermarks = match date {
+            Some(date) => self.rumors.dated_watermarks(date, &self.tree.store),
+            None => self.rumors.all_watermarks(),
+        };
         self.drop_forgotten_watermarks(&mut watermarks, now);
         let mut pages: Vec<&[Watermark]> = watermarks.chunks(Watermark::MAX_COUNT).collect();
         if pages.is_empty() {
@@ -166,8 +175,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let page = |(watermarks, pages_left): (&[Watermark], u16)| {
             encode_body(&Body::Watermarks { watermarks: watermarks.to_vec(), pages_left }).freeze()
         };
-        let pages = pages.into_iter().zip(counts).map(page).collect();
-        self.serve(to, pages);
+        pages.into_iter().zip(counts).map(page).collect()
     }
 
     /// Those of forgotten members would pass from joiner to joiner for good, and displace those of live
@@ -184,9 +192,18 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(in crate::swim) fn handle_watermarks(
         &mut self,
         now: Time,
+        from: NodeId,
         watermarks: Vec<Watermark>,
         pages_left: u16,
     ) {
+        let baseline = &mut self.tree.topics.baseline;
+        if let Some(dated) = baseline.requests.get_mut(&from).and_then(|it| it.rumors.as_mut()) {
+            // They count once those of the topics follow. The dated ones come last, and replace any others.
+            if dated.len() <= baseline.capacity {
+                dated.extend(watermarks.into_iter().map(|watermark| (watermark.by, watermark)));
+            }
+            return;
+        }
         let is_new_node = self.table.iter().next().is_none() && self.rumors.is_fresh();
         if !self.rumors.watermarks.is_requesting() && !is_new_node {
             self.counters.rumors_stale += 1;
@@ -196,6 +213,10 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.want_topic_watermarks();
         }
         self.rumors.watermarks.begin(now);
+        if !watermarks.is_empty() {
+            self.rumors.watermarks.set_at = Some(now);
+            self.rumors.watermarks.is_provisional = !self.tree.topics.baseline.owes_nothing();
+        }
         watermarks.into_iter().for_each(|watermark| self.rumors.watermarks.insert(watermark));
         if pages_left == 0 {
             self.rumors.finish_watermarks(now);

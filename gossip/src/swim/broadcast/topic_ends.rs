@@ -8,6 +8,7 @@
 //! |---|---|
 //! | leaves | It signs an end marker, and waits until the members that confirm its leave have all messages before it |
 //! | starts again | Before the first message of the new start, a node makes inquiries for up to `pull_timeout`, and fetches what members have kept. A start without an end marker ends with an uncertain gap |
+//! | fails and refuses dials | An uncertain gap after four times `pull_timeout`, and none when it starts again |
 //! | stays failed for `kept`, or is removed | An uncertain gap, and another after late messages. If it returns, its numbers continue |
 //! | continues in another epoch | It ends the former epoch with a marker, and begins the new one with a marker that names it. A member that has refused the former one reports a gap |
 //! | was forgotten, and returns with a lower epoch | Batches of the former start look like those of a later one, so none is requested before its record is known. If one arrives, and no record follows within five times `pull_timeout`, the start of the live record goes on, after an uncertain gap |
@@ -59,7 +60,6 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Handles a valid record before it enters the table.
     pub(in crate::swim) fn on_origin_record(&mut self, record: &Record, now: Time) {
         let node = record.node;
-        self.note_epoch(record.version.epoch, now);
         let known = self.standing(node);
         let was_live = self.is_live(node);
         let is_same_process =
@@ -84,7 +84,12 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Handles that a member was declared failed. A start of which no message has arrived ends without a
     /// gap, unless its node publishes in another start, or no member is left that could know better.
-    pub(in crate::swim) fn on_origin_failed(&mut self, node: NodeId, now: Time) {
+    pub(in crate::swim) fn on_origin_failed(
+        &mut self,
+        node: NodeId,
+        refuses_dials: bool,
+        now: Time,
+    ) {
         let mut doubted = Vec::new();
         if self.live() == 0 {
             let failed = self.table.failed().iter().filter_map(|node| self.table.get(*node));
@@ -98,6 +103,9 @@ impl<S: Signer + ?Sized> Swim<S> {
                 self.tree.topics.doubt(node, standing, now);
                 self.review_origin(node, now);
             }
+        }
+        if refuses_dials {
+            self.tree.topics.note_crash(node, now);
         }
     }
 
@@ -178,6 +186,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             epoch: member.record.version.epoch,
             presence,
             announces_end: member.has_topic_ends(),
+            was_live: member.is_announced,
             has_restarted: member.has_restarted,
             crashed_epoch: member.crashed_epoch,
         })

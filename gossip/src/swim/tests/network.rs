@@ -364,7 +364,7 @@ impl World {
                 }
                 Delivery::Gap(gap, _) => topics.push(Err((gap.from, gap.to))),
                 Delivery::Uncertain(..) => topics.push(UNCERTAIN),
-                Delivery::Skipped | Delivery::Joined | Delivery::SkippedStart(_) => (),
+                Delivery::Skipped => (),
             }
         }
         let swim = &self.processes[at].swim;

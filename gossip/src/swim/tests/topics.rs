@@ -418,42 +418,19 @@ fn a_late_batch_from_before_the_clock_was_set_back_does_not_silence_the_origin()
 }
 
 #[test]
-fn one_member_that_lies_about_a_watermark_hides_no_loss() {
+fn a_false_watermark_hides_nothing_after_the_first_message() {
     for (epoch, highest) in [(1, 3), (1, u64::MAX), (u64::MAX, 1)] {
         let mut world = World::current(4);
         world.spread(2);
         world.join_liar(4, epoch, highest);
+        world.pass(5 * SECOND);
+        world.spread(1);
         world.processes[4].is_deaf = true;
         world.spread(1);
         world.processes[4].is_deaf = false;
         world.spread(1);
         world.pass(5 * SECOND);
-        assert_eq!(world.got(4), [Ok(3), Ok(4)], "epoch {epoch}, number {highest}");
-    }
-}
-
-#[test]
-fn a_gap_stands_in_for_a_watermark_that_no_second_member_confirms() {
-    // If the last message has the stated number, this node cannot tell it from one from before the join.
-    for (highest, expected) in
-        [(4, vec![UNCERTAIN]), (5, vec![UNCERTAIN, Ok(4)]), (u64::MAX, vec![UNCERTAIN, Ok(4)])]
-    {
-        let mut world = World::current(2);
-        world.spread(2);
-        world.processes[0].is_cut_off = true;
-        let begun = world.now;
-        world.join_liar(2, 1, highest);
-        assert!(world.now - begun < 1100 * MILLI);
-        world.publish(2);
-        world.processes[2].is_deaf = true;
-        world.processes[0].is_cut_off = false;
-        world.pass(10 * SECOND);
-        assert_eq!(world.got(2), [], "a gap now would not cover what is lost later");
-        world.processes[2].is_deaf = false;
-        world.pass(10 * SECOND);
-        assert_eq!(world.got(2), expected, "number {highest}");
-        world.spread(1);
-        assert_eq!(world.got(2).last(), Some(&Ok(5)), "number {highest}");
+        assert!(world.got(4).ends_with(&[Ok(3), Ok(4), Ok(5)]), "epoch {epoch}, number {highest}");
     }
 }
 
@@ -470,8 +447,7 @@ fn a_true_watermark_that_no_second_member_confirms_causes_no_replay() {
         world.processes[0].is_cut_off = false;
         world.pass(40 * SECOND);
         world.spread(1);
-        let messages: Got = world.got(2).into_iter().filter(Result::is_ok).collect();
-        assert_eq!(messages, [Ok(3)], "away for {away} s");
+        assert_eq!(world.got(2), [Ok(3)], "away for {away} s");
     }
 }
 
@@ -502,22 +478,7 @@ fn a_joiner_gets_no_replay_of_the_starts_before_an_unconfirmed_watermark() {
 }
 
 #[test]
-fn an_unconfirmed_epoch_hides_no_earlier_start_without_a_gap() {
-    let mut world = World::current(2);
-    world.processes[0].is_cut_off = true;
-    world.join_liar(2, 5, 1);
-    world.processes[2].is_deaf = true;
-    world.processes[0].is_cut_off = false;
-    world.spread(2);
-    world.leave(0);
-    world.start_origin_again(5);
-    world.processes[2].is_deaf = false;
-    world.pass(20 * SECOND);
-    assert_eq!(world.got(2), [UNCERTAIN]);
-}
-
-#[test]
-fn a_gap_counts_no_messages_of_an_origin_that_was_forgotten_before_the_join() {
+fn an_origin_that_was_forgotten_before_the_join_says_where_it_was() {
     let mut world = World::current(2);
     world.spread(3);
     world.processes[0].is_cut_off = true;
@@ -529,7 +490,7 @@ fn a_gap_counts_no_messages_of_an_origin_that_was_forgotten_before_the_join() {
     world.contact(0, 1);
     world.spread(1);
     world.pass(60 * SECOND);
-    assert_eq!(world.got(2), [UNCERTAIN, Ok(4)]);
+    assert_eq!(world.got(2), [Ok(4)]);
 }
 
 #[test]
@@ -576,19 +537,6 @@ fn a_start_that_only_digests_have_named_comes_before_the_next_one() {
     world.call(3, |swim, now| swim.publish(now, [tree::entry()])).unwrap();
     world.pass(20 * SECOND);
     assert_eq!(world.got(2), [Ok(1), Ok(2), Ok(1)]);
-}
-
-#[test]
-fn a_member_that_was_lied_to_does_not_confirm_the_lie() {
-    let mut world = World::current(2);
-    world.spread(2);
-    world.processes[0].is_cut_off = true;
-    world.join_liar(2, 1, 3);
-    world.join_liar(3, 1, 3);
-    world.publish(1);
-    world.processes[0].is_cut_off = false;
-    world.pass(20 * SECOND);
-    assert_eq!(world.got(3).last(), Some(&Ok(3)));
 }
 
 #[test]
