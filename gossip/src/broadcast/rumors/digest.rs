@@ -121,7 +121,7 @@ impl RumorState {
     /// Returns the watermarks of an earlier time. The number is 0 where this node cannot tell; it keeps nothing of
     /// that origin from long before that time then.
     pub(crate) fn dated_watermarks(&self, date: Time, store: &BatchStore) -> Vec<Watermark> {
-        let is_old = self.watermarks.set_at < Some(date) && !self.watermarks.is_requesting();
+        let is_old = self.watermarks.set_at < Some(date);
         let received = self
             .watermarks
             .received()

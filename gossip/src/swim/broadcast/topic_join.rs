@@ -327,6 +327,8 @@ impl<S: Signer + ?Sized> Swim<S> {
             let pages_left = u16::try_from(pages_left).unwrap_or(u16::MAX);
             TreeMessage::<Bytes>::Watermarks { pages_left, watermarks }.encode()
         };
+        // The receiver would take the watermarks of rumors as complete.
+        let date = date.filter(|_| !is_partial && !self.rumors.watermarks.is_requesting());
         let mut pages = date.map(|_| self.watermark_pages(date, now)).unwrap_or_default();
         pages.extend((0..count).rev().map(page));
         self.serve(to, pages);
