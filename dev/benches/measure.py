@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tomllib
 from datetime import date
+from decimal import Decimal
 from functools import cache
 from itertools import dropwhile, groupby
 from pathlib import Path
@@ -22,51 +23,58 @@ from typing import NamedTuple
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/reference/performance.md"
 README = ROOT / "README.md"
-CHOICE = ROOT / "docs/guide/choosing-a-transport.md"
-TRANSPORTS_HEAD = "| transport | round trip"
 SUMMARY_HEAD = "| summary |"
 # The first cells of the tables that the summary is taken from.
-TRANSPORTS = "transport"
-CALLS = "calls/s over tcp"
-TOPICS = "a process for each node"
 KILL = "`kill -9`, until all have dropped it"
 SILENCE = "a silent host, until all have dropped it"
 REST = "a node at rest (÷ serf)"
-RATE = "messages/s of 1 KiB"
-BENEATH = "÷ the layer beneath"
-TARPC = {"tarpc with TLS": "÷ tarpc with TLS", "plain tarpc": "÷ tarpc"}
+TOPIC_RATE = "all of 32 nodes publish | highest rate, messages a second"
+
+
+class Cell(NamedTuple):
+    """A cell in the first row of a table that begins with `row`."""
+
+    row: str
+    column: str
 
 
 class Headline(NamedTuple):
-    """A row of the README, which is taken from the first row of a table that begins with `row`."""
+    """A row of the README. All its figures are from one table, and so from one experiment."""
 
     label: str
     table: str
-    row: str
-    column: str
-    # The column of the ratio to each peer. It may be that of the figure, with the ratio in brackets.
-    ratios: dict[str, str]
+    ours: Cell
+    peers: dict[str, Cell]
+
+
+def beside_tokio(label: str, layer: str) -> Headline:
+    tokio = Cell("tcp/own-1KiB | tokio, buffered by hand", "result")
+    return Headline(label, "case", Cell(f"tcp/own-1KiB | rumormill, {layer}", "result"), {"plain tokio": tokio})
+
+
+def beside_tarpc(load: str) -> Headline:
+    peers = {"tarpc with TLS": Cell(load, "tarpc with TLS"), "plain tarpc": Cell(load, "tarpc")}
+    return Headline(f"calls/s, {load}", "calls/s over tcp", Cell(load, "rumormill"), peers)
+
+
+def beside_serf(label: str, table: str, column: str) -> Headline:
+    return Headline(label, table, Cell("tcp and udp", column), {"serf": Cell("serf", column)})
 
 
 SUMMARY = [
-    Headline("`tcp` transport, messages/s of 1 KiB", TRANSPORTS, "`tcp`", RATE, {"tokio's socket": BENEATH}),
-    Headline("`quic` transport, the same", TRANSPORTS, "`quic`", RATE, {"quinn": BENEATH}),
-    Headline("`send_to` over `tcp`, the same", TRANSPORTS, "`tcp`, `send_to`", RATE, {"the plain transport": BENEATH}),
-    *(
-        Headline(f"calls/s, {load}", CALLS, load, "rumormill", TARPC)
-        for load in ["1 caller, 64 B", "64 callers, 64 B", "4 callers, 1 MB"]
-    ),
+    beside_tokio("messages/s of 1 KiB, plain `tcp` transport", "transport"),
+    beside_tokio("the same through an endpoint", "endpoint"),
+    *map(beside_tarpc, ["1 caller, 64 B", "64 callers, 64 B", "4 callers, 1 MB"]),
     Headline(
         "messages/s of a topic, 32 publishing processes",
-        TOPICS,
-        "all of 32 nodes publish | highest rate, messages a second",
-        "rumormill",
-        {"plain nats-server": "÷ nats-server"},
+        "a process for each node",
+        Cell(TOPIC_RATE, "rumormill"),
+        {"plain nats-server": Cell(TOPIC_RATE, "nats-server")},
     ),
-    Headline("until 10 nodes have dropped a killed one", KILL, "tcp and udp", "mean", {"serf": "mean ÷ serf"}),
-    Headline("until they have dropped a silent host", SILENCE, "tcp and udp", "mean", {"serf": "mean ÷ serf"}),
-    Headline("bytes/s of an idle node", REST, "tcp and udp", "bytes/s", {"serf": "bytes/s"}),
-    Headline("its resident MB", REST, "tcp and udp", "resident MB", {"serf": "resident MB"}),
+    beside_serf("seconds until 10 nodes have dropped a killed one", KILL, "mean"),
+    beside_serf("seconds until they have dropped a silent host", SILENCE, "mean"),
+    beside_serf("bytes/s of an idle node", REST, "bytes/s"),
+    beside_serf("its resident MB", REST, "resident MB"),
 ]
 COMMAND = re.compile(r"`\$ ([^`]+)`(, measured on .*)?")
 HEADING = re.compile(r"^(`\$ (?!machine`).*`, measured on \S+ with version \S+)(?: on (.*))?:$", re.MULTILINE)
@@ -181,26 +189,29 @@ def name_processors(page: str, former: str) -> str:
     return HEADING.sub(heading, page)
 
 
+def figure(table: str, cell: Cell) -> str:
+    """Returns the number at the start of a cell, rounded to two digits."""
+    head, *rows = table.splitlines()
+    row = next(row for row in rows if row.startswith(f"| {cell.row} |"))
+    cells = dict(zip(head[2:-2].split(" | "), row[2:-2].split(" | "), strict=True))
+    number = float(re.split(r"[^\d. ]", cells[cell.column])[0].replace(" ", ""))
+    return f"{Decimal(f'{number:.1e}'):,f}"
+
+
 def summary(page: str) -> str:
     """Returns the table of SUMMARY."""
-    lines = [f"{SUMMARY_HEAD} rumormill | ratio to a peer |", "|---|---|---|"]
+    lines = [f"{SUMMARY_HEAD} rumormill | peer |", "|---|--:|---|"]
     for headline in SUMMARY:
-        head, *rows = next(it for it in tables_of(page) if it.startswith(f"| {headline.table} |")).splitlines()
-        row = next(row for row in rows if row.startswith(f"| {headline.row} |"))
-        cells = dict(zip(head[2:-2].split(" | "), row[2:-2].split(" | "), strict=True))
-        figure = cells[headline.column].split(" (")[0]
-        ratios = [f"{cells[at].split('(')[-1].rstrip(')')} of {peer}" for peer, at in headline.ratios.items()]
-        lines.append(f"| {headline.label} | {figure} | {', '.join(ratios)} |")
+        table = next(it for it in tables_of(page) if it.startswith(f"| {headline.table} |"))
+        peers = [f"{figure(table, cell)} ({peer})" for peer, cell in headline.peers.items()]
+        lines.append(f"| {headline.label} | {figure(table, headline.ours)} | {'; '.join(peers)} |")
     return "\n".join(lines)
 
 
-def write_summaries() -> None:
-    page = PAGE.read_text()
-    copies = [(README, SUMMARY_HEAD, summary(page))]
-    copies += [(CHOICE, TRANSPORTS_HEAD, table) for table in tables_of(page) if table.startswith(TRANSPORTS_HEAD)]
-    for path, head, table in copies:
-        paragraphs = path.read_text().split("\n\n")
-        path.write_text("\n\n".join(table if text.startswith(head) else text for text in paragraphs))
+def write_summary() -> None:
+    table = summary(PAGE.read_text())
+    paragraphs = README.read_text().split("\n\n")
+    README.write_text("\n\n".join(table if text.startswith(SUMMARY_HEAD) else text for text in paragraphs))
 
 
 def main() -> None:
@@ -222,7 +233,7 @@ def main() -> None:
     for command in commands:
         tables = measure(command, arguments.baseline)
         PAGE.write_text(replace_output(PAGE.read_text(), command, tables))
-        write_summaries()
+        write_summary()
 
 
 if __name__ == "__main__":

@@ -45,7 +45,10 @@ pub(crate) async fn print(args: &[String]) -> Outcome {
                 .add(Rival::Endpoint, timeout(limit, Box::pin(send_to(&at, options.span))).await??);
         }
         let mut to_library = f64::NAN;
-        if let Some(case) = Case::named(&format!("{scheme}/1KiB")) {
+        // The cases `own-1KiB` compare these two with tokio.
+        if !matches!(scheme, "tcp" | "unix")
+            && let Some(case) = Case::named(&format!("{scheme}/1KiB"))
+        {
             let rounds = crate::measure(case, &options, &temp_dir).await?;
             to_library = rounds.ratio(Rival::Bare, Rival::Ours, |sample| sample.cpu);
         }
