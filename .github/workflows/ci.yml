@@ -45,6 +45,9 @@ jobs:
           rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal --component clippy,rustfmt
           apt-get -qq update
           apt-get -qq install --no-install-recommends python3-pip
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.event_name == 'push' }}
       - run: .ci/run ${{ github.event_name == 'schedule' && 'all' || '' }}
 
   portable:
@@ -59,5 +62,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.event_name == 'push' }}
       # The tools of .ci/tools are missing here, so tests may be skipped.
       - run: CI=false .ci/run portable
