@@ -5,6 +5,7 @@
 //! separately merge. It ignores the node's own addresses, so the first of many nodes behind one DNS
 //! name is ready although no other replies.
 
+mod dial;
 mod look;
 mod lookups;
 mod reason;
@@ -24,10 +25,9 @@ use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Denied, Endpoint, Jitter, Retry};
 use rumormill_gossip::{Gossip, JoinError, MemberInfo, MemberStatus};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, NodeId, with_causes};
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::{
     sync::watch,
-    task::JoinSet,
     time::{Instant, interval, sleep_until},
 };
 use tracing::debug;
@@ -38,7 +38,7 @@ pub(crate) use self::{
     discovery::Discovery, reason::dial_reason, remembered::saved_members, seed::Seed,
     status::JoinStatus,
 };
-use self::{discovery::Gains, lookups::Lookups, screen::Screen};
+use self::{discovery::Gains, lookups::Lookups, reason::Reason, screen::Screen};
 pub use self::{source_task::SourceStatus, status::JoinAttempt};
 use crate::{
     addresses::OwnAddressReader,
@@ -176,7 +176,7 @@ impl JoinLoop {
     }
 
     /// Notes what came of an attempt to join at a single address.
-    fn record(&mut self, addr: &Addr, joined: Result<NodeId, JoinError>) -> JoinOutcome {
+    fn record(&mut self, addr: &Addr, joined: Result<NodeId, Reason>) -> JoinOutcome {
         let outcome = outcome_of(&joined);
         self.status.note_revocation(&joined);
         match joined {
@@ -187,22 +187,13 @@ impl JoinLoop {
                 self.set_joined();
             }
             // Behind a name or a translated address, and not tried again while it is so.
-            Err(error) if outcome == JoinOutcome::OnlyOwnAddrs => {
-                self.status.leads_to_itself(addr, &error.to_string());
+            Err(reason) if outcome == JoinOutcome::OnlyOwnAddrs => {
+                self.status.leads_to_itself(addr, reason);
                 self.last_reached.insert(addr.clone(), self.endpoint.node());
             }
-            Err(JoinError::Endpoint(error)) => self.status.failed(addr, &dial_reason(addr, &error)),
-            Err(error) => self.status.failed(addr, &with_causes(&error)),
+            Err(reason) => self.status.failed(addr, reason),
         }
         outcome
-    }
-
-    fn start_join(&self, addr: Addr, joining: &mut JoinSet<(Addr, Result<NodeId, JoinError>)>) {
-        let gossip = self.gossip.clone();
-        joining.spawn(async move {
-            let joined = gossip.join(&addr).await;
-            (addr, joined)
-        });
     }
 
     /// Waits until no live member is left, unless there is nothing to join, or until the
@@ -285,11 +276,15 @@ impl JoinOutcome {
 }
 
 /// Returns what an attempt to join at a single address means.
-fn outcome_of(joined: &Result<NodeId, JoinError>) -> JoinOutcome {
+fn outcome_of(joined: &Result<NodeId, Reason>) -> JoinOutcome {
     match joined {
         Ok(_) => JoinOutcome::Joined,
-        Err(JoinError::Endpoint(error)) if error.is_own_node() => JoinOutcome::OnlyOwnAddrs,
-        Err(JoinError::Endpoint(error)) if error.is_not_admitted() => JoinOutcome::Refused,
+        Err(Reason::Join(JoinError::Endpoint(error))) if error.is_own_node() => {
+            JoinOutcome::OnlyOwnAddrs
+        }
+        Err(Reason::Join(JoinError::Endpoint(error))) if error.is_not_admitted() => {
+            JoinOutcome::Refused
+        }
         Err(_) => JoinOutcome::NoMember,
     }
 }

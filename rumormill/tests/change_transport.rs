@@ -54,6 +54,27 @@ mod page {
     }
 
     #[test]
+    fn a_seed_is_said_to_accept_tcp_only_once_it_does() {
+        with_steps(|_, folder| {
+            let over_udp = "listen = ['udp://0.0.0.0:7946']\njoin = ['udp://10.0.0.1:7946']";
+            let process = Process::start(2, over_udp, folder);
+            let attempts = || process.node.operator().join_attempts();
+            process.wait_for_reason("transport udp");
+            let first = attempts().remove(0);
+            let is_repeated = || {
+                attempts().iter().any(|last| last.address == first.address && last.at > first.at)
+            };
+            process.runtime.block_on(async { until(is_repeated).await });
+            assert!(!format!("{:?}", attempts()).contains("tcp"), "{:?}", attempts());
+
+            let _seed = Process::start(1, "listen = ['tcp://0.0.0.0:7946']", folder);
+            process.wait_for_reason(
+                "accepts tcp; UDP may be blocked, or it may not listen with the transport udp",
+            );
+        });
+    }
+
+    #[test]
     fn a_split_is_explained_and_heals_by_the_first_step() {
         with_steps(|steps, folder| {
             let [old, both, new] = steps.map(|step| with_source(&step, folder));

@@ -17,7 +17,7 @@ use crate::config::Settings;
 
 /// The sources of a node. Each has a task, which asks it when the join loop wants that.
 pub(crate) struct Discovery {
-    screen: Arc<Screen>,
+    pub(super) screen: Arc<Screen>,
     advertised: watch::Receiver<Vec<Addr>>,
     /// `None` once the node has stopped.
     sources: Mutex<Option<Vec<Running>>>,

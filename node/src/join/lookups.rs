@@ -6,7 +6,7 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort};
 use tokio::{task::JoinSet, time::timeout};
 
-use super::status::JoinStatus;
+use super::{reason::Reason, status::JoinStatus};
 
 /// Finds the addresses that a host name stands for.
 pub(super) trait Resolver: Send + Sync {
@@ -72,7 +72,7 @@ impl Lookups {
                 let problem = format!(
                     "the name is not resolved after {slow_after:?}; still waiting for a name server"
                 );
-                status.failed(&addr, &problem);
+                status.failed(&addr, Reason::Lookup(problem.into()));
                 found = timeout(LOOKUP_TIMEOUT, lookup).await;
             }
             let found = match found {
@@ -81,7 +81,7 @@ impl Lookups {
             };
             match &found {
                 Ok(_) => status.resolved(&addr),
-                Err(problem) => status.failed(&addr, problem),
+                Err(problem) => status.failed(&addr, Reason::Lookup(problem.as_str().into())),
             }
             (addr, found)
         });

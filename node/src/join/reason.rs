@@ -1,42 +1,171 @@
-//! Why a dial of an address to join has failed, in words for the operator.
+//! Why no node was joined at an address, and how that is put for the operator.
 
 use rumormill_endpoint::Error;
+use rumormill_gossip::JoinError;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Error as TransportError, HostPort, with_causes};
 
-/// Returns the error with its causes, and names the transport if the wrong one may have been dialled.
-///
-/// A node that listens with another transport refuses the dial, stays silent, or replies in its own
-/// protocol. Only dials over other transports could tell it from a node that is down, and the operator has
-/// not asked for those.
-pub(crate) fn dial_reason(addr: &Addr, error: &Error) -> String {
-    let reason = with_causes(error);
-    let is_unanswered = matches!(
-        error,
-        Error::Timeout { .. }
-            | Error::Registry(RegistryError::Transport(
-                TransportError::Protocol { .. }
-                    | TransportError::Timeout { .. }
-                    | TransportError::Unreachable { .. }
-            ))
-    );
-    // Transports are confused only where they share the form of their addresses.
-    if (is_unanswered || error.is_no_listener()) && HostPort::parse(addr).is_ok() {
-        // Only a reply in another protocol points to the transport.
-        let has_replied = matches!(
-            error,
-            Error::Registry(RegistryError::Transport(TransportError::Protocol { .. }))
-        );
-        let guess = if has_replied { ";" } else { GUESS };
-        format!("{reason}{guess} it may not listen with the transport {}", addr.scheme())
-    } else {
-        reason
+/// Why no node was joined at an address.
+#[derive(Debug)]
+pub(super) enum Reason {
+    /// The dial has failed, or the exchange of members.
+    Join(JoinError),
+    /// The host name was not resolved.
+    Lookup(Box<str>),
+    /// A dial over UDP was not answered, just after the same port had accepted a TCP connection.
+    OnlyTcp(Error),
+}
+
+impl Reason {
+    /// Returns what was observed, for the log. The address is shown beside it.
+    pub(super) fn observed(&self, addr: &Addr) -> String {
+        match self {
+            Self::Join(JoinError::Endpoint(error)) if is_other_protocol(error) => {
+                without_address(addr, error) + &hint(addr, error)
+            }
+            Self::Join(JoinError::Endpoint(error)) => without_address(addr, error),
+            Self::Join(error) => with_causes(error),
+            Self::Lookup(problem) => problem.to_string(),
+            Self::OnlyTcp(error) => format!(
+                "{}, but its port accepts tcp; UDP may be blocked, or it may not listen with the transport {}",
+                without_address(addr, error),
+                addr.scheme()
+            ),
+        }
+    }
+
+    /// Returns what was observed and what to check, for a report on request.
+    pub(super) fn explained(&self, addr: &Addr) -> String {
+        match self {
+            Self::Join(JoinError::Endpoint(error)) => {
+                without_address(addr, error) + &hint(addr, error)
+            }
+            _ => self.observed(addr),
+        }
+    }
+
+    /// Returns what repetitions of a failure have in common. Clocks and the bytes of a peer differ each time.
+    pub(super) fn kind(&self, addr: &Addr) -> String {
+        match self {
+            Self::Join(JoinError::Endpoint(error)) => match (error, transport_error(error)) {
+                (Error::Refused { refusal, .. }, _) => refusal.why.to_string(),
+                (Error::Timeout { .. }, _) | (_, Some(TransportError::Timeout { .. })) => {
+                    "timeout".into()
+                }
+                (_, Some(TransportError::Protocol { .. })) => "protocol".into(),
+                (_, Some(TransportError::Refused { .. })) => "refused".into(),
+                (_, Some(TransportError::Unproven { .. })) => "unproven".into(),
+                _ => self.observed(addr),
+            },
+            Self::OnlyTcp(_) => "only tcp".into(),
+            _ => self.observed(addr),
+        }
+    }
+
+    /// Whether the dial got no reply from a node.
+    pub(super) fn is_unanswered(&self) -> bool {
+        matches!(self, Self::Join(JoinError::Endpoint(error)) | Self::OnlyTcp(error) if is_unanswered(error))
     }
 }
 
-/// Returns what was observed. The log has only that, and a report on request also has what to check.
-pub(super) fn without_guess(reason: &str) -> &str {
-    reason.split_once(GUESS).map_or(reason, |(observed, _)| observed)
+/// Returns the error with its causes, and names the transport if the wrong one may have been dialled.
+pub(crate) fn dial_reason(addr: &Addr, error: &Error) -> String {
+    with_causes(error) + &hint(addr, error)
 }
 
-const GUESS: &str = "; if a node runs there,";
+/// Whether the error is that of a node that is down. One that listens with another transport may look the same.
+pub(super) fn is_unanswered(error: &Error) -> bool {
+    error.is_no_listener()
+        || matches!(error, Error::Timeout { .. })
+        || matches!(
+            transport_error(error),
+            Some(TransportError::Timeout { .. } | TransportError::Unreachable { .. })
+        )
+}
+
+fn is_other_protocol(error: &Error) -> bool {
+    matches!(transport_error(error), Some(TransportError::Protocol { .. }))
+}
+
+/// Returns a clause that names the transport, or nothing if that cannot be the cause.
+fn hint(addr: &Addr, error: &Error) -> String {
+    // Transports are confused only where they share the form of their addresses.
+    if HostPort::parse(addr).is_err() || !(is_other_protocol(error) || is_unanswered(error)) {
+        return String::new();
+    }
+    let condition = if is_other_protocol(error) { "" } else { " if a node runs there," };
+    format!(";{condition} it may not listen with the transport {}", addr.scheme())
+}
+
+/// Describes an error, and names its address only if that is not the `dialled` one.
+fn without_address(dialled: &Addr, error: &Error) -> String {
+    match (error, transport_error(error)) {
+        (Error::NoPeer { addr, problem }, _) if addr == dialled => (*problem).into(),
+        (Error::Refused { addr, refusal }, _) if addr == dialled => {
+            format!("it refuses this node: {refusal}")
+        }
+        (Error::Timeout { addr, after }, _) if addr == dialled => {
+            format!("it did not answer within {after:?}")
+        }
+        (_, Some(TransportError::Unreachable { addr, source })) if addr == dialled => {
+            format!("no peer answers: {}", with_causes(source))
+        }
+        _ => with_causes(error),
+    }
+}
+
+fn transport_error(error: &Error) -> Option<&TransportError> {
+    match error {
+        Error::Registry(RegistryError::Transport(error)) => Some(error),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{io, time::Duration};
+
+    use super::*;
+
+    fn addr(port: u16) -> Addr {
+        format!("tcp://a:{port}").parse().unwrap()
+    }
+
+    fn reason(error: impl Into<Error>) -> Reason {
+        Reason::Join(JoinError::Endpoint(error.into()))
+    }
+
+    fn timeout(seconds: u64) -> Reason {
+        reason(Error::Timeout { addr: addr(1), after: Duration::from_secs(seconds) })
+    }
+
+    fn no_peer(problem: &'static str) -> Reason {
+        reason(Error::NoPeer { addr: addr(1), problem })
+    }
+
+    #[test]
+    fn a_reason_does_not_repeat_the_address() {
+        let refused = |addr| {
+            reason(TransportError::Unreachable { addr, source: io::Error::other("refused") })
+        };
+        for (reason, expected) in [
+            (refused(addr(1)), "no peer answers: refused"),
+            (no_peer("it is of another cluster"), "it is of another cluster"),
+            (timeout(5), "it did not answer within 5s"),
+            (refused(addr(12)), "no peer answers at tcp://a:12: refused"),
+        ] {
+            assert_eq!(reason.observed(&addr(1)), expected);
+        }
+    }
+
+    #[test]
+    fn reasons_that_differ_in_numbers_are_of_one_kind() {
+        let kind = |reason: Reason| reason.kind(&addr(1));
+        let unproven = |problem: &str| {
+            reason(TransportError::Unproven { addr: addr(1), problem: problem.into() })
+        };
+        assert_eq!(kind(timeout(4)), kind(timeout(5)));
+        assert_eq!(kind(unproven("expired 25 h ago")), kind(unproven("expired 26 h ago")));
+        assert_ne!(kind(no_peer("it has no ticket")), kind(no_peer("its ticket has expired")));
+    }
+}

@@ -3,20 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rand::{Rng, seq::SliceRandom};
-use rumormill_gossip::{JoinError, MemberInfo};
-use rumormill_transport_api::{Addr, NodeId};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep_until},
-};
+use rumormill_gossip::MemberInfo;
+use rumormill_transport_api::Addr;
+use tokio::time::{Instant, sleep_until};
 
-use super::{JoinLoop, JoinOutcome, MAX_CONCURRENT_JOINS, RETRY, is_advertised, is_alone};
+use super::{
+    JoinLoop, JoinOutcome, MAX_CONCURRENT_JOINS, RETRY, dial::Joining, is_advertised, is_alone,
+};
 
 /// The state of a round.
 #[derive(Default)]
 struct Round {
     order: DialOrder,
-    joining: JoinSet<(Addr, Result<NodeId, JoinError>)>,
+    joining: Joining,
     outcomes: Vec<JoinOutcome>,
     /// The outcomes of failed dials. They count only at the `seeds`, since remembered members may have gone.
     failures: BTreeMap<Addr, JoinOutcome>,

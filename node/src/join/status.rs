@@ -15,7 +15,7 @@ use rumormill_transport_api::{
 use tokio::{sync::watch, time::Instant};
 use tracing::{debug, info, warn};
 
-use super::{is_alone, reason::without_guess};
+use super::{is_alone, reason::Reason};
 
 /// What became of the attempts to join. The join loop writes it, and the node's users read it.
 #[derive(Debug)]
@@ -40,21 +40,39 @@ pub struct JoinAttempt {
 }
 
 #[derive(Debug)]
+struct Attempt {
+    at: SystemTime,
+    outcome: Result<NodeId, Reason>,
+}
+
+#[derive(Debug)]
 struct Attempts {
     /// The last attempt at each address.
-    by_address: BTreeMap<Addr, JoinAttempt>,
+    by_address: BTreeMap<Addr, Attempt>,
     /// Those of the addresses whose failure is not logged yet.
     unlogged: BTreeSet<Addr>,
     /// Keeps apart what is wrong at each address, and warnings from other lines.
-    limiter: LogLimiter<(Addr, Box<str>, bool)>,
+    limiter: LogLimiter<(Addr, String, bool)>,
 }
 
 impl JoinStatus {
     /// Returns the last attempt at each address, the latest first.
     pub(crate) fn last_attempts(&self) -> Vec<JoinAttempt> {
-        let mut attempts: Vec<_> = self.attempts().by_address.values().cloned().collect();
+        let report = |(address, Attempt { at, outcome }): (&Addr, &Attempt)| JoinAttempt {
+            address: address.clone(),
+            at: *at,
+            outcome: outcome.as_ref().copied().map_err(|reason| reason.explained(address).into()),
+        };
+        let mut attempts: Vec<_> = self.attempts().by_address.iter().map(report).collect();
         attempts.sort_by_key(|attempt| std::cmp::Reverse(attempt.at));
         attempts
+    }
+
+    /// Whether the last dial of `address` got no reply from a node.
+    pub(super) fn was_unanswered(&self, address: &Addr) -> bool {
+        let is_unanswered =
+            |last: &Attempt| last.outcome.as_ref().is_err_and(Reason::is_unanswered);
+        self.attempts().by_address.get(address).is_some_and(is_unanswered)
     }
 
     /// Waits until the node has tried each address once, including those that it only remembers. Cancel-safe.
@@ -90,10 +108,10 @@ impl JoinStatus {
         self.is_revoked.load(Relaxed)
     }
 
-    pub(super) fn note_revocation(&self, joined: &Result<NodeId, JoinError>) {
+    pub(super) fn note_revocation(&self, joined: &Result<NodeId, Reason>) {
         match joined {
             Ok(_) => self.is_revoked.store(false, Relaxed),
-            Err(JoinError::Endpoint(Error::Refused { refusal, .. }))
+            Err(Reason::Join(JoinError::Endpoint(Error::Refused { refusal, .. })))
                 if refusal.why == RefusalReason::Denied(Denied::Revoked) =>
             {
                 self.is_revoked.store(true, Relaxed);
@@ -109,25 +127,28 @@ impl JoinStatus {
     }
 
     /// Notes why no node was joined at `address`. Whether that matters is known once the others were tried.
-    pub(super) fn failed(&self, address: &Addr, reason: &str) {
+    pub(super) fn failed(&self, address: &Addr, reason: Reason) {
         let mut attempts = self.attempts();
         attempts.unlogged.insert(address.clone());
-        attempts.record(address, Err(without_address(reason, address).into()));
+        attempts.record(address, Err(reason));
     }
 
     /// Logs the failures since the last call: once for each reason, and later ever more rarely. Some seed is down
     /// in each update, so they are warnings only if the node has no live member, and not because all have left.
+    /// A port that accepts only TCP is always a warning, since the cluster may have split.
     pub(super) fn log_failures(&self, members: &[MemberInfo]) {
         let have_left =
             !members.is_empty() && members.iter().all(|it| it.standing == MemberStatus::Left);
         let is_warning = is_alone(members) && !have_left;
         let Attempts { by_address, unlogged, limiter } = &mut *self.attempts();
         for addr in std::mem::take(unlogged) {
-            let Some(JoinAttempt { outcome: Err(reason), .. }) = by_address.get(&addr) else {
+            let Some(Attempt { outcome: Err(reason), .. }) = by_address.get(&addr) else {
                 continue;
             };
-            let reason = without_guess(reason);
-            match limiter.admit((addr.clone(), kind_of(reason), is_warning), Instant::now()) {
+            let is_warning = is_warning || matches!(reason, Reason::OnlyTcp(_));
+            let kind = reason.kind(&addr);
+            let reason = reason.observed(&addr);
+            match limiter.admit((addr.clone(), kind, is_warning), Instant::now()) {
                 Some(unlogged) if is_warning => warn!(%addr, reason, "cannot join{unlogged}"),
                 Some(unlogged) => info!(%addr, reason, "cannot join{unlogged}"),
                 None => debug!(%addr, reason, "cannot join"),
@@ -141,9 +162,9 @@ impl JoinStatus {
     }
 
     /// Notes that `address` leads to this node itself, which is no fault.
-    pub(super) fn leads_to_itself(&self, address: &Addr, reason: &str) {
+    pub(super) fn leads_to_itself(&self, address: &Addr, reason: Reason) {
         debug!(addr = %address, "the address leads to this node itself");
-        self.attempts().record(address, Err(reason.into()));
+        self.attempts().record(address, Err(reason));
     }
 
     /// Forgets the attempts at addresses that are not configured any more.
@@ -173,30 +194,16 @@ impl Default for JoinStatus {
 }
 
 impl Attempts {
-    fn record(&mut self, address: &Addr, outcome: Result<NodeId, Box<str>>) {
-        let attempt = JoinAttempt { address: address.clone(), at: SystemTime::now(), outcome };
+    fn record(&mut self, address: &Addr, outcome: Result<NodeId, Reason>) {
+        let attempt = Attempt { at: SystemTime::now(), outcome };
         self.by_address.insert(address.clone(), attempt);
         while self.by_address.len() > MAX_ATTEMPTS {
-            let oldest = self.by_address.values().min_by_key(|attempt| attempt.at);
-            let Some(oldest) = oldest.map(|attempt| attempt.address.clone()) else { break };
+            let oldest = self.by_address.iter().min_by_key(|(_, attempt)| attempt.at);
+            let Some(oldest) = oldest.map(|(address, _)| address.clone()) else { break };
             self.by_address.remove(&oldest);
             self.unlogged.remove(&oldest);
         }
     }
-}
-
-/// Returns a reason without the address, which is shown beside it.
-fn without_address(reason: &str, address: &Addr) -> String {
-    let reason = reason.strip_prefix(&format!("{address} is no peer: ")).unwrap_or(reason);
-    match reason.strip_prefix(&format!("{address} ")) {
-        Some(rest) => format!("it {rest}"),
-        None => reason.replacen(&format!(" at {address}:"), ":", 1),
-    }
-}
-
-/// Returns the reason without its numbers, such as times, which differ each time.
-fn kind_of(reason: &str) -> Box<str> {
-    reason.chars().filter(|letter| !letter.is_ascii_digit()).collect()
 }
 
 /// The addresses whose last attempt is remembered, and the reasons that are told apart.
@@ -207,35 +214,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_does_not_repeat_the_address() {
-        let address = "tcp://a:1".parse().unwrap();
-        for (reason, expected) in [
-            ("no peer answers at tcp://a:1: refused", "no peer answers: refused"),
-            ("tcp://a:1 is no peer: it is of another cluster", "it is of another cluster"),
-            ("tcp://a:1 did not answer within 5s", "it did not answer within 5s"),
-            ("no peer answers at tcp://a:12: refused", "no peer answers at tcp://a:12: refused"),
-        ] {
-            assert_eq!(without_address(reason, &address), expected);
-        }
-    }
-
-    #[test]
     fn the_last_attempt_at_each_address_is_kept_within_bounds() {
         let status = JoinStatus::default();
         let addr = |port: usize| -> Addr { format!("tcp://10.0.0.1:{port}").parse().unwrap() };
         for port in 1..=MAX_ATTEMPTS + 10 {
-            status.attempts().record(&addr(port), Err("no reply".into()));
+            status.attempts().record(&addr(port), Err(Reason::Join(JoinError::Over)));
         }
         status.attempts().record(&addr(100), Ok(NodeId([7; 32])));
         let attempts = status.attempts();
         assert_eq!(attempts.by_address.len(), MAX_ATTEMPTS);
-        assert_eq!(attempts.by_address[&addr(100)].outcome, Ok(NodeId([7; 32])));
+        assert_eq!(attempts.by_address[&addr(100)].outcome.as_ref().ok(), Some(&NodeId([7; 32])));
         assert!(!attempts.by_address.contains_key(&addr(1)), "the oldest is forgotten");
-    }
-
-    #[test]
-    fn reasons_that_differ_in_numbers_are_of_one_kind() {
-        assert_eq!(kind_of("its clock is 25 h ahead"), kind_of("its clock is 26 h ahead"));
-        assert_ne!(kind_of("it has no ticket"), kind_of("its ticket has expired"));
     }
 }
