@@ -225,6 +225,31 @@ impl ErrorKind {
         )
     }
 
+    /// Returns the `kind` that the admin API reports. Its clients compare it, so it never changes.
+    #[doc(hidden)]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Busy => "busy",
+            Self::Closed => "closed",
+            Self::Denied => "denied",
+            Self::InvalidReply => "invalid_reply",
+            Self::InvalidRequest => "invalid_request",
+            Self::Lost => "lost",
+            Self::NoMember => "no_member",
+            Self::NotSent => "not_sent",
+            Self::Panicked => "panicked",
+            Self::PeerGone => "peer_gone",
+            Self::PeerRestarted => "peer_restarted",
+            Self::Reset => "reset",
+            Self::Timeout => "timeout",
+            Self::TooLarge => "too_large",
+            Self::Unavailable => "unavailable",
+            Self::UnknownProtocol => "unknown_protocol",
+            Self::Unreachable => "unreachable",
+            Self::Unsupported => "unsupported",
+        }
+    }
+
     /// Returns the error of a reply that has no body.
     pub(crate) fn of_status(status: Status) -> Self {
         match status {

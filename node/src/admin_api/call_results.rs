@@ -7,7 +7,6 @@ use rumormill_state::{Member, View};
 use crate::{
     admin::server::OpenCall,
     json::{ErrorReply, Payload, QueryResult},
-    metrics::snake,
 };
 
 /// The results of a query, as they arrive. Dropping it cancels the calls that are open.
@@ -35,7 +34,7 @@ impl QueryResults {
 pub(super) fn failure(error: &CallError) -> ErrorReply {
     ErrorReply {
         error: reason(error),
-        kind: Some(error.kind().map_or_else(|| "failed".into(), |kind| snake(&kind))),
+        kind: Some(error.kind().map_or("failed", ErrorKind::label).into()),
         may_have_run: Some(error.may_have_run()),
         payload: match error {
             CallError::Failed(bytes) => Some(Payload::new(bytes)),
@@ -82,3 +81,36 @@ fn reason(error: &CallError) -> String {
 
 /// The characters of a handler's error that the reason quotes.
 const MAX_ERROR_CHARS: usize = 1000;
+
+#[cfg(test)]
+mod tests {
+    use rumormill_protocol::ErrorKind::*;
+
+    use crate::metrics::snake;
+
+    #[test]
+    fn kinds_have_the_same_names_as_in_the_metrics() {
+        for kind in [
+            Busy,
+            Closed,
+            Denied,
+            InvalidReply,
+            InvalidRequest,
+            Lost,
+            NoMember,
+            NotSent,
+            Panicked,
+            PeerGone,
+            PeerRestarted,
+            Reset,
+            Timeout,
+            TooLarge,
+            Unavailable,
+            UnknownProtocol,
+            Unreachable,
+            Unsupported,
+        ] {
+            assert_eq!(kind.label(), snake(&kind));
+        }
+    }
+}
