@@ -350,3 +350,18 @@ async fn the_error_of_a_service_without_members_names_its_selector() {
         "{error}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_error_of_a_key_names_min_members_only_if_that_is_the_cause() {
+    let (cluster, _) = start(1, 1, |number| work(number, 0)).await;
+    let placement = Placement::new("jobs").min_members(3);
+    for (placement, cause) in [
+        (placement.clone(), "min_members is 3, but this node reaches only 2"),
+        (placement.among("role=wrok".parse().unwrap()), "check tags and readiness"),
+    ] {
+        let owners = cluster.node("c0").owners(placement);
+        let error = owners.call("key", Work::<false>).await.unwrap_err();
+        assert_eq!(error.kind(), Some(ErrorKind::NoMember));
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}

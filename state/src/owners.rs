@@ -240,6 +240,7 @@ async fn follow(
     loop {
         let before = view.clone();
         *publisher.0.view.write() = view.clone();
+        sender.set_shortage(placement.shortage(&view, &reach.borrow(), own));
         // After a change of the owners, this wakes the calls that wait for one.
         send_candidates(observer, &sender, &view, &placement.selector);
         tokio::select! {

@@ -143,15 +143,12 @@ impl Placement {
 
     /// Returns the candidates, by id.
     pub(crate) fn candidates(&self, view: &View) -> Vec<Candidate> {
-        let ready = self.candidates_among(view, Member::is_ready);
+        let ready = self.if_enough(self.candidates_among(view, Member::is_ready));
         if !ready.is_empty() {
             return ready;
         }
         // A member stays degraded long after its trouble. That pays only if another one can take its keys.
-        self.candidates_among(view, |member| {
-            let may_fall_back = self.has_degraded_fallback || view.degraded.contains(&member.id());
-            member.is_ready() || (member.is_degraded() && may_fall_back)
-        })
+        self.if_enough(self.ready_or_degraded(view))
     }
 
     /// Returns the candidates for the node `own`; none if it reaches fewer of them than the minimum.
@@ -165,6 +162,31 @@ impl Placement {
         let reached = reach.count(own, candidates.iter().map(|candidate| candidate.node));
         // Without a minimum, keys move only when their owners have failed.
         if self.min_members > 1 && reached < self.min_members { Vec::new() } else { candidates }
+    }
+
+    /// Says why no key has an owner, if members match but the node `own` reaches fewer than the minimum.
+    pub(crate) fn shortage(&self, view: &View, reach: &Reach, own: NodeId) -> Option<String> {
+        let min = self.min_members;
+        if min <= 1 {
+            return None;
+        }
+        let mut matching = self.candidates(view);
+        if matching.is_empty() {
+            matching = self.ready_or_degraded(view);
+        }
+        let reached = reach.count(own, matching.iter().map(|candidate| candidate.node));
+        (!matching.is_empty() && reached < min).then(|| {
+            format!(
+                "min_members is {min}, but this node reaches only {reached} that could own keys"
+            )
+        })
+    }
+
+    fn ready_or_degraded(&self, view: &View) -> Vec<Candidate> {
+        self.candidates_among(view, |member| {
+            let may_fall_back = self.has_degraded_fallback || view.degraded.contains(&member.id());
+            member.is_ready() || (member.is_degraded() && may_fall_back)
+        })
     }
 
     fn candidates_among(
@@ -187,7 +209,7 @@ impl Placement {
             let weight = self.weight(member);
             Candidate { node: member.id(), epoch: member.epoch(), seed, weight, group }
         });
-        self.if_enough(candidates.collect())
+        candidates.collect()
     }
 
     /// Returns the candidates, or none if they are fewer than the minimum.

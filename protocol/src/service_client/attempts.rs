@@ -345,10 +345,9 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
                 kind.into()
             } else {
                 let service = &client.0.description;
-                Failure::new(
-                    kind,
-                    format_args!("no ready member {service}; check tags and readiness"),
-                )
+                let shortage = client.0.members.lock().shortage.clone();
+                let cause = shortage.as_deref().unwrap_or("check tags and readiness");
+                Failure::new(kind, format_args!("no ready member {service}; {cause}"))
             };
             failure.at(client.local(), self.protocol)
         })

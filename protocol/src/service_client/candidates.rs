@@ -47,6 +47,13 @@ impl CandidateSender {
         }
     }
 
+    /// Sets the cause that [`NoMember`](crate::ErrorKind::NoMember) names in place of tags and readiness.
+    pub fn set_shortage(&self, shortage: Option<String>) {
+        if let Some(client) = self.client.upgrade() {
+            client.members.lock().shortage = shortage;
+        }
+    }
+
     /// Waits until the client, its clones and their calls are dropped. Cancel-safe.
     pub async fn closed(&mut self) {
         self.in_use.closed().await;

@@ -17,6 +17,8 @@ pub(super) struct Members {
     own_zone: Option<Box<str>>,
     /// Whether the candidates will not change any more.
     pub(super) is_closed: bool,
+    /// Why calls find no member, if tags and readiness do not explain it.
+    pub(super) shortage: Option<String>,
     balancers: BTreeMap<Box<str>, Entry>,
     /// The number of calls so far.
     calls: u64,
@@ -35,6 +37,7 @@ impl Members {
             candidates: Vec::new(),
             own_zone: None,
             is_closed: false,
+            shortage: None,
             balancers: BTreeMap::new(),
             calls: 0,
             rng: StdRng::seed_from_u64(seed),
