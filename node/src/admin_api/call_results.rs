@@ -84,31 +84,31 @@ const MAX_ERROR_CHARS: usize = 1000;
 
 #[cfg(test)]
 mod tests {
-    use rumormill_protocol::ErrorKind::*;
+    use rumormill_protocol::ErrorKind;
 
     use crate::metrics::snake;
 
     #[test]
     fn kinds_have_the_same_names_as_in_the_metrics() {
         for kind in [
-            Busy,
-            Closed,
-            Denied,
-            InvalidReply,
-            InvalidRequest,
-            Lost,
-            NoMember,
-            NotSent,
-            Panicked,
-            PeerGone,
-            PeerRestarted,
-            Reset,
-            Timeout,
-            TooLarge,
-            Unavailable,
-            UnknownProtocol,
-            Unreachable,
-            Unsupported,
+            ErrorKind::Busy,
+            ErrorKind::Closed,
+            ErrorKind::Denied,
+            ErrorKind::InvalidReply,
+            ErrorKind::InvalidRequest,
+            ErrorKind::Lost,
+            ErrorKind::NoMember,
+            ErrorKind::NotSent,
+            ErrorKind::Panicked,
+            ErrorKind::PeerGone,
+            ErrorKind::PeerRestarted,
+            ErrorKind::Reset,
+            ErrorKind::Timeout,
+            ErrorKind::TooLarge,
+            ErrorKind::Unavailable,
+            ErrorKind::UnknownProtocol,
+            ErrorKind::Unreachable,
+            ErrorKind::Unsupported,
         ] {
             assert_eq!(kind.label(), snake(&kind));
         }

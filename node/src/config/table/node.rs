@@ -212,7 +212,7 @@ pub(super) const REACH: &[Key<Draft>] = keys! {
     "reach.denied", Restart list(network()), |c| c.reach.denied,
         "The networks in which they are never dialled. A list of your own replaces the default one.";
     "reach.loopback", Restart Boolean, |c| c.reach.loopback,
-        "Whether loopback addresses are dialled. Unless it is set, it is also true for a node that starts with only loopback addresses in listen and advertise, or without listen in join.";
+        "Whether loopback addresses are dialled. Unless it is set, it is also true for a node that starts with only loopback addresses in listen and advertise. For a node without listen and discover, the addresses in join decide.";
     "reach.names", Restart Boolean, |c| c.reach.names,
         "Whether names are dialled. A name may resolve to any address.";
     "reach.directories", Restart list(directory()), |c| c.reach.directories,
