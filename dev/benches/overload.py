@@ -25,7 +25,7 @@ COLUMNS = {
 def main() -> None:
     figures: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
     for seed in range(SEEDS):
-        environment = {**os.environ, "SEED": str(seed)}
+        environment = {**os.environ, "SEED": str(seed), "SEED_FACTOR": "1"}
         run = subprocess.run([*TESTS, *FILTERS], env=environment, capture_output=True, text=True, check=False)
         if run.returncode != 0:
             sys.exit(run.stdout + run.stderr)

@@ -7,6 +7,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::{Admission, Class, Config, Endpoint, Inboxes, Retry};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
+use rumormill_testkit::{quick_or_full, rows};
 use rumormill_transport_api::{Addr, Context, NodeId};
 use rumormill_transport_mem::{EventKind, Network};
 use tokio::{
@@ -14,9 +15,13 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-const RESTARTS: usize = 200;
 const DATAGRAM: &str = "mem://b?delivery=datagram";
 const CLIENTS: u8 = 100;
+
+/// With either number, the tests allow for one failure.
+fn restarts() -> usize {
+    quick_or_full(101, 200)
+}
 
 fn key(seed: u8) -> SecretKey {
     SecretKey::from_bytes(&[seed; 32])
@@ -99,7 +104,7 @@ async fn successes(at: &str, retry: Retry, outage: u64, kind: RequestKind) -> us
         }
     });
     let mut successes = 0;
-    for _ in 0..RESTARTS {
+    for _ in 0..restarts() {
         pause(rng.random_range(0..outage)).await;
         running_peer.kill().await;
         pause(rng.random_range(1..outage)).await;
@@ -120,15 +125,17 @@ async fn successes(at: &str, retry: Retry, outage: u64, kind: RequestKind) -> us
 async fn the_first_request_after_a_restart_succeeds_in_memory() {
     for outage in [20, 500] {
         let successes = successes("mem://b", Retry::default(), outage, RequestKind::Once).await;
-        assert!(RESTARTS * 99 < successes * 100, "{successes} of {RESTARTS} within {outage} ms");
+        let restarts = restarts();
+        assert!(restarts * 99 < successes * 100, "{successes} of {restarts} within {outage} ms");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_first_request_after_a_restart_succeeds_over_datagrams() {
-    for outage in [20, 500, 2000] {
+    for outage in rows([500], [20, 2000]) {
         let successes = successes(DATAGRAM, Retry::default(), outage, RequestKind::Once).await;
-        assert!(RESTARTS * 99 < successes * 100, "{successes} of {RESTARTS} within {outage} ms");
+        let restarts = restarts();
+        assert!(restarts * 99 < successes * 100, "{successes} of {restarts} within {outage} ms");
     }
 }
 
@@ -138,14 +145,16 @@ async fn the_first_request_after_a_restart_succeeds_over_udp() {
     // An ICMP error about an earlier datagram may end a conn after a request was sent.
     let kind = RequestKind::Idempotent;
     let successes = successes("udp://127.0.0.1:0", retry, 20, kind).await;
-    assert!(RESTARTS * 99 < successes * 100, "{successes} of {RESTARTS}");
+    let restarts = restarts();
+    assert!(restarts * 99 < successes * 100, "{successes} of {restarts}");
 }
 
 #[tokio::test]
 async fn the_first_request_after_a_restart_succeeds_over_tcp() {
     let retry = Retry { base: Duration::from_millis(5), ..Retry::default() };
     let successes = successes("tcp://127.0.0.1:0", retry, 20, RequestKind::Once).await;
-    assert!(RESTARTS * 99 < successes * 100, "{successes} of {RESTARTS}");
+    let restarts = restarts();
+    assert!(restarts * 99 < successes * 100, "{successes} of {restarts}");
 }
 
 /// Counts the dials since the last call, by the tenth of a second.

@@ -9,6 +9,7 @@ mod node;
 mod runner;
 
 use checker::Coverage;
+use rumormill_testkit::{is_full_run, quick_or_full};
 use runner::{SeedResult, simulate};
 
 use crate::seeds;
@@ -24,8 +25,11 @@ fn endpoint_invariants_hold_under_random_faults() {
         return;
     }
     let mut coverage = Coverage::default();
-    seeds::sweep(SEEDS, check).iter().for_each(|covered| coverage.add(covered));
-    coverage.check();
+    seeds::sweep(quick_or_full(20, SEEDS), check).iter().for_each(|covered| coverage.add(covered));
+    // A few seeds do not reach every rare event.
+    if is_full_run() {
+        coverage.check();
+    }
 }
 
 fn check(seed: u64) -> Coverage {

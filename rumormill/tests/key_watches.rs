@@ -15,6 +15,7 @@ use std::{
 use futures_util::FutureExt;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill::testing::Cluster;
+use rumormill_testkit::quick_or_full;
 use tokio::time::{Instant, sleep_until};
 
 use crate::seeds::shifted;
@@ -60,7 +61,7 @@ async fn slow_readers_of_nested_prefixes_end_up_with_the_view() {
     let prefixes = ["", "a", "a", "aa", "aab", "ab", "b", "bé", "bè"];
     let start = |prefix| (prefix, node.state().watch_keys(prefix), BTreeMap::new());
     let mut readers = prefixes.map(start);
-    for _ in 0..600 {
+    for _ in 0..quick_or_full(150, 600) {
         let name = names[rng.random_range(0..names.len())];
         let key = ["a", "aa", "aac", "ab", "ba", "bé", "c"][rng.random_range(0..7)];
         let state = cluster.node(name).state();

@@ -21,6 +21,7 @@ use rumormill::{
     protocol::{ErrorKind, Items},
     testing::Cluster,
 };
+use rumormill_testkit::quick_or_full;
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::JoinSet,
@@ -151,7 +152,7 @@ async fn a_slow_server_stays_out_of_the_99th_percentile() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rolling_restart_fails_no_call() {
-    let (mut cluster, clients) = start(10, 5, |number| work(number, 100)).await;
+    let (mut cluster, clients) = start(10, quick_or_full(2, 5), |number| work(number, 100)).await;
     let restart = async {
         for number in 0..10 {
             cluster.leave(&format!("s{number}")).await;
@@ -166,7 +167,7 @@ async fn a_rolling_restart_fails_no_call() {
 
 #[tokio::test(start_paused = true)]
 async fn a_crash_and_a_silent_server_fail_no_idempotent_call() {
-    let (mut cluster, clients) = start(10, 5, |number| work(number, 100)).await;
+    let (mut cluster, clients) = start(10, quick_or_full(2, 5), |number| work(number, 100)).await;
     let faults = async {
         pause(1000).await;
         cluster.crash("s0").await;

@@ -7,6 +7,7 @@ mod stream;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use rumormill_testkit::is_full_run;
 use rumormill_transport_conformance::{Applicable, CHECKS, Check, Fixture, NEED_RAW, run_alone};
 
 use self::{
@@ -76,11 +77,17 @@ fn each_odd_defect_fails_its_check_and_no_other() {
     run_alone(path, || check_every_second_defect(1));
 }
 
+/// Returns the checks that a defect fails. A quick run tries only the `expected` one.
+fn failed_beside(defect: Defect, expected: &str) -> Vec<&'static str> {
+    let tried = CHECKS.iter().filter(|check| is_full_run() || check.name == expected);
+    tried.filter(|check| !passes(check, Some(defect))).map(|check| check.name).collect()
+}
+
 fn check_every_second_defect(first: usize) {
     let wrong: Vec<_> = DEFECTS[first..]
         .iter()
         .step_by(2)
-        .map(|(defect, check)| (defect, check, failed(Some(*defect))))
+        .map(|(defect, check)| (defect, check, failed_beside(*defect, check)))
         .filter(|(_, check, failed)| failed[..] != [**check])
         .collect();
     assert!(wrong.is_empty(), "defect, the check for it, and those that failed: {wrong:#?}");

@@ -7,7 +7,7 @@ use rumormill_broker::{
     AckPolicy, Client, ClientConfig, Config, CutReason, Delivery, Limits, Message, OverflowPolicy,
     PublishAckFuture, Routing, Subscription, SubscriptionEvent, TopicConfig, TopicStats,
 };
-use rumormill_testkit::soon;
+use rumormill_testkit::{quick_or_full, soon};
 use tokio::time::{Instant, sleep_until};
 
 use crate::client::test_broker::{TestBroker, name};
@@ -29,14 +29,14 @@ struct Model {
 
 #[tokio::test(start_paused = true)]
 async fn every_message_of_a_queue_is_acked_waits_or_is_counted() {
-    for seed in 0..24 {
+    for seed in 0..quick_or_full(4, 24) {
         Model::new(Routing::Queue, seed).await.run(seed).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn every_message_of_a_fanout_topic_is_delivered_waits_or_is_counted() {
-    for seed in 0..16 {
+    for seed in 0..quick_or_full(4, 16) {
         Model::new(Routing::Fanout, seed).await.run(seed).await;
     }
 }

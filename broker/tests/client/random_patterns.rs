@@ -10,7 +10,7 @@ use rumormill_broker::{
     Client, Config, OverflowPolicy, SubscribeError, SubscribeOptions, Subscription,
     SubscriptionEvent, TopicConfig, TopicName,
 };
-use rumormill_testkit::soon;
+use rumormill_testkit::{quick_or_full, soon};
 use tokio::time::advance;
 
 use crate::client::test_broker::{TestBroker, name};
@@ -38,7 +38,7 @@ struct RandomTest {
 
 #[tokio::test(start_paused = true)]
 async fn every_subscriber_gets_each_message_or_a_gap() {
-    for seed in 0..60 {
+    for seed in 0..quick_or_full(10, 60) {
         let mut test = RandomTest::new(seed).await;
         for _ in 0..120 {
             match test.rng.random_range(0..10) {

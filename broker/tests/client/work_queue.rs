@@ -6,6 +6,7 @@ use std::{env, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_broker::{AckPolicy, SubscriptionEvent};
+use rumormill_testkit::quick_or_full;
 
 use super::{
     scripted_broker::message,
@@ -225,7 +226,7 @@ async fn a_worker_that_polls_gets_all_jobs() {
 #[tokio::test(start_paused = true)]
 async fn random_workers_lose_no_job() {
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let all = 0..SEEDS * number("SEED_FACTOR").unwrap_or(1);
+    let all = 0..quick_or_full(5, SEEDS) * number("SEED_FACTOR").unwrap_or(1);
     for seed in number("SEED").map_or(all, |seed| seed..seed + 1) {
         eprintln!("SEED={seed}");
         run_seed(&mut StdRng::seed_from_u64(seed)).await;

@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
+use rumormill_testkit::quick_or_full;
 
 /// The number of cases of a test.
 const CASES: u64 = 1000;
@@ -20,7 +21,7 @@ pub(crate) fn for_each_seed(check: impl Fn(&mut StdRng)) {
     };
     let seeds = match number("SEED") {
         Some(seed) => seed..=seed,
-        None => 1..=CASES * number("SEED_FACTOR").unwrap_or(1),
+        None => 1..=quick_or_full(200, CASES) * number("SEED_FACTOR").unwrap_or(1),
     };
     for seed in seeds {
         let case = AssertUnwindSafe(|| check(&mut StdRng::seed_from_u64(seed)));

@@ -9,6 +9,7 @@ use rumormill_simulator::{
     services::{SCENARIOS, named_scenario, random_scenario, run, violations},
     sweep,
 };
+use rumormill_testkit::{quick_or_full, rows};
 
 /// The number of fixed seeds. `SEED_FACTOR` raises it.
 const FIXED: usize = 3;
@@ -22,9 +23,11 @@ fn all_checks_hold_for_random_seeds() {
         return;
     }
     let small = (0..).filter(|seed| random_scenario(*seed).nodes <= MAX_FIXED_NODES);
-    let seeds: Vec<u64> = small.take(FIXED * seed_factor() as usize).collect();
+    let seeds: Vec<u64> = small.take(quick_or_full(1, FIXED) * seed_factor() as usize).collect();
     let counts = sweep(&seeds, |seed| check(&random_scenario(seed)));
-    for name in ["calls", "streams", "writes", "messages", "gaps", "failed calls", "restarts"] {
+    for name in
+        rows(["calls", "streams", "writes", "messages"], ["gaps", "failed calls", "restarts"])
+    {
         assert!(counts.get(name) > 0, "no {name}: {counts:?}");
     }
 }
@@ -32,7 +35,8 @@ fn all_checks_hold_for_random_seeds() {
 #[test]
 fn all_checks_hold_for_the_named_scenarios() {
     let scenarios = SCENARIOS.iter().map(|(name, _)| named_scenario(name).unwrap());
-    for scenario in scenarios.filter(|scenario| scenario.nodes <= MAX_FIXED_NODES) {
+    for scenario in scenarios.filter(|scenario| scenario.nodes <= quick_or_full(3, MAX_FIXED_NODES))
+    {
         check(&scenario);
     }
 }

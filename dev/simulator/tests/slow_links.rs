@@ -13,6 +13,7 @@ use rumormill::{
     testing::{Cluster, Link, Transports},
 };
 use rumormill_simulator::{requested_seeds, seed_factor};
+use rumormill_testkit::quick_or_full;
 use serde::{Deserialize, Serialize};
 use tokio::{
     runtime::Builder,
@@ -109,10 +110,10 @@ impl Merge for Texts {
     }
 }
 
-/// Each row has the number of nodes and a length.
+/// Each row has the number of nodes and a length. A quick run takes only the last one.
 fn check(work: Work, rows: &[(usize, usize)]) {
     let mut failed = Vec::new();
-    for (row, &(nodes, len)) in (1..).zip(rows) {
+    for (row, &(nodes, len)) in (1..).zip(rows).skip(quick_or_full(rows.len() - 1, 0)) {
         for seed in requested_seeds().unwrap_or_else(|| (row..row + seed_factor()).collect()) {
             let case = Case { work, nodes, len, seed };
             let slow = case.run(NonZeroU64::new(RATE), Duration::ZERO);

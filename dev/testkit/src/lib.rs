@@ -1,9 +1,10 @@
-//! What the tests of all crates share: skipping, waiting, certificates and network namespaces.
+//! What the tests of all crates share: skipping, waiting, quick and full runs, certificates and network namespaces.
 //!
 //! It depends on no other crate of the workspace, so that the tests of each of them can use it.
 
 #[cfg(feature = "certificates")]
 mod certificates;
+mod extent;
 mod namespaces;
 mod skip;
 mod wait;
@@ -11,6 +12,7 @@ mod wait;
 #[cfg(feature = "certificates")]
 pub use crate::certificates::{Authority, Certificate, KeyType};
 pub use crate::{
+    extent::{is_full_run, quick_or_full, rows},
     namespaces::in_namespaces,
     skip::skip,
     wait::{Wait, soon, until},

@@ -9,6 +9,7 @@ use bytes::Buf;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::{AddressedInbox, Class, Endpoint};
 use rumormill_identity::SecretKey;
+use rumormill_testkit::quick_or_full;
 use rumormill_transport_mem::Network;
 use tokio::{
     runtime::Builder,
@@ -28,7 +29,7 @@ use crate::seeds;
 fn messages_arrive_in_order_and_in_time_and_gone_addresses_are_forgotten() {
     match seeds::requested() {
         Some(seed) => run(seed),
-        None => drop(seeds::sweep(8, run)),
+        None => drop(seeds::sweep(quick_or_full(2, 8), run)),
     }
 }
 

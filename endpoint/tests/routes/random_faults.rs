@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::{Class, ConnFailure, Snapshot};
+use rumormill_testkit::{is_full_run, quick_or_full};
 use rumormill_transport_api::NodeId;
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Event, Network};
@@ -73,8 +74,13 @@ fn endpoint_invariants_hold_over_changing_routes() {
         return;
     }
     let mut coverage = Coverage::default();
-    seeds::sweep(SEEDS, check).into_iter().for_each(|covered| coverage.add(covered));
-    coverage.check();
+    seeds::sweep(quick_or_full(6, SEEDS), check)
+        .into_iter()
+        .for_each(|covered| coverage.add(covered));
+    // A few seeds do not reach every rare event.
+    if is_full_run() {
+        coverage.check();
+    }
 }
 
 fn check(seed: u64) -> Coverage {

@@ -8,6 +8,7 @@ use std::{env, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use rumormill_protocol::PendingCall;
+use rumormill_testkit::quick_or_full;
 use rumormill_transport_api::NodeId;
 use tokio::{
     task::JoinSet,
@@ -74,7 +75,7 @@ struct Report {
 #[test]
 fn the_balancer_is_never_much_worse_than_a_random_choice() {
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let all = 0..SEEDS * number("SEED_FACTOR").unwrap_or(1);
+    let all = 0..quick_or_full(1, SEEDS) * number("SEED_FACTOR").unwrap_or(1);
     let mut violations = Vec::new();
     for seed in number("SEED").map_or(all, |seed| seed..seed + 1) {
         let scenario = Scenario::draw(seed);

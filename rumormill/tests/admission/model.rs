@@ -25,6 +25,7 @@ use rumormill::{
     identity::SecretKey,
     tickets::Invitation,
 };
+use rumormill_testkit::quick_or_full;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::step::{Before, Command, Fault, Random, Step};
@@ -58,7 +59,7 @@ struct Model {
 #[test]
 fn removals_hold_and_names_have_one_key_whatever_fails() {
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let all = 0..SEEDS * number("SEED_FACTOR").unwrap_or(1);
+    let all = 0..quick_or_full(1, SEEDS) * number("SEED_FACTOR").unwrap_or(1);
     for seed in number("SEED").map_or(all, |seed| seed..seed + 1) {
         eprintln!("SEED={seed}");
         let mut runtime = tokio::runtime::Builder::new_current_thread();

@@ -4,6 +4,7 @@ use rumormill::{
     Node, Placement, Preset, Protocol,
     testing::{Cluster, Transports},
 };
+use rumormill_testkit::quick_or_full;
 
 use super::{ECHO, MS, SECOND, pass};
 use crate::seeds::shifted;
@@ -61,12 +62,13 @@ async fn start(cluster: &mut Cluster, size: usize) -> Vec<Node> {
 #[tokio::test(start_paused = true)]
 async fn a_start_and_a_lost_zone_cost_few_dials_and_frames() {
     let mut cluster = Cluster::new(shifted(1)).with_transports(Transports::Both);
-    let mut survivors = start(&mut cluster, SIZE).await;
+    let size = quick_or_full(18, SIZE);
+    let mut survivors = start(&mut cluster, size).await;
     let start = Cost::so_far(&survivors);
 
-    survivors.truncate(SIZE * 2 / 3);
+    survivors.truncate(size * 2 / 3);
     let rest = Cost::of(&survivors, pass(30 * SECOND)).await;
-    for number in survivors.len()..SIZE {
+    for number in survivors.len()..size {
         cluster.power_off(&number.to_string()).await;
     }
     let loss = Cost::of(&survivors, pass(30 * SECOND)).await;
@@ -99,12 +101,13 @@ async fn starved_nodes_keep_their_conns() {
 #[tokio::test(start_paused = true)]
 async fn many_members_that_cannot_dial_each_other_are_reached_through_two_others() {
     let mut cluster = Cluster::new(shifted(1)).with_transports(Transports::Both);
-    for one in 2..20 {
+    let size = quick_or_full(12, 20);
+    for one in 2..size {
         for other in 2..one {
             cluster.network().partition_both(&one.to_string(), &other.to_string());
         }
     }
-    let nodes = start(&mut cluster, 20).await;
+    let nodes = start(&mut cluster, size).await;
     for pair in nodes.windows(2) {
         pair[0].call_bytes(pair[1].id(), ECHO, "x").timeout(SECOND).await.unwrap();
     }

@@ -7,6 +7,7 @@
 use std::{env, time::Duration};
 
 use rumormill::testing::{Link, Transports};
+use rumormill_testkit::quick_or_full;
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{ECHO, Hosts, MS, SECOND, firewall::Rule, name, pass};
@@ -158,7 +159,8 @@ async fn total(seeds: u64, off: Option<&'static str>) -> Harm {
 
 #[tokio::test(start_paused = true)]
 async fn no_mechanism_fails_more_calls_or_drops_more_live_members_than_its_absence() {
-    let seeds = SEEDS * env::var("SEED_FACTOR").map_or(1, |factor| factor.parse().unwrap());
+    let seeds = quick_or_full(1, SEEDS)
+        * env::var("SEED_FACTOR").map_or(1, |factor| factor.parse().unwrap());
     // Chance grows with the root of the number of faults, and harm with the number itself.
     let chance = CHANCE_PER_FAULT * (seeds as usize * FAULTS_PER_SEED).isqrt();
     let on = total(seeds, None).await;

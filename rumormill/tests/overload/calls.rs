@@ -3,6 +3,7 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{Node, NodeBuilder, Protocol, protocol::ErrorKind, testing::Link};
+use rumormill_testkit::rows;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},
@@ -90,35 +91,36 @@ async fn overload(path: Path, work: Work, load: f64) {
 
 #[tokio::test(start_paused = true)]
 async fn requests_beyond_the_link_are_refused() {
-    for (kbit, request, load) in [
-        (2000, 16_000, 10.0),
-        (10_000, 1_000_000, 2.0),
-        (1000, 60_000, 10.0),
-        (1000, 500_000, 10.0),
-    ] {
+    for (kbit, request, load) in rows(
+        [(10_000, 1_000_000, 2.0)],
+        [(2000, 16_000, 10.0), (1000, 60_000, 10.0), (1000, 500_000, 10.0)],
+    ) {
         overload(Path::new(kbit, 30), Work { request, ..Work::default() }, load).await;
     }
-    let work = Work { request: 4000, ..Work::default() };
-    overload(Path::new(1000, 30).with_datagrams(), work, 2.0).await;
-    overload(Path::new(1000, 30).with_datagrams(), Work { request: 60_000, ..work }, 2.0).await;
+    for request in rows([60_000], [4000]) {
+        overload(Path::new(1000, 30).with_datagrams(), Work { request, ..Work::default() }, 2.0)
+            .await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn calls_whose_replies_exceed_the_link_are_refused() {
-    for (kbit, reply, millis, load) in [
-        (2000, 16_000, 0, 10.0),
-        (10_000, 1_000_000, 0, 2.0),
-        (2000, 16_000, 1000, 2.0),
-        (1000, 60_000, 5, 10.0),
-        (1000, 4000, 0, 10.0),
-    ] {
+    for (kbit, reply, millis, load) in rows(
+        [(10_000, 1_000_000, 0, 2.0)],
+        [
+            (2000, 16_000, 0, 10.0),
+            (2000, 16_000, 1000, 2.0),
+            (1000, 60_000, 5, 10.0),
+            (1000, 4000, 0, 10.0),
+        ],
+    ) {
         overload(Path::new(kbit, 30), Work { reply, time: millis * MS, request: 0 }, load).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn calls_beyond_the_handlers_are_refused() {
-    for (millis, load) in [(1000, 2.0), (3500, 2.0), (3500, 10.0)] {
+    for (millis, load) in rows([(3500, 2.0)], [(1000, 2.0), (3500, 10.0)]) {
         overload(Path::new(100_000, 2), Work { time: millis * MS, ..Work::default() }, load).await;
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rumormill::{Node, Protocol};
+use rumormill_testkit::rows;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until, timeout},
@@ -22,13 +23,17 @@ fn work(time: Duration, reply_len: usize) -> Protocol {
 #[tokio::test(start_paused = true)]
 async fn useful_work_goes_on_and_a_caller_that_waits_longer_is_served() {
     // Each bottleneck passes 40 calls a second.
-    for (bottleneck, request_len, protocol) in [
-        ("handlers", 0, work(400 * MS, 0).concurrency(16)),
-        ("cancelled handlers", 0, work(100 * MS, 0).concurrency(4).cancel_with_caller()),
-        ("requests", 8000, work(Duration::ZERO, 0)),
-        ("requests for slow handlers", 8000, work(SECOND, 0)),
-        ("replies", 0, work(Duration::ZERO, 8000)),
-    ] {
+    for (bottleneck, request_len, protocol) in rows(
+        [
+            ("handlers", 0, work(400 * MS, 0).concurrency(16)),
+            ("requests", 8000, work(Duration::ZERO, 0)),
+        ],
+        [
+            ("cancelled handlers", 0, work(100 * MS, 0).concurrency(4).cancel_with_caller()),
+            ("requests for slow handlers", 8000, work(SECOND, 0)),
+            ("replies", 0, work(Duration::ZERO, 8000)),
+        ],
+    ) {
         let net = Net::start(2, Path::new(2560, 30), |node| node).await;
         net.nodes[0].serve(protocol).unwrap();
         let mut calls = JoinSet::new();

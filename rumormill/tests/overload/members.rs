@@ -3,6 +3,7 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{Node, Protocol, testing::Link};
+use rumormill_testkit::rows;
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{MS, Net, Path, SECOND, pause};
@@ -36,7 +37,8 @@ async fn recovery_time(size: usize, path: Path) -> Duration {
 #[tokio::test(start_paused = true)]
 async fn dials_and_probes_do_not_keep_a_slow_link_full_after_an_outage() {
     let path = Path::new(1000, 2);
-    for (size, path) in [(12, path), (16, path.with_streams()), (24, path.with_datagrams())] {
+    for (size, path) in rows([(12, path)], [(16, path.with_streams()), (24, path.with_datagrams())])
+    {
         let time = recovery_time(size, path).await;
         eprintln!("{size} members after an outage, {path:?}: quiet after {time:?}");
         assert!(time <= 15 * SECOND);

@@ -6,6 +6,7 @@ use std::sync::{
 };
 
 use rumormill::{Node, Protocol, Stream, testing::Link};
+use rumormill_testkit::rows;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     task::JoinSet,
@@ -50,7 +51,7 @@ async fn check_share(path: Path, least: f64) {
 #[tokio::test(start_paused = true)]
 async fn a_stream_fills_its_link() {
     for (kbit, millis) in
-        [(1000, 2), (1000, 250), (10_000, 30), (20_000, 10), (100_000, 2), (100_000, 250)]
+        rows([(1000, 250), (10_000, 30)], [(1000, 2), (20_000, 10), (100_000, 2), (100_000, 250)])
     {
         check_share(Path::new(kbit, millis), 0.85).await;
     }

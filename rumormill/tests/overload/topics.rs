@@ -3,6 +3,7 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{Node, TopicEvent, testing::Transports};
+use rumormill_testkit::{quick_or_full, rows};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until, timeout},
@@ -60,7 +61,7 @@ impl Load {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_catches_up_after_an_outage() {
-    for size in [2, 4] {
+    for size in rows([2], [4]) {
         let net = Net::start(size, Path::new(10_000, 30), |node| node).await;
         let load = Load { origin: 1, len: 16_000, count: 720, interval: 25 * MS };
         let outage = async {
@@ -79,7 +80,7 @@ async fn a_topic_catches_up_after_an_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_was_dropped_catches_up_with_all_origins_at_once() {
-    for outage in [Outage::Paused, Outage::CutOff, Outage::Deaf] {
+    for outage in rows([Outage::CutOff], [Outage::Paused, Outage::Deaf]) {
         let net = Net::start(7, Path::new(1_000_000, 2), |node| node).await;
         let mut nodes = JoinSet::new();
         for (index, node) in net.nodes.iter().enumerate() {
@@ -176,7 +177,7 @@ async fn an_outage_that_turns_the_stores_over_causes_no_gap() {
 
 #[tokio::test(start_paused = true)]
 async fn full_batches_take_the_tree_over_a_slow_uplink() {
-    for interval in [Duration::ZERO, 300 * MS, 2 * SECOND] {
+    for interval in rows([Duration::ZERO], [300 * MS, 2 * SECOND]) {
         let net = Net::start(17, Path::new(10_000, 30), |node| node).await;
         publish(&net, Load { origin: 0, len: 30_000, count: 12, interval }).await;
         let forwarded = net.nodes[0].gossip().broadcast_counters().forwarded;
@@ -224,7 +225,7 @@ async fn after_a_late_probe_members_ack_batches_only_over_datagrams() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_member_gets_one_copy_and_delays_no_other() {
     // Long messages take the tree, and short ones do not.
-    for (size, len, count) in [(5, 4000, 400), (12, 30_000, 60), (8, 200_000, 12)] {
+    for (size, len, count) in rows([(8, 200_000, 12)], [(5, 4000, 400), (12, 30_000, 60)]) {
         let path = Path::new(1000, 30);
         let net = Net::start(size, path, |node| node).await;
         let interval = Duration::from_secs_f64(len as f64 / path.bytes_per_second() / 2.0);
@@ -246,7 +247,7 @@ async fn a_slow_member_gets_one_copy_and_delays_no_other() {
 #[tokio::test(start_paused = true)]
 async fn publish_waits_for_a_full_uplink() {
     let path = Path::new(2000, 30);
-    for (size, path) in [(2, path), (5, path), (2, path.with_datagrams())] {
+    for (size, path) in rows([(2, path)], [(5, path), (2, path.with_datagrams())]) {
         let net = Net::start(size, path, |node| node).await;
         let receivers = size as u32 - 1;
         let load = Load { origin: 0, len: 2000, count: 2400 / receivers, interval: Duration::ZERO };
@@ -268,7 +269,7 @@ async fn publish_waits_for_a_full_uplink() {
 
 #[tokio::test(start_paused = true)]
 async fn long_messages_to_many_over_a_link_that_turns_slow_drop_no_member() {
-    for path in [Path::new(1000, 30).with_streams(), Path::new(1000, 30).with_datagrams()] {
+    for path in rows([Path::new(1000, 30).with_streams()], [Path::new(1000, 30).with_datagrams()]) {
         let quick = Path { kbit: 1_000_000, ..path };
         let ratio = bytes_after_change(quick, path).await / bytes_after_change(quick, quick).await;
         eprintln!("a link that turns slow, {path:?}: {ratio:.2} times the bytes of a quick one");
@@ -295,7 +296,7 @@ async fn bytes_after_change(before: Path, after: Path) -> f64 {
 async fn a_short_message_that_overtakes_a_long_one_causes_no_further_copies() {
     // On the slower link, the long one takes longer than members wait for a missing message.
     let alone = bytes_of(Path::new(5000, 30), &[100_000]).await;
-    for kbit in [5000, 1000] {
+    for kbit in rows([1000], [5000]) {
         let overtaken = bytes_of(Path::new(kbit, 30), &[100_000, 9]).await;
         eprintln!("an overtaken message at {kbit} kbit/s: ratio={:.2}", overtaken / alone);
         assert!(overtaken <= 1.2 * alone, "{overtaken} bytes at {kbit} kbit/s, but {alone} alone");
@@ -343,7 +344,8 @@ async fn many_conns_of_datagrams_share_a_slow_uplink_without_overflowing_it() {
 
 #[tokio::test(start_paused = true)]
 async fn many_streams_that_share_a_slow_uplink_deliver_a_topic_without_a_gap() {
-    let net = Net::start(24, Path::new(1000, 30).with_streams(), |node| node).await;
+    let net =
+        Net::start(quick_or_full(12, 24), Path::new(1000, 30).with_streams(), |node| node).await;
     let slow = Load { origin: 0, len: 500, count: 60, interval: 50 * MS };
     let others = async {
         let topics: Vec<_> = net.nodes[1..].iter().map(|node| node.topic("u").unwrap()).collect();

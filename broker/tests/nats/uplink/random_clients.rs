@@ -6,7 +6,7 @@ use std::env;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use rumormill_broker::Limits;
-use rumormill_testkit::soon;
+use rumormill_testkit::{quick_or_full, soon};
 use rumormill_transport_api::Addr;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -21,7 +21,7 @@ use crate::nats::{
 async fn no_client_ends_the_uplink() {
     let Some(hub) = Hub::with(USERS, "").await else { return };
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    let all = 0..SEEDS * number("SEED_FACTOR").unwrap_or(1);
+    let all = 0..quick_or_full(1, SEEDS) * number("SEED_FACTOR").unwrap_or(1);
     let seeds = number("SEED").map_or(all, |seed| seed..seed + 1);
     let mut leaves = Vec::new();
     let mut folders = Vec::new();

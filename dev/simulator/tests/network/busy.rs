@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rumormill_gossip::{Config, Event};
+use rumormill_testkit::quick_or_full;
 
 use rumormill_simulator::network::{Net, SECOND, Share};
 
@@ -22,7 +23,7 @@ fn start(seed: u64, size: usize, busy: usize, wait_ms: u64) -> usize {
 
 #[test]
 fn busy_nodes_that_start_together_find_each_other_and_none_fails() {
-    for seed in 0..3 {
+    for seed in 0..quick_or_full(1, 3) {
         let reports = start(seed, 30, 30, 50);
         assert!(reports <= 10 * 29, "seed {seed}: {reports}");
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rumormill_gossip::{Config, Event};
+use rumormill_testkit::quick_or_full;
 
 use rumormill_simulator::network::{Asleep, Net, SECOND, id};
 
@@ -59,7 +60,7 @@ fn a_machine_that_slept_for_longer_than_members_are_kept_returns() {
 #[test]
 fn replayed_records_of_a_forgotten_node_do_not_bring_it_back() {
     let mut forgotten = 0;
-    for seed in 0..10 {
+    for seed in 0..quick_or_full(2, 10) {
         let mut net = Net::settled(seed, 6, Config::lan());
         (0..3).for_each(|_| {
             net.crash(3);
@@ -93,7 +94,7 @@ fn replayed_records_of_a_forgotten_node_do_not_bring_it_back() {
 
 #[test]
 fn a_cluster_returns_whose_machines_all_slept() {
-    for seed in 0..10 {
+    for seed in 0..quick_or_full(2, 10) {
         let mut net = Net::settled(seed, 6, Config::lan());
         net.sleep_all(Duration::from_secs(25 * 3600));
         net.run(SECOND);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rumormill_gossip::{Config, Event, Lifeguard};
+use rumormill_testkit::quick_or_full;
 
 use rumormill_simulator::network::{Net, SECOND, id};
 
@@ -56,7 +57,7 @@ fn every_preset_notices_a_crash_and_nothing_else() {
 
 #[test]
 fn no_member_is_suspected_without_faults() {
-    for seed in 0..20 {
+    for seed in 0..quick_or_full(5, 20) {
         let mut net = Net::settled(seed, 5 + seed as usize, Config::lan());
         net.run(60 * SECOND);
         assert_eq!((net.count(is_suspicion), net.undelivered), (0, 0), "seed {seed}");
@@ -79,7 +80,7 @@ fn a_settled_cluster_is_quiet() {
 #[test]
 fn packet_loss_alone_makes_no_member_fail() {
     let mut suspected = 0;
-    for seed in 0..100 {
+    for seed in 0..quick_or_full(10, 100) {
         let mut net = Net::settled(seed, 17, Config { stream_probe: false, ..Config::lan() });
         net.link.loss = 0.1;
         net.run(60 * SECOND);
@@ -92,7 +93,8 @@ fn packet_loss_alone_makes_no_member_fail() {
 #[test]
 fn every_false_suspicion_is_refuted() {
     let (mut suspected, mut cleared) = (0, 0);
-    for seed in 0..15 {
+    let (seeds, min_suspected) = quick_or_full((3, 200), (15, 1000));
+    for seed in 0..seeds {
         // Without indirect probes, packet loss causes many false suspicions.
         let config = Config { indirect_probes: 0, stream_probe: false, ..Config::lan() };
         let mut net = Net::settled(seed, 17, config);
@@ -104,13 +106,13 @@ fn every_false_suspicion_is_refuted() {
         suspected += net.count(is_suspicion);
         cleared += net.count(|event| matches!(event, Event::Cleared(_)));
     }
-    assert!(1000 < suspected, "{suspected}");
+    assert!(min_suspected < suspected, "{suspected}");
     assert_eq!(suspected, cleared, "all suspicions ended well");
 }
 
 #[test]
 fn short_pauses_cause_no_failure_reports() {
-    for seed in 0..50 {
+    for seed in 0..quick_or_full(10, 50) {
         let mut net = Net::settled(seed, 12, Config::lan());
         for _ in 0..5 {
             let at = net.rng.random_range(0..12);
@@ -128,7 +130,7 @@ fn short_pauses_cause_no_failure_reports() {
 /// a second in every eight.
 fn false_failures(config: &Config) -> usize {
     let mut failures = 0;
-    for seed in 0..5 {
+    for seed in 0..quick_or_full(2, 5) {
         let mut net = Net::settled(seed, 20, config.clone());
         net.link.delay = Duration::from_millis(60);
         for _ in 0..8 {
@@ -151,7 +153,7 @@ fn slow_members_do_not_make_healthy_ones_fail() {
     let published = Lifeguard { pause: false, haste: false, ..Lifeguard::ON };
     let published = Config { lifeguard: published, second_opinion: false, ..config.clone() };
     let [plain, published, all] = [plain, published, config].map(|config| false_failures(&config));
-    assert!(100 < plain, "nothing was put to the test: {plain}");
+    assert!(quick_or_full(40, 100) < plain, "nothing was put to the test: {plain}");
     assert!(published * 10 < plain, "{published} of {plain}");
     assert_eq!(all, 0);
 }

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use rand::RngExt;
 use rumormill_gossip::{Config, Event, Input, Profile};
+use rumormill_testkit::quick_or_full;
 
 use rumormill_simulator::network::{Net, SECOND, SignerKind, id};
 
 #[test]
 fn replays_do_not_revive_members() {
-    for seed in 0..20 {
+    for seed in 0..quick_or_full(4, 20) {
         let mut net = Net::new(seed, 8, Config::lan());
         (1..8).for_each(|at| net.join(at, 0));
         net.run(10 * SECOND);
@@ -31,7 +32,7 @@ fn replays_do_not_revive_members() {
 
 #[test]
 fn corrupted_messages_are_rejected() {
-    for seed in 0..10 {
+    for seed in 0..quick_or_full(2, 10) {
         let mut net = Net::new(seed, 6, Config::lan());
         (1..6).for_each(|at| net.join(at, 0));
         net.run(10 * SECOND);
@@ -95,7 +96,7 @@ fn a_name_conflict_is_reported_to_all() {
 
 #[test]
 fn ed25519_gives_the_same_results_as_the_test_signer() {
-    for seed in 0..3 {
+    for seed in 0..quick_or_full(1, 3) {
         let mut net = Net::with_signer(seed, 8, Config::lan(), SignerKind::Ed25519);
         (1..8).for_each(|at| net.join(at, 0));
         assert!(net.run_until(5 * SECOND, Net::is_converged).is_some(), "seed {seed}");

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use rumormill_gossip::{Config, Event, Input, Profile};
+use rumormill_testkit::{quick_or_full, rows};
 
 use rumormill_simulator::network::{Net, SECOND, id};
 
 #[test]
 fn joiners_and_members_know_each_other_within_seconds() {
     let mut times = Vec::new();
-    for seed in 0..100 {
+    for seed in 0..quick_or_full(20, 100) {
         let size = 2 + seed as usize % 31;
         let mut net = Net::new(seed, size, Config::lan());
         net.link.loss = 0.01;
@@ -21,13 +22,13 @@ fn joiners_and_members_know_each_other_within_seconds() {
         times.push(time.unwrap_or_else(|| panic!("seed {seed}: {size} do not know each other")));
         assert_eq!(net.count(|event| matches!(event, Event::Suspected { .. })), 0, "seed {seed}");
     }
-    let mean = times.iter().sum::<Duration>() / 100;
+    let mean = times.iter().sum::<Duration>() / times.len() as u32;
     assert!(mean < SECOND, "{mean:?} on average");
 }
 
 #[test]
 fn all_join_at_once() {
-    for seed in 0..5 {
+    for seed in 0..quick_or_full(1, 5) {
         let mut net = Net::new(seed, 60, Config::lan());
         net.link.loss = 0.01;
         (1..60).for_each(|at| net.join(at, at - 1));
@@ -38,7 +39,7 @@ fn all_join_at_once() {
 
 #[test]
 fn a_new_member_is_known_to_all_soon_at_every_size() {
-    for (size, seeds) in [(5, 20), (20, 20), (50, 5), (100, 2)] {
+    for (size, seeds) in rows([(5, 20), (20, 20)], [(50, 5), (100, 2)]) {
         let interval = Some(Duration::from_millis(300));
         let config = Config { gossip_interval: interval, ..Config::lan() };
         let mut times = Vec::new();

@@ -1,6 +1,7 @@
 //! Leaves: members report them, and the leaving node knows how many confirmed.
 
 use rumormill_gossip::{Config, Event, Input, LeaveReport};
+use rumormill_testkit::quick_or_full;
 
 use rumormill_simulator::network::{Net, SECOND, id};
 
@@ -10,7 +11,7 @@ fn has_left(net: &Net, at: usize) -> bool {
 
 #[test]
 fn a_leave_is_confirmed_and_reported_by_all() {
-    for seed in 0..50 {
+    for seed in 0..quick_or_full(6, 50) {
         let mut net = Net::settled(seed, 30, Config::lan());
         net.link.loss = if seed % 2 == 0 { 0.0 } else { 0.2 };
         let leavers = [3, 7, 11];

@@ -1,12 +1,13 @@
 //! Outages in which most members fail at once.
 
 use rumormill_gossip::{Config, Event};
+use rumormill_testkit::{quick_or_full, rows};
 
 use rumormill_simulator::network::{Net, SECOND, id};
 
 /// Crashes all but a few members, which have to notice all of that within a minute.
 fn check(config: &Config, size: usize, survivors: usize, seeds: u64) {
-    for seed in 0..seeds {
+    for seed in 0..quick_or_full(1, seeds) {
         let mut net = Net::settled(seed, size, config.clone());
         (survivors..size).for_each(|at| net.crash(at));
         let time = net.run_until(600 * SECOND, Net::is_converged);
@@ -29,7 +30,7 @@ fn three_survivors_of_forty_drop_the_others_within_a_minute() {
 
 #[test]
 fn other_majorities_are_dropped_within_a_minute() {
-    for (size, survivors) in [(10, 2), (40, 2), (40, 10), (200, 10)] {
+    for (size, survivors) in rows([(10, 2), (40, 10)], [(40, 2), (200, 10)]) {
         check(&Config::lan(), size, survivors, if size < 100 { 3 } else { 1 });
     }
 }

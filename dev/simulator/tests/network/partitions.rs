@@ -1,6 +1,7 @@
 //! Clusters merge again after a partition.
 
 use rumormill_gossip::{Config, Event};
+use rumormill_testkit::quick_or_full;
 
 use rumormill_simulator::network::{Net, SECOND};
 
@@ -26,13 +27,13 @@ fn check(seed: u64, size: usize, minority: usize, seconds: u32) {
 
 #[test]
 fn halves_find_each_other_again() {
-    (0..20).for_each(|seed| check(seed, 10, 5, 120));
-    (0..2).for_each(|seed| check(seed, 60, 30, 240));
+    (0..quick_or_full(4, 20)).for_each(|seed| check(seed, 10, 5, 120));
+    (0..quick_or_full(0, 2)).for_each(|seed| check(seed, 60, 30, 240));
 }
 
 #[test]
 fn a_member_that_was_alone_finds_the_others_again() {
-    (0..20).for_each(|seed| check(seed, 10, 1, 120));
+    (0..quick_or_full(4, 20)).for_each(|seed| check(seed, 10, 1, 120));
 }
 
 #[test]

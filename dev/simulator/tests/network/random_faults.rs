@@ -4,10 +4,11 @@ use rumormill_simulator::{
     network::{FaultKinds, run_seed},
     requested_seeds, sweep,
 };
+use rumormill_testkit::quick_or_full;
 
 #[test]
 fn invariants_hold_under_random_faults() {
-    let seeds = requested_seeds().unwrap_or_else(|| (0..20).collect());
+    let seeds = requested_seeds().unwrap_or_else(|| (0..quick_or_full(5, 20)).collect());
     for kinds in [FaultKinds::Network, FaultKinds::All] {
         sweep(&seeds, |seed| run_seed(seed, kinds));
     }

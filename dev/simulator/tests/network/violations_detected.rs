@@ -6,6 +6,7 @@ use rumormill_gossip::{Event, MemberStatus, RecordState, Version, Via};
 use rumormill_simulator::network::{
     FaultKinds, InvariantViolation, Observation, Tamper, id, run_seed_with,
 };
+use rumormill_testkit::quick_or_full;
 use rumormill_transport_api::NodeId;
 
 /// Seeds that are tried until one has the event that the test changes.
@@ -30,7 +31,7 @@ fn older(version: Version) -> Version {
 
 #[test]
 fn an_unchanged_run_has_no_violation() {
-    (0..SEEDS).for_each(|seed| {
+    (0..quick_or_full(5, SEEDS)).for_each(|seed| {
         assert_eq!(run_seed_with(seed, FaultKinds::All, Some(Box::new(Some))).violations, [])
     });
 }

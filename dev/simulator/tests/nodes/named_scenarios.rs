@@ -7,10 +7,11 @@ use rumormill_simulator::nodes::{
     Cluster, ExitReason, LogEvent, RunReport, SCENARIOS, Scenario, Step, Transports,
     named_scenario, run, violations,
 };
+use rumormill_testkit::rows;
 
 fn check(name: &str) -> RunReport {
     let scenario = named_scenario(name).expect("there is such a scenario");
-    for transports in [Transports::Stream, Transports::Datagram] {
+    for transports in rows([], [Transports::Stream, Transports::Datagram]) {
         check_run(Scenario { transports, ..scenario.clone().with_seed(2) });
     }
     check_run(scenario)

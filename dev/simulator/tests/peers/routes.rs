@@ -1,6 +1,7 @@
 //! Tests of conns that are replaced: because they have stalled, or because there is a second one.
 
 use rumormill_simulator::{nodes::Transports, soak::host::pass};
+use rumormill_testkit::rows;
 use rumormill_transport_mem::Link;
 
 use crate::peers::{Lan, SECOND, assert_all_reach_each_other};
@@ -8,7 +9,7 @@ use crate::peers::{Lan, SECOND, assert_all_reach_each_other};
 #[tokio::test(start_paused = true)]
 async fn a_relay_takes_over_soon_after_a_firewall_appears() {
     for transports in [Transports::Stream, Transports::Datagram, Transports::Both] {
-        for tenths in [0, 3, 7, 12, 18] {
+        for tenths in rows([7], [0, 3, 12, 18]) {
             let lan = Lan::new(transports);
             let hosts = lan.cluster(3).await;
             assert_all_reach_each_other(&hosts).await;
@@ -25,7 +26,7 @@ async fn a_relay_takes_over_soon_after_a_firewall_appears() {
 async fn a_relay_takes_over_soon_after_one_direction_is_dropped() {
     for transports in [Transports::Stream, Transports::Datagram, Transports::Both] {
         for (from, to) in [("h1", "h2"), ("h2", "h1")] {
-            for tenths in [0, 3, 7, 12, 18] {
+            for tenths in rows([7], [0, 3, 12, 18]) {
                 let lan = Lan::new(transports);
                 let hosts = lan.cluster(3).await;
                 assert_all_reach_each_other(&hosts).await;
