@@ -21,6 +21,7 @@ mod work;
 
 use std::{env, ops::Range, panic::catch_unwind, time::Duration};
 
+use rumormill_testkit::quick_or_full;
 use tokio::{
     runtime,
     task::JoinSet,
@@ -64,7 +65,7 @@ fn seeds() -> Range<u64> {
         return seed..seed + 1;
     }
     let first = number("FIRST_SEED").unwrap_or(0);
-    first..first + number("SEEDS").unwrap_or(DEFAULT_SEEDS)
+    first..first + number("SEEDS").unwrap_or_else(|| quick_or_full(1, DEFAULT_SEEDS))
 }
 
 /// Returns the violations of the rules.

@@ -35,8 +35,7 @@ fn all_checks_hold_for_random_seeds() {
 #[test]
 fn all_checks_hold_for_the_named_scenarios() {
     let scenarios = SCENARIOS.iter().map(|(name, _)| named_scenario(name).unwrap());
-    for scenario in scenarios.filter(|scenario| scenario.nodes <= quick_or_full(3, MAX_FIXED_NODES))
-    {
+    for scenario in scenarios.filter(|scenario| scenario.nodes <= MAX_FIXED_NODES) {
         check(&scenario);
     }
 }

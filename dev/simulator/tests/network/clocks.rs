@@ -60,7 +60,7 @@ fn a_machine_that_slept_for_longer_than_members_are_kept_returns() {
 #[test]
 fn replayed_records_of_a_forgotten_node_do_not_bring_it_back() {
     let mut forgotten = 0;
-    for seed in 0..quick_or_full(2, 10) {
+    for seed in 0..10 {
         let mut net = Net::settled(seed, 6, Config::lan());
         (0..3).for_each(|_| {
             net.crash(3);
