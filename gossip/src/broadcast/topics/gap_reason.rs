@@ -65,7 +65,7 @@ impl fmt::Display for GapReason {
             Self::LateJoin => "this node was ready before it joined members that had published",
             Self::LateStart => "a former start of the origin became known after a later one",
             Self::OriginEnded => "the origin has ended without announcing its last message",
-            Self::OriginSilent => "the origin has failed or was removed, and has not returned",
+            Self::OriginSilent => "the origin has failed or was removed; a node with its name and a new key is another origin",
             Self::OriginUnknown => "an origin has come and gone while this node was cut off",
             Self::Overflow => {
                 "too much waited behind missing messages; the limit follows gossip.rumors.kept_bytes"
