@@ -57,6 +57,7 @@ mod page {
     fn a_seed_is_said_to_accept_tcp_only_once_it_does() {
         with_steps(|_, folder| {
             let over_udp = "listen = ['udp://0.0.0.0:7946']\njoin = ['udp://10.0.0.1:7946']";
+            let paused_seed = std::net::TcpListener::bind("10.0.0.1:7946").unwrap();
             let process = Process::start(2, over_udp, folder);
             let attempts = || process.node.operator().join_attempts();
             process.wait_for_reason("transport udp");
@@ -67,6 +68,7 @@ mod page {
             process.runtime.block_on(async { until(is_repeated).await });
             assert!(!format!("{:?}", attempts()).contains("tcp"), "{:?}", attempts());
 
+            drop(paused_seed);
             let _seed = Process::start(1, "listen = ['tcp://0.0.0.0:7946']", folder);
             process.wait_for_reason(
                 "accepts tcp; UDP may be blocked, or it may not listen with the transport udp",

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use rumormill_gossip::JoinError;
-use rumormill_transport_api::{Addr, NodeId, Target, Transport};
+use rumormill_transport_api::{Addr, NodeId, Reader, Target, Transport, Writer};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::{
@@ -40,11 +40,18 @@ impl JoinLoop {
 async fn accepts_tcp(screen: &Screen, addr: &Addr) -> bool {
     let Ok(addr) = format!("tcp://{}", addr.rest()).parse::<Addr>() else { return false };
     let Ok(tcp) = screen.registry.transport("tcp") else { return false };
-    screen.check(&addr).is_ok()
-        && matches!(timeout(TCP_TIMEOUT, tcp.dial(&Target::from(addr))).await, Ok(Ok(_)))
+    let probe = async {
+        screen.check(&addr).ok()?;
+        let mut conn = tcp.dial(&Target::from(addr)).await.ok()?;
+        // The kernel accepts for a paused process, too, but only a running one hangs up.
+        conn.writer.close().await.ok()?;
+        drop(conn.reader.recv(&mut Vec::new()).await);
+        Some(())
+    };
+    timeout(TCP_TIMEOUT, probe).await == Ok(Some(()))
 }
 
-/// The transports whose port is one of UDP, which `Caps` does not say.
+/// The transports whose address is just a host and a port of UDP, which `Caps` does not say.
 const OVER_UDP: [&str; 3] = ["dtls", "quic", "udp"];
 /// How long the TCP connection may delay a join.
-const TCP_TIMEOUT: Duration = Duration::from_millis(500);
+const TCP_TIMEOUT: Duration = Duration::from_secs(1);

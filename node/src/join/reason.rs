@@ -53,8 +53,13 @@ impl Reason {
                     "timeout".into()
                 }
                 (_, Some(TransportError::Protocol { .. })) => "protocol".into(),
-                (_, Some(TransportError::Refused { .. })) => "refused".into(),
-                (_, Some(TransportError::Unproven { .. })) => "unproven".into(),
+                (
+                    _,
+                    Some(
+                        TransportError::Refused { problem }
+                        | TransportError::Unproven { problem, .. },
+                    ),
+                ) => problem.replace(|letter: char| letter.is_ascii_digit(), ""),
                 _ => self.observed(addr),
             },
             Self::OnlyTcp(_) => "only tcp".into(),
@@ -166,6 +171,7 @@ mod tests {
         };
         assert_eq!(kind(timeout(4)), kind(timeout(5)));
         assert_eq!(kind(unproven("expired 25 h ago")), kind(unproven("expired 26 h ago")));
+        assert_ne!(kind(unproven("expired")), kind(unproven("unknown issuer")));
         assert_ne!(kind(no_peer("it has no ticket")), kind(no_peer("its ticket has expired")));
     }
 }
