@@ -27,12 +27,10 @@ async fn useful_work_goes_on_and_a_caller_that_waits_longer_is_served() {
         [
             ("handlers", 0, work(400 * MS, 0).concurrency(16)),
             ("requests", 8000, work(Duration::ZERO, 0)),
-        ],
-        [
             ("cancelled handlers", 0, work(100 * MS, 0).concurrency(4).cancel_with_caller()),
-            ("requests for slow handlers", 8000, work(SECOND, 0)),
             ("replies", 0, work(Duration::ZERO, 8000)),
         ],
+        [("requests for slow handlers", 8000, work(SECOND, 0))],
     ) {
         let net = Net::start(2, Path::new(2560, 30), |node| node).await;
         net.nodes[0].serve(protocol).unwrap();

@@ -225,7 +225,7 @@ async fn after_a_late_probe_members_ack_batches_only_over_datagrams() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_member_gets_one_copy_and_delays_no_other() {
     // Long messages take the tree, and short ones do not.
-    for (size, len, count) in rows([(8, 200_000, 12)], [(5, 4000, 400), (12, 30_000, 60)]) {
+    for (size, len, count) in rows([(5, 4000, 400), (8, 200_000, 12)], [(12, 30_000, 60)]) {
         let path = Path::new(1000, 30);
         let net = Net::start(size, path, |node| node).await;
         let interval = Duration::from_secs_f64(len as f64 / path.bytes_per_second() / 2.0);
