@@ -54,6 +54,8 @@ const REGRESSION_SEEDS: &[u64] = &[
     43_741,
     // The gap for a process that the subscriber never knew comes after the next message.
     43_948,
+    // A founder asks a joiner whose clock is ahead for watermarks, while that one asks it.
+    12_311_619_102,
 ];
 
 #[test]

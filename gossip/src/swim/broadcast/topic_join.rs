@@ -300,8 +300,11 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// a joiner of 0.3 would not understand.
     pub(super) fn send_topic_watermarks(&mut self, now: Time, to: NodeId, date: Option<Time>) {
         let baseline = &self.tree.topics.baseline;
+        // The other node fetches all that a partial reply leaves out, so only a new member may send one.
+        let is_new =
+            self.process.member_since.is_some_and(|since| now.since(since) < REPLY_TIMEOUT);
         let is_partial = baseline.is_joining()
-            || (baseline.informants.is_empty() && baseline.expects_reply(now));
+            || (is_new && baseline.informants.is_empty() && baseline.expects_reply(now));
         if (is_partial && !self.has_topic_ends(to)) || !self.may_serve(to, now) {
             return;
         }
