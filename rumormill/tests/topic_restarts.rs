@@ -104,10 +104,10 @@ async fn a_node_gets_exactly_the_rumors_since_it_was_ready() {
     let first = members.start_subscriber(1, &[]).await;
     let second = members.start_subscriber(2, &first.addresses()).await;
     let alone = members.start_subscriber(3, &[]).await;
-    let greeting = members.start_subscriber(4, &origin.addresses()).await;
-    greeting.broadcast("hello").await.unwrap();
+    let broadcaster = members.start_subscriber(4, &origin.addresses()).await;
+    broadcaster.broadcast("hello").await.unwrap();
     let mut receivers = Vec::new();
-    for node in [&first, &second, &alone, &greeting] {
+    for node in [&first, &second, &alone, &broadcaster] {
         receivers.push(node.rumors());
         node.ready().await;
     }

@@ -9,6 +9,7 @@ mod zones;
 mod batch_repair;
 mod rumor_repair;
 
+mod join_reply;
 mod topic_ends;
 mod topic_join;
 
