@@ -244,7 +244,8 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Whether a member has yet to say something of use. After `kept`, members have nothing from before this process.
     fn may_ask(&self, member: NodeId, now: Time) -> bool {
         let requests = &self.tree.topics.baseline.requests;
-        self.process.member_since.is_some_and(|since| now.since(since) < self.config.rumors.kept)
+        // A node that knows only members that are leaving is no member yet, but fetches from them.
+        self.process.member_since.is_none_or(|since| now.since(since) < self.config.rumors.kept)
             && requests.get(&member).map_or(requests.len() < MAX_ASKED, |it| !it.is_answered)
             && self.has_tree(self.node())
             && self.has_tree(member)

@@ -306,6 +306,21 @@ fn a_leave_waits_until_the_members_have_all_messages() {
 }
 
 #[test]
+fn a_restarted_node_that_knows_only_a_leaving_member_gets_no_old_messages() {
+    let mut world = World::current(2);
+    world.spread(3);
+    world.pass(10 * SECOND);
+    world.start_at(1, world.time_of(0).seconds() * 1000, CURRENT);
+    world.pass(MILLI);
+    world.publish(1);
+    world.handle(0, Input::Leave(5 * SECOND));
+    world.in_flight.clear();
+    world.connect(0, 1);
+    world.pass(30 * SECOND);
+    assert_eq!(world.got(1), [Ok(4)]);
+}
+
+#[test]
 fn a_leave_keeps_its_deadline_and_its_marker_counts_what_is_lost() {
     let mut world = World::current(2);
     world.publish(3);
