@@ -56,6 +56,8 @@ const REGRESSION_SEEDS: &[u64] = &[
     43_948,
     // A founder asks a joiner whose clock is ahead for watermarks, while that one asks it.
     12_311_619_102,
+    // A gap counts the messages of a flood.
+    12_311_619_407,
 ];
 
 #[test]

@@ -80,7 +80,7 @@ pub(super) fn gaps_are_owed(history: &History) -> Verdict {
                 start.stopped_at.is_none_or(|at| at + MIN_KEPT > lifetime.started_at)
             });
             let owed = arrivals.iter().enumerate().map(missed).sum::<usize>()
-                + recent.count() * MARKERS_PER_START;
+                + recent.map(|(_, start)| MARKERS_PER_START + start.flooded).sum::<usize>();
             let total = counted.entry(node).or_insert(0);
             *total += count.unwrap_or(0);
             ensure(owed > 0 && *total <= owed, *at, || {

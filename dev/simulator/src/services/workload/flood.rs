@@ -46,7 +46,11 @@ async fn offer(workload: &Workload, flood: Flood) {
             FloodKind::Handlers => start(HANDLER_MS, 0, 0),
             FloodKind::Requests(len) => start(0, len, 0),
             FloodKind::Replies(len) => start(0, 0, len),
-            FloodKind::Topic(len) => _ = topic.publish(pattern(0, len)).await,
+            FloodKind::Topic(len) => {
+                if topic.publish(pattern(0, len)).await.is_ok() {
+                    workload.recorder.with(|lifetime| lifetime.flooded += 1);
+                }
+            }
         }
         due += flood.interval;
         sleep_until(due).await;
