@@ -5,7 +5,7 @@ use std::{fs, net::TcpStream, process::Command, time::Duration};
 
 use rumormill::{
     admin::{AdminAddr, Client},
-    broker::{SubscriptionEvent, connect},
+    broker::{AckPolicy, SubscriptionEvent, connect},
     identity::Timestamp,
 };
 use rumormill_testkit::{Authority, soon};
@@ -223,7 +223,7 @@ async fn a_job_that_is_given_up_raises_an_alert() {
     let broker = Broker::start(&format!("{TOPICS}max_deliveries = 1\n"));
     let recording = broker.record().await;
     let client = connect(&broker.addr).await.unwrap();
-    let mut jobs = client.subscribe_to("jobs").await.unwrap();
+    let mut jobs = client.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await.unwrap();
     client.publish_to("jobs", "poison").await.unwrap();
     let Some(SubscriptionEvent::Message(job)) = soon(jobs.next()).await else { panic!("no job") };
     jobs.nack(&job);
