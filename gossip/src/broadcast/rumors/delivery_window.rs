@@ -388,6 +388,6 @@ mod tests {
 
     #[test]
     fn no_number_is_delivered_twice_or_both_delivered_and_given_up() {
-        (0..1000).for_each(check_by_sets);
+        (0..rumormill_testkit::quick_or_full(50, 1000)).for_each(check_by_sets);
     }
 }

@@ -280,8 +280,7 @@ mod tests {
 
     #[test]
     fn messages_are_those_of_the_reference() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/wire.md");
-        let page = std::fs::read_to_string(path).unwrap();
+        let page = include_str!("../../../../docs/reference/wire.md");
         let mut lacking = Vec::new();
         for (name, whole) in vectors() {
             let hex: String = whole.iter().map(|byte| format!("{byte:02x}")).collect();

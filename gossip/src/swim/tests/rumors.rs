@@ -1,6 +1,7 @@
 //! Tests of rumors in a cluster of a few nodes without a real network.
 
 use rumormill_endpoint::Features;
+use rumormill_testkit::quick_or_full;
 
 use super::network::{GOSSIP, RUMOR_DIGEST};
 use super::*;
@@ -491,5 +492,5 @@ fn check_random_faults(seed: u64) {
 
 #[test]
 fn no_number_is_delivered_twice_or_both_delivered_and_missed() {
-    (0..30).for_each(check_random_faults);
+    (0..quick_or_full(3, 30)).for_each(check_random_faults);
 }

@@ -1,6 +1,7 @@
 //! Tests of replayed records, and of several processes with one key.
 
 use rand::seq::SliceRandom;
+use rumormill_testkit::quick_or_full;
 
 use super::*;
 
@@ -108,7 +109,7 @@ fn earlier_records_do_not_revive_a_member_whose_last_one_has_a_wrong_date() {
 
 #[test]
 fn of_clones_that_start_together_exactly_one_continues() {
-    for seed in 0..30 {
+    for seed in 0..quick_or_full(7, 30) {
         let mut world = World::new(4, Config::lan(), seed);
         let clones = 2 + seed as u8 % 5;
         for host in 0..clones {
@@ -124,7 +125,7 @@ fn of_clones_that_start_together_exactly_one_continues() {
 
 #[test]
 fn of_two_processes_with_one_key_the_one_that_was_a_member_for_longer_continues() {
-    for seed in 0..30 {
+    for seed in 0..quick_or_full(5, 30) {
         let mut world = World::new(4, Config::lan(), seed);
         world.pass(30 * SECOND);
         let ahead = [0, -5, -HOUR, HOUR, 3 * DAY][seed as usize % 5];
@@ -141,7 +142,7 @@ fn of_two_processes_with_one_key_the_one_that_was_a_member_for_longer_continues(
 
 #[test]
 fn clones_that_were_parted_from_each_other_meet_and_the_older_member_continues() {
-    for seed in 0..10 {
+    for seed in 0..quick_or_full(3, 10) {
         let mut world = World::new(4, Config::lan(), seed);
         let (first, ahead) = (world.start(7, 7, 0, Some(0)), [0, -HOUR, HOUR][seed as usize % 3]);
         world.pass(60 * SECOND);
