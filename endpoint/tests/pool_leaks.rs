@@ -8,12 +8,11 @@ use std::{env, fs, path::PathBuf, process, sync::Arc, time::Duration};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::pool::{Idempotency, Limits, Pool};
 use rumormill_registry::Registry;
-use rumormill_testkit::until;
+use rumormill_testkit::{quick_or_full, until};
 use rumormill_transport_api::{Addr, Limits as Serving, Server, Target, serve};
 use rumormill_transport_conformance::run_alone;
 use tokio::{runtime::Handle, time::timeout};
 
-const CHECKOUTS: usize = 10_000;
 const PEERS: usize = 10;
 const IDLE: usize = 20;
 /// The number of checkouts between two restarts of a peer, each at another address.
@@ -145,15 +144,16 @@ async fn check() {
     let registry = Arc::new(Registry::of(all).expect("two schemes"));
     let mut rng = StdRng::seed_from_u64(7);
     let (at_first, tasks_at_first) = (descriptors(), tasks());
+    let checkouts = quick_or_full(2000, 10_000);
     for closes in [true, false] {
         let mut peers = Peers::start(registry.clone()).await;
         let pool = Pool::new(
             registry.clone(),
             Limits { idle: IDLE, warm: Duration::ZERO, ..Limits::default() },
         );
-        churn(&pool, &mut peers, CHECKOUTS / 4, &mut rng).await;
+        churn(&pool, &mut peers, checkouts / 4, &mut rng).await;
         let (pages_before, limit) = (pages(), 512);
-        churn(&pool, &mut peers, CHECKOUTS * 3 / 4, &mut rng).await;
+        churn(&pool, &mut peers, checkouts * 3 / 4, &mut rng).await;
         let grown = pages().saturating_sub(pages_before);
         assert!(grown < limit, "{grown} pages more than before");
         assert!(100 < pool.snapshot().reused, "{:?}", pool.snapshot());

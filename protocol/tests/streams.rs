@@ -4,6 +4,7 @@
 use std::{io, num::NonZeroU64, time::Duration};
 
 use rumormill_protocol::{Error, ErrorKind, Protocol, Stream};
+use rumormill_testkit::quick_or_full;
 use rumormill_transport_mem::Link;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy, sink, split},
@@ -79,16 +80,18 @@ async fn all_bytes_arrive_over_datagrams_that_are_lost_repeated_and_reordered() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gibibyte_arrives_whole_while_another_route_takes_over() {
+async fn a_long_stream_arrives_whole_while_another_route_takes_over() {
     let network = network();
     let (a, b) = pair(&network, "stream").await;
     let (mut from, mut to) = open(&a, &b).await;
     // Each block begins with its number, so none can stand for another.
     let mut block: Vec<u8> = (0..=250).cycle().take(1 << 16).collect();
     let (mut expected, mut received) = (block.clone(), block.clone());
+    // A full run sends a gibibyte.
+    let blocks: u32 = quick_or_full(1 << 10, 1 << 14);
     let write = async {
-        for number in 0..1_u32 << 14 {
-            if number == 5000 {
+        for number in 0..blocks {
+            if number == blocks / 3 {
                 network.partition_both("h1", "h2");
                 let other = b.endpoint.listen(&"mem://other:1".parse().unwrap()).await.unwrap();
                 a.endpoint.set_peer_addrs(b.id, vec![b.addr.clone(), other]).unwrap();
@@ -99,7 +102,7 @@ async fn a_gibibyte_arrives_whole_while_another_route_takes_over() {
         from.shutdown().await.unwrap();
     };
     let read = async {
-        for number in 0..1_u32 << 14 {
+        for number in 0..blocks {
             expected[..4].copy_from_slice(&number.to_be_bytes());
             to.read_exact(&mut received).await.unwrap();
             assert!(received == expected, "block {number}");

@@ -10,6 +10,7 @@ use rumormill::{
     node::NotReady,
     testing::{Cluster, Link, Transports},
 };
+use rumormill_testkit::quick_or_full;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},
@@ -169,7 +170,8 @@ async fn a_member_that_is_cut_off_again_and_again_owns_nothing_until_it_heals() 
 }
 
 async fn assert_taken_out(fault: Fault) {
-    let service = Service::start(ALL).await;
+    let size = quick_or_full(FEW, ALL);
+    let service = Service::start(size).await;
     let (events, tables) = service.count_events(service.run(fault, 60)).await;
     assert!(tables[19..].iter().all(|count| *count == 0), "{tables:?}");
     assert!(events <= 4, "{events}");
@@ -183,7 +185,7 @@ async fn assert_taken_out(fault: Fault) {
     assert!(observer.prometheus().contains("\nrumormill_members_degraded 1\n"));
 
     let tables = service.run(Fault::None, 45).await;
-    assert_eq!((tables[15], tables[44]), (0, ALL), "{tables:?}");
+    assert_eq!((tables[15], tables[44]), (0, size), "{tables:?}");
     assert!(first.operator().is_ready());
 }
 

@@ -138,8 +138,10 @@ async fn equal_servers_get_equal_shares() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_server_stays_out_of_the_99th_percentile() {
     let p99 = async |first_ms| {
-        let (_cluster, clients) =
-            start(10, 5, |number| work(number, if number == 0 { first_ms } else { 10 })).await;
+        let (_cluster, clients) = start(10, quick_or_full(2, 5), |number| {
+            work(number, if number == 0 { first_ms } else { 10 })
+        })
+        .await;
         let (latencies, failed) = load::<false>(&clients, 600, 5).await;
         assert_eq!(failed, 0);
         latencies[latencies.len() * 99 / 100]

@@ -9,6 +9,7 @@ use rumormill::{
     identity::SecretKey,
     testing::{Cluster, Link, Transports},
 };
+use rumormill_testkit::{quick_or_full, rows};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::seeds::shifted;
@@ -25,7 +26,7 @@ struct Publishers {
 
 #[tokio::test(start_paused = true)]
 async fn a_restarted_node_gets_the_messages_since_its_start_whatever_its_seeds_are() {
-    for (count, latency) in [(1, 0), (3, 1), (3, 75)] {
+    for (count, latency) in rows([(3, 75)], [(1, 0), (3, 1)]) {
         let mut members = Publishers::start(count, Duration::from_millis(latency)).await;
         let dead = members.cluster.start("seed").await.unwrap().addresses();
         members.cluster.leave("seed").await;
@@ -87,7 +88,7 @@ async fn the_former_start_of_a_publisher_that_is_met_first_causes_no_gap() {
 async fn the_joiner_of_a_node_that_still_dials_gets_the_messages_since_its_start() {
     let members = Publishers::start(3, SECOND / 200).await;
     pause(130 * SECOND).await;
-    for key in 1..4 {
+    for key in 1..quick_or_full(2, 4) {
         let dialling =
             members.start_subscriber(10 + key, &["mem://absent:1".parse().unwrap()]).await;
         let seeds = [dialling.addresses(), members.cluster.node("p1").addresses()].concat();

@@ -8,6 +8,7 @@ use rumormill::{
     Admission, Node, NodeBuilder, Owners, Placement, Preset, Protocol, Readiness, Stream,
     testing::{Cluster, Transports},
 };
+use rumormill_testkit::rows;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     task::JoinSet,
@@ -22,7 +23,8 @@ const PARTITIONS: u32 = 512;
 
 #[tokio::test(start_paused = true)]
 async fn no_call_fails_while_several_owners_are_replaced_at_a_time() {
-    for (apart, settle) in [(300 * MS, SECOND), (800 * MS, SECOND), (800 * MS, 3 * SECOND)] {
+    for (apart, settle) in rows([(300 * MS, SECOND)], [(800 * MS, SECOND), (800 * MS, 3 * SECOND)])
+    {
         let mut cluster = Cluster::new(shifted(1));
         let caller = cluster.start_with("caller", |node| node.preset(Preset::Lan)).await.unwrap();
         let placement = placement().settle(settle);
@@ -176,7 +178,7 @@ async fn handlers_learn_of_a_drain_when_the_keys_have_moved_and_until_it_is_undo
 #[tokio::test(start_paused = true)]
 async fn a_node_with_a_new_key_drops_its_former_self_about_when_the_others_do() {
     for transports in [Transports::Stream, Transports::Both] {
-        for (host, downtime) in [("n4", 0), ("n4", 100), ("n4", 300), ("elsewhere", 100)] {
+        for (host, downtime) in rows([("n4", 100), ("elsewhere", 100)], [("n4", 0), ("n4", 300)]) {
             let mut cluster = Cluster::new(shifted(1)).with_transports(transports);
             let nodes = start(&mut cluster, 5).await;
             cluster.crash("n4").await;

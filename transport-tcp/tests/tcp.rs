@@ -3,6 +3,7 @@
 use std::{future::ready, io::Read, net::Shutdown, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use rumormill_testkit::quick_or_full;
 use rumormill_transport_api::{
     Addr, Batch, Context, Counters, Error, Limits, Listener, Reader, Target, Transport, Writer,
     serve,
@@ -154,9 +155,10 @@ async fn random_bytes_do_not_disturb_other_conns() {
     let to: Arc<str> = server.addr().rest().into();
     let mut good = tcp.dial(&Target::new(server.addr().clone())).await.unwrap();
     echo_through(&mut good.reader, &mut good.writer).await;
+    let streams = quick_or_full(4000, 100_000) / 8;
     let mut peers = JoinSet::new();
     for seed in 1..=8 {
-        peers.spawn(send_noise(to.clone(), seed));
+        peers.spawn(send_noise(to.clone(), streams, seed));
     }
     while let Some(result) = peers.join_next().await {
         result.expect("a peer ends well");
@@ -165,22 +167,21 @@ async fn random_bytes_do_not_disturb_other_conns() {
     drop(good);
     let served = server.stop(Duration::from_secs(20)).await;
     let accepted = served.accepted + counters.conns_vanished.get();
-    let echoes = 8 * (STREAMS / STREAMS_IN_A_ROW);
+    let echoes = 8 * (streams / STREAMS_IN_A_ROW);
     assert_eq!(
         (accepted, served.failed_accepts, served.stalled),
-        (8 * STREAMS + echoes + 1, 0, 0),
+        (8 * streams + echoes + 1, 0, 0),
         "{served:?}"
     );
 }
 
-const STREAMS: u64 = 100_000 / 8;
 /// Streams that a peer opens before it waits until they are accepted. Those of all peers together
 /// fit into the kernel's backlog. If it were full, the kernel would drop some of them on a busy
 /// machine.
 const STREAMS_IN_A_ROW: u64 = 50;
 
-async fn send_noise(to: Arc<str>, mut seed: u64) {
-    for count in 1..=STREAMS {
+async fn send_noise(to: Arc<str>, streams: u64, mut seed: u64) {
+    for count in 1..=streams {
         let mut stream = TcpStream::connect(&*to).await.expect("connecting");
         // xorshift64 (Marsaglia 2003).
         let mut random = || {

@@ -14,6 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_testkit::quick_or_full;
 use rumormill_transport_api::{
     Addr, Batch, Context, Counters, Error, Expect, Limits, Listener, NodeId, PeerIdentity, Reader,
     Target, Transport, Writer, serve,
@@ -213,8 +214,9 @@ async fn random_bytes_do_not_disturb_other_conns() {
     let mut good = dial(server.addr()).await.unwrap();
     echo_through(&mut good).await;
     let (to, mut peers): (Arc<str>, _) = (server.addr().rest().into(), JoinSet::new());
+    let streams = quick_or_full(4000, 100_000);
     for seed in 1..=8 {
-        peers.spawn(send_noise(to.clone(), seed));
+        peers.spawn(send_noise(to.clone(), streams / 8, seed));
     }
     while let Some(result) = peers.join_next().await {
         result.expect("a stranger ends well");
@@ -226,11 +228,15 @@ async fn random_bytes_do_not_disturb_other_conns() {
     drop(good);
     let served = server.stop(Duration::from_secs(20)).await;
     let accepted = served.accepted + counters.conns_vanished.get();
-    assert_eq!((accepted, served.failed_accepts, served.stalled), (100_002, 0, 0), "{served:?}");
+    assert_eq!(
+        (accepted, served.failed_accepts, served.stalled),
+        (streams + 2, 0, 0),
+        "{served:?}"
+    );
 }
 
-async fn send_noise(to: Arc<str>, mut seed: u64) {
-    for _ in 0..100_000 / 8 {
+async fn send_noise(to: Arc<str>, streams: u64, mut seed: u64) {
+    for _ in 0..streams {
         let mut stream = connect(&to).await;
         // xorshift64 (Marsaglia 2003).
         let mut random = || {

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use rumormill_broker::{CutReason, Limits, OverflowPolicy, Routing, TopicConfig, TopicStats};
-use rumormill_testkit::{soon, until};
+use rumormill_testkit::{quick_or_full, soon, until};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::raw_client::{CONNECT, RawClient, any_topic, config, publish, start};
@@ -62,19 +62,19 @@ async fn unused_topics_take_no_memory_from_many_subscriptions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_million_subscriptions_are_refused_beyond_the_limit() {
-    const SUBSCRIPTIONS: usize = 1_000_000;
+async fn a_flood_of_subscriptions_is_refused_beyond_the_limit() {
+    let subscriptions = quick_or_full(50_000, 1_000_000);
     let limits = Limits { max_subscriptions: 1_024, ..Limits::default() };
     let (test, addr) = start(any_topic(limits), "").await;
     let (reader, mut writer) = RawClient::with(&addr, "").await.stream.into_inner().into_split();
     let mut ops = String::new();
-    (0..SUBSCRIPTIONS).for_each(|sid| write!(ops, "SUB a.{sid} {sid}\r\n").expect("room"));
+    (0..subscriptions).for_each(|sid| write!(ops, "SUB a.{sid} {sid}\r\n").expect("room"));
     let flood =
         tokio::spawn(async move { writer.write_all(ops.as_bytes()).await.map(|()| writer) });
     let mut other = RawClient::with(&addr, "SUB b 1\r\n").await;
     assert_eq!(other.exchange(&publish("b", "x")).await, "MSG b 1 1\r\nx\r\n");
     let mut lines = BufReader::new(reader).lines();
-    for _ in limits.max_subscriptions..SUBSCRIPTIONS {
+    for _ in limits.max_subscriptions..subscriptions {
         let line = soon(lines.next_line()).await.expect("the conn is open");
         assert_eq!(line.as_deref(), Some(TOO_MANY.trim_end()));
     }

@@ -9,7 +9,7 @@ use rumormill_simulator::{
     services::{SCENARIOS, named_scenario, random_scenario, run, violations},
     sweep,
 };
-use rumormill_testkit::{quick_or_full, rows};
+use rumormill_testkit::{is_full_run, quick_or_full, rows};
 
 /// The number of fixed seeds. `SEED_FACTOR` raises it.
 const FIXED: usize = 3;
@@ -34,7 +34,10 @@ fn all_checks_hold_for_random_seeds() {
 
 #[test]
 fn all_checks_hold_for_the_named_scenarios() {
-    let scenarios = SCENARIOS.iter().map(|(name, _)| named_scenario(name).unwrap());
+    // The tests of the checks run `full-uplink`, and those of the store have drained joiners.
+    let is_further = |name| ["drained-joiners", "full-uplink"].contains(&name);
+    let chosen = SCENARIOS.iter().filter(|(name, _)| is_full_run() || !is_further(*name));
+    let scenarios = chosen.map(|(name, _)| named_scenario(name).unwrap());
     for scenario in scenarios.filter(|scenario| scenario.nodes <= MAX_FIXED_NODES) {
         check(&scenario);
     }

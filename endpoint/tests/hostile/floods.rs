@@ -9,6 +9,7 @@ use rumormill_endpoint::{
     handshake::message::{HandshakeMessage, StatelessReset},
 };
 use rumormill_registry::Registry;
+use rumormill_testkit::quick_or_full;
 use rumormill_transport_api::{AnyConn, Batch, Listener, Reader, Target, Transport, Writer};
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
@@ -44,10 +45,10 @@ async fn a_spoofed_source_causes_no_amplification() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ten_thousand_senders_cost_no_memory() {
+async fn many_senders_cost_no_memory() {
     let config = Config { max_accepted: 64, ..config() };
     let mut victim = Victim::with(&registry(&Network::new(7)), config, &[DATAGRAM]).await;
-    for number in 0..10_000_u64 {
+    for number in 0..quick_or_full(1000, 10_000_u64) {
         let mut conn = RawConn::dial(&victim.registry, DATAGRAM, 3, number).await;
         let hello = conn.hello([1; 16], None);
         conn.send_hello(&hello).await;

@@ -6,6 +6,7 @@ use rumormill_endpoint::{
     Endpoint,
     pool::{Error, Idempotency, Limits, Pool},
 };
+use rumormill_testkit::rows;
 use rumormill_transport_api::{Server, Target, serve};
 use tokio::task::JoinSet;
 
@@ -53,7 +54,7 @@ async fn new_peer(fixture: &Fixture, endpoint: &Endpoint) -> Endpoint {
 
 #[tokio::test(start_paused = true)]
 async fn servers_that_hang_leave_conns_for_the_others() {
-    for count in [1, 2, 5] {
+    for count in rows([2], [1, 5]) {
         let fixture = Fixture::new();
         let healthy = fixture.echo("mem://healthy:1", Duration::ZERO).await;
         let pool = fixture.pool(Limits::default());

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use rumormill_endpoint::Class;
+use rumormill_testkit::rows;
 use rumormill_transport_api::Timeouts;
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::Network;
@@ -185,7 +186,9 @@ async fn flow(from: &Arc<Node>, to: &Arc<Node>, class: Class, every: Duration) -
 async fn all(schemes: &'static [&'static str], fails: &'static str) {
     for fault in [Fault::Both, Fault::ToServer, Fault::ToClient, Fault::Refused] {
         for first in [First::Client, First::Server] {
-            for (seeds, pause) in [((1, 2), 100), ((2, 1), 100), ((1, 2), 1700), ((2, 1), 1700)] {
+            for (seeds, pause) in
+                rows([((1, 2), 1700)], [((2, 1), 1700), ((1, 2), 100), ((2, 1), 100)])
+            {
                 run(Case { schemes, fails, fault, first, seeds, pause: millis(pause) }).await;
             }
         }

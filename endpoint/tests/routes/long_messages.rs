@@ -3,6 +3,7 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use rumormill_endpoint::{Class, Config, Dropped, Features, SendError, Signing};
+use rumormill_testkit::rows;
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
@@ -50,11 +51,10 @@ fn conns(node: &Node) -> u64 {
 
 #[tokio::test(start_paused = true)]
 async fn a_long_message_takes_the_time_of_its_link_and_short_ones_pass() {
-    for (kbit, len, signing) in [
-        (1000, 10 * MB, Signing::UnlessSecure),
-        (256, MB, Signing::UnlessSecure),
-        (2000, MB, Signing::Always),
-    ] {
+    for (kbit, len, signing) in rows(
+        [(256, MB, Signing::UnlessSecure), (2000, MB, Signing::Always)],
+        [(1000, 10 * MB, Signing::UnlessSecure)],
+    ) {
         let config = |seed| Config { signing, ..config(seed) };
         let (a, b) = pair(&slow_network(kbit), config(1), config(2)).await;
         a.request(&b, "first").await;

@@ -8,6 +8,7 @@ use rumormill::{
     testing::{Cluster, Link},
 };
 use rumormill_kv::Store;
+use rumormill_testkit::rows;
 use tokio::time::{Instant, sleep_until};
 
 #[tokio::test(start_paused = true)]
@@ -65,7 +66,7 @@ async fn all_nodes_can_be_replaced_at_once_by_draining() {
 /// The old nodes hand shards to the joiners while those hand them back.
 #[tokio::test(start_paused = true)]
 async fn joiners_can_be_drained_while_they_get_their_shards() {
-    for millis in [500, 1000, 1500, 2500] {
+    for millis in rows([1000], [500, 1500, 2500]) {
         let mut test = Test::start(6, &["a", "b", "c"]).await;
         let link = Link { latency: Duration::from_millis(100), ..Link::default() };
         test.cluster.network().set_default_link(link);

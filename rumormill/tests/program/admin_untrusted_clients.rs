@@ -9,6 +9,7 @@ use std::{
 };
 
 use rumormill::gossip::Event;
+use rumormill_testkit::quick_or_full;
 use tokio::{
     sync::broadcast::error::TryRecvError,
     task::spawn_blocking,
@@ -207,7 +208,7 @@ async fn a_flood_of_requests_does_not_disturb_membership() {
             .map(|_| {
                 let socket = socket.clone();
                 thread::spawn(move || {
-                    for number in 0..250 {
+                    for number in 0..quick_or_full(60, 250) {
                         let response = get(&socket, paths[number % 4]);
                         assert!(["200", "404"].contains(&status(&response)), "{response}");
                     }

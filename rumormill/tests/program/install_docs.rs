@@ -6,6 +6,7 @@ use std::{
     process::{Command, Output},
 };
 
+use rumormill_testkit::is_full_run;
 use tempfile::TempDir;
 
 use crate::program::process::run;
@@ -198,7 +199,7 @@ fn formatters_accept_the_pages() {
     }
     let mut man = Command::new("man");
     man.args(["--warnings", "--local-file"])
-        .args(&pages)
+        .args(pages.iter().filter(|page| is_full_run() || page.ends_with("rumormill.1")))
         .env("MANPAGER", "cat")
         .env("MANROFFOPT", "");
     if let Some(output) = output(&mut man) {

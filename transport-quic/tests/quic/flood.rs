@@ -58,7 +58,7 @@ fn counted() -> (Quic, Context) {
 /// 5,000 dialers at 500 ports send a hello and nothing more. Honest dialers are served in between.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn half_open_handshakes_do_not_block_honest_dialers() {
-    let _guard = HEAVY.lock().await;
+    let guard = HEAVY.lock().await;
     let packets = first_packets(5_000).await;
     let (server, context) = counted();
     // A stalled handshake may be replaced after six seconds. Dialers give up after five.
@@ -70,6 +70,7 @@ async fn half_open_handshakes_do_not_block_honest_dialers() {
         echo(&mut dial(&quic(), server.addr()).await, "served").await;
         echo(&mut before, "not affected").await;
     }
+    drop(guard);
     // The handshakes that started without address validation fail, and nothing else is counted.
     let vanished = || context.counters.conns_vanished.get();
     WAIT.until(|| 64 <= vanished()).await;
