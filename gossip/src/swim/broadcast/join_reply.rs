@@ -34,8 +34,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn send_topic_watermarks(&mut self, now: Time, to: NodeId, date: Option<Time>) {
         let baseline = &self.tree.topics.baseline;
         // The other node fetches all that a partial reply leaves out, so only a new member may send one.
-        let is_new =
-            self.process.member_since.is_some_and(|since| now.since(since) < REPLY_TIMEOUT);
+        let is_new = self.process.member_since.is_none_or(|since| now.since(since) < REPLY_TIMEOUT);
         let is_partial = baseline.is_joining()
             || (is_new && baseline.informants.is_empty() && baseline.expects_reply(now));
         if (is_partial && !self.has_topic_ends(to)) || !self.may_serve(to, now) {

@@ -62,7 +62,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             if !is_senior && (!is_uninformed || baseline.requests.len() >= MAX_ATTEMPTS) {
                 return;
             }
-            if is_senior && self.process.member_since == Some(now) {
+            if is_senior && self.process.member_since.is_none_or(|since| since == now) {
                 // A member of 0.6 has no dated watermarks of rumors.
                 self.rumors.watermarks.begin(now);
                 self.exchange_watermarks(from, now);
@@ -94,7 +94,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         // One member may have lagged. More replies would cost each joiner a list from each origin.
         let is_settled = floor > (epoch, 0) && topics.baseline.informants.len() > 1;
         let may_be_old = !has_begun && !is_settled && floor < (epoch, highest);
-        if may_be_old && !topics.baseline.is_joining() {
+        if may_be_old && !self.awaits_watermarks() {
             self.request_topic_watermarks(member, now);
         }
         may_be_old
@@ -151,7 +151,8 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.send_tree(from, Via::Stream, &TreeMessage::Digest(Vec::new()));
             self.send(from, Via::Stream, &Body::RumorDigest(Vec::new()));
         }
-        if self.tree.topics.baseline.is_joining() {
+        // A join that has met only leaving members still has to ask a live one.
+        if self.awaits_watermarks() {
             if is_partial { self.continue_join(None, now) } else { self.finish_join() }
         }
     }

@@ -307,17 +307,25 @@ fn a_leave_waits_until_the_members_have_all_messages() {
 
 #[test]
 fn a_restarted_node_that_knows_only_a_leaving_member_gets_no_old_messages() {
-    let mut world = World::current(2);
-    world.spread(3);
-    world.pass(10 * SECOND);
-    world.start_at(1, world.time_of(0).seconds() * 1000, CURRENT);
-    world.pass(MILLI);
-    world.publish(1);
-    world.handle(0, Input::Leave(5 * SECOND));
-    world.in_flight.clear();
-    world.connect(0, 1);
-    world.pass(30 * SECOND);
-    assert_eq!(world.got(1), [Ok(4)]);
+    for is_dialer in [false, true] {
+        let mut world = World::current(2);
+        world.spread(3);
+        world.pass(10 * SECOND);
+        world.start_at(1, world.time_of(0).seconds() * 1000, CURRENT);
+        world.processes[1].swim.set_topics_promised(true);
+        world.pass(MILLI);
+        world.publish(1);
+        world.handle(0, Input::Leave(5 * SECOND));
+        world.in_flight.clear();
+        if is_dialer {
+            world.contact(1, 0);
+        } else {
+            world.connect(0, 1);
+        }
+        world.pass(30 * SECOND);
+        assert_eq!(world.got(1), [Ok(4)], "dialer: {is_dialer}");
+        assert!(!world.processes[0].swim.has_undelivered_topics());
+    }
 }
 
 #[test]
