@@ -88,8 +88,8 @@ pub(super) struct Lifetime {
     pub(super) ending: Option<Ending>,
     /// For each topic, when its messages were published.
     pub(super) published: [Vec<Duration>; TOPICS.len()],
-    /// How many messages it has published in floods. Their topic has no subscriber, but gaps count them.
-    pub(super) flooded: usize,
+    /// When it has published the messages of floods. Their topic has no subscriber, but gaps count them.
+    pub(super) flooded: Vec<Duration>,
     pub(super) received: [Vec<(Duration, Received)>; TOPICS.len()],
     /// The bytes of padding in those messages.
     pub(super) received_padding: u64,

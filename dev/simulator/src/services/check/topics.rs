@@ -79,8 +79,9 @@ pub(super) fn gaps_are_owed(history: &History) -> Verdict {
             let recent = starts.filter(|(_, start)| {
                 start.stopped_at.is_none_or(|at| at + MIN_KEPT > lifetime.started_at)
             });
+            let flooded = |start| owed_of_floods(history, &arrivals, start, lifetime.started_at);
             let owed = arrivals.iter().enumerate().map(missed).sum::<usize>()
-                + recent.map(|(_, start)| MARKERS_PER_START + start.flooded).sum::<usize>();
+                + recent.map(|(start, _)| MARKERS_PER_START + flooded(*start)).sum::<usize>();
             let total = counted.entry(node).or_insert(0);
             *total += count.unwrap_or(0);
             ensure(owed > 0 && *total <= owed, *at, || {
@@ -267,6 +268,23 @@ fn had_spread(
     });
     published.is_some_and(is_old)
         && running.all(|(process, _)| arrivals.get(&(*process, id)).is_some_and(is_old))
+}
+
+/// Counts the messages of an origin's floods, without those that precede a message that had spread at a time.
+fn owed_of_floods(
+    history: &History,
+    arrivals: &[Arrivals],
+    origin: ProcessId,
+    time: Duration,
+) -> usize {
+    let lifetime = &history.processes[&origin];
+    let mut last_old = None;
+    for (topic, times) in lifetime.published.iter().enumerate() {
+        let is_old =
+            |number: &usize| had_spread(history, &arrivals[topic], topic, (origin, *number), time);
+        last_old = last_old.max((0..times.len()).rfind(is_old).map(|number| times[number]));
+    }
+    lifetime.flooded.iter().filter(|at| Some(**at) >= last_old).count()
 }
 
 fn messages(lifetime: &Lifetime, topic: usize) -> impl Iterator<Item = MessageId> {

@@ -48,7 +48,8 @@ async fn offer(workload: &Workload, flood: Flood) {
             FloodKind::Replies(len) => start(0, 0, len),
             FloodKind::Topic(len) => {
                 if topic.publish(pattern(0, len)).await.is_ok() {
-                    workload.recorder.with(|lifetime| lifetime.flooded += 1);
+                    let now = workload.recorder.run.now();
+                    workload.recorder.with(|lifetime| lifetime.flooded.push(now));
                 }
             }
         }
