@@ -26,7 +26,7 @@ struct Publishers {
 
 #[tokio::test(start_paused = true)]
 async fn a_restarted_node_gets_the_messages_since_its_start_whatever_its_seeds_are() {
-    for (count, latency) in rows([(3, 75)], [(1, 0), (3, 1)]) {
+    for (count, latency) in rows([(1, 0), (3, 75)], [(3, 1)]) {
         let mut members = Publishers::start(count, Duration::from_millis(latency)).await;
         let dead = members.cluster.start("seed").await.unwrap().addresses();
         members.cluster.leave("seed").await;

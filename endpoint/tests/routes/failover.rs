@@ -187,7 +187,7 @@ async fn all(schemes: &'static [&'static str], fails: &'static str) {
     for fault in [Fault::Both, Fault::ToServer, Fault::ToClient, Fault::Refused] {
         for first in [First::Client, First::Server] {
             for (seeds, pause) in
-                rows([((1, 2), 1700)], [((2, 1), 1700), ((1, 2), 100), ((2, 1), 100)])
+                rows([((1, 2), 1700), ((2, 1), 1700)], [((1, 2), 100), ((2, 1), 100)])
             {
                 run(Case { schemes, fails, fault, first, seeds, pause: millis(pause) }).await;
             }
