@@ -82,7 +82,7 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         }
         if found.owners.is_empty() {
             output::note(
-                "the key has no owner, since too few members match, are ready and can be reached",
+                "the key has no owner, since fewer than min_members match, are ready and can be reached",
             );
         }
         for owner in &found.owners {

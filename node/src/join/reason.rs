@@ -59,7 +59,7 @@ impl Reason {
                         TransportError::Refused { problem }
                         | TransportError::Unproven { problem, .. },
                     ),
-                ) => problem.replace(|letter: char| letter.is_ascii_digit(), ""),
+                ) => problem.replace(|character: char| character.is_ascii_digit(), ""),
                 _ => self.observed(addr),
             },
             Self::OnlyTcp(_) => "only tcp".into(),
