@@ -118,6 +118,7 @@ impl Start {
         if self.epoch == floor.0 {
             self.promised = self.promised.max(floor.1.saturating_add(1));
             self.was_apart = false;
+            self.drop_old_batches(sink);
         }
         let known = self.received.max(self.claimed);
         let is_old = self.phase == Phase::Ending
@@ -325,6 +326,15 @@ impl Start {
         );
         let last_held = self.held.values().next_back().map_or(0, |(_, batch)| batch.last);
         assert!(last_held <= self.received, "invariant: what is held counts as received");
+    }
+
+    /// A member may have queued them for this node's former process. If one were delivered, all later ones would be owed.
+    fn drop_old_batches(&mut self, sink: &mut Sink) {
+        let next = self.next();
+        sink.held_bytes -= self.held_bytes();
+        self.held
+            .retain(|_, (_, batch)| batch.last >= next || unnamed_payload(&batch.whole).is_some());
+        sink.held_bytes += self.held_bytes();
     }
 
     fn close(&mut self, phase: Phase, sink: &mut Sink) {

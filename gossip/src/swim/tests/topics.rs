@@ -329,6 +329,28 @@ fn a_restarted_node_that_knows_only_a_leaving_member_gets_no_old_messages() {
 }
 
 #[test]
+fn a_held_batch_that_turns_out_to_be_old_begins_no_replay() {
+    let mut world = World::current(2);
+    world.spread(1);
+    world.publish(1);
+    let queued = world.in_flight.clone();
+    world.spread(2);
+    world.pass(10 * SECOND);
+    world.start_at(1, world.time_of(0).seconds() * 1000, CURRENT);
+    world.processes[1].swim.set_topics_promised(true);
+    world.contact(0, 1);
+    while world.processes[1].swim.live() == 0 {
+        world.pass(MILLI / 10);
+    }
+    for (_, _, bytes) in queued.into_values().filter(|(from, ..)| *from == 0) {
+        world.handle(1, Input::Received { from: node(0), bytes });
+    }
+    world.publish(1);
+    world.pass(30 * SECOND);
+    assert_eq!(world.got(1), [Ok(5)]);
+}
+
+#[test]
 fn a_leave_keeps_its_deadline_and_its_marker_counts_what_is_lost() {
     let mut world = World::current(2);
     world.publish(3);
