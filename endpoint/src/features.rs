@@ -82,6 +82,10 @@ impl Features {
     /// among [`SUPPORTED`](Self::SUPPORTED).
     #[doc(hidden)]
     pub const IS_DEGRADED: Self = Self(1 << 20);
+    /// The member passes the record of a joiner on over the tree.
+    pub const JOINS: Self = Self(1 << 21);
+    /// The member replies to a summary of broadcasts with all that its sender lacks.
+    pub const SUMMARIES: Self = Self(1 << 22);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT.union(Self::IS_DEGRADED));
     const KNOWN: Self = {
@@ -171,6 +175,8 @@ const NAMES: &[(Features, &str)] = &[
     (Features::CHANNELS, "channels"),
     (Features::DATED_WATERMARKS, "dated-watermarks"),
     (Features::IS_DEGRADED, "is-degraded"),
+    (Features::JOINS, "joins"),
+    (Features::SUMMARIES, "summaries"),
 ];
 
 #[cfg(test)]

@@ -355,6 +355,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             spread_dropped: self.member_queue.dropped + self.forget_queue.dropped,
             rumors_displaced: self.tree.store.displaced,
             rumors_lost: self.rumors.lost,
+            rumors_unknown: self.counters.rumors_unknown + self.tree.early.dropped,
             ..self.counters
         })
     }

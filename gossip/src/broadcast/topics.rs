@@ -119,6 +119,8 @@ struct CatchUp {
 
 /// How many times `pull_timeout` a held batch waits if repair brings nothing.
 const GAP_TIMEOUT_MULT: u32 = 5;
+/// The part of `pull_timeout` for which a dead member can delay the first message after an orderly restart.
+const EARLY_INQUIRY_DIVISOR: u32 = 4;
 /// Beyond these origins or held bytes, a debug build does not sum all batches after each change.
 const MAX_SUMMED_ORIGINS: usize = 8;
 const MAX_SUMMED_BYTES: usize = 16 << 10;
@@ -493,7 +495,13 @@ impl Topics {
     fn inquire(&mut self, node: NodeId, origin: &mut Origin, now: Time) {
         if origin.inquiry.is_none() {
             let deadline = now + self.timeouts.inquiry;
-            origin.inquiry = Some(Inquiry { pending: Vec::new(), deadline });
+            // After a partition, the members that know more are those whose conns have to be dialled again.
+            let early_deadline = if now < self.reunited_until {
+                deadline
+            } else {
+                now + self.timeouts.inquiry / EARLY_INQUIRY_DIVISOR
+            };
+            origin.inquiry = Some(Inquiry { pending: Vec::new(), deadline, early_deadline });
             self.inquiries.insert(node);
         }
     }
@@ -553,17 +561,17 @@ impl Topics {
     }
 
     /// Notes that a member says it has messages of an origin, so that their start does not end without
-    /// them or a gap. Returns whether no member has claimed as many before.
+    /// them or a gap.
     pub(crate) fn note_claim(
         &mut self,
         node: NodeId,
         entry: DigestEntry,
         standing: Standing,
         now: Time,
-    ) -> bool {
+    ) {
         let DigestEntry { epoch, highest, .. } = entry;
         if self.missing(node, epoch, highest, standing.epoch).is_empty() {
-            return false;
+            return;
         }
         self.update(node, now, |topics, origin| {
             // Claims are not signed, so they cannot keep a later start waiting again and again.
@@ -574,14 +582,10 @@ impl Topics {
                 start.claimed = highest;
                 origin.insert(start, now, &mut topics.sink);
                 origin.review(Some(standing), topics.timeouts, now, &mut topics.sink);
-                return true;
-            }
-            origin.start_mut(epoch).is_none_or(|start| {
-                let is_more = highest > start.claimed;
+            } else if let Some(start) = origin.start_mut(epoch) {
                 start.claimed = start.claimed.max(highest);
-                is_more
-            })
-        })
+            }
+        });
     }
 
     /// Notes that a member has messages of an origin that the table lacks.

@@ -20,10 +20,13 @@
 
 pub(crate) mod copies;
 pub(crate) mod direct;
+pub(crate) mod early;
 pub(crate) mod forwards;
+pub(crate) mod joins;
 mod missing;
 pub(crate) mod ring;
 pub(crate) mod store;
+pub(crate) mod summary;
 pub(crate) mod wire;
 pub(crate) mod zones;
 
@@ -41,7 +44,9 @@ use crate::{
         tree::{
             copies::Copies,
             direct::Direct,
+            early::EarlyForwards,
             forwards::Forwards,
+            joins::Joins,
             missing::Missing,
             ring::{Range, Ring},
             store::BatchStore,
@@ -65,6 +70,8 @@ pub(crate) struct Tree {
     pub(crate) direct: Direct,
     pub(crate) store: BatchStore,
     pub(crate) forwards: Forwards,
+    pub(crate) early: EarlyForwards,
+    pub(crate) joins: Joins,
     pub(crate) claims: Claims,
     pub(crate) copies: Copies,
     pub(crate) missing: Missing,
@@ -119,6 +126,8 @@ impl Tree {
             direct: Direct::default(),
             store: BatchStore::new(&config.rumors, own),
             forwards: Forwards::new(config),
+            early: EarlyForwards::default(),
+            joins: Joins::default(),
             claims: Claims::default(),
             copies: Copies::default(),
             missing: Missing::default(),
@@ -157,6 +166,8 @@ impl Tree {
             self.pending[0].due(),
             self.pending[1].due(),
             self.forwards.next_due(),
+            self.early.next_due(),
+            self.joins.next_due(),
             self.claims.next_due(),
             self.topics.next_due(),
             self.topics.baseline.next_due(),

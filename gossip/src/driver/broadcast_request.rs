@@ -52,6 +52,9 @@ impl Gossip {
     /// that covers it. This node does not receive it. It may be empty, and has at most
     /// [`Dissemination::longest`](crate::Dissemination::longest) bytes.
     ///
+    /// That holds until this node starts again. A member that still lacks its last rumors then may get neither
+    /// them nor a gap. A [topic](Self::topic) has no such exception.
+    ///
     /// # Errors
     /// [`BroadcastError`]; nothing was sent.
     ///

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, mem, sync::atomic::Ordering::Relaxed, time::Dur
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    Class, Endpoint, Features,
+    Class, Endpoint,
     flow::{Arriving, FlowStatus},
 };
 use rumormill_transport_api::NodeId;
@@ -18,7 +18,7 @@ use crate::{
         member_list::{unpack_all, update_own},
     },
     signed::signer::Traffic,
-    swim::message::{is_check, is_crash_alert},
+    swim::message::required_member_feature,
 };
 
 /// What the outputs of one turn say of the members.
@@ -131,14 +131,8 @@ impl Driver {
             return;
         }
         // The member was rolled back, and its new record has not arrived yet.
-        if let Some(feature) =
-            required_feature(&bytes).or_else(|| is_check(&bytes).then_some(Features::CHECKS))
+        if let Some(feature) = required_feature(&bytes).or_else(|| required_member_feature(&bytes))
             && self.endpoint.require_features(to, feature).is_err()
-        {
-            self.unsent.fetch_add(1, Relaxed);
-            return;
-        }
-        if is_crash_alert(&bytes) && self.endpoint.require_features(to, Features::CRASHES).is_err()
         {
             self.unsent.fetch_add(1, Relaxed);
             return;

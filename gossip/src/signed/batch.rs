@@ -98,6 +98,16 @@ pub(crate) const FORWARD_OVERHEAD: usize = 4 + 8;
 /// Entries of a batch, at most.
 pub(crate) const MAX_ENTRIES: usize = 1024;
 
+impl Sequence {
+    pub(crate) fn read(rest: &mut &[u8]) -> Result<Self, Malformed> {
+        match rest.try_get_u8()? {
+            0 => Ok(Self::Rumors),
+            1 => Ok(Self::Topics),
+            _ => Err(Malformed::Unknown),
+        }
+    }
+}
+
 impl Batch {
     /// Signs 1 to [`MAX_ENTRIES`] entries. The id is of the signer's node.
     pub(crate) fn sign(

@@ -1,13 +1,16 @@
 //! How the state machine sends, accepts and repairs broadcasts. Their state is in
 //! [`broadcast`](crate::broadcast).
 
+mod early;
 mod forwarder;
+mod joins;
 mod origin;
 mod uplink;
 mod zones;
 
 mod batch_repair;
 mod rumor_repair;
+mod summaries;
 
 mod join_reply;
 mod topic_ends;
@@ -55,7 +58,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Broadcasts a rumor to all members.
     ///
     /// A member that is connected to one that has the rumor gets it once, or a [`Gap`] that covers
-    /// it. This node does not receive it. It may be empty.
+    /// it, unless this node starts again before. This node does not receive it. It may be empty.
     ///
     /// # Errors
     /// [`BroadcastError`]; nothing was sent.
@@ -139,6 +142,11 @@ impl<S: Signer + ?Sized> Swim<S> {
             }
         };
         match message {
+            TreeMessage::Forward { batch, .. } | TreeMessage::ZoneForward { batch, .. }
+                if self.is_unknown_origin(batch.by) =>
+            {
+                self.hold_early_forward(from, batch.by, bytes, now)
+            }
             TreeMessage::Forward { token, bound, batch } => {
                 self.handle_forward(now, from, token, Scope::All, bound, &batch)
             }
@@ -160,6 +168,7 @@ impl<S: Signer + ?Sized> Swim<S> {
                     self.note_topic_reply(now, from, &entries);
                 }
             }
+            TreeMessage::Summary(summary) => self.handle_summary(now, from, &summary, rng),
             TreeMessage::WatermarksRequest => self.send_topic_watermarks(now, from, None),
             TreeMessage::DatedRequest { nanos } => self.handle_dated_request(now, from, nanos),
             TreeMessage::Clock { nanos } => self.handle_clock(now, from, nanos),
@@ -175,6 +184,8 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.sign_if_due(sequence, now);
         }
         self.on_forward_timer(now);
+        self.tree.early.expire(now);
+        self.on_join_timer(now, rng);
         self.on_watermarks_timer(now);
         self.tree.topics.on_timer(now, |by| self.table.matching(by).next().is_some());
         self.send_inquiries(None, now, rng);
@@ -191,6 +202,10 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.table
             .get(node)
             .is_some_and(|it| unpack_features(&it.record.addresses).contains(feature))
+    }
+
+    fn has_own_feature(&self, feature: Features) -> bool {
+        unpack_features(&self.own.addresses).contains(feature)
     }
 
     /// Whether rumors are kept or missing.

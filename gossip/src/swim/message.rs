@@ -4,6 +4,7 @@
 //! besides, because members pass them on.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use rumormill_endpoint::Features;
 use rumormill_transport_api::{
     NodeId,
     cursor::{array, slice},
@@ -53,6 +54,9 @@ pub(crate) enum Body {
     CheckAck { number: u32, has_trouble: bool },
     /// Carries updates only.
     Gossip,
+    /// Asks the receiver to pass the record of `node`, which is the update, to the members behind it up to the
+    /// position `bound`.
+    Join { node: NodeId, bound: u64 },
     /// Asks for a [`LeaveAck`](Self::LeaveAck) with the version of the sender's record, which is
     /// the update.
     Leave,
@@ -122,19 +126,22 @@ const RANGE_SUMS: u8 = 30;
 const REFUSED: u8 = 31;
 const REFUSED_AND_CLOSED: u8 = 32;
 
-/// Whether only members with the feature `crashes` know this message.
-pub(crate) fn is_crash_alert(whole: &[u8]) -> bool {
-    matches!(whole, [FORMAT, REFUSED | REFUSED_AND_CLOSED, ..])
-}
-
 /// The kinds of the messages of the feature `checks`.
 const CHECK: u8 = 36;
 const CHECK_ACK: u8 = 37;
 const TROUBLED_CHECK_ACK: u8 = 38;
 
-/// Whether only members with the feature `checks` know this message.
-pub(crate) fn is_check(whole: &[u8]) -> bool {
-    matches!(whole, [FORMAT, CHECK | CHECK_ACK | TROUBLED_CHECK_ACK, ..])
+/// The kind of the message of the feature `joins`.
+const JOIN: u8 = 39;
+
+/// The feature that the receiver of a message needs, although it may have been rolled back.
+pub(crate) fn required_member_feature(whole: &[u8]) -> Option<Features> {
+    match whole {
+        [FORMAT, REFUSED | REFUSED_AND_CLOSED, ..] => Some(Features::CRASHES),
+        [FORMAT, CHECK | CHECK_ACK | TROUBLED_CHECK_ACK, ..] => Some(Features::CHECKS),
+        [FORMAT, JOIN, ..] => Some(Features::JOINS),
+        _ => None,
+    }
 }
 
 /// Encodes a message without updates, which can be appended.
@@ -161,6 +168,11 @@ pub(crate) fn encode_body(body: &Body) -> BytesMut {
         Body::CheckAck { number, has_trouble: false } => put(&mut buf, CHECK_ACK, *number),
         Body::CheckAck { number, has_trouble: true } => put(&mut buf, TROUBLED_CHECK_ACK, *number),
         Body::Gossip => buf.put_u8(5),
+        Body::Join { node, bound } => {
+            buf.put_u8(JOIN);
+            buf.put_slice(&node.0);
+            buf.put_u64(*bound);
+        }
         Body::Leave => buf.put_u8(6),
         Body::LeaveAck { version } => {
             buf.put_u8(7);
@@ -285,6 +297,7 @@ impl Body {
             3 => Self::PingRequest { number: rest.try_get_u32()?, target: NodeId(array(rest)?) },
             4 => Self::Nack { number: rest.try_get_u32()? },
             5 => Self::Gossip,
+            JOIN => Self::Join { node: NodeId(array(rest)?), bound: rest.try_get_u64()? },
             6 => Self::Leave,
             7 => Self::LeaveAck {
                 version: Version { epoch: rest.try_get_u64()?, n: rest.try_get_u32()? },
@@ -412,6 +425,9 @@ mod tests {
         let alert = encode_body(&Body::Refused { node: NodeId([4; 32]), is_closed: true });
         assert_eq!(alert[..], [&[1, 0x20], &[4; 32][..]].concat());
         check(Body::Gossip);
+        check(Body::Join { node: last, bound: u64::MAX });
+        let join = encode_body(&Body::Join { node: NodeId([4; 32]), bound: 9 });
+        assert_eq!(join[..], [&[1, 0x27], &[4; 32][..], &[0; 7], &[9]].concat());
         check(Body::Leave);
         check(Body::LeaveAck { version });
         check(Body::StateRequest(StateRequest { first, last, fingerprints: vec![1, 2] }));

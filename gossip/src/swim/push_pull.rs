@@ -18,7 +18,10 @@ use bytes::{BufMut, Bytes};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    signed::record::{Record, RecordState},
+    signed::{
+        accusation::ShortId,
+        record::{Record, RecordState},
+    },
     swim::{
         members::{
             member::{Member, MemberStatus, fingerprint},
@@ -103,6 +106,14 @@ pub(crate) fn digest(state: LocalState<'_>) -> u64 {
 /// Returns requests that together cover all known members.
 pub(crate) fn requests(state: LocalState<'_>) -> Vec<Bytes> {
     requests_between(state, FIRST, LAST)
+}
+
+/// Returns the request for the members with a short id that this node does not know.
+pub(crate) fn request_for(id: ShortId) -> Bytes {
+    let mut request = StateRequest { first: FIRST, last: LAST, fingerprints: Vec::new() };
+    request.first.0[..id.len()].copy_from_slice(&id);
+    request.last.0[..id.len()].copy_from_slice(&id);
+    encode_body(&Body::StateRequest(request)).freeze()
 }
 
 /// Returns requests that together cover the ids from `from` to `to`.

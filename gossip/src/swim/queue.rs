@@ -189,6 +189,11 @@ impl<K: Copy + Ord> BroadcastQueue<K> {
         }
     }
 
+    /// Counts an update as sent half of `limit` times, since most members have got it in another way.
+    pub(crate) fn halve(&mut self, key: K, limit: u32) {
+        (0..limit / 2).for_each(|_| self.sent(key, limit));
+    }
+
     fn sent(&mut self, key: K, limit: u32) {
         let Some(item) = self.items.get_mut(&key) else { return };
         self.order.remove(&item.priority);

@@ -47,7 +47,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         if self.is_over {
             return;
         }
-        if known < self.prober.order().len() {
+        // A join that has crossed the tree is no sign that this node is behind.
+        if known < self.prober.order().len() && !matches!(body, Body::Join { .. }) {
             let added = self.prober.order().len() - known;
             self.on_members_added(added, now);
             if matches!(body, Body::State { .. }) {
@@ -68,7 +69,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         self.handle_body(now, from, body, rng);
         self.request_rumors(now);
+        self.announce_join(from, now);
         self.ask_topic_watermarks(from, now);
+        self.release_early_forwards(now, rng);
     }
 
     fn handle_body(&mut self, now: Time, from: NodeId, body: Body, rng: &mut dyn Rng) {
@@ -92,6 +95,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             Body::CheckAck { number, has_trouble } => {
                 self.on_check_ack(from, number, has_trouble, now)
             }
+            Body::Join { node, bound } => self.handle_join(now, node, bound),
             Body::Leave => self.handle_leave(from),
             Body::LeaveAck { version } => self.handle_leave_ack(now, from, version),
             Body::StateRequest(request) => self.handle_state_request(now, from, &request, rng),

@@ -37,7 +37,8 @@ impl RumorState {
         choose_entries(self.recent(now).collect(), max_entries, rng)
     }
 
-    fn recent(&self, now: Time) -> impl Iterator<Item = (Time, DigestEntry)> {
+    /// The entries of the origins with recent rumors, each with the time of its last one.
+    pub(crate) fn recent(&self, now: Time) -> impl Iterator<Item = (Time, DigestEntry)> {
         let others = self.origins.iter().map(|(node, origin)| {
             (origin.window.last_received(), digest_entry(*node, &origin.window))
         });

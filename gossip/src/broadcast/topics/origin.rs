@@ -45,6 +45,8 @@ pub(super) struct Inquiry {
     /// The members that have not replied.
     pub(super) pending: Vec<NodeId>,
     pub(super) deadline: Time,
+    /// The deadline while nothing shows that an earlier start has further messages.
+    pub(super) early_deadline: Time,
 }
 
 /// The times that topics wait.
@@ -184,7 +186,7 @@ impl Origin {
             self.rewind(epoch, sink);
             self.start_mut(epoch).into_iter().for_each(Start::resume);
         }
-        if self.inquiry.as_ref().is_some_and(|inquiry| inquiry.deadline <= now) {
+        if self.inquiry_due().is_some_and(|due| due <= now) {
             self.finish_inquiry(now);
             self.advance(now, sink);
         }
@@ -206,7 +208,7 @@ impl Origin {
     pub(super) fn next_due(&self, timeouts: Timeouts) -> Option<Time> {
         let silences = self.starts.iter().filter_map(|start| start.silence_due(timeouts.gap));
         let wait = self.waiting().and_then(|start| start.wait_ends(timeouts.gap));
-        let inquiry = self.inquiry.as_ref().map(|inquiry| inquiry.deadline);
+        let inquiry = self.inquiry_due();
         silences.chain(wait).chain(inquiry).chain(self.overtaken.map(|(_, due)| due)).min()
     }
 
@@ -218,6 +220,15 @@ impl Origin {
         assert!(!can_deliver, "invariant: what is in order is delivered");
         let waits = self.inquiry.is_some() || self.waiting().is_some_and(Start::has_held);
         assert!(!waits || self.due.is_some(), "invariant: each wait has a deadline");
+    }
+
+    /// When the missing replies are given up. If all earlier starts have ended, a reply can only name one that this
+    /// node has missed as a whole, and any other member would name that, too.
+    fn inquiry_due(&self) -> Option<Time> {
+        let inquiry = self.inquiry.as_ref()?;
+        let is_orderly =
+            self.starts.iter().all(|start| !start.is_open() || start.phase == Phase::Running);
+        Some(if is_orderly { inquiry.early_deadline } else { inquiry.deadline })
     }
 
     fn place(&mut self, start: Start) {

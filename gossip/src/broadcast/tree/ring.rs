@@ -30,6 +30,8 @@ pub(crate) struct Ring {
     pub(crate) has_fan_out: bool,
     /// Whether all members have the feature `HIGH_QUOTA`.
     pub(crate) has_high_quota: bool,
+    /// Whether all members have the feature `JOINS`.
+    pub(crate) has_joins: bool,
     /// Whether any member has a zone.
     pub(crate) has_zones: bool,
 }
@@ -65,6 +67,7 @@ impl Ring {
             children: Vec::new(),
             has_fan_out: true,
             has_high_quota: true,
+            has_joins: true,
             has_zones: false,
         }
     }
@@ -124,8 +127,10 @@ impl Ring {
         let mut older = Vec::new();
         self.has_fan_out = true;
         self.has_high_quota = true;
+        self.has_joins = true;
         self.has_zones = false;
         for record in live {
+            self.has_joins &= unpack_features(&record.addresses).contains(Features::JOINS);
             if has_tree(record) {
                 members.push(record.node);
                 self.has_fan_out &= has_fan_out(record);

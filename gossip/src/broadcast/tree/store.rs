@@ -54,7 +54,7 @@ struct Kept {
 }
 
 /// How long a batch is passed on after it has arrived. A later forward is a replay.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The age up to which a batch stays in the reserve.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -8,6 +8,7 @@ use rumormill_transport_api::cursor::array;
 use crate::{
     broadcast::{
         topics::marker::Marker,
+        tree::summary::Summary,
         wire::{DigestEntry, ListItem, Watermark, put_all, read_all},
     },
     encoding::{Malformed, end},
@@ -38,6 +39,8 @@ pub(crate) enum TreeMessage<B> {
     Digest(Vec<DigestEntry>),
     /// States which topic messages the sender has, in reply to a digest.
     DigestReply(Vec<DigestEntry>),
+    /// Asks for the digest entries in which the receiver differs from the sender.
+    Summary(Summary),
     /// Asks how far the topic messages of each origin have come.
     WatermarksRequest,
     /// Carries those watermarks, and the number of pages that follow.
@@ -74,9 +77,10 @@ const ZONE_FORWARD: u8 = 56;
 const PENDING: u8 = 57;
 const DATED_REQUEST: u8 = 58;
 const CLOCK: u8 = 59;
+const SUMMARY: u8 = 60;
 
 pub(crate) fn is_tree_message(whole: &[u8]) -> bool {
-    matches!(whole, [FORMAT, FORWARD..=CLOCK, ..])
+    matches!(whole, [FORMAT, FORWARD..=SUMMARY, ..])
 }
 
 /// The feature that the receiver of a message needs, if that is one of the tree.
@@ -85,6 +89,7 @@ pub(crate) fn required_feature(whole: &[u8]) -> Option<Features> {
         [FORMAT, ZONE_FORWARD, ..] => Some(Features::FAN_OUT),
         [FORMAT, PENDING, ..] => Some(Features::WINDOWS),
         [FORMAT, DATED_REQUEST | CLOCK, ..] => Some(Features::DATED_WATERMARKS),
+        [FORMAT, SUMMARY, ..] => Some(Features::SUMMARIES),
         _ => is_tree_message(whole).then_some(Features::TREE),
     }
 }
@@ -120,6 +125,7 @@ impl<B: AsRef<[u8]>> TreeMessage<B> {
             Self::Pending(_) => (PENDING, 0),
             Self::Digest(_) => (DIGEST, 0),
             Self::DigestReply(_) => (DIGEST_REPLY, 0),
+            Self::Summary(_) => (SUMMARY, 0),
             Self::WatermarksRequest => (WATERMARKS_REQUEST, 0),
             Self::Watermarks { .. } => (WATERMARKS, 0),
             Self::DatedRequest { .. } => (DATED_REQUEST, 0),
@@ -137,6 +143,7 @@ impl<B: AsRef<[u8]>> TreeMessage<B> {
             Self::Request(ranges) | Self::Pending(ranges) => put_all(&mut buf, ranges),
             Self::Batches(batches) => batches.iter().for_each(|it| buf.put_slice(it.as_ref())),
             Self::Digest(entries) | Self::DigestReply(entries) => put_all(&mut buf, entries),
+            Self::Summary(summary) => summary.put(&mut buf),
             Self::WatermarksRequest => (),
             Self::DatedRequest { nanos } | Self::Clock { nanos } => buf.put_u64(*nanos),
             Self::Watermarks { pages_left, watermarks } => {
@@ -180,6 +187,7 @@ impl<'a> TreeMessage<RawBatch<'a>> {
             PENDING => Self::Pending(read_all(rest)?),
             DIGEST => Self::Digest(read_all(rest)?),
             DIGEST_REPLY => Self::DigestReply(read_all(rest)?),
+            SUMMARY => Self::Summary(Summary::read(rest)?),
             WATERMARKS_REQUEST => Self::WatermarksRequest,
             WATERMARKS => {
                 Self::Watermarks { pages_left: rest.try_get_u16()?, watermarks: read_all(rest)? }
@@ -211,11 +219,7 @@ impl ListItem for WantedRange {
     }
 
     fn read(rest: &mut &[u8]) -> Result<Self, Malformed> {
-        let sequence = match rest.try_get_u8()? {
-            0 => Sequence::Rumors,
-            1 => Sequence::Topics,
-            _ => return Err(Malformed::Unknown),
-        };
+        let sequence = Sequence::read(rest)?;
         let by = array(rest)?;
         let epoch = rest.try_get_u64()?;
         Ok(Self { sequence, by, epoch, from: rest.try_get_u64()?, to: rest.try_get_u64()? })
@@ -227,6 +231,7 @@ mod tests {
     use rumormill_identity::SecretKey;
 
     use super::*;
+    use crate::broadcast::tree::summary::SummaryHead;
     use crate::signed::{
         accusation::short_id,
         batch::{Batch, BatchId, Entry},
@@ -252,6 +257,9 @@ mod tests {
         let wanted = WantedRange { sequence: Sequence::Topics, by, epoch, from: 3, to: 4 };
         let digest = vec![DigestEntry { by, epoch, prefix: 2, highest: 4 }];
         let watermarks = vec![Watermark { by, epoch, highest: 4 }];
+        let head =
+            SummaryHead { sequence: Sequence::Topics, is_over_stream: false, age_ms: 9, salt: 7 };
+        let summary = Summary::pages(head, digest.iter().copied(), 1000).remove(0);
         let messages = [
             (
                 "forward",
@@ -274,6 +282,7 @@ mod tests {
             ("pending batches", TreeMessage::Pending(vec![WantedRange { to: 3, ..wanted }])),
             ("dated watermarks request", TreeMessage::DatedRequest { nanos: 7 }),
             ("topic clock", TreeMessage::Clock { nanos: 9 }),
+            ("topic summary", TreeMessage::Summary(summary)),
         ];
         messages.into_iter().map(|(name, message)| (name, message.encode())).collect()
     }

@@ -82,16 +82,15 @@ impl<S: Signer + ?Sized> Swim<S> {
         let neighbors = self.prober.random_members(MAX_NEIGHBORS, self.node(), rng);
         let neighbor = neighbors.iter().find(|node| self.has_tree(**node));
         if let Some(&to) = neighbor.or_else(|| self.tree.ring.members().first()) {
-            let entries = self.topic_digest(to, now, rng);
-            if !entries.is_empty() {
+            let entries =
+                choose_entries(self.tree.topics.recent(to, now), self.max_digest_entries(), rng);
+            if self.is_full(&entries) && self.takes_summaries(to) {
+                self.send_summary(to, Via::Packet, Sequence::Topics, now, rng);
+            } else if !entries.is_empty() {
                 self.send_tree(to, Via::Packet, &TreeMessage::Digest(entries));
             }
         }
         self.offer_batched_rumors(now, rng);
-    }
-
-    fn topic_digest(&self, to: NodeId, now: Time, rng: &mut dyn Rng) -> Vec<DigestEntry> {
-        choose_entries(self.tree.topics.recent(to, now), self.max_digest_entries(), rng)
     }
 
     /// Notes what the sender of a digest has and this node lacks. Returns whether it was looked at.
@@ -116,12 +115,10 @@ impl<S: Signer + ?Sized> Swim<S> {
             }
             for (origin, _) in origins {
                 let Some(standing) = self.standing(origin) else { continue };
-                let is_more = self.tree.topics.note_claim(origin, entry, standing, now);
-                // Several members reply to an inquiry at once, and one copy is enough.
-                if is_more || !is_inquiry || peer == origin {
-                    let sequence = Sequence::Topics;
-                    self.note_claim(Claim { peer, sequence, origin, epoch, highest }, now);
-                }
+                self.tree.topics.note_claim(origin, entry, standing, now);
+                // Each reply to an inquiry counts, since its sender may be leaving. One member is asked at a time.
+                let sequence = Sequence::Topics;
+                self.note_claim(Claim { peer, sequence, origin, epoch, highest }, now);
             }
         }
         true
@@ -137,11 +134,14 @@ impl<S: Signer + ?Sized> Swim<S> {
         if let Some(by) = inquired(theirs) {
             return self.reply_inquiry(to, by);
         }
-        let mut ours = self.topic_digest(to, now, rng);
         let covers = |their: &DigestEntry, our: &DigestEntry| {
             (their.by, their.epoch) == (our.by, our.epoch) && their.prefix >= our.highest
         };
-        ours.retain(|our| !theirs.iter().any(|their| covers(their, our)));
+        let mut ours = self.tree.topics.recent(to, now);
+        ours.retain(|(_, our)| !theirs.iter().any(|their| covers(their, our)));
+        // A full digest may have left out what its sender has, so half of its length is enough for a guess.
+        let max_entries = self.max_digest_entries() / if self.is_full(theirs) { 2 } else { 1 };
+        let ours = choose_entries(ours, max_entries, rng);
         if !ours.is_empty() {
             self.send_tree(to, Via::Packet, &TreeMessage::DigestReply(ours));
         }

@@ -5,6 +5,7 @@
 //! | a forwarder has crashed, or is slow | Its ack is overdue after three round trips, and at least a fifth of the probe timeout. The next member of its range takes over. The forwarder gets no range until it has acked again, nor does a suspected member |
 //! | the uplink of a forwarder is full | It neither passes the batch on nor acks it, so the next member takes over. Its own forwards get the time that they are queued |
 //! | a forward is lost | A short one is sent again, unless it is still under way. Members with an empty range are asked for acks only while the network counts as lossy, and no stream to them makes progress |
+//! | the origin is not known yet | The forward [waits](super::early) for its record |
 //! | a forwarder acks and withholds, or a view lacks a member | A later batch or a digest shows what is missing. The node waits for one ack timeout, and requests the ranges of numbers from that peer |
 
 use rumormill_transport_api::NodeId;

@@ -6,6 +6,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{
+        rumors::digest::choose_entries,
         tree::Claim,
         wire::{DigestEntry, ListItem, Watermark},
     },
@@ -50,7 +51,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         let entries = self.rumors.digest(self.max_digest_entries(), now, rng);
         for to in self.prober.random_members(1, self.node(), rng) {
-            self.send(to, Via::Packet, &Body::RumorDigest(entries.clone()));
+            if self.is_full(&entries) && self.takes_summaries(to) {
+                self.send_summary(to, Via::Packet, Sequence::Rumors, now, rng);
+            } else {
+                self.send(to, Via::Packet, &Body::RumorDigest(entries.clone()));
+            }
         }
     }
 
@@ -107,12 +112,11 @@ impl<S: Signer + ?Sized> Swim<S> {
     ) {
         let Some(mut newer) = newer else { return };
         let max_entries = self.max_digest_entries();
-        if theirs.len() < max_entries {
+        if !self.is_full(theirs) {
             let is_unmentioned =
                 |entry: &DigestEntry| theirs.iter().all(|other| other.by != entry.by);
-            newer.extend(
-                self.rumors.digest(max_entries, now, rng).into_iter().filter(is_unmentioned),
-            );
+            let unmentioned = self.rumors.recent(now).filter(|(_, entry)| is_unmentioned(entry));
+            newer.extend(choose_entries(unmentioned.collect(), max_entries, rng));
         }
         newer.truncate(max_entries);
         if !newer.is_empty() {

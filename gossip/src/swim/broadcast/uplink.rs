@@ -127,7 +127,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.push(to, Via::Stream, bytes);
     }
 
-    fn progress_to(&self, node: NodeId) -> Option<FlowStatus> {
+    pub(super) fn progress_to(&self, node: NodeId) -> Option<FlowStatus> {
         self.forwards_to(node).filter(|status| status.has_progress)
     }
 

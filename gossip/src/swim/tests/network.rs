@@ -90,6 +90,7 @@ const BEGIN: u64 = 1_800_000_000;
 pub(super) const GOSSIP: u8 = 5;
 pub(super) const RUMOR_DIGEST: u8 = 13;
 const RUMORS: u8 = 16;
+pub(super) const JOIN: u8 = 39;
 pub(super) const FORWARD: u8 = 48;
 
 impl Signer for ClockSigner {

@@ -19,7 +19,7 @@ type Got = Vec<Result<u64, (u64, u64)>>;
 const CURRENT: Features = Features::SUPPORTED;
 
 impl World {
-    fn current(size: usize) -> Self {
+    pub(super) fn current(size: usize) -> Self {
         Self::mixed(&vec![CURRENT; size], Dissemination::default())
     }
 
@@ -80,6 +80,41 @@ fn an_orderly_restart_causes_neither_a_gap_nor_a_wait() {
     assert_eq!(world.got(3), [Ok(1), Ok(2), Ok(1)]);
     world.pass(300 * SECOND);
     assert_eq!(world.got(3), [Ok(1), Ok(2), Ok(1)]);
+}
+
+#[test]
+fn a_dead_host_delays_the_first_message_after_an_orderly_restart_only_briefly() {
+    for earlier in [1, 0] {
+        let mut world = World::current(4);
+        world.spread(earlier);
+        // Until then, the members take each other for the sides of a partition that has healed.
+        world.pass(120 * SECOND);
+        world.leave(0);
+        world.processes[2].is_cut_off = true;
+        world.join(0, world.time_of(1).seconds() * 1000, CURRENT);
+        world.pass(10 * MILLI);
+        world.publish(1);
+        world.pass(600 * MILLI);
+        assert_eq!(world.got(3), vec![Ok(1); earlier + 1]);
+    }
+}
+
+#[test]
+fn what_an_inquiry_has_found_is_fetched_even_if_its_first_member_is_gone() {
+    for gone in [1, 2] {
+        let rumors = Dissemination { repair_interval: None, ..Dissemination::default() };
+        let mut world = World::mixed(&[CURRENT; 4], rumors);
+        world.processes[3].is_deaf = true;
+        world.spread(1);
+        world.leave(0);
+        world.start_origin_again(2);
+        world.processes[3].is_deaf = false;
+        world.publish(1);
+        world.pass(10 * MILLI);
+        world.processes[gone].is_cut_off = true;
+        world.pass(SECOND / 2);
+        assert_eq!(world.got(3), [Ok(1), Ok(1)], "without {gone}");
+    }
 }
 
 #[test]

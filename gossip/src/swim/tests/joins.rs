@@ -1,0 +1,140 @@
+//! Tests of how soon a joiner is known, and of the broadcasts that cross its join.
+
+use rumormill_endpoint::Features;
+
+use super::*;
+use super::{
+    network::{GOSSIP, JOIN},
+    tree::{MILLI, entry},
+};
+use crate::{
+    broadcast::tree::wire::TreeMessage,
+    signed::batch::{Batch, BatchId, Sequence},
+};
+
+const CURRENT: Features = Features::SUPPORTED;
+pub(super) const OF_0_7: Features = CURRENT.difference(Features::JOINS.union(Features::SUMMARIES));
+const SIZE: usize = 20;
+
+impl World {
+    /// Starts a further node, and returns as soon as it is ready.
+    fn join_until_ready(&mut self, features: Features) {
+        self.join(SIZE, 1, features);
+        while self.processes[SIZE].swim.live() == 0 || self.processes[SIZE].swim.awaits_watermarks()
+        {
+            self.pass(MILLI / 10);
+        }
+    }
+
+    fn send_both(&mut self, at: usize) {
+        self.call(at, |swim, now| swim.broadcast(now, Bytes::new())).unwrap();
+        self.call(at, |swim, now| swim.publish(now, [entry()])).unwrap();
+    }
+
+    /// Hands node 0 a forward from node 1, of an origin that neither knows.
+    fn forward_of_stranger(&mut self, first: u64, len: usize) {
+        let id = BatchId { sequence: Sequence::Topics, origin: node(9), epoch: 1, first };
+        let entry = crate::Entry { payload: vec![0; len].into(), ..entry() };
+        let batch = Batch::sign(id, &[entry], &ClusterSigner::new(TestSigner(node(9)), "test"));
+        let bytes = TreeMessage::Forward { token: 0, bound: 0, batch: batch.whole }.encode();
+        self.handle(0, Input::Received { from: node(1), bytes });
+    }
+}
+
+#[test]
+fn a_join_reaches_each_member_that_has_the_feature_at_once_and_in_one_copy() {
+    // In the second cluster, the seed is among the older members.
+    for is_older in [|_| false, |at| at % 3 == 0] {
+        let features: Vec<_> =
+            (0..SIZE).map(|at| if is_older(at) { OF_0_7 } else { CURRENT }).collect();
+        let mut world = World::mixed(&features, Dissemination::default());
+        world.sent_kinds.clear();
+        world.join_until_ready(CURRENT);
+        world.pass(10 * MILLI);
+        let current: Vec<_> = (0..SIZE).filter(|at| !is_older(*at)).collect();
+        for &at in &current {
+            assert_eq!(world.processes[at].swim.live(), SIZE, "{at}");
+        }
+        world.pass(5 * SECOND);
+        world.assert_agreement();
+        assert_eq!(world.sent_kinds[&JOIN], current.len());
+    }
+}
+
+#[test]
+fn gossip_makes_up_for_lost_joins_and_is_shorter_after_those_that_arrive() {
+    let gossip = |packet_loss, features| {
+        let mut world = World::current(SIZE);
+        world.sent_kinds.clear();
+        world.packet_loss = packet_loss;
+        world.join_until_ready(features);
+        world.pass(10 * MILLI);
+        world.packet_loss = 0.0;
+        world.pass(2 * SECOND);
+        world.assert_agreement();
+        world.sent_kinds[&GOSSIP]
+    };
+    let announced = gossip(0.0, CURRENT);
+    assert!(announced < gossip(1.0, CURRENT));
+    assert!(announced < gossip(0.0, OF_0_7) * 3 / 4);
+}
+
+#[test]
+fn the_replay_of_a_join_is_not_passed_on() {
+    let mut world = World::current(4);
+    world.sent_kinds.clear();
+    let replay = |world: &mut World, at, joiner: usize| {
+        let record = encode_record(world.processes[joiner].swim.own());
+        world.inject(
+            at,
+            node(2),
+            &Body::Join { node: node(joiner as u8), bound: u64::MAX },
+            &[record],
+        );
+    };
+    replay(&mut world, 0, 3);
+    // This node has never passed that join on, but it is no news any more.
+    world.pass(10 * SECOND);
+    replay(&mut world, 1, 0);
+    assert_eq!(world.sent_kinds.get(&JOIN), None);
+}
+
+#[test]
+fn first_messages_arrive_at_once_even_if_their_origin_announces_no_join() {
+    for features in [CURRENT, OF_0_7] {
+        let mut world = World::current(SIZE);
+        world.join_until_ready(features);
+        world.send_both(SIZE);
+        world.pass(20 * MILLI);
+        for member in &world.processes[..SIZE] {
+            assert_eq!((member.rumors.len(), &member.topics[..]), (1, &[Ok(1)][..]), "{features}");
+        }
+    }
+}
+
+#[test]
+fn a_joiner_fetches_what_has_passed_it_by() {
+    let mut world = World::current(SIZE);
+    world.join_until_ready(CURRENT);
+    world.processes[SIZE].is_deaf = true;
+    world.send_both(5);
+    world.pass(20 * MILLI);
+    world.processes[SIZE].is_deaf = false;
+    world.pass(300 * MILLI);
+    let joiner = &world.processes[SIZE];
+    assert_eq!((joiner.rumors.len(), &joiner.topics[..]), (1, &[Ok(1)][..]));
+}
+
+#[test]
+fn forwards_without_a_record_are_bounded_and_counted_when_they_are_dropped() {
+    for (count, len, held) in [(300, 1, 256), (20, 100_000, 10)] {
+        let mut world = World::current(2);
+        world.sent_to.clear();
+        (1..=count).for_each(|first| world.forward_of_stranger(first, len));
+        assert_eq!(world.sent_to[&1], 1, "the record is requested once");
+        assert_eq!(world.processes[0].swim.counters().rumors_unknown, count - held);
+        world.pass(3 * SECOND);
+        assert_eq!(world.processes[0].swim.counters().rumors_unknown, count);
+        assert_eq!(world.processes[0].topics, []);
+    }
+}
