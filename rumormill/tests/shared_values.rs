@@ -13,7 +13,7 @@ use std::{
 };
 
 use rumormill::{
-    Codec, Node, NodeBuilder, Preset, Protocol, Stream,
+    Admission, Codec, Node, NodeBuilder, Preset, Protocol, Stream,
     identity::Purpose,
     state::{MAX_SHARED, Merge, Shared, SharedError},
     testing::{Cluster, Link},
@@ -49,6 +49,21 @@ async fn a_long_change_crosses_slow_links_once_for_each_holder() {
     pause(20 * SECOND).await;
     let copies = (sent(&nodes) - before) / 400_000;
     assert!((9..=10).contains(&copies), "{copies}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_change_of_a_node_that_is_just_ready_is_pushed_to_all_holders() {
+    let mut cluster = Cluster::new(shifted(1));
+    let (nodes, values) = start(&mut cluster, 8).await;
+    cluster.network().set_default_link(Link { latency: SECOND / 1000, ..Link::default() });
+    let builder = cluster.builder("joiner", Admission::Open).unwrap();
+    let joiner = builder.join_all(nodes[0].addresses()).start().await.unwrap();
+    joiner.ready().await;
+    let value = hold(&joiner);
+    let began = Instant::now();
+    value.merge(text(0, 1)).unwrap();
+    have(&values, 1).await;
+    assert!(began.elapsed() < SECOND / 10, "{:?}", began.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

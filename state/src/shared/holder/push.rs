@@ -14,14 +14,15 @@ use rumormill_transport_api::NodeId;
 use tokio::{
     sync::mpsc,
     task::JoinSet,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
-use tracing::Instrument;
+use tracing::{Instrument, debug};
 
 use super::{Failure, Holder, MAX_DEFERRAL};
 use crate::{
     exchange::MAX_SHORT,
     ring::{Forwarded, Hop},
+    schedule::MIN_INTERVAL,
     shared::{
         Merge,
         backlog::Pending,
@@ -57,6 +58,7 @@ impl<T: Merge> Holder<T> {
     pub(super) async fn spread(self: &Arc<Self>, mut forwards: mpsc::Receiver<Forward>) {
         let mut pushes = JoinSet::new();
         let mut seen = Seen::default();
+        let mut may_wait = true;
         loop {
             let has_room = pushes.len() < MAX_PUSHES;
             let forward = tokio::select! {
@@ -66,6 +68,9 @@ impl<T: Merge> Holder<T> {
                 forward = forwards.recv(), if has_room => forward,
             };
             let Some(forward) = forward.map(Arc::new) else { continue };
+            if may_wait && self.sync.lock().is_none() {
+                may_wait = self.wait_for_holders().await;
+            }
             let holders = Arc::new(self.holders());
             let hops = holders.hops(forward.bound);
             if !hops.is_empty() && seen.of(&forward.change).admit(&holders.ring, forward.bound) {
@@ -75,6 +80,19 @@ impl<T: Merge> Holder<T> {
                 }
             }
         }
+    }
+
+    /// Waits for the states that say which members hold the value. A node is ready before it has them, and would
+    /// push to none. Returns false if they take longer than repair does, so that no further change waits.
+    async fn wait_for_holders(&self) -> bool {
+        let is_in_time = timeout(MIN_INTERVAL, self.driver.has_states()).await.is_ok();
+        if !is_in_time {
+            debug!(
+                value = self.key(),
+                "states are missing; changes go to the holders that are known"
+            );
+        }
+        is_in_time
     }
 
     /// Merges a change, and passes it on. A failure is reported only if the change is for no further
