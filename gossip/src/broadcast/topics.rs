@@ -63,8 +63,8 @@ pub(crate) struct Topics {
     strangers: Strangers,
     /// The members that are back after an absence. At most `origins_max`; further ones get usual digests.
     returned: BTreeMap<NodeId, CatchUp>,
-    /// Until when the other side of a partition that has healed may have messages of unknown starts.
-    reunited_until: Time,
+    /// When a partition has last healed. Its other side may have messages of unknown starts.
+    reunited_at: Option<Time>,
     /// The epoch and the number of this node's last message.
     last: (u64, u64),
     pub(crate) baseline: Baseline,
@@ -141,7 +141,7 @@ impl Topics {
             inquiries: BTreeSet::new(),
             strangers: Strangers::default(),
             returned: BTreeMap::new(),
-            reunited_until: Time::default(),
+            reunited_at: None,
             last: (epoch, 0),
             baseline: Baseline::new(origins_max, now),
             sink: Sink::new(config.rumors.max_backlog(), kept_bytes),
@@ -363,7 +363,7 @@ impl Topics {
             };
             let is_doubtful = standing.has_restarted || epoch != standing.epoch || is_met_late;
             let is_unasked = start.is_open() && !(start.is_inquired && epoch < standing.epoch);
-            if is_unasked && (is_doubtful || now < topics.reunited_until) {
+            if is_unasked && (is_doubtful || topics.has_reunited_within(topics.config.kept, now)) {
                 topics.inquire(node, origin, now);
             }
             if let Some(crashed) = standing.crashed_epoch.filter(|crashed| *crashed < epoch) {
@@ -484,35 +484,42 @@ impl Topics {
 
     /// Notes which members were asked about an origin.
     pub(crate) fn await_replies(&mut self, node: NodeId, members: Vec<NodeId>, now: Time) {
-        self.update_inquiry(node, now, |pending| *pending = members);
+        self.update_inquiry(node, now, |inquiry| inquiry.pending = members);
     }
 
     /// Notes that a member has named all starts that it knows of an origin.
     pub(crate) fn note_reply(&mut self, node: NodeId, from: NodeId, now: Time) {
-        self.update_inquiry(node, now, |pending| pending.retain(|member| *member != from));
+        self.update_inquiry(node, now, |inquiry| {
+            inquiry.replies += inquiry.pending.extract_if(.., |member| *member == from).count();
+        });
     }
 
     fn inquire(&mut self, node: NodeId, origin: &mut Origin, now: Time) {
         if origin.inquiry.is_none() {
             let deadline = now + self.timeouts.inquiry;
             // After a partition, the members that know more are those whose conns have to be dialled again.
-            let early_deadline = if now < self.reunited_until {
+            let early_deadline = if self.has_reunited_within(self.timeouts.gap, now) {
                 deadline
             } else {
                 now + self.timeouts.inquiry / EARLY_INQUIRY_DIVISOR
             };
-            origin.inquiry = Some(Inquiry { pending: Vec::new(), deadline, early_deadline });
+            origin.inquiry =
+                Some(Inquiry { pending: Vec::new(), replies: 0, deadline, early_deadline });
             self.inquiries.insert(node);
         }
     }
 
-    fn update_inquiry(&mut self, node: NodeId, now: Time, change: impl FnOnce(&mut Vec<NodeId>)) {
+    fn has_reunited_within(&self, time: Duration, now: Time) -> bool {
+        self.reunited_at.is_some_and(|at| now.since(at) < time)
+    }
+
+    fn update_inquiry(&mut self, node: NodeId, now: Time, change: impl FnOnce(&mut Inquiry)) {
         if !self.origins.contains_key(&node) {
             return;
         }
         self.update(node, now, |_, origin| {
             let Some(inquiry) = &mut origin.inquiry else { return };
-            change(&mut inquiry.pending);
+            change(inquiry);
             if inquiry.pending.is_empty() {
                 origin.finish_inquiry(now);
             }
@@ -613,7 +620,7 @@ impl Topics {
     /// Other members may have joined after the origins of those were forgotten, and would report a gap.
     pub(crate) fn catch_up(&mut self, member: NodeId, away_since: Time, now: Time) {
         if !self.baseline.owes_nothing() {
-            self.reunited_until = now + self.config.kept;
+            self.reunited_at = Some(now);
         }
         // It was cut off for some time before it was declared failed.
         let since = Time(away_since.0.saturating_sub(self.config.kept));

@@ -44,6 +44,7 @@ pub(super) struct Origin {
 pub(super) struct Inquiry {
     /// The members that have not replied.
     pub(super) pending: Vec<NodeId>,
+    pub(super) replies: usize,
     pub(super) deadline: Time,
     /// The deadline while nothing shows that an earlier start has further messages.
     pub(super) early_deadline: Time,
@@ -223,12 +224,13 @@ impl Origin {
     }
 
     /// When the missing replies are given up. If all earlier starts have ended, a reply can only name one that this
-    /// node has missed as a whole, and any other member would name that, too.
+    /// node has missed as a whole, and half of the members are enough to find that.
     fn inquiry_due(&self) -> Option<Time> {
         let inquiry = self.inquiry.as_ref()?;
         let is_orderly =
             self.starts.iter().all(|start| !start.is_open() || start.phase == Phase::Running);
-        Some(if is_orderly { inquiry.early_deadline } else { inquiry.deadline })
+        let has_half = inquiry.replies >= inquiry.pending.len();
+        Some(if is_orderly && has_half { inquiry.early_deadline } else { inquiry.deadline })
     }
 
     fn place(&mut self, start: Start) {

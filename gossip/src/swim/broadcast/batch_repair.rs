@@ -137,11 +137,14 @@ impl<S: Signer + ?Sized> Swim<S> {
         let covers = |their: &DigestEntry, our: &DigestEntry| {
             (their.by, their.epoch) == (our.by, our.epoch) && their.prefix >= our.highest
         };
-        let mut ours = self.tree.topics.recent(to, now);
-        ours.retain(|(_, our)| !theirs.iter().any(|their| covers(their, our)));
-        // A full digest may have left out what its sender has, so half of its length is enough for a guess.
-        let max_entries = self.max_digest_entries() / if self.is_full(theirs) { 2 } else { 1 };
-        let ours = choose_entries(ours, max_entries, rng);
+        let is_lacking = |our: &DigestEntry| !theirs.iter().any(|their| covers(their, our));
+        let mut recent = self.tree.topics.recent(to, now);
+        // The sender of a full digest probably has what it has left out, which would fill each reply.
+        if !self.is_full(theirs) {
+            recent.retain(|(_, our)| is_lacking(our));
+        }
+        let mut ours = choose_entries(recent, self.max_digest_entries(), rng);
+        ours.retain(is_lacking);
         if !ours.is_empty() {
             self.send_tree(to, Via::Packet, &TreeMessage::DigestReply(ours));
         }

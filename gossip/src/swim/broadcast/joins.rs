@@ -69,9 +69,12 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Fetches the joins and the broadcasts that have crossed the tree before this node was in it.
     pub(super) fn on_join_timer(&mut self, now: Time, rng: &mut dyn Rng) {
-        let Some(member) = self.tree.joins.take_due(now).filter(|it| self.is_live(*it)) else {
-            return;
-        };
+        let Some(mut member) = self.tree.joins.take_due(now) else { return };
+        // In a rolling update, the seed may be the next to leave.
+        if !self.is_alive(member) {
+            let Some(other) = self.packet_targets(1, member, rng).pop() else { return };
+            member = other;
+        }
         debug!(%member, "asking a member what has passed this node by during its join");
         // Over one stream, the records arrive before the digests that name their members.
         if self.config.exchange_interval.is_some() {

@@ -7,7 +7,7 @@
 //! | the origin | what happens |
 //! |---|---|
 //! | leaves | It signs an end marker, and waits until the members that confirm its leave have all messages before it |
-//! | starts again | Before the first message of the new start, a node makes inquiries for up to `pull_timeout`, or a quarter of that if all earlier starts have ended, and fetches what members have kept. A start without an end marker ends with an uncertain gap |
+//! | starts again | Before the first message of the new start, a node makes inquiries for up to `pull_timeout`, or a quarter of that if all earlier starts have ended and half have replied, and fetches what members have kept. A start without an end marker ends with an uncertain gap |
 //! | fails and refuses dials | An uncertain gap after four times `pull_timeout`, and none when it starts again |
 //! | stays failed for `kept`, or is removed | An uncertain gap, and another after late messages. If it returns, its numbers continue |
 //! | continues in another epoch | It ends the former epoch with a marker, and begins the new one with a marker that names it. A member that has refused the former one reports a gap |

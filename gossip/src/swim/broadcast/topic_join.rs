@@ -153,7 +153,20 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         // A join that has met only leaving members still has to ask a live one.
         if self.awaits_watermarks() {
-            if is_partial { self.continue_join(None, now) } else { self.finish_join() }
+            if is_partial {
+                self.continue_join(None, now)
+            } else {
+                self.finish_join()
+            }
+            if !self.awaits_watermarks() && self.rumors.watermarks.is_requesting() {
+                if is_partial {
+                    // All that were asked are joining, too. They would wait for each other, and repair no rumor meanwhile.
+                    self.rumors.finish_watermarks(now);
+                } else {
+                    // This member was not asked for those of rumors, or was still joining then.
+                    self.exchange_watermarks(from, now);
+                }
+            }
         }
     }
 
@@ -180,6 +193,10 @@ impl<S: Signer + ?Sized> Swim<S> {
             return self.finish_join();
         };
         self.tree.topics.baseline.join = Join::Waiting { deadline: now + REPLY_TIMEOUT, attempts };
+        if attempts > 1 {
+            // A member that is joining itself replies only to a node whose features it knows.
+            self.send_own_record(next, Via::Stream, &Body::Gossip);
+        }
         self.request_topic_watermarks(next, now);
     }
 

@@ -113,16 +113,36 @@ fn first_messages_arrive_at_once_even_if_their_origin_announces_no_join() {
 }
 
 #[test]
-fn a_joiner_fetches_what_has_passed_it_by() {
-    let mut world = World::current(SIZE);
-    world.join_until_ready(CURRENT);
-    world.processes[SIZE].is_deaf = true;
-    world.send_both(5);
-    world.pass(20 * MILLI);
-    world.processes[SIZE].is_deaf = false;
-    world.pass(300 * MILLI);
-    let joiner = &world.processes[SIZE];
-    assert_eq!((joiner.rumors.len(), &joiner.topics[..]), (1, &[Ok(1)][..]));
+fn a_joiner_fetches_what_has_passed_it_by_even_if_its_seed_leaves() {
+    for seed_leaves in [false, true] {
+        let mut world = World::current(SIZE);
+        world.join_until_ready(CURRENT);
+        world.processes[SIZE].is_deaf = true;
+        world.send_both(5);
+        world.pass(20 * MILLI);
+        world.processes[SIZE].is_deaf = false;
+        if seed_leaves {
+            world.handle(0, Input::Leave(5 * SECOND));
+            world.replay(SIZE, node(0), &[world.processes[0].swim.own().clone()]);
+        }
+        world.pass(300 * MILLI);
+        let joiner = &world.processes[SIZE];
+        assert_eq!((joiner.rumors.len(), &joiner.topics[..]), (1, &[Ok(1)][..]));
+    }
+}
+
+#[test]
+fn nodes_that_join_each_other_at_once_do_not_wait_for_watermarks() {
+    let mut world = World::current(0);
+    (0..SIZE).for_each(|at| world.start_at(at, 1, CURRENT));
+    for at in 0..SIZE {
+        (0..3).filter(|seed| *seed != at).for_each(|seed| world.contact(at, seed));
+    }
+    world.pass(50 * MILLI);
+    for TestProcess { swim, .. } in &world.processes {
+        assert!(!swim.awaits_watermarks(), "ready() waits");
+        assert!(!swim.rumors.watermarks.is_requesting(), "the repair of rumors waits");
+    }
 }
 
 #[test]

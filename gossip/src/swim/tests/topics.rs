@@ -88,7 +88,7 @@ fn a_dead_host_delays_the_first_message_after_an_orderly_restart_only_briefly() 
         let mut world = World::current(4);
         world.spread(earlier);
         // Until then, the members take each other for the sides of a partition that has healed.
-        world.pass(120 * SECOND);
+        world.pass(10 * SECOND);
         world.leave(0);
         world.processes[2].is_cut_off = true;
         world.join(0, world.time_of(1).seconds() * 1000, CURRENT);
@@ -97,6 +97,27 @@ fn a_dead_host_delays_the_first_message_after_an_orderly_restart_only_briefly() 
         world.pass(600 * MILLI);
         assert_eq!(world.got(3), vec![Ok(1); earlier + 1]);
     }
+}
+
+#[test]
+fn a_start_that_was_missed_as_a_whole_keeps_its_place_if_all_replies_are_late() {
+    let mut world = World::current(4);
+    world.pass(10 * SECOND);
+    world.processes[3].is_deaf = true;
+    world.spread(2);
+    world.leave(0);
+    world.start_origin_again(world.time_of(1).seconds() * 1000);
+    world.processes[3].is_deaf = false;
+    world.publish(1);
+    world.pass(2 * MILLI);
+    let replies = std::mem::take(&mut world.in_flight);
+    world.processes[3].is_deaf = true;
+    world.pass(700 * MILLI);
+    world.processes[3].is_deaf = false;
+    world.in_flight.extend(replies);
+    world.deliver_all();
+    world.pass(SECOND);
+    assert_eq!(world.got(3), [Ok(1), Ok(2), Ok(1)]);
 }
 
 #[test]
