@@ -19,6 +19,7 @@ mod fixtures {
     mod v0_4;
     mod v0_5;
     mod v0_6;
+    mod v0_7;
 }
 
 /// Compiles while a field has the type that is named.

@@ -67,6 +67,7 @@ pub(crate) const CRATES: &[Crate] = &[
     Crate::new("rumormill-transport-unix", Reach::Direct),
     Crate::new("rumormill-transport-webtransport", Reach::Direct),
     Crate::new("rumormill-transport-ws", Reach::Direct),
+    Crate::new("rumormill-child-process", Reach::Reexported),
     Crate::new("rumormill-codec", Reach::Reexported),
     Crate::new("rumormill-named-pipe", Reach::Reexported),
     Crate::new("rumormill-socket-file", Reach::Reexported),
