@@ -5,8 +5,9 @@
 //! one, and shows a checker each step of each member. [`nodes`] has the whole nodes that users start,
 //! on the network of `rumormill::testing`. [`services`] runs calls, streams, topics and state on such nodes.
 //! [`soak`] runs them for days, to find what accumulates, and [`scale`] runs large clusters of both kinds, to
-//! find what grows.
+//! find what grows. [`delays`] times their broadcasts while members change.
 
+pub mod delays;
 pub mod figures;
 pub mod network;
 pub mod nodes;

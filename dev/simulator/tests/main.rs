@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one program.
 
+mod delays;
 mod network;
 mod nodes;
 mod peers;

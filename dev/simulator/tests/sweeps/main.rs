@@ -3,6 +3,7 @@
 //! `SEED=n` runs the scenarios of one seed, `SEEDS=n` those of `n` seeds, from `FIRST_SEED` or 0.
 
 mod coverage;
+mod delays;
 mod network;
 mod nodes;
 mod scale;
