@@ -52,7 +52,16 @@ pub(crate) fn definition(
                 functions.push(same(name, &format!("{THIS}::{name}"), bounds));
             }
             ("function", _) => {
-                functions.push(call(scope, &format!("{path}::{name}"), &generics, item)?);
+                let mut function = call(scope, &format!("{path}::{name}"), &generics, item)?;
+                // The compiler cannot infer the implementer from an associated type.
+                let has_this =
+                    |ty: &str| ty.split(THIS).skip(1).any(|rest| !rest.starts_with("::"));
+                if !has_this(&function.output)
+                    && !function.inputs.iter().any(|(_, ty)| has_this(ty))
+                {
+                    function.body = function.body.replacen(&format!("::{path}"), THIS, 1);
+                }
+                functions.push(function);
             }
             (other, _) => return Err(format!("a trait with the item `{name}`, a `{other}`")),
         }
