@@ -304,7 +304,10 @@ impl ConnContext {
 
     /// A new stream begins with all unacked frames of the last one, and the peer's first ack is behind them.
     fn note_arrival(&self, state: &mut ConnState, now: Instant) {
-        if state.sent_frames.last_ack().is_none() && !self.is_lossy() {
+        if state.sent_frames.last_ack().is_none() && !self.is_lossy()
+// A stream that has been idle has no ack either, but its beginning is over.
+&& now - state.pending_acks.last_busy() < self.shared.config.timeouts.read
+        {
             state.pending_acks.on_busy(now);
         }
     }
