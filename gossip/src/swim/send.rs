@@ -51,10 +51,15 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.send_with(to, via, buf, first);
     }
 
-    /// Replies to a ping. A member that this node considers failed also gets the accusation, so
-    /// that it can refute it.
+    /// Replies to a ping. A member that this node suspects or considers failed also gets the
+    /// accusation, so that it can refute it.
     pub(super) fn acknowledge(&mut self, to: NodeId, via: Via, number: u32) {
-        let mut buf = encode_body(&Body::Ack { number, digest: self.digest() });
+        let ack = Body::Ack { number, digest: self.digest() };
+        // An outage may have taken all gossip of the suspicion, and the next probe of the member may be a round away.
+        if self.config.lifeguard.buddy && self.is_suspected(to) {
+            return self.send_with_suspicion(to, via, &ack, to);
+        }
+        let mut buf = encode_body(&ack);
         let failure = self.table.get(to).and_then(|member| member.failure.as_deref());
         buf.extend(failure.into_iter().flat_map(encode_accusation));
         self.send_with(to, via, buf, None);

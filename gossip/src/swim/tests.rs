@@ -137,6 +137,19 @@ fn is_about(update: &Update, byte: u8) -> bool {
 }
 
 #[test]
+fn each_ack_to_a_suspected_member_has_the_suspicion_even_after_its_gossip_has_ended() {
+    let mut local = TestNode::new(3, probes());
+    local.learn(1, &[accusation(AccusationKind::Suspect, 2, FIRST, 1)]);
+    for number in 0..20 {
+        local.receive(2, &Body::Ping { number, via: Via::Packet }, &[]);
+        let (_, _, ack) = local.sent().pop().unwrap();
+        assert!(
+            matches!(&ack.updates[..], [first @ Update::Accusation(_), ..] if is_about(first, 2))
+        );
+    }
+}
+
+#[test]
 fn a_probe_without_an_ack_is_repeated_by_helpers_and_over_a_stream() {
     let mut local = TestNode::new(9, probes());
     local.pass(Duration::from_secs(1));
