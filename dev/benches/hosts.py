@@ -5,6 +5,7 @@
   silent  the same for a host that goes silent
   half    a member that half works: until it owns no keys, and until it is back
   many    many hosts change at once; it runs only if it is named, one cluster at a time, for four minutes each
+  spread  how soon a broadcast arrives: in the start, at rest and in an update; as `many`, for two minutes each
 
 Both programs have their defaults for a LAN and a shared secret. Each process has a network namespace of its own, and
 the clusters of one size run side by side, about 250 processes at a time. A run takes about six minutes, and two cores
@@ -27,9 +28,14 @@ import time
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TypeVar
 
 import mass_changes
+import spread
 from clusters import SERF, Cluster, Network, System, counters, levels, progress, table
+
+# A cluster that needs the whole machine.
+Large = TypeVar("Large", mass_changes.Fleet, spread.Broadcasters)
 
 PARTS = ["rest", "kill", "silent", "half"]
 TRANSPORTS = ["tcp+udp", "tcp", "tls", "unix", "udp", "quic"]
@@ -58,21 +64,22 @@ class Results:
     silent: dict[tuple[System, int], list[float]] = field(default_factory=dict)
     half: dict[tuple[System, str], list[str]] = field(default_factory=dict)
     many: list[mass_changes.Fleet] = field(default_factory=list)
+    broadcasters: list[spread.Broadcasters] = field(default_factory=list)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rumormill", type=Path, help="a release build of the program")
-    parser.add_argument("--parts", nargs="+", choices=[*PARTS, "many"], default=PARTS)
+    parser.add_argument("--parts", nargs="+", choices=[*PARTS, "many", "spread"], default=PARTS)
     parser.add_argument(
         "--transports", nargs="+", choices=TRANSPORTS, default=TRANSPORTS, help="later sizes use the first"
     )
-    parser.add_argument("--sizes", nargs="+", type=int, default=[10, 50], help="of the clusters of rest, kill and many")
-    parser.add_argument("--rounds", type=int, default=1, help="of many")
+    parser.add_argument("--sizes", nargs="+", type=int, default=[10, 50], help="of rest, kill, many and spread")
+    parser.add_argument("--rounds", type=int, default=1, help="of many and spread")
     parser.add_argument("--kills", type=int, default=20, help="for each row of kill and silent")
     parser.add_argument("--settle", type=int, default=110, help="seconds before a cluster is at rest, over 90")
     parser.add_argument("--seconds", type=int, default=30, help="for which the rest is measured")
-    parser.add_argument("--older", type=Path, help="the program of an earlier release, for rest, silent and many")
+    parser.add_argument("--older", type=Path, help="an earlier release, for rest, silent, many and spread")
     arguments = parser.parse_args()
     if INSIDE not in os.environ:
         os.execvpe("unshare", ["unshare", "-rn", sys.executable, *sys.argv], {**os.environ, INSIDE: "1"})
@@ -86,7 +93,7 @@ def main() -> None:
     results, clusters = run.results, run.clusters
     tables = {"rest": rest_table, "kill": kill_table, "silent": silent_table, "half": half_table}
     printed = [tables[part](results) for part in PARTS if part in arguments.parts]
-    print("\n\n".join([*printed, *mass_changes.tables(results.many)]))
+    print("\n\n".join([*printed, *mass_changes.tables(results.many), *spread.tables(results.broadcasters)]))
     false_failures = sum(cluster.false_failures for cluster in clusters if cluster.system != SERF)
     print("\n| in all clusters of rumormill | times |\n|---|---|")
     print(f"| a live member was reported as failed | {false_failures} |")
@@ -116,15 +123,17 @@ class Run:
         for size in others:
             await self.measure_size(size, self.ours[:1], [it for it in self.arguments.parts if it in ("rest", "kill")])
         if "many" in self.arguments.parts:
-            await self.measure_many()
+            await self.measure_singly(mass_changes.Fleet, self.results.many)
+        if "spread" in self.arguments.parts:
+            await self.measure_singly(spread.Broadcasters, self.results.broadcasters)
 
-    async def measure_many(self) -> None:
+    async def measure_singly(self, kind: type[Large], results: list[Large]) -> None:
         for size in self.arguments.sizes:
             for system in [self.ours[0], *self.older, SERF] * self.arguments.rounds:
-                fleet = mass_changes.Fleet(self.network, system, size)
+                fleet = kind(self.network, system, size)
                 await fleet.attempt(fleet.measure)
                 fleet.stop()
-                self.results.many.append(fleet)
+                results.append(fleet)
                 # The table shows where the other programs give up, and that is no failure of the run.
                 if system == self.ours[0]:
                     self.clusters.append(fleet)
