@@ -41,7 +41,7 @@ impl PublishBuilder {
         let inner = self.handle.inner();
         let message = self.message?;
         let max_wait = 2 * inner.config.acknowledge;
-        let accepted = inner.when_room(u64::MAX, || inner.publish_message(&message));
+        let accepted = inner.publish_message_when_room(&message);
         let receipt = timeout(max_wait, accepted).await.unwrap_or(Err(PublishError::Full))?;
         Ok(timeout(max_wait, receipt).await.unwrap_or(Err(PublishError::Uncertain))?)
     }
@@ -112,12 +112,20 @@ pub struct SubscribeBuilder {
     group: Option<Result<TopicName, NameError>>,
     start: Option<StartAt>,
     options: SubscribeOptions,
+    joins_batches: bool,
 }
 
 impl SubscribeBuilder {
     pub(super) fn new(handle: Arc<ClientHandle>, topic: &str) -> Self {
         let options = SubscribeOptions::default();
-        Self { handle, topic: topic.parse(), group: None, start: None, options }
+        Self {
+            handle,
+            topic: topic.parse(),
+            group: None,
+            start: None,
+            options,
+            joins_batches: false,
+        }
     }
 
     /// Joins a group. Each message goes to one member of the group, and slow members get fewer.
@@ -150,13 +158,34 @@ impl SubscribeBuilder {
         self
     }
 
+    /// Lets [`next_batch`](Subscription::next_batch) join messages of a queue that were published
+    /// singly. Redelivered messages are never joined.
+    ///
+    /// Use it if a batch costs about as much as one message, as with a commit. A batch may have thousands
+    /// of messages, and all are redelivered if it takes longer than the ack timeout.
+    ///
+    /// ```
+    /// # async fn work(client: rumormill_broker::Client) -> Result<(), rumormill_broker::ClientError> {
+    /// let mut rows = client.subscribe_to("rows").join_batches().await?;
+    /// let batch = rows.next_batch().await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn join_batches(self) -> Self {
+        Self { joins_batches: true, ..self }
+    }
+
     async fn subscribe(self) -> Result<Subscription, ClientError> {
         let topic = self.topic?;
         let group = self.group.transpose()?;
         if self.start.is_some() && (topic.is_pattern() || group.is_some()) {
             return Err(ClientError::Start);
         }
-        Ok(Subscription::open(self.handle, topic, group.as_ref(), self.start, self.options).await?)
+        let mut subscription =
+            Subscription::open(self.handle, topic, group.as_ref(), self.start, self.options)
+                .await?;
+        subscription.joins_batches = self.joins_batches;
+        Ok(subscription)
     }
 }
 

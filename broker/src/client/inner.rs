@@ -29,8 +29,8 @@ use super::{
     waits::Waits,
 };
 use crate::{
-    ClientConfig, PublishError, TopicName,
-    wire::{Block, RefusedWhy, encoded_len},
+    ClientConfig, PublishError,
+    wire::{Block, encoded_len},
 };
 
 /// The state that handles and tasks share. The lock order is: `subscriptions`, `outbox`, `waits`,
@@ -123,10 +123,19 @@ impl ClientInner {
         message: &Message,
     ) -> Result<PublishAckFuture, PublishError> {
         let (name, block) = message.encode();
-        if TopicName::MAX_LEN < name.len() {
-            return Err(PublishError::Refused(RefusedWhy::BadName));
-        }
-        self.with_outbox(|outbox, _| outbox.publish_named(name, block))
+        self.with_outbox(|outbox, _| outbox.publish_named(&name, &block))
+    }
+
+    /// Does the same as soon as the buffer has room.
+    pub(super) async fn publish_message_when_room(
+        &self,
+        message: &Message,
+    ) -> Result<PublishAckFuture, PublishError> {
+        let (name, block) = message.encode();
+        // With room for only a part of the message, each attempt would wake the next one at once.
+        let max_waiting = self.config.buffer.bytes.saturating_sub(block.bytes().len()) as u64 + 1;
+        let publish = || self.with_outbox(|outbox, _| outbox.publish_named(&name, &block));
+        self.when_room(max_waiting, publish).await
     }
 
     /// Calls `publish` until it finds room, each time when fewer than `max_waiting` bytes wait.

@@ -1,5 +1,7 @@
 //! Messages with headers and a topic for replies.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 
 use super::headers::{HeaderError, Headers};
@@ -40,7 +42,7 @@ impl Message {
     }
 
     /// Returns the name that the frame has, and its block.
-    pub(super) fn encode(&self) -> (Box<str>, Block) {
+    pub(super) fn encode(&self) -> (Cow<'_, str>, Block) {
         let Self { topic, reply_to, headers, payload } = self;
         if reply_to.is_none() && headers.is_empty() {
             return (topic.as_str().into(), Block::of(payload));

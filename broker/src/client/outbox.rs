@@ -29,6 +29,8 @@ use crate::{
 pub(super) struct Outbox {
     queues: Vec<TopicQueue>,
     by_topic: BTreeMap<TopicName, usize>,
+    /// The index of the queue for messages that name their topics.
+    named_index: Option<usize>,
     /// The indexes of queues that may have something to send, in turn.
     listed: VecDeque<usize>,
     control: VecDeque<Bytes>,
@@ -131,6 +133,7 @@ impl Outbox {
         Self {
             queues: Vec::new(),
             by_topic: BTreeMap::new(),
+            named_index: None,
             listed: VecDeque::new(),
             control: VecDeque::new(),
             acked_inboxes: Vec::new(),
@@ -150,9 +153,14 @@ impl Outbox {
         if let Some(index) = self.by_topic.get(topic) {
             return *index;
         }
-        let index = self.queues.len();
-        self.queues.push(TopicQueue::new(topic.clone(), index, self.conn.map(|conn| conn.limits)));
+        let index = self.add_queue(topic.clone());
         self.by_topic.insert(topic.clone(), index);
+        index
+    }
+
+    fn add_queue(&mut self, topic: TopicName) -> usize {
+        let index = self.queues.len();
+        self.queues.push(TopicQueue::new(topic, index, self.conn.map(|conn| conn.limits)));
         index
     }
 
@@ -214,19 +222,25 @@ impl Outbox {
     /// Accepts a message for any topic. All of them share a queue, which has the name of no topic.
     pub(super) fn publish_named(
         &mut self,
-        name: Box<str>,
-        block: Block,
+        name: &str,
+        block: &Block,
     ) -> Result<PublishAckFuture, PublishError> {
+        if name.len() > TopicName::MAX_LEN {
+            return Err(PublishError::Refused(RefusedWhy::BadName));
+        }
         self.admit(block.bytes().len().saturating_sub(encoded_len(0)))?;
-        let any = ">".parse().map_err(|_| PublishError::Closed)?;
-        let index = self.queue_index(&any);
+        let index = match self.named_index {
+            Some(index) => index,
+            None => self.add_queue(">".parse().map_err(|_| PublishError::Closed)?),
+        };
+        self.named_index = Some(index);
         let queue = self.queues.get_mut(index).ok_or(PublishError::Closed)?;
-        self.stats.on_queued_block(&block);
+        self.stats.on_queued_block(block);
         if !queue.is_listed {
             queue.is_listed = true;
             self.listed.push_back(index);
         }
-        Ok(queue.push_named(name, block))
+        Ok(queue.push_named(name.into(), block.clone()))
     }
 
     fn check(&self, len: usize) -> Result<(), PublishError> {
@@ -301,18 +315,26 @@ impl Outbox {
     }
 
     pub(super) fn credit(&mut self, topic: &str, through: u64) {
-        let Some(index) = self.by_topic.get(topic) else { return };
-        let Some(queue) = self.queues.get_mut(*index) else { return };
-        queue.credit(through, &mut self.stats);
-        if !queue.is_listed && !queue.is_empty() {
-            queue.is_listed = true;
-            self.listed.push_back(*index);
-        }
+        let Some(&index) = self.by_topic.get(topic) else { return };
+        self.update_queue(index, |queue, stats| queue.credit(through, stats));
     }
 
     pub(super) fn receipt(&mut self, receipt: u64, first: Receipt, out: &mut Outcomes) {
-        if let Some(queue) = self.queues.get_mut(TopicQueue::queue_index(receipt)) {
-            queue.receipt(receipt, first, &mut self.stats, out);
+        let index = TopicQueue::queue_index(receipt);
+        self.update_queue(index, |queue, stats| queue.receipt(receipt, first, stats, out));
+    }
+
+    /// Passes a frame of the broker to a queue, which may have more to send after it.
+    fn update_queue(
+        &mut self,
+        index: usize,
+        update: impl FnOnce(&mut TopicQueue, &mut ClientStats),
+    ) {
+        let Some(queue) = self.queues.get_mut(index) else { return };
+        update(queue, &mut self.stats);
+        if !queue.is_listed && !queue.is_empty() {
+            queue.is_listed = true;
+            self.listed.push_back(index);
         }
     }
 
@@ -329,8 +351,10 @@ impl Outbox {
             Some(receipt) => Some(TopicQueue::queue_index(receipt)),
             None => self.by_topic.get(topic).copied(),
         };
-        if let Some(queue) = index.and_then(|index| self.queues.get_mut(index)) {
-            queue.refused(why, receipt, messages, now, &mut self.stats, out);
+        if let Some(index) = index {
+            self.update_queue(index, |queue, stats| {
+                queue.refused(why, receipt, messages, now, stats, out)
+            });
         }
     }
 

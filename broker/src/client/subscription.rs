@@ -43,6 +43,8 @@ pub struct Subscription {
     handle: Arc<ClientHandle>,
     inbox: Arc<Inbox>,
     ack_policy: AckPolicy,
+    has_logged_nack: bool,
+    pub(super) joins_batches: bool,
     read_mode: ReadMode,
     /// Only for a queue.
     waiter: Option<Waiter>,
@@ -101,6 +103,8 @@ impl Subscription {
             handle,
             inbox,
             ack_policy: options.settle,
+            has_logged_nack: false,
+            joins_batches: false,
             read_mode: ReadMode::Unknown,
             waiter: None,
             taken: VecDeque::new(),
@@ -204,7 +208,8 @@ impl Subscription {
     /// them.
     ///
     /// Batches of a queue begin with one message, and grow as long as that costs the program little
-    /// time. The ack timeout applies to a whole batch.
+    /// time. The ack timeout applies to a whole batch. Its messages were published together, unless
+    /// the subscription has [`join_batches`](crate::SubscribeBuilder::join_batches).
     ///
     /// ```
     /// # use std::{sync::Arc, time::Duration};
@@ -402,7 +407,10 @@ impl Subscription {
             return Some(batch);
         }
         let generation = self.generation;
-        self.join_blocks(&mut batch);
+        // A bad message would fail the same batch again and again.
+        if self.joins_batches && redelivered == 0 {
+            self.join_blocks(&mut batch);
+        }
         let bytes = batch.rest.iter().chain([&batch.head]).map(|part| part.block.len()).sum();
         self.claim(Unacked { seq, count: batch.count, conn, bytes }, generation).then_some(batch)
     }
@@ -424,7 +432,7 @@ impl Subscription {
             if !follows && len == 1 {
                 self.inbox.note_interleaved();
             }
-            if !follows || len + u64::from(next.block.count()) > max_len {
+            if !follows || next.redelivered > 0 || len + u64::from(next.block.count()) > max_len {
                 return;
             }
             batch.count += next.block.count();
@@ -497,8 +505,20 @@ impl Subscription {
     }
 
     /// Nacks a message of a queue, so that it is redelivered after its [`Backoff`](crate::Backoff), to
-    /// another consumer if there is one. Otherwise like [`ack`](Self::ack).
+    /// another consumer if one is free. Otherwise like [`ack`](Self::ack).
+    ///
+    /// Without [`AckPolicy::Manual`], the message is acked all the same, and the first call logs a warning.
     pub fn nack(&mut self, delivery: &Delivery) {
+        if self.ack_policy == AckPolicy::Auto
+            && !self.has_logged_nack
+            && self.routing() == Routing::Queue
+        {
+            self.has_logged_nack = true;
+            tracing::warn!(
+                topic = %self.topic(),
+                "a nack has no effect, and its message is acked; subscribe with AckPolicy::Manual"
+            );
+        }
         self.settle(delivery, AckKind::GiveBack);
     }
 

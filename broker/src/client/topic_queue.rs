@@ -1,10 +1,13 @@
 //! The queue of messages that are published to one topic.
 
+mod named_windows;
+
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use tokio::time::Instant;
 
+use self::named_windows::NamedWindows;
 use super::{
     publish_ack::{Outcomes, PublishAckFuture, PublishAckRange, Receipt},
     report::ClientStats,
@@ -36,8 +39,8 @@ pub(super) struct TopicQueue {
     sent_bytes: u64,
     credit: u64,
     window: u64,
-    /// Whether the messages name their topics. Then there is no credit.
-    is_named: bool,
+    /// Only if the messages name their topics. It takes the place of credit.
+    named: Option<NamedWindows>,
     /// The length of the longest message that the topic is known to accept. Longer ones are sent in
     /// blocks of their own, since a broker refuses blocks as a whole.
     max_accepted_len: u32,
@@ -85,7 +88,7 @@ impl TopicQueue {
             sent_bytes: 0,
             credit: limits.map_or(0, |limits| limits.window),
             window: limits.map_or(0, |limits| limits.window),
-            is_named: false,
+            named: None,
             max_accepted_len: 0,
             max_probed_len: 0,
             refused: None,
@@ -175,13 +178,14 @@ impl TopicQueue {
         future
     }
 
-    /// Appends a message for any topic. There is no credit to wait for, since the broker counts
-    /// credit for each topic.
+    /// Appends a message for any topic. It passes those that wait for the window of another topic.
     pub(super) fn push_named(&mut self, name: Box<str>, block: Block) -> PublishAckFuture {
         let mut acks = None;
         let future = ack_future(&mut acks, 0);
-        self.is_named = true;
-        self.closed.push_back(Pending { name: Some(name), block, acks, wants_receipt: true });
+        let message = Pending { name: Some(name), block, acks, wants_receipt: true };
+        if let Some(message) = self.named.get_or_insert_default().admit(message, self.window) {
+            self.closed.push_back(message);
+        }
         future
     }
 
@@ -200,7 +204,8 @@ impl TopicQueue {
 
     /// Returns whether no message waits, and no receipt is missing.
     pub(super) fn is_settled(&self) -> bool {
-        self.is_empty() && self.sent.iter().all(|sent| sent.receipt.is_none())
+        let is_holding = self.named.as_ref().is_some_and(NamedWindows::is_holding);
+        self.is_empty() && !is_holding && self.sent.iter().all(|sent| sent.receipt.is_none())
     }
 
     /// Returns the length of the next frame in bytes, if there is credit for it.
@@ -218,7 +223,7 @@ impl TopicQueue {
     /// one. To prevent this, it may exceed the credit while more than half the window is left.
     fn may_send(&self, len: u64) -> bool {
         let left = self.credit.saturating_sub(self.sent_bytes);
-        len <= left || self.window / 2 < left || self.is_named
+        len <= left || self.window / 2 < left || self.named.is_some()
     }
 
     /// Returns the next frame, in two parts. If the client is closing, every frame asks for a
@@ -232,9 +237,13 @@ impl TopicQueue {
         if self.closed.is_empty() {
             self.close_block();
         }
-        let Some(Pending { name, block, acks, wants_receipt }) = self.closed.pop_front() else {
+        let Some(pending) = self.closed.pop_front() else {
             return [Bytes::new(), Bytes::new()];
         };
+        if let Some(named) = &mut self.named {
+            named.on_sent(self.receipt_base | self.receipts, &pending);
+        }
+        let Pending { name, block, acks, wants_receipt } = pending;
         let receipt = (is_closing || wants_receipt || acks.is_some())
             .then_some(self.receipt_base | self.receipts);
         self.receipts += u64::from(receipt.is_some());
@@ -264,7 +273,9 @@ impl TopicQueue {
         }
         let is_too_long = |next: &Pending| max_len < next.block.bytes().len();
         while let Some(pending) = pop_if(&mut self.closed, is_too_long) {
-            if pending.block.count() > 1 {
+            if let Some(named) = &mut self.named {
+                named.on_dropped(&pending, self.window, &mut self.closed);
+            } else if pending.block.count() > 1 {
                 let parts = pending.split(max_len);
                 parts.into_iter().rev().for_each(|part| self.closed.push_front(part));
                 continue;
@@ -296,6 +307,7 @@ impl TopicQueue {
         stats: &mut ClientStats,
         out: &mut Outcomes,
     ) {
+        self.on_reply(receipt);
         let Some(at) = self.position(receipt) else { return };
         let mut before = 0;
         while let Some(sent) = pop_if(&mut self.sent, |sent| sent.receipt.is_none()) {
@@ -306,6 +318,12 @@ impl TopicQueue {
         self.max_accepted_len = self.max_accepted_len.max(sent.largest);
         stats.on_acknowledged(u64::from(sent.messages));
         out.extend(sent.acks.map(|acks| (acks, Ok(first))));
+    }
+
+    fn on_reply(&mut self, receipt: u64) {
+        if let Some(named) = &mut self.named {
+            named.on_reply(receipt, self.window, &mut self.closed);
+        }
     }
 
     fn position(&self, receipt: u64) -> Option<usize> {
@@ -345,6 +363,7 @@ impl TopicQueue {
         stats: &mut ClientStats,
         out: &mut Outcomes,
     ) -> u32 {
+        self.on_reply(receipt);
         let at = self.position(receipt);
         // Messages that are not in `sent` were already counted.
         let Some(mut sent) = at.and_then(|at| self.sent.remove(at)) else { return messages };
@@ -414,6 +433,11 @@ impl TopicQueue {
         self.window = limits.window;
         self.max_block_len = limits.max_block_len(&self.topic).min(MAX_BLOCK_LEN);
         self.max_probed_len = self.max_accepted_len;
+        if let Some(named) = &mut self.named {
+            named.reset(&mut self.closed);
+            let waiting = std::mem::take(&mut self.closed).into_iter();
+            self.closed.extend(waiting.filter_map(|message| named.admit(message, limits.window)));
+        }
     }
 
     /// Handles the loss of the conn. Blocks that were sent are uncertain.
@@ -426,6 +450,9 @@ impl TopicQueue {
     pub(super) fn abandon(&mut self, stats: &mut ClientStats, out: &mut Outcomes) {
         self.lost(stats, out);
         self.close_block();
+        if let Some(named) = &mut self.named {
+            named.reset(&mut self.closed);
+        }
         for pending in self.closed.drain(..) {
             stats.on_unsent(&pending.block);
             out.extend(pending.acks.map(|acks| (acks, Err(PublishError::Unsent))));

@@ -182,7 +182,7 @@ async fn batches_join_jobs_that_were_published_singly() {
         for number in (1..=300).map(|seq| seq.to_string()) {
             client.publish_to("jobs", number.clone()).header("Number", &number).await.unwrap();
         }
-        let mut queue = client.subscribe_to("jobs").await.unwrap();
+        let mut queue = client.subscribe_to("jobs").join_batches().await.unwrap();
         pass(Duration::from_millis(pause_ms)).await;
         let mut lens = Vec::new();
         while lens.iter().sum::<usize>() < 300 {
@@ -208,7 +208,7 @@ async fn batches_grow_while_workers_share_a_flow_of_single_jobs() {
     let mut workers = Vec::new();
     for _ in 0..4 {
         let client = backlog.connect().await;
-        let mut queue = client.subscribe_to("jobs").await.unwrap();
+        let mut queue = client.subscribe_to("jobs").join_batches().await.unwrap();
         workers.push(tokio::spawn(async move {
             while let Some(SubscriptionBatch::Messages(batch)) = queue.next_batch().await {
                 for job in &batch {
