@@ -57,6 +57,7 @@ export class Inbox {
   /** Only for a queue, and only if the broker lets its consumers pull. */
   #prefetch: Prefetch | undefined;
   #isLeaving = false;
+  #hasLoggedNack = false;
   #acceptsInProgress = false;
 
   constructor(name: string, window: number, send: (frame: Uint8Array<ArrayBuffer>) => void, start?: frames.Resume) {
@@ -234,6 +235,15 @@ export class Inbox {
         runs.push([seq, 1]);
       }
       this.#report(cost);
+    }
+  }
+
+  /** Warns of the first nack that comes after the automatic ack of its message. */
+  onIgnoredNack(): void {
+    if (!this.#hasLoggedNack) {
+      this.#hasLoggedNack = true;
+      // biome-ignore lint/suspicious/noConsole: The program loses jobs, and an exception would break it.
+      console.warn(`a nack in "${this.name}" has no effect, since its message is acked; subscribe with ack: "manual"`);
     }
   }
 

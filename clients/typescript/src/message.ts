@@ -18,6 +18,7 @@ export class Message {
   readonly #waiting: Waiting;
   readonly #inbox: Inbox;
   #isSettled = false;
+  #wasAckedAutomatically = false;
 
   /** @internal */
   constructor(waiting: Waiting, inbox: Inbox) {
@@ -48,8 +49,14 @@ export class Message {
     this.#settle("ack");
   }
 
-  /** Nacks a message of a queue, so that it is redelivered after its back-off, to another consumer if there is one. */
+  /**
+   * Nacks a message of a queue, so that it is redelivered after its back-off, to another consumer if one is free.
+   * Without `ack: "manual"`, it has no effect once the next message was asked for, and the first such call warns.
+   */
   nack(): void {
+    if (this.#wasAckedAutomatically) {
+      this.#inbox.onIgnoredNack();
+    }
     this.#settle("nack");
   }
 
@@ -67,7 +74,8 @@ export class Message {
   done(ack: "auto" | "manual"): void {
     if (this.#waiting.routing === "fanout") {
       this.#inbox.seen(this.#waiting);
-    } else if (ack === "auto") {
+    } else if (ack === "auto" && !this.#isSettled) {
+      this.#wasAckedAutomatically = true;
       this.ack();
     }
   }

@@ -59,3 +59,23 @@ test("a job in progress times out after one that was taken later", { skip: noBro
   const [again] = await take(jobs, 1);
   assert.equal(again.text, "forgotten");
 });
+
+test("a nack after the automatic ack warns once", { skip: noBroker }, async (t) => {
+  const warn = t.mock.method(console, "warn", () => {});
+  const worker = await client(t, (await Broker.start(t)).address());
+  await Promise.all(["a", "b", "c"].map((job) => worker.publishAcknowledged("q", job)));
+  const [first, second, current] = await take(worker.subscribe("q"), 3);
+  current.nack();
+  assert.equal(warn.mock.callCount(), 0);
+  first.nack();
+  second.nack();
+  assert.equal(warn.mock.callCount(), 1);
+});
+
+test("concurrent publishers wait at a full queue", { skip: noBroker }, async (t) => {
+  const set = ["topics.q.policy=block", "topics.q.buffer_bytes=1MiB"];
+  const worker = await client(t, (await Broker.start(t, { set })).address());
+  const receipts = Array.from({ length: 60 }, () => worker.publishAcknowledged("q", new Uint8Array(100_000)));
+  await receipts[9];
+  await Promise.all([...receipts, take(worker.subscribe("q"), receipts.length)]);
+});
