@@ -23,7 +23,7 @@ impl Backoff {
         Self { delays: delays.into_iter().map(|delay| delay.min(MAX_DELAY)).collect() }
     }
 
-    /// Returns the back-off that redelivers each message at once.
+    /// Returns the back-off without delays. With it, the failures of a broken consumer count, too.
     pub fn off() -> Self {
         Self { delays: Arc::default() }
     }

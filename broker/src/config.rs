@@ -61,7 +61,8 @@ pub struct TopicConfig {
     /// remove the topic first.
     pub routing: Routing,
     /// Messages that may be queued for one subscriber ([`Routing::Fanout`]) or for all together
-    /// ([`Routing::Queue`]), 1 to 16,777,216; 65,536 by default.
+    /// ([`Routing::Queue`]), 1 to 16,777,216; 65,536 by default. Unless a queue drops its oldest
+    /// messages, those in their back-off may take as much room again.
     pub max_messages: usize,
     /// Bytes of those messages; 16 MiB by default, at least `max_message_size`.
     pub max_bytes: usize,
@@ -76,7 +77,8 @@ pub struct TopicConfig {
     /// one, from when its program takes the message; 30 s by default.
     pub ack_timeout: Duration,
     /// How often programs may take a message of a queue before it is given up, 1 to 255; 5 by
-    /// default. A [`Backoff`](crate::Backoff) spaces these deliveries.
+    /// default. A [`Backoff`](crate::Backoff) spaces these deliveries. Unless that is off or this is 1,
+    /// a few failures do not count if their consumer is the likely cause.
     pub max_deliveries: u8,
     /// The topic of this broker that gets messages after their last delivery. With `None`, the
     /// default, they are dropped and counted.

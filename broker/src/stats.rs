@@ -186,6 +186,6 @@ pub enum UndeliveredState {
     Unconfirmed,
     /// Waiting for room. The publisher has no receipt.
     Parked,
-    /// In a queue, and not assigned to a consumer.
+    /// In a queue, and not assigned to a consumer; or its last delivery has failed during the stop.
     Held,
 }

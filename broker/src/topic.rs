@@ -16,6 +16,7 @@ mod consumer;
 mod context;
 mod fanout;
 mod fetch;
+mod health;
 mod in_flight;
 mod limits;
 mod log;
@@ -31,6 +32,8 @@ mod unassigned;
 
 #[cfg(test)]
 mod tests;
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill_transport_api::Batch;
@@ -280,7 +283,7 @@ impl Topic {
     ) -> Result<(), RefusedWhy> {
         match &mut self.router {
             Router::Queue(queue) if !self.is_stopping => {
-                queue.subscribe(&self.context, conn, window, Flow::Pull, out)
+                queue.subscribe(&self.context, now, conn, window, Flow::Pull, out)
             }
             _ => self.subscribe(now, conn, window, resume, out),
         }
@@ -588,9 +591,9 @@ impl Topic {
     }
 
     /// Changes the back-off of a queue. A new one has none.
-    pub(crate) fn set_backoff(&mut self, backoff: Backoff, out: &mut Vec<Output>) {
+    pub(crate) fn set_backoff(&mut self, now: Instant, backoff: Backoff, out: &mut Vec<Output>) {
         if let Router::Queue(queue) = &mut self.router {
-            queue.set_backoff(backoff, out);
+            queue.set_backoff(now, backoff, out);
         }
     }
 
@@ -622,6 +625,13 @@ impl Topic {
         self.is_stopping = true;
     }
 
+    /// Lets a queue redeliver after at most `max_delay`, and report the messages that keep failing.
+    pub(crate) fn begin_stop(&mut self, now: Instant, max_delay: Duration, out: &mut Vec<Output>) {
+        if let Router::Queue(queue) = &mut self.router {
+            queue.begin_stop(now, max_delay, out);
+        }
+    }
+
     /// Ends the topic. Subscribers and the publishers of parked messages are told. Returns the
     /// undelivered messages.
     pub(crate) fn end(
@@ -647,7 +657,8 @@ impl Topic {
 
     /// Returns whether the topic has no messages, and no subscribers but those to a pattern.
     pub(crate) fn is_unused(&self) -> bool {
-        self.is_drained() && !self.router.is_kept()
+        // A topic that stops may have messages to report.
+        !self.is_stopping && self.is_drained() && !self.router.is_kept()
     }
 
     /// Returns the conns that have published, and the bytes of their blocks.

@@ -165,7 +165,7 @@ impl BrokerInner {
             Topic::new(name.clone(), (*config).clone(), epoch, self.memory.clone(), window);
         let now = Instant::now();
         topic.set_retention(now, retention);
-        topic.set_backoff(backoff, &mut Vec::new());
+        topic.set_backoff(now, backoff, &mut Vec::new());
         let covering = topics.subscriptions.find(name.as_str()).into_iter();
         let admitted = covering.filter(|it| it.is_admitted(it.access(&groups, &config.subscribe)));
         admitted.for_each(|subscription| topic.add_subscription(now, subscription.id));

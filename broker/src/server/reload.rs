@@ -87,7 +87,7 @@ impl BrokerInner {
     fn apply_backoff(&self, deferred: &mut Deferred) {
         for topic in self.topics.all() {
             let backoff = self.current_config().backoff(&topic.name);
-            deferred.with(&topic, |state, _, out| state.topic.set_backoff(backoff, out));
+            deferred.with(&topic, |state, now, out| state.topic.set_backoff(now, backoff, out));
         }
     }
 

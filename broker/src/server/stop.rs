@@ -9,7 +9,7 @@ use super::{
     shared_topic::SharedTopic,
 };
 use crate::{
-    Backoff, ConnId, StopReport, TopicName, Undelivered, UndeliveredState, stats::UndeliveredRange,
+    ConnId, StopReport, TopicName, Undelivered, UndeliveredState, stats::UndeliveredRange,
     wire::EndReason,
 };
 
@@ -22,10 +22,11 @@ impl BrokerInner {
         drop(self.reloading.lock());
         let mut deferred = Deferred::new(self);
         for topic in self.topics.all() {
-            deferred.with(&topic, |state, _, out| {
+            deferred.with(&topic, |state, now, out| {
                 state.topic.stop_accepting();
-                // A message that waits beyond the deadline would be lost.
-                state.topic.set_backoff(Backoff::off(), out);
+                // A message that waits beyond the deadline would be lost. Without any delay, a short
+                // outage would use up its deliveries.
+                state.topic.begin_stop(now, (deadline / 8).min(MAX_REDELIVERY_DELAY), out);
             });
         }
         drop(deferred);
@@ -106,5 +107,7 @@ impl BrokerInner {
 
 /// Stands for all longer deadlines.
 const MAX_STOP_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// The longest back-off during a stop, so that a bad message does not make it slow.
+const MAX_REDELIVERY_DELAY: Duration = Duration::from_secs(1);
 /// The part of a long deadline that is kept for closing the conns.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -7,6 +7,8 @@
 //!   that the next crash shows it.
 //! - Which message was the cause? Each is *isolated* for its last attempt: a consumer gets it alone.
 //!   Then the cause is given up, and the others are not.
+//!
+//! A few failures are *waived*: they do not count, since the message is unlikely to be their cause.
 
 use std::time::Duration;
 
@@ -32,6 +34,24 @@ pub(super) struct Attempts {
     pub(super) is_last: bool,
     /// Whether a consumer may still ack an earlier delivery.
     pub(super) has_timed_out: bool,
+    /// Whether its current delivery tests the consumer.
+    pub(super) is_trial: bool,
+    /// How many failures were waived because of their consumers.
+    waived: u8,
+    /// Whether it stays isolated even if other suspects are acked.
+    stays_isolated: bool,
+    /// The delays that it has skipped.
+    skipped_ms: u32,
+}
+
+/// Which failures of a consumer are waived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Leniency {
+    None,
+    /// Those of trials, and of last attempts that have lost their consumer without being isolated.
+    Unclear,
+    /// The consumer is broken, and another one is not.
+    All,
 }
 
 /// A delivery that has ended without an ack.
@@ -67,9 +87,20 @@ pub(super) enum Taken {
     Unlikely,
 }
 
+impl Taken {
+    pub(super) fn is_counted(self) -> bool {
+        matches!(self, Self::Yes | Self::Alone | Self::Probably)
+    }
+}
+
 impl Attempts {
     /// Notes a failure. Returns whether the message is delivered again.
-    pub(super) fn on_failure(&mut self, failure: Failure, max_deliveries: u8) -> bool {
+    pub(super) fn on_failure(
+        &mut self,
+        failure: Failure,
+        leniency: Leniency,
+        max_deliveries: u8,
+    ) -> bool {
         let Failure { taken, cause } = failure;
         let max_retries = max_deliveries.saturating_sub(1);
         if cause == Cause::Nack {
@@ -77,11 +108,15 @@ impl Attempts {
             self.counted -= std::mem::take(&mut self.guessed);
         }
         let is_certain = matches!(taken, Taken::Yes | Taken::Alone);
-        if is_certain && self.counted >= max_retries {
-            return false;
-        }
-        let is_counted = is_certain || taken == Taken::Probably;
         let is_gone = matches!(cause, Cause::Crash | Cause::Leave);
+        let is_counted = taken.is_counted() && !self.waive(leniency);
+        if is_certain && is_counted && self.counted >= max_retries {
+            let may_have_other_cause = is_gone && taken == Taken::Yes && !self.needs_isolation;
+            if leniency == Leniency::None || !may_have_other_cause {
+                return false;
+            }
+            self.stays_isolated = true;
+        }
         self.possible = self.possible.saturating_add(1);
         self.counted = self.counted.saturating_add(is_counted.into());
         if is_counted && is_gone && taken != Taken::Yes {
@@ -101,8 +136,39 @@ impl Attempts {
         true
     }
 
+    /// Waives a failure if it is likely to be the fault of the consumer. Returns whether it did.
+    fn waive(&mut self, leniency: Leniency) -> bool {
+        let applies = leniency == Leniency::All || (leniency == Leniency::Unclear && self.is_trial);
+        let is_waived = applies && self.may_be_waived();
+        self.waived += u8::from(is_waived);
+        self.is_trial = false;
+        is_waived
+    }
+
+    pub(super) fn may_be_waived(&self) -> bool {
+        self.waived < MAX_WAIVED
+    }
+
+    /// Returns whether the message waits for the consumers with the best health.
+    pub(super) fn is_reserved(&self) -> bool {
+        self.is_last || self.waived > 0
+    }
+
+    pub(super) fn may_end_isolation(&self) -> bool {
+        !self.allows_prefetch() && !self.stays_isolated
+    }
+
+    /// Lets a suspect run beside other messages again, once.
+    pub(super) fn end_isolation(&mut self) {
+        if self.may_end_isolation() {
+            self.stays_isolated = true;
+            self.needs_isolation = false;
+            self.unclear_crashes = self.unclear_crashes.min(MAX_UNCLEAR_CRASHES);
+        }
+    }
+
     /// Returns how long the message waits after the failure that was noted last, without jitter.
-    pub(super) fn delay(&self, failure: Failure, backoff: &Backoff) -> Duration {
+    pub(super) fn next_delay(&mut self, failure: Failure, backoff: &Backoff) -> Duration {
         let waits = match (failure.taken, failure.cause) {
             // The message may have done nothing wrong. But the same deployment, or the same message of
             // another queue, must not cut its last attempt short.
@@ -110,9 +176,29 @@ impl Attempts {
                 self.is_last
             }
             (Taken::Yes | Taken::Alone, _) => true,
-            _ => false,
+            // A worker that does not pull may have left because it had failed.
+            (Taken::Probably, Cause::Leave) => self.is_last,
+            _ => return Duration::ZERO,
         };
-        if waits { backoff.delay(self.counted) } else { Duration::ZERO }
+        let delay = backoff.delay(self.counted);
+        if !waits {
+            let delay_ms = u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
+            self.skipped_ms = self.skipped_ms.saturating_add(delay_ms);
+            return Duration::ZERO;
+        }
+        // The last attempt has to outlast an outage, however that has shown.
+        let skipped_ms = if self.is_last { std::mem::take(&mut self.skipped_ms) } else { 0 };
+        delay + Duration::from_millis(skipped_ms.into())
+    }
+
+    /// Returns how many of `count` messages that have failed together stay together. Nacked ones are
+    /// split in steps: that singles out a bad one, and leaves batches after a short outage.
+    pub(super) fn part_len(&self, count: u32) -> u32 {
+        if self.is_reserved() || self.was_in_crash || self.has_timed_out {
+            1
+        } else {
+            count.isqrt()
+        }
     }
 
     /// Returns whether its last attempt is repeated if a message of another queue may have ended it.
@@ -130,3 +216,5 @@ impl Attempts {
 const MAX_UNCLEAR_CRASHES: u8 = 1;
 /// After so many, no crash is excused. Two messages that both crash workers could keep meeting.
 const MAX_GUESSES: u8 = 16;
+/// Further failures count, so that a bad message is given up whatever its consumers do.
+const MAX_WAIVED: u8 = 2;

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::{
     ConnId, FetchRemaining, TopicContext,
     attempts::{Attempts, Cause, Failure, Taken},
+    health::Results,
     unacked::{SentRange, Unacked},
 };
 use crate::{
@@ -82,6 +83,9 @@ pub(super) struct Consumer {
     sent_at_ack: u64,
     /// The number of the message at which its program seems to hang.
     hangs_at: Option<u64>,
+    pub(super) results: Results,
+    /// The reviews of the queue in a row at which it neither had nor awaited a message.
+    absent_reviews: u8,
     /// Its entry in the queue's deadlines.
     pub(super) scheduled: Option<Instant>,
     pub(super) is_notified: bool,
@@ -166,6 +170,8 @@ impl Consumer {
             progress_at: None,
             sent_at_ack: 0,
             hangs_at: None,
+            results: Results::default(),
+            absent_reviews: 0,
             scheduled: None,
             is_notified: false,
             turn,
@@ -205,6 +211,16 @@ impl Consumer {
     /// Returns whether its program waits for the next message that is assigned.
     pub(super) fn awaits_next(&self) -> bool {
         self.awaited == Some(self.assigned)
+    }
+
+    /// Returns whether its program can be expected to take another message.
+    pub(super) fn is_reading(&self) -> bool {
+        self.has_asked && self.absent_reviews < MAX_ABSENT_REVIEWS
+    }
+
+    pub(super) fn on_review(&mut self) {
+        let is_present = self.flow == Flow::Push || self.load() > 0 || self.awaits_next();
+        self.absent_reviews = if is_present { 0 } else { self.absent_reviews.saturating_add(1) };
     }
 
     /// Returns whether the consumer may get messages of a range, if it is free.
@@ -435,6 +451,7 @@ impl Consumer {
         self.unacked.mark_taken(self.taken, now + context.config.ack_timeout, &mut context.stats);
         self.progress_at = Some(now);
         self.hangs_at = None;
+        self.absent_reviews = 0;
     }
 
     /// Removes and returns the messages that were not sent.
@@ -541,5 +558,7 @@ impl Consumer {
 
 /// A consumer with as many unsent bytes gets no more messages.
 const MAX_UNSENT_BYTES: u64 = 64 << 10;
+/// After so many, which take a minute, no message waits for the consumer.
+const MAX_ABSENT_REVIEWS: u8 = 12;
 /// A last attempt waits for the ack timeout divided by this: a second by default.
 const LAST_ATTEMPT_DELAY_DIVISOR: u32 = 30;

@@ -1,15 +1,19 @@
 //! Queue routing: each message goes to one consumer at a time, until one acks it.
 
-use std::collections::BTreeSet;
+mod assignment;
+
+use std::{collections::BTreeSet, time::Duration};
 
 use bytes::BytesMut;
 use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
+use self::assignment::IsolationShare;
 use super::{
     Capacity, ConnId, FetchRemaining, Output, TopicContext,
-    attempts::{Attempts, Cause, Failure, Taken},
+    attempts::{Attempts, Cause, Failure, Leniency, Taken},
     consumer::{Consumer, Flow, MessageRange, Rank},
+    health::{HealthTracker, Results},
     slab::Slab,
     unassigned::Unassigned,
 };
@@ -37,6 +41,23 @@ pub(super) struct Queue {
     turn: u64,
     /// The number of consumers that [have asked](Consumer::has_asked) for a message.
     asking: usize,
+    health: HealthTracker,
+    isolation: IsolationShare,
+    /// How many suspects were acked since one has last lost its consumer.
+    acked_suspects: u8,
+    /// When the consumers are [reviewed](Self::review), if reserved messages wait.
+    pub(super) review_at: Option<Instant>,
+    /// Whether a message was given up since the last review.
+    has_given_up: bool,
+    stop: Option<Stop>,
+}
+
+/// The state of a queue whose broker stops.
+#[derive(Debug)]
+struct Stop {
+    max_delay: Duration,
+    /// The first and last numbers of the messages that have failed their last attempt since.
+    failed: BTreeSet<(u64, u64)>,
 }
 
 impl Queue {
@@ -44,13 +65,31 @@ impl Queue {
         self.consumers.len()
     }
 
-    pub(super) fn room(&self, limits: Capacity) -> Capacity {
-        limits.remaining(self.total.messages, self.total.bytes)
+    pub(super) fn room(&self, context: &TopicContext) -> Capacity {
+        self.limits(context).remaining(self.total.messages, self.total.bytes)
+    }
+
+    /// Returns the limits for new messages. Those in their back-off may take as much again, since
+    /// they would otherwise keep new ones from idle consumers.
+    fn limits(&self, context: &TopicContext) -> Capacity {
+        let limits = context.limits();
+        let delayed = self.unassigned.delayed_size();
+        // Publishers have to wait before the memory runs out, or they would be refused.
+        if delayed.messages == 0
+            || context.config.policy == OverflowPolicy::DropOldest
+            || context.memory.used() > context.memory.limit() / 2
+        {
+            return limits;
+        }
+        Capacity {
+            messages: limits.messages.saturating_add(delayed.messages.min(limits.messages)),
+            bytes: limits.bytes.saturating_add(delayed.bytes.min(limits.bytes)),
+        }
     }
 
     /// Checks whether the policy accepts a block. Blocking is up to the caller.
     pub(super) fn admits(&self, context: &TopicContext, block: &Block) -> Result<(), RefusedWhy> {
-        let limits = context.limits();
+        let limits = self.limits(context);
         let (messages, bytes) = match context.config.policy {
             OverflowPolicy::Block => return Ok(()),
             OverflowPolicy::Disconnect | OverflowPolicy::DropNewest => {
@@ -121,76 +160,6 @@ impl Queue {
         );
     }
 
-    /// Assigns the messages that are due to the free consumers.
-    fn assign(&mut self, out: &mut Vec<Output>) {
-        // Isolation empties a consumer, so only one at a time is taken from the other messages.
-        while self.unassigned.first_suspect().is_some()
-            && !self.consumers.iter().any(Consumer::is_isolated)
-        {
-            if !self.assign_suspect(|_| true, out) {
-                // No program would ever wait for it if they could go on prefetching.
-                return;
-            }
-        }
-        self.assign_ready(out);
-        while self.assign_suspect(|consumer| consumer.load() == 0, out) {}
-    }
-
-    /// Assigns one message that needs isolation. Returns false if there is none, or no consumer for it.
-    fn assign_suspect(
-        &mut self,
-        is_eligible: impl Fn(&Consumer) -> bool,
-        out: &mut Vec<Output>,
-    ) -> bool {
-        let Some(suspect) = self.unassigned.first_suspect() else { return false };
-        let chosen =
-            self.choose_consumer(suspect, 1).and_then(|(index, _)| self.consumers.get(index));
-        let Some(&Consumer { index, conn, .. }) = chosen.filter(|consumer| is_eligible(consumer))
-        else {
-            return false;
-        };
-        let Some(message) = self.unassigned.remove(suspect.first) else { return false };
-        tracing::debug!(seq = message.first, ?conn, "a message is isolated for its last attempt");
-        self.assign_to(index, message, out);
-        true
-    }
-
-    /// Assigns the other messages, each range in equal parts.
-    fn assign_ready(&mut self, out: &mut Vec<Output>) {
-        while let Some(range) = self.unassigned.first_ready() {
-            let last = range.last();
-            let part = (range.block.count() / self.free.len().max(1) as u32).max(1);
-            while let Some(rest) = self.unassigned.first_ready().filter(|rest| rest.last() == last)
-            {
-                let Some((index, count)) = self.choose_consumer(rest, part) else { return };
-                let Some(front) = self.unassigned.pop_ready(count) else { return };
-                self.assign_to(index, front, out);
-            }
-        }
-    }
-
-    /// Returns the consumer that gets the front of this range, and how many messages it gets.
-    fn choose_consumer(&self, range: &MessageRange, part: u32) -> Option<(u32, u32)> {
-        let free = self.free.iter().filter_map(|rank| self.consumers.get(rank.index));
-        let mut candidates = free.filter(|consumer| consumer.accepts(range));
-        let first = candidates.next()?;
-        // Prefer another consumer than the last one, unless the message would wait there for a busy program.
-        let other = if range.last_consumer == Some(first.conn) { candidates.next() } else { None };
-        let other = other.filter(|other| other.awaits_next() || !first.awaits_next());
-        other.into_iter().chain([first]).find_map(|consumer| {
-            let count = consumer.fitting(range, part);
-            (count > 0).then_some((consumer.index, count))
-        })
-    }
-
-    fn assign_to(&mut self, index: u32, range: MessageRange, out: &mut Vec<Output>) {
-        self.turn += 1;
-        let Some(consumer) = self.consumers.get_mut(index) else { return };
-        consumer.turn = self.turn;
-        consumer.assign(range);
-        self.update(index, out);
-    }
-
     /// Follows a change of a consumer: notifies it, and updates its deadline and its rank.
     fn update(&mut self, index: u32, out: &mut Vec<Output>) {
         let Some(consumer) = self.consumers.get_mut(index) else { return };
@@ -220,6 +189,7 @@ impl Queue {
     pub(super) fn subscribe(
         &mut self,
         context: &TopicContext,
+        now: Instant,
         conn: ConnId,
         window: u32,
         flow: Flow,
@@ -236,13 +206,14 @@ impl Queue {
         let index = self.consumers.insert(conn, consumer);
         if let Some(consumer) = self.consumers.get_mut(index) {
             consumer.index = index;
+            consumer.results = self.health.on_subscribe();
             consumer.is_sharing = self.asking > 0;
         }
         if flow == Flow::Push {
             self.set_asking(context, self.asking + 1, out);
         }
         self.update(index, out);
-        self.assign(out);
+        self.assign_at(now, out);
         Ok(())
     }
 
@@ -266,7 +237,7 @@ impl Queue {
         }
         self.unassigned.put_back(0, returned);
         self.update(index, out);
-        self.assign(out);
+        self.assign_at(now, out);
         Ok(())
     }
 
@@ -325,10 +296,12 @@ impl Queue {
             self.set_asking(context, self.asking - 1, out);
         }
         let lost = consumer.lose(cause, now, &mut context.stats);
-        let again = self.count_failures(context, now, conn, lost, out);
+        note_failures(&mut self.health, &mut consumer, &lost);
+        self.health.on_remove(consumer.results, now);
+        let again = self.count_failures(context, now, conn, consumer.results, lost, out);
         self.unassigned.put_back(0, consumer.take_unsent());
         self.unassigned.put_back(0, again);
-        self.assign(out);
+        self.assign_at(now, out);
         true
     }
 
@@ -338,28 +311,35 @@ impl Queue {
         context: &mut TopicContext,
         now: Instant,
         from: ConnId,
+        results: Results,
         mut failed: Vec<(MessageRange, Failure)>,
         out: &mut Vec<Output>,
     ) -> Vec<MessageRange> {
         failed.sort_by_key(|(range, _)| range.first);
+        let leniency = self.leniency(context, results);
         let mut again = Vec::new();
         for (mut range, failure) in failed {
             range.last_consumer = Some(from);
-            let is_retried = range.attempts.on_failure(failure, context.config.max_deliveries);
-            let delay = self.backoff.as_ref().map(|backoff| range.attempts.delay(failure, backoff));
+            let is_retried =
+                range.attempts.on_failure(failure, leniency, context.config.max_deliveries);
+            let delay =
+                self.backoff.as_ref().map(|backoff| range.attempts.next_delay(failure, backoff));
+            if failure.cause != Cause::Nack && !range.attempts.allows_prefetch() {
+                self.acked_suspects = 0;
+            }
             tracing::debug!(
                 topic = %context.name,
                 first = range.first,
                 last = range.last(),
                 ?failure,
+                ?leniency,
                 attempts = ?range.attempts,
                 is_retried,
                 ?delay,
                 "messages of a queue were not acked"
             );
             if !is_retried {
-                self.forget(&range);
-                give_up(context, &range, out);
+                self.give_up(context, &range, out);
                 continue;
             }
             if failure.cause == Cause::Timeout {
@@ -369,13 +349,48 @@ impl Queue {
                 again.push(range);
                 continue;
             };
-            for seq in range.first..=range.last() {
+            let part_len = range.attempts.part_len(range.block.count());
+            for seq in (range.first..=range.last()).step_by(part_len as usize) {
                 let delay =
                     with_jitter(delay, (context.name.as_str(), seq, range.attempts.possible));
-                self.unassigned.delay(range.split_front(1), now + delay);
+                let delay = self.stop.as_ref().map_or(delay, |stop| delay.min(stop.max_delay));
+                self.unassigned.delay(range.split_front(part_len), now + delay);
             }
         }
         again
+    }
+
+    /// Returns which failures of a consumer with these results do not count.
+    fn leniency(&self, context: &TopicContext, results: Results) -> Leniency {
+        if self.backoff.is_none() || context.config.max_deliveries == 1 {
+            Leniency::None
+        } else if self.health.of(results).is_broken()
+            && self.best_health().is_some_and(|best| !best.is_broken())
+        {
+            Leniency::All
+        } else {
+            Leniency::Unclear
+        }
+    }
+
+    /// Sends messages to the dead-letter topic. Without one, drops and counts them.
+    fn give_up(&mut self, context: &mut TopicContext, range: &MessageRange, out: &mut Vec<Output>) {
+        self.forget(range);
+        self.has_given_up = true;
+        self.health.on_given_up();
+        let count = u64::from(range.block.count());
+        // With the short delays of a stop, good messages get here, too.
+        if let Some(stop) = &mut self.stop {
+            stop.failed.insert((range.first, range.last()));
+        }
+        match &context.config.dead_letter {
+            None if self.stop.is_some() => context.stats.dropped.ended += count,
+            None => context.stats.given_up += count,
+            Some(topic) => {
+                context.stats.dead_lettered += count;
+                out.push(Output::DeadLetter { topic: topic.clone(), block: range.block.clone() });
+            }
+        }
     }
 
     pub(super) fn settle(
@@ -394,26 +409,41 @@ impl Queue {
         let settled = consumer.settle(runs, now, context, |run| unknown.push(run));
         match verdict {
             AckKind::Done => {
+                self.health.on_ack(&mut consumer.results);
                 settled.iter().for_each(|range| self.confirm(context, range));
                 unknown.retain(|run| !self.confirm_late(context, *run, out));
             }
             AckKind::GiveBack => {
                 let failure = Failure { taken: Taken::Yes, cause: Cause::Nack };
-                let failed = settled.into_iter().map(|range| (range, failure));
-                let again = self.count_failures(context, now, conn, failed.collect(), out);
+                let failed = Vec::from_iter(settled.into_iter().map(|range| (range, failure)));
+                note_failures(&mut self.health, consumer, &failed);
+                let results = consumer.results;
+                let again = self.count_failures(context, now, conn, results, failed, out);
                 // At the very front, those without a delay would fail again in a moment.
                 self.unassigned.put_back(room, again);
             }
         }
         context.stats.ignored += unknown.len() as u64;
         self.update(index, out);
-        self.assign(out);
+        self.assign_at(now, out);
         Ok(())
     }
 
     fn confirm(&mut self, context: &mut TopicContext, range: &MessageRange) {
         self.forget(range);
         context.stats.confirmed += u64::from(range.block.count());
+        if !range.attempts.may_end_isolation() || self.backoff.is_none() {
+            return;
+        }
+        self.acked_suspects += 1;
+        let max =
+            if range.attempts.needs_isolation { MAX_ACKED_SUSPECTS } else { MAX_ACKED_UNCLEAR };
+        // The crashes had another cause, such as an outage, which leaves too many to isolate each.
+        if self.acked_suspects >= max {
+            tracing::debug!(topic = %context.name, "suspects are no longer isolated");
+            self.acked_suspects = 0;
+            self.unassigned.end_isolation();
+        }
     }
 
     /// Ends the messages of an acked run that have timed out, wherever they are by now. Returns whether
@@ -508,7 +538,7 @@ impl Queue {
         // It needs no notification now: the caller asks `is_ready` next.
         consumer.is_notified = true;
         self.update(index, out);
-        self.assign(out);
+        self.assign_at(now, out);
     }
 
     /// Returns whether a consumer may get more at once. If not, it is notified later.
@@ -522,7 +552,7 @@ impl Queue {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let timeout = self.deadlines.first().map(|(deadline, _)| *deadline);
-        timeout.into_iter().chain(self.unassigned.deadline()).min()
+        timeout.into_iter().chain(self.unassigned.deadline()).chain(self.review_at).min()
     }
 
     /// Redelivers messages that were not acked in time, or whose delay is over.
@@ -534,21 +564,33 @@ impl Queue {
         {
             let conn = consumer.conn;
             let lost = consumer.lose(Cause::Timeout, now, &mut context.stats);
-            late.extend(self.count_failures(context, now, conn, lost, out));
+            note_failures(&mut self.health, consumer, &lost);
+            let results = consumer.results;
+            late.extend(self.count_failures(context, now, conn, results, lost, out));
             self.update(index, out);
         }
         late.sort_by_key(|range| range.first);
         self.unassigned.put_back(0, late);
         self.unassigned.release(|due| due <= now);
-        self.assign(out);
+        if self.review_at.take_if(|at| *at <= now).is_some() {
+            self.review(out);
+        }
+        self.assign_at(now, out);
     }
 
-    pub(super) fn set_backoff(&mut self, backoff: Backoff, out: &mut Vec<Output>) {
+    pub(super) fn set_backoff(&mut self, now: Instant, backoff: Backoff, out: &mut Vec<Output>) {
         self.backoff = backoff.delays().iter().any(|delay| !delay.is_zero()).then_some(backoff);
         if self.backoff.is_none() {
             self.unassigned.release(|_| true);
-            self.assign(out);
+            self.assign_at(now, out);
         }
+    }
+
+    /// Ends the current delays, and limits later ones.
+    pub(super) fn begin_stop(&mut self, now: Instant, max_delay: Duration, out: &mut Vec<Output>) {
+        self.stop.get_or_insert(Stop { max_delay, failed: BTreeSet::new() });
+        self.unassigned.release(|_| true);
+        self.assign_at(now, out);
     }
 
     pub(super) fn reconfigure(&mut self, context: &mut TopicContext, out: &mut Vec<Output>) {
@@ -585,6 +627,9 @@ impl Queue {
             consumer.unsent().for_each(|range| report(conn, range, UndeliveredState::Queued));
         }
         self.unassigned.iter().for_each(|range| report(None, range, UndeliveredState::Held));
+        for &(first, last) in self.stop.iter().flat_map(|stop| &stop.failed) {
+            context.report(None, (first, last), last - first + 1, UndeliveredState::Held, into);
+        }
     }
 
     pub(super) fn queued_for(&self, conn: ConnId) -> u64 {
@@ -604,14 +649,21 @@ fn pull_start(context: &TopicContext, consumer: &Consumer) -> Output {
     Output::Send(consumer.conn, PullStart { topic: context.name.as_str(), hold_ms }.encode())
 }
 
-/// Sends messages to the dead-letter topic. Without one, drops and counts them.
-fn give_up(context: &mut TopicContext, range: &MessageRange, out: &mut Vec<Output>) {
-    let count = u64::from(range.block.count());
-    match &context.config.dead_letter {
-        None => context.stats.given_up += count,
-        Some(topic) => {
-            context.stats.dead_lettered += count;
-            out.push(Output::DeadLetter { topic: topic.clone(), block: range.block.clone() });
-        }
+/// Notes a failure of a consumer, unless it is gone with messages that it had only prefetched.
+fn note_failures(
+    health: &mut HealthTracker,
+    consumer: &mut Consumer,
+    failed: &[(MessageRange, Failure)],
+) {
+    if failed
+        .iter()
+        .any(|(_, failure)| failure.taken.is_counted() || failure.cause == Cause::Timeout)
+    {
+        health.on_failure(&mut consumer.results);
     }
 }
+
+/// After so many suspects in a row were acked, the others are no longer isolated.
+const MAX_ACKED_SUSPECTS: u8 = 2;
+/// The same for messages that may only have been prefetched in the crashes, whose acks say less.
+const MAX_ACKED_UNCLEAR: u8 = 16;

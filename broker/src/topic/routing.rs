@@ -67,7 +67,7 @@ impl Router {
         match self {
             Self::Fanout(fanout) => fanout.has_room_for(context.limits(), messages, bytes),
             Self::Queue(queue) => {
-                let room = queue.room(context.limits());
+                let room = queue.room(context);
                 messages <= room.messages && bytes <= room.bytes
             }
         }
@@ -77,7 +77,7 @@ impl Router {
     pub(super) fn room(&self, context: &TopicContext) -> Capacity {
         match self {
             Self::Fanout(fanout) => fanout.room(context.limits()),
-            Self::Queue(queue) => queue.room(context.limits()),
+            Self::Queue(queue) => queue.room(context),
         }
     }
 
@@ -139,7 +139,7 @@ impl Router {
             OverflowPolicy::Disconnect | OverflowPolicy::DropNewest
         );
         let Self::Queue(queue) = self else { return None };
-        let room = queue.room(context.limits());
+        let room = queue.room(context);
         let count = block.fitting(room.messages, room.bytes);
         if !refuses || count == 0 || block.count() <= count {
             return None;
@@ -210,7 +210,7 @@ impl Router {
         match self {
             Self::Fanout(fanout) => fanout.subscribe(context, now, conn, window, resume, out),
             // A consumer has missed nothing: the messages are still there, or went to others.
-            Self::Queue(queue) => queue.subscribe(context, conn, window, Flow::Push, out),
+            Self::Queue(queue) => queue.subscribe(context, now, conn, window, Flow::Push, out),
         }
     }
 

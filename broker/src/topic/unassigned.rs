@@ -10,17 +10,20 @@ use crate::stats::Traffic;
 /// The messages that wait for a consumer or for their back-off. The limits of the queue bound them.
 #[derive(Debug, Default)]
 pub(super) struct Unassigned {
-    /// The messages that are due and need no isolation, in the order of their delivery.
+    /// The messages that are due and that any consumer may get, in the order of their delivery.
     ready: VecDeque<MessageRange>,
-    /// Single messages that go before those, since their delay is over. They are sorted by their numbers,
-    /// so that the oldest goes first and a backlog of them forms batches again.
+    /// Messages that go before those, since their delay is over. They are sorted by their numbers,
+    /// so that the oldest goes first.
     released: BTreeMap<u64, MessageRange>,
-    /// The messages that are due and need isolation. The others pass them.
-    suspects: VecDeque<MessageRange>,
-    /// Single messages by their numbers, each with the time at which it is due.
+    /// Single messages that are due, and wait for the consumers with the best health.
+    reserved: BTreeMap<u64, MessageRange>,
+    /// Reserved messages that also need isolation.
+    suspects: BTreeMap<u64, MessageRange>,
+    /// Ranges by their first numbers, each with the time at which it is due.
     delayed: BTreeMap<u64, (Instant, MessageRange)>,
     due: BTreeSet<(Instant, u64)>,
     size: Traffic,
+    delayed_size: Traffic,
 }
 
 impl Unassigned {
@@ -28,9 +31,14 @@ impl Unassigned {
         self.size
     }
 
+    pub(super) fn delayed_size(&self) -> Traffic {
+        self.delayed_size
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &MessageRange> {
         let delayed = self.delayed.values().map(|(_, message)| message);
-        self.suspects.iter().chain(delayed).chain(self.released.values()).chain(&self.ready)
+        let reserved = self.suspects.values().chain(self.reserved.values());
+        reserved.chain(delayed).chain(self.released.values()).chain(&self.ready)
     }
 
     /// Appends new messages.
@@ -47,22 +55,27 @@ impl Unassigned {
             bytes <= room
         };
         let behind = self.ready.iter().take(MAX_SCANNED_RANGES).take_while(fits).count();
-        for range in ranges.into_iter().rev() {
+        for mut range in ranges.into_iter().rev() {
             self.size.add(range.block.count(), range.block.payload());
-            if range.attempts.needs_isolation {
-                self.suspects.push_front(range);
+            if range.attempts.is_reserved() {
+                // In one frame they would form a batch, which one bad message could fail again.
+                while range.block.count() > 0 {
+                    self.insert_due(range.split_front(1));
+                }
             } else {
                 self.ready.insert(behind, range);
             }
         }
     }
 
-    /// Adds a message that waits until it is due.
-    pub(super) fn delay(&mut self, message: MessageRange, due: Instant) {
-        debug_assert_eq!(message.block.count(), 1, "each message has its own jitter");
-        self.size.add(1, message.block.payload());
-        self.due.insert((due, message.first));
-        self.delayed.insert(message.first, (due, message));
+    /// Adds messages that wait until they are due.
+    pub(super) fn delay(&mut self, range: MessageRange, due: Instant) {
+        let count = range.block.count();
+        debug_assert!(count == 1 || !range.attempts.has_timed_out, "a late ack has to find each");
+        self.size.add(count, range.block.payload());
+        self.delayed_size.add(count, range.block.payload());
+        self.due.insert((due, range.first));
+        self.delayed.insert(range.first, (due, range));
     }
 
     /// Returns when the next delayed message is due.
@@ -78,12 +91,45 @@ impl Unassigned {
             self.due.pop_first();
             let (_, message) =
                 self.delayed.remove(&seq).expect("invariant: each due time has its message");
-            if message.attempts.needs_isolation {
-                self.suspects.push_back(message);
-            } else {
-                self.released.insert(seq, message);
-            }
+            self.delayed_size.sub(message.block.count(), message.block.payload());
+            self.insert_due(message);
         }
+    }
+
+    fn insert_due(&mut self, message: MessageRange) {
+        let into = match (message.attempts.needs_isolation, message.attempts.is_reserved()) {
+            (true, _) => &mut self.suspects,
+            (false, true) => &mut self.reserved,
+            (false, false) => &mut self.released,
+        };
+        into.insert(message.first, message);
+    }
+
+    /// Lets the suspects run beside other messages again.
+    pub(super) fn end_isolation(&mut self) {
+        let mut suspects = std::mem::take(&mut self.suspects);
+        let delayed = self.delayed.values_mut().map(|(_, message)| message);
+        let due = suspects
+            .values_mut()
+            .chain(self.reserved.values_mut())
+            .chain(self.released.values_mut());
+        due.chain(delayed).chain(&mut self.ready).for_each(|range| range.attempts.end_isolation());
+        suspects.into_values().for_each(|message| self.insert_due(message));
+    }
+
+    /// Returns whether any reserved message is due, including suspects.
+    pub(super) fn has_reserved(&self) -> bool {
+        !self.reserved.is_empty() || !self.suspects.is_empty()
+    }
+
+    pub(super) fn first_reserved(&self) -> Option<&MessageRange> {
+        self.reserved.values().next()
+    }
+
+    /// Returns a reserved message that a failed trial does not harm.
+    pub(super) fn first_for_trial(&self) -> Option<&MessageRange> {
+        let mut reserved = self.reserved.values().chain(self.suspects.values());
+        reserved.find(|message| message.attempts.may_be_waived())
     }
 
     pub(super) fn first_ready(&self) -> Option<&MessageRange> {
@@ -91,13 +137,13 @@ impl Unassigned {
     }
 
     pub(super) fn first_suspect(&self) -> Option<&MessageRange> {
-        self.suspects.front()
+        self.suspects.values().next()
     }
 
     /// Removes up to `count` messages of the first ready range.
     pub(super) fn pop_ready(&mut self, count: u32) -> Option<MessageRange> {
         if let Some(&seq) = self.released.keys().next() {
-            return self.remove(seq);
+            return self.remove_released(seq, count);
         }
         let rest = self.ready.front_mut()?;
         let front = rest.split_front(count);
@@ -110,8 +156,9 @@ impl Unassigned {
 
     /// Removes up to `count` of the oldest messages, whether they are due or not.
     pub(super) fn pop_oldest(&mut self, count: u32) -> Option<MessageRange> {
-        let suspect = self.first_suspect().map(|range| range.first);
-        let failed = self.delayed.keys().next().copied().into_iter().chain(suspect).min();
+        let reserved =
+            self.first_suspect().into_iter().chain(self.first_reserved()).map(|range| range.first);
+        let failed = self.delayed.keys().next().copied().into_iter().chain(reserved).min();
         match failed {
             Some(seq) if self.first_ready().is_none_or(|ready| seq < ready.first) => {
                 self.remove(seq)
@@ -120,18 +167,40 @@ impl Unassigned {
         }
     }
 
-    /// Removes a message that has failed before. The search is short, since those are near the front.
+    /// Removes a message that has timed out, or is the first of its range. The search is short, since
+    /// those that have failed are near the front.
     pub(super) fn remove(&mut self, seq: u64) -> Option<MessageRange> {
-        let message = if let Some((due, message)) = self.delayed.remove(&seq) {
-            self.due.remove(&(due, seq));
-            message
-        } else if let Some(message) = self.released.remove(&seq) {
-            message
-        } else {
-            remove_message(&mut self.suspects, seq)
-                .or_else(|| remove_message(&mut self.ready, seq))?
-        };
+        if let Some(message) = self.remove_released(seq, 1) {
+            return Some(message);
+        }
+        let message = self
+            .remove_delayed(seq)
+            .or_else(|| self.reserved.remove(&seq))
+            .or_else(|| self.suspects.remove(&seq))
+            .or_else(|| remove_message(&mut self.ready, seq))?;
         self.size.sub(1, message.block.payload());
+        Some(message)
+    }
+
+    fn remove_released(&mut self, first: u64, count: u32) -> Option<MessageRange> {
+        let mut rest = self.released.remove(&first)?;
+        let front = rest.split_front(count);
+        if rest.block.count() > 0 {
+            self.released.insert(rest.first, rest);
+        }
+        self.size.sub(front.block.count(), front.block.payload());
+        Some(front)
+    }
+
+    fn remove_delayed(&mut self, first: u64) -> Option<MessageRange> {
+        let (due, mut rest) = self.delayed.remove(&first)?;
+        self.due.remove(&(due, first));
+        let message = rest.split_front(1);
+        if rest.block.count() > 0 {
+            self.due.insert((due, rest.first));
+            self.delayed.insert(rest.first, (due, rest));
+        }
+        self.delayed_size.sub(1, message.block.payload());
         Some(message)
     }
 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    AckPolicy, Backoff, Client, Config, Delivery, OverflowPolicy, Subscription, SubscriptionEvent,
-    TopicConfig, TopicStats,
+    AckPolicy, Backoff, Client, Config, Delivery, Message, OverflowPolicy, Subscription,
+    SubscriptionEvent, TopicConfig, TopicStats,
 };
 use tokio::time::{Instant, timeout};
 
 use super::{
+    scripted_broker::message,
     test_broker::{TestBroker, name},
     workers::pass,
 };
@@ -102,14 +103,20 @@ async fn new_jobs_pass_delayed_ones_which_return_spread_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn delayed_jobs_count_against_the_bounds() {
+async fn delayed_jobs_at_most_double_the_bounds() {
     for policy in [OverflowPolicy::Block, OverflowPolicy::DropNewest, OverflowPolicy::DropOldest] {
         let config = TopicConfig { max_messages: 2, policy, ..TopicConfig::queue() };
         let mut queue = Queue::with_delayed(config, 2).await;
+        for _ in 0..2 {
+            queue.client.publish_to(JOBS, "job").await.unwrap();
+            let job = queue.next().await.unwrap();
+            queue.jobs.nack(&job);
+            pass(SECOND).await;
+        }
         let receipt = timeout(SECOND, queue.client.publish_to(JOBS, "new")).await;
         let is_accepted = policy == OverflowPolicy::DropOldest;
         assert_eq!(matches!(receipt, Ok(Ok(_))), is_accepted);
-        assert_eq!(queue.stats().queued.messages, 2);
+        assert_eq!(queue.stats().queued.messages, if is_accepted { 2 } else { 4 });
         assert_eq!(queue.next().await.unwrap().payload == "new", is_accepted);
     }
 }
@@ -131,6 +138,65 @@ async fn a_stop_redelivers_without_delays() {
         settle(&mut queue.jobs, &job);
     }
     assert_eq!(stop.await.unwrap().left, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_during_an_outage_reports_each_job_that_is_not_done() {
+    for (outage, left) in [(SECOND * 2, 0), (SECOND * 60, 20)] {
+        let mut queue = Queue::with_delayed(TopicConfig::queue(), 20).await;
+        let broker = queue.server.broker.clone();
+        let stop = tokio::spawn(async move { broker.stop(SECOND * 10).await });
+        let back = Instant::now() + outage;
+        while let Some(job) = queue.next().await {
+            if Instant::now() < back { queue.jobs.nack(&job) } else { queue.jobs.ack(&job) }
+        }
+        let report = stop.await.unwrap();
+        let listed = report.left.iter().flat_map(|range| range.left.from..=range.left.to);
+        assert_eq!(Vec::from_iter(listed), Vec::from_iter(1..=left));
+        assert_eq!((queue.stats().confirmed, queue.stats().given_up), (20 - left, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_last_delivery_waits_for_a_busy_worker_but_not_for_one_that_reads_no_more() {
+    for backoff in [Backoff::default(), Backoff::off()] {
+        let mut queue = Queue::new(TopicConfig::queue(), Some(backoff), 2).await;
+        let client = queue.server.client().await;
+        let mut busy = client.subscribe_to(JOBS).ack_policy(AckPolicy::Manual).await.unwrap();
+        let long = message(&mut busy).await;
+        for round in 0..40 {
+            match round {
+                ..30 => busy.in_progress(&long),
+                30 => {
+                    assert_eq!(queue.stats().given_up, 0);
+                    busy.ack(&long);
+                }
+                _ => (),
+            }
+            if let Ok(Some(job)) = timeout(SECOND * 20, queue.next()).await {
+                queue.jobs.nack(&job);
+            }
+        }
+        assert_eq!(queue.stats().given_up, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishers_that_wait_keep_their_order_and_hold_up_no_other_topic() {
+    let config = TopicConfig { max_messages: 1, ..TopicConfig::queue() };
+    let mut queue = Queue::new(config, None, 0).await;
+    for number in 0..40 {
+        let job = Message::new(name(JOBS), vec![number; 100_000]).with_header("Trace", "7");
+        drop(queue.client.publish(&job.unwrap()).unwrap());
+    }
+    timeout(SECOND, queue.client.publish_to("jobs.other", "job")).await.unwrap().unwrap();
+    // The broker still has the messages whose receipts are overdue.
+    pass(SECOND * 100).await;
+    for number in 0..40 {
+        let job = queue.next().await.unwrap();
+        assert_eq!(job.payload[0], number);
+        queue.jobs.ack(&job);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,7 +2,7 @@
 //!
 //! `SEED=7` repeats one seed, and `SEED_FACTOR=5` runs five times as many.
 
-use std::{env, time::Duration};
+use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_broker::{AckPolicy, SubscriptionEvent};
@@ -10,7 +10,7 @@ use rumormill_testkit::quick_or_full;
 
 use super::{
     scripted_broker::message,
-    workers::{Backlog, Job, Outcome, Version, WORKER, Worker, jobs, pass},
+    workers::{Backlog, Job, Outcome, Version, WORKER, Worker, jobs, pass, seeds},
 };
 
 async fn run(jobs: Vec<Job>, version: Version, workers: &[Worker]) -> Outcome {
@@ -225,9 +225,7 @@ async fn a_worker_that_polls_gets_all_jobs() {
 
 #[tokio::test(start_paused = true)]
 async fn random_workers_lose_no_job() {
-    let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let all = 0..quick_or_full(5, SEEDS) * number("SEED_FACTOR").unwrap_or(1);
-    for seed in number("SEED").map_or(all, |seed| seed..seed + 1) {
+    for seed in seeds(quick_or_full(5, SEEDS)) {
         eprintln!("SEED={seed}");
         run_seed(&mut StdRng::seed_from_u64(seed)).await;
     }

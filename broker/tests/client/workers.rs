@@ -1,6 +1,6 @@
 //! A queue with a backlog, and workers that record what they take. Time is virtual.
 
-use std::{future::pending, pin::pin, sync::Arc, time::Duration};
+use std::{env, future::pending, ops::Range, pin::pin, sync::Arc, time::Duration};
 
 use rumormill_broker::{
     AckPolicy, Backoff, Broker, Client, ClientConfig, Config, Delivery, Subscription,
@@ -122,10 +122,11 @@ impl Backlog {
     }
 
     pub(crate) async fn connect(&self) -> Client {
-        let addrs = [self.addr.clone()];
-        Client::connect(self.registry.clone(), addrs, ClientConfig::default())
-            .await
-            .expect("a broker")
+        self.connect_with(ClientConfig::default()).await
+    }
+
+    pub(crate) async fn connect_with(&self, config: ClientConfig) -> Client {
+        Client::connect(self.registry.clone(), [self.addr.clone()], config).await.expect("a broker")
     }
 
     pub(crate) async fn subscribe(&self) -> (Client, Subscription) {
@@ -270,6 +271,13 @@ impl Queues {
 
 pub(crate) fn jobs(count: usize, ms: u64) -> Vec<Job> {
     vec![Job { time: Duration::from_millis(ms), ..Job::default() }; count]
+}
+
+/// Returns `count` seeds, unless `SEED` or `SEED_FACTOR` asks for others.
+pub(crate) fn seeds(count: u64) -> Range<u64> {
+    let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
+    let all = 0..count * number("SEED_FACTOR").unwrap_or(1);
+    number("SEED").map_or(all, |seed| seed..seed + 1)
 }
 
 /// Lets virtual time pass.

@@ -170,7 +170,10 @@ fn messages_beyond_max_deliveries_are_dead_lettered() {
     };
     assert_eq!(redelivered(&nack_first_two(&mut harness)), []);
     assert_eq!(redelivered(&nack_first_two(&mut harness)), [(1, 1), (2, 1)]);
-    assert_eq!(harness.take_outputs(), [TopicOutput::DeadLetter(vec!["a".into(), "b".into()])]);
+    assert_eq!(
+        harness.take_outputs(),
+        ["a", "b"].map(|message| TopicOutput::DeadLetter(vec![message.into()]))
+    );
     assert_eq!(harness.topic.stats().dead_lettered, 2);
     let mut drained = queue(OverflowPolicy::DropNewest, 4);
     drained.topic.stop_accepting();

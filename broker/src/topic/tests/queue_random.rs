@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::harness::{ALL, ReceivedItem, TopicHarness, TopicOutput, config, one_byte_messages};
 use crate::{
     OverflowPolicy, Routing, TopicConfig,
-    topic::FetchLimit,
+    topic::{FetchLimit, Router},
     wire::{AckKind, RefusedWhy},
 };
 
@@ -291,10 +291,9 @@ impl RandomTest {
         };
         let unacked = self.messages.values().filter(|state| is_unacked(state)).count();
         assert!(unacked as u64 <= stats.queued.messages);
-        assert_eq!(
-            self.harness.topic.deadline(),
-            self.messages.values().filter_map(deadline).min()
-        );
+        let timeout = self.messages.values().filter_map(deadline).min();
+        let Router::Queue(queue) = &self.harness.topic.router else { panic!("no queue") };
+        assert_eq!(self.harness.topic.deadline(), timeout.into_iter().chain(queue.review_at).min());
     }
 
     /// Lets one consumer take and ack all messages.

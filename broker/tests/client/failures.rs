@@ -1,0 +1,292 @@
+//! A queue gives up only bad jobs, whether a failure is the fault of a job, of a worker or of all.
+//!
+//! `SEED=7` repeats one seed, and `SEED_FACTOR=5` runs five times as many.
+
+use std::time::Duration;
+
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rumormill_testkit::quick_or_full;
+
+use super::{
+    scenario::{
+        Fault, HANG_TIME, HEALTHY, History, RUN_TIMEOUT, Reads, SECOND, Scenario, Symptom, Worker,
+    },
+    workers::{Version, seeds},
+};
+
+#[tokio::test(start_paused = true)]
+async fn random_failures_end_only_bad_jobs() {
+    for seed in seeds(quick_or_full(10, 100)) {
+        let scenario = random_scenario(&mut StdRng::seed_from_u64(seed));
+        eprintln!("SEED={seed}");
+        let history = scenario.run().await;
+        check_history(&scenario, &history, max_lost(&scenario));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bad_row_does_not_end_the_rest_of_its_batch() {
+    for reads in [Reads::Batches, Reads::JoinedBatches] {
+        for has_blocks in [false, true] {
+            let workers = vec![Worker { reads, starts_at: SECOND, ..HEALTHY }];
+            let mut scenario = Scenario::new(quick_or_full(2_000, 10_000), Duration::ZERO, workers);
+            scenario.has_blocks = has_blocks;
+            for job in scenario.jobs.iter_mut().skip(500).step_by(1_000) {
+                job.symptom = Some(Symptom::Nack);
+            }
+            scenario.commit_time = SECOND / 20;
+            scenario.fails_after = SECOND / 20;
+            check(&scenario).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_jobs_after_quick_ones_run_once_in_batches() {
+    let worker = Worker { reads: Reads::Batches, starts_at: SECOND, ..HEALTHY };
+    let mut scenario = Scenario::new(2_000, Duration::ZERO, vec![worker; 2]);
+    scenario.jobs[1_700..].iter_mut().for_each(|job| job.time = SECOND);
+    check(&scenario).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_jobs_do_not_wait_after_a_worker_has_crashed_through_an_outage() {
+    for symptom in [Symptom::Crash, Symptom::Close] {
+        let scenario = Scenario {
+            interval: SECOND / 20,
+            outage: Some(Fault { time: 5 * SECOND..65 * SECOND, symptom }),
+            fails_after: SECOND,
+            ..Scenario::new(4_200, SECOND, vec![Worker { slots: 50, ..HEALTHY }])
+        };
+        let history = check(&scenario).await;
+        for job in history.jobs.iter().filter(|job| job.accepted_at > 185 * SECOND) {
+            assert_eq!(job.runs[0].0, job.accepted_at, "{symptom:?}");
+        }
+        assert!(end(&history) < 212 * SECOND, "{symptom:?}: {:?}", end(&history));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_in_their_backoff_keep_no_publisher_waiting() {
+    let mut scenario = Scenario::new(quick_or_full(400, 2_400), SECOND / 200, vec![HEALTHY]);
+    scenario.job_len = 100_000;
+    scenario.interval = SECOND / 20;
+    scenario.jobs[..200].iter_mut().for_each(|job| job.symptom = Some(Symptom::Nack));
+    for (index, job) in (0..).zip(check(&scenario).await.jobs) {
+        assert!(job.accepted_at < scenario.interval * index + SECOND, "{index}: {job:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_publishers_wait_at_a_full_queue() {
+    let workers = vec![Worker { starts_at: 20 * SECOND, ..HEALTHY }];
+    check(&Scenario { job_len: 100_000, ..Scenario::new(400, SECOND / 100, workers) }).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broken_worker_costs_neither_jobs_nor_time() {
+    let count = quick_or_full(600, 2_000);
+    for symptom in SYMPTOMS {
+        let workers = vec![HEALTHY, HEALTHY, HEALTHY, broken(symptom, RUN_TIMEOUT)];
+        let end = end(&check(&Scenario::new(count, SECOND, workers)).await);
+        assert!(end < SECOND * count as u32 / 3 + HANG_TIME, "{symptom:?}: {end:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_recovers_gets_its_share_of_the_jobs_that_it_has_failed() {
+    let workers = vec![HEALTHY, broken(Symptom::Nack, 30 * SECOND)];
+    let end = end(&check(&Scenario::new(400, SECOND, workers)).await);
+    assert!(end < 225 * SECOND, "{end:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_workers_share_the_last_deliveries_after_an_outage() {
+    let outage = Some(Fault { time: Duration::ZERO..60 * SECOND, symptom: Symptom::Nack });
+    let scenario = Scenario { outage, ..Scenario::new(40, 20 * SECOND, vec![HEALTHY; 4]) };
+    let end = end(&check(&scenario).await);
+    assert!(end < 290 * SECOND, "{end:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn healthy_workers_run_a_bad_job_five_times() {
+    for (count, step) in [(1, 1), (50, 1), (1_000, 10)] {
+        let mut scenario = Scenario::new(count, SECOND, vec![HEALTHY; 4]);
+        scenario.jobs.iter_mut().step_by(step).for_each(|job| job.symptom = Some(Symptom::Nack));
+        for job in check(&scenario).await.jobs.iter().step_by(step) {
+            assert_eq!(job.runs.len(), 5, "{count} jobs: {job:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_outlasts_a_broken_worker_with_bad_jobs_and_an_outage() {
+    for symptom in SYMPTOMS {
+        let workers = vec![HEALTHY, broken(Symptom::Nack, RUN_TIMEOUT)];
+        let outage = Some(Fault { time: 100 * SECOND..160 * SECOND, symptom });
+        let mut scenario = Scenario { outage, ..Scenario::new(300, SECOND, workers) };
+        scenario.jobs[50].symptom = Some(symptom);
+        check(&scenario).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_worker_that_has_acked_does_not_end_the_backlog_when_it_breaks() {
+    let until = |end| Some(Fault { time: SECOND..end, symptom: Symptom::Nack });
+    let workers = vec![
+        Worker { fault: until(RUN_TIMEOUT), ..HEALTHY },
+        Worker { starts_at: 5 * SECOND, ..HEALTHY },
+    ];
+    let scenario = Scenario { outage: until(60 * SECOND), ..Scenario::new(200, SECOND, workers) };
+    check_history(&scenario, &scenario.run().await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rows_that_were_published_together_form_batches_after_a_short_outage() {
+    let scenario = Scenario {
+        has_blocks: true,
+        commit_time: SECOND / 20,
+        outage: Some(Fault { time: Duration::ZERO..2 * SECOND, symptom: Symptom::Nack }),
+        ..Scenario::new(2_000, Duration::ZERO, vec![Worker { reads: Reads::Batches, ..HEALTHY }])
+    };
+    let end = end(&check(&scenario).await);
+    assert!(end < scenario.commit_time * 2_000 / 4, "{end:?}");
+}
+
+/// Runs a scenario in which no good job may be given up.
+async fn check(scenario: &Scenario) -> History {
+    let history = scenario.run().await;
+    check_history(scenario, &history, 0);
+    history
+}
+
+/// Returns how many good jobs a scenario may cost. If a broken worker has used up the deliveries
+/// of a job, and a second fault fails its last one, the job looks like a bad one.
+fn max_lost(scenario: &Scenario) -> usize {
+    let broken = Vec::from_iter(scenario.workers.iter().filter_map(|worker| worker.fault.as_ref()));
+    let bad = scenario.jobs.iter().filter(|job| job.symptom.is_some()).count();
+    let has_second_fault = scenario.outage.is_some()
+        || bad > 0
+        || (broken.len() > 1 && broken.iter().any(|fault| !fault.time.start.is_zero()));
+    if broken.is_empty() || !has_second_fault {
+        return 0;
+    }
+    // Each worker may get a turn, and each bad job may make a healthy one lose its own.
+    scenario.workers.iter().map(|worker| worker.slots).sum::<usize>() + bad
+}
+
+fn check_history(scenario: &Scenario, history: &History, max_lost: usize) {
+    let mut lost = Vec::new();
+    // Without pulls, the broker can only guess which jobs a worker has taken or waits for.
+    let has_pulls = scenario.version == Version::Current;
+    for (job, record) in scenario.jobs.iter().zip(&history.jobs) {
+        let runs = record.runs.len();
+        if job.symptom.is_none() && record.done_at.is_none() {
+            lost.push(record);
+        }
+        assert!(!has_pulls || runs <= record.failures + 1, "repeated: {record:?}");
+        assert!(!has_pulls || runs <= MAX_RUNS, "too many runs: {record:?}");
+    }
+    let bad = scenario.jobs.iter().filter(|job| job.symptom.is_some()).count();
+    assert!(lost.len() <= max_lost, "{} good jobs are given up: {lost:?}", lost.len());
+    assert_eq!(history.given_up, (bad + lost.len()) as u64);
+    if has_pulls {
+        check_idle_time(scenario, history);
+    }
+}
+
+/// Checks that healthy workers are seldom kept idle while new jobs wait.
+fn check_idle_time(scenario: &Scenario, history: &History) {
+    let waits = Vec::from_iter(history.jobs.iter().map(|job| job.accepted_at..job.runs[0].0));
+    let is_needless =
+        |since, until| waits.iter().any(|wait| wait.start <= since && wait.end >= until);
+    // A shorter pause is the round trip in which the worker asks for a job.
+    let pauses = history.idle.iter().filter(|idle| idle.end - idle.start > scenario.latency * 4);
+    let needless = pauses.filter(|idle| is_needless(idle.start, idle.end));
+    let healthy = scenario.workers.iter().filter(|worker| worker.fault.is_none()).count();
+    let idle = needless.map(|idle| idle.end - idle.start).sum::<Duration>() / healthy as u32;
+    let span = waits.iter().map(|wait| wait.end).max().unwrap_or_default();
+    assert!(idle < span / 4 + HANG_TIME, "idle for {idle:?} of {span:?}");
+}
+
+/// Returns when the last good job was done.
+fn end(history: &History) -> Duration {
+    history.jobs.iter().filter_map(|job| job.done_at).max().unwrap_or_default()
+}
+
+fn broken(symptom: Symptom, until: Duration) -> Worker {
+    Worker { fault: Some(Fault { time: Duration::ZERO..until, symptom }), ..HEALTHY }
+}
+
+fn random_scenario(rng: &mut StdRng) -> Scenario {
+    let mut scenario = random_load(rng);
+    let worker = scenario.workers[0].clone();
+    if rng.random() {
+        let symptom = Some(pick(rng, SYMPTOMS));
+        let count = pick(rng, [1, 3, 20]);
+        // Without pulls, a worker that only lets jobs time out looks as if it hung at the first.
+        let seems_to_hang =
+            scenario.version == Version::WithoutPulls && symptom == Some(Symptom::Timeout);
+        for _ in 0..if seems_to_hang { 1 } else { count } {
+            let index = rng.random_range(0..scenario.jobs.len());
+            scenario.jobs[index].symptom = symptom;
+        }
+    }
+    if rng.random() {
+        let starts_at = pick(rng, [0, 1]) * rng.random_range(0..60) * SECOND;
+        scenario.workers.iter_mut().for_each(|worker| worker.starts_at = starts_at);
+        for _ in 0..rng.random_range(1..3) {
+            let time = pick(rng, [0, 0, 10]) * SECOND..RUN_TIMEOUT;
+            let fault = Some(Fault { time, symptom: pick(rng, SYMPTOMS) });
+            scenario.workers.push(Worker { fault, ..worker.clone() });
+        }
+    }
+    if rng.random() {
+        let start = rng.random_range(0..20) * SECOND;
+        let mut time = start..start + pick(rng, [3, 20, 60, 60]) * SECOND;
+        // The minute also covers the time in which only broken workers are there.
+        if !scenario.workers[0].starts_at.is_zero() {
+            time.end = time.end.min(60 * SECOND);
+        }
+        scenario.outage = Some(Fault { time, symptom: pick(rng, SYMPTOMS) });
+    }
+    scenario
+}
+
+/// Returns good jobs and healthy workers.
+fn random_load(rng: &mut StdRng) -> Scenario {
+    let reads = pick(rng, [Reads::Singly, Reads::Singly, Reads::Batches, Reads::JoinedBatches]);
+    let slots = if reads == Reads::Singly { pick(rng, [1, 4, 50]) } else { 1 };
+    let workers = vec![Worker { slots, reads, ..HEALTHY }; rng.random_range(1..4)];
+    let mut scenario = Scenario {
+        // 168 of the long ones fill the queue.
+        job_len: pick(rng, [8, 8, 1_000, 100_000]),
+        interval: Duration::from_millis(pick(rng, [0, 0, 50, 500])),
+        has_blocks: rng.random_bool(0.3),
+        receipt_timeout: RUN_TIMEOUT,
+        fails_after: pick(rng, [SECOND / 100, RUN_TIMEOUT]),
+        version: if rng.random_bool(0.85) { Version::Current } else { Version::WithoutPulls },
+        latency: Duration::from_millis(pick(rng, [0, 1, 25])),
+        ..Scenario::new(pick(rng, [5, 60, 400]), Duration::ZERO, workers)
+    };
+    // A batch has to end within the ack timeout.
+    let has_long_batches =
+        reads == Reads::JoinedBatches || (reads == Reads::Batches && scenario.has_blocks);
+    for phase in scenario.jobs.chunks_mut(200) {
+        let max_ms =
+            pick(rng, if has_long_batches { [0, 5, 50, 50] } else { [0, 50, 2_000, 20_000] });
+        for job in phase {
+            job.time = Duration::from_millis(rng.random_range(0..=max_ms));
+        }
+    }
+    scenario
+}
+
+fn pick<T: Copy, const N: usize>(rng: &mut StdRng, from: [T; N]) -> T {
+    from[rng.random_range(0..N)]
+}
+
+const SYMPTOMS: [Symptom; 4] = [Symptom::Nack, Symptom::Crash, Symptom::Close, Symptom::Timeout];
+/// Three times `max_deliveries`. Some failures are waived, and a nack takes back the crashes that came
+/// before a worker could report its job.
+const MAX_RUNS: usize = 15;
