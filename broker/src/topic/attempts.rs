@@ -40,8 +40,8 @@ pub(super) struct Attempts {
     waived: u8,
     /// Whether it stays isolated even if other suspects are acked.
     stays_isolated: bool,
-    /// The delays that it has skipped.
-    skipped_ms: u32,
+    /// Whether another message, or the end of a consumer, may have cost it a delivery.
+    has_shared_failure: bool,
 }
 
 /// Which failures of a consumer are waived.
@@ -123,6 +123,7 @@ impl Attempts {
             self.guessed = self.guessed.saturating_add(1);
         }
         self.is_last = self.counted >= max_retries;
+        self.has_shared_failure |= is_counted && is_gone;
         self.was_taken |= is_certain;
         self.was_in_crash |= cause == Cause::Crash;
         self.has_timed_out |= cause == Cause::Timeout;
@@ -168,7 +169,7 @@ impl Attempts {
     }
 
     /// Returns how long the message waits after the failure that was noted last, without jitter.
-    pub(super) fn next_delay(&mut self, failure: Failure, backoff: &Backoff) -> Duration {
+    pub(super) fn delay(&self, failure: Failure, backoff: &Backoff) -> Duration {
         let waits = match (failure.taken, failure.cause) {
             // The message may have done nothing wrong. But the same deployment, or the same message of
             // another queue, must not cut its last attempt short.
@@ -178,27 +179,28 @@ impl Attempts {
             (Taken::Yes | Taken::Alone, _) => true,
             // A worker that does not pull may have left because it had failed.
             (Taken::Probably, Cause::Leave) => self.is_last,
-            _ => return Duration::ZERO,
+            _ => false,
         };
-        let delay = backoff.delay(self.counted);
         if !waits {
-            let delay_ms = u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
-            self.skipped_ms = self.skipped_ms.saturating_add(delay_ms);
-            return Duration::ZERO;
+            Duration::ZERO
+        } else if self.is_last && self.has_shared_failure {
+            // An outage may have begun only now, so this delay alone has to outlast it.
+            (1..=self.counted).map(|failures| backoff.delay(failures)).sum()
+        } else {
+            backoff.delay(self.counted)
         }
-        // The last attempt has to outlast an outage, however that has shown.
-        let skipped_ms = if self.is_last { std::mem::take(&mut self.skipped_ms) } else { 0 };
-        delay + Duration::from_millis(skipped_ms.into())
     }
 
     /// Returns how many of `count` messages that have failed together stay together. Nacked ones are
     /// split in steps: that singles out a bad one, and leaves batches after a short outage.
-    pub(super) fn part_len(&self, count: u32) -> u32 {
-        if self.is_reserved() || self.was_in_crash || self.has_timed_out {
-            1
-        } else {
-            count.isqrt()
+    pub(super) fn split(&mut self, count: u32, max_deliveries: u8) -> u32 {
+        let len = count.isqrt();
+        let is_late = max_deliveries.saturating_sub(self.counted) <= MIN_SINGLE_DELIVERIES;
+        if len == 1 || is_late || self.is_reserved() || self.was_in_crash || self.has_timed_out {
+            return 1;
         }
+        self.has_shared_failure = true;
+        len
     }
 
     /// Returns whether its last attempt is repeated if a message of another queue may have ended it.
@@ -218,3 +220,5 @@ const MAX_UNCLEAR_CRASHES: u8 = 1;
 const MAX_GUESSES: u8 = 16;
 /// Further failures count, so that a bad message is given up whatever its consumers do.
 const MAX_WAIVED: u8 = 2;
+/// For so many of its last deliveries, a delayed message is in no batch.
+const MIN_SINGLE_DELIVERIES: u8 = 2;

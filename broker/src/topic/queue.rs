@@ -322,8 +322,7 @@ impl Queue {
             range.last_consumer = Some(from);
             let is_retried =
                 range.attempts.on_failure(failure, leniency, context.config.max_deliveries);
-            let delay =
-                self.backoff.as_ref().map(|backoff| range.attempts.next_delay(failure, backoff));
+            let delay = self.backoff.as_ref().map(|backoff| range.attempts.delay(failure, backoff));
             if failure.cause != Cause::Nack && !range.attempts.allows_prefetch() {
                 self.acked_suspects = 0;
             }
@@ -349,7 +348,7 @@ impl Queue {
                 again.push(range);
                 continue;
             };
-            let part_len = range.attempts.part_len(range.block.count());
+            let part_len = range.attempts.split(range.block.count(), context.config.max_deliveries);
             for seq in (range.first..=range.last()).step_by(part_len as usize) {
                 let delay =
                     with_jitter(delay, (context.name.as_str(), seq, range.attempts.possible));

@@ -153,6 +153,17 @@ async fn rows_that_were_published_together_form_batches_after_a_short_outage() {
     assert!(end < scenario.commit_time * 2_000 / 4, "{end:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn rows_that_have_failed_with_a_bad_one_outlast_an_outage() {
+    let mut scenario = Scenario {
+        has_blocks: true,
+        outage: Some(Fault { time: 16 * SECOND..76 * SECOND, symptom: Symptom::Nack }),
+        ..Scenario::new(1_000, Duration::ZERO, vec![Worker { reads: Reads::Batches, ..HEALTHY }])
+    };
+    scenario.jobs.iter_mut().step_by(100).for_each(|job| job.symptom = Some(Symptom::Nack));
+    check(&scenario).await;
+}
+
 /// Runs a scenario in which no good job may be given up.
 async fn check(scenario: &Scenario) -> History {
     let history = scenario.run().await;
