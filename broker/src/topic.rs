@@ -210,7 +210,7 @@ impl Topic {
         block: &Block,
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
-        self.publishers.may_park(from)?;
+        self.publishers.may_park(&self.context, from, receipt)?;
         let block = self.context.copy_block(block)?;
         let is_first = !self.publishers.has_parked();
         self.publishers.park(from, receipt, block);

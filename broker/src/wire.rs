@@ -42,3 +42,7 @@ pub const LENGTH_PREFIX_LEN: usize = 4;
 
 /// The maximum length in bytes of a text for people. Longer ones are cut.
 pub const MAX_TEXT_LEN: usize = 256;
+
+/// How many publish windows of blocks with receipts a conn may have in flight to a topic. With the
+/// default window, that is more than TCP has by default, so it does not slow a long path down.
+pub(crate) const MAX_RECEIPT_WINDOWS: u64 = 8;

@@ -55,6 +55,11 @@ impl TopicContext {
         Ok(block.moved_to(permit.attach(copy)))
     }
 
+    /// Returns whether at least half of the broker's memory is free.
+    pub(super) fn has_spare_memory(&self) -> bool {
+        self.memory.used() <= self.memory.limit() / 2
+    }
+
     /// Returns the bytes that the [`frame`](Self::frame) of a block takes in memory.
     pub(super) fn stored_len(&self, block: &Block) -> usize {
         self.frame_len(block) + block.annotation().map_or(0, |it| it.stored_len())

@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use super::{ConnId, Output, TopicContext};
 use crate::{
     stats::{Traffic, UndeliveredRange, UndeliveredState},
-    wire::{Block, RefusedWhy},
+    wire::{Block, MAX_RECEIPT_WINDOWS, RefusedWhy},
 };
 
 /// The conns that have published, and their parked blocks in the order of the topic.
@@ -105,9 +105,15 @@ impl Publishers {
     }
 
     /// Checks whether a conn may park a block. It may while any of its window is left, even if the
-    /// block is longer.
-    pub(super) fn may_park(&mut self, conn: ConnId) -> Result<(), RefusedWhy> {
-        let window = self.window;
+    /// block is longer. Blocks with receipts have several windows, unless memory is short.
+    pub(super) fn may_park(
+        &mut self,
+        context: &TopicContext,
+        conn: ConnId,
+        receipt: Option<u64>,
+    ) -> Result<(), RefusedWhy> {
+        let is_extended = receipt.is_some() && context.has_spare_memory();
+        let window = if is_extended { self.window * MAX_RECEIPT_WINDOWS } else { self.window };
         if conn == ConnId::BROKER || self.credit(conn).parked < window {
             Ok(())
         } else {

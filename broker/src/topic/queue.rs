@@ -77,7 +77,7 @@ impl Queue {
         // Publishers have to wait before the memory runs out, or they would be refused.
         if delayed.messages == 0
             || context.config.policy == OverflowPolicy::DropOldest
-            || context.memory.used() > context.memory.limit() / 2
+            || !context.has_spare_memory()
         {
             return limits;
         }

@@ -1,6 +1,6 @@
 //! A queue waits longer before each redelivery, and other jobs go on meanwhile. Time is virtual.
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
 use rumormill_broker::{
     AckPolicy, Backoff, Client, Config, Delivery, Message, OverflowPolicy, Subscription,
@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::{
     scripted_broker::message,
     test_broker::{TestBroker, name},
-    workers::pass,
+    workers::{Backlog, Version, pass},
 };
 
 /// A queue that a pattern has created, and its only worker.
@@ -185,18 +185,32 @@ async fn a_last_delivery_waits_for_a_busy_worker_but_not_for_one_that_reads_no_m
 async fn publishers_that_wait_keep_their_order_and_hold_up_no_other_topic() {
     let config = TopicConfig { max_messages: 1, ..TopicConfig::queue() };
     let mut queue = Queue::new(config, None, 0).await;
-    for number in 0..40 {
+    for number in 0..120 {
         let job = Message::new(name(JOBS), vec![number; 100_000]).with_header("Trace", "7");
         drop(queue.client.publish(&job.unwrap()).unwrap());
     }
     timeout(SECOND, queue.client.publish_to("jobs.other", "job")).await.unwrap().unwrap();
     // The broker still has the messages whose receipts are overdue.
     pass(SECOND * 100).await;
-    for number in 0..40 {
+    for number in 0..120 {
         let job = queue.next().await.unwrap();
         assert_eq!(job.payload[0], number);
         queue.jobs.ack(&job);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_long_messages_takes_one_round_trip() {
+    let latency = Duration::from_millis(75);
+    let backlog = Backlog::new(Vec::new(), Version::Current, latency).await;
+    backlog.network.set_downlink("broker", NonZeroU64::new(1 << 30));
+    let client = backlog.connect().await;
+    let start = Instant::now();
+    let job = Message::new(name("jobs"), vec![0; 100_000]);
+    for receipt in Vec::from_iter((0..80).map(|_| client.publish(&job).unwrap())) {
+        receipt.await.unwrap();
+    }
+    assert!(start.elapsed() < latency * 3, "{:?}", start.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

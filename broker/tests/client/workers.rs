@@ -56,6 +56,7 @@ pub(crate) struct Worker {
 
 /// A broker with the queues `jobs` and `urgent`. The payload of a job is its index.
 pub(crate) struct Backlog {
+    pub(crate) network: Network,
     broker: Broker,
     registry: Arc<Registry>,
     addr: Addr,
@@ -90,7 +91,7 @@ impl Backlog {
         link.latency = latency;
         network.set_default_link(link);
         let mut context = Context::default();
-        context.extensions.insert(network);
+        context.extensions.insert(network.clone());
         let registry = Arc::new(Registry::of([FACTORY]).expect("one transport"));
         registry.configure("mem", context).expect("not built yet");
         let topics = ["jobs", "urgent"]
@@ -107,8 +108,16 @@ impl Backlog {
             proxy.spawn(hide_features(listener, registry.clone(), Target::new(to)));
         }
         let runs = Mutex::new(vec![0; jobs.len()]);
-        let backlog =
-            Self { broker, registry, addr, jobs, runs, timeline: Mutex::default(), _proxy: proxy };
+        let backlog = Self {
+            network,
+            broker,
+            registry,
+            addr,
+            jobs,
+            runs,
+            timeline: Mutex::default(),
+            _proxy: proxy,
+        };
         let producer = backlog.connect().await;
         let publisher = producer.publisher("jobs".parse().expect("a name"));
         for index in

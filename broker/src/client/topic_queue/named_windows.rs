@@ -1,4 +1,4 @@
-//! Keeps the messages that name their topics within the publish window of each topic.
+//! Keeps the messages that name their topics within what the broker parks for each topic.
 //!
 //! Credit would need a count for each topic that was ever named, and each reply names a new one.
 //! But all of these messages have receipts, which show what the broker may still have parked.
@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Pending;
+use crate::wire::MAX_RECEIPT_WINDOWS;
 
 /// The topics with named messages that the broker has neither accepted nor refused.
 #[derive(Debug, Default)]
@@ -27,9 +28,9 @@ struct Window {
 
 impl NamedWindows {
     /// Returns the message if it may be sent, and holds it otherwise.
-    pub(super) fn admit(&mut self, message: Pending, limit: u64) -> Option<Pending> {
+    pub(super) fn admit(&mut self, message: Pending, publish_window: u64) -> Option<Pending> {
         let window = self.windows.entry(key_of(&message)).or_default();
-        if window.held.is_empty() && window.has_room(limit) {
+        if window.held.is_empty() && window.has_room(publish_window) {
             window.used += len_of(&message);
             return Some(message);
         }
@@ -46,10 +47,15 @@ impl NamedWindows {
     }
 
     /// Handles a receipt or a refusal, and moves the messages that may follow to `into`.
-    pub(super) fn on_reply(&mut self, receipt: u64, limit: u64, into: &mut VecDeque<Pending>) {
+    pub(super) fn on_reply(
+        &mut self,
+        receipt: u64,
+        publish_window: u64,
+        into: &mut VecDeque<Pending>,
+    ) {
         let at = self.sent.iter().position(|(sent, ..)| *sent == receipt);
         if let Some((_, key, len)) = at.and_then(|at| self.sent.remove(at)) {
-            self.release(key, len, limit, into);
+            self.release(key, len, publish_window, into);
         }
     }
 
@@ -57,10 +63,10 @@ impl NamedWindows {
     pub(super) fn on_dropped(
         &mut self,
         message: &Pending,
-        limit: u64,
+        publish_window: u64,
         into: &mut VecDeque<Pending>,
     ) {
-        self.release(key_of(message), len_of(message), limit, into);
+        self.release(key_of(message), len_of(message), publish_window, into);
     }
 
     /// Forgets the windows of a lost conn, and moves all held messages to `into`.
@@ -68,10 +74,10 @@ impl NamedWindows {
         into.extend(std::mem::take(self).windows.into_values().flat_map(|window| window.held));
     }
 
-    fn release(&mut self, key: u64, len: u64, limit: u64, into: &mut VecDeque<Pending>) {
+    fn release(&mut self, key: u64, len: u64, publish_window: u64, into: &mut VecDeque<Pending>) {
         let window = self.windows.get_mut(&key).expect("invariant: the message was admitted");
         window.used -= len;
-        while window.has_room(limit)
+        while window.has_room(publish_window)
             && let Some(message) = window.held.pop_front()
         {
             window.used += len_of(&message);
@@ -84,9 +90,9 @@ impl NamedWindows {
 }
 
 impl Window {
-    /// The broker parks a block while any of the window is left, even if the block is longer.
-    fn has_room(&self, limit: u64) -> bool {
-        self.used < limit.max(1)
+    /// The broker parks a block while any of these windows is left, even if the block is longer.
+    fn has_room(&self, publish_window: u64) -> bool {
+        self.used < publish_window.max(1) * MAX_RECEIPT_WINDOWS
     }
 }
 
