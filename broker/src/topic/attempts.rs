@@ -185,7 +185,8 @@ impl Attempts {
             Duration::ZERO
         } else if self.is_last && self.has_shared_failure {
             // An outage may have begun only now, so this delay alone has to outlast it.
-            (1..=self.counted).map(|failures| backoff.delay(failures)).sum()
+            let sum: Duration = (1..=self.counted).map(|failures| backoff.delay(failures)).sum();
+            sum.min(MAX_OUTAGE).max(backoff.delay(self.counted))
         } else {
             backoff.delay(self.counted)
         }
@@ -222,3 +223,5 @@ const MAX_GUESSES: u8 = 16;
 const MAX_WAIVED: u8 = 2;
 /// For so many of its last deliveries, a delayed message is in no batch.
 const MIN_SINGLE_DELIVERIES: u8 = 2;
+/// The last delay is not extended beyond this time.
+const MAX_OUTAGE: Duration = Duration::from_secs(60);

@@ -246,6 +246,22 @@ async fn a_job_that_makes_its_worker_unsubscribe_is_given_up_alone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_delay_of_a_last_delivery_does_not_grow_with_max_deliveries() {
+    let config = TopicConfig { max_deliveries: 20, ..TopicConfig::queue() };
+    let mut queue = Queue::new(config, None, 1).await;
+    queue.next().await.unwrap();
+    queue.jobs.unsubscribe().await;
+    queue.jobs = queue.client.subscribe_to(JOBS).ack_policy(AckPolicy::Manual).await.unwrap();
+    for _ in 1..20 {
+        let start = Instant::now();
+        let job = timeout(SECOND * 3600, queue.jobs.next()).await;
+        let Ok(Some(SubscriptionEvent::Message(job))) = job else { panic!("no job") };
+        assert!(start.elapsed() < SECOND * 91, "{:?}", start.elapsed());
+        queue.jobs.nack(&job);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn jobs_whose_delays_are_over_regain_their_order() {
     let mut queue = Queue::with_delayed(TopicConfig::queue(), 20).await;
     queue.jobs.unsubscribe().await;
