@@ -262,6 +262,28 @@ async fn the_delay_of_a_last_delivery_does_not_grow_with_max_deliveries() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_worker_gets_a_last_delivery_while_the_other_one_is_busy() {
+    for backoff in [Backoff::default(), Backoff::off()] {
+        let config = TopicConfig { max_deliveries: 2, ..TopicConfig::queue() };
+        let mut queue = Queue::new(config, Some(backoff), 3).await;
+        let failed = queue.next().await.unwrap();
+        let done = queue.next().await.unwrap();
+        let long = queue.next().await.unwrap();
+        queue.jobs.nack(&failed);
+        pass(SECOND).await;
+        queue.jobs.ack(&done);
+        pass(SECOND).await;
+        let client = queue.server.client().await;
+        let mut idle = client.subscribe_to(JOBS).await.unwrap();
+        for _ in 0..4 {
+            queue.jobs.in_progress(&long);
+            let _ = timeout(SECOND * 10, idle.next()).await;
+        }
+        assert_eq!(queue.stats().confirmed, 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn jobs_whose_delays_are_over_regain_their_order() {
     let mut queue = Queue::with_delayed(TopicConfig::queue(), 20).await;
     queue.jobs.unsubscribe().await;

@@ -78,16 +78,18 @@ impl Queue {
     pub(super) fn review(&mut self, out: &mut Vec<Output>) {
         self.consumers.iter_mut().for_each(Consumer::on_review);
         let has_given_up = std::mem::take(&mut self.has_given_up);
-        if self.backoff.is_none() {
-            return;
-        }
         let best = self.best_health();
         let free = Vec::from_iter(self.free.iter().map(|rank| rank.index));
         for index in free {
             let Some(message) = self.unassigned.first_for_trial() else { return };
             let Some(consumer) = self.consumers.get(index) else { continue };
+            let health = self.health.of(consumer.results);
+            // Without a back-off a failed trial counts, so a consumer that has failed gets none.
+            if self.backoff.is_none() && health != Health::Unknown {
+                continue;
+            }
             // Among bad messages all consumers fail, and so each has its turn without a trial.
-            let gets_turn = has_given_up && !self.health.of(consumer.results).is_broken();
+            let gets_turn = has_given_up && !health.is_broken();
             let is_idle = consumer.load() == 0 && consumer.accepts(message);
             if is_idle && !gets_turn && !self.is_among(best, consumer) {
                 self.assign_reserved(index, message.first, true, out);
