@@ -80,7 +80,7 @@ async fn jobs_in_their_backoff_keep_no_publisher_waiting() {
 #[tokio::test(start_paused = true)]
 async fn concurrent_publishers_wait_at_a_full_queue() {
     let workers = vec![Worker { starts_at: 20 * SECOND, ..HEALTHY }];
-    check(&Scenario { job_len: 100_000, ..Scenario::new(400, SECOND / 100, workers) }).await;
+    check(&Scenario { job_len: 100_000, ..Scenario::new(500, SECOND / 100, workers) }).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -193,6 +193,13 @@ fn check_history(scenario: &Scenario, history: &History, max_lost: usize) {
     for (job, record) in scenario.jobs.iter().zip(&history.jobs) {
         let runs = record.runs.len();
         if job.symptom.is_none() && record.done_at.is_none() {
+            let has_met_broken_worker = record.runs.iter().any(|(at, worker)| {
+                scenario.workers[*worker]
+                    .fault
+                    .as_ref()
+                    .is_some_and(|fault| fault.time.contains(at))
+            });
+            assert!(!has_pulls || has_met_broken_worker, "a good job is given up: {record:?}");
             lost.push(record);
         }
         assert!(!has_pulls || runs <= record.failures + 1, "repeated: {record:?}");

@@ -4,7 +4,7 @@ use std::{num::NonZeroU64, time::Duration};
 
 use rumormill_broker::{
     AckPolicy, Backoff, Client, Config, Delivery, Message, OverflowPolicy, Subscription,
-    SubscriptionEvent, TopicConfig, TopicStats,
+    SubscriptionBatch, SubscriptionEvent, TopicConfig, TopicStats,
 };
 use tokio::time::{Instant, timeout};
 
@@ -280,6 +280,20 @@ async fn a_new_worker_gets_a_last_delivery_while_the_other_one_is_busy() {
             let _ = timeout(SECOND * 10, idle.next()).await;
         }
         assert_eq!(queue.stats().confirmed, 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn redelivered_jobs_are_not_joined() {
+    let mut queue = Queue::with_delayed(TopicConfig::queue(), 100).await;
+    queue.jobs.unsubscribe().await;
+    pass(SECOND * 150).await;
+    queue.jobs = queue.client.subscribe_to(JOBS).join_batches().await.unwrap();
+    for _ in 0..100 {
+        let Some(SubscriptionBatch::Messages(jobs)) = queue.jobs.next_batch().await else {
+            panic!("no job")
+        };
+        assert_eq!(jobs.len(), 1);
     }
 }
 
