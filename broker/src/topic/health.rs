@@ -25,9 +25,11 @@ pub(super) struct Results {
 pub(super) enum Health {
     Acking,
     Unknown,
-    /// The oldest failure is the best, so consumers take turns until one of them acks.
+    /// Few failures in a row may only be bad messages. Among equals the oldest failure is the best, so
+    /// consumers take turns until one of them acks.
     Failing {
         has_never_acked: bool,
+        failures: u8,
         last_failure: u64,
     },
     /// It has acked, is gone, and may be back soon.
@@ -60,7 +62,7 @@ impl HealthTracker {
         let was_always_broken = is_broken && !has_acked && !is_inherited;
         // The best consumer may be the one that is broken by now, so the others get their turns.
         if failures > 0 && self.given_up_since_ack >= MAX_GIVEN_UP && !was_always_broken {
-            return Health::Failing { has_never_acked: false, last_failure };
+            return Health::Failing { has_never_acked: false, failures: 0, last_failure };
         }
         if is_broken {
             return Health::Broken { last_failure };
@@ -68,7 +70,7 @@ impl HealthTracker {
         match (failures, has_acked) {
             (0, true) => Health::Acking,
             (0, false) => Health::Unknown,
-            _ => Health::Failing { has_never_acked: !has_acked, last_failure },
+            _ => Health::Failing { has_never_acked: !has_acked, failures, last_failure },
         }
     }
 

@@ -284,6 +284,32 @@ async fn a_new_worker_gets_a_last_delivery_while_the_other_one_is_busy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_last_delivery_goes_to_the_worker_with_the_fewest_failures() {
+    let config = TopicConfig { max_deliveries: 2, ..TopicConfig::queue() };
+    let mut queue = Queue::new(config, Some(Backoff::new([SECOND * 100])), 3).await;
+    for _ in 0..3 {
+        let job = queue.next().await.unwrap();
+        queue.jobs.nack(&job);
+        pass(SECOND).await;
+    }
+    let client = queue.server.client().await;
+    let mut healthy = client.subscribe_to(JOBS).ack_policy(AckPolicy::Manual).await.unwrap();
+    tokio::spawn(async move {
+        let first = message(&mut healthy).await;
+        healthy.nack(&first);
+        while let Some(SubscriptionEvent::Message(job)) = healthy.next().await {
+            healthy.ack(&job);
+        }
+    });
+    pass(SECOND).await;
+    client.publish_to(JOBS, "fails once").await.unwrap();
+    while let Some(job) = queue.next().await {
+        queue.jobs.nack(&job);
+    }
+    assert_eq!((queue.stats().confirmed, queue.stats().given_up), (4, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn redelivered_jobs_are_not_joined() {
     let mut queue = Queue::with_delayed(TopicConfig::queue(), 100).await;
     queue.jobs.unsubscribe().await;
