@@ -87,7 +87,7 @@ fn the_replay_of_a_join_is_not_passed_on() {
         let record = encode_record(world.processes[joiner].swim.own());
         world.inject(
             at,
-            node(2),
+            node(3),
             &Body::Join { node: node(joiner as u8), bound: u64::MAX },
             &[record],
         );
@@ -95,7 +95,7 @@ fn the_replay_of_a_join_is_not_passed_on() {
     replay(&mut world, 0, 3);
     // This node has never passed that join on, but it is no news any more.
     world.pass(10 * SECOND);
-    replay(&mut world, 1, 0);
+    replay(&mut world, 2, 1);
     assert_eq!(world.sent_kinds.get(&JOIN), None);
 }
 
