@@ -227,8 +227,9 @@ impl Origin {
     /// node has missed as a whole, and half of the members are enough to find that.
     fn inquiry_due(&self) -> Option<Time> {
         let inquiry = self.inquiry.as_ref()?;
-        let is_orderly =
-            self.starts.iter().all(|start| !start.is_open() || start.phase == Phase::Running);
+        let is_orderly = self.starts.iter().all(|start| {
+            !start.is_open() || start.phase == Phase::Running || start.holds_end_marker()
+        });
         let has_half = inquiry.replies >= inquiry.pending.len();
         Some(if is_orderly && has_half { inquiry.early_deadline } else { inquiry.deadline })
     }

@@ -174,6 +174,12 @@ impl Start {
         Marker::read(&self.held.get(&1)?.1.whole)
     }
 
+    /// Whether its end marker has arrived, and waits for its delivery.
+    pub(super) fn holds_end_marker(&self) -> bool {
+        let last = self.held.values().next_back();
+        last.is_some_and(|(_, batch)| Marker::read(&batch.whole) == Some(Marker::End))
+    }
+
     /// Holds an accepted batch until it is delivered.
     pub(super) fn hold(&mut self, batch: Batch, now: Time, sink: &mut Sink) {
         self.last_received = now;

@@ -84,12 +84,16 @@ fn an_orderly_restart_causes_neither_a_gap_nor_a_wait() {
 
 #[test]
 fn a_dead_host_delays_the_first_message_after_an_orderly_restart_only_briefly() {
-    for earlier in [1, 0] {
-        let mut world = World::current(4);
+    // In the last case, only the inquiry brings the end marker, as it does to a joiner.
+    for (earlier, is_missed) in [(1, false), (0, false), (1, true)] {
+        let rumors = Dissemination { repair_interval: None, ..Dissemination::default() };
+        let mut world = World::mixed(&[CURRENT; 4], rumors);
+        world.processes[3].is_deaf = is_missed;
         world.spread(earlier);
         // Until then, the members take each other for the sides of a partition that has healed.
         world.pass(10 * SECOND);
         world.leave(0);
+        world.processes[3].is_deaf = false;
         world.processes[2].is_cut_off = true;
         world.join(0, world.time_of(1).seconds() * 1000, CURRENT);
         world.pass(10 * MILLI);
