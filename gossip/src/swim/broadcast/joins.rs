@@ -90,7 +90,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Returns the members that share a range, the nearest first. Each serves those before the next one.
     ///
     /// A cluster that never broadcasts has no conns to its children, and a join is not worth their handshakes. So
-    /// any connected member stands in for a child, and only the first member of the range may need a dial.
+    /// any connected member can replace a child, and only the first member of the range may need a dial.
     fn join_forwarders(&self, joiner: NodeId, range: Range) -> Vec<NodeId> {
         let mut forwarders = Vec::new();
         for part in self.tree.ring.split(range) {
