@@ -9,13 +9,15 @@ use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::frame::piece::Piece;
+#[doc(hidden)]
+pub use crate::peer::report::PeerReport;
 
 /// Messages to a peer that keep their order, and take turns with those of other flows. It is not on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Flow(u64);
 
 /// The state of a flow, and of the conn that carries it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct FlowStatus {
     /// The bytes of the flow that are not sent yet.

@@ -11,6 +11,7 @@ pub(crate) mod lost_replies;
 mod only_datagrams;
 pub(crate) mod outbox;
 pub(crate) mod pause;
+pub(crate) mod report;
 pub(crate) mod requests;
 pub(crate) mod retransmits;
 pub(crate) mod route;

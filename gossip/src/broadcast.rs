@@ -1,8 +1,9 @@
-//! What a node knows of broadcasts: the rumors and topic messages that it has received, and the tree that
-//! carries them.
+//! Rumors and topic messages, and the tree that carries them.
 //!
-//! These modules know neither the table of members nor how messages are sent. The
-//! [state machine](crate::swim) connects them with both.
+//! The [broadcaster] is the state machine. The other modules hold its state, and know neither the table of
+//! members nor how messages are sent.
+
+pub(crate) mod broadcaster;
 
 pub(crate) mod rumors;
 pub(crate) mod topics;
@@ -10,7 +11,6 @@ pub(crate) mod tree;
 
 pub(crate) mod quota;
 pub(crate) mod watermarks;
-pub(crate) mod wire;
 
 use crate::signed::batch::Batch;
 

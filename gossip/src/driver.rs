@@ -62,7 +62,6 @@ use crate::{
     },
     ordered_watch,
     relay::{Relay, RelayHandle},
-    signed::signer::Traffic,
 };
 
 #[cfg(feature = "stream")]
@@ -165,20 +164,8 @@ impl Signer for EndpointSigner {
         self.0.clock().unix_seconds()
     }
 
-    fn live_session(&self, node: NodeId) -> Option<u64> {
-        self.0.live_session(node)
-    }
-
-    fn silence(&self, node: NodeId) -> Option<Duration> {
-        self.0.peer_status(node)?.last_heard
-    }
-
     fn ticket(&self) -> Bytes {
         self.0.ticket()
-    }
-
-    fn traffic(&self) -> Option<&dyn Traffic> {
-        Some(&*self.0)
     }
 }
 
@@ -208,8 +195,9 @@ impl Gossip {
             epoch: clock.millis(),
             profile,
         };
-        let swim =
-            Swim::new(config, EndpointSigner(endpoint.clone()), start, now(&clock), &mut rng)?;
+        let signer = EndpointSigner(endpoint.clone());
+        let swim = Swim::new(config, signer, start, now(&clock), &mut rng)?;
+        let swim = swim.with_conns(endpoint.clone());
         let (commands, command_receiver) = mpsc::channel(MAX_COMMANDS);
         let member_list = MemberList::default();
         let members = member_list.members.subscribe();
@@ -293,7 +281,7 @@ impl Gossip {
         let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
         for attempt in 0..MAX_JOIN_ATTEMPTS {
             // A seed that many nodes join is slow, and would reply to each request with all its members.
-            let status = self.endpoint.gossip_status(node, Flow::DEFAULT);
+            let status = self.endpoint.peer_report(node).gossip(Flow::DEFAULT);
             if attempt == 0 || status.is_none_or(|status| status.in_flight == 0) {
                 self.commands.send(Command::Contact(node)).await.map_err(|_| JoinError::Over)?;
             }
@@ -556,7 +544,8 @@ impl Driver {
                 Work::Stop => return,
                 Work::Timer => None,
             };
-            self.swim.set_topics_promised(self.broadcasts.hub.is_promised.load(Relaxed));
+            let is_promised = self.broadcasts.hub.is_promised.load(Relaxed);
+            self.swim.broadcaster.set_topics_promised(is_promised);
             if input.is_none() {
                 self.take_arrived(&mut sources.control, &mut rng).await;
             }

@@ -76,6 +76,17 @@ mod swim;
 
 mod broadcast;
 
+mod outbox;
+mod push_pull;
+
+mod message;
+mod output;
+
+mod members;
+
+mod conns;
+mod detector;
+
 mod signed;
 
 mod config;
@@ -99,6 +110,12 @@ pub use driver::{
     topic::{Topic, TopicError},
 };
 pub use encoding::{MAX_ADDRESS, pack, pack_features};
+pub use members::{
+    forget::ForgetError,
+    leave::LeaveReport,
+    member::{MemberInfo, MemberStatus},
+};
+pub use output::Event;
 pub use signed::{
     batch::MAX_TOPIC_NAME,
     record::{
@@ -107,22 +124,19 @@ pub use signed::{
     },
     rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
 };
-pub use swim::{
-    incidents::{Incident, Incidents},
-    members::{
-        forget::ForgetError,
-        leave::LeaveReport,
-        member::{MemberInfo, MemberStatus},
-    },
-    output::Event,
-};
+pub use swim::incidents::{Incident, Incidents};
 
 // The state machine and its encodings, for the node, the simulator and the fuzz targets.
 #[doc(hidden)]
 pub use self::{
     broadcast::tree::wire::recode_tree_message,
+    conns::Conns,
+    detector::reach::Reach,
     driver::zone::ZoneSetter,
     encoding::{Malformed, pack_broker, unpack, unpack_broker, unpack_features},
+    members::member::Member,
+    message::MAX_MESSAGE,
+    output::{Input, Output, Via},
     relay::recode_relay_message,
     signed::{
         batch::Entry,
@@ -130,12 +144,6 @@ pub use self::{
         rumor::MAX_RUMORS_MESSAGE,
         signer::{Grant, Signer, TestSigner},
     },
-    swim::detector::reach::Reach,
-    swim::{
-        Start, Swim,
-        members::member::Member,
-        message::MAX_MESSAGE,
-        output::{Input, Output, Via},
-    },
+    swim::{Start, Swim},
     time::Time,
 };

@@ -1,16 +1,7 @@
 //! The membership state machine: inputs go in, outputs come out.
 
-pub(crate) mod output;
-
-pub(crate) mod detector;
-pub(crate) mod members;
-pub(crate) mod message;
-mod push_pull;
-mod queue;
-
 mod receive;
 mod send;
-mod targets;
 mod timers;
 
 pub(crate) mod crash;
@@ -23,13 +14,9 @@ mod suspect;
 mod sweep;
 mod update;
 
-mod broadcast;
-mod legacy;
+mod broadcasts;
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rand::{Rng, RngExt};
@@ -37,40 +24,37 @@ use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    broadcast::{rumors::RumorState, tree::Tree},
+    broadcast::broadcaster::Broadcaster,
     config::Config,
+    conns::{Conns, Unreported},
     counters::Counters,
-    encoding::remove_features,
+    detector::{
+        neighbors::Contacts,
+        probe::{Awareness, Prober},
+        starvation::Starvation,
+        sweep::Sweeper,
+    },
+    encoding::{Zone, remove_features},
+    members::{
+        forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
+        membership::Membership, metadata::MetadataStore, table::MemberTable,
+    },
+    message::encode_record,
+    outbox::{Outbox, queue::BroadcastQueue},
+    output::{Event, Input, Output, Via},
     signed::{
         record::{Profile, ProfileError, Record, RecordHeader, RecordState, Version},
         signer::{ClusterSigner, Signer},
     },
-    swim::{
-        detector::{
-            neighbors::Contacts,
-            probe::{Awareness, Prober},
-            starvation::Starvation,
-            sweep::Sweeper,
-        },
-        legacy::Legacy,
-        members::{
-            forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
-            metadata::MetadataStore, table::MemberTable,
-        },
-        message::encode_record,
-        output::{Event, Input, Output, Via},
-        push_pull::PageLimit,
-        queue::{BroadcastQueue, UpdateKey},
-    },
-    time::Time,
+    time::{EXPIRE_EVERY, Time},
 };
 
 /// The membership of one node, as a state machine without a clock, sockets or randomness of its
 /// own.
 ///
 /// After each [`handle`](Self::handle) and [`wake`](Self::wake), take all outputs with
-/// [`poll`](Self::poll). Call `wake` at [`deadline`](Self::deadline). The same calls with the same
-/// arguments always have the same outcome.
+/// [`poll`](Self::poll). Call `wake` at [`deadline`](Self::deadline). The outcome depends only on these
+/// calls, and on what the signer and the [conns](Self::with_conns) answer.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Swim<S: ?Sized> {
@@ -86,19 +70,17 @@ pub struct Swim<S: ?Sized> {
     crashes: crash::Crashes,
     degradation: degradation::Degradation,
     incident_log: incidents::IncidentLog,
-    member_queue: BroadcastQueue<UpdateKey>,
     /// Members that were forgotten on request, for those that do not know it yet.
     forget_queue: BroadcastQueue<NodeId>,
-    rumors: RumorState,
-    tree: Tree,
-    legacy: Legacy,
+    pub(crate) broadcaster: Broadcaster,
+    /// The zone that this node's records are to have.
+    zone: Zone,
     leave: Option<Leave>,
     timers: Timers,
     exchanges: exchange::Exchanges,
     contacts: Contacts,
     /// The accusations of each accuser in the current minute, and when that minute began.
     accusation_counts: BTreeMap<NodeId, (Time, usize)>,
-    page_limit: PageLimit,
     /// Whether the message that is being handled shows that its sender needs this node's record.
     owes_record: bool,
     /// The forgotten members that the sender of that message has told of.
@@ -110,7 +92,8 @@ pub struct Swim<S: ?Sized> {
     challenged: BTreeMap<NodeId, Time>,
     /// The latest time that a caller has passed in.
     last_call: Time,
-    outputs: VecDeque<Output>,
+    conns: Arc<dyn Conns>,
+    outbox: Outbox,
     counters: Counters,
     is_over: bool,
     /// The last field, so that a reference coerces to one with a `dyn Signer`.
@@ -144,14 +127,7 @@ struct Timers {
     follow_up_exchange: Option<Time>,
     re_sign: Time,
     expire: Time,
-    repair: Time,
 }
-
-/// Outputs that wait for `poll`, at most; beyond it, they are dropped and counted.
-/// Only a caller that does not poll reaches it.
-const MAX_OUTPUTS: usize = 65_536;
-/// How often expired members, tombstones and rumors are removed.
-const EXPIRE_EVERY: Duration = Duration::from_secs(60);
 
 impl<S: Signer> Swim<S> {
     /// Creates a node that knows no other member yet; [`Input::Contact`] introduces the first one.
@@ -176,7 +152,6 @@ impl<S: Signer> Swim<S> {
         let own = Record::sign(header, profile.clone(), &signer);
         let mut swim = Self {
             table: MemberTable::new(&config),
-            member_queue: BroadcastQueue::new(config.members_max.saturating_mul(2).max(64)),
             forget_queue: BroadcastQueue::new(config.members_max.max(64)),
             timers: Timers::new(&config, now, rng),
             prober: Prober::new(own.node),
@@ -185,22 +160,21 @@ impl<S: Signer> Swim<S> {
             starvation: Starvation::default(),
             crashes: crash::Crashes::default(),
             degradation: degradation::Degradation::new(&config),
-            rumors: RumorState::new(&config.rumors, own.node, start.epoch, config.members_max, now),
-            tree: Tree::new(&config, own.node, start.epoch, now),
-            legacy: Legacy::new(&config.rumors),
+            broadcaster: Broadcaster::new(&config, &own, now, rng),
+            zone: Zone::NONE,
             incident_log: incidents::IncidentLog::default(),
             leave: None,
             exchanges: exchange::Exchanges::default(),
             contacts: Contacts::default(),
             accusation_counts: BTreeMap::new(),
-            page_limit: PageLimit::new(now),
             owes_record: false,
             known_forgotten: Vec::new(),
             process: Process::new(issued),
             successor: None,
             challenged: BTreeMap::new(),
             last_call: now,
-            outputs: VecDeque::new(),
+            conns: Arc::new(Unreported),
+            outbox: Outbox::new(&config, now),
             counters: Counters::default(),
             is_over: false,
             config,
@@ -211,6 +185,13 @@ impl<S: Signer> Swim<S> {
         };
         swim.queue_own_record();
         Ok(swim)
+    }
+
+    /// Sets the conns that carry the messages. Without them, each member counts as responsive, and no
+    /// uplink as full.
+    #[must_use]
+    pub fn with_conns(self, conns: Arc<dyn Conns>) -> Self {
+        Self { conns, ..self }
     }
 
     /// Handles an input.
@@ -247,7 +228,7 @@ impl Swim<dyn Signer + '_> {
             Input::Contact(node) if node != self.node() => {
                 self.schedule_follow_up_exchange(now);
                 self.request_state(node, Via::Stream);
-                self.exchange_watermarks(node, now);
+                self.broadcasting().exchange_watermarks(node, now);
             }
             Input::Contact(_) => (),
             Input::Unreachable(node) => self.prober.on_unreachable(node),
@@ -257,7 +238,7 @@ impl Swim<dyn Signer + '_> {
                 self.set_profile(profile, now);
             }
             Input::Leave(timeout) => {
-                self.flush_batches(now);
+                self.broadcasting().flush_batches(now);
                 self.begin_leave(now, timeout, rng);
             }
         }
@@ -291,8 +272,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.next_alert_due(),
             self.degradation.next_due(),
             self.metadata.next_due(),
-            self.rumors_due(),
-            self.tree.next_due(),
+            self.broadcaster.next_due(&self.config, !self.prober.order().is_empty()),
             self.leave.as_ref().map(Leave::next_due),
         ];
         regular.into_iter().flatten().min()
@@ -300,7 +280,7 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Returns the next output, or `None` until there is another input or `wake`.
     pub fn poll(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        self.outbox.outputs.pop_front()
     }
 
     /// This node's id.
@@ -351,11 +331,10 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// What was refused or dropped, by reason.
     pub fn counters(&self) -> Counters {
-        self.legacy.count(Counters {
-            spread_dropped: self.member_queue.dropped + self.forget_queue.dropped,
-            rumors_displaced: self.tree.store.displaced,
-            rumors_lost: self.rumors.lost,
-            rumors_unknown: self.counters.rumors_unknown + self.tree.early.dropped,
+        self.broadcaster.count(Counters {
+            spread_dropped: self.outbox.updates.dropped + self.forget_queue.dropped,
+            unsent: self.outbox.unsent,
+            unserved: self.outbox.unserved,
             ..self.counters
         })
     }
@@ -393,23 +372,24 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.table.live_count() + 1
     }
 
+    fn membership(&self) -> Membership<'_> {
+        let Self { own, table, prober, conns, process, .. } = self;
+        Membership { own, table, prober, conns: &**conns, member_since: process.member_since }
+    }
+
+    fn live_session(&self, node: NodeId) -> Option<u64> {
+        self.conns.live_session(node).or_else(|| self.signer.live_session(node))
+    }
+
     fn has_updates(&self) -> bool {
-        let Self { member_queue, legacy, forget_queue, .. } = self;
-        let has_news = !member_queue.is_empty() || legacy.has_queued() || !forget_queue.is_empty();
+        let has_news = !self.outbox.updates.is_empty()
+            || !self.broadcaster.gossiped().is_empty()
+            || !self.forget_queue.is_empty();
         has_news && !self.prober.order().is_empty()
     }
 
     fn event(&mut self, event: Event) {
-        self.emit(Output::Event(event));
-    }
-
-    /// Adds an output, unless the caller does not poll.
-    fn emit(&mut self, output: Output) {
-        if self.outputs.len() < MAX_OUTPUTS {
-            self.outputs.push_back(output)
-        } else {
-            self.counters.unsent += 1
-        }
+        self.outbox.emit(Output::Event(event));
     }
 
     fn set_profile(&mut self, profile: Profile, now: Time) {
@@ -438,7 +418,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     fn queue_own_record(&mut self) {
-        self.member_queue.put_record(self.own.node, encode_record(&self.own));
+        self.outbox.updates.put_record(self.own.node, encode_record(&self.own));
     }
 }
 
@@ -465,7 +445,6 @@ impl Timers {
             follow_up_exchange: None,
             re_sign: now + config.resign_interval,
             expire: now + EXPIRE_EVERY,
-            repair: within(config.rumors.repair_interval.unwrap_or_default()),
         }
     }
 }

@@ -44,6 +44,19 @@ impl Sub for Time {
     }
 }
 
+/// The first tick after `now`, counted from `last`; missed ticks are skipped.
+pub(crate) fn next_tick(last: Time, interval: Duration, now: Time) -> Time {
+    let interval = interval.max(MIN_INTERVAL);
+    let missed = now.since(last).as_nanos() / interval.as_nanos();
+    let missed = u32::try_from(missed).unwrap_or(u32::MAX);
+    last + interval.saturating_mul(missed.saturating_add(1))
+}
+
+/// How often expired members, tombstones and rumors are removed.
+pub(crate) const EXPIRE_EVERY: Duration = Duration::from_secs(60);
+/// The shortest interval, whatever is configured.
+pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(1);
+
 #[cfg(test)]
 mod tests {
     use super::*;

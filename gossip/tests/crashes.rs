@@ -3,7 +3,8 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use rumormill_endpoint::{
-    Admission, Class, Config as EndpointConfig, DialPolicy, Endpoint, Features, Inbox, Inboxes,
+    Admission, Class, Config as EndpointConfig, DialPolicy, Endpoint, Features, Identify, Inbox,
+    Inboxes,
 };
 use rumormill_gossip::{Config, Event, Gossip, MemberInfo, Profile, pack, pack_features};
 use rumormill_identity::{Purpose, SecretKey};
@@ -341,7 +342,7 @@ async fn a_check_of_a_paused_member_finds_no_refusal() {
     pass(3 * SECOND).await;
     cluster.nodes[4].endpoint.pause_tasks();
     let paused = cluster.nodes[4].endpoint.node();
-    let check = cluster.nodes[0].endpoint.check_peer(paused, SECOND / 10);
+    let check = cluster.nodes[0].endpoint.check_peer_with(paused, Identify::Never, SECOND / 10);
     assert_eq!(timeout(3 * SECOND, check).await, Ok(rumormill_endpoint::Liveness::Unknown));
     pass(2 * SECOND).await;
     cluster.nodes[4].endpoint.resume_tasks();

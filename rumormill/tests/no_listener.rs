@@ -5,7 +5,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use rumormill::{
     Addr, Registry,
-    endpoint::{Admission, Config, Endpoint, Liveness},
+    endpoint::{Admission, Config, Endpoint, Identify, Liveness},
     identity::SecretKey,
     transport::{
         AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Caps, Context, Error, Factory,
@@ -123,5 +123,5 @@ fn liveness_after_crash(listen: &str, registry: impl Fn() -> Registry) -> Livene
     // The end of its runtime closes its sockets, as the end of a process does.
     drop(crashing);
     drop(victim);
-    surviving.block_on(survivor.check_peer(node, Duration::from_millis(500)))
+    surviving.block_on(survivor.check_peer_with(node, Identify::Never, Duration::from_millis(500)))
 }

@@ -10,20 +10,11 @@ fn only_targets_with_tests_are_tested() {
     let packages = metadata.expect("cargo describes the workspace that it tests").packages;
     let files = tree::files("rs");
     let targets = packages.iter().flat_map(|package| &package.targets);
-    for target in targets.clone().filter(|target| target.is_lib() || target.is_bin()) {
+    for target in targets.filter(|target| target.is_lib() || target.is_bin()) {
         let has_tests = files.iter().any(|file| belongs_to(file, target) && has_test(file));
         let path = &target.src_path;
-        let is_tested_elsewhere = targets
-            .clone()
-            .any(|other| other.is_test() && other.test && is_same_file(other, target));
-        let test = has_tests && !is_tested_elsewhere;
-        assert_eq!(target.test, test, "{path}: set `test = {test}` in its Cargo.toml");
+        assert_eq!(target.test, has_tests, "{path}: set `test = {has_tests}` in its Cargo.toml");
     }
-}
-
-fn is_same_file(one: &Target, other: &Target) -> bool {
-    let path = |target: &Target| target.src_path.canonicalize().expect("a target has a file");
-    path(one) == path(other)
 }
 
 /// A library has the files of `src/`, but for those of programs. A program has its file and its folder.

@@ -13,7 +13,7 @@ use crate::{
     peer::{Peer, conns::ConnRole, watch::StreamEnd},
 };
 
-/// The result of [`Endpoint::check_peer`].
+/// The result of [`Endpoint::check_peer_with`].
 // Complete: a peer answers, refuses, or does neither.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
@@ -77,12 +77,8 @@ enum Reaction {
 impl Endpoint {
     /// Probes the conns of a peer, and dials it if none answers within `timeout`. A dial of a stream
     /// ends before the handshake. The whole check takes at most 50 times the timeout. Cancel-safe.
-    #[doc(hidden)]
-    pub async fn check_peer(&self, node: NodeId, timeout: Duration) -> Liveness {
-        self.check_peer_with(node, Identify::Never, timeout).await
-    }
-
-    /// Like [`check_peer`](Self::check_peer), and also finds a node that has taken the peer's address.
+    ///
+    /// With `identify`, it also finds a node that has taken the peer's address.
     #[doc(hidden)]
     pub async fn check_peer_with(
         &self,

@@ -102,17 +102,6 @@ impl Endpoint {
         self.inner.peer(node).is_some_and(|peer| !peer.requests.is_empty())
     }
 
-    /// Whether a peer has lost its conns, and has a route left that has not failed.
-    pub fn is_newly_silent(&self, node: NodeId) -> bool {
-        self.inner.peer(node).is_some_and(|peer| {
-            let may_work = |role: ConnRole| peer.with_routes(|it| it.may_work(role.delivery()));
-            let status = peer.status();
-            status.route.is_none()
-                && status.last_heard.is_some()
-                && ConnRole::ALL.into_iter().any(may_work)
-        })
-    }
-
     /// Dials a known peer at all its addresses, whatever their back-off, unless it is connected. Returns
     /// whether it is connected now. An address at which another cluster has answered is left out for some
     /// minutes.

@@ -34,9 +34,9 @@ use crate::{
             strangers::Strangers,
         },
         tree::store::BatchStore,
-        wire::{DigestEntry, Watermark},
     },
     config::{Config, Dissemination},
+    message::lists::{DigestEntry, Watermark},
     signed::{
         accusation::{ShortId, short_id},
         batch::{Batch, BatchId, Proof, Sequence},

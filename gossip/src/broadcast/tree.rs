@@ -55,7 +55,6 @@ use crate::{
     },
     config::Config,
     counters::BroadcastCounters,
-    encoding::Zone,
     signed::batch::{Entry, MAX_ENTRIES, Sequence},
     time::Time,
 };
@@ -65,8 +64,6 @@ use crate::{
 pub(crate) struct Tree {
     pub(crate) ring: Ring,
     pub(crate) zones: Zones,
-    /// The zone that this node's records are to have.
-    pub(crate) zone: Zone,
     pub(crate) direct: Direct,
     pub(crate) store: BatchStore,
     pub(crate) forwards: Forwards,
@@ -122,7 +119,6 @@ impl Tree {
         Self {
             ring: Ring::new(own),
             zones: Zones::new(own),
-            zone: Zone::NONE,
             direct: Direct::default(),
             store: BatchStore::new(&config.rumors, own),
             forwards: Forwards::new(config),

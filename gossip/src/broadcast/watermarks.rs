@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{broadcast::wire::Watermark, signed::accusation::ShortId, time::Time};
+use crate::{message::lists::Watermark, signed::accusation::ShortId, time::Time};
 
 /// How far each origin had come when this node joined.
 #[derive(Debug)]

@@ -115,7 +115,7 @@ impl Driver {
             }
             were_held = self.broadcasts.hold.has_pause(now);
         }
-        self.swim.set_topics_held(were_held);
+        self.swim.broadcaster.set_topics_held(were_held);
         if self.take_from_hub() {
             self.check_uplink();
             let sent = now(&self.clock);
@@ -131,9 +131,9 @@ impl Driver {
 
     /// Lets publishers queue as much as the uplink and the members take.
     fn check_uplink(&mut self) {
-        let room = self.swim.as_dyn().uplink_room(now(&self.clock));
+        let room = self.swim.as_dyn().broadcasting().uplink_room(now(&self.clock));
         self.broadcasts.is_uplink_full = room == 0;
-        let has_high_quota = self.swim.as_dyn().may_use_high_quota();
+        let has_high_quota = self.swim.as_dyn().broadcasting().may_use_high_quota();
         self.broadcasts.hub.queue.set_limits(room, has_high_quota);
     }
 
@@ -158,11 +158,11 @@ impl Driver {
 
     /// Hands topic messages to their subscribers.
     pub(super) fn deliver_topics(&mut self, now: Time) {
-        while let Some(delivery) = self.swim.poll_topics() {
+        while let Some(delivery) = self.swim.broadcaster.poll_topics() {
             let name_of = |node| self.swim.member(node).map(|member| &*member.record().name);
             self.broadcasts.hub.deliver(delivery, now, name_of);
         }
-        self.broadcasts.hub.set_awaits_watermarks(self.swim.awaits_watermarks());
+        self.broadcasts.hub.set_awaits_watermarks(self.swim.broadcaster.awaits_watermarks());
         *self.broadcasts.hub.counters.lock() = self.swim.broadcast_counters();
     }
 

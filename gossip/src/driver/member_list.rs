@@ -155,8 +155,8 @@ mod tests {
     use super::*;
     use crate::{
         Config, Input, Profile, Start, TestSigner,
+        message::{Body, encode_body, encode_record},
         signed::record::tests::record,
-        swim::message::{Body, encode_body, encode_record},
     };
 
     #[test]

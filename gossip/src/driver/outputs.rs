@@ -11,14 +11,13 @@ use rumormill_transport_api::NodeId;
 use tracing::{trace, warn};
 
 use crate::{
-    Event, Member, MemberStatus, Output, Time, Via,
+    Conns, Event, Member, MemberStatus, Output, Time, Via,
     broadcast::tree::wire::{FORWARDS, flow_of, required_feature},
     driver::{
         Driver, KeyConflict, RumorEvent,
         member_list::{unpack_all, update_own},
     },
-    signed::signer::Traffic,
-    swim::message::required_member_feature,
+    message::required_member_feature,
 };
 
 /// What the outputs of one turn say of the members.
@@ -158,20 +157,32 @@ impl Driver {
     }
 }
 
-impl Traffic for Endpoint {
-    fn forwards_to(&self, node: NodeId) -> Option<FlowStatus> {
-        self.gossip_status(node, FORWARDS)
+impl Conns for Endpoint {
+    fn live_session(&self, peer: NodeId) -> Option<u64> {
+        Self::live_session(self, peer)
+    }
+
+    fn silence(&self, peer: NodeId) -> Option<Duration> {
+        self.peer_status(peer)?.last_heard
+    }
+
+    fn is_responsive(&self, peer: NodeId) -> bool {
+        self.peer_report(peer).is_responsive()
+    }
+
+    fn forwards_to(&self, peer: NodeId) -> Option<FlowStatus> {
+        self.peer_report(peer).gossip(FORWARDS)
+    }
+
+    fn since_backlog_moved(&self, peer: NodeId) -> Option<Duration> {
+        self.peer_report(peer).since_backlog_moved()
     }
 
     fn arriving(&self) -> Option<Arriving> {
         self.gossip_arriving()
     }
 
-    fn since_backlog_moved(&self, node: NodeId) -> Option<Duration> {
-        Self::since_backlog_moved(self, node)
-    }
-
-    fn is_responsive(&self, node: NodeId) -> bool {
-        Self::is_responsive(self, node)
+    fn keeps_messages(&self) -> bool {
+        true
     }
 }

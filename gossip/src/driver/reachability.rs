@@ -13,11 +13,9 @@ use tracing::{info, warn};
 
 use crate::{
     Member, MemberStatus, Time, Via,
+    detector::neighbors::MAX_NEIGHBORS,
     driver::{Driver, now},
-    swim::{
-        detector::neighbors::MAX_NEIGHBORS,
-        message::{Body, encode_body},
-    },
+    message::{Body, encode_body},
 };
 
 /// What was reported about members that are not reached.

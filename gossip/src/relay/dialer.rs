@@ -19,12 +19,12 @@ use tracing::Instrument;
 use crate::{
     MemberStatus,
     broadcast::tree::wire::FORWARDS,
+    detector::neighbors::{FEW_MEMBERS, MAX_NEIGHBORS, closest},
     relay::{
         any_conn::relayed_conn,
         inner::{ConnKey, RelayInner, RelayedConn},
         message::Body,
     },
-    swim::detector::neighbors::{FEW_MEMBERS, MAX_NEIGHBORS, closest},
 };
 
 /// The members that this one tries to reach through others, or has failed to reach.
@@ -121,11 +121,10 @@ impl RelayInner {
     /// Whether members should be asked for a conn to `node`. Most members that are not reached have failed, and
     /// all their neighbors would ask at once. Gossip can take other members, so it waits for a sign of life.
     fn is_worth_asking(&self, node: NodeId) -> bool {
+        let peer = self.endpoint.peer_report(node);
         // A member that has fallen silent is suspected before all its routes have failed, unless helpers reach it.
-        self.endpoint.has_waiting(node, FORWARDS)
-            || (self.is_alive(node)
-                && !self.endpoint.is_newly_silent(node)
-                && !self.endpoint.is_starved())
+        peer.has_waiting(FORWARDS)
+            || (self.is_alive(node) && !peer.is_newly_silent() && !self.endpoint.is_starved())
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
@@ -139,7 +138,8 @@ impl RelayInner {
         others.retain(|node| *node != target);
         let connected = others.iter().copied().filter(|it| self.is_connected(*it)).collect();
         let mut connected = self.shuffled(connected, target, attempt);
-        let is_awaited = self.is_alive(target) && self.endpoint.has_waiting(target, FORWARDS);
+        let is_awaited =
+            self.is_alive(target) && self.endpoint.peer_report(target).has_waiting(FORWARDS);
         let few = if is_awaited { MAX_NEIGHBORS } else { FEW_MEMBERS };
         if others.len() < few {
             connected.truncate(MAX_CANDIDATES);
@@ -147,7 +147,7 @@ impl RelayInner {
         }
         // Most targets have failed or are only slow, and a request to a member without a stream costs a dial.
         let is_thorough = attempt > 0 && self.is_alive(target);
-        let has_stream = |node| self.endpoint.gossip_status(node, FORWARDS).is_some();
+        let has_stream = |node| self.endpoint.peer_report(node).gossip(FORWARDS).is_some();
         let neighbors = self.shuffled(closest(others, target, MAX_NEIGHBORS), target, attempt);
         connected.sort_by_key(|node| !neighbors.contains(node));
         if !is_thorough && !is_awaited {

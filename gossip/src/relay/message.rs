@@ -191,7 +191,7 @@ const MAX_LEN: usize = HEAD + MAX_DATA;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{encoding::tests::for_each_corruption, swim::message::Message};
+    use crate::{encoding::tests::for_each_corruption, message::Message};
 
     fn messages() -> Vec<RelayMessage> {
         let bodies = [

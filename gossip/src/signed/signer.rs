@@ -1,10 +1,7 @@
 //! Signing and verifying, within one cluster.
 
-use std::time::Duration;
-
 use blake3::Hasher;
 use bytes::Bytes;
-use rumormill_endpoint::flow::{Arriving, FlowStatus};
 use rumormill_identity::{PublicKey, Purpose, SIGNATURE_LEN, SecretKey};
 use rumormill_transport_api::NodeId;
 
@@ -48,44 +45,14 @@ pub trait Signer {
     }
 
     /// The session in which `node` has authenticated itself on a conn that is open; none by default.
-    ///
-    /// A record of that session is no replay, however old it seems by this node's clock.
+    #[deprecated(since = "0.8.0", note = "implement `Conns`, and pass it to `Swim::with_conns`")]
     fn live_session(&self, _node: NodeId) -> Option<u64> {
-        None
-    }
-
-    /// How long nothing was received from `node`; `None` if nothing ever was, which is the default.
-    fn silence(&self, _node: NodeId) -> Option<Duration> {
         None
     }
 
     /// The ticket of this node; empty by default.
     fn ticket(&self) -> Bytes {
         Bytes::new()
-    }
-
-    /// What the network knows of messages that are under way; nothing by default.
-    #[doc(hidden)]
-    fn traffic(&self) -> Option<&dyn Traffic> {
-        None
-    }
-}
-
-/// A network that keeps each message for a stream until it is acked or given up, and reports its queues.
-#[doc(hidden)]
-pub trait Traffic {
-    /// The state of the forwards to a member; `None` without a conn.
-    fn forwards_to(&self, node: NodeId) -> Option<FlowStatus>;
-
-    /// What members have queued for this node.
-    fn arriving(&self) -> Option<Arriving>;
-
-    /// How long ago a full conn to a member has last made progress.
-    fn since_backlog_moved(&self, node: NodeId) -> Option<Duration>;
-
-    /// Whether a conn carries packets to a member, and no ack is overdue on it.
-    fn is_responsive(&self, _node: NodeId) -> bool {
-        true
     }
 }
 
@@ -112,10 +79,6 @@ impl Signer for SecretKey {
 }
 
 impl<S: Signer + ?Sized> Signer for Box<S> {
-    fn traffic(&self) -> Option<&dyn Traffic> {
-        (**self).traffic()
-    }
-
     fn node(&self) -> NodeId {
         (**self).node()
     }
@@ -142,12 +105,9 @@ impl<S: Signer + ?Sized> Signer for Box<S> {
         (**self).unix_seconds(now)
     }
 
+    #[expect(deprecated, reason = "released signers report sessions")]
     fn live_session(&self, node: NodeId) -> Option<u64> {
         (**self).live_session(node)
-    }
-
-    fn silence(&self, node: NodeId) -> Option<Duration> {
-        (**self).silence(node)
     }
 
     fn ticket(&self) -> Bytes {
@@ -230,16 +190,9 @@ impl<S: Signer + ?Sized> ClusterSigner<S> {
         self.signer.unix_seconds(now)
     }
 
+    #[expect(deprecated, reason = "released signers report sessions")]
     pub(crate) fn live_session(&self, node: NodeId) -> Option<u64> {
         self.signer.live_session(node)
-    }
-
-    pub(crate) fn silence(&self, node: NodeId) -> Option<Duration> {
-        self.signer.silence(node)
-    }
-
-    pub(crate) fn traffic(&self) -> Option<&dyn Traffic> {
-        self.signer.traffic()
     }
 
     pub(crate) fn ticket(&self) -> Bytes {

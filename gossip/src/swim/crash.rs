@@ -18,16 +18,14 @@ use tracing::debug;
 use self::{check::Deferred, mass_failure::RecentCrashes};
 use crate::{
     encoding::{remove_features, unpack_features},
+    members::member::MemberStatus,
+    message::{Body, encode_body, encode_record},
+    output::Via,
     signed::{
         record::{Profile, Record, RecordState, Version},
         signer::Signer,
     },
-    swim::{
-        Swim,
-        members::member::MemberStatus,
-        message::{Body, encode_body, encode_record},
-        output::Via,
-    },
+    swim::Swim,
     time::Time,
 };
 
@@ -145,7 +143,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     fn on_refused(&mut self, node: NodeId, evidence: Evidence, now: Time, rng: &mut dyn Rng) {
         debug!(%node, ?evidence, "a member refuses dials");
         if evidence != Evidence::None {
-            if !self.is_suspected(node) {
+            if !self.table.is_suspected(node) {
                 self.accuse(node, now);
             }
             self.raise_alert(node, evidence == Evidence::Closed, None, now, rng);
@@ -153,11 +151,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         if let Some(alert) = self.crashes.alerts.get_mut(&node) {
             alert.refused_at = Some(now);
             alert.confirmation = Confirmation::None;
-        } else if !self.is_suspected(node) && !self.watched().contains(&node) {
+        } else if !self.table.is_suspected(node) && !self.watched().contains(&node) {
             // Its watchers have dialled it before, and can tell what a refusal means.
             let watchers: Vec<_> = self.ring_from(node).rev().take(WATCHED).collect();
             let request = encode_body(&Body::Refused { node, is_closed: false }).freeze();
-            watchers.into_iter().for_each(|to| self.push(to, Via::Packet, request.clone()));
+            watchers.into_iter().for_each(|to| self.outbox.push(to, Via::Packet, request.clone()));
         }
     }
 
@@ -170,17 +168,16 @@ impl<S: Signer + ?Sized> Swim<S> {
         now: Time,
         rng: &mut dyn Rng,
     ) {
-        if !self.is_live(from) {
+        if !self.table.is_live(from) {
             return;
         }
         // The sender may drop the member before gossip brings it a refutation or a leave.
         if let Some(member) = self.table.get(node)
             && matches!(member.status(), MemberStatus::Alive | MemberStatus::Left)
         {
-            let record = encode_record(&member.record);
-            self.send_record(from, Via::Packet, &Body::Gossip, &record);
+            self.outbox.send_record(from, Via::Packet, &Body::Gossip, &member.record);
         }
-        match (self.is_suspected(node), self.has_refuted(node, now)) {
+        match (self.table.is_suspected(node), self.has_refuted(node, now)) {
             (true, false) => {
                 if self.raise_alert(node, is_closed, Some(from), now, rng) {
                     self.request_check(node);
@@ -189,7 +186,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             // The sender may drop the member soon, so it needs the refutation at once.
             (true, true) => {
                 self.raise_alert(node, is_closed, Some(from), now, rng);
-                if self.signer.live_session(node).is_some() {
+                if self.live_session(node).is_some() {
                     self.inform_alerted(node, Via::Stream);
                 }
             }
@@ -249,12 +246,12 @@ impl<S: Signer + ?Sized> Swim<S> {
         rng: &mut dyn Rng,
     ) -> BTreeMap<NodeId, Via> {
         let successors = |node| {
-            let is_up = |other: &NodeId| *other != about && !self.is_suspected(*other);
+            let is_up = |other: &NodeId| *other != about && !self.table.is_suspected(*other);
             self.ring_from(node).filter(is_up).take(WATCHED)
         };
         let of_member = successors(about).filter(|_| from.is_none());
         let ring = successors(self.node()).chain(of_member).map(|to| (to, Via::Stream));
-        let random = self.packet_targets(ALERT_FANOUT, about, rng).into_iter();
+        let random = self.membership().packet_targets(ALERT_FANOUT, about, rng).into_iter();
         let random = random.filter(|to| self.checkable(*to).is_some() && Some(*to) != from);
         random.map(|to| (to, Via::Packet)).chain(ring).collect()
     }
@@ -277,7 +274,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.crashes.refuted.insert(node, (alert.session, now));
             self.crashes.recent.remove(node);
             for (to, via) in alert.informed {
-                self.send_record(to, via, &Body::Gossip, &record);
+                self.outbox.send_updates(to, via, &Body::Gossip, &record);
             }
         }
     }
@@ -296,7 +293,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let due = self.crashes.alerts.iter().filter(|(_, alert)| is_due(alert));
         for node in due.map(|(node, _)| *node).collect::<Vec<_>>() {
             let Some(mut alert) = self.crashes.alerts.remove(&node) else { continue };
-            if !self.is_suspected(node) {
+            if !self.table.is_suspected(node) {
                 continue;
             }
             let refused_for = now.since(alert.refused_at.unwrap_or(now));
@@ -305,11 +302,11 @@ impl<S: Signer + ?Sized> Swim<S> {
                 alert.confirmation,
                 Confirmation::Refused(at) if now.since(at) <= self.check_timeout()
             );
-            if self.signer.silence(node).is_some_and(|silence| silence < refused_for) {
+            if self.conns.silence(node).is_some_and(|silence| silence < refused_for) {
                 alert.withdraw_refusal();
             } else if is_confirmed {
                 self.declare_failed(node, now);
-                self.tree.topics.note_crash(node, now);
+                self.broadcaster.note_crash(node, now);
                 continue;
             } else {
                 alert.confirmation = Confirmation::Requested;

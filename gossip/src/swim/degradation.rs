@@ -21,18 +21,16 @@ use self::{
 };
 use crate::{
     config::{Config, Lifeguard},
+    detector::{probe::Probe, suspicion::Timing},
     encoding::unpack_features,
-    signed::{condition::Condition, record::RecordState, signer::Signer},
-    swim::{
-        Swim,
-        detector::{probe::Probe, suspicion::Timing},
-        members::{
-            member::{Member, MemberStatus},
-            table::MemberChange,
-        },
-        message::{Body, encode_body},
-        output::Via,
+    members::{
+        member::{Member, MemberStatus},
+        table::MemberChange,
     },
+    message::{Body, encode_body},
+    output::Via,
+    signed::{condition::Condition, record::RecordState, signer::Signer},
+    swim::Swim,
     time::Time,
 };
 
@@ -184,9 +182,13 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Replies to a check, with whether this node has trouble with members other than its sender.
     pub(super) fn answer_check(&mut self, from: NodeId, number: u32, now: Time) {
-        let counts = |node| node != from && self.is_live(node);
+        let counts = |node| node != from && self.table.is_live(node);
         let has_trouble = self.degradation.assessment.has_trouble(now, counts);
-        self.push(from, Via::Packet, encode_body(&Body::CheckAck { number, has_trouble }).freeze());
+        self.outbox.push(
+            from,
+            Via::Packet,
+            encode_body(&Body::CheckAck { number, has_trouble }).freeze(),
+        );
     }
 
     pub(super) fn on_check_ack(&mut self, from: NodeId, number: u32, has_trouble: bool, now: Time) {
@@ -223,9 +225,9 @@ impl<S: Signer + ?Sized> Swim<S> {
             Body::Ping { number, via: Via::Packet }
         };
         if self.degradation.assessment.has_news(now) {
-            self.send_own_record(to, Via::Packet, &body);
+            self.outbox.send_record(to, Via::Packet, &body, &self.own);
         } else {
-            self.push(to, Via::Packet, encode_body(&body).freeze());
+            self.outbox.push(to, Via::Packet, encode_body(&body).freeze());
         }
         Check { to, number, is_acked: false }
     }

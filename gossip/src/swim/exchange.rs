@@ -11,19 +11,17 @@ use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
+    detector::neighbors::FEW_MEMBERS,
     encoding::unpack_features,
-    signed::{record::Version, signer::Signer},
-    swim::{
-        Swim,
-        detector::neighbors::FEW_MEMBERS,
-        members::{
-            member::{Member, MemberStatus},
-            ranges::{MIN_MEMBERS, RangeSums},
-        },
-        message::{Body, StateRequest, encode_body},
-        output::Via,
-        queue::UpdateKey,
+    members::{
+        member::{Member, MemberStatus},
+        ranges::{MIN_MEMBERS, RangeSums},
     },
+    message::{Body, StateRequest, encode_body},
+    outbox::queue::UpdateKey,
+    output::Via,
+    signed::{record::Version, signer::Signer},
+    swim::Swim,
     time::Time,
 };
 
@@ -199,7 +197,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             let is_first_record =
                 self.table.get(node).is_some_and(|it| it.record.version == version);
             if is_first_record && self.config.exchange_interval.is_some() {
-                self.member_queue.remove(UpdateKey::Record(node));
+                self.outbox.updates.remove(UpdateKey::Record(node));
             }
         }
     }
@@ -231,9 +229,9 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Replies to the sums of another node with the fingerprints of the ranges that differ.
     pub(super) fn handle_range_sums(&mut self, now: Time, from: NodeId, sums: &RangeSums) {
-        if self.may_serve(from, now) {
+        if self.outbox.may_serve(from, now) {
             let requests = sums.requests(self.local_state());
-            self.serve(from, requests);
+            self.outbox.serve(from, requests);
         }
     }
 
@@ -246,7 +244,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         trace!(%with, "comparing ranges of members");
         let sums = Body::RangeSums(RangeSums::of(self.local_state()));
-        self.push(with, Via::Stream, encode_body(&sums).freeze());
+        self.outbox.push(with, Via::Stream, encode_body(&sums).freeze());
     }
 }
 

@@ -5,20 +5,18 @@ use rumormill_transport_api::NodeId;
 use tracing::debug;
 
 use crate::{
+    members::{
+        forget::{ForgetError, Forgotten},
+        member::MemberStatus,
+    },
+    message::{Body, encode_accusation, encode_body, encode_record},
+    output::Via,
     signed::{
         accusation::AccusationKind,
         record::{Record, RecordState},
         signer::Signer,
     },
-    swim::{
-        Swim,
-        members::{
-            forget::{ForgetError, Forgotten},
-            member::MemberStatus,
-        },
-        message::{Body, encode_accusation, encode_body, encode_record},
-        output::Via,
-    },
+    swim::Swim,
     time::Time,
 };
 
@@ -56,7 +54,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         if node == self.node() && self.table.get(from).is_some() {
             return self.refute_forget(from, forgotten, now);
         }
-        if node == self.node() || !self.is_live(from) {
+        if node == self.node() || !self.table.is_live(from) {
             self.counters.unknown += 1;
             return;
         }
@@ -99,7 +97,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn accuse_privately(&mut self, node: NodeId) {
         let Some(accusation) = self.accusation(AccusationKind::Suspect, node) else { return };
         let updates = [encode_record(&self.own), encode_accusation(&accusation)].concat();
-        self.send_record(node, Via::Packet, &Body::Gossip, &updates);
+        self.outbox.send_updates(node, Via::Packet, &Body::Gossip, &updates);
     }
 
     fn apply_forget(&mut self, by: NodeId, forgotten: Forgotten, now: Time) {
@@ -127,7 +125,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         if !known.is_empty() {
             let mut buf = encode_body(&Body::Forget);
             known.iter().for_each(|forgotten| buf.extend_from_slice(&forgotten.encode()));
-            self.push(to, Via::Stream, buf.freeze());
+            self.outbox.push(to, Via::Stream, buf.freeze());
         }
     }
 
@@ -136,8 +134,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         if !self.forget_queue.is_empty() {
             let mut buf: BytesMut = encode_body(&Body::Forget);
             let limit = self.config.retransmits(self.size());
-            self.forget_queue.fill_alone(&mut buf, self.room(), limit);
-            self.push(to, Via::Packet, buf.freeze());
+            self.forget_queue.fill_alone(&mut buf, self.outbox.room, limit);
+            self.outbox.push(to, Via::Packet, buf.freeze());
         }
     }
 }

@@ -7,16 +7,14 @@ use rumormill_transport_api::{NodeId, excerpt};
 use tracing::debug;
 
 use crate::{
+    members::{key_conflict::Resolution, table::Freshness},
+    message::{Body, Update},
+    output::{Event, Output, Via},
     signed::{
         record::{Record, RecordState, Version},
         signer::{Grant, Signer},
     },
-    swim::{
-        Swim,
-        members::{key_conflict::Resolution, table::Freshness},
-        message::{Body, Update, encode_record},
-        output::{Event, Output, Via},
-    },
+    swim::Swim,
     time::Time,
 };
 
@@ -70,13 +68,13 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Continues in another epoch, which is higher than that of a record that others know.
     fn restart_epoch(&mut self, version: Version, now: Time) {
-        self.flush_batches(now);
+        self.broadcasting().flush_batches(now);
         self.reissue_as(version, RecordState::Alive, now);
         self.owes_record = true;
         // Until now no member can have received a rumor of this start, so they are all sent again.
         let is_unheard = self.process.member_since.is_none_or(|since| since == now);
-        self.restart_topics(version.epoch, is_unheard, now);
-        self.restart_rumors(version.epoch, is_unheard, now);
+        self.broadcasting().restart_topics(version.epoch, is_unheard, now);
+        self.broadcasting().restart_rumors(version.epoch, is_unheard, now);
     }
 
     /// Reports that two processes run with the key of `node`, as a conflict of the node with itself.
@@ -89,10 +87,9 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Either it was restarted, or two processes use its key, and each has to learn of the other.
     pub(super) fn inform_other_session(&mut self, sender: NodeId) {
         let Some(known) = self.table.get(sender) else { return };
-        let live = self.signer.live_session(sender);
+        let live = self.live_session(sender);
         if live.is_some_and(|session| session != known.record.session) {
-            let record = encode_record(&known.record);
-            self.send_record(sender, Via::Packet, &Body::Gossip, &record);
+            self.outbox.send_record(sender, Via::Packet, &Body::Gossip, &known.record);
         }
     }
 
@@ -109,8 +106,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         match known {
             // It replaces the record that it learns of with a newer one.
             Some(known) if sender == record.node && known.session != record.session => {
-                let record = encode_record(known);
-                self.send_record(sender, Via::Packet, &Body::Gossip, &record);
+                self.outbox.send_record(sender, Via::Packet, &Body::Gossip, known);
             }
             Some(_) => (),
             // The process that was forgotten: its sender is notified instead.
@@ -136,7 +132,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             && record.state == RecordState::Alive
             && self.challenged.len() < MAX_CHALLENGED
             && !self.challenged.contains_key(&node)
-            && self.signer.live_session(node) != Some(record.session);
+            && self.live_session(node) != Some(record.session);
         if is_possible
             && self.signer.admits(node, &record.ticket) != Grant::None
             && record.is_genuine(&self.signer)
@@ -145,7 +141,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.challenged.insert(node, now);
             let session = record.session;
             let addresses = record.addresses.clone();
-            self.emit(Output::Learn { node, session, addresses });
+            self.outbox.emit(Output::Learn { node, session, addresses });
             self.request_state(node, Via::Stream);
         }
     }
@@ -162,7 +158,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         for node in expired {
             self.challenged.remove(&node);
             if self.table.get(node).is_none() {
-                self.emit(Output::Forget(node));
+                self.outbox.emit(Output::Forget(node));
             }
         }
     }

@@ -9,16 +9,14 @@ use rumormill_transport_api::{NodeId, excerpt};
 use tracing::{debug, warn};
 
 use crate::{
+    message::{Body, encode_accusation},
+    output::Via,
     signed::{
         accusation::{Accusation, AccusationKind},
         record::{Record, RecordState, Version},
         signer::Signer,
     },
-    swim::{
-        Swim,
-        message::{Body, encode_accusation},
-        output::Via,
-    },
+    swim::Swim,
     time::Time,
 };
 
@@ -165,6 +163,11 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     pub(super) fn report_failure(&mut self, failure: &Accusation) {
         debug!(node = %failure.about, "a member that has returned is informed of its failure");
-        self.send_record(failure.about, Via::Packet, &Body::Gossip, &encode_accusation(failure));
+        self.outbox.send_updates(
+            failure.about,
+            Via::Packet,
+            &Body::Gossip,
+            &encode_accusation(failure),
+        );
     }
 }

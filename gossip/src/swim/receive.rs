@@ -3,20 +3,17 @@
 use bytes::Bytes;
 use rand::Rng;
 use rumormill_transport_api::NodeId;
-use tracing::{debug, trace};
+use tracing::debug;
 
 use crate::{
     broadcast::tree::wire::is_tree_message,
+    detector::probe::AckMatch,
+    members::member::MemberStatus,
+    message::{Body, Message, StateRequest, encode_body},
+    output::{Event, Via},
+    push_pull,
     signed::{record::Version, signer::Signer},
-    swim::{
-        Swim,
-        detector::probe::AckMatch,
-        exchange::Lacking,
-        members::member::MemberStatus,
-        message::{Body, Message, StateRequest, encode_body},
-        output::{Event, Via},
-        push_pull,
-    },
+    swim::{Swim, exchange::Lacking},
     time::Time,
 };
 
@@ -26,7 +23,7 @@ const NACK_AT: f64 = 0.8;
 impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn receive(&mut self, now: Time, from: NodeId, bytes: &[u8], rng: &mut dyn Rng) {
         if is_tree_message(bytes) {
-            return self.receive_tree(now, from, bytes, rng);
+            return self.broadcasting().receive_tree(now, from, bytes, rng);
         }
         let Message { body, updates } = match Message::read(bytes) {
             Ok(message) => message,
@@ -56,7 +53,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             }
         }
         if self.owes_record {
-            self.send_own_record(from, Via::Packet, &Body::Gossip);
+            self.outbox.send_record(from, Via::Packet, &Body::Gossip, &self.own);
         }
         // Two restarted nodes may each know the other's former record, and would reply in turns.
         if !is_returned_record {
@@ -64,14 +61,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         self.answer_forgotten(from);
         self.review_alerts(from, now);
-        if self.spares_handshakes(now) && self.is_responsive(from) {
+        if self.spares_handshakes(now) && self.conns.is_responsive(from) {
             self.contacts.add(from);
         }
         self.handle_body(now, from, body, rng);
-        self.request_rumors(now);
-        self.announce_join(from, now);
-        self.ask_topic_watermarks(from, now);
-        self.release_early_forwards(now, rng);
+        self.broadcasting().after_message(now, from, rng);
     }
 
     fn handle_body(&mut self, now: Time, from: NodeId, body: Body, rng: &mut dyn Rng) {
@@ -95,7 +89,6 @@ impl<S: Signer + ?Sized> Swim<S> {
             Body::CheckAck { number, has_trouble } => {
                 self.on_check_ack(from, number, has_trouble, now)
             }
-            Body::Join { node, bound } => self.handle_join(now, node, bound),
             Body::Leave => self.handle_leave(from),
             Body::LeaveAck { version } => self.handle_leave_ack(now, from, version),
             Body::StateRequest(request) => self.handle_state_request(now, from, &request, rng),
@@ -105,19 +98,8 @@ impl<S: Signer + ?Sized> Swim<S> {
                 self.handle_metadata_request(now, from, about, &hash)
             }
             Body::Metadata { about, bytes } => self.handle_metadata(about, bytes),
-            Body::RumorDigest(entries) => {
-                let newer = self.compare_rumor_digest(now, from, &entries, rng);
-                self.reply_rumor_digest(now, from, &entries, newer, rng);
-            }
-            Body::RumorDigestReply(entries) => {
-                drop(self.compare_rumor_digest(now, from, &entries, rng))
-            }
-            Body::RumorRequest(wants) => self.serve_rumors(now, from, &wants),
-            Body::WatermarksRequest => self.send_watermarks(now, from),
-            Body::Watermarks { watermarks, pages_left } => {
-                self.handle_watermarks(now, from, watermarks, pages_left)
-            }
-            Body::Forget | Body::Gossip | Body::Rumors => (),
+            Body::Forget | Body::Gossip => (),
+            body => self.broadcasting().handle_body(now, from, body, rng),
         }
     }
 
@@ -142,23 +124,23 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Probes a member on behalf of another one that got no ack.
     fn handle_ping_request(&mut self, now: Time, from: NodeId, number: u32, target: NodeId) {
-        self.tree.forwards.note_loss(now);
+        self.broadcaster.note_loss(now);
         let is_known = self.table.get(from).is_some() && self.table.get(target).is_some();
         // On a long path, the nack would come after the probe has ended, and the requester would think itself slow.
         let wait = self.config.probe_timeout.mul_f64(NACK_AT);
-        let nack = wait.saturating_sub(self.round_trip_to(from));
+        let nack = wait.saturating_sub(self.conns.round_trip_to(from));
         let nack = self.config.lifeguard.probe.then_some(nack);
         let end = self.config.probe_interval;
         let begun =
             is_known.then(|| self.prober.begin_indirect(from, number, target, now, nack, end));
         match begun.flatten() {
-            Some(_) if self.is_given_up(target) => {
+            Some(_) if self.membership().is_given_up(target) => {
                 debug!(%from, %target, "the member is not dialled for a helper's ping")
             }
             Some(number) => self.ping(target, Via::Packet, number),
             None => {
                 debug!(%from, %target, "dropped a request to probe a member");
-                self.counters.unserved += 1;
+                self.outbox.unserved += 1;
             }
         }
     }
@@ -178,10 +160,10 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     fn send_wanted_state(&mut self, now: Time, from: NodeId, wanted: &[u64], rng: &mut dyn Rng) {
-        if !wanted.is_empty() && self.may_serve(from, now) {
+        if !wanted.is_empty() && self.outbox.may_serve(from, now) {
             self.probe_lacking(from, Lacking::Wanted(wanted), now, rng);
             let pages = push_pull::wanted_entries(self.local_state(), wanted);
-            self.serve(from, pages);
+            self.outbox.serve(from, pages);
         }
     }
 
@@ -192,11 +174,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         request: &StateRequest,
         rng: &mut dyn Rng,
     ) {
-        if self.may_serve(from, now) {
+        if self.outbox.may_serve(from, now) {
             self.on_exchange_requested(from, now);
             self.probe_lacking(from, Lacking::NotIn(request), now, rng);
             let pages = push_pull::reply(self.local_state(), request);
-            self.serve(from, pages);
+            self.outbox.serve(from, pages);
         }
     }
 
@@ -208,10 +190,14 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.metadata.get(about, hash)
         };
         if let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty())
-            && self.may_serve(to, now)
+            && self.outbox.may_serve(to, now)
         {
-            self.page_limit.count(to, 1);
-            self.push(to, Via::Packet, encode_body(&Body::Metadata { about, bytes }).freeze());
+            self.outbox.page_limit.count(to, 1);
+            self.outbox.push(
+                to,
+                Via::Packet,
+                encode_body(&Body::Metadata { about, bytes }).freeze(),
+            );
         }
     }
 
@@ -221,20 +207,5 @@ impl<S: Signer + ?Sized> Swim<S> {
         } else {
             self.counters.unwanted += 1
         }
-    }
-
-    pub(super) fn may_serve(&mut self, to: NodeId, now: Time) -> bool {
-        let is_allowed = self.page_limit.allows(to, now);
-        if !is_allowed {
-            debug!(%to, "dropped a request for state: too many in this second");
-            self.counters.unserved += 1;
-        }
-        is_allowed
-    }
-
-    pub(super) fn serve(&mut self, to: NodeId, pages: Vec<Bytes>) {
-        trace!(%to, pages = pages.len(), "sending state");
-        self.page_limit.count(to, pages.len());
-        self.push_all(to, Via::Stream, pages);
     }
 }

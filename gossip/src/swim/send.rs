@@ -1,28 +1,22 @@
 //! Outgoing messages. Those with room to spare take updates along.
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
 use tracing::trace;
 
 use crate::{
+    detector::neighbors::{FEW_MEMBERS, MAX_NEIGHBORS},
+    members::member::{Member, MemberStatus},
+    message::{Body, encode_accusation, encode_body},
+    outbox::queue::UpdateKey,
+    output::Via,
+    push_pull::{self, LocalState},
     signed::{accusation::AccusationKind, signer::Signer},
-    swim::{
-        Swim,
-        detector::neighbors::{FEW_MEMBERS, MAX_NEIGHBORS},
-        members::member::{Member, MemberStatus},
-        message::{Body, encode_accusation, encode_body, encode_record},
-        output::{Output, Via},
-        push_pull::{self, LocalState},
-        queue::UpdateKey,
-    },
+    swim::Swim,
     time::Time,
 };
 
-/// What sealing adds to a message that is sent alone: docs/reference/wire.md, "sealed frames".
-const SEAL_OVERHEAD: usize = 51 + 13 + 64;
-/// The smallest packet size that is used, whatever is configured.
-const MIN_PACKET: usize = 960;
 impl<S: Signer + ?Sized> Swim<S> {
     /// Sends a message, and fills the rest of the packet with updates.
     pub(super) fn send(&mut self, to: NodeId, via: Via, body: &Body) {
@@ -33,7 +27,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// system).
     pub(super) fn ping(&mut self, to: NodeId, via: Via, number: u32) {
         let body = Body::Ping { number, via };
-        if self.config.lifeguard.buddy && self.is_suspected(to) {
+        if self.config.lifeguard.buddy && self.table.is_suspected(to) {
             self.send_with_suspicion(to, via, &body, to);
         } else {
             self.send(to, via, &body);
@@ -43,7 +37,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Sends a message whose first update is an accusation against a suspected member.
     pub(super) fn send_with_suspicion(&mut self, to: NodeId, via: Via, body: &Body, of: NodeId) {
         let mut buf = encode_body(body);
-        let first = self.member_queue.accusation_against(of);
+        let first = self.outbox.updates.accusation_against(of);
         if first.is_none() {
             let accusation = self.accusation(AccusationKind::Suspect, of);
             buf.extend(accusation.iter().flat_map(encode_accusation));
@@ -56,7 +50,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn acknowledge(&mut self, to: NodeId, via: Via, number: u32) {
         let ack = Body::Ack { number, digest: self.digest() };
         // An outage may have taken all gossip of the suspicion, and the next probe of the member may be a round away.
-        if self.config.lifeguard.buddy && self.is_suspected(to) {
+        if self.config.lifeguard.buddy && self.table.is_suspected(to) {
             return self.send_with_suspicion(to, via, &ack, to);
         }
         let mut buf = encode_body(&ack);
@@ -66,17 +60,14 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     fn send_with(&mut self, to: NodeId, via: Via, mut buf: BytesMut, first: Option<UpdateKey>) {
-        self.fill(&mut buf, first);
-        self.push(to, via, buf.freeze());
-    }
-
-    pub(super) fn room(&self) -> usize {
-        self.config.packet.max(MIN_PACKET) - SEAL_OVERHEAD
+        self.broadcasting().fill(&mut buf, first);
+        self.outbox.push(to, via, buf.freeze());
     }
 
     /// Sends updates to random members, and to some that failed recently.
     pub(super) fn gossip(&mut self, now: Time, rng: &mut dyn Rng) {
-        let mut targets = self.packet_targets(self.config.gossip_fanout, self.node(), rng);
+        let mut targets =
+            self.membership().packet_targets(self.config.gossip_fanout, self.node(), rng);
         if self.spares_handshakes(now) {
             let is_alive =
                 |node| self.table.get(node).map(Member::status) == Some(MemberStatus::Alive);
@@ -89,9 +80,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         for to in targets {
             let mut buf = encode_body(&Body::Gossip);
             let empty = encode_body(&Body::Gossip).len();
-            self.fill(&mut buf, None);
+            self.broadcasting().fill(&mut buf, None);
             if empty < buf.len() {
-                self.push(to, Via::Packet, buf.freeze());
+                self.outbox.push(to, Via::Packet, buf.freeze());
             }
             self.gossip_forgotten(to);
         }
@@ -102,15 +93,22 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// As many updates spread as with a member for each packet. But one member wakes and acks instead of several,
     /// which is most of what a packet costs.
     fn gossip_backlog(&mut self, to: NodeId) -> bool {
-        if self.prober.has_only_neighbors() || self.legacy.has_queued() || !self.is_responsive(to) {
+        if self.prober.has_only_neighbors()
+            || !self.broadcaster.gossiped().is_empty()
+            || !self.conns.is_responsive(to)
+        {
             return false;
         }
         let head = encode_body(&Body::Gossip);
         let limit = self.config.retransmits(self.size());
-        let packets =
-            self.member_queue.fill_packets(&head, self.config.gossip_fanout, self.room(), limit);
+        let packets = self.outbox.updates.fill_packets(
+            &head,
+            self.config.gossip_fanout,
+            self.outbox.room,
+            limit,
+        );
         let Some(packets) = packets else { return false };
-        self.push_all(to, Via::Packet, packets.into_iter().map(BytesMut::freeze).collect());
+        self.outbox.push_all(to, Via::Packet, packets.into_iter().map(BytesMut::freeze).collect());
         self.gossip_forgotten(to);
         true
     }
@@ -138,32 +136,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn request_state(&mut self, to: NodeId, via: Via) {
         trace!(%to, ?via, "requesting state");
         let requests = push_pull::requests(self.local_state());
-        self.push_all(to, via, requests);
-    }
-
-    /// Sends this node's record.
-    pub(super) fn send_own_record(&mut self, to: NodeId, via: Via, body: &Body) {
-        let record = encode_record(&self.own);
-        self.send_record(to, via, body, &record);
-    }
-
-    /// Sends an encoded record.
-    pub(super) fn send_record(&mut self, to: NodeId, via: Via, body: &Body, record: &[u8]) {
-        let mut buf = encode_body(body);
-        buf.extend_from_slice(record);
-        self.push(to, via, buf.freeze());
-    }
-
-    pub(super) fn push_all(&mut self, to: NodeId, via: Via, pages: Vec<Bytes>) {
-        pages.into_iter().for_each(|bytes| self.push(to, via, bytes));
-    }
-
-    pub(super) fn push(&mut self, to: NodeId, via: Via, bytes: Bytes) {
-        self.emit(Output::Send { to, via, bytes });
-    }
-
-    pub(super) fn is_suspected(&self, node: NodeId) -> bool {
-        self.table.get(node).is_some_and(|member| member.suspicion.is_some())
+        self.outbox.push_all(to, via, requests);
     }
 
     pub(super) fn local_state(&self) -> LocalState<'_> {
@@ -172,12 +145,5 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     pub(super) fn digest(&self) -> u64 {
         push_pull::digest(self.local_state())
-    }
-
-    /// Fills a message with queued updates, `first` before all others.
-    fn fill(&mut self, buf: &mut BytesMut, first: Option<UpdateKey>) {
-        let room = self.room();
-        let limit = self.config.retransmits(self.size());
-        self.legacy.fill(&mut self.member_queue, buf, room, limit, first);
     }
 }

@@ -7,14 +7,12 @@ use tracing::debug;
 
 use crate::{
     config::scaled,
+    detector::{probe::Probe, suspicion::Timing},
     signed::{
         accusation::{Accusation, AccusationKind},
         signer::Signer,
     },
-    swim::{
-        Swim,
-        detector::{probe::Probe, suspicion::Timing},
-    },
+    swim::Swim,
     time::Time,
 };
 
@@ -52,7 +50,7 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Whether a full conn to a member has made progress within the last probe interval.
     pub(super) fn has_moving_backlog(&self, node: NodeId) -> bool {
-        let moved = self.signer.traffic().and_then(|traffic| traffic.since_backlog_moved(node));
+        let moved = self.conns.since_backlog_moved(node);
         moved.is_some_and(|ago| ago < self.config.probe_interval)
     }
 
@@ -66,7 +64,7 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Declares a member failed whose suspicion is over, unless its refutation may be behind a backlog, or late.
     pub(super) fn end_suspicion(&mut self, node: NodeId, now: Time) {
-        let moved = self.signer.traffic().and_then(|traffic| traffic.since_backlog_moved(node));
+        let moved = self.conns.since_backlog_moved(node);
         if moved.is_some_and(|ago| self.table.extend_suspicion(node, ago, now)) {
             debug!(%node, "a full conn to a suspected member makes progress; the suspicion goes on");
         } else if self.slow_suspicion(node, now).is_some_and(|it| self.table.stretch(node, it, now))

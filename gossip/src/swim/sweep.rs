@@ -7,18 +7,16 @@ use rumormill_transport_api::NodeId;
 use tracing::debug;
 
 use crate::{
-    signed::{accusation::AccusationKind, signer::Signer},
-    swim::{
-        Swim,
-        detector::{
-            neighbors::{FEW_MEMBERS, MAX_NEIGHBORS, distance},
-            reach::Reach,
-            suspicion::Timing,
-            sweep::{MAX_TARGETS, RoundOutcome, Sweep, Target},
-        },
-        message::{Body, encode_accusation, encode_body},
-        output::Via,
+    detector::{
+        neighbors::{FEW_MEMBERS, MAX_NEIGHBORS, distance},
+        reach::Reach,
+        suspicion::Timing,
+        sweep::{MAX_TARGETS, RoundOutcome, Sweep, Target},
     },
+    message::{Body, encode_accusation, encode_body},
+    output::Via,
+    signed::{accusation::AccusationKind, signer::Signer},
+    swim::Swim,
     time::Time,
 };
 
@@ -33,7 +31,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Ends the round of a sweep if that is due, or begins a sweep if there is a reason.
     pub(super) fn on_sweep_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         if self.sweeper.reach().is_partial()
-            && !self.sweeper.reach().silent().any(|it| self.is_live(it))
+            && !self.sweeper.reach().silent().any(|it| self.table.is_live(it))
         {
             self.sweeper.set_reach(Reach::default());
         }
@@ -103,7 +101,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         if !is_allowed || live < 2 || !has_reason || !self.sweeper.may_begin(now) {
             return;
         }
-        let survivor = self.sweeper.last_acked.filter(|node| self.is_live(*node));
+        let survivor = self.sweeper.last_acked.filter(|node| self.table.is_live(*node));
         let mut nodes =
             self.prober.random_members(MAX_NEIGHBORS, survivor.unwrap_or(self.own.node), rng);
         nodes.extend(survivor);
@@ -116,8 +114,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         let pings = if sweep.may_widen() { 2 } else { 1 };
         // Only acks end a partial reach, so a node that has one pings them all.
         let mut targets = sweep.silent();
-        targets
-            .retain(|(_, (node, _))| self.sweeper.reach().is_partial() || !self.is_given_up(*node));
+        targets.retain(|(_, (node, _))| {
+            self.sweeper.reach().is_partial() || !self.membership().is_given_up(*node)
+        });
         for _ in 0..pings {
             for (number, (node, _)) in &targets {
                 self.ping_alone(*node, Via::Packet, *number);
@@ -144,7 +143,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     fn repeat_sweep(&mut self, now: Time, rng: &mut dyn Rng) {
         let Some(sweep) = &self.sweeper.current else { return };
         let mut silent = sweep.silent();
-        silent.retain(|(_, (node, _))| !self.is_given_up(*node));
+        silent.retain(|(_, (node, _))| !self.membership().is_given_up(*node));
         let witnesses = sweep.witnesses();
         // Of so many witnesses, the closest to a member has a conn to it, and this node need not dial.
         let is_indirect = witnesses.len() >= MAX_WITNESSES && !self.prober.has_only_neighbors();
@@ -156,7 +155,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.ping(*witness, Via::Packet, *number);
         }
         for (number, (target, _)) in silent {
-            if !is_indirect || self.is_responsive(target) {
+            if !is_indirect || self.conns.is_responsive(target) {
                 self.ping_alone(target, Via::Packet, number);
                 if uses_streams {
                     self.ping_alone(target, Via::Stream, number);
@@ -169,7 +168,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             };
             if let Some((_, helper)) = helper.filter(|_| asks_helpers) {
                 let request = encode_body(&Body::PingRequest { number, target });
-                self.push(*helper, Via::Packet, request.freeze());
+                self.outbox.push(*helper, Via::Packet, request.freeze());
             }
         }
     }
@@ -178,11 +177,11 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// A suspected target still learns of its suspicion.
     fn ping_alone(&mut self, to: NodeId, via: Via, number: u32) {
         let mut buf = encode_body(&Body::Ping { number, via });
-        if self.config.lifeguard.buddy && self.is_suspected(to) {
+        if self.config.lifeguard.buddy && self.table.is_suspected(to) {
             let accusation = self.accusation(AccusationKind::Suspect, to);
             buf.extend(accusation.iter().flat_map(encode_accusation));
         }
-        self.push(to, via, buf.freeze());
+        self.outbox.push(to, via, buf.freeze());
     }
 
     /// Suspects the silent members that have signed no new record meanwhile. The witnesses get the
@@ -198,7 +197,8 @@ impl<S: Signer + ?Sized> Swim<S> {
             };
             self.suspect(&accusation, now);
             let encoded = encode_accusation(&accusation);
-            if packets.last().is_some_and(|packet| packet.len() + encoded.len() > self.room()) {
+            if packets.last().is_some_and(|packet| packet.len() + encoded.len() > self.outbox.room)
+            {
                 packets.push(encode_body(&Body::Gossip));
             }
             packets.last_mut().into_iter().for_each(|packet| packet.extend_from_slice(&encoded));
@@ -211,7 +211,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         let packets: Vec<_> = packets.into_iter().map(|packet| packet.freeze()).collect();
         for (_, witness) in sweep.witnesses().sample(rng, MAX_WITNESSES) {
-            self.push_all(*witness, Via::Packet, packets.clone());
+            self.outbox.push_all(*witness, Via::Packet, packets.clone());
         }
     }
 

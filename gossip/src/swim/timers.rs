@@ -7,15 +7,13 @@ use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
+    detector::neighbors::FEW_MEMBERS,
+    members::{leave::Leave, member::MemberStatus, metadata::MetadataRequest},
+    message::{Body, encode_body},
+    output::{Output, Via},
     signed::{record::RecordState, signer::Signer},
-    swim::{
-        EXPIRE_EVERY, Swim,
-        detector::neighbors::FEW_MEMBERS,
-        members::{leave::Leave, member::MemberStatus, metadata::MetadataRequest},
-        message::{Body, encode_body},
-        output::{Output, Via},
-    },
-    time::Time,
+    swim::Swim,
+    time::{EXPIRE_EVERY, MIN_INTERVAL, Time, next_tick},
 };
 
 /// How long a leaving node waits for confirmations before it asks again.
@@ -32,8 +30,6 @@ const LATEST_FAILED: usize = 8;
 const START_PHASE: Duration = Duration::from_secs(10);
 /// The shortest mean time between the exchanges of a process whose key another one uses.
 const MIN_CONFLICT_INTERVAL: Duration = Duration::from_millis(100);
-/// The shortest interval, whatever is configured.
-const MIN_INTERVAL: Duration = Duration::from_millis(1);
 
 impl Swim<dyn Signer + '_> {
     pub(super) fn on_timers(&mut self, now: Time, rng: &mut dyn Rng) {
@@ -54,8 +50,7 @@ impl Swim<dyn Signer + '_> {
         self.on_gossip_timer(now, rng);
         self.on_exchange_timer(now, rng);
         self.on_metadata_timer(now, rng);
-        self.on_rumor_timer(now, rng);
-        self.on_tree_timer(now, rng);
+        self.broadcasting().on_timers(now, rng);
         self.on_leave_timer(now);
         self.re_sign_and_expire(now);
     }
@@ -95,7 +90,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let escalates = self.prober.current.as_ref().and_then(|probe| probe.escalate_at);
         if escalates.is_some_and(|at| at <= now) {
             self.escalate(now, rng);
-            self.tree.forwards.note_loss(now);
+            self.broadcaster.note_loss(now);
         }
         if now < self.timers.probe {
             return;
@@ -139,7 +134,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.prober.current = None;
             return;
         }
-        let helpers = self.helpers(target, rng);
+        let helpers = self.membership().helpers(self.config.indirect_probes, target, rng);
         debug!(node = %target, number, helpers = helpers.len(), "no ack yet; asking helpers");
         for helper in &helpers {
             self.send(*helper, Via::Packet, &Body::PingRequest { number, target });
@@ -232,9 +227,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         while let Some(request) = self.metadata.take_due(now, interval) {
             let MetadataRequest { about, hash, target } = request;
             let random_member = || self.prober.random_members(1, about, rng).first().copied();
-            match target.filter(|target| self.is_live(*target)).or_else(random_member) {
-                _ if !self.is_live(about) => self.metadata.stop(about),
-                Some(target) => self.push(
+            match target.filter(|target| self.table.is_live(*target)).or_else(random_member) {
+                _ if !self.table.is_live(about) => self.metadata.stop(about),
+                Some(target) => self.outbox.push(
                     target,
                     Via::Packet,
                     encode_body(&Body::MetadataRequest { about, hash }).freeze(),
@@ -285,7 +280,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         debug!(?timeout, "this node leaves");
         self.reissue(RecordState::Leaving, now);
         let members = self.prober.random_members(self.config.leave_asked, self.node(), rng);
-        let subscribers = self.end_topics(&members, now);
+        let subscribers = self.broadcasting().end_topics(&members, now);
         let leave = Leave::new(members, self.table.live_count(), now, timeout);
         self.leave.insert(leave).await_topics(subscribers);
         self.on_leave_timer(now);
@@ -298,7 +293,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         leave.remove_left(|node| standing(node) == Some(MemberStatus::Left), now, linger);
         // Without other live members, queued rumors go nowhere and need not be waited for.
         let is_heard = self.config.gossip_interval.is_some() && self.table.live_count() > 0;
-        if is_heard && self.legacy.has_queued_from(self.own.node) {
+        if is_heard && self.broadcaster.gossiped().has_from(self.own.node) {
             leave.extend_until(now + LEAVE_RETRY_INTERVAL);
         }
         // One that has failed may only be behind a link that these very messages fill.
@@ -307,13 +302,15 @@ impl<S: Signer + ?Sized> Swim<S> {
         let unconfirmed = leave.due_requests(now, LEAVE_RETRY_INTERVAL);
         let report = leave.report(now);
         for node in unconfirmed {
-            self.send_own_record(node, Via::Packet, &Body::Leave);
+            self.outbox.send_record(node, Via::Packet, &Body::Leave, &self.own);
         }
-        requests.into_iter().for_each(|(node, progress)| self.ask_topic_progress(node, progress));
+        requests
+            .into_iter()
+            .for_each(|(node, progress)| self.broadcasting().ask_topic_progress(node, progress));
         if let Some(report) = report {
             debug!(?report, "this node has left");
             // Not by `emit`: there is only one, and its receiver waits for it.
-            self.outputs.push_back(Output::Left(report));
+            self.outbox.outputs.push_back(Output::Left(report));
             self.is_over = true;
         }
     }
@@ -340,7 +337,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             let Self { config, table, .. } = self;
             let expired = table.expire(now, config.failed_kept, config.tombstones_kept);
             self.clean_up(expired);
-            self.expire_rumors(now);
+            self.broadcasting().expire_rumors(now);
             self.expire_challenges(now);
         }
     }
@@ -348,12 +345,4 @@ impl<S: Signer + ?Sized> Swim<S> {
 
 fn random(nodes: &BTreeSet<NodeId>, rng: &mut dyn Rng) -> Option<NodeId> {
     nodes.iter().nth(rng.random_range(0..nodes.len().max(1))).copied()
-}
-
-/// The first tick after `now`, counted from `last`; missed ticks are skipped.
-pub(super) fn next_tick(last: Time, interval: Duration, now: Time) -> Time {
-    let interval = interval.max(MIN_INTERVAL);
-    let missed = now.since(last).as_nanos() / interval.as_nanos();
-    let missed = u32::try_from(missed).unwrap_or(u32::MAX);
-    last + interval.saturating_mul(missed.saturating_add(1))
 }

@@ -8,24 +8,22 @@ use rumormill_transport_api::{NodeId, excerpt};
 use tracing::{debug, info, trace};
 
 use crate::{
+    detector::suspicion::Timing,
     encoding::FEATURES,
+    members::{
+        key_conflict::reports_conflict,
+        member::{Member, MemberStatus},
+        names::{ClaimBasis, NameClaim},
+        table::{Freshness, MemberChange, RecordRejection},
+    },
+    message::{Update, encode_accusation, encode_record},
+    output::{Event, Output},
     signed::{
         accusation::{Accusation, AccusationKind, RawAccusation, short_id},
         record::{Record, RecordState},
         signer::{Grant, Signer},
     },
-    swim::{
-        Swim,
-        detector::suspicion::Timing,
-        members::{
-            key_conflict::reports_conflict,
-            member::{Member, MemberStatus},
-            names::{ClaimBasis, NameClaim},
-            table::{Freshness, MemberChange, RecordRejection},
-        },
-        message::{Update, encode_accusation, encode_record},
-        output::{Event, Output},
-    },
+    swim::Swim,
     time::Time,
 };
 
@@ -72,9 +70,9 @@ impl<S: Signer + ?Sized> Swim<S> {
                 Update::Accusation(accusation) => {
                     self.take_raw_accusation(&accusation, UpdateSource::Gossip, now, rng)
                 }
-                Update::Rumor(rumor) => self.take_rumor(&rumor, now),
+                Update::Rumor(rumor) => self.broadcasting().take_rumor(&rumor, now),
                 Update::Announcement(announcement) => {
-                    self.take_announcement(from, announcement, now)
+                    self.broadcasting().take_announcement(from, announcement, now)
                 }
                 Update::Forgotten(forgotten) => self.take_forgotten(from, forgotten, now),
             }
@@ -144,7 +142,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let Some(grant) = self.check_record(&record, now) else {
             return self.answer_rejected(&record, sender.node, now);
         };
-        let was_live = self.is_live(record.node);
+        let was_live = self.table.is_live(record.node);
         let known = self.table.get(record.node);
         let is_renamed = known.is_some_and(|known| known.record.name != record.name);
         let is_conflict = known.is_some_and(|known| reports_conflict(&known.record, &record));
@@ -152,11 +150,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         let node = record.node;
         let name = record.name.clone();
         let metadata = record.metadata;
-        self.member_queue.forget(node);
+        self.outbox.updates.forget(node);
         if sender.source == UpdateSource::Gossip
             || self.signer.unix_seconds(now).abs_diff(record.issued) <= MAX_NEWS_AGE_SECONDS
         {
-            self.member_queue.put_record(node, encode_record(&record));
+            self.outbox.updates.put_record(node, encode_record(&record));
             if self.is_unknown(node) {
                 self.on_join_queued(node, record.version);
             }
@@ -166,9 +164,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         let is_alive = record.state == RecordState::Alive;
         let was_forgotten = self.table.requested_forget(&record).is_some();
         let failure = self.failure_to_report(&record, sender.node);
-        self.on_origin_record(&record, now);
+        self.broadcasting().on_origin_record(&record, now);
         let (change, evicted) = self.table.admit(record, &grant, now);
-        self.review_origin(node, now);
+        self.broadcasting().review_origin(node, now);
         self.clean_up(evicted);
         if was_forgotten {
             // Others reject this version.
@@ -176,7 +174,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         if is_alive {
             self.process.member_since.get_or_insert(now);
-            self.emit(Output::Learn { node, session, addresses });
+            self.outbox.emit(Output::Learn { node, session, addresses });
             self.metadata.request(node, metadata, sender.node, now);
         }
         if let Some(failure) = failure {
@@ -188,7 +186,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             (true, true) | (false, false) => (),
         }
         if (change, is_alive) == (MemberChange::Noted, false) {
-            self.emit(Output::Noted(node));
+            self.outbox.emit(Output::Noted(node));
         }
         trace!(%node, from = %sender.node, source = ?sender.source, "took a record");
         let reported = self.damp(node, change, is_changed);
@@ -210,7 +208,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Returns the grant of a record's subject, if the record is valid and changes anything. The
     /// cheapest checks come first.
     fn check_record(&mut self, record: &Record, now: Time) -> Option<Grant> {
-        let freshness = if self.signer.live_session(record.node) == Some(record.session) {
+        let freshness = if self.live_session(record.node) == Some(record.session) {
             Freshness::LiveSession
         } else {
             Freshness::Date(self.signer.unix_seconds(now))
@@ -327,10 +325,10 @@ impl<S: Signer + ?Sized> Swim<S> {
                 let failure = raw.resolve(record.node, by);
                 let Record { node, session, addresses, .. } = record.clone();
                 let evicted = self.table.admit_failed(record, &grant, failure, now);
-                self.review_origin(node, now);
+                self.broadcasting().review_origin(node, now);
                 self.clean_up(evicted);
                 debug!(%node, %by, "learned of a member that has failed before");
-                self.emit(Output::Learn { node, session, addresses });
+                self.outbox.emit(Output::Learn { node, session, addresses });
             }
             None if is_known => self.counters.forged += 1,
             None => self.counters.unknown += 1,
@@ -478,7 +476,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             && addresses.peek().is_some()
             && addresses.all(|addr| self.own.addresses.contains(addr))
             // Behind a load balancer, live members share an address.
-            && self.signer.live_session(node).is_none()
+            && self.live_session(node).is_none()
     }
 
     /// Lets a few members probe a suspected one next, by chance: as many as the suspicion needs
@@ -496,7 +494,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let node = accusation.about;
         let by = accusation.by;
         let timing = self.suspicion_timing(node);
-        self.member_queue.put_accusation(node, by, encode_accusation(accusation));
+        self.outbox.updates.put_accusation(node, by, encode_accusation(accusation));
         let is_first = self.table.suspect(accusation, now, timing);
         if is_first {
             self.check_if_watched(node);
@@ -513,12 +511,15 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn fail(&mut self, accusation: Accusation, now: Time) {
         let node = accusation.about;
         let by = accusation.by;
-        self.member_queue.forget(node);
-        self.member_queue.put_accusation(node, by, encode_accusation(&accusation));
+        self.outbox.updates.forget(node);
+        self.outbox.updates.put_accusation(node, by, encode_accusation(&accusation));
         self.table.fail(accusation, now);
         self.degradation.release(node);
         self.prober.remove(node);
-        self.on_origin_failed(node, self.refuses_dials(node), now);
+        self.broadcasting().on_origin_failed(node, now);
+        if self.refuses_dials(node) {
+            self.broadcaster.note_crash(node, now);
+        }
         self.crashes.forget(node);
         self.expect_digest_mismatch();
         debug!(%node, %by, "a member has failed");
@@ -527,20 +528,17 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Removes what is kept about members that the table has forgotten.
     pub(super) fn clean_up(&mut self, nodes: impl IntoIterator<Item = NodeId>) {
+        let now = self.last_call;
         for node in nodes {
-            self.member_queue.forget(node);
+            self.outbox.updates.forget(node);
             self.accusation_counts.remove(&node);
             self.crashes.forget(node);
             self.metadata.forget(node);
             self.degradation.release(node);
-            self.forget_rumors_of(node);
-            self.review_origin(node, self.last_call);
-            self.emit(Output::Forget(node));
+            self.broadcasting().forget_rumors_of(node);
+            self.broadcasting().review_origin(node, now);
+            self.outbox.emit(Output::Forget(node));
         }
-    }
-
-    pub(super) fn is_live(&self, node: NodeId) -> bool {
-        self.table.get(node).is_some_and(|member| member.standing.is_live())
     }
 
     /// Removes the members that `check` denies, with all that is kept of them. Their rumors and

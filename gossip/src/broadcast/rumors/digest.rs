@@ -10,8 +10,8 @@ use crate::{
     broadcast::{
         rumors::{LocalOrigin, RemoteOrigin, RumorState, delivery_window::DeliveryWindow},
         tree::store::BatchStore,
-        wire::{DigestEntry, Watermark},
     },
+    message::lists::{DigestEntry, Watermark},
     signed::{
         accusation::short_id,
         batch::Sequence,

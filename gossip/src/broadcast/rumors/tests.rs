@@ -6,7 +6,7 @@ use rand::{SeedableRng, rngs::StdRng};
 
 use super::*;
 use crate::{
-    broadcast::wire::{DigestEntry, Watermark},
+    message::lists::{DigestEntry, Watermark},
     signed::{
         batch::{Entry, Sequence},
         rumor::tests::rumor,

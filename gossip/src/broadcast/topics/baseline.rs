@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_transport_api::NodeId;
 
-use crate::{broadcast::wire::Watermark, signed::accusation::ShortId, time::Time};
+use crate::{message::lists::Watermark, signed::accusation::ShortId, time::Time};
 
 /// How far each origin had come when this node began, and which members it has asked.
 #[derive(Debug, Default)]
@@ -66,6 +66,10 @@ impl Baseline {
 
     pub(crate) fn is_joining(&self) -> bool {
         matches!(self.join, Join::Begun | Join::Waiting { .. })
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.next_due().is_some()
     }
 
     /// Whether all that was published by now is old, since the program still waits for the join.

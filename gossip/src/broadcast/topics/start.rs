@@ -12,8 +12,8 @@ use crate::{
         cost,
         rumors::delivery_window::NumberRange,
         topics::{Delivery, gap_reason::GapReason, marker::Marker},
-        wire::DigestEntry,
     },
+    message::lists::DigestEntry,
     signed::{
         accusation::short_id,
         batch::{Batch, unnamed_payload},

@@ -8,8 +8,8 @@ use std::{ops::RangeInclusive, time::Duration};
 use bytes::{Buf, BufMut, BytesMut};
 
 use crate::{
-    broadcast::wire::{DigestEntry, ListItem, put_all, read_all},
     encoding::Malformed,
+    message::lists::{DigestEntry, ListItem, put_all, read_all},
     signed::batch::Sequence,
 };
 

@@ -6,12 +6,9 @@ use rumormill_endpoint::{Features, flow::Flow};
 use rumormill_transport_api::cursor::array;
 
 use crate::{
-    broadcast::{
-        topics::marker::Marker,
-        tree::summary::Summary,
-        wire::{DigestEntry, ListItem, Watermark, put_all, read_all},
-    },
+    broadcast::{topics::marker::Marker, tree::summary::Summary},
     encoding::{Malformed, end},
+    message::lists::{DigestEntry, ListItem, Watermark, put_all, read_all},
     signed::{
         accusation::ShortId,
         batch::{FORWARD_OVERHEAD, RawBatch, Sequence},

@@ -14,8 +14,10 @@ use tracing::debug;
 use super::{Confirmation, Crashes};
 use crate::{
     encoding::FEATURES,
+    members::member::Member,
+    output::Via,
     signed::{record::Version, signer::Signer},
-    swim::{Swim, members::member::Member, output::Via},
+    swim::Swim,
     time::Time,
 };
 
@@ -184,7 +186,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let heard = [self.crashes.last_sender, self.sweeper.last_acked].into_iter().flatten();
         let mut witnesses = Vec::new();
         for node in heard.chain(self.prober.random_members(RANDOM_WITNESSES, about, rng)) {
-            if node != about && self.is_live(node) && !witnesses.contains(&node) {
+            if node != about && self.table.is_live(node) && !witnesses.contains(&node) {
                 witnesses.push(node);
             }
         }

@@ -189,7 +189,7 @@ fn a_hold_keeps_short_messages_on_the_direct_path_and_long_ones_on_the_tree() {
     let long = Entry { payload: vec![7; 12_000].into(), ..entry() };
     let copies = |are_held, entries: Vec<Entry>| {
         let mut world = World::settled(25);
-        world.processes[0].swim.set_topics_held(are_held);
+        world.processes[0].swim.broadcaster.set_topics_held(are_held);
         world.call(0, |swim, now| swim.publish(now, entries)).unwrap();
         world.pass(5 * MILLI);
         world.processes[0].swim.broadcast_counters().forwarded
@@ -202,7 +202,8 @@ fn a_hold_keeps_short_messages_on_the_direct_path_and_long_ones_on_the_tree() {
 
 #[test]
 fn the_high_quota_needs_members_and_ends_when_one_is_rolled_back() {
-    let is_high = |world: &mut World| world.call(0, |swim, _| swim.may_use_high_quota());
+    let is_high =
+        |world: &mut World| world.call(0, |swim, _| swim.broadcasting().may_use_high_quota());
     let mut world = World::of(&[CURRENT]);
     assert!(!is_high(&mut world));
     let older = CURRENT.difference(Features::HIGH_QUOTA);

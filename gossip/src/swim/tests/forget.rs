@@ -3,7 +3,7 @@
 use rumormill_endpoint::Features;
 
 use super::*;
-use crate::swim::members::forget::{ForgetError, Forgotten};
+use crate::members::forget::{ForgetError, Forgotten};
 
 impl World {
     /// Cuts off these nodes, and no others.

@@ -20,7 +20,8 @@ impl World {
     /// Starts a further node, and returns as soon as it is ready.
     fn join_until_ready(&mut self, features: Features) {
         self.join(SIZE, 1, features);
-        while self.processes[SIZE].swim.live() == 0 || self.processes[SIZE].swim.awaits_watermarks()
+        while self.processes[SIZE].swim.live() == 0
+            || self.processes[SIZE].swim.broadcaster.awaits_watermarks()
         {
             self.pass(MILLI / 10);
         }
@@ -140,8 +141,11 @@ fn nodes_that_join_each_other_at_once_do_not_wait_for_watermarks() {
     }
     world.pass(50 * MILLI);
     for TestProcess { swim, .. } in &world.processes {
-        assert!(!swim.awaits_watermarks(), "ready() waits");
-        assert!(!swim.rumors.watermarks.is_requesting(), "the repair of rumors waits");
+        assert!(!swim.broadcaster.awaits_watermarks(), "ready() waits");
+        assert!(
+            !swim.broadcaster.rumors().watermarks.is_requesting(),
+            "the repair of rumors waits"
+        );
     }
 }
 

@@ -6,8 +6,8 @@ use rumormill_endpoint::Features;
 
 use super::*;
 use crate::{
+    detector::neighbors::MAX_NEIGHBORS, members::ranges::RangeSums, message::StateRequest,
     pack_features,
-    swim::{detector::neighbors::MAX_NEIGHBORS, members::ranges::RangeSums, message::StateRequest},
 };
 
 /// Returns node 0 with the members from 1 to `others`, which have these features.

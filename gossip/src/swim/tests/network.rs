@@ -254,7 +254,7 @@ impl World {
         };
         let signer = ClockSigner { node: node(key), step: step.clone(), conns: conns.clone() };
         let mut swim = Swim::new(self.config.clone(), signer, start, now, &mut self.rng).unwrap();
-        assert_eq!(swim.poll_topics(), None);
+        assert_eq!(swim.broadcaster.poll_topics(), None);
         self.records.push(swim.own().clone());
         TestProcess {
             swim,
@@ -358,7 +358,7 @@ impl World {
             }
         }
         let TestProcess { swim, topics, .. } = &mut self.processes[at];
-        while let Some(delivery) = swim.poll_topics() {
+        while let Some(delivery) = swim.broadcaster.poll_topics() {
             match delivery {
                 Delivery::Batch { batch, after } => {
                     topics.extend((batch.id.first.max(after + 1)..=batch.last).map(Ok))

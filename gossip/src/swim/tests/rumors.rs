@@ -6,12 +6,15 @@ use rumormill_testkit::quick_or_full;
 use super::network::{GOSSIP, RUMOR_DIGEST};
 use super::*;
 use crate::{
-    broadcast::wire::{DigestEntry, Watermark},
+    message::{
+        MAX_PAGE,
+        lists::{DigestEntry, Watermark},
+        wanted::WantedNumbers,
+    },
     signed::{
         record::tests::header,
         rumor::{BroadcastError, MAX_RUMOR, Rumor},
     },
-    swim::{legacy::wire::WantedNumbers, message::MAX_PAGE},
 };
 
 impl World {
@@ -400,7 +403,9 @@ fn an_idle_cluster_sends_no_messages_about_rumors() {
         "{:?}",
         world.sent_kinds
     );
-    let rest = [world.processes[0].swim.rumors_due(), world.processes[1].swim.rumors_due()];
+    let rest = [0, 1]
+        .map(|at| &world.processes[at].swim)
+        .map(|swim| swim.broadcaster.next_due(&swim.config, true));
     assert_eq!(rest, [None, None]);
     (1..5).for_each(|at| assert_eq!(world.received(at, 0), [1, 2, 3], "{at}"));
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rand::RngExt;
 
 use super::*;
-use crate::swim::detector::neighbors::MAX_NEIGHBORS;
+use crate::detector::neighbors::MAX_NEIGHBORS;
 
 fn started(size: u8, config: Config, seed: u64) -> World {
     let mut world = World::new(size, config, seed);

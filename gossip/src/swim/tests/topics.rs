@@ -5,12 +5,13 @@ use rumormill_endpoint::Features;
 use super::*;
 use super::{network::UNCERTAIN, tree::MILLI};
 use crate::{
-    broadcast::{tree::wire::TreeMessage, wire::Watermark},
+    broadcast::tree::wire::TreeMessage,
+    detector::neighbors::MAX_NEIGHBORS,
+    message::lists::Watermark,
     signed::{
         accusation::short_id,
         batch::{Batch, BatchId, Sequence},
     },
-    swim::detector::neighbors::MAX_NEIGHBORS,
 };
 
 /// What a subscriber got: the numbers of messages, and those of gaps as errors.
@@ -48,14 +49,14 @@ impl World {
         self.start_at(at, self.time_of(member).seconds() * 1000, CURRENT);
         self.contact(at, member);
         self.pass(10 * SECOND);
-        assert!(!self.processes[at].swim.awaits_watermarks());
+        assert!(!self.processes[at].swim.broadcaster.awaits_watermarks());
     }
 
     /// Starts a node that joins node 1, which lies about the origin. Returns once it is ready.
     fn join_liar(&mut self, at: usize, epoch: u64, highest: u64) {
         self.start_at(at, 2, CURRENT);
         self.contact(at, 1);
-        while !self.processes[at].swim.awaits_watermarks() {
+        while !self.processes[at].swim.broadcaster.awaits_watermarks() {
             self.pass(MILLI / 10);
         }
         self.in_flight
@@ -63,7 +64,7 @@ impl World {
         let watermarks = vec![Watermark { by: short_id(node(0)), epoch, highest }];
         let bytes = TreeMessage::<Bytes>::Watermarks { pages_left: 0, watermarks }.encode();
         self.handle(at, Input::Received { from: node(1), bytes });
-        while self.processes[at].swim.awaits_watermarks() {
+        while self.processes[at].swim.broadcaster.awaits_watermarks() {
             self.pass(MILLI);
         }
     }
@@ -160,7 +161,7 @@ fn a_rolling_restart_of_more_members_than_neighbors_causes_no_gap() {
         assert!(!world.processes[at].swim.has_undelivered_topics());
         world.join(at, 2, CURRENT);
         world.pass(10 * MILLI);
-        assert!(!world.processes[at].swim.awaits_watermarks());
+        assert!(!world.processes[at].swim.broadcaster.awaits_watermarks());
         *after = published;
     }
     world.pass(150 * SECOND);
@@ -372,7 +373,7 @@ fn a_restarted_node_that_knows_only_a_leaving_member_gets_no_old_messages() {
         world.spread(3);
         world.pass(10 * SECOND);
         world.start_at(1, world.time_of(0).seconds() * 1000, CURRENT);
-        world.processes[1].swim.set_topics_promised(true);
+        world.processes[1].swim.broadcaster.set_topics_promised(true);
         world.pass(MILLI);
         world.publish(1);
         world.handle(0, Input::Leave(5 * SECOND));
@@ -397,7 +398,7 @@ fn a_held_batch_that_turns_out_to_be_old_begins_no_replay() {
     world.spread(2);
     world.pass(10 * SECOND);
     world.start_at(1, world.time_of(0).seconds() * 1000, CURRENT);
-    world.processes[1].swim.set_topics_promised(true);
+    world.processes[1].swim.broadcaster.set_topics_promised(true);
     world.contact(0, 1);
     while world.processes[1].swim.live() == 0 {
         world.pass(MILLI / 10);
@@ -457,7 +458,14 @@ fn messages_of_an_epoch_that_a_member_refuses_are_a_gap_there() {
     world.processes[2].is_cut_off = false;
     // Of all that members have, only the first entry of the new epoch reaches it.
     let moved = world.processes[0].swim.own().version.epoch;
-    let marker = world.processes[0].swim.tree.topics.last_batch(node(0), moved).unwrap().clone();
+    let marker = world.processes[0]
+        .swim
+        .broadcaster
+        .tree()
+        .topics
+        .last_batch(node(0), moved)
+        .unwrap()
+        .clone();
     let bytes = TreeMessage::Batches(vec![marker.whole]).encode();
     world.processes[2].is_deaf = true;
     world.handle(2, Input::Received { from: node(1), bytes });
@@ -510,7 +518,7 @@ fn a_late_batch_from_before_the_clock_was_set_back_does_not_silence_the_origin()
     let mut world = World::current(3);
     world.spread(1);
     let origin = &world.processes[0].swim;
-    let epoch = origin.tree.topics.last().0 + 1000;
+    let epoch = origin.broadcaster.tree().topics.last().0 + 1000;
     let id = BatchId { sequence: Sequence::Topics, origin: node(0), epoch, first: 1 };
     let late = Batch::sign(id, &[tree::entry()], &origin.signer);
     let bytes = TreeMessage::Batches(vec![late.whole]).encode();
@@ -603,10 +611,17 @@ fn a_reply_to_the_repair_request_of_the_former_process_is_no_replay() {
     for is_ready in [false, true] {
         let mut world = World::current(4);
         world.spread(1);
-        let old = world.processes[0].swim.tree.topics.last_batch(node(0), 1).unwrap().clone();
+        let old = world.processes[0]
+            .swim
+            .broadcaster
+            .tree()
+            .topics
+            .last_batch(node(0), 1)
+            .unwrap()
+            .clone();
         world.spread(1);
         world.join(3, 2, CURRENT);
-        while !world.processes[3].swim.awaits_watermarks() {
+        while !world.processes[3].swim.broadcaster.awaits_watermarks() {
             world.pass(MILLI / 10);
         }
         if is_ready {
@@ -632,7 +647,7 @@ fn a_start_that_only_digests_have_named_comes_before_the_next_one() {
     world.call(0, |swim, now| swim.forget(now, node(3))).unwrap();
     world.call(1, |swim, now| swim.forget(now, node(3))).unwrap();
     world.processes[2].is_cut_off = false;
-    while world.processes[2].swim.tree.topics.next_due().is_none() {
+    while world.processes[2].swim.broadcaster.tree().topics.next_due().is_none() {
         world.pass(MILLI);
     }
     // With the epoch of its clock, it does not look like a process that has been apart.
@@ -652,7 +667,7 @@ fn nodes_that_join_each_other_do_not_wait_for_watermarks() {
     world.contact(1, 0);
     world.pass(20 * MILLI);
     world.assert_agreement();
-    assert!(world.running().all(|process| !process.swim.awaits_watermarks()));
+    assert!(world.running().all(|process| !process.swim.broadcaster.awaits_watermarks()));
 }
 
 #[test]

@@ -165,7 +165,7 @@ fn an_older_member_gets_the_batches_from_before_the_origin_knew_it() {
     let mut world = World::with_tree(3);
     world.burst(100, 10);
     world.pass(20 * MILLI);
-    assert!(world.processes[0].swim.legacy.batched_at.is_some());
+    assert!(world.processes[0].swim.broadcaster.has_batched_rumors());
     // Its watermarks are lost, so it is promised all rumors.
     world.join(3, 1, Features::NONE);
     world.processes[3].is_deaf = true;

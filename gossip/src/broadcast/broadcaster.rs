@@ -1,0 +1,414 @@
+//! The state machine of broadcasts: it sends, accepts and repairs them.
+//!
+//! Membership passes it the messages and timers that concern broadcasts, and reports each change of an origin.
+//! The broadcaster reads the members, and cannot change them.
+
+mod early;
+mod forwarder;
+mod joins;
+mod origin;
+mod uplink;
+mod zones;
+
+mod batch_repair;
+mod rumor_repair;
+mod summaries;
+
+mod join_reply;
+mod topic_ends;
+mod topic_join;
+
+mod legacy;
+
+use bytes::{Bytes, BytesMut};
+use rand::{Rng, RngExt};
+use rumormill_endpoint::Features;
+use rumormill_transport_api::NodeId;
+use tracing::debug;
+
+use crate::{
+    broadcast::{
+        broadcaster::legacy::Legacy,
+        rumors::RumorState,
+        topics::Delivery,
+        tree::{Tree, ring::has_tree, wire::TreeMessage, zones::Scope},
+    },
+    config::Config,
+    counters::{BroadcastCounters, Counters},
+    encoding::unpack_features,
+    members::{leave::Leave, membership::Membership},
+    message::{Body, encode_body},
+    outbox::{
+        Outbox,
+        queue::{BroadcastQueue, UpdateKey},
+    },
+    output::{Output, Via},
+    signed::{
+        accusation::{ShortId, short_id},
+        batch::Sequence,
+        record::Record,
+        rumor::{Gap, RumorId},
+        signer::{ClusterSigner, Signer},
+    },
+    time::{Time, next_tick},
+};
+
+/// The tree, the rumors and topics, and their repair.
+#[derive(Debug)]
+pub(crate) struct Broadcaster {
+    tree: Tree,
+    rumors: RumorState,
+    legacy: Legacy,
+    /// When the next digest of rumors is due.
+    repair_at: Time,
+}
+
+/// The [`Broadcaster`] during one call, with what membership lends it.
+pub(crate) struct Broadcasting<'a, S: ?Sized> {
+    tree: &'a mut Tree,
+    rumors: &'a mut RumorState,
+    legacy: &'a mut Legacy,
+    repair_at: &'a mut Time,
+    members: Membership<'a>,
+    config: &'a Config,
+    signer: &'a ClusterSigner<S>,
+    outbox: &'a mut Outbox,
+    counters: &'a mut Counters,
+    /// The leave of this node, which waits until members have its topic messages.
+    leave: Option<&'a mut Leave>,
+}
+
+/// Why a rumor was rejected. With several candidate origins, the greatest reason is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum RumorRejection {
+    Unknown,
+    Stale,
+    Unpolled,
+    Excessive,
+    Forged,
+}
+
+impl Broadcaster {
+    pub(crate) fn new(config: &Config, own: &Record, now: Time, rng: &mut dyn Rng) -> Self {
+        let epoch = own.version.epoch;
+        let interval = config.rumors.repair_interval.unwrap_or_default();
+        Self {
+            tree: Tree::new(config, own.node, epoch, now),
+            rumors: RumorState::new(&config.rumors, own.node, epoch, config.members_max, now),
+            legacy: Legacy::new(&config.rumors),
+            repair_at: now + interval.mul_f64(rng.random()),
+        }
+    }
+
+    pub(crate) fn with<'a, S: ?Sized>(
+        &'a mut self,
+        members: Membership<'a>,
+        config: &'a Config,
+        signer: &'a ClusterSigner<S>,
+        outbox: &'a mut Outbox,
+        counters: &'a mut Counters,
+        leave: Option<&'a mut Leave>,
+    ) -> Broadcasting<'a, S> {
+        let Self { tree, rumors, legacy, repair_at } = self;
+        Broadcasting {
+            tree,
+            rumors,
+            legacy,
+            repair_at,
+            members,
+            config,
+            signer,
+            outbox,
+            counters,
+            leave,
+        }
+    }
+
+    /// When the next task is due; `None` if there was no recent broadcast.
+    pub(crate) fn next_due(&self, config: &Config, has_peers: bool) -> Option<Time> {
+        let is_repairing =
+            config.rumors.repair_interval.is_some() && needs_repair(&self.rumors, &self.legacy);
+        let due = [
+            (has_peers && is_repairing).then_some(self.repair_at),
+            self.rumors.next_due(),
+            self.legacy.next_due(),
+            self.rumors.watermarks.next_due().filter(|_| has_peers),
+            self.tree.next_due(),
+        ];
+        due.into_iter().flatten().min()
+    }
+
+    /// The rumors that wait for room in the packets of membership.
+    pub(crate) fn gossiped(&self) -> &BroadcastQueue<RumorId> {
+        &self.legacy.queue
+    }
+
+    /// Notes that a probe has got no ack in time, so that forwards may get lost, too.
+    pub(crate) fn note_loss(&mut self, now: Time) {
+        self.tree.forwards.note_loss(now);
+    }
+
+    /// Notes that the process of a failed member has ended.
+    pub(crate) fn note_crash(&mut self, node: NodeId, now: Time) {
+        self.tree.topics.note_crash(node, now);
+    }
+
+    /// Whether this node knows members, and waits for their watermarks of topics.
+    pub(crate) fn awaits_watermarks(&self) -> bool {
+        self.tree.topics.baseline.is_waiting()
+    }
+
+    /// Sets whether the program was told that it gets each topic message or a gap.
+    pub(crate) fn set_topics_promised(&mut self, is_promised: bool) {
+        self.tree.topics.baseline.is_promised = is_promised;
+    }
+
+    /// Sets whether the next topic messages have waited for each other only because the runtime is saturated.
+    pub(crate) fn set_topics_held(&mut self, are_held: bool) {
+        self.tree.direct.are_held = are_held;
+    }
+
+    /// Returns what the subscribers of topics get next. Nothing is kept for them before the first call.
+    pub(crate) fn poll_topics(&mut self) -> Option<Delivery> {
+        self.tree.topics.poll()
+    }
+
+    pub(crate) fn counters(&self) -> BroadcastCounters {
+        BroadcastCounters { topic_lost: self.tree.topics.lost(), ..self.tree.counters }
+    }
+
+    /// Adds what was dropped here to the counters.
+    pub(crate) fn count(&self, counters: Counters) -> Counters {
+        self.legacy.count(Counters {
+            rumors_displaced: self.tree.store.displaced,
+            rumors_lost: self.rumors.lost,
+            rumors_unknown: counters.rumors_unknown + self.tree.early.dropped,
+            ..counters
+        })
+    }
+}
+
+impl<S: Signer + ?Sized> Broadcasting<'_, S> {
+    /// Handles the body of a message that is not about membership.
+    pub(crate) fn handle_body(&mut self, now: Time, from: NodeId, body: Body, rng: &mut dyn Rng) {
+        match body {
+            Body::Join { node, bound } => self.handle_join(now, node, bound),
+            Body::RumorDigest(entries) => {
+                let newer = self.compare_rumor_digest(now, from, &entries, rng);
+                self.reply_rumor_digest(now, from, &entries, newer, rng);
+            }
+            Body::RumorDigestReply(entries) => {
+                drop(self.compare_rumor_digest(now, from, &entries, rng))
+            }
+            Body::RumorRequest(wants) => self.serve_rumors(now, from, &wants),
+            Body::WatermarksRequest => self.send_watermarks(now, from),
+            Body::Watermarks { watermarks, pages_left } => {
+                self.handle_watermarks(now, from, watermarks, pages_left)
+            }
+            _ => debug_assert!(body == Body::Rumors, "invariant: membership handles {body:?}"),
+        }
+    }
+
+    /// Does what has waited for a member, since a message may have brought its record.
+    pub(crate) fn after_message(&mut self, now: Time, from: NodeId, rng: &mut dyn Rng) {
+        self.request_rumors(now);
+        self.announce_join(from, now);
+        self.ask_topic_watermarks(from, now);
+        self.release_early_forwards(now, rng);
+    }
+
+    /// Fills a message with queued member updates and rumors, `first` before all others.
+    pub(crate) fn fill(&mut self, buf: &mut BytesMut, first: Option<UpdateKey>) {
+        let limit = self.retransmits();
+        self.legacy.fill(&mut self.outbox.updates, buf, self.outbox.room, limit, first);
+    }
+
+    /// Removes the rumors that are too old to be requested.
+    pub(crate) fn expire_rumors(&mut self, now: Time) {
+        self.legacy.expire(now, self.config.rumors.kept);
+        self.rumors.expire(now);
+    }
+
+    /// Sets the timer of repair, if no rumor is kept or missing yet.
+    fn resume_repair(&mut self, now: Time) {
+        if !needs_repair(self.rumors, self.legacy) {
+            // Keep the phase of the timer, so that nodes do not get into step.
+            let interval = self.config.rumors.repair_interval.unwrap_or_default();
+            *self.repair_at = next_tick(*self.repair_at, interval, now);
+        }
+    }
+
+    fn count_rejection(&mut self, rejection: RumorRejection) {
+        match rejection {
+            RumorRejection::Unknown => self.counters.rumors_unknown += 1,
+            RumorRejection::Stale => self.counters.rumors_stale += 1,
+            RumorRejection::Unpolled => self.outbox.unsent += 1,
+            RumorRejection::Excessive => self.counters.rumors_excessive += 1,
+            RumorRejection::Forged => self.counters.forged += 1,
+        }
+    }
+
+    /// A rumor of this node that comes back is stale, not unknown.
+    fn rejection_without_origin(&self, by: ShortId) -> RumorRejection {
+        if by == short_id(self.node()) { RumorRejection::Stale } else { RumorRejection::Unknown }
+    }
+
+    /// The other members that a short id may stand for, with the epoch of each.
+    fn origins(&self, by: ShortId) -> Vec<(NodeId, u64)> {
+        let with_epoch = |node| Some((node, self.members.table.get(node)?.record.version.epoch));
+        self.members.table.matching(by).filter_map(with_epoch).collect()
+    }
+
+    fn report_gaps(&mut self, gaps: Vec<Gap>) {
+        gaps.into_iter().for_each(|gap| self.outbox.emit(Output::Gap(gap)));
+    }
+
+    /// Reports what is still missing from a member that was forgotten.
+    pub(crate) fn forget_rumors_of(&mut self, node: NodeId) {
+        let gaps = self.rumors.forget(node);
+        self.report_gaps(gaps);
+    }
+
+    pub(crate) fn receive_tree(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        bytes: &[u8],
+        rng: &mut dyn Rng,
+    ) {
+        let message = match TreeMessage::read(bytes) {
+            Ok(message) => message,
+            Err(error) => {
+                debug!(%from, len = bytes.len(), %error, "dropped a message");
+                self.counters.malformed += 1;
+                return;
+            }
+        };
+        match message {
+            TreeMessage::Forward { batch, .. } | TreeMessage::ZoneForward { batch, .. }
+                if self.is_unknown_origin(batch.by) =>
+            {
+                self.hold_early_forward(from, batch.by, bytes, now)
+            }
+            TreeMessage::Forward { token, bound, batch } => {
+                self.handle_forward(now, from, token, Scope::All, bound, &batch)
+            }
+            TreeMessage::ZoneForward { token, bound, batch } => {
+                self.handle_forward(now, from, token, Scope::Zone(self.zone()), bound, &batch)
+            }
+            TreeMessage::Ack { token } => self.tree.forwards.ack(from, token, now),
+            TreeMessage::Request(ranges) => self.serve_batches(now, from, &ranges),
+            TreeMessage::Batches(batches) => self.handle_batches(now, from, &batches),
+            TreeMessage::Pending(ranges) if self.members.table.is_live(from) => {
+                self.handle_pending(now, &ranges)
+            }
+            TreeMessage::Pending(_) => (),
+            TreeMessage::Digest(entries) => {
+                if self.compare_topic_digest(now, from, &entries) {
+                    self.reply_topic_digest(now, from, &entries, rng);
+                }
+            }
+            TreeMessage::DigestReply(entries) => {
+                if self.compare_topic_digest(now, from, &entries) {
+                    self.note_topic_reply(now, from, &entries);
+                }
+            }
+            TreeMessage::Summary(summary) => self.handle_summary(now, from, &summary, rng),
+            TreeMessage::WatermarksRequest => self.send_topic_watermarks(now, from, None),
+            TreeMessage::DatedRequest { nanos } => self.handle_dated_request(now, from, nanos),
+            TreeMessage::Clock { nanos } => self.handle_clock(now, from, nanos),
+            TreeMessage::Watermarks { pages_left, watermarks } => {
+                self.handle_topic_watermarks(now, from, &watermarks, pages_left)
+            }
+        }
+        self.send_inquiries(Some(from), now, rng);
+    }
+
+    pub(crate) fn on_timers(&mut self, now: Time, rng: &mut dyn Rng) {
+        self.on_rumor_timer(now, rng);
+        for sequence in [Sequence::Rumors, Sequence::Topics] {
+            self.sign_if_due(sequence, now);
+        }
+        self.on_forward_timer(now);
+        self.tree.early.expire(now);
+        self.on_join_timer(now, rng);
+        self.on_watermarks_timer(now);
+        self.tree.topics.on_timer(now, |by| self.members.table.matching(by).next().is_some());
+        self.send_inquiries(None, now, rng);
+        self.on_batch_repair_timer(now, rng);
+    }
+
+    /// Whether the record of a member, or of this node, has the tree.
+    fn has_tree(&self, node: NodeId) -> bool {
+        let record = self.members.table.get(node).map(|member| &member.record);
+        record.or_else(|| (node == self.node()).then_some(self.members.own)).is_some_and(has_tree)
+    }
+
+    fn has_feature(&self, node: NodeId, feature: Features) -> bool {
+        self.members
+            .table
+            .get(node)
+            .is_some_and(|it| unpack_features(&it.record.addresses).contains(feature))
+    }
+
+    fn has_own_feature(&self, feature: Features) -> bool {
+        unpack_features(&self.members.own.addresses).contains(feature)
+    }
+
+    fn refresh_ring(&mut self) {
+        let tree = &mut self.tree;
+        let live = self.members.table.iter().filter(|member| member.standing.is_live());
+        if tree.ring.refresh(self.members.table.digest(), live.map(|member| &member.record)) {
+            tree.forwards.retain_silent(|node| tree.ring.contains(node));
+        }
+    }
+
+    fn node(&self) -> NodeId {
+        self.members.own.node
+    }
+
+    /// How often gossip sends an update.
+    fn retransmits(&self) -> u32 {
+        self.config.retransmits(self.members.table.live_count() + 1)
+    }
+
+    /// Sends a message, and fills the rest of the packet with updates.
+    fn send(&mut self, to: NodeId, via: Via, body: &Body) {
+        let mut buf = encode_body(body);
+        self.fill(&mut buf, None);
+        self.outbox.push(to, via, buf.freeze());
+    }
+
+    fn send_tree(&mut self, to: NodeId, via: Via, message: &TreeMessage<Bytes>) {
+        self.outbox.push(to, via, message.encode());
+    }
+}
+
+/// Whether rumors are kept or missing.
+fn needs_repair(rumors: &RumorState, legacy: &Legacy) -> bool {
+    legacy.has_kept() || rumors.is_active()
+}
+
+/// What it costs to compare a digest, as bytes served.
+const DIGEST_COST: usize = 64 << 10;
+
+/// What it costs to verify a kept batch, as bytes served.
+const VERIFY_COST: usize = 4 << 10;
+
+/// What it costs to look up a rumor, as bytes served, whether it is found or not.
+const LOOKUP_COST: usize = 64;
+
+#[cfg(test)]
+impl Broadcaster {
+    pub(crate) fn tree(&self) -> &Tree {
+        &self.tree
+    }
+
+    pub(crate) fn rumors(&self) -> &RumorState {
+        &self.rumors
+    }
+
+    pub(crate) fn has_batched_rumors(&self) -> bool {
+        self.legacy.batched_at.is_some()
+    }
+}

@@ -1,0 +1,237 @@
+//! This node as an origin: signing its rumors and topic messages, and starting them on the tree.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rumormill_transport_api::NodeId;
+use tracing::warn;
+
+use crate::{
+    broadcast::{
+        broadcaster::Broadcasting,
+        topics::marker::Marker,
+        tree::{
+            direct::{Burst, LOWERED_TIME, MAX_LAG, MAX_MEMBERS, MIN_BURST},
+            ring::Range,
+            zones::Scope,
+        },
+    },
+    encoding::Zone,
+    signed::{
+        batch::{Batch, BatchId, Entry, FORWARD_OVERHEAD, Sequence},
+        rumor::{BroadcastError, MAX_RUMOR, Rumor, RumorId},
+        signer::Signer,
+    },
+    time::Time,
+};
+
+impl<S: Signer + ?Sized> Broadcasting<'_, S> {
+    /// Numbers topic messages, and sends them now or with the next batch.
+    pub(crate) fn publish(&mut self, now: Time, entries: impl IntoIterator<Item = Entry>) {
+        for entry in entries {
+            let id = self.tree.topics.next_number();
+            self.tree.counters.topic_published += 1;
+            self.enqueue(Sequence::Topics, entry, id, now);
+        }
+        self.sign_if_due(Sequence::Topics, now);
+    }
+
+    /// Whether the members accept topic messages at the default quota. A node without any may be about to join
+    /// older ones, which are owed what it publishes now.
+    pub(crate) fn may_use_high_quota(&mut self) -> bool {
+        self.refresh_ring();
+        self.tree.ring.has_high_quota && !self.tree.ring.members().is_empty()
+    }
+
+    /// Gives a rumor its number, and sends it now or with the next batch.
+    pub(crate) fn start_rumor(
+        &mut self,
+        now: Time,
+        payload: Bytes,
+    ) -> Result<RumorId, BroadcastError> {
+        let lowered = self.gossip_quota();
+        let (epoch, number) = self.rumors.reserve_number(payload.len(), lowered, now)?;
+        if self.is_tree_enough() {
+            let entry = Entry { topic: Bytes::new(), payload };
+            self.enqueue(Sequence::Rumors, entry, (epoch, number), now);
+            self.sign_if_due(Sequence::Rumors, now);
+        } else {
+            self.sign_pending(Sequence::Rumors, now);
+            self.send_singly(epoch, number, &payload, now);
+        }
+        Ok(RumorId { origin: self.node(), epoch, number })
+    }
+
+    /// Signs and sends all messages that wait for a batch.
+    pub(crate) fn flush_batches(&mut self, now: Time) {
+        self.sign_pending(Sequence::Rumors, now);
+        self.sign_pending(Sequence::Topics, now);
+    }
+
+    /// Continues the topics in another epoch. If no member can have received their messages, those are
+    /// signed again. Otherwise some members have them, and markers show the others their gap.
+    pub(crate) fn restart_topics(&mut self, epoch: u64, is_unheard: bool, now: Time) {
+        let (earlier, last) = self.tree.topics.last();
+        if is_unheard || last == 0 {
+            return self.sign_topics_again(earlier, epoch, now);
+        }
+        self.publish_marker(Marker::End, now);
+        self.tree.topics.restart(epoch);
+        self.publish_marker(Marker::Moved { epoch: earlier, last }, now);
+    }
+
+    /// Sends a marker at once, behind all topic messages and in a batch of its own.
+    pub(super) fn publish_marker(&mut self, marker: Marker, now: Time) {
+        self.sign_pending(Sequence::Topics, now);
+        let id = self.tree.topics.next_number();
+        self.tree.pending(Sequence::Topics).push(marker.entry(), id, None, now);
+        self.sign_pending(Sequence::Topics, now);
+    }
+
+    fn sign_topics_again(&mut self, earlier: u64, epoch: u64, now: Time) {
+        let origin = self.node();
+        let from = BatchId { sequence: Sequence::Topics, origin, epoch: earlier, first: 1 };
+        let last = self.tree.topics.last_batch(origin, earlier);
+        let last = last.filter(|batch| !self.tree.store.contains(batch.id));
+        let kept = self.tree.store.covering(from, u64::MAX).chain(last);
+        let batches: Vec<Batch> = kept.cloned().collect();
+        self.tree.topics.rename(epoch);
+        for batch in batches {
+            let entry = |(topic, rumor): (Bytes, Rumor)| Entry { topic, payload: rumor.bytes };
+            let entries: Vec<Entry> = batch.entries().map(entry).collect();
+            let batch = Batch::sign(BatchId { epoch, ..batch.id }, &entries, self.signer);
+            self.tree.topics.accept_own(batch.clone(), now);
+            self.keep_batch(batch, now);
+        }
+    }
+
+    pub(super) fn sign_if_due(&mut self, sequence: Sequence, now: Time) {
+        if self.tree.pending(sequence).due().is_some_and(|due| due <= now) {
+            self.sign_pending(sequence, now);
+        }
+    }
+
+    fn enqueue(&mut self, sequence: Sequence, entry: Entry, id: (u64, u64), now: Time) {
+        if !self.tree.pending(sequence).has_room(&entry, self.config.rumors.max_batch()) {
+            self.sign_pending(sequence, now);
+        }
+        let is_first = self.tree.pending(sequence).due().is_none();
+        let direct_wait = (is_first && sequence == Sequence::Topics).then(|| self.direct_wait(now));
+        self.tree.pending(sequence).push(entry, id, direct_wait.flatten(), now);
+    }
+
+    /// How long the next batch of topic messages has to wait; `None` if members may have to verify it. Those
+    /// of 0.3 always do, and after a loss repair has to keep up with it.
+    fn direct_wait(&mut self, now: Time) -> Option<Duration> {
+        self.refresh_ring();
+        let tree = &self.tree;
+        let is_unverified = tree.ring.has_fan_out && !tree.forwards.is_lossy(now);
+        let wait = tree.direct.wait(tree.ring.members().len(), now);
+        wait.filter(|_| is_unverified && self.is_small_cluster(now))
+    }
+
+    /// Whether a batch of topic messages goes to all members directly. Most need no look at the uplink.
+    fn goes_directly(&self, batch: &Batch, now: Time) -> bool {
+        let members = self.tree.ring.members().len();
+        let allows = |burst| self.tree.direct.allows(batch.whole.len(), members, burst, now);
+        // Without the hold, its messages would have gone directly one by one. The tree would make each member verify
+        // them, just when processor time is scarce.
+        let is_held = self.tree.direct.are_held
+            && batch.whole.len() / batch.count() as usize * members <= MIN_BURST;
+        self.is_small_cluster(now)
+            && (allows(Burst::Least)
+                || (is_held && allows(Burst::Full) && self.is_uplink_keeping_up())
+                || (allows(Burst::Proven) && self.is_uplink_idle()))
+    }
+
+    /// Whether the members are few enough for direct copies. With zones, the tree also saves copies between them.
+    fn is_small_cluster(&self, now: Time) -> bool {
+        let ring = &self.tree.ring;
+        let members = ring.members();
+        members.len() <= MAX_MEMBERS
+            || (members.len() <= self.tree.direct.max_local_members(now)
+                && !ring.has_zones
+                && self.zone() == Zone::NONE
+                && members.iter().any(|member| self.is_local(*member)))
+    }
+
+    /// Returns to the tree if the uplink is slow in spite of its round trip, as behind a traffic shaper.
+    fn check_direct_copies(&mut self, now: Time) {
+        let members = self.tree.ring.members();
+        // While its acks are overdue, a member does not count as local. So that is checked only until copies are late.
+        let is_watched = members.len() > MAX_MEMBERS
+            && (self.tree.direct.has_late_copies() || self.is_small_cluster(now));
+        let is_late = |to: &&NodeId| self.tree.copies.lag(**to, now) >= MAX_LAG;
+        let late = if is_watched { members.iter().filter(is_late).count() } else { 0 };
+        if self.tree.direct.observe(late > members.len() / 2, now) {
+            self.tree.counters.direct_fallbacks += 1;
+            warn!(
+                late,
+                members = members.len(),
+                retry_in = ?LOWERED_TIME,
+                "topic messages take the tree: the uplink is down, or too slow for direct copies"
+            );
+        }
+    }
+
+    fn sign_pending(&mut self, sequence: Sequence, now: Time) {
+        let Some(((epoch, first), entries)) = self.tree.pending(sequence).take(now) else { return };
+        if sequence == Sequence::Rumors && (entries.len() == 1 || !self.is_tree_enough()) {
+            for (number, entry) in (first..).zip(entries) {
+                self.send_singly(epoch, number, &entry.payload, now);
+            }
+            return;
+        }
+        let id = BatchId { sequence, origin: self.node(), epoch, first };
+        let batch = Batch::sign(id, &entries, self.signer);
+        match sequence {
+            Sequence::Rumors => self.legacy.batched_at = Some(now),
+            Sequence::Topics => self.tree.topics.accept_own(batch.clone(), now),
+        }
+        self.keep_batch(batch.clone(), now);
+        self.send_own(&batch, now);
+    }
+
+    fn send_singly(&mut self, epoch: u64, number: u64, payload: &[u8], now: Time) {
+        let rumor = Rumor::sign(epoch, number, payload, self.signer);
+        let batch = Batch::single(&rumor);
+        // The forward of a longer one may exceed the longest message of the endpoint.
+        let fits = payload.len() + FORWARD_OVERHEAD <= self.config.rumors.longest.min(MAX_RUMOR);
+        if fits && self.is_tree_enough() {
+            self.keep_batch(batch.clone(), now);
+        } else {
+            self.keep_rumor(rumor, now);
+        }
+        if fits && self.has_tree(self.node()) {
+            self.send_own(&batch, now);
+        }
+    }
+
+    /// Sends a batch of this node to all members: directly, over a tree for each zone, or over one tree.
+    fn send_own(&mut self, batch: &Batch, now: Time) {
+        self.tree.counters.batches_signed += 1;
+        self.refresh_ring();
+        self.check_direct_copies(now);
+        let members = self.tree.ring.members().len();
+        let is_topics = batch.id.sequence == Sequence::Topics;
+        let len = batch.whole.len();
+        if is_topics && self.goes_directly(batch, now) {
+            self.tree.direct.on_sent_directly(len, members, now);
+            for index in 0..members {
+                let reach = self.tree.ring.distance(self.tree.ring.members()[index]);
+                self.delegate(batch, Scope::All, Range { after: reach - 1, reach }, 0, now);
+            }
+            return;
+        }
+        let others = self.other_zones();
+        let scope = if others.is_empty() { Scope::All } else { Scope::Zone(self.zone()) };
+        for zone in others {
+            self.delegate(batch, Scope::Zone(zone), Range::ALL, 0, now);
+        }
+        self.pass_on(batch.id, scope, u64::MAX, now);
+        if is_topics {
+            let copies = self.tree.copies.own_receivers().len();
+            self.tree.direct.on_sent_over_tree(len * copies, now);
+        }
+    }
+}
