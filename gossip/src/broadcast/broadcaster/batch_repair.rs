@@ -168,7 +168,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         let entry = DigestEntry { by: short_id(origin), epoch, prefix: 0, highest: claim.highest };
         if self.ask_before_fetching(claim.peer, sequence, entry, now) {
             if self.members.table.is_live(claim.peer) {
-                self.tree.claims.insert(claim, now + self.tree.forwards.min_timeout);
+                self.tree.claims.insert(claim, self.tree.forwards.next_check(now));
             }
             return None;
         }
@@ -200,7 +200,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             self.put_off_gap(BatchId { sequence, origin, epoch, first: number }, now);
         }
         if !is_due {
-            self.tree.claims.insert(claim, now + self.tree.forwards.min_timeout);
+            self.tree.claims.insert(claim, self.tree.forwards.next_check(now));
             return None;
         }
         if arriving.is_some() && number < received {

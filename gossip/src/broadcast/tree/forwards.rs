@@ -24,7 +24,7 @@ pub(crate) struct Forwards {
     silent: BTreeSet<NodeId>,
     /// The smoothed time until an ack.
     round_trip: Duration,
-    pub(crate) min_timeout: Duration,
+    min_timeout: Duration,
     max_timeout: Duration,
     /// Until when members without a range are asked for acks, too.
     lossy_until: Time,
@@ -79,6 +79,13 @@ impl Forwards {
     /// How long an ack may take.
     pub(crate) fn timeout(&self) -> Duration {
         self.round_trip.saturating_mul(3).clamp(self.min_timeout, self.max_timeout)
+    }
+
+    /// When to look again at what is merely late. All of it shares these times, or a full uplink would wake the
+    /// node for each member that has the missing messages.
+    pub(crate) fn next_check(&self, now: Time) -> Time {
+        let past = now.0.as_nanos() % self.min_timeout.as_nanos();
+        now + (self.min_timeout - Duration::from_nanos(past as u64))
     }
 
     /// Notes that a packet may have been lost. Three of four members pass nothing on, so their acks
