@@ -1,22 +1,26 @@
 //! A simulated network of pure membership cores, in virtual time, under a seed.
 //!
 //! A [`Net`] delivers the messages of its cores and wakes them at their deadlines. It can lose,
-//! delay, duplicate and reorder packets, and partition hosts. An [`InvariantChecker`] sees every
+//! delay, duplicate and reorder packets, and partition hosts. Each host reports its conns to its
+//! core as an endpoint does, with unresponsive peers and a full uplink. An [`InvariantChecker`] sees every
 //! step of every core. [`run_seed`] injects random faults, ends them, and checks that the cluster
 //! converges.
 
 mod clock;
+mod conns;
 mod host;
 mod host_signer;
 mod in_flight;
 mod invariants;
 mod keys;
 mod link;
+mod load;
 mod machine;
 mod net;
 mod random_faults;
 mod step;
 mod traffic;
+mod uplink;
 
 pub use clock::HostClock;
 pub use host::{Asleep, Host, Share};

@@ -131,7 +131,7 @@ impl Driver {
 
     /// Lets publishers queue as much as the uplink and the members take.
     fn check_uplink(&mut self) {
-        let room = self.swim.as_dyn().broadcasting().uplink_room(now(&self.clock));
+        let room = self.swim.as_dyn().uplink_room(now(&self.clock));
         self.broadcasts.is_uplink_full = room == 0;
         let has_high_quota = self.swim.as_dyn().broadcasting().may_use_high_quota();
         self.broadcasts.hub.queue.set_limits(room, has_high_quota);

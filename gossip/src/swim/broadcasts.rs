@@ -26,6 +26,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.broadcaster.with(members, config, signer, outbox, counters, self.leave.as_mut())
     }
 
+    /// Returns how many bytes of topic messages the uplink takes now.
+    pub fn uplink_room(&mut self, now: Time) -> usize {
+        self.broadcasting().uplink_room(now)
+    }
+
     /// What the tree has carried.
     pub fn broadcast_counters(&self) -> BroadcastCounters {
         self.broadcaster.counters()

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
@@ -11,7 +12,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::network::{
     clock::HostClock,
-    host_signer::LiveSessions,
+    conns::HostConns,
     invariants::{MemberView, Observation},
     keys::id,
 };
@@ -36,7 +37,9 @@ pub struct Host {
     pub withholds: bool,
     /// The clocks of its machine.
     pub clock: HostClock,
-    pub(super) sessions: LiveSessions,
+    /// The bytes of batches that it can send in a second; `None` if they never wait.
+    pub uplink: Option<usize>,
+    pub(super) conns: Arc<HostConns>,
     /// Since when its machine sleeps.
     pub(super) asleep: Option<(Time, Asleep)>,
     /// Its share of a busy machine; `None` if it can always run.
@@ -74,13 +77,10 @@ pub enum Asleep {
 }
 
 impl Host {
-    pub(super) fn new(
-        swim: Swim<Box<dyn Signer>>,
-        clock: HostClock,
-        sessions: LiveSessions,
-    ) -> Self {
+    pub(super) fn new(swim: Swim<Box<dyn Signer>>, clock: HostClock) -> Self {
+        let conns = Arc::<HostConns>::default();
         Self {
-            swim,
+            swim: swim.with_conns(conns.clone()),
             is_up: true,
             partition: 0,
             left: None,
@@ -89,7 +89,8 @@ impl Host {
             is_leaving: false,
             withholds: false,
             clock,
-            sessions,
+            uplink: None,
+            conns,
             asleep: None,
             share: None,
             next_turn: Time::default(),

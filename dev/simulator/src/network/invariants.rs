@@ -125,6 +125,15 @@ pub enum Observation {
         /// The confirmations that it reports.
         report: LeaveReport,
     },
+    /// The broadcasts that a host knows of long after all faults have ended.
+    Broadcasts {
+        /// The host.
+        host: usize,
+        /// How many it should know of.
+        owed: u64,
+        /// How many it has received or reported in gaps.
+        known: u64,
+    },
     /// The members that a host lists long after all faults have ended.
     FinalMembers {
         /// The host.
@@ -163,6 +172,8 @@ pub enum InvariantViolation {
     FalseKeyConflict,
     /// Long after all faults have ended, a host does not list a member that runs.
     MemberMissing,
+    /// Long after all faults have ended, a host has neither a broadcast nor a gap for it.
+    BroadcastMissing,
     /// A core was woken more often than its timers can explain.
     TooManyWakes,
     /// More messages are in flight than the hosts have reasons to send.
@@ -279,6 +290,9 @@ impl InvariantChecker {
                     is_true && report.asked <= report.live,
                     InvariantViolation::LeaveReportOverstated,
                 )
+            }
+            Observation::Broadcasts { owed, known, .. } => {
+                ensure(known >= owed, InvariantViolation::BroadcastMissing)
             }
             Observation::FinalMembers { listed, running, .. } => {
                 ensure(listed.is_subset(&running), InvariantViolation::FailureUndetected)?;

@@ -109,24 +109,15 @@ impl Net {
     pub(super) fn call_time(&mut self, at: usize) -> Time {
         let host = &mut self.hosts[at];
         let time = host.clock.monotonic(self.now);
+        {
+            let mut conns = host.conns.0.lock();
+            conns.now = self.now;
+            conns.round_trip = 2 * self.link.delay;
+        }
         if host.clock.take_change() {
             host.swim.clock_changed(time);
         }
         time
-    }
-
-    /// Notes that two hosts have authenticated each other on a conn.
-    pub(super) fn connect(&self, one: usize, other: usize) {
-        for (of, by) in [(one, other), (other, one)] {
-            let session = self.hosts[of].swim.own().session;
-            self.hosts[by].sessions.set(of, Some(session));
-        }
-    }
-
-    /// Ends all conns of a host.
-    pub(super) fn disconnect(&self, at: usize) {
-        self.hosts[at].sessions.clear();
-        self.hosts.iter().for_each(|host| host.sessions.set(at, None));
     }
 
     /// Lets a running host send the records of another one to all, up to a version and in the order of

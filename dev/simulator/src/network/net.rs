@@ -19,7 +19,7 @@ use crate::{
     network::{
         clock::HostClock,
         host::Host,
-        host_signer::{HostSigner, LiveSessions},
+        host_signer::HostSigner,
         in_flight::InFlightMessage,
         invariants::{InvariantChecker, InvariantViolation, Observation, Tamper},
         keys::{SignerKind, id},
@@ -76,6 +76,8 @@ pub struct Net {
     invariants: InvariantChecker,
     pub(super) deadlines: BTreeSet<(Time, usize)>,
     pub(super) in_flight: BinaryHeap<Reverse<InFlightMessage>>,
+    /// When the slow uplinks carry their next bytes.
+    pub(super) uplinks_due: Option<Time>,
     pub(super) sends: u64,
     /// The depth of the messages that are sent now: 0, unless a core handles one that has just arrived.
     pub(super) depth: usize,
@@ -109,6 +111,9 @@ pub enum FaultKinds {
     /// Those as well, also of the first hosts; those of clocks, machines that sleep or are busy, and
     /// replays of old records.
     All,
+    /// Those of `Network`, with broadcasts, slow uplinks and starved hosts. The cluster grows and shrinks
+    /// across a size at which rules change.
+    Load,
 }
 
 impl Net {
@@ -147,6 +152,7 @@ impl Net {
             invariants: InvariantChecker::default(),
             deadlines: BTreeSet::new(),
             in_flight: BinaryHeap::new(),
+            uplinks_due: None,
             sends: 0,
             depth: 0,
             latest: BTreeMap::new(),
@@ -193,12 +199,11 @@ impl Net {
             Profile { name: format!("node-{at}").into(), addresses, ..Profile::default() };
         let session = self.rng.random();
         let start = Start { cluster: "test".into(), session, epoch, profile };
-        let (signer, sessions) = (self.signer_kind.signer(at), LiveSessions::default());
-        let signer =
-            HostSigner { signer, system_ahead: clock.system_ahead(), sessions: sessions.clone() };
+        let signer = self.signer_kind.signer(at);
+        let signer = HostSigner { signer, system_ahead: clock.system_ahead() };
         let signer: Box<dyn Signer> = Box::new(signer);
         let swim = Swim::new(self.config.clone(), signer, start, time, &mut self.rng);
-        Host::new(swim.expect("invariant: the name is short"), clock, sessions)
+        Host::new(swim.expect("invariant: the name is short"), clock)
     }
 
     /// Starts a host again, whether its process has ended or not. It keeps only its key and its machine.
@@ -238,6 +243,9 @@ impl Net {
         self.hosts[at].swim.wake(time, &mut self.rng);
         self.drain(at);
         for (from, bytes) in waiting {
+            if self.is_acked(from, at) {
+                self.hosts[from].conns.with(at, |conn| conn.unacked_since = None);
+            }
             self.receive(at, from, bytes);
         }
     }

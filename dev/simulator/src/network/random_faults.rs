@@ -12,6 +12,7 @@ use crate::{
         invariants::{Observation, Tamper},
         keys::{host_index, id},
         link::{Link, PartitionKind},
+        load::Load,
         net::{FaultKinds, Net, SECOND},
     },
 };
@@ -29,7 +30,7 @@ const CALM_TIME: Duration = Duration::from_secs(20);
 /// The maximum number of hosts in a run.
 const MAX_RANDOM_HOSTS: usize = 15;
 /// The first hosts, which later ones have as addresses to join. The first one has none itself.
-const SEEDS: usize = 2;
+pub(super) const SEEDS: usize = 2;
 /// How often a host that has live members looks for other ones at the addresses to join.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -47,7 +48,8 @@ pub fn run_seed(seed: u64, kinds: FaultKinds) -> Counts {
 /// If an invariant is violated, unless `tamper` is set.
 #[must_use]
 pub fn run_seed_with(seed: u64, kinds: FaultKinds, tamper: Option<Tamper>) -> Net {
-    let size = 3 + (seed % 10) as usize;
+    let has_load = kinds == FaultKinds::Load;
+    let size = if has_load { Load::first_size(seed) } else { 3 + (seed % 10) as usize };
     let config = match seed / 10 % 4 {
         0 => Config::local(),
         1 => Config { stream_probe: false, ..Config::lan() },
@@ -56,14 +58,17 @@ pub fn run_seed_with(seed: u64, kinds: FaultKinds, tamper: Option<Tamper>) -> Ne
     let mut net = Net::settled(seed, size, config);
     (net.fault_kinds, net.tamper) = (kinds, tamper);
     (net.wakes, net.coverage) = (0, Counts::default());
+    let mut load = has_load.then(|| Load::new(seed, &mut net));
     let faults = net.rng.random_range(15..50);
     for _ in 0..faults {
         net.inject_fault();
+        load.iter_mut().for_each(|load| load.inject(&mut net));
         let gap = net.rng.random_range(10..2000);
         net.run(Duration::from_millis(gap));
         net.join_seeds();
     }
     net.end_faults();
+    load.iter_mut().for_each(|load| load.check(&mut net));
     net
 }
 
@@ -73,7 +78,7 @@ impl Net {
         let at = self.rng.random_range(0..self.hosts.len());
         let (is_up, is_running) = (self.hosts[at].is_up, self.hosts[at].is_running());
         let (kinds, may_end) = match self.fault_kinds {
-            FaultKinds::Network => (16, SEEDS <= at),
+            FaultKinds::Network | FaultKinds::Load => (16, SEEDS <= at),
             FaultKinds::All => (24, true),
         };
         match self.rng.random_range(0..kinds) {
@@ -151,7 +156,7 @@ impl Net {
         running.map(version).min().flatten()
     }
 
-    fn leave(&mut self, at: usize) {
+    pub(super) fn leave(&mut self, at: usize) {
         self.coverage.add("leaving", 1);
         self.input(at, Input::Leave(2 * SECOND));
     }
@@ -175,7 +180,13 @@ impl Net {
             let metadata = self.rng.random::<[u8; 16]>().to_vec().into();
             let name = format!("node-{at}").into();
             self.coverage.add("changed", 1);
-            self.input(at, Input::Changed(Profile { name, metadata, ..Profile::default() }));
+            // Without its features, a host gets no topic messages.
+            let input = if self.fault_kinds == FaultKinds::Load {
+                Input::Described(metadata)
+            } else {
+                Input::Changed(Profile { name, metadata, ..Profile::default() })
+            };
+            self.input(at, input);
         }
     }
 
@@ -203,6 +214,7 @@ impl Net {
         self.heal();
         for at in 0..self.hosts.len() {
             self.set_share(at, None);
+            self.hosts[at].uplink = self.hosts[at].uplink.and(Some(usize::MAX));
             if self.hosts[at].is_up && !self.hosts[at].is_running() {
                 self.resume(at);
             }

@@ -37,12 +37,15 @@ impl Net {
     pub(super) fn step(&mut self, end: Time) -> bool {
         let arrival = self.in_flight.peek().map(|Reverse(message)| message.arrives);
         let timer = self.deadlines.first().map(|(at, _)| *at);
-        let Some(next) = arrival.into_iter().chain(timer).min().filter(|next| *next <= end) else {
+        let next = [arrival, self.uplinks_due, timer].into_iter().flatten().min();
+        let Some(next) = next.filter(|next| *next <= end) else {
             return false;
         };
         self.now = self.now.max(next);
         if arrival == Some(next) {
             self.in_flight.pop().into_iter().for_each(|Reverse(message)| self.deliver(message));
+        } else if self.uplinks_due == Some(next) {
+            self.run_uplinks();
         } else if let Some((_, at)) = self.deadlines.first().copied() {
             self.wake(at);
         }
@@ -67,10 +70,13 @@ impl Net {
     }
 
     fn deliver(&mut self, message: InFlightMessage) {
+        if !self.is_acked(message.from, message.to) {
+            self.miss_ack(message.from, message.to);
+        }
         let is_blocked = self.is_blocked(&message);
         if is_blocked || !self.hosts[message.to].is_up {
             if is_blocked {
-                self.hosts[message.to].sessions.set(message.from, None);
+                self.hosts[message.to].conns.with(message.from, |conn| conn.session = None);
             }
             self.undelivered += 1;
             return;
@@ -80,9 +86,9 @@ impl Net {
             self.coverage.add("overtaken", u64::from(message.number < *latest));
             *latest = message.number.max(*latest);
         }
-        let InFlightMessage { to, from, depth, bytes, .. } = message;
+        let InFlightMessage { to, from, is_packet, depth, bytes, .. } = message;
         if self.hosts[from].is_up {
-            self.connect(from, to);
+            self.connect(from, to, is_packet);
         }
         let is_busy = self.hosts[to].share.is_some();
         match &mut self.hosts[to].paused {
@@ -181,7 +187,8 @@ impl Net {
     }
 
     fn send(&mut self, from: usize, to: NodeId, via: Via, bytes: Bytes) {
-        if self.hosts[from].withholds && bytes.get(1).is_some_and(|it| BATCH_KINDS.contains(it)) {
+        let has_batches = bytes.get(1).is_some_and(|it| BATCH_KINDS.contains(it));
+        if self.hosts[from].withholds && has_batches {
             return;
         }
         self.traffic.add(&bytes);
@@ -204,7 +211,11 @@ impl Net {
             return;
         }
         if self.captured.len() < MAX_CAPTURED && bytes.len() <= MAX_CAPTURED_LEN {
-            self.captured.push((from, bytes.clone()));
+            // A message counts as under way for as long as its own bytes exist.
+            self.captured.push((from, Bytes::copy_from_slice(&bytes)));
+        }
+        if has_batches && !is_packet && self.hosts[from].uplink.is_some() {
+            return self.queue_for_uplink(from, to, bytes);
         }
         if is_packet && happens(self.link.duplicate, &mut self.rng) {
             self.coverage.add("doubled", 1);
@@ -213,7 +224,7 @@ impl Net {
         self.put_in_flight(from, to, is_packet, bytes);
     }
 
-    fn put_in_flight(&mut self, from: usize, to: usize, is_packet: bool, bytes: Bytes) {
+    pub(super) fn put_in_flight(&mut self, from: usize, to: usize, is_packet: bool, bytes: Bytes) {
         let (depth, messages) = (self.depth, self.in_flight.len());
         let limit = MAX_IN_FLIGHT * self.hosts.len();
         self.see(Observation::InFlight { host: from, depth, messages, limit });

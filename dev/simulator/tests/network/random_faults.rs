@@ -13,3 +13,9 @@ fn invariants_hold_under_random_faults() {
         sweep(&seeds, |seed| run_seed(seed, kinds));
     }
 }
+
+#[test]
+fn invariants_hold_under_load_while_clusters_change_their_size() {
+    let seeds = requested_seeds().unwrap_or_else(|| (0..quick_or_full(2, 4)).collect());
+    sweep(&seeds, |seed| run_seed(seed, FaultKinds::Load));
+}

@@ -61,6 +61,18 @@ fn a_missing_member_is_detected() {
 }
 
 #[test]
+fn a_missing_broadcast_is_detected() {
+    let tamper: Tamper = Box::new(|mut observation| {
+        if let Observation::Broadcasts { known, .. } = &mut observation {
+            *known -= 1;
+        }
+        Some(observation)
+    });
+    let violations = run_seed_with(0, FaultKinds::Load, Some(tamper)).violations;
+    assert_eq!(violations.first(), Some(&InvariantViolation::BroadcastMissing));
+}
+
+#[test]
 fn a_crash_that_is_not_reported_is_detected() {
     check(InvariantViolation::FailureUndetected, |mut observation| {
         if let Observation::FinalMembers { listed, .. } = &mut observation {

@@ -64,3 +64,10 @@ fn invariants_hold_while_clocks_are_wrong_and_machines_sleep() {
     let seeds = (0..MACHINE_SEEDS * seed_factor()).chain(MACHINE_REGRESSIONS).collect();
     check(seeds, FaultKinds::All, &faults, 50);
 }
+
+#[test]
+fn invariants_hold_under_load_while_clusters_change_their_size() {
+    let faults = ["backlogs", "full uplinks", "grown", "shrunk", "turns", "unresponsive"];
+    // These seeds begin once with each size on either side of a rule.
+    check((0..78 * seed_factor()).collect(), FaultKinds::Load, &faults, 20);
+}
