@@ -133,6 +133,33 @@ async fn restarts_within_settle_move_no_key() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn members_that_restart_through_starting_claim_their_keys_once_they_are_ready() {
+    let mut cluster = Cluster::new(shifted(1));
+    let nodes = start(&mut cluster, 5).await;
+    let placement = placement().settle(30 * SECOND);
+    let witness = nodes[0].owners(placement.clone());
+    // The last one takes so long that the others move its keys.
+    for (names, warm_up) in [(&["n1"][..], SECOND), (&["n2", "n3"], SECOND), (&["n4"], 40 * SECOND)]
+    {
+        let mut tables = Vec::new();
+        for name in names {
+            cluster.leave(name).await;
+            let starting = |node| server(node).readiness(Readiness::Starting);
+            tables
+                .push(cluster.start_with(name, starting).await.unwrap().owners(placement.clone()));
+        }
+        pause(warm_up).await;
+        for name in names {
+            cluster.node(name).state().set_readiness(Readiness::Ready).unwrap();
+        }
+        pause(500 * MS).await;
+        for table in tables {
+            assert_eq!(table.current().fingerprint(), witness.current().fingerprint(), "{names:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_that_becomes_ready_gets_its_keys_after_settle_even_at_a_joiner() {
     let mut cluster = Cluster::new(shifted(1));
     let nodes = start(&mut cluster, 2).await;
