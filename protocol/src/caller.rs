@@ -81,6 +81,7 @@ impl Caller {
     /// Return the error at once: a handler that marks an error and then waits loses the mark. So does one that
     /// returns another text, number or variant of an enum, or other bytes. Fields and boxed values are not compared, nor
     /// is an error that `?` has converted. So call this only once the call has failed: in `ok_or_else`, not `ok_or`.
+    /// The first such mark of a protocol that is not idempotent logs a warning.
     ///
     /// The mark of another task or thread counts only if the handler returns an error that compares as equal: the same
     /// text or bytes, or the same value without fields.

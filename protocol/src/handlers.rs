@@ -25,6 +25,8 @@ pub(crate) struct Handlers {
     attended: usize,
     orphans: usize,
     last_serial: u64,
+    /// Whether a mark that cannot be compared was logged.
+    pub(crate) has_warned: bool,
 }
 
 /// One start of a calling node.
@@ -83,6 +85,7 @@ impl Handlers {
             attended: 0,
             orphans: 0,
             last_serial: 0,
+            has_warned: false,
         }
     }
 

@@ -13,7 +13,7 @@ use crate::{
     interceptor::{around_calls, around_streams},
     service::{CallHandler, Limits, Service},
     stream::{Stream, incoming::IncomingStream, slots::Slots},
-    unavailable::Marks,
+    unavailable::{Marks, Repetition},
     wire::{MAX_NAME, RESERVED, Status},
 };
 
@@ -53,14 +53,18 @@ impl Protocol {
         F: Fn(S, Caller, Bytes) -> R + Send + Sync + 'static,
         R: Future<Output = Result<Bytes, Bytes>> + Send + 'static,
     {
+        let protocol = Arc::<str>::from(name);
         Self::encoded(name, move |caller, body| {
+            let protocol = protocol.clone();
             let (handling, mut marks) =
                 Marks::start(caller, || handler(state.clone(), caller, body));
             async move {
                 let reply = marks.run(pin!(handling)).await;
                 match reply {
                     Ok(reply) => Status::Ok.with_body(&reply),
-                    Err(error) => match marks.cause(|mark| mark.is_bytes(&error)) {
+                    Err(error) => match marks
+                        .cause(Repetition::Harmful(&protocol), |mark| mark.is_bytes(&error))
+                    {
                         Some(cause) => Status::Unavailable.with_body(cause.as_bytes()),
                         None => Status::Failed.with_body(&error),
                     },

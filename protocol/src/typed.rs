@@ -15,7 +15,7 @@ use crate::{
     protocols::Protocols,
     query::Query,
     service_client::Destination,
-    unavailable::Marks,
+    unavailable::{Marks, Repetition},
     wire::{Request, RequestKind, Status},
 };
 
@@ -126,9 +126,11 @@ impl Protocol {
                         return Status::InvalidRequest.with_body(cause.as_bytes());
                     }
                 };
+                let repetition =
+                    if C::IDEMPOTENT { Repetition::Harmless } else { Repetition::Harmful(C::NAME) };
                 let encoded = match reply {
                     Ok(reply) => encode_reply::<C, _>(Status::Ok, &reply),
-                    Err(error) => match marks.cause_of(&error, C::is_unavailable) {
+                    Err(error) => match marks.cause_of(&error, C::is_unavailable, repetition) {
                         Some(cause) => Ok(Status::Unavailable.with_body(cause.as_bytes())),
                         None => encode_reply::<C, _>(Status::Failed, &error),
                     },

@@ -20,7 +20,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::{
     caller::{Caller, HandlerId},
@@ -46,6 +46,15 @@ pub(crate) struct Marks {
     waited: u64,
     /// The serial below which the marks of other tasks have lapsed.
     lapsed: u64,
+}
+
+/// What it means if a mark is mistaken, and its call runs again.
+#[derive(Clone, Copy)]
+pub(crate) enum Repetition<'a> {
+    #[cfg(feature = "typed")]
+    Harmless,
+    /// The calls of this protocol are not idempotent.
+    Harmful(&'a str),
 }
 
 /// Restores the handler that was running before, even after a panic.
@@ -105,7 +114,11 @@ impl Marks {
 
     /// Returns why the handler is unavailable, if it has returned a marked error. `is_returned` compares a mark
     /// with that error, and returns `None` if their types do not allow it.
-    pub(crate) fn cause(self, is_returned: impl Fn(&Mark) -> Option<bool>) -> Option<Cause> {
+    pub(crate) fn cause(
+        self,
+        repetition: Repetition<'_>,
+        is_returned: impl Fn(&Mark) -> Option<bool>,
+    ) -> Option<Cause> {
         // This spares ordinary errors a lock that the whole process shares.
         if NEXT_SERIAL.load(Relaxed) == self.lapsed {
             return None;
@@ -114,7 +127,11 @@ impl Marks {
             let is_own = mark.is_own;
             let lapsed = if is_own { self.waited } else { self.lapsed };
             // `?` may have converted the handler's own error. That of another task may have been discarded long ago.
-            if mark.serial >= lapsed && is_returned(&mark).unwrap_or(is_own) {
+            let is_equal = is_returned(&mark);
+            if mark.serial >= lapsed && is_equal.unwrap_or(is_own) {
+                if let (None, Repetition::Harmful(protocol)) = (is_equal, repetition) {
+                    self.warn_once(protocol, &mark);
+                }
                 return Some(Cause::of_unavailable(mark.debug));
             }
             debug!(
@@ -123,6 +140,20 @@ impl Marks {
             );
         }
         None
+    }
+
+    fn warn_once(&self, protocol: &str, mark: &Mark) {
+        if self.handler.with(|handlers, _| Some(replace(&mut handlers.has_warned, true)))
+            == Some(false)
+        {
+            warn!(
+                protocol,
+                marked = mark.type_name,
+                "a call that is not idempotent may run again, although the handler's error cannot be compared with \
+                 the one given to Caller::unavailable; implement Call::is_unavailable instead, or mark the very \
+                 bytes that the handler returns"
+            );
+        }
     }
 
     /// Runs code of the handler, so that the marks that it sets count as its own.

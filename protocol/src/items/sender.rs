@@ -19,7 +19,7 @@ use crate::{
     service::task::catch_panic,
     stream::Stream,
     tasks::Tasks,
-    unavailable::Marks,
+    unavailable::{Marks, Repetition},
     wire::{
         Status,
         item::{self, MAX_ITEM},
@@ -198,14 +198,16 @@ where
         };
         let (handling, mut marks) = Marks::start(caller, || handler(request, items));
         let error = marks.run(pin!(handling)).await.err()?;
+        let repetition = Repetition::Harmful(C::NAME);
         Some(match error {
             CallError::Failed(error) => {
-                unavailable = marks.cause_of(&error, C::is_unavailable);
+                unavailable = marks.cause_of(&error, C::is_unavailable, repetition);
                 encode(C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH), Status::Failed, &error)
                     .unwrap_or_else(|cause| refusal(Status::InvalidReply, &cause))
             }
             CallError::Other(error) => {
-                unavailable = marks.cause(|mark| Some(mark.debug.contains(&format!("{error:?}"))));
+                unavailable = marks
+                    .cause(repetition, |mark| Some(mark.debug.contains(&format!("{error:?}"))));
                 let cause = Cause::new(format_args!("the handler has given up: {error}"));
                 refusal(Status::Aborted, &cause)
             }

@@ -14,17 +14,24 @@ use serde::{
     de::{DeserializeOwned, IgnoredAny},
 };
 
-use super::{Mark, Marks, variant_of};
+use super::{Mark, Marks, Repetition, variant_of};
 use crate::error::Cause;
 
 impl Marks {
     /// Returns why the handler is unavailable, if it has marked its error or `is_unavailable` holds for it.
-    pub(crate) fn cause_of<E>(self, error: &E, is_unavailable: fn(&E) -> bool) -> Option<Cause>
+    pub(crate) fn cause_of<E>(
+        self,
+        error: &E,
+        is_unavailable: fn(&E) -> bool,
+        repetition: Repetition<'_>,
+    ) -> Option<Cause>
     where
         E: Serialize + DeserializeOwned + 'static,
     {
-        self.cause(|mark| mark.is_value(error))
-            .or_else(|| is_unavailable(error).then(|| Cause::of_unavailable(describe(error))))
+        let is_declared = is_unavailable(error);
+        let repetition = if is_declared { Repetition::Harmless } else { repetition };
+        self.cause(repetition, |mark| mark.is_value(error))
+            .or_else(|| is_declared.then(|| Cause::of_unavailable(describe(error))))
     }
 }
 

@@ -1,7 +1,7 @@
-//! The warnings of an orderly update, of a seed that is down, and of members that are out of reach.
+//! The warnings of an orderly update, of a seed that is down, of members that are out of reach, and of doubtful marks.
 
 use rumormill::{
-    Admission, Node, Preset,
+    Admission, Caller, Node, Preset, Protocol,
     identity::SecretKey,
     testing::{Cluster, Transports},
 };
@@ -84,4 +84,23 @@ async fn a_firewall_before_several_members_is_one_warning_and_a_sum() {
     // One of each of the four nodes.
     assert_eq!(count("this node cannot reach it"), 4, "{lines:#?}");
     assert_eq!(count("more members have become unreachable count=2"), 1, "{lines:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mark_that_cannot_be_compared_is_one_warning() {
+    let warnings = Warnings::capture();
+    let pay = Protocol::bytes("pay/1", (), async |(), caller: Caller, request| {
+        if request == "same" {
+            return Err(caller.unavailable(request));
+        }
+        Err(caller.unavailable(std::fmt::Error).to_string().into())
+    });
+    let mut cluster = Cluster::new(shifted(1));
+    let node = cluster.start_with("a", |node| node.serve(pay)).await.unwrap();
+    for (request, count) in [("same", 0), ("converted", 1), ("converted", 0)] {
+        assert!(!node.call_bytes(node.id(), "pay/1", request).await.unwrap_err().may_have_run());
+        let lines = warnings.take_false(None);
+        assert_eq!(lines.len(), count, "{lines:?}");
+        assert!(lines.iter().all(|it| it.contains("Call::is_unavailable") && it.contains("pay/1")));
+    }
 }
