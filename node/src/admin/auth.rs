@@ -45,13 +45,18 @@ impl Grant {
 
     /// Checks that the client has the access that a request needs.
     pub(crate) fn check(&self, needed: Access) -> Result<(), HttpError> {
+        let keys = match needed {
+            Access::None | Access::Read => "admin.read_token, admin.service_token or admin.token",
+            Access::Service => "admin.service_token or admin.token",
+            Access::Full => "admin.token",
+        };
         let limit = match self.access {
             access if access >= needed => return Ok(()),
-            Access::None => return Err(HttpError::unauthorized()),
+            Access::None => return Err(HttpError::unauthorized(keys)),
             Access::Read => "can only read",
             Access::Service | Access::Full => "is for services, which cannot operate the node",
         };
-        let text = format!("this token {limit}; use the one in the file that admin.token names");
+        let text = format!("this token {limit}; use the one in the file that {keys} names");
         Err(HttpError::new(StatusCode::FORBIDDEN, text))
     }
 

@@ -4,9 +4,11 @@
 //! out a probe. Those that are kept alive have a limit of their own, so none is closed just when it is used again.
 
 mod idle;
+mod stream;
 
 use std::{
     convert::Infallible,
+    error::Error as _,
     io,
     pin::pin,
     sync::{
@@ -17,9 +19,9 @@ use std::{
 };
 
 use hyper::{
-    HeaderMap, Request, Response,
+    HeaderMap, Request, Response, Version,
     body::{Body as _, Incoming},
-    header::{CONNECTION, HeaderValue},
+    header::{CONNECTION, HeaderValue, USER_AGENT},
     server::conn::http1,
     service::service_fn,
 };
@@ -33,9 +35,12 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until, timeout},
 };
-use tracing::debug;
+use tracing::{debug, warn};
 
-use self::idle::{IdleConn, IdleConns};
+use self::{
+    idle::{IdleConn, IdleConns},
+    stream::SharedStream,
+};
 use super::{
     counters::{AdminCounters, add},
     response::Body,
@@ -47,7 +52,15 @@ pub(crate) trait AdminListener: Send + 'static {
     type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
     const INGRESS: Ingress;
     fn accept(&mut self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+    /// Has the system end a conn whose client acks nothing for `ACK_TIMEOUT`.
+    fn set_ack_timeout(_stream: &Self::Stream) {}
 }
+
+/// The extension of a response whose conn has to end soon after the host of its client has vanished.
+///
+/// Other streams do without, since the system would also end a conn whose client pauses with a full buffer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NeedsAcks;
 
 /// The listener that has accepted a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,12 +106,18 @@ impl AdminListener for TcpListener {
 
     async fn accept(&mut self) -> io::Result<TcpStream> {
         let (stream, _) = Self::accept(self).await?;
-        // Events are sent without delay, and keepalive finds clients that have vanished from a
-        // silent event stream. Both options can fail only for a conn that is closed already.
+        // Events are sent without delay, and keepalive finds clients that have vanished from an
+        // idle conn. Both options can fail only for a conn that is closed already.
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
         stream.set_nodelay(true).unwrap_or_default();
         SockRef::from(&stream).set_tcp_keepalive(&keepalive).unwrap_or_default();
         Ok(stream)
+    }
+
+    /// Keepalive sends no probe while a heartbeat is unacked, and Linux retransmits that for 15 minutes.
+    #[cfg(target_os = "linux")]
+    fn set_ack_timeout(stream: &TcpStream) {
+        SockRef::from(stream).set_tcp_user_timeout(Some(ACK_TIMEOUT)).unwrap_or_default();
     }
 }
 
@@ -144,6 +163,7 @@ pub(crate) async fn serve<L: AdminListener, H: RequestHandler>(
         handler,
         kept_alive: Arc::new(Semaphore::new(L::INGRESS.max_conns() / 4)),
         shutdown: shutdown.clone(),
+        last_warning: Mutex::default(),
     });
     let idle_conns = Arc::<IdleConns>::default();
     let mut conns = JoinSet::new();
@@ -162,7 +182,7 @@ pub(crate) async fn serve<L: AdminListener, H: RequestHandler>(
             };
             let permit = idle_conns.acquire_permit(&permits, L::INGRESS.grace()).await;
             while conns.try_join_next().is_some() {}
-            conns.spawn(boxed(shared.clone().serve_conn(stream, idle_conns.insert(), permit)));
+            conns.spawn(boxed(shared.clone().serve_conn::<L>(stream, idle_conns.insert(), permit)));
         }
     };
     tokio::select! {
@@ -184,82 +204,162 @@ struct Shared<H> {
     /// For the conns that wait for a further request. Without a permit, a conn ends with its response.
     kept_alive: Arc<Semaphore>,
     shutdown: watch::Receiver<bool>,
+    /// When a timeout was last logged as a warning.
+    last_warning: Mutex<Option<Instant>>,
+}
+
+/// One conn, as its requests and its timer share it.
+struct Conn<S> {
+    stream: SharedStream<S>,
+    idle: IdleConn,
+    permit: ConnPermit,
+    deadline: watch::Sender<Option<Instant>>,
+    has_request: AtomicBool,
+    /// Whether the last request has its response, and a further one may follow.
+    is_kept: AtomicBool,
+}
+
+/// Why a conn has ended.
+enum End {
+    Closed,
+    Evicted,
+    TimedOut,
 }
 
 impl<H: RequestHandler> Shared<H> {
-    async fn serve_conn(
+    async fn serve_conn<L: AdminListener>(
         self: Arc<Self>,
-        mut stream: impl AsyncRead + AsyncWrite + Unpin,
-        idle_conn: IdleConn,
+        stream: L::Stream,
+        idle: IdleConn,
         permit: OwnedSemaphorePermit,
     ) {
-        let permit = ConnPermit(Mutex::new(permit));
         let _gauge = self.handler.counters().conn();
-        let deadline = watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT));
-        let has_request = AtomicBool::new(false);
-        let service = service_fn(|request| {
-            has_request.store(true, Relaxed);
-            self.respond(request, &idle_conn, &deadline, &permit)
-        });
+        let conn = Conn {
+            stream: SharedStream::new(stream),
+            idle,
+            permit: ConnPermit(Mutex::new(permit)),
+            deadline: watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT)),
+            has_request: AtomicBool::new(false),
+            is_kept: AtomicBool::new(false),
+        };
         let serving = async {
+            let service = service_fn(|request| self.respond::<L>(request, &conn));
             let mut http = http1::Builder::new();
             http.max_buf_size(MAX_HEADER_BYTES);
-            let mut conn = pin!(http.serve_connection(TokioIo::new(&mut stream), service));
+            let mut http = pin!(http.serve_connection(TokioIo::new(&conn.stream), service));
             let mut shutdown = self.shutdown.clone();
             tokio::select! {
                 biased;
-                // An error concerns the client alone, which sees it, too.
-                _ = &mut conn => return,
-                _ = shutdown.wait_for(|is_shutdown| *is_shutdown) => conn.as_mut().graceful_shutdown(),
+                result = &mut http => return result,
+                _ = shutdown.wait_for(|is_shutdown| *is_shutdown) => http.as_mut().graceful_shutdown(),
             }
-            conn.await.unwrap_or_default();
+            http.await
         };
-        tokio::select! {
+        let end = tokio::select! {
             biased;
-            () = deadline_passed(deadline.subscribe()) => {
-                if Arc::ptr_eq(permit.0.lock().semaphore(), &self.kept_alive) {
-                    return;
-                }
+            end = conn.expired() => end,
+            () = conn.idle.evicted() => End::Evicted,
+            // Any other error concerns the client alone, which sees it, too.
+            result = serving => if result.as_ref().is_err_and(is_timeout) { End::TimedOut } else { End::Closed },
+        };
+        match (end, conn.has_request.load(Relaxed)) {
+            (End::Closed, _) => return,
+            (End::Evicted, true) => (),
+            (End::Evicted, false) => {
+                drop(timeout(Duration::ZERO, (&conn.stream).write_all(EVICTED.as_bytes())).await);
             }
-            () = idle_conn.evicted() => {
-                if !has_request.load(Relaxed) {
-                    drop(timeout(Duration::ZERO, stream.write_all(EVICTED.as_bytes())).await);
-                }
+            (End::TimedOut, true) => self.log_timeout(),
+            // Browsers open conns in advance.
+            (End::TimedOut, false) => {
+                debug!("the admin API has closed a conn that sent no request in time")
             }
-            () = serving => return,
         }
         add(&self.handler.counters().turned_away, 1);
     }
 
-    async fn respond(
+    async fn respond<L: AdminListener>(
         &self,
         request: Request<Incoming>,
-        idle_conn: &IdleConn,
-        deadline: &watch::Sender<Option<Instant>>,
-        permit: &ConnPermit,
+        conn: &Conn<L::Stream>,
     ) -> Result<Response<Body>, Infallible> {
+        conn.has_request.store(true, Relaxed);
+        conn.is_kept.store(false, Relaxed);
         let is_trusted = self.handler.is_trusted(self.ingress, request.headers());
         if is_trusted {
-            idle_conn.mark_active();
+            conn.idle.mark_active();
         }
-        // Released clients rely on the end of the conn unless they ask for this, although HTTP/1.1 has it by default.
-        let wanted = request.headers().get(CONNECTION).and_then(|value| value.to_str().ok());
-        let wants_more =
-            wanted.is_some_and(|value| value.to_ascii_lowercase().contains("keep-alive"));
-        let mut response = self.handler.handle(self.ingress, request, deadline, permit).await;
-        let is_endless = response.body().size_hint().upper().is_none();
+        let wants_more = wants_keep_alive(&request);
+        let mut response =
+            self.handler.handle(self.ingress, request, &conn.deadline, &conn.permit).await;
+        if response.extensions().get::<NeedsAcks>().is_some() {
+            conn.stream.with(L::set_ack_timeout);
+        }
+        let is_last = response.body().size_hint().upper().is_none()
+            || response.headers().contains_key(CONNECTION);
         if is_trusted
             && wants_more
-            && !is_endless
+            && !is_last
             && let Ok(kept) = self.kept_alive.clone().try_acquire_owned()
         {
-            permit.replace(kept);
+            conn.permit.replace(kept);
+            conn.is_kept.store(true, Relaxed);
             response.headers_mut().insert("keep-alive", HeaderValue::from_static(KEEP_ALIVE_HINT));
         } else {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         Ok(response)
     }
+
+    fn log_timeout(&self) {
+        let text = "the admin API has closed a conn whose client did not send its body or read its response in time";
+        let mut last = self.last_warning.lock();
+        if last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            *last = Some(Instant::now());
+            warn!(listener = ?self.ingress, "{text}");
+        } else {
+            debug!(listener = ?self.ingress, "{text}");
+        }
+    }
+}
+
+impl<S> Conn<S> {
+    /// Waits until the client has missed a deadline, or has left the conn idle for too long.
+    async fn expired(&self) -> End {
+        loop {
+            deadline_passed(self.deadline.subscribe()).await;
+            if !self.is_kept.load(Relaxed) || self.stream.is_write_blocked() {
+                return End::TimedOut;
+            }
+            // The next request sets a deadline.
+            if timeout(IDLE_TIMEOUT, self.deadline.subscribe().changed()).await.is_err() {
+                return End::Closed;
+            }
+        }
+    }
+}
+
+/// Whether a client expects its conn to stay open.
+///
+/// Released versions closed it by default, so a script that writes its request by hand may read to the end of the
+/// conn. Unlike HTTP libraries, it sends no `User-Agent`.
+fn wants_keep_alive(request: &Request<Incoming>) -> bool {
+    let headers = request.headers();
+    let has = |option: &str| {
+        let values = headers.get_all(CONNECTION).iter().filter_map(|value| value.to_str().ok());
+        values
+            .flat_map(|value| value.split(','))
+            .any(|item| item.trim().eq_ignore_ascii_case(option))
+    };
+    let is_default = request.version() == Version::HTTP_11 && headers.contains_key(USER_AGENT);
+    !has("close") && (is_default || has("keep-alive"))
+}
+
+/// Whether the system has given up on a client. It reports the last ICMP error in place of the timeout.
+fn is_timeout(error: &hyper::Error) -> bool {
+    use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+
+    let kind = error.source().and_then(|cause| cause.downcast_ref()).map(io::Error::kind);
+    matches!(kind, Some(HostUnreachable | NetworkUnreachable | TimedOut))
 }
 
 /// Waits until the deadline has passed, which may change meanwhile. `None` is no deadline.
@@ -282,8 +382,15 @@ async fn deadline_passed(mut deadline: watch::Receiver<Option<Instant>>) {
 
 /// The conns of a listener if the process has enough descriptors. That is twice the calls that may run or wait.
 const MAX_CONNS: u64 = 2048;
-/// The deadline for reading a response also ends a conn that is kept alive. Clients should stop using it before.
-const KEEP_ALIVE_HINT: &str = "timeout=20";
+/// How long a conn is kept alive after the 30 s for reading its response. A request that crosses the close fails, and
+/// many clients ignore the hint. So the sum is longer than pools keep a conn, and is a prime, which no round interval meets.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(611);
+const KEEP_ALIVE_HINT: &str = "timeout=600";
+/// How long a response that [`NeedsAcks`] may go without one.
+#[cfg(target_os = "linux")]
+const ACK_TIMEOUT: Duration = Duration::from_secs(45);
+/// The time between two warnings of one kind.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// What a conn gets that has to give way before its request has arrived.
 const EVICTED: &str = "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\nretry-after: 1\r\n\
     content-type: application/json\r\ncontent-length: 64\r\n\r\n\

@@ -103,9 +103,12 @@ impl HttpError {
         Self::new(StatusCode::METHOD_NOT_ALLOWED, text).with(ALLOW, allowed)
     }
 
-    pub(crate) fn unauthorized() -> Self {
-        let text = "the token is missing or wrong; use the one in the file that admin.token names \
-                    (--token FILE, or the header Authorization: Bearer TOKEN)";
+    /// Takes the keys of the tokens that would do, the least first.
+    pub(crate) fn unauthorized(keys: &str) -> Self {
+        let text = format!(
+            "the token is missing or wrong; use the one in the file that {keys} names \
+                    (--token FILE, or the header Authorization: Bearer TOKEN)"
+        );
         let bearer = HeaderValue::from_static("Bearer");
         Self::new(StatusCode::UNAUTHORIZED, text).with(WWW_AUTHENTICATE, bearer)
     }

@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use hyper::{
     Method, Response, StatusCode,
     body::{Body as _, Incoming},
-    header::{EXPECT, HeaderMap, HeaderValue},
+    header::{CONNECTION, EXPECT, HeaderMap, HeaderValue},
     http::request::Parts,
 };
 use rumormill_transport_api::task::boxed;
@@ -19,7 +19,7 @@ use tokio::{
 use super::{
     Target, cors,
     event_log::EventLog,
-    limit::{Limit, Limits},
+    limit::{BodyPermit, Limit, Limits, MAX_SHORT_BODY},
     query::Query,
     resolve::is_name_of_member,
     routes::{self, RecentOwners},
@@ -105,7 +105,11 @@ impl RequestHandler for Handler {
             conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
             drain(&head.headers, &mut body).await;
         }
+        let has_unread_body = result.is_err() && !body.is_end_stream();
         let mut response = result.unwrap_or_else(HttpError::into_response);
+        if has_unread_body {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         if let Some(origin) = origin {
             cors::allow(&mut response, origin);
         }
@@ -237,25 +241,56 @@ impl Request<'_> {
 
     /// Reads a body of at most `limit` bytes. Memory grows only with the bytes that have arrived.
     pub(super) async fn read_body(&mut self, limit: usize) -> Result<Bytes, HttpError> {
-        let too_long = || {
-            let text = format!("a body of more than {limit} bytes, which is the limit");
-            HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
-        };
-        if self.body.size_hint().lower() > limit as u64 {
-            return Err(too_long());
-        }
         let mut bytes = BytesMut::new();
-        while let Some(frame) = self.body.frame().await {
+        if self.read_up_to(limit, &mut bytes).await? {
+            Ok(bytes.freeze())
+        } else {
+            Err(too_long(limit))
+        }
+    }
+
+    /// Like [`read_body`](Self::read_body), but a long body first waits for room within the limit of its kind.
+    pub(super) async fn read_counted_body(
+        &mut self,
+        kind: fn(&Limits) -> &Limit,
+        limit: usize,
+        wait: Duration,
+    ) -> Result<(Bytes, BodyPermit), HttpError> {
+        let announced = self.body.size_hint().exact();
+        let mut bytes = BytesMut::new();
+        if self.read_up_to(limit.min(MAX_SHORT_BODY), &mut bytes).await? {
+            return Ok((bytes.freeze(), BodyPermit::default()));
+        }
+        // All of it is reserved at once, or bodies that have arrived in part could wait for each other.
+        let len = announced.unwrap_or(limit as u64);
+        if len > limit as u64 {
+            return Err(too_long(limit));
+        }
+        self.lift_deadline();
+        let mut permit = kind(&self.handler.limits).reserve(len as usize, wait).await?;
+        self.conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
+        if !self.read_up_to(limit, &mut bytes).await? {
+            return Err(too_long(limit));
+        }
+        permit.shrink_to(bytes.len());
+        Ok((bytes.freeze(), permit))
+    }
+
+    /// Reads the body until it turns out to be longer than `limit`. Returns whether it has ended instead.
+    async fn read_up_to(&mut self, limit: usize, into: &mut BytesMut) -> Result<bool, HttpError> {
+        while self.body.size_hint().lower().saturating_add(into.len() as u64) <= limit as u64 {
+            let Some(frame) = self.body.frame().await else { return Ok(true) };
             let frame =
                 frame.map_err(|_| HttpError::bad_request("the body has not come to its end"))?;
-            let Ok(data) = frame.into_data() else { continue };
-            if data.len() > limit - bytes.len() {
-                return Err(too_long());
-            }
-            bytes.extend_from_slice(&data);
+            into.extend_from_slice(&frame.into_data().unwrap_or_default());
         }
-        Ok(bytes.freeze())
+        Ok(false)
     }
+}
+
+fn too_long(limit: usize) -> HttpError {
+    let text = format!("a body of more than {limit} bytes, which is the limit");
+    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
 }
 
 /// Cuts off the conn of an event stream soon after its token was replaced. The stream ends by itself, but

@@ -36,7 +36,13 @@ pub(super) struct Limit {
     conns: Arc<Semaphore>,
     running: Arc<Semaphore>,
     refusal: String,
+    /// A permit for each byte of their long bodies.
+    bytes: Arc<Semaphore>,
 }
+
+/// The room of a long body, which its request holds for as long as the node has those bytes.
+#[derive(Default)]
+pub(super) struct BodyPermit(Option<OwnedSemaphorePermit>);
 
 impl Default for Limits {
     fn default() -> Self {
@@ -58,6 +64,7 @@ impl Limit {
             conns: Arc::new(Semaphore::new(max_running + max_waiting)),
             running: Arc::new(Semaphore::new(max_running)),
             refusal: format!("{max_running} {refusal}"),
+            bytes: Arc::new(Semaphore::new(MAX_BODY_BYTES)),
         }
     }
 
@@ -73,6 +80,34 @@ impl Limit {
         let permit = timeout(PERMIT_TIMEOUT, self.running.clone().acquire_owned()).await;
         permit.ok().and_then(Result::ok).ok_or_else(refusal)
     }
+
+    /// Waits until there is room for a body. One that is longer than all room runs alone.
+    pub(super) async fn reserve(
+        &self,
+        len: usize,
+        wait: Duration,
+    ) -> Result<BodyPermit, HttpError> {
+        let room = self.bytes.clone().acquire_many_owned(len.min(MAX_BODY_BYTES) as u32);
+        let Ok(Ok(permit)) = timeout(wait, room).await else {
+            let text = format!(
+                "the bodies of other requests take the {} MiB that the node has for them; nothing was sent, so try again",
+                MAX_BODY_BYTES >> 20
+            );
+            return Err(HttpError::retry_later(
+                StatusCode::SERVICE_UNAVAILABLE,
+                text,
+                PERMIT_TIMEOUT,
+            ));
+        };
+        Ok(BodyPermit(Some(permit)))
+    }
+}
+
+impl BodyPermit {
+    /// Gives back what a body of unknown length has not needed.
+    pub(super) fn shrink_to(&mut self, len: usize) {
+        self.0 = self.0.take().map(|mut permit| permit.split(len).unwrap_or(permit));
+    }
 }
 
 /// Streams of each kind at a time. A further one is refused.
@@ -81,6 +116,11 @@ pub(super) const MAX_STREAMS: usize = 256;
 pub(super) const MAX_CALLS: usize = 256;
 const MAX_SENDS: usize = 64;
 const MAX_ACTIONS: usize = 16;
+/// The bytes of the long bodies of each kind. A further one waits in its socket. A call keeps up to three copies for its
+/// retries, and the chart gives a node 512 MiB.
+const MAX_BODY_BYTES: usize = 96 << 20;
+/// A body up to this length never waits behind long ones. The number of requests bounds their memory.
+pub(super) const MAX_SHORT_BODY: usize = 64 << 10;
 /// Requests of each kind that wait. A further one is refused at once.
 const MAX_WAITING: usize = 768;
 /// How long a request waits, before it is refused.

@@ -9,6 +9,8 @@ use tokio::{
 };
 use tracing::warn;
 
+use super::WARNING_INTERVAL;
+
 /// Conns that have not sent a trusted request, oldest first. A further conn may take their permits.
 #[derive(Debug, Default)]
 pub(super) struct IdleConns(Mutex<Table>);
@@ -95,5 +97,3 @@ impl Drop for IdleConn {
         self.mark_active();
     }
 }
-
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);

@@ -39,7 +39,8 @@ pub(super) async fn call(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
     let _call = request.begin_call()?;
     let _permit = request.acquire(|limits| &limits.calls).await?;
-    let body = request.read_body(node.endpoint().max_message()).await?;
+    let limit = node.endpoint().max_message();
+    let (body, _room) = request.read_counted_body(|limits| &limits.calls, limit, deadline).await?;
     request.lift_deadline();
     let call = match &destination {
         Destination::Member(text) => match find_member(&node, text) {
@@ -69,7 +70,8 @@ pub(super) async fn query(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
     let _call = request.begin_call()?;
     let permit = request.acquire(|limits| &limits.calls).await?;
-    let body = request.read_body(node.endpoint().max_message()).await?;
+    let limit = node.endpoint().max_message();
+    let (body, _room) = request.read_counted_body(|limits| &limits.calls, limit, deadline).await?;
     request.lift_deadline();
     let end = Instant::now() + deadline;
     let synced = SyncedMembers::of(&node);
@@ -83,7 +85,7 @@ pub(super) async fn query(mut request: Request<'_>) -> Reply {
     let remaining = end.saturating_duration_since(Instant::now());
     let query = node.query_bytes(members.ids(), &protocol, body).timeout(remaining);
     let query = metadata.iter().fold(query, |query, (key, value)| query.metadata(key, value));
-    let feed = Feed::Results(Box::new(QueryResults { query, members, _call }));
+    let feed = Feed::Results(Box::new(QueryResults { query, members, _call, _room }));
     Ok(StreamState::new(&request, feed, permit).into_response())
 }
 

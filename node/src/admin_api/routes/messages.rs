@@ -21,7 +21,9 @@ pub(super) async fn broadcast(mut request: Request<'_>) -> Reply {
     let topic = request.query.optional("topic");
     let node = request.node()?;
     let _permit = request.acquire(|limits| &limits.sends).await?;
-    let message = request.read_body(node.endpoint().max_message()).await?;
+    let limit = node.endpoint().max_message();
+    let (message, _room) =
+        request.read_counted_body(|limits| &limits.sends, limit, PERMIT_TIMEOUT).await?;
     if let Some(topic) = topic {
         return publish(&node, topic, message).await;
     }
@@ -34,7 +36,9 @@ pub(super) async fn send(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
     let _permit = request.acquire(|limits| &limits.sends).await?;
     let to = find_member(&node, &to)?;
-    let message = request.read_body(node.endpoint().max_message()).await?;
+    let limit = node.endpoint().max_message();
+    let (message, _room) =
+        request.read_counted_body(|limits| &limits.sends, limit, PERMIT_TIMEOUT).await?;
     let bytes = message.len() as u64;
     node.send(to, message).map_err(send_error)?;
     Ok(json_response(&json::Sent { to: to.to_string(), bytes }))
@@ -47,7 +51,8 @@ pub(super) async fn request(mut request: Request<'_>) -> Reply {
     let _call = request.begin_call()?;
     let _permit = request.acquire(|limits| &limits.calls).await?;
     let to = find_member(&node, &to)?;
-    let body = request.read_body(node.endpoint().max_message()).await?;
+    let limit = node.endpoint().max_message();
+    let (body, _room) = request.read_counted_body(|limits| &limits.calls, limit, deadline).await?;
     request.lift_deadline();
     let reply = node.endpoint().request_with_reason(to, body, deadline).await;
     Ok(bytes_response(StatusCode::OK, BYTES, reply.map_err(request_error)?))

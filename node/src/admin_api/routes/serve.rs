@@ -9,7 +9,10 @@ use rumormill_transport_api::{NodeId, excerpt};
 
 use super::{Reply, Request};
 use crate::{
-    admin::response::{HttpError, empty_response},
+    admin::{
+        conns::NeedsAcks,
+        response::{HttpError, empty_response},
+    },
     admin_api::{
         event_stream::{Feed, StreamState},
         served::{Offer, OfferError},
@@ -31,7 +34,9 @@ pub(super) async fn serve(mut request: Request<'_>) -> Reply {
     let server =
         request.handler.served.serve(&node, Offer { protocol, worker, callers, concurrency });
     let feed = Feed::Calls(server.map_err(serve_error)?);
-    Ok(StreamState::new(&request, feed, permit).into_response())
+    let mut response = StreamState::new(&request, feed, permit).into_response();
+    response.extensions_mut().insert(NeedsAcks);
+    Ok(response)
 }
 
 /// Completes a call. It needs no permit, since each open call has only one reply.

@@ -38,13 +38,16 @@ async fn a_conn_that_gives_way_gets_a_status_and_the_others_stay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_conn_is_kept_alive_for_a_client_that_asks_and_has_a_token() {
+async fn a_conn_is_kept_alive_unless_its_client_may_read_to_its_end() {
     let server = start().await;
     let asking = request("GET /healthz HTTP/1.1", "Connection: Keep-Alive\r\n");
     for (request, responses, seconds) in [
         (request("GET /healthz HTTP/1.1", ""), 1, 0),
+        (request("GET /healthz HTTP/1.0", "User-Agent: a\r\n"), 1, 0),
+        (request("GET /healthz HTTP/1.1", "User-Agent: a\r\nConnection: close\r\n"), 1, 0),
         (asking.replace(FULL, "wrong"), 1, 0),
-        (asking, 2, 30),
+        (asking, 2, 641),
+        (request("GET /healthz HTTP/1.1", "User-Agent: a\r\n"), 2, 641),
     ] {
         let start = Instant::now();
         let mut text = String::new();
@@ -82,4 +85,85 @@ async fn the_released_example_for_python_gets_whole_lines_as_heartbeats() {
     while !lines.next_line().await.unwrap().unwrap().is_empty() {}
     let line = timeout(Duration::from_secs(3), lines.next_line()).await.unwrap().unwrap().unwrap();
     assert!(line.contains(r#""event":"heartbeat""#), "{line}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kept_conn_is_counted_if_it_is_cut_for_a_timeout_and_not_if_it_is_idle() {
+    let server = start().await;
+    let kept = request("GET /healthz HTTP/1.1", "Connection: keep-alive\r\n");
+    let without_body = kept.clone() + &request("POST /tags HTTP/1.1", "Content-Length: 1\r\n");
+    let _unread = server.send(&kept).await;
+    let mut text = String::new();
+    for request in [without_body, kept, request("GET /metrics HTTP/1.0", "")] {
+        server.send(&request).await.read_to_string(&mut text).await.unwrap();
+    }
+    let count = text.lines().find_map(|it| it.strip_prefix("rumormill_admin_turned_away_total "));
+    assert_eq!(count, Some("2"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_bodies_wait_for_room_and_short_ones_pass_them() {
+    let server = start().await;
+    let call = async |deadline: &str, len: usize| {
+        let line = format!("POST /call?protocol=a/1&among=&deadline={deadline} HTTP/1.1");
+        let headers = format!("Content-Length: {len}\r\nExpect: 100-continue\r\n");
+        server.send(&request(&line, &headers)).await
+    };
+    // With the status 100, the node asks for the body.
+    let mut admitted = Vec::new();
+    for _ in 0..12 {
+        let mut conn = call("1m", 8 << 20).await;
+        assert_eq!(status(&mut conn).await, "100");
+        admitted.push(conn);
+    }
+    let mut waiting = call("1m", 8 << 20).await;
+    assert_eq!(status(&mut call("5s", 8 << 20).await).await, "503");
+    assert_eq!(status(&mut call("1s", 1000).await).await, "100");
+    admitted.pop();
+    assert_eq!(timeout(Duration::from_secs(1), status(&mut waiting)).await.unwrap(), "100");
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn only_the_conn_of_a_worker_ends_if_its_host_acks_nothing() {
+    use socket2::{SockRef, Socket};
+    use tokio::{
+        net::{TcpListener, TcpStream},
+        sync::mpsc,
+    };
+
+    use crate::admin::conns::AdminListener;
+
+    /// Passes a duplicate of each socket to the test.
+    struct Observed(TcpListener, mpsc::Sender<Socket>);
+
+    impl AdminListener for Observed {
+        type Stream = TcpStream;
+        const INGRESS: Ingress = Ingress::Tcp;
+
+        async fn accept(&mut self) -> std::io::Result<TcpStream> {
+            let stream = AdminListener::accept(&mut self.0).await?;
+            self.1.try_send(SockRef::from(&stream).try_clone()?).unwrap();
+            Ok(stream)
+        }
+
+        fn set_ack_timeout(stream: &TcpStream) {
+            TcpListener::set_ack_timeout(stream);
+        }
+    }
+
+    let server = start().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addr = listener.local_addr().unwrap();
+    let (sender, mut sockets) = mpsc::channel(1);
+    server.listen(Observed(listener, sender));
+    for (line, seconds) in
+        [("POST /serve?protocol=a/1 HTTP/1.1", Some(45)), ("GET /events HTTP/1.1", None)]
+    {
+        let mut conn = TcpStream::connect(addr).await.unwrap();
+        conn.write_all(request(line, "").as_bytes()).await.unwrap();
+        rumormill_testkit::soon(conn.read_u8()).await.unwrap();
+        let limit = sockets.try_recv().unwrap().tcp_user_timeout().unwrap();
+        assert_eq!(limit, seconds.map(Duration::from_secs), "{line}");
+    }
 }

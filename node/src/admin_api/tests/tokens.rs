@@ -72,7 +72,8 @@ impl AdminListener for MemoryListener {
 /// The admin API of a node at a [`MemoryListener`].
 pub(super) struct MemoryServer {
     conns: mpsc::Sender<DuplexStream>,
-    _server: AdminServer,
+    handler: Arc<Handler>,
+    server: AdminServer,
     _log: watch::Sender<EventLog>,
 }
 
@@ -83,8 +84,13 @@ impl MemoryServer {
         let handler =
             Handler::new(move || Some(node.clone().into()), server.hooks(), log.subscribe());
         let (conns, accepted) = mpsc::channel(1024);
-        tokio::spawn(serve(MemoryListener(accepted), Arc::new(handler), server.shutdown()));
-        Self { conns, _server: server, _log: log }
+        let server = Self { conns, handler: Arc::new(handler), server, _log: log };
+        server.listen(MemoryListener(accepted));
+        server
+    }
+
+    pub(super) fn listen(&self, listener: impl AdminListener) {
+        tokio::spawn(serve(listener, self.handler.clone(), self.server.shutdown()));
     }
 
     /// Opens a conn that has no room for a whole response, and sends a request.
@@ -137,6 +143,21 @@ async fn the_read_token_changes_nothing_and_sees_no_payloads() {
         node.operator().hooks().unwrap().mirror(&message);
         let shown = event(next_event(&mut lines).await.unwrap());
         assert_eq!((&shown["payload"]["text"], &shown["bytes"]), (&expected.into(), &6.into()));
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_names_the_least_token_that_would_do() {
+    let node = TokenFiles::new().builder().start().await.unwrap();
+    let wrong = client(&node, "wrong");
+    for (response, key) in [
+        (wrong.get("/metrics").await, "that admin.read_token"),
+        (wrong.post("/health", "").await, "that admin.service_token"),
+        (client(&node, READ).post("/health", "").await, "that admin.service_token"),
+        (wrong.post("/leave", "").await, "that admin.token"),
+    ] {
+        let text = response.unwrap_err().to_string();
+        assert!(text.contains(key), "{text}");
     }
 }
 
