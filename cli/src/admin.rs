@@ -107,6 +107,12 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) async fn run(self) -> Result<ExitCode> {
+        #[cfg(unix)]
+        if self.runs_handlers()
+            && let Some(code) = agent::init::run().await?
+        {
+            return Ok(code);
+        }
         match self {
             Self::Admission(args) => admission::run(args).await,
             Self::Broadcast(args) => broadcast::run(args).await,
@@ -163,6 +169,22 @@ pub(crate) struct AdminArgs {
     json: bool,
 }
 
+/// Which token of a configuration a command prefers. It takes the other one if that is missing.
+#[derive(Clone, Copy)]
+enum Role {
+    Operator,
+    Service,
+}
+
+impl Role {
+    fn choose<T>(self, full: Option<T>, service: Option<T>) -> Option<T> {
+        match self {
+            Self::Operator => full.or(service),
+            Self::Service => service.or(full),
+        }
+    }
+}
+
 impl AdminArgs {
     /// Whether the command line has any of these options.
     pub(crate) fn is_given(&self) -> bool {
@@ -171,7 +193,13 @@ impl AdminArgs {
 
     /// Returns a client of the node's admin interface.
     fn client(&self) -> Result<Client> {
-        let (addr, token) = self.resolve()?;
+        let (addr, token) = self.resolve(Role::Operator)?;
+        client_of(addr, token)
+    }
+
+    /// Returns a client that need not operate the node.
+    fn service_client(&self) -> Result<Client> {
+        let (addr, token) = self.resolve(Role::Service)?;
         client_of(addr, token)
     }
 
@@ -179,13 +207,13 @@ impl AdminArgs {
     fn client_of(&self, addr: &AdminAddr) -> Result<Client> {
         let token = match addr {
             AdminAddr::Socket(_) => None,
-            AdminAddr::Tcp(_) => self.resolve()?.1,
+            AdminAddr::Tcp(_) => self.resolve(Role::Operator)?.1,
         };
         client_of(addr.clone(), token)
     }
 
     /// Returns the admin address, and the token that it needs.
-    fn resolve(&self) -> Result<(AdminAddr, Option<String>)> {
+    fn resolve(&self, role: Role) -> Result<(AdminAddr, Option<String>)> {
         let token = self.token.as_deref().map(token).transpose()?;
         let addr = self.admin.clone().map_or_else(addr_from_env, |addr| Ok(Some(addr)))?;
         if let Some(addr) = addr {
@@ -193,11 +221,12 @@ impl AdminArgs {
         }
         let config_file =
             self.config.clone().or_else(|| variable("RUMORMILL_CONFIG").map(PathBuf::from));
-        let Some(file) = config_file else { return addr_from_config_variables(token) };
+        let Some(file) = config_file else { return addr_from_config_variables(token, role) };
         let sources = Sources::of_process(Some(file), Vec::new());
         let loaded = sources.load_whole(&Registry::linked()?)?;
-        let Loaded { config, files, .. } = loaded;
-        let token = token.or_else(|| files.token.map(|token| token.reveal().to_owned()));
+        let configured = role.choose(loaded.files.token.as_ref(), loaded.service_token());
+        let token = token.or_else(|| configured.map(|token| token.reveal().to_owned()));
+        let Loaded { config, .. } = loaded;
         let addr = match (config.admin.socket, config.admin.tcp) {
             (Some(socket), _) => AdminAddr::Socket(socket),
             (None, Some(tcp)) => AdminAddr::Tcp(tcp.to_string().into()),
@@ -259,13 +288,18 @@ fn client_of(addr: AdminAddr, token: Option<String>) -> Result<Client> {
 
 /// Returns the admin address of a node that is configured by environment variables alone, and the token
 /// that it needs.
-fn addr_from_config_variables(token: Option<String>) -> Result<(AdminAddr, Option<String>)> {
+fn addr_from_config_variables(
+    token: Option<String>,
+    role: Role,
+) -> Result<(AdminAddr, Option<String>)> {
     let value = |name| variable(name).filter(|value| value != "off");
     let socket = value("RUMORMILL__ADMIN__SOCKET").map(PathBuf::from);
     let Some(tcp) = value("RUMORMILL__ADMIN__TCP").filter(|_| socket.is_none()) else {
         return Ok((AdminAddr::Socket(socket.unwrap_or_else(default_socket)), token));
     };
-    let file = value("RUMORMILL__ADMIN__TOKEN").filter(|_| token.is_none());
+    let file =
+        role.choose(value("RUMORMILL__ADMIN__TOKEN"), value("RUMORMILL__ADMIN__SERVICE_TOKEN"));
+    let file = file.filter(|_| token.is_none());
     let token = file.map_or(Ok(token), |file| self::token(Path::new(&file)).map(Some))?;
     Ok((AdminAddr::Tcp(tcp.to_string_lossy().into()), token))
 }
@@ -280,7 +314,13 @@ fn variable(name: &str) -> Option<std::ffi::OsString> {
 }
 
 fn token(path: &Path) -> Result<String> {
-    let token = Token::read(path).map_err(|source| Error::File { path: path.into(), source })?;
+    let token = Token::read(path).map_err(|source| {
+        if path.exists() {
+            Error::File { path: path.into(), source }
+        } else {
+            Error::TokenFile(source)
+        }
+    })?;
     Ok(token.reveal().into())
 }
 

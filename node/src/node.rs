@@ -69,6 +69,8 @@ use crate::{
 
 use self::{builder::NodeBuilder, operator::ReloadStatus};
 
+#[cfg(feature = "admin")]
+pub(crate) use self::service_health::VACANCY_TIMEOUT;
 #[doc(hidden)]
 pub use crate::metrics::count_dropped_lines;
 #[cfg(not(feature = "admin"))]

@@ -62,6 +62,8 @@ pub(crate) struct Dispatcher {
     next_id: AtomicU64,
     stats: Mutex<Stats>,
     pub(crate) called: Called,
+    /// Until when other processes may be about to serve further protocols.
+    pub(crate) workers_due: Mutex<Option<Instant>>,
 }
 
 /// A protocol that is served.
@@ -109,6 +111,7 @@ impl Dispatcher {
             next_id: AtomicU64::new(rand::random::<u64>() >> 2 << 1),
             stats: Mutex::default(),
             called: Called::default(),
+            workers_due: Mutex::default(),
         })
     }
 
@@ -251,6 +254,7 @@ impl Dispatcher {
                 service.count(Status::Denied);
                 refusal
             }
+            (RequestKind::Call, None) if self.is_expected(name) => Status::Busy.with_body(LEAVING),
             (RequestKind::Call, _) => self.count_unknown(),
         };
         reply_to.send_now(reply);
@@ -363,6 +367,11 @@ impl Dispatcher {
             drop(tracked);
         };
         self.tasks.spawn(task.instrument(span));
+    }
+
+    fn is_expected(&self, name: &str) -> bool {
+        !name.starts_with(RESERVED)
+            && self.workers_due.lock().is_some_and(|due| Instant::now() < due)
     }
 
     fn count_unknown(&self) -> Bytes {

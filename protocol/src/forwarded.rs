@@ -1,6 +1,9 @@
 //! Protocols whose calls are forwarded to another process, which names the outcome of each.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use crate::{
     call::PendingCall,
@@ -25,14 +28,12 @@ pub enum Forwarded {
     Gone,
     /// The handler has refused the request for this reason.
     InvalidRequest(String),
-    /// The process has ended without the call, and callers are about to choose other members.
+    /// The process has ended without the call, and callers should wait for another process or member.
     Leaving,
     /// The handler has returned this reply.
     Reply(Bytes),
     /// The call has had no effect for this reason, and another member may take it.
     Unavailable(String),
-    /// No process serves the protocol.
-    UnknownProtocol,
 }
 
 impl Protocol {
@@ -60,6 +61,13 @@ impl Protocol {
 }
 
 impl Protocols {
+    /// For so long from now, refuses the calls of unknown protocols as [`Forwarded::Leaving`] does, since the processes
+    /// that serve them may have yet to connect.
+    #[doc(hidden)]
+    pub fn expect_workers(&self, time: Duration) {
+        *self.0.workers_due.lock() = Some(Instant::now() + time);
+    }
+
     /// Changes the concurrency of a protocol of calls, when the processes behind it change.
     #[doc(hidden)]
     pub fn set_concurrency(&self, name: &str, concurrency: usize) {
@@ -85,7 +93,6 @@ impl Forwarded {
         let (status, cause) = match self {
             Self::Error(error) => return Status::Failed.with_body(&error),
             Self::Gone => return Status::Panicked.encode(),
-            Self::UnknownProtocol => return Status::UnknownProtocol.encode(),
             Self::Leaving => return Status::Busy.with_body(LEAVING),
             Self::Reply(reply) => return Status::Ok.with_body(&reply),
             Self::Aborted(text) => (Status::InvalidReply, Cause::new(text)),

@@ -2,6 +2,8 @@
 
 pub(super) mod check;
 pub(super) mod handle;
+#[cfg(unix)]
+pub(super) mod init;
 pub(super) mod query;
 pub(super) mod watch;
 

@@ -43,7 +43,7 @@ pub(super) enum Error {
     NodeClosed { addr: AdminAddr },
     /// A message has come without its payload.
     #[error(
-        "this token can only read, and gets no payloads; use the one in the file that admin.token names"
+        "this token can only read, and gets no payloads; use the one in the file that admin.service_token or admin.token names"
     )]
     NoPayloads,
     /// The program of a handler does not exist.
@@ -66,6 +66,9 @@ pub(super) enum Error {
     /// The system would not start the script of a handler.
     #[error("{} cannot be started", .path.display())]
     Script { path: PathBuf, source: io::Error },
+    /// No file has the name that was given for a token. That name may be the token itself, so it is left out.
+    #[error("the file of the token cannot be opened; give its path, and not the token itself")]
+    TokenFile(#[source] io::Error),
 }
 
 impl CommandError for Error {

@@ -26,7 +26,7 @@ use super::limit::MAX_STREAMS;
 use crate::{
     Node,
     json::{IncomingCall, Payload},
-    node::WeakNode,
+    node::{VACANCY_TIMEOUT, WeakNode},
 };
 
 /// The protocols of all clients.
@@ -114,12 +114,13 @@ impl Served {
         let mut table = self.0.lock();
         let id = table.take_id();
         let others = table.workers(name);
-        let workers = others.clone().unwrap_or_else(|| Workers::new(node, offer.callers.clone()));
+        let workers =
+            others.clone().unwrap_or_else(|| Workers::new(node, name, offer.callers.clone()));
         let calls = workers.add(id, &offer)?;
         if others.is_some() {
-            node.protocols().set_concurrency(name, workers.concurrency());
+            workers.update_concurrency(node);
         } else {
-            let protocol = workers.protocol(name).replacing(table.vacant.contains_key(name));
+            let protocol = workers.protocol().replacing(table.vacant.contains_key(name));
             node.protocols().serve(protocol)?;
             table.vacant.remove(name);
             table.protocols.insert(name.clone(), Arc::downgrade(&workers));
@@ -180,7 +181,7 @@ impl Served {
             return;
         };
         if workers.remove_unless_last(id) {
-            return node.protocols().set_concurrency(protocol, workers.concurrency());
+            return workers.update_concurrency(node);
         }
         table.protocols.remove(protocol);
         let has_reporter_gone = match &table.reporter {
@@ -191,11 +192,12 @@ impl Served {
         if has_reporter_gone && node.has_health_reports() {
             node.end_health("its service has stopped serving");
         }
-        if node.has_health_reports() && table.vacant.len() < MAX_STREAMS {
-            // Callers move keys only a while after the node has stopped being ready. Until then they have to get
+        if node.has_service() && table.vacant.len() < MAX_STREAMS {
+            // Until a worker is back or the keys have moved, callers have to get
             // the refusal of a member that leaves, since they do not wait after `UnknownProtocol`.
             drop(
-                node.protocols().serve(Workers::new(node, None).protocol(protocol).replacing(true)),
+                node.protocols()
+                    .serve(Workers::new(node, protocol, None).protocol().replacing(true)),
             );
             table.vacant.insert(protocol.into(), self.free_later(node, protocol.into()));
         } else {
@@ -283,5 +285,3 @@ impl Table {
 
 /// Ids stay below 2^53, up to which JavaScript's numbers are exact.
 const MAX_FIRST_ID: u64 = 1 << 52;
-/// How long a protocol without workers stays. Callers whose `settle` is longer get `UnknownProtocol` after it.
-const VACANCY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -14,7 +14,7 @@ use tracing::warn;
 #[cfg(feature = "broker")]
 use super::broker::{self, BrokerKeys, HostedDraft};
 use super::{
-    AdminTokens, Config, Identity, Preset, ProgramValues, Settings,
+    AdminTokens, Config, Identity, Preset, ProgramValues, Settings, Token,
     checks::Checks,
     draft::Draft,
     files::{FileLoader, Files},
@@ -182,6 +182,12 @@ impl Loaded {
         let edited = Self::of_settings(identity, settings, registry)?;
         let default_directories = self.default_directories.clone();
         Ok(Self { is_loopback_set: self.is_loopback_set, default_directories, ..edited })
+    }
+
+    /// Returns the token of `admin.service_token`.
+    #[doc(hidden)]
+    pub fn service_token(&self) -> Option<&Token> {
+        self.checked.tokens.service.as_ref()
     }
 
     /// Returns the tokens of the admin API.

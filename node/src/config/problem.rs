@@ -236,7 +236,12 @@ fn without_secrets(mut problem: Problem) -> Problem {
     if has_secret(&problem.key) {
         problem.key = "a secret".into();
     }
-    let is_hidden = |value: &&mut Box<str>| &*problem.key == SECRETS || has_secret(value);
+    // Any text may be a token, unless a file has that name.
+    let is_token = |value: &str| {
+        problem.key.ends_with("token") && !std::path::Path::new(value.trim_matches('"')).exists()
+    };
+    let is_hidden =
+        |value: &&mut Box<str>| &*problem.key == SECRETS || has_secret(value) || is_token(value);
     if let Some(value) = problem.value.as_mut().filter(is_hidden) {
         *value = "(hidden)".into();
     }

@@ -59,6 +59,11 @@ impl Node {
         self.0.service_health.last.lock().is_some()
     }
 
+    /// Whether a service reports its health, or is expected to.
+    pub(crate) fn has_service(&self) -> bool {
+        self.has_health_reports() || self.0.settings().health_ttl.is_some()
+    }
+
     /// Begins or ends the drain of an operator. Blocks while it writes to the state directory.
     ///
     /// # Errors
@@ -93,6 +98,7 @@ impl Node {
         let report = self.0.service_health.last.lock();
         match (self.state().local().readiness(), report.as_ref().is_some_and(Report::is_valid)) {
             (Readiness::Starting, true) if self.set_readiness(Readiness::Ready) => {
+                self.protocols().expect_workers(WORKER_TIMEOUT);
                 info!("the node takes work, since its service is healthy");
             }
             (Readiness::Ready | Readiness::Degraded, false)
@@ -115,3 +121,9 @@ impl Report {
         Instant::now() < self.expires
     }
 }
+
+/// How long calls are told to wait for a worker, after the node has started or a protocol has lost its last one.
+/// Callers whose `settle` is longer get `UnknownProtocol` after it.
+pub(crate) const VACANCY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same after the service has become healthy, since its check may be quicker than its workers.
+const WORKER_TIMEOUT: Duration = Duration::from_secs(15);

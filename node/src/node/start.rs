@@ -91,6 +91,11 @@ impl Node {
         let first_state = std::mem::take(&mut options.state);
         let (protocols, seed) = options.apply(&endpoint)?;
         let (settings, admitter) = (loaded.to_settings(), Admitter::new(endpoint.clone(), loaded));
+        #[cfg(feature = "admin")]
+        if settings.health_ttl.is_some() {
+            // After a quick restart, callers still take this node for an owner.
+            protocols.expect_workers(super::VACANCY_TIMEOUT);
+        }
         let config = &settings.config;
         let state_lock =
             settings.state_dir.as_ref().and_then(|dir| StateLock::shared(&StateDir::new(dir)));

@@ -70,6 +70,7 @@ struct Attempts<'a, F> {
     running: Vec<Running<'a, F>>,
     preference: Preference,
     has_begun: bool,
+    has_panicked: bool,
     /// The members whose attempts have failed or are late, since the call last had to wait.
     tried: Vec<NodeId>,
     /// The failed attempts that may have run.
@@ -146,6 +147,7 @@ impl Selection {
             running: Vec::with_capacity(1),
             preference: Preference::OwnZone,
             has_begun: !self.declined.is_empty(),
+            has_panicked: false,
             tried: Vec::new(),
             runs: 0,
             error: None,
@@ -306,6 +308,12 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
             | ErrorKind::PeerGone
             | ErrorKind::PeerRestarted
             | ErrorKind::Unreachable => Some(Cause::Gone),
+            // The worker of an owner may have crashed, and no other member may be able to take the call yet. The second
+            // time, the call itself is the likely cause.
+            ErrorKind::Panicked if self.selection.order.is_some() && !self.has_panicked => {
+                self.has_panicked = true;
+                Some(Cause::Gone)
+            }
             ErrorKind::Busy | ErrorKind::Panicked => Some(Cause::Trouble(member)),
             // Another member may have a newer version, a higher limit, or a stream.
             ErrorKind::InvalidRequest | ErrorKind::TooLarge => Some(Cause::Refused),

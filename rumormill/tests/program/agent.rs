@@ -15,6 +15,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{
+    keys::Key,
     node::daemon::{Daemon, DaemonCommand},
     process::{DEADLINE, ProcessOutput, run},
 };
@@ -41,9 +42,14 @@ impl Agent {
         Self { process, addr, args, folder }
     }
 
-    /// Ends the node with a signal, and starts it with a new key and a new port.
+    /// Ends the node with a signal, and starts it with a new port, and with a new key unless it has a file for that.
     fn restart(self, signal: Signal) -> Self {
         self.process.signal(signal);
+        self.start_again()
+    }
+
+    /// Waits for the end of the node, and starts it.
+    fn start_again(self) -> Self {
         self.process.finish();
         let (process, addr) = start_node(&self.args);
         Self { process, addr, ..self }
@@ -196,4 +202,52 @@ fn a_node_is_ready_while_its_check_runs_and_succeeds() {
     check.signal(Signal::TERM);
     assert_eq!(check.finish().code, Some(0));
     wait_for(&agent, "starting");
+}
+
+#[test]
+fn a_check_reports_to_a_restarted_node_before_its_next_run() {
+    let mut agent = Agent::start("a", None, &["--health-ttl", "1h"]);
+    let _check = agent.command(&["check", "--interval=1h", "--timeout=1h", "--", "true"]).start();
+    agent.wait_for_ready(1);
+    for signal in [Signal::KILL, Signal::TERM] {
+        agent = agent.restart(signal);
+        agent.wait_for_ready(1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_check_uses_the_service_token_of_its_configuration() {
+    // The file of a key has the permissions that a token needs, too.
+    let [service, full] = [Key::generate(), Key::generate()];
+    fs::write(&service.file, "service-0123456789").unwrap();
+    fs::write(&full.file, "not-in-force-0123456789").unwrap();
+    let builder = rumormill::Node::builder("a", rumormill::Admission::Open);
+    let builder = builder.set("admin.tcp", "127.0.0.1:0").set("admin.service_token", &service.file);
+    let node = builder.set("node.health_ttl", "1h").start().await.unwrap();
+    let config = format!(
+        "admission = 'open'\nnode.cluster = 'a'\n[admin]\ntcp = '{}'\nservice_token = '{}'\ntoken = '{}'",
+        node.operator().admin_tcp().unwrap(),
+        service.file,
+        full.file
+    );
+    let file = service.beside("node.toml");
+    fs::write(&file, config).unwrap();
+    let _check = DaemonCommand::command("check").args(&["--config", &file, "--", "true"]).start();
+    wait_until(|| node.operator().is_ready());
+}
+
+#[test]
+fn no_error_repeats_a_token_that_was_given_in_place_of_its_path() {
+    for command in [
+        "status --admin unused.sock --token",
+        "node --cluster a --open --admin-token",
+        "node --cluster a --open --admin-tcp 127.0.0.1:0 --admin-read-token",
+        "node --cluster a --open --admin-tcp 127.0.0.1:0 --admin-service-token",
+    ] {
+        let refused = run(&Vec::from_iter(command.split(' ').chain(["hush/0123456789hush"])));
+        assert!(
+            refused.stderr.contains("token") && !refused.stderr.contains("hush"),
+            "{refused:?}"
+        );
+    }
 }

@@ -9,6 +9,7 @@ use crate::program::{keys::Key, node::daemon::DaemonCommand, process::run};
 
 const UNIT: &str = include_str!("../../../deploy/rumormill.service");
 const BROKER: &str = include_str!("../../../deploy/rumormill-broker.service");
+const HEALTH: &str = include_str!("../../../deploy/rumormill-health.conf");
 const ALERTS: &str = include_str!("../../../deploy/alerts.yml");
 const CHART_KEYS: &str = include_str!("../../../deploy/helm/rumormill/keys.txt");
 const MANIFEST: &str = include_str!("../../../deploy/kubernetes.yaml");
@@ -40,6 +41,7 @@ fn unit_values(key: &str) -> Vec<&str> {
 #[test]
 fn systemd_accepts_the_units() {
     check_unit(UNIT);
+    check_unit(&[UNIT, HEALTH].concat());
     check_unit(BROKER);
     check_unit(include_str!("../../../deploy/rumormill-check.service"));
     check_unit(include_str!("../../../deploy/rumormill-handle@.service"));
@@ -81,6 +83,18 @@ fn the_unit_starts_a_valid_command() {
     // The program relies on these settings.
     assert_eq!(unit_values("RestartPreventExitStatus"), ["2"]);
     assert_eq!(unit_values("Type"), ["notify-reload"]);
+}
+
+#[test]
+fn the_drop_in_makes_a_node_wait_for_its_first_report() {
+    let variable = HEALTH.lines().find_map(|line| line.strip_prefix("Environment="));
+    let (name, value) = variable.unwrap().split_once('=').unwrap();
+    let folder = folder();
+    let socket = folder.path().join("admin.sock").display().to_string();
+    let args = ["--cluster", "c", "--open", "--listen", "tcp://127.0.0.1:0", "--admin", &socket];
+    let node = DaemonCommand::new().args(&args).env(name, value).start();
+    node.wait_for_line("ready");
+    assert_eq!(run(&["members", "--status", "starting", "--admin", &socket]).stdout.len(), 2);
 }
 
 /// Returns the page of `/metrics` of a node that hosts a broker and was asked to reload a wrong

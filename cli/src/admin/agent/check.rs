@@ -4,9 +4,15 @@ use std::{convert::Infallible, ffi::OsString, process::ExitCode, time::Duration}
 
 use rumormill_child_process::{Exited, Output, Program};
 use rumormill_node::admin::{Client, ClientError};
-use tokio::time::{Instant, sleep_until};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until},
+};
 
-use super::{follower::is_temporary, program};
+use super::{
+    follower::{RETRY_INTERVAL, is_temporary},
+    program,
+};
 use crate::{
     Result,
     admin::{AdminArgs, explain_route_since},
@@ -41,12 +47,16 @@ pub(crate) struct Args {
 
 pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
     let program = program::parse(&args.program, Output::Discarded)?;
-    let mut client = args.admin.client()?;
+    let mut client = args.admin.service_client()?;
     let mut signals = Signals::new()?.with_hangup()?;
+    // The result of the last run. Each notification causes a report.
+    let health = watch::Sender::new(None);
     tokio::select! {
         biased;
         () = signals.next() => (),
-        Err(error) = check_repeatedly(&args, &program, &mut client) => return Err(error),
+        Err(error) = report_repeatedly(&args, health.subscribe(), &mut client) => return Err(error),
+        never = check_repeatedly(&args, &program, &health) => match never {},
+        never = follow_restarts(&args, &health) => match never {},
     }
     // If this fails, the last report expires.
     drop(report(&args, &client.with_deadline(REPORT_MARGIN), false).await);
@@ -54,26 +64,58 @@ pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Logs only changes. Fails if the first report is refused, since the command line has to change then.
+/// Logs only changes.
 async fn check_repeatedly(
     args: &Args,
     program: &Program,
-    client: &mut Client,
-) -> Result<Infallible> {
-    let mut was_healthy = None;
-    let mut has_reported = false;
-    let mut logged = None;
+    health: &watch::Sender<Option<bool>>,
+) -> Infallible {
     loop {
         let problem = problem(args, program).await;
         let is_healthy = problem.is_none();
-        if was_healthy.replace(is_healthy) != Some(is_healthy) {
+        if health.send_replace(Some(is_healthy)) != Some(is_healthy) {
             match problem {
                 Some(problem) => output::error(format_args!("the service is unhealthy: {problem}")),
                 None => output::note("the service is healthy"),
             }
         }
+        sleep_until(Instant::now() + args.interval).await;
+    }
+}
+
+/// Has the last result reported to each new process of the node. A stream shows when one ends.
+async fn follow_restarts(args: &Args, health: &watch::Sender<Option<bool>>) -> Infallible {
+    loop {
+        let mut pause = RETRY_INTERVAL;
+        if let Ok(client) = args.admin.service_client() {
+            // No member matches, so the stream stays quiet.
+            match client.follow("/watch?among=a,!a").await {
+                Ok(mut lines) => {
+                    health.send_modify(|_| ());
+                    while lines.next().await.is_some() {}
+                }
+                Err(error) if is_temporary(&error) => (),
+                // The reports fail, too, and log the reason.
+                Err(_) => pause = args.interval,
+            }
+        }
+        sleep_until(Instant::now() + pause).await;
+    }
+}
+
+/// Fails if the first report is refused, since the command line has to change then.
+async fn report_repeatedly(
+    args: &Args,
+    mut health: watch::Receiver<Option<bool>>,
+    client: &mut Client,
+) -> Result<Infallible> {
+    let mut has_reported = false;
+    let mut logged = None;
+    loop {
+        health.changed().await.expect("invariant: the sender outlives this future");
+        let Some(is_healthy) = *health.borrow_and_update() else { continue };
         // The token may have been replaced.
-        if let Ok(current) = args.admin.client() {
+        if let Ok(current) = args.admin.service_client() {
             *client = current;
         }
         match report(args, client, is_healthy).await {
@@ -90,7 +132,6 @@ async fn check_repeatedly(
             }
             Err(error) => return Err(explain_route_since("0.7", error)),
         }
-        sleep_until(Instant::now() + args.interval).await;
     }
 }
 

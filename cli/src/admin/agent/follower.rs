@@ -88,7 +88,7 @@ impl<'a> Follower<'a> {
                 sleep_until(Instant::now() + RETRY_INTERVAL).await;
             }
             // The token is read each time, since it may have been replaced.
-            let error = match self.admin.client() {
+            let error = match self.admin.service_client() {
                 Ok(client) => match self.request.open(&client).await {
                     Ok(lines) => {
                         output::note(&self.purpose);
@@ -134,4 +134,4 @@ pub(super) fn is_temporary(error: &ClientError) -> bool {
 
 /// The pause between two attempts. It does not grow, since a restarted node is ready at once, and lacks its handlers
 /// until the next one.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);

@@ -40,6 +40,7 @@ use crate::{
 The program gets the request on its standard input, and the id of the calling node in RUMORMILL_FROM. What it prints is
 the reply. If it exits with another code than 0, the caller gets an error with the end of its standard error.
 The program gets SIGTERM at the caller's deadline, which is 5 s for `call` and `query` by default, and SIGKILL 2 s later.
+TRACEPARENT and TRACESTATE have the trace context of the call, if it has one.
 
 No shell parses the arguments. When the program ends, its process group is killed. The command waits for the node,
 and outlasts its restarts. After SIGTERM or SIGINT, it finishes the calls that the node has accepted, for up to 5 s.
@@ -132,7 +133,7 @@ impl Handler {
     }
 
     async fn handle(self: Arc<Self>, call: IncomingCall, client: Client) {
-        let IncomingCall { id, from, timeout_seconds, payload, .. } = call;
+        let IncomingCall { id, from, timeout_seconds, metadata, payload, .. } = call;
         let time_left = Duration::try_from_secs_f64(timeout_seconds).unwrap_or_default();
         let deadline = Instant::now() + time_left;
         let Ok(permit) = timeout_at(deadline, self.permits.acquire()).await else {
@@ -140,7 +141,14 @@ impl Handler {
         };
         let timeout = self.args.timeout.min(deadline.saturating_duration_since(Instant::now()));
         let input = payload.bytes().unwrap_or_default();
-        let variables = [("RUMORMILL_FROM", &*from), ("RUMORMILL_PROTOCOL", &self.args.protocol)];
+        let mut variables =
+            vec![("RUMORMILL_FROM", &*from), ("RUMORMILL_PROTOCOL", &self.args.protocol)];
+        for name in TRACE_VARIABLES {
+            // The program would not start with a zero in its environment.
+            let value =
+                metadata.get(&name.to_ascii_lowercase()).filter(|value| !value.contains('\0'));
+            variables.extend(value.map(|value| (name, value.as_str())));
+        }
         let ran = self.program.run(&input, &variables, timeout).await;
         let (status, body) = self.reply(ran.inspect(program::note_left_processes));
         drop(permit);
@@ -199,6 +207,8 @@ fn from(senders: &[Sender]) -> String {
     ids.map(|ids| format!("&from={}", ids.join(","))).unwrap_or_default()
 }
 
+/// The metadata that a program gets, under the names that OpenTelemetry has for them.
+const TRACE_VARIABLES: [&str; 2] = ["TRACEPARENT", "TRACESTATE"];
 /// The bytes of the output of a failed program that its error has.
 const MAX_QUOTED_BYTES: usize = 800;
 const MAX_LOGGED_COLUMNS: usize = 1000;

@@ -46,7 +46,7 @@ pub(crate) struct Args {
 pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
     let ReplyArgs { deadline, admin } = args.reply;
     let limit = deadline + GRACE;
-    let client = admin.client()?.with_deadline(limit);
+    let client = admin.service_client()?.with_deadline(limit);
     let request = args.data.map(TextOrStdin::bytes).transpose()?.unwrap_or_default();
     let protocol = percent_encode(&args.protocol);
     let among = among(&args.tag);

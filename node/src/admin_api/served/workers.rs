@@ -17,9 +17,13 @@ use crate::{Node, node::WeakNode};
 /// The clients that serve one protocol.
 pub(super) struct Workers {
     node: WeakNode,
+    protocol: String,
     callers: Option<BTreeSet<NodeId>>,
     /// The one that has had the last call is last.
     all: Mutex<VecDeque<Worker>>,
+    /// The removed workers that still have calls. `None` after the last worker, when the name of the protocol may
+    /// have passed to others. It is locked before `all`.
+    stopping: Mutex<Option<Vec<mpsc::WeakSender<QueuedCall>>>>,
 }
 
 /// A call that a worker has yet to take.
@@ -40,18 +44,29 @@ struct Worker {
     calls: mpsc::Sender<QueuedCall>,
 }
 
+/// Takes back the room of a stopping worker's call, however that ends.
+struct CallGuard<'a>(&'a Workers);
+
 impl Workers {
-    pub(super) fn new(node: &Node, callers: Option<BTreeSet<NodeId>>) -> Arc<Self> {
-        Arc::new(Self { node: node.downgrade(), callers, all: Mutex::default() })
+    pub(super) fn new(node: &Node, protocol: &str, callers: Option<BTreeSet<NodeId>>) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.downgrade(),
+            protocol: protocol.into(),
+            callers,
+            all: Mutex::default(),
+            stopping: Mutex::new(Some(Vec::new())),
+        })
     }
 
     /// Returns the protocol that passes its calls to these workers.
-    pub(super) fn protocol(self: &Arc<Self>, name: &str) -> Protocol {
+    pub(super) fn protocol(self: &Arc<Self>) -> Protocol {
         let workers = self.clone();
         let callers = self.callers.clone();
-        Protocol::forwarded(name, move |caller, request| workers.clone().forward(caller, request))
-            .concurrency(self.concurrency())
-            .allow(move |node| callers.as_ref().is_none_or(|callers| callers.contains(&node)))
+        Protocol::forwarded(&self.protocol, move |caller, request| {
+            workers.clone().forward(caller, request)
+        })
+        .concurrency(self.concurrency())
+        .allow(move |node| callers.as_ref().is_none_or(|callers| callers.contains(&node)))
     }
 
     /// Adds a worker, and returns its calls.
@@ -81,10 +96,23 @@ impl Workers {
 
     /// Returns whether other workers are left.
     pub(super) fn remove_unless_last(&self, id: u64) -> bool {
+        let mut stopping = self.stopping.lock();
         let mut all = self.all.lock();
-        let has_others = all.len() > 1;
-        all.retain(|worker| !has_others || worker.id != id);
-        has_others
+        stopping.take_if(|_| all.len() == 1);
+        let Some(stopping) = &mut *stopping else { return false };
+        let removed =
+            all.iter().position(|worker| worker.id == id).and_then(|index| all.remove(index));
+        stopping.extend(removed.map(|worker| worker.calls.downgrade()));
+        true
+    }
+
+    /// Lets the protocol run as many calls as its workers take, beside those that stopping ones still have.
+    pub(super) fn update_concurrency(&self, node: &Node) {
+        if let Some(stopping) = &mut *self.stopping.lock() {
+            stopping.retain(|calls| calls.strong_count() > 0);
+            let unfinished: usize = stopping.iter().map(mpsc::WeakSender::strong_count).sum();
+            node.protocols().set_concurrency(&self.protocol, self.concurrency() + unfinished);
+        }
     }
 
     pub(super) fn has(&self, id: u64) -> bool {
@@ -95,11 +123,12 @@ impl Workers {
         self.all.lock().iter().find(|worker| worker.name.as_deref() == name).map(|worker| worker.id)
     }
 
-    pub(super) fn concurrency(&self) -> usize {
+    fn concurrency(&self) -> usize {
         self.all.lock().iter().map(|worker| worker.concurrency).sum()
     }
 
     async fn forward(self: Arc<Self>, caller: Caller, request: Bytes) -> Forwarded {
+        let _guard = CallGuard(&self);
         while let Some(worker) = self.choose() {
             let (taken, on_taken) = oneshot::channel();
             if worker.send(QueuedCall { caller, request: request.clone(), taken }).await.is_ok()
@@ -115,11 +144,9 @@ impl Workers {
             }
             debug!("a worker has gone before it has taken a call");
         }
-        // Only such a node gives up its keys, so only there is it worth waiting for their next owner.
-        if self.node.upgrade().is_some_and(|node| node.is_unhealthy()) {
+        // Such a node gets its worker back or gives up its keys, so callers should wait.
+        if self.node.upgrade().is_some_and(|node| node.has_service()) {
             Forwarded::Leaving
-        } else if self.all.lock().is_empty() {
-            Forwarded::UnknownProtocol
         } else {
             Forwarded::Unavailable("the service has disconnected from its node".into())
         }
@@ -137,5 +164,15 @@ impl Workers {
         let calls = worker.calls.clone();
         all.push_back(worker);
         Some(calls)
+    }
+}
+
+impl Drop for CallGuard<'_> {
+    fn drop(&mut self) {
+        let has_stopping =
+            self.0.stopping.lock().as_ref().is_some_and(|workers| !workers.is_empty());
+        if has_stopping && let Some(node) = self.0.node.upgrade() {
+            self.0.update_concurrency(&node);
+        }
     }
 }

@@ -1,15 +1,24 @@
 //! Services that have several workers, stop, crash, or outlast their node.
 
-use rumormill_protocol::ErrorKind;
-use rumormill_state::Readiness;
+use std::time::Duration;
+
+use rumormill_protocol::{ErrorKind, Forwarded};
+use rumormill_state::{Placement, Readiness};
 use rumormill_testkit::{soon, until};
 use serde_json::{Value, json};
-use tokio::{task::JoinHandle, time::Instant};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep_until},
+};
 
 use super::{DEADLINE, Fixture, builder, serving::next};
 use crate::{
     admin::{AdminAddr, Client, ClientError},
-    admin_api::{member_watch::MemberWatch, synced_members::DISCOVERY_TIMEOUT},
+    admin_api::{
+        member_watch::MemberWatch,
+        served::{Offer, Reporter, Served},
+        synced_members::DISCOVERY_TIMEOUT,
+    },
 };
 
 impl Fixture {
@@ -59,6 +68,46 @@ async fn workers_share_the_calls_and_each_stops_alone() {
 }
 
 #[tokio::test]
+async fn the_calls_of_a_stopped_worker_neither_take_nor_add_to_the_room_of_its_successor() {
+    let fixture = Fixture::with(1).await;
+    let mut old = fixture.serve("protocol=a/1&concurrency=1&worker=old").await;
+    let result = fixture.call(b"");
+    let long = next(&mut old).await;
+    let mut new = fixture.serve("protocol=a/1&concurrency=1&worker=new").await;
+    fixture.client.post("/stop-serving?protocol=a/1&worker=old", "").await.unwrap();
+    let _results = [fixture.call(b""), fixture.call(b"")];
+    next(&mut new).await;
+    fixture.reply(&long, "ok", "").await;
+    result.await.unwrap().unwrap();
+    until(|| fixture.node.prometheus().contains("queued{protocol=\"a/1\"} 1")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_to_an_owner_waits_for_its_first_worker_and_outlasts_one_crash() {
+    let node = builder().set("node.health_ttl", "1h").start().await.unwrap();
+    let served = Served::new();
+    let second = Duration::from_secs(1);
+    sleep_until(Instant::now() + 100 * second).await;
+    served.report_health(&node, Reporter::Other, 3600 * second);
+    let owners = node.owners(Placement::new("a").partitions(1));
+    let call = |name| owners.call_bytes("key", name, "").idempotent(true).timeout(DEADLINE);
+    for expected in [Ok(()), Err(Some(ErrorKind::Panicked))] {
+        let result = tokio::spawn(call("a/1").into_future());
+        for replies in [false, expected.is_ok()] {
+            sleep_until(Instant::now() + 5 * second).await;
+            let offer = Offer { protocol: "a/1".into(), concurrency: 1, ..Offer::default() };
+            let mut worker = served.serve(&node, offer).unwrap();
+            let id = soon(worker.next()).await.unwrap().id;
+            if replies {
+                served.take_call(id).unwrap().send(Forwarded::Reply("".into())).unwrap();
+            }
+        }
+        assert_eq!(result.await.unwrap().map(drop).map_err(|error| error.kind()), expected);
+    }
+    assert_eq!(call("typo/1").await.unwrap_err().kind(), Some(ErrorKind::UnknownProtocol));
+}
+
+#[tokio::test]
 async fn an_idle_worker_is_preferred_to_one_that_has_missed_a_deadline() {
     let fixture = Fixture::with(1).await;
     let mut hung = fixture.serve("protocol=a/1&worker=1").await;
@@ -89,7 +138,7 @@ async fn a_report_of_health_ends_with_its_own_service() {
         while !error.is_leaving() && error.kind() != Some(ErrorKind::UnknownProtocol) {
             error = fixture.call(b"").await.unwrap().unwrap_err();
         }
-        assert_eq!(error.is_leaving(), !after_first, "{error}");
+        assert!(error.is_leaving(), "{error}");
         assert_eq!(fixture.is_ready(), after_first, "{reporter}");
         fixture.client.post("/stop-serving?protocol=b/1", "").await.unwrap();
         assert_eq!(fixture.is_ready(), after_both, "{reporter}");

@@ -2,11 +2,14 @@
 
 use std::fs;
 
-use rumormill::Secret;
+use rumormill::{
+    Secret,
+    admin::{AdminAddr, Client},
+};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{Agent, has_ended, wait_until};
+use super::{Agent, DEADLINE, has_ended, wait_until};
 
 #[test]
 fn a_query_has_a_result_for_each_member_that_matches() {
@@ -178,4 +181,36 @@ fn a_script_can_clean_up_and_is_killed_if_it_goes_on() {
     handle.signal(Signal::TERM);
     handle.finish();
     assert_cleaned();
+}
+
+#[tokio::test]
+async fn a_script_gets_the_trace_context_of_its_call() {
+    let agent = Agent::start("a", None, &[]);
+    let _handle = agent.handle(&["a/1", "--from", "any"], r#"echo "$TRACEPARENT,$TRACESTATE""#);
+    let client = Client::new(AdminAddr::Socket(agent.path("admin.sock").into()));
+    let path = "/call?to=a&protocol=a/1&deadline=1m&metadata.traceparent=00-1-2-01&metadata.tracestate=%00";
+    assert_eq!(client.with_deadline(DEADLINE).post(path, "").await.unwrap(), "00-1-2-01,\n");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_first_process_of_a_container_reaps_orphans_and_stops_in_order() {
+    let container = |program| {
+        let mut command = std::process::Command::new("unshare");
+        command.args(["-Urp", "--kill-child", program]);
+        command
+    };
+    if !container("true").output().is_ok_and(|output| output.status.success()) {
+        return rumormill_testkit::skip("`unshare` cannot make a namespace for processes");
+    }
+    let agent = Agent::start("a", None, &[]);
+    // A zombie still takes signals.
+    let script = r#"for orphan in $(sleep 600 >&- & echo $!; setsid sleep 600 >&- & echo $!); do
+        while kill $orphan; do sleep 0.05; done; done; kill 1; echo reaped"#;
+    let mut command = container(env!("CARGO_BIN_EXE_rumormill"));
+    command.args(["handle", "a/1", "--from", "any", "--admin", &agent.path("admin.sock")]);
+    let handle = super::DaemonCommand::of(command).args(&["--", "sh", "-c", script]).start();
+    handle.wait_for_stderr(|line| line == "serving a/1");
+    assert_eq!(agent.run(&["call", "a", "a/1", "--deadline=20s"]).stdout, ["reaped"]);
+    assert_eq!(handle.finish().code, Some(0));
 }

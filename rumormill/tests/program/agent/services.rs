@@ -1,9 +1,9 @@
-//! The examples in Python and Node.js behind nginx, while their workers and their nodes restart.
+//! The examples in Python and Node.js behind nginx, while their workers, their checks and their nodes restart.
 
 use std::{fs, process::Command, time::Duration};
 
 use rumormill::{Admission, Caller, Node, Placement, Protocol};
-use rumormill_testkit::soon;
+use rumormill_testkit::{rows, soon};
 use rustix::process::Signal;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -14,6 +14,7 @@ use tokio::{
 
 use super::{Agent, has_tool, python_example, wait_until};
 use crate::program::{
+    keys::Key,
     node::daemon::{Daemon, DaemonCommand},
     process::DEADLINE,
 };
@@ -26,20 +27,22 @@ struct Host {
     command: [String; 2],
 }
 
+#[derive(Clone, Copy, Debug)]
+enum Part {
+    Check,
+    Node,
+    Workers,
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_fails_while_each_worker_and_each_node_restarts() {
     if !has_tool("nginx", "-v") || !has_tool("python3", "--version") || !has_tool("node", "-v") {
         return;
     }
-    // The price is in the metadata, so each reply shows that they were passed on.
-    let prices = Protocol::bytes("price/1", (), async |(), caller: Caller, _| {
-        Ok(caller.metadata().get("cents").unwrap_or("0").to_owned().into())
-    });
-    let builder = Node::builder("agents", Admission::Open).listen("tcp://127.0.0.1:0");
-    let node = builder.tag("role", "prices").serve(prices).start().await.unwrap();
+    let node = start_prices().await;
     let seed = node.addresses()[0].to_string();
     let hosts = [("python3", "agent.py"), ("node", "../nodejs/agent.mjs")]
-        .map(|(program, script)| Host::start(&seed, [program.into(), python_example(script)]));
+        .map(|(program, script)| Host::start(&seed, [program.into(), python_example(script)], &[]));
     let owners =
         node.owners(Placement::new("orders").partitions(64).among("role=quotes".parse().unwrap()));
     soon(owners.wait_for(|table| table.members().len() == 2)).await;
@@ -71,8 +74,71 @@ async fn no_call_fails_while_each_worker_and_each_node_restarts() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn no_idempotent_call_to_an_owner_fails_while_its_parts_crash_in_any_order() {
+    use Part::{Check, Node, Workers};
+
+    if !has_tool("nginx", "-v") || !has_tool("python3", "--version") || !has_tool("node", "-v") {
+        return;
+    }
+    let orders = rows(
+        [[Workers, Check, Node], [Node, Check, Workers]],
+        [
+            [Check, Node, Workers],
+            [Check, Workers, Node],
+            [Node, Workers, Check],
+            [Workers, Node, Check],
+        ],
+    );
+    tokio::join!(
+        call_through_crashes("python3", "agent.py", &orders),
+        call_through_crashes("node", "../nodejs/agent.mjs", &orders),
+    );
+}
+
+/// The host is the only owner, so its calls cannot move.
+async fn call_through_crashes(program: &str, script: &str, orders: &[[Part; 3]]) {
+    let node = start_prices().await;
+    let key = Key::generate();
+    let identity = ["--set", &format!("node.identity={}", key.file)];
+    let seed = node.addresses()[0].to_string();
+    let mut host = Host::start(&seed, [program.into(), python_example(script)], &identity);
+    let mut check = host.start_check();
+    soon(node.state().wait_for(|view| view.ready().len() == 2)).await;
+    let among = "role=quotes".parse().expect("a selector");
+    let owners = node.owners(Placement::new("orders").partitions(1).among(among).settle(DEADLINE));
+    let call = || {
+        let call = owners.call_bytes("key", "quote/1", r#"{"item":"tea","count":3}"#);
+        call.metadata("cents", "250").idempotent(true).timeout(2 * DEADLINE).into_future()
+    };
+    call().await.expect("a reply");
+    for &order in orders {
+        let crashes = spawn_blocking(move || host.crash_and_restart(check, order));
+        let mut calls = JoinSet::new();
+        let mut ticks = interval(Duration::from_millis(40));
+        while !crashes.is_finished() {
+            ticks.tick().await;
+            calls.spawn(call());
+        }
+        (host, check) = crashes.await.expect("all parts start");
+        for reply in calls.join_all().await {
+            let is_right = reply.as_ref().is_ok_and(|reply| reply.ends_with(b"750}"));
+            assert!(is_right, "{program}, {order:?}: {reply:?}");
+        }
+    }
+}
+
+async fn start_prices() -> Node {
+    // The price is in the metadata, so each reply shows that they were passed on.
+    let prices = Protocol::bytes("price/1", (), async |(), caller: Caller, _| {
+        Ok(caller.metadata().get("cents").unwrap_or("0").to_owned().into())
+    });
+    let builder = Node::builder("agents", Admission::Open).listen("tcp://127.0.0.1:0");
+    builder.tag("role", "prices").serve(prices).start().await.expect("a node")
+}
+
 impl Host {
-    fn start(seed: &str, command: [String; 2]) -> Self {
+    fn start(seed: &str, command: [String; 2], more: &[&str]) -> Self {
         let options = [
             "--join",
             seed,
@@ -83,7 +149,7 @@ impl Host {
             "--set",
             "leave.deadline=25s",
         ];
-        let agent = Agent::start(&command[0], None, &options);
+        let agent = Agent::start(&command[0], None, &[&options, more].concat());
         let mut host = Self { workers: Vec::new(), _nginx: start_nginx(&agent), agent, command };
         host.start_workers();
         host
@@ -91,12 +157,46 @@ impl Host {
 
     fn start_workers(&mut self) {
         while self.workers.len() < 2 {
-            let mut command = Command::new(&self.command[0]);
-            command.args([&self.command[1], &self.agent.path("nginx.sock")]);
-            let worker = DaemonCommand::of(command).start();
+            let worker = self.start_worker();
             worker.wait_for_stderr(|line| line == "serving quote/1");
             self.workers.push(worker);
         }
+    }
+
+    fn start_worker(&self) -> Daemon {
+        let mut command = Command::new(&self.command[0]);
+        command.args([&self.command[1], &self.agent.path("nginx.sock")]);
+        DaemonCommand::of(command).start()
+    }
+
+    fn start_check(&self) -> Daemon {
+        let check = self.agent.command(&["check", "--", "true"]).start();
+        check.wait_for_stderr(|line| line == "the service is healthy");
+        check
+    }
+
+    /// Kills all parts, and then starts them in the same order.
+    fn crash_and_restart(mut self, mut check: Daemon, order: [Part; 3]) -> (Self, Daemon) {
+        for part in order {
+            match part {
+                Part::Check => check.signal(Signal::KILL),
+                Part::Node => self.agent.process.signal(Signal::KILL),
+                Part::Workers => self.workers.clear(),
+            }
+        }
+        for part in order {
+            match part {
+                Part::Check => check = self.start_check(),
+                Part::Node => self.agent = self.agent.start_again(),
+                Part::Workers => {
+                    self.workers.push(self.start_worker());
+                    // It serves, or has failed to reach the node.
+                    self.workers[0].wait_for_stderr(|_| true);
+                }
+            }
+        }
+        self.agent.wait_for_ready(2);
+        (self, check)
     }
 
     /// Restarts one worker after the other, then both together, and then the node.
