@@ -133,28 +133,38 @@ async fn restarts_within_settle_move_no_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_restart_through_starting_claim_their_keys_once_they_are_ready() {
+async fn a_new_member_that_leaves_starting_shares_no_key_during_a_long_settle() {
     let mut cluster = Cluster::new(shifted(1));
-    let nodes = start(&mut cluster, 5).await;
+    let nodes = start(&mut cluster, 3).await;
+    let placement = placement().settle(30 * SECOND);
+    let starting = |node| server(node).readiness(Readiness::Starting);
+    let new = cluster.start_with("new", starting).await.unwrap();
+    let tables = [&nodes[0], &new].map(|node| node.owners(placement.clone()));
+    pause(SECOND).await;
+    new.state().set_readiness(Readiness::Ready).unwrap();
+    for (time, members) in [(29 * SECOND, 3), (2 * SECOND, 4)] {
+        pause(time).await;
+        assert_eq!(tables.each_ref().map(|table| table.current().members().len()), [members; 2]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_member_claims_its_keys_at_once_if_it_follows_them_once_it_is_ready() {
+    let mut cluster = Cluster::new(shifted(1));
+    let nodes = start(&mut cluster, 4).await;
     let placement = placement().settle(30 * SECOND);
     let witness = nodes[0].owners(placement.clone());
-    // The last one takes so long that the others move its keys.
-    for (names, warm_up) in [(&["n1"][..], SECOND), (&["n2", "n3"], SECOND), (&["n4"], 40 * SECOND)]
-    {
-        let mut tables = Vec::new();
-        for name in names {
-            cluster.leave(name).await;
-            let starting = |node| server(node).readiness(Readiness::Starting);
-            tables
-                .push(cluster.start_with(name, starting).await.unwrap().owners(placement.clone()));
-        }
-        pause(warm_up).await;
-        for name in names {
-            cluster.node(name).state().set_readiness(Readiness::Ready).unwrap();
-        }
+    let mut tables = Vec::new();
+    for name in ["n1", "n2", "n3"] {
+        cluster.leave(name).await;
+        let starting = |node| server(node).readiness(Readiness::Starting);
+        let node = cluster.start_with(name, starting).await.unwrap();
+        pause(SECOND).await;
+        node.state().set_readiness(Readiness::Ready).unwrap();
+        tables.push(node.owners(placement.clone()));
         pause(500 * MS).await;
-        for table in tables {
-            assert_eq!(table.current().fingerprint(), witness.current().fingerprint(), "{names:?}");
+        for table in &tables {
+            assert_eq!(table.current().fingerprint(), witness.current().fingerprint(), "{name}");
         }
     }
 }

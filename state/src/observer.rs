@@ -1,6 +1,6 @@
 //! A member or a client, as what follows the members sees it: watches, owners and services.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use rumormill_gossip::Reach;
 use rumormill_protocol::Protocols;
@@ -69,13 +69,6 @@ impl Observer {
     pub(crate) fn is_joiner(&self) -> bool {
         let Self::Member(driver) = self else { return false };
         driver.started.elapsed() < DEFAULT_SETTLE || !*driver.has_joined.borrow()
-    }
-
-    /// Returns the time since this node or that member has started, whichever is longer. A client does not know it.
-    pub(crate) fn longer_uptime(&self, view: &View, member: NodeId) -> Option<Duration> {
-        let Self::Member(driver) = self else { return None };
-        let lead = view.get(driver.node)?.epoch().saturating_sub(view.get(member)?.epoch());
-        Some(driver.started.elapsed() + Duration::from_millis(lead))
     }
 
     /// Waits until its view is complete, as that of a client is from its start. Returns false if it ends first.

@@ -20,7 +20,6 @@ use tracing::debug;
 
 use crate::{
     driver::sleep_until_some,
-    member_state::Readiness,
     observer::Observer,
     ownership::{Ownership, OwnershipChange},
     placement::{DEFAULT_SETTLE, Placement},
@@ -271,15 +270,7 @@ async fn follow(
             ahead_until.is_some_and(|until| now < until)
                 && before.get(node).and_then(Member::readiness).is_none()
         };
-        // If this was a restart, older nodes have kept the member as an owner. A node that has started meanwhile cannot
-        // tell that from a join, and two owners do less harm than none. A leave alone takes the default `settle`.
-        let may_have_restarted = |node| {
-            before.get(node).and_then(Member::readiness) == Some(Readiness::Starting)
-                && observer
-                    .longer_uptime(&view, node)
-                    .is_some_and(|time| time + DEFAULT_SETTLE < placement.settle)
-        };
         let candidates = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
-        settled.observe(candidates, |node| is_fellow_joiner(node) || may_have_restarted(node), now);
+        settled.observe(candidates, is_fellow_joiner, now);
     }
 }

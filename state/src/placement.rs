@@ -137,9 +137,6 @@ impl Placement {
     /// Each member's change has its own time, and one that is undone by then moves no key. So a restart that is
     /// shorter than this moves none, if the member keeps its key pair or names are hashed. A new candidate takes over
     /// sooner only if a change would otherwise leave the keys without owners.
-    ///
-    /// A member that becomes ready within this time of its start, less a second, claims its keys at once, since it may
-    /// have restarted. If it is new, they have two owners until the others move them.
     pub fn settle(self, settle: Duration) -> Self {
         Self { settle: settle.min(MAX_SETTLE), ..self }
     }
