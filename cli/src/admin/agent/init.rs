@@ -5,6 +5,7 @@
 
 use std::{
     env, io,
+    os::unix::process::CommandExt,
     process::{Command, ExitCode},
 };
 
@@ -27,7 +28,8 @@ async fn supervise() -> io::Result<Option<ExitCode>> {
     let mut hangup = signal(SignalKind::hangup())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let spawn = |path| Command::new(path).args(env::args_os().skip(1)).spawn();
+    // In our group, it would get Ctrl-C from the terminal and from us, and a second signal kills its handlers.
+    let spawn = |path| Command::new(path).args(env::args_os().skip(1)).process_group(0).spawn();
     let command = match env::current_exe().and_then(spawn) {
         Ok(child) => Pid::from_child(&child),
         Err(error) => {

@@ -204,9 +204,9 @@ fn the_first_process_of_a_container_reaps_orphans_and_stops_in_order() {
         return rumormill_testkit::skip("`unshare` cannot make a namespace for processes");
     }
     let agent = Agent::start("a", None, &[]);
-    // A zombie still takes signals.
+    // A zombie still takes signals. The command has its own group, so that Ctrl-C reaches it only once.
     let script = r#"for orphan in $(sleep 600 >&- & echo $!; setsid sleep 600 >&- & echo $!); do
-        while kill $orphan; do sleep 0.05; done; done; kill 1; echo reaped"#;
+        while kill $orphan; do sleep 0.05; done; done; kill -s 0 -- -$PPID && kill 1 && echo reaped"#;
     let mut command = container(env!("CARGO_BIN_EXE_rumormill"));
     command.args(["handle", "a/1", "--from", "any", "--admin", &agent.path("admin.sock")]);
     let handle = super::DaemonCommand::of(command).args(&["--", "sh", "-c", script]).start();
