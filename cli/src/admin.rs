@@ -315,7 +315,7 @@ fn variable(name: &str) -> Option<std::ffi::OsString> {
 
 fn token(path: &Path) -> Result<String> {
     let token = Token::read(path).map_err(|source| {
-        if path.exists() {
+        if Token::is_path(path) {
             Error::File { path: path.into(), source }
         } else {
             Error::TokenFile(source)

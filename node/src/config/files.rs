@@ -89,6 +89,13 @@ impl Token {
         bytes.and_then(Self::parse).map_err(io::Error::other)
     }
 
+    /// Whether an error may show this path of a token. Any text may be the token itself, unless it begins with the
+    /// name of a file or a directory.
+    #[doc(hidden)]
+    pub fn is_path(path: &Path) -> bool {
+        path.ancestors().any(|start| start.file_name().is_some() && start.exists())
+    }
+
     fn parse(bytes: Vec<u8>) -> Result<Self, String> {
         let text = input::decode(bytes).map_err(|_| "is not UTF-8; save it as plain text")?;
         let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');

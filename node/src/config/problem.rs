@@ -236,9 +236,8 @@ fn without_secrets(mut problem: Problem) -> Problem {
     if has_secret(&problem.key) {
         problem.key = "a secret".into();
     }
-    // Any text may be a token, unless a file has that name.
     let is_token = |value: &str| {
-        problem.key.ends_with("token") && !std::path::Path::new(value.trim_matches('"')).exists()
+        problem.key.ends_with("token") && !super::Token::is_path(value.trim_matches('"').as_ref())
     };
     let is_hidden =
         |value: &&mut Box<str>| &*problem.key == SECRETS || has_secret(value) || is_token(value);

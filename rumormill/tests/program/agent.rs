@@ -244,7 +244,10 @@ fn no_error_repeats_a_token_that_was_given_in_place_of_its_path() {
         "node --cluster a --open --admin-tcp 127.0.0.1:0 --admin-read-token",
         "node --cluster a --open --admin-tcp 127.0.0.1:0 --admin-service-token",
     ] {
-        let refused = run(&Vec::from_iter(command.split(' ').chain(["hush/0123456789hush"])));
+        let path = "/etc/no-such-folder/token";
+        let mistyped = run(&Vec::from_iter(command.split(' ').chain([path])));
+        assert!(mistyped.stderr.contains(path), "{mistyped:?}");
+        let refused = run(&Vec::from_iter(command.split(' ').chain(["/hush/0123456789hush"])));
         assert!(
             refused.stderr.contains("token") && !refused.stderr.contains("hush"),
             "{refused:?}"
