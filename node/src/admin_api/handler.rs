@@ -253,6 +253,7 @@ impl Request<'_> {
     pub(super) async fn read_counted_body(
         &mut self,
         kind: fn(&Limits) -> &Limit,
+        protocol: Option<&str>,
         limit: usize,
         wait: Duration,
     ) -> Result<(Bytes, BodyPermit), HttpError> {
@@ -267,7 +268,9 @@ impl Request<'_> {
             return Err(too_long(limit));
         }
         self.lift_deadline();
-        let mut permit = kind(&self.handler.limits).reserve(len as usize, wait).await?;
+        let mut permit = kind(&self.handler.limits)
+            .reserve(protocol.unwrap_or_default(), len as usize, wait)
+            .await?;
         self.conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
         if !self.read_up_to(limit, &mut bytes).await? {
             return Err(too_long(limit));

@@ -3,9 +3,14 @@
 //! Each kind has its own, and such a request gives up its place among the conns of its listener. So slow calls and
 //! many subscribers keep out neither each other nor the operator.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use hyper::StatusCode;
+use rumormill_transport_api::sync::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -38,6 +43,8 @@ pub(super) struct Limit {
     refusal: String,
     /// A permit for each byte of their long bodies.
     bytes: Arc<Semaphore>,
+    /// Further bytes for each protocol that running requests name.
+    protocol_bytes: Mutex<BTreeMap<String, Weak<Semaphore>>>,
 }
 
 /// The room of a long body, which its request holds for as long as the node has those bytes.
@@ -64,7 +71,8 @@ impl Limit {
             conns: Arc::new(Semaphore::new(max_running + max_waiting)),
             running: Arc::new(Semaphore::new(max_running)),
             refusal: format!("{max_running} {refusal}"),
-            bytes: Arc::new(Semaphore::new(MAX_BODY_BYTES)),
+            bytes: Arc::new(Semaphore::new(MAX_SHARED_BYTES)),
+            protocol_bytes: Mutex::default(),
         }
     }
 
@@ -81,17 +89,24 @@ impl Limit {
         permit.ok().and_then(Result::ok).ok_or_else(refusal)
     }
 
-    /// Waits until there is room for a body. One that is longer than all room runs alone.
+    /// Waits until there is room for a body. One that is longer than a room takes all of it.
     pub(super) async fn reserve(
         &self,
+        protocol: &str,
         len: usize,
         wait: Duration,
     ) -> Result<BodyPermit, HttpError> {
-        let room = self.bytes.clone().acquire_many_owned(len.min(MAX_BODY_BYTES) as u32);
+        let room = async {
+            tokio::select! {
+                biased;
+                permit = self.bytes_of(protocol).acquire_many_owned(len.min(MAX_PROTOCOL_BYTES) as u32) => permit,
+                permit = self.bytes.clone().acquire_many_owned(len.min(MAX_SHARED_BYTES) as u32) => permit,
+            }
+        };
         let Ok(Ok(permit)) = timeout(wait, room).await else {
             let text = format!(
                 "the bodies of other requests take the {} MiB that the node has for them; nothing was sent, so try again",
-                MAX_BODY_BYTES >> 20
+                (MAX_SHARED_BYTES + MAX_PROTOCOL_BYTES) >> 20
             );
             return Err(HttpError::retry_later(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -100,6 +115,16 @@ impl Limit {
             ));
         };
         Ok(BodyPermit(Some(permit)))
+    }
+
+    fn bytes_of(&self, protocol: &str) -> Arc<Semaphore> {
+        let mut all = self.protocol_bytes.lock();
+        all.get(protocol).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let bytes = Arc::new(Semaphore::new(MAX_PROTOCOL_BYTES));
+            all.retain(|_, bytes| bytes.strong_count() > 0);
+            all.insert(protocol.into(), Arc::downgrade(&bytes));
+            bytes
+        })
     }
 }
 
@@ -118,7 +143,10 @@ const MAX_SENDS: usize = 64;
 const MAX_ACTIONS: usize = 16;
 /// The bytes of the long bodies of each kind. A further one waits in its socket. A call keeps up to three copies for its
 /// retries, and the chart gives a node 512 MiB.
-const MAX_BODY_BYTES: usize = 96 << 20;
+const MAX_SHARED_BYTES: usize = 64 << 20;
+/// The further bytes of each protocol. Without them, a worker that passes its request on to another protocol would wait
+/// for the room of the calls that wait for it.
+const MAX_PROTOCOL_BYTES: usize = 32 << 20;
 /// A body up to this length never waits behind long ones. The number of requests bounds their memory.
 pub(super) const MAX_SHORT_BODY: usize = 64 << 10;
 /// Requests of each kind that wait. A further one is refused at once.

@@ -40,7 +40,8 @@ pub(super) async fn call(mut request: Request<'_>) -> Reply {
     let _call = request.begin_call()?;
     let _permit = request.acquire(|limits| &limits.calls).await?;
     let limit = node.endpoint().max_message();
-    let (body, _room) = request.read_counted_body(|limits| &limits.calls, limit, deadline).await?;
+    let (body, _room) =
+        request.read_counted_body(|limits| &limits.calls, Some(&protocol), limit, deadline).await?;
     request.lift_deadline();
     let call = match &destination {
         Destination::Member(text) => match find_member(&node, text) {
@@ -71,7 +72,8 @@ pub(super) async fn query(mut request: Request<'_>) -> Reply {
     let _call = request.begin_call()?;
     let permit = request.acquire(|limits| &limits.calls).await?;
     let limit = node.endpoint().max_message();
-    let (body, _room) = request.read_counted_body(|limits| &limits.calls, limit, deadline).await?;
+    let (body, _room) =
+        request.read_counted_body(|limits| &limits.calls, Some(&protocol), limit, deadline).await?;
     request.lift_deadline();
     let end = Instant::now() + deadline;
     let synced = SyncedMembers::of(&node);

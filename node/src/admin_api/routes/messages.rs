@@ -23,7 +23,7 @@ pub(super) async fn broadcast(mut request: Request<'_>) -> Reply {
     let _permit = request.acquire(|limits| &limits.sends).await?;
     let limit = node.endpoint().max_message();
     let (message, _room) =
-        request.read_counted_body(|limits| &limits.sends, limit, PERMIT_TIMEOUT).await?;
+        request.read_counted_body(|limits| &limits.sends, None, limit, PERMIT_TIMEOUT).await?;
     if let Some(topic) = topic {
         return publish(&node, topic, message).await;
     }
@@ -38,7 +38,7 @@ pub(super) async fn send(mut request: Request<'_>) -> Reply {
     let to = find_member(&node, &to)?;
     let limit = node.endpoint().max_message();
     let (message, _room) =
-        request.read_counted_body(|limits| &limits.sends, limit, PERMIT_TIMEOUT).await?;
+        request.read_counted_body(|limits| &limits.sends, None, limit, PERMIT_TIMEOUT).await?;
     let bytes = message.len() as u64;
     node.send(to, message).map_err(send_error)?;
     Ok(json_response(&json::Sent { to: to.to_string(), bytes }))
@@ -52,7 +52,8 @@ pub(super) async fn request(mut request: Request<'_>) -> Reply {
     let _permit = request.acquire(|limits| &limits.calls).await?;
     let to = find_member(&node, &to)?;
     let limit = node.endpoint().max_message();
-    let (body, _room) = request.read_counted_body(|limits| &limits.calls, limit, deadline).await?;
+    let (body, _room) =
+        request.read_counted_body(|limits| &limits.calls, None, limit, deadline).await?;
     request.lift_deadline();
     let reply = node.endpoint().request_with_reason(to, body, deadline).await;
     Ok(bytes_response(StatusCode::OK, BYTES, reply.map_err(request_error)?))

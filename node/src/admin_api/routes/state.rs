@@ -60,7 +60,7 @@ pub(super) async fn set(mut request: Request<'_>) -> Reply {
     // Base64 and escapes make the values longer.
     let limit = 2 * node.operator().settings().max_state + MAX_TAGS_PATCH;
     let (body, _room) =
-        request.read_counted_body(|limits| &limits.sends, limit, PERMIT_TIMEOUT).await?;
+        request.read_counted_body(|limits| &limits.sends, None, limit, PERMIT_TIMEOUT).await?;
     let invalid = || {
         HttpError::bad_request(
             r#"the body is no object of strings, payloads and nulls, as in {"a":"1","b":{"base64":"/w=="},"old":null}"#,

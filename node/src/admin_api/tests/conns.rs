@@ -102,7 +102,7 @@ async fn a_kept_conn_is_counted_if_it_is_cut_for_a_timeout_and_not_if_it_is_idle
 }
 
 #[tokio::test(start_paused = true)]
-async fn long_bodies_wait_for_room_and_short_ones_pass_them() {
+async fn long_bodies_wait_for_room_while_short_ones_and_other_protocols_pass() {
     let server = start().await;
     let call = async |deadline: &str, len: usize| {
         let line = format!("POST /call?protocol=a/1&among=&deadline={deadline} HTTP/1.1");
@@ -119,6 +119,9 @@ async fn long_bodies_wait_for_room_and_short_ones_pass_them() {
     let mut waiting = call("1m", 8 << 20).await;
     assert_eq!(status(&mut call("5s", 8 << 20).await).await, "503");
     assert_eq!(status(&mut call("1s", 1000).await).await, "100");
+    let headers = "Content-Length: 8000000\r\nExpect: 100-continue\r\n";
+    let nested = request("POST /call?protocol=b/1&among=&deadline=1s HTTP/1.1", headers);
+    assert_eq!(status(&mut server.send(&nested).await).await, "100");
     admitted.pop();
     assert_eq!(timeout(Duration::from_secs(1), status(&mut waiting)).await.unwrap(), "100");
 }
