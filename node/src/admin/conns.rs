@@ -52,15 +52,19 @@ pub(crate) trait AdminListener: Send + 'static {
     type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
     const INGRESS: Ingress;
     fn accept(&mut self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
-    /// Has the system end a conn whose client acks nothing for `ACK_TIMEOUT`.
-    fn set_ack_timeout(_stream: &Self::Stream) {}
+    /// Has the system end a conn whose client acks nothing for so long. `None` restores its default.
+    fn set_ack_timeout(_stream: &Self::Stream, _timeout: Option<Duration>) {}
 }
 
 /// The extension of a response whose conn has to end soon after the host of its client has vanished.
 ///
-/// Other streams do without, since the system would also end a conn whose client pauses with a full buffer.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct NeedsAcks;
+/// The system would also end a conn whose client pauses with a full buffer. So other streams do without, and so does
+/// this one while its client is busy with a long call.
+#[derive(Clone)]
+pub(crate) struct NeedsAcks {
+    /// Returns for how long the client has had its oldest open call.
+    pub(crate) busy_time: Arc<dyn Fn() -> Duration + Send + Sync>,
+}
 
 /// The listener that has accepted a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,8 +120,8 @@ impl AdminListener for TcpListener {
 
     /// Keepalive sends no probe while a heartbeat is unacked, and Linux retransmits that for 15 minutes.
     #[cfg(target_os = "linux")]
-    fn set_ack_timeout(stream: &TcpStream) {
-        SockRef::from(stream).set_tcp_user_timeout(Some(ACK_TIMEOUT)).unwrap_or_default();
+    fn set_ack_timeout(stream: &TcpStream, timeout: Option<Duration>) {
+        SockRef::from(stream).set_tcp_user_timeout(timeout).unwrap_or_default();
     }
 }
 
@@ -217,6 +221,7 @@ struct Conn<S> {
     has_request: AtomicBool,
     /// Whether the last request has its response, and a further one may follow.
     is_kept: AtomicBool,
+    needs_acks: watch::Sender<Option<NeedsAcks>>,
 }
 
 /// Why a conn has ended.
@@ -241,9 +246,10 @@ impl<H: RequestHandler> Shared<H> {
             deadline: watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT)),
             has_request: AtomicBool::new(false),
             is_kept: AtomicBool::new(false),
+            needs_acks: watch::Sender::new(None),
         };
         let serving = async {
-            let service = service_fn(|request| self.respond::<L>(request, &conn));
+            let service = service_fn(|request| self.respond(request, &conn));
             let mut http = http1::Builder::new();
             http.max_buf_size(MAX_HEADER_BYTES);
             let mut http = pin!(http.serve_connection(TokioIo::new(&conn.stream), service));
@@ -261,6 +267,7 @@ impl<H: RequestHandler> Shared<H> {
             () = conn.idle.evicted() => End::Evicted,
             // Any other error concerns the client alone, which sees it, too.
             result = serving => if result.as_ref().is_err_and(is_timeout) { End::TimedOut } else { End::Closed },
+            never = conn.adjust_ack_timeout(L::set_ack_timeout) => match never {},
         };
         match (end, conn.has_request.load(Relaxed)) {
             (End::Closed, _) => return,
@@ -277,10 +284,10 @@ impl<H: RequestHandler> Shared<H> {
         add(&self.handler.counters().turned_away, 1);
     }
 
-    async fn respond<L: AdminListener>(
+    async fn respond<S>(
         &self,
         request: Request<Incoming>,
-        conn: &Conn<L::Stream>,
+        conn: &Conn<S>,
     ) -> Result<Response<Body>, Infallible> {
         conn.has_request.store(true, Relaxed);
         conn.is_kept.store(false, Relaxed);
@@ -291,8 +298,8 @@ impl<H: RequestHandler> Shared<H> {
         let wants_more = wants_keep_alive(&request);
         let mut response =
             self.handler.handle(self.ingress, request, &conn.deadline, &conn.permit).await;
-        if response.extensions().get::<NeedsAcks>().is_some() {
-            conn.stream.with(L::set_ack_timeout);
+        if let Some(needs_acks) = response.extensions_mut().remove() {
+            conn.needs_acks.send_replace(Some(needs_acks));
         }
         let is_last = response.body().size_hint().upper().is_none()
             || response.headers().contains_key(CONNECTION);
@@ -323,6 +330,17 @@ impl<H: RequestHandler> Shared<H> {
 }
 
 impl<S> Conn<S> {
+    /// Waits for a response that [`NeedsAcks`], and then keeps its timeout current.
+    async fn adjust_ack_timeout(&self, set: fn(&S, Option<Duration>)) -> Infallible {
+        drop(self.needs_acks.subscribe().wait_for(Option::is_some).await);
+        loop {
+            let busy_time = self.needs_acks.borrow().as_ref().map(|needs| (needs.busy_time)());
+            let applies = busy_time.is_some_and(|time| time + 2 * ACK_CHECK_INTERVAL < ACK_TIMEOUT);
+            self.stream.with(|stream| set(stream, applies.then_some(ACK_TIMEOUT)));
+            sleep_until(Instant::now() + ACK_CHECK_INTERVAL).await;
+        }
+    }
+
     /// Waits until the client has missed a deadline, or has left the conn idle for too long.
     async fn expired(&self) -> End {
         loop {
@@ -387,8 +405,9 @@ const MAX_CONNS: u64 = 2048;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(611);
 const KEEP_ALIVE_HINT: &str = "timeout=600";
 /// How long a response that [`NeedsAcks`] may go without one.
-#[cfg(target_os = "linux")]
 const ACK_TIMEOUT: Duration = Duration::from_secs(45);
+/// How often such a conn checks whether its client is busy.
+const ACK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two warnings of one kind.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// What a conn gets that has to give way before its request has arrived.

@@ -94,6 +94,7 @@ struct Table {
 
 struct OpenCall {
     server: u64,
+    taken_at: Instant,
     reply: oneshot::Sender<Forwarded>,
 }
 
@@ -237,7 +238,7 @@ impl Server {
             // A client need not reply to calls whose deadline has passed.
             table.calls.retain(|_, call| !call.reply.is_closed());
             let id = table.take_id();
-            table.calls.insert(id, OpenCall { server: self.id, reply });
+            table.calls.insert(id, OpenCall { server: self.id, taken_at: Instant::now(), reply });
             drop(table);
             return Some(IncomingCall {
                 id,
@@ -251,6 +252,18 @@ impl Server {
                 payload: Payload::new(&request),
             });
         }
+    }
+
+    /// Returns a function that returns for how long the client has had its oldest open call.
+    pub(super) fn busy_time(&self) -> Arc<dyn Fn() -> Duration + Send + Sync> {
+        let id = self.id;
+        let served = self.served.clone();
+        Arc::new(move || {
+            let table = served.0.lock();
+            let oldest =
+                table.calls.values().find(|call| call.server == id && !call.reply.is_closed());
+            oldest.map(|call| call.taken_at.elapsed()).unwrap_or_default()
+        })
     }
 
     /// Whether its stream has ended because a client has [stopped](Served::stop) it, and not with the node.

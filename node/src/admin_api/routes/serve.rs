@@ -33,9 +33,10 @@ pub(super) async fn serve(mut request: Request<'_>) -> Reply {
     let permit = request.acquire(|limits| &limits.subscriptions).await?;
     let server =
         request.handler.served.serve(&node, Offer { protocol, worker, callers, concurrency });
-    let feed = Feed::Calls(server.map_err(serve_error)?);
-    let mut response = StreamState::new(&request, feed, permit).into_response();
-    response.extensions_mut().insert(NeedsAcks);
+    let server = server.map_err(serve_error)?;
+    let needs_acks = NeedsAcks { busy_time: server.busy_time() };
+    let mut response = StreamState::new(&request, Feed::Calls(server), permit).into_response();
+    response.extensions_mut().insert(needs_acks);
     Ok(response)
 }
 

@@ -128,11 +128,13 @@ async fn long_bodies_wait_for_room_while_short_ones_and_other_protocols_pass() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn only_the_conn_of_a_worker_ends_if_its_host_acks_nothing() {
+async fn only_the_conn_of_a_worker_without_a_long_call_ends_if_its_host_acks_nothing() {
+    use rumormill_testkit::{soon, until};
     use socket2::{SockRef, Socket};
     use tokio::{
         net::{TcpListener, TcpStream},
         sync::mpsc,
+        time::{pause, sleep_until},
     };
 
     use crate::admin::conns::AdminListener;
@@ -150,8 +152,8 @@ async fn only_the_conn_of_a_worker_ends_if_its_host_acks_nothing() {
             Ok(stream)
         }
 
-        fn set_ack_timeout(stream: &TcpStream) {
-            TcpListener::set_ack_timeout(stream);
+        fn set_ack_timeout(stream: &TcpStream, timeout: Option<Duration>) {
+            TcpListener::set_ack_timeout(stream, timeout);
         }
     }
 
@@ -160,13 +162,24 @@ async fn only_the_conn_of_a_worker_ends_if_its_host_acks_nothing() {
     let addr = listener.local_addr().unwrap();
     let (sender, mut sockets) = mpsc::channel(1);
     server.listen(Observed(listener, sender));
-    for (line, seconds) in
-        [("POST /serve?protocol=a/1 HTTP/1.1", Some(45)), ("GET /events HTTP/1.1", None)]
-    {
-        let mut conn = TcpStream::connect(addr).await.unwrap();
+    let mut open = async |line| {
+        let mut conn = BufReader::new(TcpStream::connect(addr).await.unwrap());
         conn.write_all(request(line, "").as_bytes()).await.unwrap();
-        rumormill_testkit::soon(conn.read_u8()).await.unwrap();
-        let limit = sockets.try_recv().unwrap().tcp_user_timeout().unwrap();
-        assert_eq!(limit, seconds.map(Duration::from_secs), "{line}");
+        soon(conn.read_u8()).await.unwrap();
+        (conn.lines(), sockets.try_recv().unwrap())
+    };
+    let seconds = |socket: &Socket| socket.tcp_user_timeout().unwrap().map(|time| time.as_secs());
+    let (_events, other) = open("GET /events HTTP/1.1").await;
+    let (mut calls, worker) = open("POST /serve?protocol=a/1 HTTP/1.1").await;
+    until(|| seconds(&worker) == Some(45)).await;
+    assert_eq!(seconds(&other), None);
+
+    let _call =
+        server.send(&request("POST /call?protocol=a/1&among=&deadline=2m HTTP/1.1", "")).await;
+    soon(async { while !calls.next_line().await.unwrap().unwrap().contains("payload") {} }).await;
+    pause();
+    for (time, expected) in [(42, None), (90, Some(45))] {
+        sleep_until(Instant::now() + Duration::from_secs(time)).await;
+        assert_eq!(seconds(&worker), expected);
     }
 }
