@@ -369,9 +369,18 @@ impl Dispatcher {
         self.tasks.spawn(task.instrument(span));
     }
 
+    /// Whether a worker may be about to serve a protocol. If another version is served, that worker is there, and
+    /// callers may need `UnknownProtocol` to fall back.
     fn is_expected(&self, name: &str) -> bool {
+        fn without_version(name: &str) -> Option<&str> {
+            let (stem, version) = name.rsplit_once('/')?;
+            version.parse::<u32>().is_ok().then_some(stem)
+        }
         !name.starts_with(RESERVED)
             && self.workers_due.lock().is_some_and(|due| Instant::now() < due)
+            && !without_version(name).is_some_and(|stem| {
+                self.served.read().keys().any(|served| without_version(served) == Some(stem))
+            })
     }
 
     fn count_unknown(&self) -> Bytes {

@@ -184,6 +184,7 @@ impl Error {
     /// What has gone wrong and what to do, without the node and the protocol.
     pub fn reason(&self) -> &dyn fmt::Display {
         match &self.cause {
+            Some(_) if self.is_leaving() => &"it is leaving, or has no worker for this protocol",
             Some(cause) => cause,
             None => &self.kind,
         }
@@ -201,6 +202,8 @@ impl Error {
 
     /// Whether the node is [`Busy`](ErrorKind::Busy) because it is leaving, and not for overload. Then there is
     /// no need to back off, and no use in trying that node again. Nodes before version 0.5 do not say so.
+    ///
+    /// A node that waits for a worker of its admin API refuses calls in the same way, until that worker connects.
     pub fn is_leaving(&self) -> bool {
         self.kind == ErrorKind::Busy
             && self.cause.as_ref().is_some_and(|it| it.as_bytes() == LEAVING)

@@ -83,6 +83,17 @@ async fn the_calls_of_a_stopped_worker_neither_take_nor_add_to_the_room_of_its_s
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_waits_for_workers_says_so_and_lets_callers_fall_back_to_its_version() {
+    let node = builder().set("node.health_ttl", "1h").start().await.unwrap();
+    let error = async |name| node.call_bytes(node.id(), name, "").await.unwrap_err();
+    let offer = Offer { protocol: "a/1".into(), concurrency: 1, ..Offer::default() };
+    let _worker = Served::new().serve(&node, offer).unwrap();
+    assert_eq!(error("a/2").await.kind(), Some(ErrorKind::UnknownProtocol));
+    let other = error("b/1").await;
+    assert!(other.is_leaving() && other.to_string().contains("no worker"), "{other}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_to_an_owner_waits_for_its_first_worker_and_outlasts_one_crash() {
     let node = builder().set("node.health_ttl", "1h").start().await.unwrap();
     let served = Served::new();
