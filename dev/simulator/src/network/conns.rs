@@ -20,6 +20,8 @@ pub(super) struct ConnTable {
     /// The time of the network at the current call of the core.
     pub(super) now: Time,
     pub(super) round_trip: Duration,
+    /// Whether messages for streams may get lost.
+    pub(super) has_datagrams: bool,
     /// When a part of a backlog has last arrived, and of what kind.
     pub(super) arriving: Option<(Time, Arriving)>,
 }
@@ -128,6 +130,7 @@ impl Conns for HostConns {
             status.in_flight = backlog.min(WINDOW);
             status.queued = backlog - status.in_flight;
             status.round_trip = table.round_trip;
+            status.has_datagrams = table.has_datagrams;
             status.has_progress = conn.has_progress(table.now);
             (conn.session.is_some() && conn.has_stream).then_some(status)
         })

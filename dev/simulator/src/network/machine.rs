@@ -112,6 +112,7 @@ impl Net {
         {
             let mut conns = host.conns.0.lock();
             conns.now = self.now;
+            conns.has_datagrams = self.stream_loss > 0.0;
             conns.round_trip = 2 * self.link.delay;
         }
         if host.clock.take_change() {
