@@ -16,4 +16,5 @@ mod random_faults;
 mod route_tests;
 mod sizes;
 mod sockets;
+mod starved;
 mod status;

@@ -44,6 +44,7 @@ impl Node {
         let mut context = Context::default();
         context.extensions.insert(network.clone());
         context.options.insert("delivery", delivery);
+        context.options.insert("host", name);
         registry.configure("mem", context).expect("it is linked");
         let reach = DialPolicy { local: !is_strict, ..DialPolicy::default() };
         let config = EndpointConfig { reach, ..EndpointConfig::new("cluster", Admission::Open) };
@@ -135,6 +136,31 @@ async fn a_member_that_only_datagrams_reach_is_reported_once() {
     pass(Duration::from_secs(120)).await;
     let lines = log.find(&["only datagrams reach a member", &format!("node={}", bob.node())]);
     assert!(matches!(&lines[..], [line] if line.contains("blocked://bob")), "{:?}", log.find(&[]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_dial_of_a_member_that_is_no_neighbor_causes_no_warning() {
+    let network = Network::new(7);
+    let log = Warnings::default();
+    let _guard = tracing::subscriber::set_default(log.clone());
+    let mut nodes = Vec::new();
+    for name in ('a'..='z').chain('0'..='9') {
+        nodes.push(Node::start(&network, &name.to_string(), false).await);
+        if let [first, .., last] = &nodes[..] {
+            last.gossip.join(&first.addr).await.expect("it is a member");
+        }
+    }
+    pass(Duration::from_secs(35)).await;
+    let mut pairs = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from, to)));
+    let is_unconnected = |(from, to): &(&Node, &Node)| {
+        from.node() != to.node() && from.endpoint.live_session(to.node()).is_none()
+    };
+    let (from, to) = pairs.find(is_unconnected).expect("not all are neighbors");
+    network.partition_both(from.addr.rest(), to.addr.rest());
+    assert!(!from.endpoint.dial_peer(to.node()).await);
+    network.heal_both(from.addr.rest(), to.addr.rest());
+    pass(Duration::from_secs(40)).await;
+    assert_eq!(log.find(&["cannot reach it"]), [""; 0]);
 }
 
 /// A subscriber that keeps warnings as text.

@@ -11,6 +11,7 @@ mod identity;
 mod incidents;
 mod joins;
 mod large;
+mod restraint;
 mod rumors;
 mod summaries;
 mod sweeps;

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Returns node 0 with the members from 1 to `others`, which have these features.
-fn with_features(others: u8, features: Features, config: Config) -> TestNode {
+pub(super) fn with_features(others: u8, features: Features, config: Config) -> TestNode {
     let mut local = TestNode::new(0, config);
     for byte in 1..=others {
         let profile = Profile { addresses: vec![pack_features(features)], ..Profile::default() };

@@ -1,0 +1,48 @@
+//! Tests of endpoints that are short of processor time.
+
+use rumormill_endpoint::Class;
+use rumormill_transport_mem::{Link, Network};
+
+use crate::routes::{
+    node::{Node, millis, pause},
+    transports::host,
+};
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_handshake_succeeds_only_if_both_sides_allow_for_starvation() {
+    for starved in [[true, true], [true, false], [false, true]] {
+        let network = Network::new(7);
+        network.set_default_link(Link { latency: millis(50), ..Link::default() });
+        let dialer = Node::start(&network, "a", 1, &["tcp"]).await;
+        let listener = Node::start(&network, "b", 2, &["tcp"]).await;
+        dialer.endpoint.set_starved(starved[0]);
+        listener.endpoint.set_starved(starved[1]);
+        dialer.add_peer(&listener);
+        dialer.send(&listener, Class::Gossip, "hello");
+        pause(millis(125)).await;
+        dialer.endpoint.pause_tasks();
+        pause(millis(8000)).await;
+        dialer.endpoint.resume_tasks();
+        pause(millis(1000)).await;
+        let failed_dials = dialer.endpoint.snapshot().links.failed_dials;
+        assert_eq!(failed_dials == 0, starved == [true, true], "{starved:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_dial_for_gossip_causes_no_search_for_a_relay_while_the_node_is_starved() {
+    for (is_starved, class, searches) in
+        [(false, Class::Gossip, true), (true, Class::Gossip, false)]
+    {
+        let network = Network::new(7);
+        let dialer = Node::start(&network, "a", 1, &["tcp"]).await;
+        let listener = Node::start(&network, "b", 2, &["tcp"]).await;
+        network.partition_both(&host("a", "tcp"), &host("b", "tcp"));
+        let mut stuck = dialer.endpoint.stuck_peers().unwrap();
+        dialer.endpoint.set_starved(is_starved);
+        dialer.add_peer(&listener);
+        dialer.send(&listener, class, "hello");
+        pause(millis(1000)).await;
+        assert_eq!(stuck.try_recv().is_ok(), searches, "{is_starved} {class:?}");
+    }
+}

@@ -1,0 +1,180 @@
+//! Tests of the dials and packets that a node spares in a large cluster, or while it is starved.
+
+use std::collections::BTreeSet;
+
+use rumormill_endpoint::{Features, flow::FlowStatus};
+
+use super::{large::with_features, *};
+use crate::{
+    detector::neighbors::{MAX_NEIGHBORS, closest},
+    signed::batch::Entry,
+};
+
+/// Conns in a local network, to the members up to this one.
+struct UpTo(u8);
+
+impl Conns for UpTo {
+    fn is_responsive(&self, peer: NodeId) -> bool {
+        peer <= node(self.0)
+    }
+
+    fn forwards_to(&self, peer: NodeId) -> Option<FlowStatus> {
+        let mut status = FlowStatus::default();
+        status.has_progress = true;
+        self.is_responsive(peer).then_some(status)
+    }
+}
+
+type Sent = Vec<(u8, Via, Message)>;
+
+/// Returns a node that is not new any more, and has conns to the members up to `connected`.
+fn settled(others: u8, connected: u8) -> TestNode {
+    let mut local = TestNode::new(others, Config::lan());
+    run(&mut local, 40, others);
+    local.swim.conns = Arc::new(UpTo(connected));
+    local
+}
+
+/// Lets seconds pass, in which the members up to `running` ack pings.
+fn run(local: &mut TestNode, seconds: usize, running: u8) -> Sent {
+    let mut all = Vec::new();
+    for _ in 0..10 * seconds {
+        local.pass(SECOND / 10);
+        for (to, via, message) in local.sent() {
+            if let (Body::Ping { number, .. }, true) = (&message.body, to <= running) {
+                local.receive(to, &Body::Ack { number: *number, digest: local.swim.digest() }, &[]);
+            }
+            all.push((to, via, message));
+        }
+    }
+    all
+}
+
+fn starve(local: &mut TestNode) {
+    for _ in 0..3 {
+        local.now = local.swim.deadline().unwrap().max(local.now) + SECOND;
+        local.swim.wake(local.now, &mut local.rng);
+    }
+    local.outputs();
+}
+
+/// Gives the node a reason for a sweep.
+fn doubt(local: &mut TestNode) {
+    local.swim.sweeper.probe_failed(3, 1);
+    local.swim.wake(local.now, &mut local.rng);
+}
+
+fn receivers(sent: &Sent, is_wanted: impl Fn(&Body) -> bool) -> Vec<u8> {
+    sent.iter().filter(|(.., message)| is_wanted(&message.body)).map(|(to, ..)| *to).collect()
+}
+
+fn pinged(sent: &Sent) -> BTreeSet<u8> {
+    receivers(sent, |body| matches!(body, Body::Ping { .. })).into_iter().collect()
+}
+
+#[test]
+fn from_18_members_on_neither_gossip_nor_a_helper_dials() {
+    for (others, dials) in [(16, true), (17, false)] {
+        let mut local = settled(others, 3);
+        local.learn(1, &[accusation(AccusationKind::Suspect, 9, FIRST, 1)]);
+        local.receive(1, &Body::PingRequest { number: 1, target: node(9) }, &[]);
+        assert_eq!(pinged(&local.sent()).contains(&9), dials);
+        let gossiped = receivers(&run(&mut local, 2, others), |body| *body == Body::Gossip);
+        assert_eq!(*gossiped.iter().max().unwrap() > 3, dials);
+    }
+}
+
+#[test]
+fn most_helpers_have_their_target_as_a_neighbor() {
+    let mut local = settled(100, 100);
+    let all: Vec<_> = (0..=100).map(node).collect();
+    let mut dials = 0;
+    for target in &all[1..] {
+        let neighbors = closest(all.clone(), *target, MAX_NEIGHBORS + 1);
+        let helpers = local.swim.membership().helpers(3, *target, &mut local.rng);
+        dials += 3 - helpers.iter().filter(|helper| neighbors.contains(helper)).count();
+    }
+    assert!(dials < 30, "{dials} of 300");
+}
+
+#[test]
+fn exchanges_in_turn_reach_beyond_the_neighbors() {
+    let mut local = settled(100, 100);
+    (0..20).for_each(|_| local.swim.exchange_in_turn(&mut local.rng));
+    let sent = local.sent();
+    assert!(sent.iter().any(|(to, ..)| !local.swim.prober.neighbors().contains(&node(*to))));
+}
+
+#[test]
+fn only_a_node_with_few_members_joins_an_unknown_prober() {
+    for (others, requests) in [(0, 1), (7, 1), (8, 0)] {
+        let mut local = TestNode::new(others, Config::lan());
+        local.receive(99, &Body::Ping { number: 1, via: Via::Packet }, &[]);
+        assert_eq!(
+            receivers(&local.sent(), |body| matches!(body, Body::StateRequest(_))).len(),
+            requests
+        );
+    }
+}
+
+#[test]
+fn a_new_member_of_many_sends_no_checks_that_would_wait_for_dials() {
+    for (others, age, checks) in [(16, 0, true), (17, 0, false), (17, 40, true)] {
+        let mut local = TestNode::new(others, Config::lan());
+        local.swim.set_degradation(true, local.now);
+        run(&mut local, age, others);
+        local.learn(1, &[accusation(AccusationKind::Suspect, 0, FIRST, 1)]);
+        assert_eq!(pinged(&run(&mut local, 2, others)).len() > 3, checks, "{others} {age}");
+    }
+}
+
+#[test]
+fn a_wide_sweep_leaves_its_dials_to_witnesses_and_asks_them_twice() {
+    let mut local = settled(100, 40);
+    doubt(&mut local);
+    let sent = run(&mut local, 6, 40);
+    let is_far = |to: &u8| *to > 40 && !local.swim.prober.neighbors().contains(&node(*to));
+    assert_eq!(pinged(&sent).into_iter().filter(is_far).count(), 0);
+    let far = (1..=100).find(is_far).unwrap();
+    let is_about_it =
+        |body: &Body| matches!(body, Body::PingRequest { target, .. } if *target == node(far));
+    assert_eq!(receivers(&sent, is_about_it).len(), 2);
+    assert_eq!(local.standing(far), MemberStatus::Suspected);
+}
+
+#[test]
+fn a_starved_node_with_few_witnesses_sweeps_only_its_neighbors() {
+    for (is_starved, members) in [(false, 100), (true, MAX_NEIGHBORS)] {
+        let mut local = settled(100, 5);
+        if is_starved {
+            starve(&mut local);
+        }
+        doubt(&mut local);
+        assert_eq!(pinged(&run(&mut local, 3, 5)).len(), members);
+    }
+}
+
+#[test]
+fn from_18_members_on_a_starved_node_gossips_slowly_and_neither_dials_streams_nor_warns() {
+    for (others, holds_back) in [(16, false), (17, true)] {
+        let mut local = settled(others, others);
+        starve(&mut local);
+        assert_eq!(local.swim.is_cut_off_or_slow(local.now), holds_back);
+        let records: Vec<_> = (1..=others).map(|byte| encode_record(&record(byte, 1, 2))).collect();
+        local.learn(1, &records);
+        let packets = receivers(&run(&mut local, 1, 0), |body| *body == Body::Gossip).len();
+        assert_eq!(packets <= 9, holds_back, "{packets}");
+        let is_over_stream = |body: &Body| matches!(body, Body::Ping { via: Via::Stream, .. });
+        assert_eq!(receivers(&run(&mut local, 8, 0), is_over_stream).is_empty(), holds_back);
+    }
+}
+
+#[test]
+fn from_97_members_on_an_origin_sends_few_copies_even_in_a_local_network() {
+    for (others, copies) in [(95, 95), (96, 10)] {
+        let mut local = with_features(others, Features::SUPPORTED, Config::lan());
+        local.swim.conns = Arc::new(UpTo(others));
+        local.swim.publish(local.now, [Entry::new("topic".into(), Bytes::new())]).unwrap();
+        assert_eq!(local.swim.broadcast_counters().forwarded, copies);
+    }
+}
