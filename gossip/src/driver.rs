@@ -84,6 +84,7 @@ pub struct Gossip {
     status_times: watch::Receiver<Vec<member_list::StatusTime>>,
     brokers: watch::Receiver<Vec<(NodeId, Addr)>>,
     reach: watch::Receiver<Reach>,
+    former_leave: watch::Receiver<Option<u64>>,
     events: broadcast::Sender<Event>,
     rumor_channel: Arc<RumorChannel>,
     topics: Arc<topic_hub::TopicHub>,
@@ -203,6 +204,7 @@ impl Gossip {
         let members = member_list.members.subscribe();
         let brokers = member_list.brokers.subscribe();
         let reach = member_list.reach.subscribe();
+        let former_leave = member_list.former_leave.subscribe();
         let status_times = member_list.status_times.subscribe();
         let events = broadcast::Sender::new(MAX_EVENTS);
         let unsent = Arc::default();
@@ -253,6 +255,7 @@ impl Gossip {
             status_times,
             brokers,
             reach,
+            former_leave,
             events,
             rumor_channel,
             topics,

@@ -29,6 +29,13 @@ impl Gossip {
     pub fn watch_reach(&self) -> watch::Receiver<Reach> {
         self.reach.clone()
     }
+
+    /// Returns a receiver of when an earlier process with this node's key has left, in seconds since 1970.
+    /// The members report that in the join.
+    #[doc(hidden)]
+    pub fn watch_former_leave(&self) -> watch::Receiver<Option<u64>> {
+        self.former_leave.clone()
+    }
 }
 
 /// What is published about the members. Each list is sorted by id.
@@ -36,6 +43,7 @@ impl Gossip {
 pub(super) struct MemberList {
     pub(super) members: ordered_watch::Sender<Vec<MemberInfo>>,
     pub(super) reach: watch::Sender<Reach>,
+    pub(super) former_leave: watch::Sender<Option<u64>>,
     /// Since when each member has its status.
     pub(super) status_times: watch::Sender<Vec<StatusTime>>,
     /// The addresses of the brokers of live members.
@@ -57,6 +65,7 @@ impl MemberList {
         if changed.is_empty() {
             return;
         }
+        self.former_leave.send_replace(swim.former_left_at());
         let members = || changed.iter().map(|node| (*node, swim.member(*node)));
         self.status_times.send_modify(|times| {
             for (node, member) in members() {
