@@ -6,6 +6,7 @@ pub(crate) mod secret;
 #[doc(hidden)]
 pub mod text;
 pub(crate) mod turns;
+pub(crate) mod verified;
 
 use std::{collections::BTreeSet, sync::Arc};
 

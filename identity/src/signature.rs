@@ -70,7 +70,9 @@ impl PublicKey {
     /// not the canonical encoding, so that no key stands for two nodes.
     pub fn of(node: NodeId) -> Option<Self> {
         let key = VerifyingKey::from_bytes(&node.0).ok()?;
-        let is_canonical = key.to_edwards().compress().to_bytes() == node.0;
+        // The highest bit is the sign of x. It can be wrong only if x is 0, and such a key is of small order.
+        let y = [number_at(&node.0, 16) & (u128::MAX >> 1), number_at(&node.0, 0)];
+        let is_canonical = y < FIELD_ORDER;
         (is_canonical && !key.is_weak()).then_some(Self(key))
     }
 
@@ -173,10 +175,13 @@ fn has_small_r(signature: &[u8; SIGNATURE_LEN]) -> bool {
     SMALL_ORDER.contains(&[number_at(signature, 0), number_at(signature, 16) & (u128::MAX >> 1)])
 }
 
-/// Reads 16 bytes of a signature as a number, the lowest first.
-fn number_at(signature: &[u8; SIGNATURE_LEN], at: usize) -> u128 {
-    u128::from_le_bytes(array::from_fn(|index| signature[at + index]))
+/// Reads 16 bytes as a number, the lowest first.
+fn number_at(bytes: &[u8], at: usize) -> u128 {
+    u128::from_le_bytes(array::from_fn(|index| bytes[at + index]))
 }
+
+/// The order of the field (p of RFC 8032), upper half first.
+const FIELD_ORDER: [u128; 2] = [u128::MAX >> 1, u128::MAX - 18];
 
 /// The order of the group (L of RFC 8032), upper half first.
 const GROUP_ORDER: [u128; 2] = [1 << 124, 0x14def9de_a2f79cd6_5812631a_5cf5d3ed];

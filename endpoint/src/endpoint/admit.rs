@@ -78,7 +78,8 @@ impl EndpointInner {
         ticket: &[u8],
     ) -> Result<Option<Ticket>, Denied> {
         let admission = self.admission.read().clone();
-        admission.admit(&self.cluster, node, ticket, self.config.clock.unix_seconds())
+        let now = self.config.clock.unix_seconds();
+        self.verified_tickets.admit(&admission, &self.cluster, node, ticket, now)
     }
 
     pub(crate) fn rules_version(&self) -> RulesVersion {

@@ -21,7 +21,7 @@ use tokio::{
 
 use crate::{
     accept::limit::AcceptLimiter,
-    admission::{Admission, refusal_log::RefusalLog, turns::Turns},
+    admission::{Admission, refusal_log::RefusalLog, turns::Turns, verified::VerifiedTickets},
     config::{Config, Signing},
     conn::{
         headroom::{Counts, Headroom},
@@ -61,6 +61,7 @@ pub(crate) struct EndpointInner {
     pub(super) admission: RwLock<Admission>,
     /// How often the admission rules were replaced.
     pub(super) rules_version: AtomicU64,
+    pub(super) verified_tickets: VerifiedTickets,
     ticket: RwLock<Bytes>,
     pub(crate) us: NodeSession,
     /// What the handshakes of this node state beside the features of its version.
@@ -148,6 +149,7 @@ impl EndpointInner {
             cluster: Cluster::named(&config.cluster),
             accept_limiter,
             rules_version: AtomicU64::new(0),
+            verified_tickets: VerifiedTickets::default(),
             admission: RwLock::new(config.admission.clone()),
             ticket: RwLock::new(config.ticket.clone()),
             address_table: RwLock::default(),
