@@ -30,11 +30,7 @@ use rumormill_gossip::{Event, MemberInfo};
 use rumormill_transport_api::task::boxed;
 use tokio::sync::{broadcast, watch};
 
-use self::{
-    event_log::EventLog,
-    event_recorder::{EventRecorder, MemberLookup},
-    handler::Handler,
-};
+use self::{event_log::EventLog, event_recorder::EventRecorder, handler::Handler};
 #[cfg(feature = "broker")]
 use crate::broker::{metrics::broker_page, server::BrokerServer};
 use crate::{
@@ -85,9 +81,7 @@ impl ListeningServer {
         let target = move || -> Option<Target> { upgrade().map(Into::into) };
         let log = match target().as_ref().and_then(Target::node) {
             Some(node) => {
-                let target = target.clone();
-                let members = move || Some(target()?.node()?.gossip().members());
-                self.record(node, node.gossip().events(), move || members().unwrap_or_default())
+                self.record(node, node.gossip().events(), node.gossip().watch_records().1)
             }
             None => watch::channel(EventLog::default()).1,
         };
@@ -99,7 +93,7 @@ impl ListeningServer {
         &self,
         node: &Node,
         events: broadcast::Receiver<Event>,
-        members: impl Fn() -> Vec<MemberInfo> + Send + 'static,
+        members: watch::Receiver<Vec<MemberInfo>>,
     ) -> watch::Receiver<EventLog> {
         let (log, receiver) = watch::channel(EventLog::default());
         let recorder = EventRecorder {
@@ -109,7 +103,7 @@ impl ListeningServer {
             rumors: node.rumors(),
             messages: self.server.hooks().messages(),
             shutdown: self.server.shutdown(),
-            members: MemberLookup::new(members),
+            members,
         };
         // It ends with `shutdown`, and so with the server.
         drop(tokio::spawn(boxed(recorder.run())));

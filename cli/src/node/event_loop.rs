@@ -149,7 +149,18 @@ impl NodeLoop {
             });
         }
         // After the events were taken, or a member that joins meanwhile would be printed without a name.
-        let members = self.node.gossip().members();
+        let events = || batch.iter().flatten();
+        // A conflict is about further members.
+        let is_named = |member: &&MemberInfo| {
+            events().any(|event| match event {
+                Event::Suspected { by, .. } | Event::Failed { by, .. } if *by == member.node => {
+                    true
+                }
+                _ => event.member().is_none_or(|node| node == member.node),
+            })
+        };
+        let members: Vec<_> =
+            self.node.gossip().read_members(|all| all.iter().filter(is_named).cloned().collect());
         for event in batch {
             match event {
                 Ok(event) => self.on_event(&event, &members),

@@ -17,46 +17,17 @@ use crate::{
 };
 
 /// Records the events of a node, from its start until it has left or the admin server stops.
-pub(super) struct EventRecorder<F> {
+pub(super) struct EventRecorder {
     pub(super) log: watch::Sender<EventLog>,
     pub(super) events: broadcast::Receiver<Event>,
     pub(super) states: StatusEvents,
     pub(super) rumors: RumorReceiver,
     pub(super) messages: broadcast::Receiver<MirroredMessage>,
     pub(super) shutdown: watch::Receiver<bool>,
-    pub(super) members: MemberLookup<F>,
+    pub(super) members: watch::Receiver<Vec<MemberInfo>>,
 }
 
-/// Finds the members that events are about.
-pub(super) struct MemberLookup<F> {
-    /// Returns all members by id.
-    fetch: F,
-    fetched: Vec<MemberInfo>,
-    /// The number of events for which `fetched` is still used.
-    events: usize,
-}
-
-impl<F: Fn() -> Vec<MemberInfo>> MemberLookup<F> {
-    pub(super) fn new(fetch: F) -> Self {
-        Self { fetch, fetched: Vec::new(), events: 0 }
-    }
-
-    /// Returns the member that an event is about, if it is known. The members are fetched once for all
-    /// events that are queued.
-    fn find(&mut self, event: &Event, queued: usize) -> Option<Box<KnownMember>> {
-        if self.events == 0 {
-            self.fetched = (self.fetch)();
-            self.events = queued + 1;
-        }
-        self.events -= 1;
-        let node = subject(event)?;
-        let index = self.fetched.binary_search_by_key(&node, |member| member.node).ok()?;
-        let MemberInfo { name, addresses, .. } = &self.fetched[index];
-        Some(KnownMember { name: name.clone(), addresses: addresses.as_slice().into() }.into())
-    }
-}
-
-impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
+impl EventRecorder {
     pub(super) async fn run(mut self) {
         while let Some(what) = self.next().await {
             let tags = reported_tags(&what);
@@ -64,7 +35,7 @@ impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
             self.log.send_modify(|log| {
                 log.push(event);
                 if let Some((of, tags)) = tags {
-                    log.keep_tags(of, tags, |node| find(&self.members.fetched, node).is_some());
+                    log.keep_tags(of, tags, |node| find(&self.members.borrow(), node).is_some());
                 }
             });
         }
@@ -75,9 +46,8 @@ impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
         tokio::select! {
             biased;
             event = self.events.recv() => {
-                let queued = self.events.len();
                 logged(event, Source::Members, |event| {
-                    let member = self.members.find(&event, queued);
+                    let member = member_of(&event, &self.members.borrow());
                     let tags = self.states.tags(&event);
                     LoggedKind::Member { event, member, tags }
                 })
@@ -90,6 +60,12 @@ impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
             _ = self.shutdown.wait_for(|is_shutdown| *is_shutdown) => None,
         }
     }
+}
+
+/// Returns the member that an event is about, if it is known.
+fn member_of(event: &Event, members: &[MemberInfo]) -> Option<Box<KnownMember>> {
+    let MemberInfo { name, addresses, .. } = find(members, subject(event)?)?;
+    Some(KnownMember { name: name.clone(), addresses: addresses.as_slice().into() }.into())
 }
 
 /// Returns the member that an event reports as suspected or failed, with its tags.

@@ -55,7 +55,8 @@ impl Fixture {
         let config = config::Admin { socket: Some(socket.clone()), ..config::Admin::default() };
         let admin = ListeningServer::listen(&config).await.unwrap();
         let events = broadcast::Sender::new(64);
-        let log = admin.record(&node, events.subscribe(), || vec![member(0)]);
+        let log =
+            admin.record(&node, events.subscribe(), tokio::sync::watch::channel(vec![member(0)]).1);
         let target = node.clone();
         let admin = admin.serve_with_log(move || Some(target.clone().into()), log);
         let client = Client::new(AdminAddr::Socket(socket.clone())).with_deadline(DEADLINE);
