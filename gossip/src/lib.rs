@@ -129,7 +129,7 @@ pub use swim::incidents::{Incident, Incidents};
 // The state machine and its encodings, for the node, the simulator and the fuzz targets.
 #[doc(hidden)]
 pub use self::{
-    broadcast::tree::wire::recode_tree_message,
+    broadcast::tree::{children::choose_children, wire::recode_tree_message},
     conns::Conns,
     detector::reach::Reach,
     driver::zone::ZoneSetter,

@@ -6,8 +6,9 @@
 //! *bound*. Ranges never overlap, so each member gets one copy, after about 3 hops among 64 members and 5
 //! among 1,000.
 
-use std::{iter, mem};
+use std::mem;
 
+use rumormill_gossip::choose_children;
 use rumormill_transport_api::NodeId;
 
 use crate::view::{Member, View};
@@ -40,26 +41,14 @@ impl Ring {
         let mut members: Vec<_> = members.collect();
         let before = members.partition_point(|member| *member < own);
         members.rotate_left(before);
-        let children = places(members.len()).map(|place| members[place - 1]).collect();
+        let children = choose_children(&members, &[]);
         Self { own, members, children }
     }
 
-    /// Replaces the members. A child stays while it is near any of the places, or each join would cost
-    /// every node new conns.
+    /// Replaces the members, and keeps most children.
     pub(crate) fn set_members(&mut self, members: impl Iterator<Item = NodeId>) {
         let former = mem::replace(self, Self::new(self.own, members)).children;
-        for (child, place) in self.children.iter_mut().zip(places(self.members.len())) {
-            // Half of the way to the places before and behind, so that the children keep their order.
-            let first = place - step_after(place - 1) / 2;
-            let last = (place + (step_after(place) - 1) / 2).min(self.members.len());
-            let near = &self.members[first - 1..last];
-            *child = *near.iter().find(|member| former.contains(member)).unwrap_or(child);
-        }
-        debug_assert_eq!(
-            self.children.first(),
-            self.members.first(),
-            "invariant: no member is left out"
-        );
+        self.children = choose_children(&self.members, &former);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -146,17 +135,6 @@ pub(crate) fn id_after(mut node: NodeId) -> NodeId {
     node
 }
 
-/// Returns the places of the children among so many other members.
-fn places(len: usize) -> impl Iterator<Item = usize> {
-    iter::successors(Some(1), |place| Some(place + step_after(*place)))
-        .take_while(move |it| *it <= len)
-}
-
-/// Returns the distance between the places of children from this place on: 1, 4, 16 and so on.
-fn step_after(place: usize) -> usize {
-    1 << (place.max(1).ilog2() & !1)
-}
-
 /// How many further members of a range are tried. If they fail too, the sender is probably at fault.
 const MAX_TAKEOVERS: u8 = 6;
 /// How often a node passes one change on.
@@ -164,7 +142,7 @@ const MAX_FORWARDS: u8 = 2;
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::{collections::BTreeSet, iter};
 
     use super::*;
 

@@ -18,6 +18,7 @@
 //! - **Digests and watermarks** cause requests, as those of [rumors](crate::broadcast::rumors) do. Those of
 //!   [topics](crate::broadcast::topics) can also cause a gap, but those of one member hide none.
 
+pub(crate) mod children;
 pub(crate) mod copies;
 pub(crate) mod direct;
 pub(crate) mod early;

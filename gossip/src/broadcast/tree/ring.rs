@@ -4,12 +4,13 @@
 //! this node, modulo 2⁶⁴. The children of a node are about 1, 2, 3, 4, 8, 12, 16, 32, 48 … members
 //! behind it, so a batch takes about log₄ n hops.
 
-use std::iter::{once, successors};
+use std::iter::once;
 
 use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 
 use crate::{
+    broadcast::tree::children::choose_children,
     encoding::{Zone, unpack_features, unpack_zone},
     signed::{accusation::short_id, record::Record},
 };
@@ -24,8 +25,8 @@ pub(crate) struct Ring {
     members: Vec<NodeId>,
     /// The live members without the tree.
     older: Vec<NodeId>,
-    /// The distances of the children, in order.
-    children: Vec<u64>,
+    /// By distance.
+    children: Vec<NodeId>,
     /// Whether all members have the feature `FAN_OUT`.
     pub(crate) has_fan_out: bool,
     /// Whether all members have the feature `HIGH_QUOTA`.
@@ -106,8 +107,9 @@ impl Ring {
 
     /// Splits a range before each child. The first part may have no member.
     pub(crate) fn split(&self, range: Range) -> Vec<Range> {
-        let is_inside = |distance: &&u64| **distance > range.after && **distance <= range.reach;
-        let ends = self.children.iter().filter(is_inside).map(|distance| distance - 1);
+        let is_inside = |distance: &u64| *distance > range.after && *distance <= range.reach;
+        let distances = self.children.iter().map(|child| self.distance(*child));
+        let ends = distances.filter(is_inside).map(|distance| distance - 1);
         let mut after = range.after;
         let part = |reach| Range { after: std::mem::replace(&mut after, reach), reach };
         ends.chain(once(range.reach)).map(part).collect()
@@ -147,26 +149,13 @@ impl Ring {
         true
     }
 
-    /// Takes members that are sorted by id. A child stays while it is within an eighth of its
-    /// place, or each join would change the conns of all nodes.
+    /// Takes members that are sorted by id, and keeps most children.
     pub(super) fn set_members(&mut self, mut members: Vec<NodeId>) {
         members.dedup_by_key(|node| position(*node));
         members.retain(|node| position(*node) != self.own);
         let before = members.partition_point(|node| position(*node) < self.own);
         members.rotate_left(before);
-        let index_of = |distance: &u64| {
-            members.binary_search_by_key(distance, |node| self.distance(*node)).ok()
-        };
-        let former: Vec<usize> = self.children.iter().filter_map(index_of).collect();
-        let child = |place: usize| {
-            let kept = former.iter().find(|index| (**index + 1).abs_diff(place) <= place / 8);
-            self.distance(members[kept.copied().unwrap_or(place - 1)])
-        };
-        let places = successors(Some(1_usize), |step| step.checked_mul(4))
-            .flat_map(|step| [step, 2 * step, 3 * step])
-            .take_while(|place| *place <= members.len());
-        let children = places.map(child).collect();
-        self.children = children;
+        self.children = choose_children(&members, &self.children);
         self.members = members;
     }
 }
