@@ -206,7 +206,10 @@ impl<'a> WriteLoop<'a> {
             && self.keep_alive_at(state).is_some_and(|due| due <= now)
         {
             tracing::trace!("kept alive");
-            shared.dials.try_untried_routes(peer, ConnRole::of(*lane));
+            // Only a conn that could be closed is worth a dial to find out whether it may be.
+            if now - state.last_message >= shared.config.idle {
+                shared.dials.try_untried_routes(peer, ConnRole::of(*lane));
+            }
             action = NextAction::Probe;
         }
         Ok(action)
