@@ -15,6 +15,7 @@
 mod day;
 mod hosts;
 mod log;
+mod lost_path;
 mod update;
 mod warnings;
 mod work;

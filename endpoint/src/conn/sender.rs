@@ -94,7 +94,7 @@ impl ConnContext {
             && !peer.has_retransmits()
             && !self.shared.tasks.is_closed();
         is_done.then(|| {
-            state.sent_frames.next_action(&ack_timeouts.times(self.shared.slowdown()), now)
+            state.sent_frames.next_action(&ack_timeouts.times(self.shared.slowdown_for(peer)), now)
         })
     }
 }

@@ -23,7 +23,7 @@ use crate::{
     frame::Class,
     handshake::message::{CookieKey, HandshakeMessage, Hello},
     inbox::{self, NamedReceiver},
-    peer::lost_replies::LostReplies,
+    peer::{Peer, lost_replies::LostReplies},
     stats::EndpointCounters,
 };
 
@@ -50,6 +50,12 @@ impl Shared {
     /// Returns how many times as long as usual a peer may take to reply.
     pub(crate) fn slowdown(&self) -> u32 {
         if self.is_starved.load(Relaxed) { STARVED_SLOWDOWN } else { 1 }
+    }
+
+    /// Like [`slowdown`](Self::slowdown), unless a call or a bulk message would pay for the wait.
+    pub(crate) fn slowdown_for(&self, peer: &Peer) -> u32 {
+        let slowdown = self.slowdown();
+        if slowdown > 1 && peer.has_bulk_work() { 1 } else { slowdown }
     }
 
     pub(crate) fn inbox(&self, class: Class) -> &inbox::InboxSender {

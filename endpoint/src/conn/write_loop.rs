@@ -191,7 +191,8 @@ impl<'a> WriteLoop<'a> {
             tracing::debug!("a piece was given up, so the acks of later ones cannot count");
             return Err(CloseReason::LocallyClosed);
         }
-        let mut action = state.sent_frames.next_action(&ack_timeouts.times(shared.slowdown()), now);
+        let mut action =
+            state.sent_frames.next_action(&ack_timeouts.times(shared.slowdown_for(peer)), now);
         if action == NextAction::Silent {
             // The ack may be queued behind frames that keep arriving. If only this direction is dead,
             // the peer's window ends them.

@@ -199,7 +199,7 @@ impl EndpointInner {
     async fn bridge_slow_dial(self: &Arc<Self>, peer: &Arc<Peer>, role: ConnRole) -> Infallible {
         let since = Instant::now();
         let round_trips = *self.handshake_round_trip.lock() * UNREPORTED_ROUND_TRIPS;
-        let unreported = round_trips.max(MIN_UNREPORTED * self.shared.slowdown());
+        let unreported = round_trips.max(MIN_UNREPORTED * self.shared.slowdown_for(peer));
         let is_connected = timeout(unreported, peer.until(Peer::is_connected)).await.is_ok();
         // A handshake that is slow would be no quicker through a relay.
         if !is_connected && !peer.has_accepted_since(since) {
@@ -208,7 +208,9 @@ impl EndpointInner {
         loop {
             // Many dials hang when a zone is lost, and none of them should wake the node.
             peer.until(Peer::is_connected).await;
-            if since.elapsed() >= peer.dial_head_start(role.delivery()) * self.shared.slowdown() {
+            if since.elapsed()
+                >= peer.dial_head_start(role.delivery()) * self.shared.slowdown_for(peer)
+            {
                 self.try_substitute(peer, role, false);
                 peer.until(|peer| !peer.with_conns(|conns| conns.carries(role.lane()))).await;
             }

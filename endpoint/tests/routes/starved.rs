@@ -32,7 +32,7 @@ async fn a_slow_handshake_succeeds_only_if_both_sides_allow_for_starvation() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_dial_for_gossip_causes_no_search_for_a_relay_while_the_node_is_starved() {
     for (is_starved, class, searches) in
-        [(false, Class::Gossip, true), (true, Class::Gossip, false)]
+        [(false, Class::Gossip, true), (true, Class::Gossip, false), (true, Class::Bulk, true)]
     {
         let network = Network::new(7);
         let dialer = Node::start(&network, "a", 1, &["tcp"]).await;

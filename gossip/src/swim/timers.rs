@@ -62,8 +62,8 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn handle_pause(&mut self, now: Time) {
         let late = self.next_due().map(|deadline| now.since(deadline.max(self.last_call)));
         self.last_call = self.last_call.max(now);
-        if late.is_some_and(|late| late > self.config.probe_timeout / 2) {
-            self.starvation.on_late_timer(now);
+        if let Some(late) = late.filter(|late| *late > self.config.probe_timeout / 2) {
+            self.starvation.on_late_timer(late, now);
         }
         let Some(late) = late.filter(|late| self.config.probe_timeout < *late) else { return };
         debug!(?late, "this node was paused; its current probe is void");

@@ -127,7 +127,8 @@ async fn a_starved_node_that_is_cut_off_gives_up_its_keys() {
         cluster.pause("0");
         pass(1600 * MS).await;
         cluster.resume("0");
-        pass(4 * SECOND).await;
+        // Pauses in quick succession begin the starvation.
+        pass(if round < 3 { SECOND / 2 } else { 4 * SECOND }).await;
     }
     assert_eq!(owners.current().owner("key"), None);
 }
