@@ -84,6 +84,7 @@ pub struct Gossip {
     status_times: watch::Receiver<Vec<member_list::StatusTime>>,
     brokers: watch::Receiver<Vec<(NodeId, Addr)>>,
     reach: watch::Receiver<Reach>,
+    removals: broadcast::Sender<NodeId>,
     former_leave: watch::Receiver<Option<u64>>,
     events: broadcast::Sender<Event>,
     rumor_channel: Arc<RumorChannel>,
@@ -204,6 +205,7 @@ impl Gossip {
         let members = member_list.members.subscribe();
         let brokers = member_list.brokers.subscribe();
         let reach = member_list.reach.subscribe();
+        let removals = member_list.removals.clone();
         let former_leave = member_list.former_leave.subscribe();
         let status_times = member_list.status_times.subscribe();
         let events = broadcast::Sender::new(MAX_EVENTS);
@@ -255,6 +257,7 @@ impl Gossip {
             status_times,
             brokers,
             reach,
+            removals,
             former_leave,
             events,
             rumor_channel,
@@ -677,10 +680,13 @@ impl Driver {
 
     fn recheck(&mut self, recheck: Recheck) {
         let endpoint = &self.endpoint;
-        self.swim.as_dyn().remove_denied(now(&self.clock), |record| match recheck {
+        let now = now(&self.clock);
+        let revoked = self.swim.as_dyn().remove_denied(now, |record| match recheck {
             Recheck::All => endpoint.admits(record.node, &record.ticket).map(drop),
             Recheck::Tickets => endpoint.still_admits(record.node, &record.ticket),
         });
+        self.handle_outputs(now);
+        revoked.into_iter().for_each(|node| _ = self.member_list.removals.send(node));
     }
 }
 

@@ -9,6 +9,7 @@ mod dial;
 mod look;
 mod lookups;
 mod reason;
+mod requested;
 mod round;
 mod status;
 
@@ -35,8 +36,8 @@ use tracing::debug;
 #[cfg(feature = "admin")]
 pub(crate) use self::discovery::REMEMBERED;
 pub(crate) use self::{
-    discovery::Discovery, reason::dial_reason, remembered::saved_members, seed::Seed,
-    status::JoinStatus,
+    discovery::Discovery, reason::dial_reason, remembered::saved_members,
+    requested::RequestedJoins, seed::Seed, status::JoinStatus,
 };
 use self::{discovery::Gains, lookups::Lookups, reason::Reason, screen::Screen};
 pub use self::{source_task::SourceStatus, status::JoinAttempt};
@@ -60,6 +61,7 @@ pub(crate) struct JoinLoop {
     /// Set to true once a member was joined, or there is none to join.
     ready_sender: watch::Sender<bool>,
     pub(crate) status: Arc<JoinStatus>,
+    pub(crate) requested: Arc<RequestedJoins>,
     /// The node that was reached last at each address.
     last_reached: BTreeMap<Addr, NodeId>,
     rng: StdRng,
@@ -106,6 +108,7 @@ impl JoinLoop {
             join_addrs,
             ready_sender,
             status,
+            requested: Arc::default(),
             last_reached: BTreeMap::new(),
             rng: seed.map_or_else(rand::make_rng, StdRng::seed_from_u64),
         }
@@ -113,6 +116,15 @@ impl JoinLoop {
 
     /// Joins now, and again whenever no live member is left. Ends when membership ends.
     pub(crate) async fn run(mut self) {
+        let rng = StdRng::from_rng(&mut self.rng);
+        tokio::select! {
+            biased;
+            () = self.requested.clone().repeat(self.gossip.clone(), rng) => (),
+            () = self.keep_joined() => (),
+        }
+    }
+
+    async fn keep_joined(mut self) {
         let mut attempt = 0_u32;
         while !self.gossip.is_over() {
             if self.join_addrs.has_changed().unwrap_or(false) {

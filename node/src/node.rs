@@ -54,8 +54,6 @@ use tokio::{
     task::{AbortHandle, JoinSet},
 };
 
-#[cfg(feature = "admin")]
-use crate::admin::server::AdminHandle;
 #[cfg(feature = "broker")]
 use crate::broker::hosted::HostedBroker;
 use crate::{
@@ -66,6 +64,8 @@ use crate::{
     join::{Discovery, JoinStatus},
     tickets::StateLock,
 };
+#[cfg(feature = "admin")]
+use crate::{admin::server::AdminHandle, join::RequestedJoins};
 
 use self::{builder::NodeBuilder, operator::ReloadStatus};
 
@@ -170,6 +170,7 @@ struct Inner {
     announced: watch::Sender<Vec<Addr>>,
     tokens: watch::Sender<AdminTokens>,
     join_addrs: watch::Sender<Vec<Addr>>,
+    requested_joins: Arc<RequestedJoins>,
     is_ready: watch::Receiver<bool>,
     /// Wakes the callers of `ready`.
     became_ready: Arc<Notify>,

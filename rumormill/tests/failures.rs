@@ -4,6 +4,7 @@
 
 mod cost;
 mod firewall;
+mod former_members;
 mod mixes;
 
 use std::{collections::BTreeSet, ops::Range, time::Duration};

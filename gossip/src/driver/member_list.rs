@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use rumormill_transport_api::{Addr, NodeId};
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 
 use crate::{
     Member, MemberInfo, MemberStatus, Reach, RecordState, Signer, Swim, Time, driver::Gossip,
@@ -30,6 +30,12 @@ impl Gossip {
         self.reach.clone()
     }
 
+    /// Subscribes to the members that an operator has had forgotten or removed, once they are not listed.
+    #[doc(hidden)]
+    pub fn removals(&self) -> broadcast::Receiver<NodeId> {
+        self.removals.subscribe()
+    }
+
     /// Returns a receiver of when an earlier process with this node's key has left, in seconds since 1970.
     /// The members report that in the join.
     #[doc(hidden)]
@@ -39,8 +45,9 @@ impl Gossip {
 }
 
 /// What is published about the members. Each list is sorted by id.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct MemberList {
+    pub(super) removals: broadcast::Sender<NodeId>,
     pub(super) members: ordered_watch::Sender<Vec<MemberInfo>>,
     pub(super) reach: watch::Sender<Reach>,
     pub(super) former_leave: watch::Sender<Option<u64>>,
@@ -57,6 +64,22 @@ pub(super) struct StatusTime {
     pub(super) since: Time,
     /// The epoch of the member, and its status unless it is degraded.
     shown: (u64, Option<MemberStatus>),
+}
+
+/// The removals that are kept for a slow receiver. Beyond it, the oldest are dropped.
+const MAX_REMOVALS: usize = 256;
+
+impl Default for MemberList {
+    fn default() -> Self {
+        Self {
+            removals: broadcast::Sender::new(MAX_REMOVALS),
+            members: ordered_watch::Sender::default(),
+            reach: watch::Sender::default(),
+            former_leave: watch::Sender::default(),
+            status_times: watch::Sender::default(),
+            brokers: watch::Sender::default(),
+        }
+    }
 }
 
 impl MemberList {
@@ -97,6 +120,10 @@ impl MemberList {
             }
             is_modified
         });
+        for node in changed.iter().filter(|node| swim.is_forgotten(**node)) {
+            // An error means that there is no receiver.
+            self.removals.send(*node).ok();
+        }
     }
 }
 

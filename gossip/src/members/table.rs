@@ -449,6 +449,12 @@ impl MemberTable {
         self.tombstones.request(node)
     }
 
+    pub(crate) fn is_forgotten_on_request(&self, node: NodeId) -> bool {
+        self.tombstones
+            .get(node, Version::default())
+            .is_some_and(|it| it.cause == Removal::Requested)
+    }
+
     /// The tombstone of a member that was forgotten on request, if this record is not newer.
     pub(crate) fn requested_forget(&self, record: &Record) -> Option<&Tombstone> {
         let tombstone = self.tombstones.get(record.node, record.version);

@@ -48,6 +48,10 @@ impl<S: Signer + ?Sized> Swim<S> {
         Ok(())
     }
 
+    pub(crate) fn is_forgotten(&self, node: NodeId) -> bool {
+        self.table.is_forgotten_on_request(node)
+    }
+
     /// Handles the statement of another member that a member was forgotten.
     pub(super) fn take_forgotten(&mut self, from: NodeId, forgotten: Forgotten, now: Time) {
         let Forgotten { node, version } = forgotten;

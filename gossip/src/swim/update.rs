@@ -545,12 +545,13 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// accusations then count as those of an unknown node, whichever member passes them on.
     ///
     /// A live member is reported as left if its ticket was revoked, and otherwise as failed. One that is
-    /// gone stays listed if its ticket has only expired.
+    /// gone stays listed if its ticket has only expired. Returns the revoked ones.
     pub(crate) fn remove_denied(
         &mut self,
         now: Time,
         check: impl Fn(&Record) -> Result<(), Denied>,
-    ) {
+    ) -> Vec<NodeId> {
+        let mut revoked = Vec::new();
         let denied = self.table.iter().filter_map(|member| {
             let why = check(&member.record).err()?;
             let is_live = member.standing.is_live();
@@ -565,6 +566,8 @@ impl<S: Signer + ?Sized> Swim<S> {
                 self.event(if why == Denied::Revoked { Event::Left(node) } else { failed });
             }
             self.clean_up([node]);
+            revoked.extend((why == Denied::Revoked).then_some(node));
         }
+        revoked
     }
 }

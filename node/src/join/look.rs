@@ -108,6 +108,6 @@ impl JoinLoop {
 
 /// How many nodes of the cluster dial an address in each interval, on average. So an address where no node
 /// answers costs a large cluster no more than a small one, and neither do the sources.
-const LOOKERS: f64 = 8.0;
+pub(super) const LOOKERS: f64 = 8.0;
 /// How long a look waits for look-ups. Slower ones count for the next time.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);

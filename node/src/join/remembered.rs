@@ -2,7 +2,7 @@
 //! when all seeds are gone.
 //!
 //! A member that has gone stays for a while. Otherwise the last nodes of a cluster that shuts down would
-//! remember only each other.
+//! remember only each other. One that an operator has had forgotten or removed goes at once.
 
 use std::{
     collections::BTreeMap,
@@ -20,9 +20,9 @@ use rumormill_discovery::{
 use rumormill_gossip::Gossip;
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex, with_causes};
 use tokio::{
-    sync::{OnceCell, broadcast::error::RecvError},
+    sync::{Notify, OnceCell, broadcast::error::RecvError},
     task::spawn_blocking,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::screen::Screen;
@@ -34,7 +34,8 @@ pub(super) fn open(
     gossip: Arc<Gossip>,
     screen: Arc<Screen>,
 ) -> (AnySource, impl Future<Output = ()> + use<>) {
-    let store = Arc::new(Store { path: dir.join(FILE), state: OnceCell::new() });
+    let store =
+        Arc::new(Store { path: dir.join(FILE), state: OnceCell::new(), shrunk: Notify::new() });
     (AnySource::new(Remembered(store.clone())), store.keep_current(gossip, screen))
 }
 
@@ -49,6 +50,7 @@ struct Store {
     path: PathBuf,
     /// Read from the file by the first call.
     state: OnceCell<Mutex<State>>,
+    shrunk: Notify,
 }
 
 struct State {
@@ -74,6 +76,10 @@ impl Source for Remembered {
             None => Ok(state.members.candidates()),
         }
     }
+
+    async fn changed(&self) {
+        self.0.shrunk.notified().await;
+    }
 }
 
 impl Store {
@@ -97,6 +103,7 @@ impl Store {
     /// Writes the file when the members have changed it: at once at first, and then once a minute at most.
     async fn keep_current(self: Arc<Self>, gossip: Arc<Gossip>, screen: Arc<Screen>) {
         let mut events = gossip.events();
+        let mut removals = gossip.removals();
         let state = self.state().await;
         let mut written = state.lock().members.candidates();
         let mut debt_until = Instant::now();
@@ -116,9 +123,18 @@ impl Store {
                 let debt = debt_until.saturating_duration_since(Instant::now());
                 pause = pause.max(debt.saturating_sub(WRITE_INTERVAL * WRITE_BURST));
             }
-            sleep_until(Instant::now() + pause).await;
-            if matches!(timeout(WRITE_INTERVAL, events.recv()).await, Ok(Err(RecvError::Closed))) {
-                return;
+            let earliest = Instant::now() + pause;
+            let next_event = async {
+                sleep_until(earliest).await;
+                timeout_at(earliest + WRITE_INTERVAL, events.recv()).await
+            };
+            tokio::select! {
+                biased;
+                Ok(node) = removals.recv() => {
+                    state.lock().members.0.remove(&node);
+                    self.shrunk.notify_one();
+                }
+                event = next_event => if matches!(event, Ok(Err(RecvError::Closed))) { return },
             }
             // The members that are read next include all events so far.
             events = events.resubscribe();

@@ -60,6 +60,7 @@ fn join_loop(node: &Node, names: &[&str], slow: Vec<Addr>) -> (JoinLoop, watch::
         join_addrs: watch::channel(names.iter().copied().map(addr).collect()).1,
         ready_sender,
         status,
+        requested: Arc::default(),
         last_reached: BTreeMap::new(),
     };
     (join_loop, is_ready)

@@ -92,7 +92,8 @@ impl<'a> Operator<'a> {
     }
 
     /// Joins the cluster of the node at `addr`, in addition to the configured addresses: see
-    /// [`Gossip::join`](rumormill_gossip::Gossip::join).
+    /// [`Gossip::join`](rumormill_gossip::Gossip::join). If that member fails or leaves, the node joins the
+    /// next one at this address.
     ///
     /// # Errors
     /// [`JoinError`].
@@ -101,7 +102,8 @@ impl<'a> Operator<'a> {
     /// If the future is dropped, a conn to the node at `addr` may stay open, and that node may
     /// still send the members that it knows.
     pub async fn join(self, addr: &Addr) -> Result<NodeId, JoinError> {
-        self.inner().gossip.join(addr).await
+        let inner = self.inner();
+        inner.requested_joins.join(&inner.gossip, addr).await
     }
 
     /// The last attempt to join at each address of [`Config::join`](crate::config::Config::join), the latest first.

@@ -152,6 +152,7 @@ impl Node {
             is_ready,
             became_ready,
             join_status: join_loop.status.clone(),
+            requested_joins: join_loop.requested.clone(),
             discovery: join_loop.discovery.clone(),
             join_task: tokio::spawn(boxed(join_loop.run())).abort_handle(),
             address_tasks: Mutex::default(),

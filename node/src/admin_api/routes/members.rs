@@ -43,7 +43,7 @@ pub(super) async fn join(mut request: Request<'_>) -> Reply {
     let addr = resolve::other_addr(&node, &text)?;
     let _permit = request.acquire(|limits| &limits.actions).await?;
     request.lift_deadline();
-    let joined = timeout(JOIN_TIMEOUT, node.gossip().join(&addr)).await;
+    let joined = timeout(JOIN_TIMEOUT, node.operator().join(&addr)).await;
     let joined = joined.map_err(|_| {
         HttpError::new(StatusCode::GATEWAY_TIMEOUT, format!("no node has answered at {addr}"))
     })?;

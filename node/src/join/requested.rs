@@ -1,0 +1,71 @@
+//! Joins again at the addresses that the program or an operator has had joined, while their members are gone.
+//!
+//! Gossip looks only for the member itself. A seed that restarts with a new key is another one, and would stay alone.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
+use rumormill_gossip::{Gossip, JoinError, MemberInfo, MemberStatus};
+use rumormill_transport_api::{Addr, NodeId};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until},
+};
+use tracing::debug;
+
+use super::{LOOK_INTERVAL, look::LOOKERS};
+use crate::member_lookup::{find, member_ids};
+
+/// Each address with the member that was last reached there, the oldest first.
+#[derive(Default)]
+pub(crate) struct RequestedJoins(watch::Sender<VecDeque<(Addr, NodeId)>>);
+
+impl RequestedJoins {
+    pub(crate) async fn join(&self, gossip: &Gossip, addr: &Addr) -> Result<NodeId, JoinError> {
+        let node = gossip.join(addr).await?;
+        self.0.send_modify(|joins| {
+            joins.retain(|(other, _)| other != addr);
+            if joins.len() == MAX_ADDRS {
+                joins.pop_front();
+            }
+            joins.push_back((addr.clone(), node));
+        });
+        Ok(node)
+    }
+
+    /// Now and then dials an address whose member is gone. Cancel-safe.
+    pub(super) async fn repeat(self: Arc<Self>, gossip: Arc<Gossip>, mut rng: StdRng) {
+        drop(self.0.subscribe().wait_for(|joins| !joins.is_empty()).await);
+        loop {
+            sleep_until(Instant::now() + LOOK_INTERVAL).await;
+            let gone: Vec<_> = self
+                .0
+                .borrow()
+                .iter()
+                .filter(|(_, node)| is_sought(&gossip, *node))
+                .cloned()
+                .collect();
+            let Some((addr, _)) = gone.choose(&mut rng) else { continue };
+            let live = member_ids(&gossip, |member| member.status().is_live()).len() + 1;
+            if rng.random_bool((LOOKERS / live as f64).min(1.0)) {
+                // The failure of the member was reported already.
+                let joined = self.join(&gossip, addr).await;
+                debug!(%addr, ?joined, "dialled an address that was joined before");
+            }
+        }
+    }
+}
+
+/// Whether gossip looks for a member. It does not for one that is forgotten.
+fn is_sought(gossip: &Gossip, node: NodeId) -> bool {
+    match gossip.read_members(|all| find(all, node).map(MemberInfo::status)) {
+        Some(MemberStatus::Failed) => true,
+        Some(MemberStatus::Left) => gossip.status_since(node) < Some(LEFT_TIMEOUT),
+        _ => false,
+    }
+}
+
+/// The addresses that are kept. Beyond it, the oldest is dropped.
+const MAX_ADDRS: usize = 16;
+/// How long the address of a member that has left is dialled.
+const LEFT_TIMEOUT: Duration = Duration::from_secs(600);
