@@ -85,7 +85,6 @@ pub struct Gossip {
     brokers: watch::Receiver<Vec<(NodeId, Addr)>>,
     reach: watch::Receiver<Reach>,
     removals: broadcast::Sender<NodeId>,
-    former_leave: watch::Receiver<Option<u64>>,
     events: broadcast::Sender<Event>,
     rumor_channel: Arc<RumorChannel>,
     topics: Arc<topic_hub::TopicHub>,
@@ -206,7 +205,6 @@ impl Gossip {
         let brokers = member_list.brokers.subscribe();
         let reach = member_list.reach.subscribe();
         let removals = member_list.removals.clone();
-        let former_leave = member_list.former_leave.subscribe();
         let status_times = member_list.status_times.subscribe();
         let events = broadcast::Sender::new(MAX_EVENTS);
         let unsent = Arc::default();
@@ -258,7 +256,6 @@ impl Gossip {
             brokers,
             reach,
             removals,
-            former_leave,
             events,
             rumor_channel,
             topics,

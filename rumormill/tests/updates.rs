@@ -149,21 +149,19 @@ async fn a_new_member_that_leaves_starting_shares_no_key_during_a_long_settle() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_restarts_through_starting_claims_its_keys_if_the_others_have_kept_it() {
+async fn a_restarted_member_claims_its_keys_at_once_if_it_follows_them_once_it_is_ready() {
     let mut cluster = Cluster::new(shifted(1));
     let nodes = start(&mut cluster, 4).await;
     let placement = placement().settle(30 * SECOND);
     let witness = nodes[0].owners(placement.clone());
     let mut tables = Vec::new();
-    // The last one is away so long that the others move its keys.
-    for (name, seconds) in [("n1", 0), ("n2", 20), ("n3", 40)] {
+    for name in ["n1", "n2", "n3"] {
         cluster.leave(name).await;
-        pause(seconds * SECOND).await;
         let starting = |node| server(node).readiness(Readiness::Starting);
         let node = cluster.start_with(name, starting).await.unwrap();
-        tables.push(node.owners(placement.clone()));
         pause(SECOND).await;
         node.state().set_readiness(Readiness::Ready).unwrap();
+        tables.push(node.owners(placement.clone()));
         pause(500 * MS).await;
         for table in &tables {
             assert_eq!(table.current().fingerprint(), witness.current().fingerprint(), "{name}");

@@ -44,7 +44,6 @@ pub(crate) struct Driver {
     pub(crate) timeout: Duration,
     pub(crate) zone: ZoneSetter,
     pub(crate) reach: watch::Receiver<Reach>,
-    former_leave: watch::Receiver<Option<u64>>,
     /// Weak, so that handles do not keep a node running.
     endpoint: Weak<Endpoint>,
     exchange: Exchange,
@@ -129,7 +128,6 @@ impl Driver {
             timeout,
             zone: gossip.zone_setter(),
             reach: gossip.watch_reach(),
-            former_leave: gossip.watch_former_leave(),
             endpoint: Arc::downgrade(endpoint),
             exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE).with_max_streams(MAX_STREAMS),
             large_exchange: Exchange::new(LARGE_CALLS, LARGE_STREAMS, MAX_MESSAGE)
@@ -216,13 +214,6 @@ impl Driver {
         let is_serving = self.peek(|replica| replica.has_signed(node));
         let Self { protocols, endpoint, timeout, .. } = self;
         Callee { node, protocols, endpoint, timeout: *timeout, is_serving }
-    }
-
-    /// How long ago an earlier process of this node has left, rounded up to seconds.
-    pub(crate) fn since_former_leave(&self) -> Option<Duration> {
-        let left_at = (*self.former_leave.borrow())?;
-        let seconds = self.endpoint.upgrade()?.clock().unix_seconds().checked_sub(left_at)?;
-        Some(Duration::from_secs(seconds + 1))
     }
 
     /// The time on the clock of the replica.

@@ -1,6 +1,6 @@
 //! A member or a client, as what follows the members sees it: watches, owners and services.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use rumormill_gossip::Reach;
 use rumormill_protocol::Protocols;
@@ -69,12 +69,6 @@ impl Observer {
     pub(crate) fn is_joiner(&self) -> bool {
         let Self::Member(driver) = self else { return false };
         driver.started.elapsed() < DEFAULT_SETTLE || !*driver.has_joined.borrow()
-    }
-
-    /// Whether this node has restarted so lately that the members keep it as an owner. They count from its drain.
-    pub(crate) fn has_restarted_within(&self, settle: Duration) -> bool {
-        let Self::Member(driver) = self else { return false };
-        driver.since_former_leave().is_some_and(|time| time + DEFAULT_SETTLE < settle)
     }
 
     /// Waits until its view is complete, as that of a client is from its start. Returns false if it ends first.

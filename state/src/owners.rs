@@ -20,7 +20,6 @@ use tracing::debug;
 
 use crate::{
     driver::sleep_until_some,
-    member_state::Readiness,
     observer::Observer,
     ownership::{Ownership, OwnershipChange},
     placement::{DEFAULT_SETTLE, Placement},
@@ -272,11 +271,6 @@ async fn follow(
                 && before.get(node).and_then(Member::readiness).is_none()
         };
         let candidates = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
-        let is_kept = |node| {
-            node == own
-                && before.get(own).and_then(Member::readiness) == Some(Readiness::Starting)
-                && observer.has_restarted_within(placement.settle)
-        };
-        settled.observe(candidates, |node| is_fellow_joiner(node) || is_kept(node), now);
+        settled.observe(candidates, is_fellow_joiner, now);
     }
 }

@@ -35,13 +35,6 @@ impl Gossip {
     pub fn removals(&self) -> broadcast::Receiver<NodeId> {
         self.removals.subscribe()
     }
-
-    /// Returns a receiver of when an earlier process with this node's key has left, in seconds since 1970.
-    /// The members report that in the join.
-    #[doc(hidden)]
-    pub fn watch_former_leave(&self) -> watch::Receiver<Option<u64>> {
-        self.former_leave.clone()
-    }
 }
 
 /// What is published about the members. Each list is sorted by id.
@@ -50,7 +43,6 @@ pub(super) struct MemberList {
     pub(super) removals: broadcast::Sender<NodeId>,
     pub(super) members: ordered_watch::Sender<Vec<MemberInfo>>,
     pub(super) reach: watch::Sender<Reach>,
-    pub(super) former_leave: watch::Sender<Option<u64>>,
     /// Since when each member has its status.
     pub(super) status_times: watch::Sender<Vec<StatusTime>>,
     /// The addresses of the brokers of live members.
@@ -75,7 +67,6 @@ impl Default for MemberList {
             removals: broadcast::Sender::new(MAX_REMOVALS),
             members: ordered_watch::Sender::default(),
             reach: watch::Sender::default(),
-            former_leave: watch::Sender::default(),
             status_times: watch::Sender::default(),
             brokers: watch::Sender::default(),
         }
@@ -88,7 +79,6 @@ impl MemberList {
         if changed.is_empty() {
             return;
         }
-        self.former_leave.send_replace(swim.former_left_at());
         let members = || changed.iter().map(|node| (*node, swim.member(*node)));
         self.status_times.send_modify(|times| {
             for (node, member) in members() {

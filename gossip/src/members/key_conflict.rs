@@ -29,8 +29,6 @@ use crate::{
 pub(crate) struct Process {
     /// When it first knew another live member.
     pub(crate) member_since: Option<Time>,
-    /// When an earlier process with this key has left, in seconds since 1970.
-    pub(crate) former_left_at: Option<u64>,
     /// The hashes of its own former records. A rival's answer to one of them may come late.
     former: VecDeque<u32>,
     /// The sessions that have answered. A later record of theirs is newer than this process, too.

@@ -30,13 +30,6 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn take_own_record(&mut self, record: &Record, now: Time) {
         let is_older = record.version < self.own.version;
         let is_own = (record.version, record.session) == (self.own.version, self.own.session);
-        if is_older
-            && record.state == RecordState::Leaving
-            && Some(record.issued) > self.process.former_left_at
-            && record.is_genuine(&self.signer)
-        {
-            self.process.former_left_at = Some(record.issued);
-        }
         if is_older || is_own || self.own.state == RecordState::Leaving {
             self.counters.stale += 1;
             return;
@@ -71,10 +64,6 @@ impl<S: Signer + ?Sized> Swim<S> {
                 }
             }
         }
-    }
-
-    pub(crate) fn former_left_at(&self) -> Option<u64> {
-        self.process.former_left_at
     }
 
     /// Continues in another epoch, which is higher than that of a record that others know.
