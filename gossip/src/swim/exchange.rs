@@ -70,7 +70,7 @@ const MIN_EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// grows with the cluster, so from here on the time does, too.
 const MEMBERS_PER_INTERVAL: f64 = 256.0;
 
-/// How many new members in one message show that this node is far behind.
+/// From so many members on, an unknown node that probes this one is taken for a joiner.
 const MANY_MEMBERS: usize = 8;
 
 /// The joins that are gossiped at a time. Beyond it, the oldest are left to exchanges: a thousand would
@@ -158,14 +158,6 @@ impl<S: Signer + ?Sized> Swim<S> {
         if let Some(node) = nodes.choose(rng) {
             debug!(%node, %peer, "a member lacks another one that it should know; probing that");
             self.prober.prioritize(*node);
-        }
-    }
-
-    /// Handles that one message has added so many live members.
-    pub(super) fn on_members_added(&mut self, count: usize, now: Time) {
-        self.follow_joiners(now);
-        if count >= MANY_MEMBERS {
-            self.exchanges.not_before = self.exchanges.not_before.min(now + MIN_EXCHANGE_INTERVAL);
         }
     }
 

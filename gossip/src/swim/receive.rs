@@ -44,13 +44,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         if self.is_over {
             return;
         }
-        // A join that has crossed the tree is no sign that this node is behind.
-        if known < self.prober.order().len() && !matches!(body, Body::Join { .. }) {
-            let added = self.prober.order().len() - known;
-            self.on_members_added(added, now);
-            if matches!(body, Body::State { .. }) {
-                self.on_members_exchanged(added);
-            }
+        if matches!(body, Body::State { .. }) {
+            self.on_members_exchanged(self.prober.order().len().saturating_sub(known));
         }
         if self.owes_record {
             self.outbox.send_record(from, Via::Packet, &Body::Gossip, &self.own);

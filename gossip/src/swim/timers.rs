@@ -26,8 +26,6 @@ const LEFT_SEEK_TIMEOUT: Duration = Duration::from_secs(600);
 const SEEKERS: f64 = 8.0;
 /// How many of the failed members count as the latest.
 const LATEST_FAILED: usize = 8;
-/// How long after its own join a node exchanges state again whenever others join.
-const START_PHASE: Duration = Duration::from_secs(10);
 /// The shortest mean time between the exchanges of a process whose key another one uses.
 const MIN_CONFLICT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -253,18 +251,6 @@ impl<S: Signer + ?Sized> Swim<S> {
             round.saturating_mul(2)
         };
         self.timers.follow_up_exchange = is_allowed.then(|| now + delay);
-    }
-
-    /// Schedules another exchange after other members have joined, if this node has joined lately
-    /// itself: nodes that start together have more updates than their packets can spread soon. An
-    /// older member waits for the updates, so that a joiner does not cause an exchange of each.
-    pub(super) fn follow_joiners(&mut self, now: Time) {
-        let is_new = self.process.member_since.is_some_and(|since| now.since(since) < START_PHASE);
-        if is_new && self.timers.follow_up_exchange.is_none() {
-            let round = self.config.gossip_interval.unwrap_or(self.config.probe_interval);
-            let is_allowed = self.config.exchange_interval.is_some();
-            self.timers.follow_up_exchange = is_allowed.then(|| now + round);
-        }
     }
 
     /// Whether there are members that may return, and are dialled now and then.

@@ -75,6 +75,8 @@ async fn a_start_and_a_lost_zone_cost_few_dials_and_frames() {
     assert!(start.frames <= 4 * rest.frames, "{start:?}, {rest:?}");
     assert!(loss.dials <= 8 && loss.failed_dials <= 70, "{loss:?}");
     assert!(loss.frames <= 10 * rest.frames, "{loss:?}, {rest:?}");
+    let refused: u64 = survivors.iter().map(|node| node.gossip().relay_counters().refused).sum();
+    assert!(refused <= 15, "{refused} requests for relays to failed members");
     assert_complete(&survivors);
 }
 

@@ -85,6 +85,18 @@ fn from_18_members_on_neither_gossip_nor_a_helper_dials() {
 }
 
 #[test]
+fn from_34_members_on_a_backlog_of_updates_wakes_one_member_in_a_turn() {
+    for (others, woken) in [(32, 3), (33, 1)] {
+        let mut local = settled(others, others);
+        let records: Vec<_> = (1..=others).map(|byte| encode_record(&record(byte, 1, 2))).collect();
+        local.learn(1, &records);
+        local.swim.gossip(local.now, &mut local.rng);
+        let packets = receivers(&local.sent(), |body| *body == Body::Gossip);
+        assert_eq!((packets.len(), BTreeSet::from_iter(packets).len()), (3, woken));
+    }
+}
+
+#[test]
 fn most_helpers_have_their_target_as_a_neighbor() {
     let mut local = settled(100, 100);
     let all: Vec<_> = (0..=100).map(node).collect();
