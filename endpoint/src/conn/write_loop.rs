@@ -207,8 +207,10 @@ impl<'a> WriteLoop<'a> {
             && self.keep_alive_at(state).is_some_and(|due| due <= now)
         {
             tracing::trace!("kept alive");
-            // Only a conn that could be closed is worth a dial to find out whether it may be.
-            if now - state.last_message >= shared.config.idle {
+            // A dial shows whether the conn has to be kept alive. For one in use, that pays only in the long run.
+            if now - state.last_message >= shared.config.idle
+                || now - link.since() >= MAX_UNTRIED_AGE
+            {
                 shared.dials.try_untried_routes(peer, ConnRole::of(*lane));
             }
             action = NextAction::Probe;
@@ -368,6 +370,8 @@ fn take_writer(state: &mut ConnState) -> AnyWriter {
 
 /// How long the only conn to a peer may be idle. Many NATs forget a UDP mapping after 30 s.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(25);
+/// The age at which the probes that keep a conn in use alive have cost about as much as a dial.
+const MAX_UNTRIED_AGE: Duration = Duration::from_secs(600);
 /// For so many open conns, those of `send_to` are kept one idle period longer. By default that covers two rounds of
 /// probes that are 5 s apart.
 const CONNS_PER_IDLE_PERIOD: usize = 8;

@@ -93,19 +93,22 @@ async fn conns_of_peers_that_can_be_dialled_are_closed_when_idle() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_is_dialled_in_turn_only_once_its_conn_is_unused() {
-    let network = Network::new(7);
-    let dialer = Node::start(&network, "a", 1, &["udp"]).await;
-    let listener = Node::start(&network, "b", 2, &["udp"]).await;
-    dialer.add_peer(&listener);
-    listener.add_peer(&dialer);
-    let dials = || listener.endpoint.snapshot().carriers.iter().map(|it| it.dialled).sum::<u64>();
-    for round in 0..5 {
-        dialer.request(&listener, &round.to_string()).await;
-        pause(Duration::from_secs(60)).await;
+async fn a_peer_is_dialled_in_turn_only_once_its_conn_is_unused_or_old() {
+    for (minutes, dials_in_use) in [(5, 0), (12, 1)] {
+        let network = Network::new(7);
+        let dialer = Node::start(&network, "a", 1, &["udp"]).await;
+        let listener = Node::start(&network, "b", 2, &["udp"]).await;
+        dialer.add_peer(&listener);
+        listener.add_peer(&dialer);
+        let dials =
+            || listener.endpoint.snapshot().carriers.iter().map(|it| it.dialled).sum::<u64>();
+        for round in 0..minutes {
+            dialer.request(&listener, &round.to_string()).await;
+            pause(Duration::from_secs(60)).await;
+        }
+        assert_eq!(dials(), dials_in_use);
+        pause(Duration::from_secs(180)).await;
+        assert_eq!(dials(), 1);
+        assert_eq!(listener.endpoint.live_session(dialer.id()), None);
     }
-    assert_eq!(dials(), 0);
-    pause(Duration::from_secs(180)).await;
-    assert_eq!(dials(), 1);
-    assert_eq!(listener.endpoint.live_session(dialer.id()), None);
 }
