@@ -54,6 +54,8 @@ use tokio::{
     task::{AbortHandle, JoinSet},
 };
 
+#[cfg(feature = "admin")]
+use crate::admin::server::AdminHandle;
 #[cfg(feature = "broker")]
 use crate::broker::hosted::HostedBroker;
 use crate::{
@@ -61,11 +63,9 @@ use crate::{
     admission::{Admission, Admitter},
     client::Followers,
     config::{AdminTokens, Settings},
-    join::{Discovery, JoinStatus},
+    join::{Discovery, JoinStatus, RequestedJoins},
     tickets::StateLock,
 };
-#[cfg(feature = "admin")]
-use crate::{admin::server::AdminHandle, join::RequestedJoins};
 
 use self::{builder::NodeBuilder, operator::ReloadStatus};
 

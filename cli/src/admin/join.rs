@@ -13,8 +13,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints the node at the address. The node uses the address only once; later it uses those of `join` in its
-configuration.
+Prints the node at the address. If that one fails or leaves, the node joins the next one there. After a restart it uses
+only the addresses of its configuration.
 
 Example: rumormill join tcp://10.0.0.7:7946")]
 pub(crate) struct Args {

@@ -30,10 +30,10 @@ impl Gossip {
         self.reach.clone()
     }
 
-    /// Subscribes to the members that an operator has had forgotten or removed, once they are not listed.
+    /// The channel of the members that an operator has had forgotten or removed, once they are not listed.
     #[doc(hidden)]
-    pub fn removals(&self) -> broadcast::Receiver<NodeId> {
-        self.removals.subscribe()
+    pub fn removals(&self) -> &broadcast::Sender<NodeId> {
+        &self.removals
     }
 }
 

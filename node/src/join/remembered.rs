@@ -100,10 +100,11 @@ impl Store {
         self.state.get_or_init(read).await
     }
 
-    /// Writes the file when the members have changed it: at once at first, and then once a minute at most.
+    /// Writes the file when the members have changed it: at once at first and after a removal, and otherwise
+    /// once a minute at most.
     async fn keep_current(self: Arc<Self>, gossip: Arc<Gossip>, screen: Arc<Screen>) {
         let mut events = gossip.events();
-        let mut removals = gossip.removals();
+        let mut removals = gossip.removals().subscribe();
         let state = self.state().await;
         let mut written = state.lock().members.candidates();
         let mut debt_until = Instant::now();

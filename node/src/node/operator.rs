@@ -93,7 +93,8 @@ impl<'a> Operator<'a> {
 
     /// Joins the cluster of the node at `addr`, in addition to the configured addresses: see
     /// [`Gossip::join`](rumormill_gossip::Gossip::join). If that member fails or leaves, the node joins the
-    /// next one at this address.
+    /// next one at this address. That ends when the member is forgotten, or ten minutes after its leave, and holds
+    /// for the last 16 addresses.
     ///
     /// # Errors
     /// [`JoinError`].
@@ -237,6 +238,8 @@ impl Operator<'_> {
         let unlisted =
             self.0.wait_for_members(|members| members.iter().all(|it| it.node != member));
         drop(timeout(Duration::from_secs(1), unlisted).await);
+        // After a restart, the member may be remembered without being listed.
+        self.inner().gossip.removals().send(member).ok();
         Ok(removal)
     }
 
