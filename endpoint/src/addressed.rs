@@ -56,7 +56,7 @@ impl Endpoint {
     /// displaces no queued message. The wait also ends when the queue is dropped, or the endpoint is closed.
     ///
     /// It does not wait for the receiving program, whose inbox drops the oldest messages when it is full. A
-    /// [`sender`](Self::sender) of bulk messages does.
+    /// [`transfer`](Self::transfer) does.
     ///
     /// # Cancel safety
     /// Dropping the future changes nothing.

@@ -295,6 +295,7 @@ impl Conn<'_> {
         }
         let displaced = peer.add_retransmits(session, retransmits);
         displaced.iter().for_each(|retransmit| peer.give_up_frame(&retransmit.sent_frame));
+        peer.transfers.release(link);
         // The conn that carries these lanes may have checked before the frames were there.
         peer.with_conns(|conns| conns.wake_all());
     }

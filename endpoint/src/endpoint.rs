@@ -7,6 +7,8 @@ pub(crate) mod request;
 
 pub(crate) mod peer_sender;
 
+mod transfer;
+
 pub(crate) mod address_table;
 pub(crate) mod admit;
 mod attach;
@@ -70,6 +72,7 @@ use crate::{
 /// |---|---|
 /// | start an endpoint, and to end it | [`builder`](Self::builder), [`close`](Self::close) |
 /// | send to an address | [`send_to`](Self::send_to), [`wait_for_room`](Self::wait_for_room) |
+/// | send much data, and know that it has arrived | [`transfer`](Self::transfer) |
 /// | sign what other nodes pass on | [`sign_message`](Self::sign_message) |
 /// | send to a node by its id | [`connect`](Self::connect), [`send`](Self::send), [`request`](Self::request) |
 /// | see what fails | [`unreachable_addrs`](Self::unreachable_addrs), [`events`](Self::events), [`snapshot`](Self::snapshot) |
@@ -159,6 +162,7 @@ impl Endpoint {
     /// Closes the endpoint: refuses new messages, sends the queued ones, closes all conns, and
     /// aborts what is left after `deadline`.
     ///
+    /// All attempts to dial a peer for its last messages get the timeout of one dial together.
     /// Later messages, conns and listeners are refused. Closing again has no effect.
     ///
     /// Not cancel-safe: dropping the future aborts everything at once.

@@ -130,6 +130,8 @@ impl GossipFlows {
 
 /// The flow of refusals and of reports on requests. No protocol has an empty name.
 pub(crate) const SIGNALS: Flow = Flow::named(b"");
+/// The flow of [transfers](crate::Endpoint::transfer), in which no message passes another.
+pub(crate) const TRANSFERS: Flow = Flow::named(b"\0transfers");
 /// How much later than its length explains a frame or its ack may come, on a conn that makes progress.
 pub(crate) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a backlog counts after its last frame. Frames on a full link follow each other sooner. Repair waits

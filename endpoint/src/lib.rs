@@ -40,7 +40,7 @@
 //!   seconds. When a better conn takes over a class, its first messages may
 //!   overtake the last ones on the other. A message that was accepted and never left the node is
 //!   counted by reason ([`Dropped`]); one that a transport had accepted when its connection died is
-//!   *uncertain*. A [`request`](Endpoint::request) is the acknowledged form.
+//!   *uncertain*. A [`request`](Endpoint::request) and a [`transfer`](Endpoint::transfer) are the acked forms.
 //! - **Progress:** long messages travel in pieces, however slow the link is, and a new conn goes on
 //!   where the last one has ended. That needs a peer with [`Features::PIECES`].
 //! - **Bounds:** [`Config`] bounds every queue and table, and their overflow is counted.
@@ -113,7 +113,7 @@ pub use endpoint::{
     CloseReport, Endpoint, Inboxes, PeerInfo,
     address_table::UnreachableAddr,
     clock::{Clock, SystemClock},
-    error::{Error, RequestError, RequestFailure, SendError, SendToError},
+    error::{Error, RequestError, RequestFailure, SendError, SendToError, TransferError},
     inner::Event,
     peer_sender::{PeerSender, TrySendError},
 };

@@ -17,6 +17,7 @@ pub(crate) mod retransmits;
 pub(crate) mod route;
 pub(crate) mod session;
 pub(crate) mod status;
+mod transfers;
 pub(crate) mod unsent;
 pub(crate) mod watch;
 
@@ -101,7 +102,12 @@ pub(crate) struct Peer {
     lost_replies: Arc<LostReplies>,
     has_lost_replies: AtomicBool,
     pub(crate) pause: Pause,
+    pub(crate) transfers: transfers::Transfers,
+    /// Whether the loss of a bulk message was logged since the peer was last reached.
+    has_logged_loss: AtomicBool,
     pub(crate) backlog: Backlog,
+    /// Held while a conn delivers bulk messages, so that those of its successor do not overtake them.
+    pub(crate) inbox_turn: tokio::sync::Mutex<()>,
     pub(crate) long_losses: long_losses::LongLosses,
     state: Mutex<PeerState>,
     retransmits: Mutex<Retransmits>,
@@ -225,7 +231,10 @@ impl Peer {
             // It may have been a peer before.
             has_lost_replies: AtomicBool::new(true),
             pause: Pause::default(),
+            transfers: transfers::Transfers::default(),
+            has_logged_loss: AtomicBool::new(false),
             backlog: Backlog::default(),
+            inbox_turn: tokio::sync::Mutex::default(),
             retransmits: Mutex::default(),
             may_have_retransmits: AtomicBool::new(false),
             failures: AtomicU32::new(0),
@@ -742,6 +751,7 @@ impl Peer {
 
     pub(crate) fn reset_failures(&self) {
         self.failures.store(0, Relaxed);
+        self.has_logged_loss.store(false, Relaxed);
         *self.retry_budget.lock() = RetryBudget::default();
     }
 

@@ -7,6 +7,7 @@ mod links;
 mod names;
 mod random;
 mod scenarios;
+mod transfers;
 
 use std::{collections::BTreeSet, time::Duration};
 

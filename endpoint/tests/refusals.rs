@@ -32,12 +32,12 @@ thread_local! {
     static WARNINGS: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
-struct Warnings;
+pub(crate) struct Warnings;
 
 struct Line(String);
 
 impl Warnings {
-    fn begin() -> Self {
+    pub(crate) fn begin() -> Self {
         static INIT: Once = Once::new();
         INIT.call_once(|| {
             tracing::subscriber::set_global_default(Self).expect("the only subscriber");
@@ -46,7 +46,7 @@ impl Warnings {
         Self
     }
 
-    fn all(&self) -> Vec<String> {
+    pub(crate) fn all(&self) -> Vec<String> {
         WARNINGS.with_borrow(Clone::clone).unwrap_or_default()
     }
 

@@ -60,7 +60,10 @@ impl EndpointInner {
     pub(crate) fn reroute(&self, from: &Peer, role: ConnRole) {
         let Some(node) = from.id.node() else { return };
         let lanes: Vec<Lane> = from.with_conns(|conns| conns.waiting_for(role).collect());
-        for lane in lanes {
+        // The unacked frames of a transfer cannot move, so its queued messages stay behind them.
+        for lane in
+            lanes.into_iter().filter(|lane| *lane != Lane::Bulk || !from.transfers.is_active())
+        {
             if let Some(to) = self.carrier(node, ConnRole::of(lane).delivery())
                 && to.id != from.id
             {
@@ -73,9 +76,11 @@ impl EndpointInner {
 
     /// Reports that all attempts to dial the address of a channel have failed.
     pub(crate) fn report_unreachable(&self, peer: &Peer, addr: Addr) {
-        // Only the limit of conns fails a dial without a problem of its route.
+        // Only a close and the limit of conns fail a dial without a problem of its route.
+        let other =
+            if self.tasks.is_closed() { "the endpoint is closed" } else { "max_conns are open" };
         let failure = peer.status().failures.pop();
-        let problem = failure.map_or_else(|| "max_conns are open".into(), |(_, problem)| problem);
+        let problem = failure.map_or_else(|| other.into(), |(_, problem)| problem);
         if !peer.has_failed() {
             info!(%addr, %problem, "no peer at the address");
         }

@@ -7,13 +7,16 @@
 use std::{pin::pin, sync::Arc};
 
 use bytes::Bytes;
-use tokio::time::timeout;
+use tokio::{
+    sync::{MutexGuard, OwnedSemaphorePermit},
+    time::{Instant, sleep_until, timeout},
+};
 
 use crate::{
     conn::{context::ConnContext, shared::Shared},
     features::Features,
     frame::{Class, INBOX_PAUSE, INBOX_RESUME},
-    inbox::{SLOW_INTERVAL, Waiting, message_batch::MessageBatch},
+    inbox::{SLOW_INTERVAL, Undelivered, message_batch::MessageBatch},
     peer::{Peer, pause::PAUSE_TIMEOUT},
 };
 
@@ -22,20 +25,39 @@ impl ConnContext {
     pub(super) async fn deliver_or_defer(&self, class: Class, messages: MessageBatch) {
         let inbox = self.shared.inbox(class);
         let mut messages = inbox.undelivered(messages);
-        if class == Class::Bulk && self.peer.backlog.is_active() {
-            if let Some(permit) = inbox.reserve_backlog(&messages).await {
-                self.defer((messages, permit));
-            }
+        if class != Class::Bulk {
+            return inbox.deliver(messages).await;
+        }
+        let Peer { backlog, inbox_turn, .. } = &*self.peer;
+        let turn = inbox_turn.try_lock().ok();
+        if turn.is_some() && !backlog.is_active() && inbox.offer(&mut messages) {
             return;
         }
-        while !inbox.offer(&mut messages) {
-            if inbox.is_slow()
-                && self.expects_more()
-                && let Some(permit) = inbox.try_reserve_backlog(&messages)
-            {
-                return self.defer((messages, permit));
+        let mut acked = DeferOnDrop { context: self, messages: Some(messages), turn };
+        if acked.turn.is_none() {
+            acked.turn = Some(inbox_turn.lock().await);
+        }
+        while let Some(messages) = &mut acked.messages {
+            let must_read_on = self.expects_more() || self.link.is_replaced();
+            let permit = if !backlog.is_active() {
+                if inbox.offer(messages) {
+                    acked.messages = None;
+                    return;
+                }
+                (inbox.is_slow() && must_read_on)
+                    .then(|| inbox.try_reserve_backlog(messages))
+                    .flatten()
+            } else if must_read_on {
+                inbox.reserve_backlog(messages).await
+            } else {
+                // The backlog keeps its room for the next conn that ends.
+                sleep_until(Instant::now() + SLOW_INTERVAL).await;
+                continue;
+            };
+            match permit {
+                Some(permit) => acked.defer(permit),
+                None => timeout(SLOW_INTERVAL, inbox.taken()).await.unwrap_or_default(),
             }
-            timeout(SLOW_INTERVAL, inbox.taken()).await.unwrap_or_default();
         }
     }
 
@@ -44,10 +66,37 @@ impl ConnContext {
         !self.peer.requests.is_empty()
             || (self.shared.has_protocols() && self.offer.features.contains(Features::PROTOCOLS))
     }
+}
 
-    fn defer(&self, waiting: Waiting) {
-        if self.peer.backlog.push(waiting) {
-            self.shared.tasks.spawn(deliver_backlog(self.shared.clone(), self.peer.clone()));
+/// Bulk messages that wait for their inbox. Their frame is acked, so they go to the backlog if their conn ends.
+struct DeferOnDrop<'a> {
+    context: &'a ConnContext,
+    messages: Option<Undelivered>,
+    turn: Option<MutexGuard<'a, ()>>,
+}
+
+impl DeferOnDrop<'_> {
+    fn defer(&mut self, permit: OwnedSemaphorePermit) {
+        let ConnContext { shared, peer, .. } = self.context;
+        if self.messages.take().is_some_and(|messages| peer.backlog.push((messages, permit))) {
+            shared.tasks.spawn(deliver_backlog(shared.clone(), peer.clone()));
+        }
+    }
+}
+
+impl Drop for DeferOnDrop<'_> {
+    fn drop(&mut self) {
+        let ConnContext { shared, peer, .. } = self.context;
+        let Some(messages) = &self.messages else { return };
+        if shared.tasks.is_closed() || peer.is_forgotten() {
+            return;
+        }
+        match shared.inbox(Class::Bulk).try_reserve_backlog(messages) {
+            Some(permit) => self.defer(permit),
+            None => tracing::warn!(
+                node = %peer.node(),
+                "dropped bulk messages: their connection has ended, and the inbox and its backlog are full"
+            ),
         }
     }
 }

@@ -24,6 +24,7 @@ use crate::{
         state::{ConnState, Write},
         unflushed::MAX_FLUSHED_BYTES,
     },
+    endpoint::error::TransferError,
     frame::{
         Class, HEAD, Kind, Lane, MAX_ACK_BYTES, MESSAGE_HEAD,
         encoded_payloads::EncodedPayloads,
@@ -195,17 +196,18 @@ impl<'a> FrameSender<'a> {
         self.state.pending_acks.take(lane.classes()[0], features, &mut self.payloads)
     }
 
-    /// Adds a probe to a frame of messages if the window needs its ack. Returns whether the peer acks the
+    /// Adds a probe to a frame of messages if the window or a transfer needs its ack. Returns whether the peer acks the
     /// frame at once.
     fn ask_for_ack(&mut self, lane: Lane) -> bool {
         if self.piece.is_some() {
             return true;
         }
         let len = HEAD + self.payloads.len() + MESSAGE_HEAD + SIGNATURE_LEN;
+        let is_awaited = lane == Lane::Bulk && !self.watched.is_empty();
         let is_needed = lane != Lane::Urgent
             && self.payloads.messages() != [0; 3]
             && len <= self.context.max_frame
-            && self.state.sent_frames.needs_ack(lane, len);
+            && (is_awaited || self.state.sent_frames.needs_ack(lane, len));
         if is_needed {
             self.payloads.push(lane.classes()[0], Kind::Probe, &[]);
         }
@@ -231,6 +233,7 @@ impl<'a> FrameSender<'a> {
                 let Some(frame) = key.seal_payloads((lane, counter), position, payloads) else {
                     tracing::warn!(node = %peer.node(), "renewing a key that has refused a nonce");
                     shared.counters.uncertain(messages);
+                    peer.transfers.fail(|| TransferError::Lost);
                     key.retire();
                     return link.abort();
                 };
@@ -272,6 +275,9 @@ impl<'a> FrameSender<'a> {
             // window: the probes in the meantime would have higher counters than the remaining frames.
             if self.is_lossy() && link.state() == OPEN && self.state.sent_frames.is_window_full() {
                 lanes = Lanes::matching(|lane| lane == Lane::Urgent && lanes.has(lane));
+            }
+            if lanes.has(Lane::Bulk) && !self.claim_bulk_lane() {
+                lanes = Lanes::matching(|lane| lane != Lane::Bulk && lanes.has(lane));
             }
             let Some(retransmit) = peer.retransmits().next(lanes, self.max_retransmit()) else {
                 break;
@@ -339,6 +345,23 @@ impl<'a> FrameSender<'a> {
             None => peer.give_up_frame(&sent_frame),
         }
         None
+    }
+
+    /// Whether the transfers to the peer let this conn send bulk messages now.
+    fn claim_bulk_lane(&self) -> bool {
+        let ConnContext { peer, link, session, .. } = self.context;
+        if !peer.transfers.is_active() {
+            return true;
+        }
+        if !self.is_lossy() {
+            return peer.transfers.claim(link, session.theirs.session);
+        }
+        // Datagrams keep no order. The end of the dial wakes this conn.
+        if peer.with_conns(|conns| conns.is_dialling(ConnRole::Bulk)) {
+            return false;
+        }
+        peer.transfers.fail(|| TransferError::NoStream);
+        true
     }
 
     /// Whether a stream has to wait for acks before it sends more messages.

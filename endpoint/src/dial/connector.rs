@@ -13,7 +13,10 @@ use tracing::Instrument;
 use crate::{
     conn::run_connection,
     dial::requests::{DialReason, DialRequest},
-    endpoint::inner::{EndpointInner, Event},
+    endpoint::{
+        error::TransferError,
+        inner::{EndpointInner, Event},
+    },
     frame::Lane,
     handshake::Established,
     peer::{Peer, conns::ConnRole, outbox::QueuePositions, route},
@@ -60,42 +63,65 @@ enum DialOutcome {
 /// Dials the peer for `role` until there is a conn, and runs it. Ends if nothing is queued any
 /// more, or no route leads to the peer.
 async fn connect_peer(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRole) {
+    let dialled = tokio::select! {
+        biased;
+        dialled = dial_with_retries(&endpoint, &peer, role) => dialled,
+        () = endpoint.last_dial_timed_out(&peer) => {
+            endpoint.give_up(&peer, role, &peer.outbox.positions());
+            None
+        }
+    };
+    peer.with_conns(|conns| conns.end_dialling(role));
+    match dialled {
+        Some((established, addr)) => endpoint.run_dialled(*established, addr, role).await,
+        // A message may have been queued after the last check, while this task still counted as
+        // dialling; or another role has to be dialled.
+        None => endpoint.shared.dials.dial_for_all(&peer),
+    }
+}
+
+async fn dial_with_retries(
+    endpoint: &Arc<EndpointInner>,
+    peer: &Arc<Peer>,
+    role: ConnRole,
+) -> Option<(Box<Established>, Addr)> {
     let mut attempt = 0;
     if !peer.with_routes(|routes| routes.may_work(role.delivery())) {
         // Messages do not wait for a dial that will fail. A search goes on beside them.
-        endpoint.try_substitute(&peer, role, false);
+        endpoint.try_substitute(peer, role, false);
     }
     if peer.has_failed() {
-        endpoint.report_stuck(&peer);
+        endpoint.report_stuck(peer);
     }
     if peer.waits_for(role) {
-        endpoint.wait_for_cool_down(&peer).await;
+        endpoint.wait_for_cool_down(peer).await;
     }
-    endpoint.wait_for_redial(&peer, role).await;
+    endpoint.wait_for_redial(peer, role).await;
     let mut queued = peer.outbox.positions();
+    let mut is_last_round = endpoint.tasks.is_closed();
     while peer.waits_for(role) {
-        let Some(delay) = endpoint.next_delay(&peer, attempt) else {
-            endpoint.give_up(&peer, role, &queued);
+        let Some(delay) = endpoint.next_delay(peer, attempt) else {
+            // The last messages may have had no attempt yet, and another task would have another timeout.
+            if endpoint.tasks.is_closed() && !is_last_round {
+                is_last_round = true;
+                attempt = 0;
+                continue;
+            }
+            endpoint.give_up(peer, role, &queued);
             break;
         };
         wait(delay).await;
         queued = peer.outbox.positions();
-        match endpoint.dial_beside_open_conns(&peer, role).await {
-            DialOutcome::Connected(established, addr) => {
-                peer.with_conns(|conns| conns.end_dialling(role));
-                return endpoint.run_dialled(*established, addr, role).await;
-            }
+        match endpoint.dial_beside_open_conns(peer, role).await {
+            DialOutcome::Connected(established, addr) => return Some((established, addr)),
             DialOutcome::Substituted => break,
             DialOutcome::Unreachable => {
-                endpoint.reroute(&peer, role);
+                endpoint.reroute(peer, role);
                 attempt += 1;
             }
         }
     }
-    peer.with_conns(|conns| conns.end_dialling(role));
-    // A message may have been queued after the last check, while this task still counted as
-    // dialling; or another role has to be dialled.
-    endpoint.shared.dials.dial_for_all(&peer);
+    None
 }
 
 /// Looks for a better route for `role` than the current one, as long as there may be one.
@@ -344,6 +370,16 @@ impl EndpointInner {
         }
     }
 
+    /// Waits until the endpoint is closed, and all attempts together have then had the time of one dial.
+    async fn last_dial_timed_out(&self, peer: &Peer) {
+        self.tasks.closed().await;
+        if peer.address().is_some() {
+            // A living address must not spend that time in the queue behind dead ones.
+            drop(self.address_dials.acquire().await);
+        }
+        wait(self.dial_timeout()).await;
+    }
+
     /// Waits until the cool-down of the peer is over.
     async fn wait_for_cool_down(&self, peer: &Peer) {
         let delay = peer.cool_down(&self.config.retry, &mut *self.rng());
@@ -403,6 +439,9 @@ impl EndpointInner {
             conns.clear_substituted();
             lanes
         });
+        if lanes.contains(&Lane::Bulk) {
+            peer.transfers.fail(|| TransferError::Unreachable);
+        }
         for lane in lanes {
             let mut waiting = Vec::new();
             peer.outbox.take_until(lane, until, &mut waiting);

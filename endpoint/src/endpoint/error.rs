@@ -207,6 +207,33 @@ pub enum SendToError {
     },
 }
 
+/// Why a [transfer](crate::Endpoint::transfer) is incomplete. Any of its messages may have arrived, or still arrive.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransferError {
+    /// The address cannot be dialled, or the table of peers is full. Nothing was sent.
+    #[error(transparent)]
+    Address(#[from] Error),
+    /// A bulk message to the peer was dropped, or given up without an ack.
+    #[error("a message was not acked; the peer may have restarted, or have a lower max_message")]
+    Lost,
+    /// Only datagrams lead to the peer, and they keep no order.
+    #[error("no stream leads to the peer; use an address of a reliable transport")]
+    NoStream,
+    /// The endpoint is closed, the peer is not known, or a message is too long.
+    #[error(transparent)]
+    NotSent(#[from] SendError),
+    /// The peer has restarted.
+    #[error("the peer restarted during the transfer")]
+    PeerRestarted,
+    /// The deadline has passed.
+    #[error("the peer did not ack all messages in time")]
+    Timeout,
+    /// There is no conn, and all attempts to dial one have failed.
+    #[error("no route leads to the peer")]
+    Unreachable,
+}
+
 /// Why a request has no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {

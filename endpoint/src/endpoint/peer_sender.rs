@@ -21,6 +21,9 @@ use crate::{
 /// those for which there is no room, and can wait for room. Clones and [`Endpoint::send`] use the same
 /// queue. When the peer was removed, it only returns [`SendError::UnknownPeer`].
 ///
+/// `Ok` means only that a message was queued. If the peer cannot be reached, its queue is dropped with a warning
+/// in the log, and later sends still succeed. [`Endpoint::transfer`] reports whether messages have arrived.
+///
 /// ```
 /// # use rumormill_endpoint::{Endpoint, SendError};
 /// # use rumormill_transport_api::{Batch, NodeId};
@@ -69,6 +72,7 @@ impl PeerSender {
     }
 
     /// Queues a message. Never waits.
+    /// `Ok` means queued, not arrived.
     ///
     /// # Errors
     /// [`TrySendError`], which has the message.
@@ -80,6 +84,7 @@ impl PeerSender {
     }
 
     /// Queues a copy of a message. Never waits. No other way copies a message less often.
+    /// `Ok` means queued, not arrived.
     ///
     /// # Errors
     /// [`SendError`].
@@ -88,6 +93,7 @@ impl PeerSender {
     }
 
     /// Queues the messages of `batch`, and removes them from it. Never waits.
+    /// `Ok` means queued, not arrived.
     ///
     /// # Errors
     /// [`SendError`]. Those that were not queued stay in `batch`: all of them, or with
@@ -109,6 +115,7 @@ impl PeerSender {
 
     /// Queues the messages of `batch`, and removes them from it. Waits for room as [`send`](Self::send)
     /// does.
+    /// `Ok` means queued, not arrived.
     ///
     /// # Errors
     /// [`SendError`] for all reasons but [`SendError::Full`]. Those that were not queued stay in
@@ -128,6 +135,7 @@ impl PeerSender {
     }
 
     /// Queues a message once the ones before it were sent, up to a mebibyte.
+    /// `Ok` means queued, not arrived.
     ///
     /// # Errors
     /// [`TrySendError`] for all reasons but [`SendError::Full`].
@@ -150,6 +158,7 @@ impl PeerSender {
     }
 
     /// Like [`send`](Self::send), for a copy of `message`.
+    /// `Ok` means queued, not arrived.
     ///
     /// # Errors
     /// [`SendError`] for all reasons but [`SendError::Full`].

@@ -85,7 +85,7 @@ impl Endpoint {
         Ok(self.send_request(to, request.into(), deadline, attempts).await?)
     }
 
-    /// Replies to a request. Does nothing if `to` is not a request.
+    /// Replies to a request. Does nothing if `to` is not a request. `Ok` means queued, not arrived.
     ///
     /// # Errors
     /// As for [`send`](Self::send). The request can then get another reply. Once the queue has had room for

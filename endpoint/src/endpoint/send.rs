@@ -28,7 +28,7 @@ impl Endpoint {
     }
 
     /// Like [`send`](Self::send), but over a stream if one is available, however short the message
-    /// is.
+    /// is. `Ok` means queued, not arrived.
     ///
     /// # Errors
     /// [`SendError`]; the message was not queued.

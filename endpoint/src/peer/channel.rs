@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::{Peer, conns::ConnRole, route::Route};
 use crate::{
     conn::link::Link,
+    endpoint::error::TransferError,
     frame::{Lane, Payload},
     seal::NodeSession,
     stats::Dropped,
@@ -110,7 +111,11 @@ impl Peer {
 
     /// Moves `first`, and the queued messages for the node's id, to another of its peers.
     pub(crate) fn move_messages(&self, lane: Lane, first: Vec<Payload>, to: &Self) {
-        for message in first.into_iter().chain(self.outbox.take_unaddressed(lane)) {
+        let queued = self.outbox.take_unaddressed(lane);
+        if lane == Lane::Bulk {
+            self.transfers.fail(|| TransferError::Lost);
+        }
+        for message in first.into_iter().chain(queued) {
             match to.outbox.push(lane, message.clone()) {
                 Ok(pushed) => {
                     self.counters.dropped(message.class, Dropped::Displaced, pushed.displaced)

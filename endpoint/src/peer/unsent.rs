@@ -1,10 +1,12 @@
 //! What becomes of messages that cannot be sent: they are counted as dropped or uncertain, or queued
 //! again.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use crate::{
     conn::sent_frames::SentFrame,
-    endpoint::error::SendError,
-    frame::{Lane, Payload},
+    endpoint::error::{SendError, TransferError},
+    frame::{Class, Kind, Lane, Payload},
     peer::{Peer, RequestOutcome, outbox::long::GivenUp, retransmits::Retransmit},
     stats::Dropped,
 };
@@ -23,6 +25,7 @@ impl Peer {
 
     pub(crate) fn drop_payload(&self, payload: &Payload, why: Dropped) {
         self.counters.dropped(payload.class, why, 1);
+        self.report_loss(payload, Some(why));
         if let Some(id) = payload.kind.request_id(&payload.bytes) {
             self.complete_request(id, RequestOutcome::Unreachable);
         } else if why == Dropped::TooLarge {
@@ -69,6 +72,10 @@ impl Peer {
 
     /// Gives up a frame that may or may not have arrived.
     pub(crate) fn give_up_frame(&self, frame: &SentFrame) {
+        // Its payloads may not have been kept.
+        if frame.messages[Class::Bulk as usize] > 0 {
+            self.transfers.fail(|| TransferError::Lost);
+        }
         if frame.is_carried {
             self.counters.lost(frame.messages)
         } else {
@@ -79,9 +86,27 @@ impl Peer {
 
     /// Notifies the caller whose request or reply may or may not have arrived.
     fn on_uncertain(&self, payload: &Payload) {
+        self.report_loss(payload, None);
         match payload.kind.request_id(&payload.bytes) {
             Some(id) => _ = self.complete_request(id, RequestOutcome::Lost),
             None => self.on_reply_lost(payload),
+        }
+    }
+
+    /// Reports a bulk message that was dropped for a reason, or has left without an ack. Its sender has got `Ok`.
+    fn report_loss(&self, payload: &Payload, dropped: Option<Dropped>) {
+        if payload.class != Class::Bulk || payload.kind != Kind::Message {
+            return;
+        }
+        self.transfers.fail(|| TransferError::Lost);
+        if self.has_logged_loss.swap(true, Relaxed) {
+            return;
+        }
+        let node = self.id.node().map(tracing::field::display);
+        if let Some(why) = dropped {
+            tracing::warn!(node, ?why, "dropped bulk messages");
+        } else {
+            tracing::warn!(node, "gave up bulk messages that the peer has not acked");
         }
     }
 

@@ -43,6 +43,28 @@ async fn a_close_dials_a_peer_that_turns_out_to_have_restarted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_departed_peer_holds_a_close_up_for_one_dial() {
+    for delivery in DELIVERIES {
+        // The close falls into the wait for an ack, into each attempt to dial, and behind the last one.
+        for seconds in 0..20 {
+            let network = network(2, QUICK);
+            let (sender, _receiver, mut inbox) = pair(&network, delivery).await;
+            sender.send_to(&addr(RECEIVER), "first").unwrap();
+            recv(&mut inbox).await;
+            network.partition_both("sender", "receiver");
+            sender.send_to(&addr(RECEIVER), "probe").unwrap();
+            pass(seconds * SECOND).await;
+            sender.send_to(&addr(RECEIVER), "last").unwrap();
+            let since = Instant::now();
+            sender.close(30 * SECOND).await;
+            let awaits_ack = delivery == "stream" && seconds < 3;
+            let limit = if awaits_ack { 5500 * MS } else { 3010 * MS };
+            assert!(since.elapsed() <= limit, "{delivery}, {seconds} s: {:?}", since.elapsed());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_datagram_is_sent_again_and_does_not_throttle_a_long_path() {
     let network = network(150, QUICK);
     let (sender, _receiver, mut inbox) = pair(&network, "datagram").await;

@@ -10,6 +10,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::{AddressedInbox, Class, Endpoint};
 use rumormill_identity::SecretKey;
 use rumormill_testkit::quick_or_full;
+use rumormill_transport_api::Timeouts;
 use rumormill_transport_mem::Network;
 use tokio::{
     runtime::Builder,
@@ -129,8 +130,15 @@ impl Run {
         }
         self.network.heal_both("sender", "receiver");
         self.visit(sender).await;
+        let _departed = self.start("departed").await;
+        self.network.partition_both("sender", "departed");
+        sender.send_to(&addr("mem://departed:1"), "lost").expect("it is queued");
+        let since = Instant::now();
         let report = sender.close(RECOVERY).await;
-        assert_eq!((report.unsent, report.snapshot.class(Class::Gossip).in_flight()), (0, 0));
+        assert_eq!((report.unsent, report.snapshot.class(Class::Gossip).in_flight()), (1, 0));
+        // Before it has recovered from the losses, the conn to the receiver may have a backlog.
+        let limit = if close_at == whole { Timeouts::lan().dial + 10 * MS } else { RECOVERY / 2 };
+        assert!(since.elapsed() <= limit, "the close took {:?}", since.elapsed());
         sent
     }
 

@@ -37,6 +37,9 @@ impl FrameSender<'_> {
         // An urgent message that is too long moves to another lane within this loop.
         let is_used = |lane: &Lane| lanes.intersection(peer.outbox.used_lanes()).has(*lane);
         for lane in [Lane::Urgent].into_iter().chain(windowed).filter(is_used) {
+            if lane == Lane::Bulk && !self.claim_bulk_lane() {
+                continue;
+            }
             // Newer messages must not overtake those that are sent again.
             if peer.has_retransmits() && peer.retransmits().has_up_to(lane, self.max_retransmit()) {
                 continue;
@@ -50,6 +53,10 @@ impl FrameSender<'_> {
                 }
             }
             if !self.payloads.is_empty() {
+                if lane == Lane::Bulk {
+                    // A transfer may have begun meanwhile.
+                    self.claim_bulk_lane();
+                }
                 if lane == self.state.turns[0] {
                     self.state.turns.reverse();
                 }
@@ -98,7 +105,8 @@ impl FrameSender<'_> {
             }
         }
         let has_taken = !taken.is_empty();
-        if lane == Lane::Heavy {
+        let is_transfer = lane == Lane::Bulk && peer.transfers.is_active();
+        if lane == Lane::Heavy || is_transfer {
             self.watched.extend(taken.iter().filter_map(Queued::single).cloned());
         }
         self.add_taken();

@@ -14,7 +14,7 @@ use super::{
     queues_of,
 };
 use crate::{
-    flow::Flow,
+    flow::{Flow, TRANSFERS},
     frame::{
         Kind, Lane, NAMED_REQUEST, Payload,
         piece::{PieceOf, SentPiece},
@@ -252,7 +252,9 @@ impl Queue {
             Passing::OtherFlows => {
                 self.first_flow().is_some_and(|flow| self.long_of(flow).next().is_none())
             }
-            Passing::All => true,
+            Passing::All => {
+                self.long_of(TRANSFERS).next().is_none() || self.first_flow() != Some(TRANSFERS)
+            }
         }
     }
 
