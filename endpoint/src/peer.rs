@@ -107,7 +107,7 @@ pub(crate) struct Peer {
     has_logged_loss: AtomicBool,
     pub(crate) backlog: Backlog,
     /// Held while a conn delivers bulk messages, so that those of its successor do not overtake them.
-    pub(crate) inbox_turn: tokio::sync::Mutex<()>,
+    pub(crate) inbox_turn: Arc<tokio::sync::Mutex<()>>,
     pub(crate) long_losses: long_losses::LongLosses,
     state: Mutex<PeerState>,
     retransmits: Mutex<Retransmits>,
@@ -234,7 +234,7 @@ impl Peer {
             transfers: transfers::Transfers::default(),
             has_logged_loss: AtomicBool::new(false),
             backlog: Backlog::default(),
-            inbox_turn: tokio::sync::Mutex::default(),
+            inbox_turn: Arc::default(),
             retransmits: Mutex::default(),
             may_have_retransmits: AtomicBool::new(false),
             failures: AtomicU32::new(0),

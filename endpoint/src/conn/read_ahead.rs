@@ -7,8 +7,10 @@
 use std::{pin::pin, sync::Arc};
 
 use bytes::Bytes;
+use rumormill_transport_api::task::BoxFuture;
 use tokio::{
-    sync::{MutexGuard, OwnedSemaphorePermit},
+    sync::{OwnedMutexGuard, OwnedSemaphorePermit},
+    task::unconstrained,
     time::{Instant, sleep_until, timeout},
 };
 
@@ -16,7 +18,7 @@ use crate::{
     conn::{context::ConnContext, shared::Shared},
     features::Features,
     frame::{Class, INBOX_PAUSE, INBOX_RESUME},
-    inbox::{SLOW_INTERVAL, Undelivered, message_batch::MessageBatch},
+    inbox::{SLOW_INTERVAL, Undelivered, Waiting, message_batch::MessageBatch},
     peer::{Peer, pause::PAUSE_TIMEOUT},
 };
 
@@ -29,13 +31,16 @@ impl ConnContext {
             return inbox.deliver(messages).await;
         }
         let Peer { backlog, inbox_turn, .. } = &*self.peer;
-        let turn = inbox_turn.try_lock().ok();
+        let turn = inbox_turn.clone().try_lock_owned().ok();
         if turn.is_some() && !backlog.is_active() && inbox.offer(&mut messages) {
             return;
         }
-        let mut acked = DeferOnDrop { context: self, messages: Some(messages), turn };
+        let mut acked = DeferOnDrop { context: self, messages: Some(messages), turn, queued: None };
         if acked.turn.is_none() {
-            acked.turn = Some(inbox_turn.lock().await);
+            // The first poll has to join the queue, even if the task is due to yield.
+            let queued = Box::pin(unconstrained(inbox_turn.clone().lock_owned()));
+            acked.turn = Some(acked.queued.insert(queued).await);
+            acked.queued = None;
         }
         while let Some(messages) = &mut acked.messages {
             let must_read_on = self.expects_more() || self.link.is_replaced();
@@ -72,15 +77,24 @@ impl ConnContext {
 struct DeferOnDrop<'a> {
     context: &'a ConnContext,
     messages: Option<Undelivered>,
-    turn: Option<MutexGuard<'a, ()>>,
+    turn: Option<OwnedMutexGuard<()>>,
+    /// Their position behind the earlier messages of other conns, which they keep if their own conn ends.
+    queued: Option<BoxFuture<'static, OwnedMutexGuard<()>>>,
 }
 
 impl DeferOnDrop<'_> {
     fn defer(&mut self, permit: OwnedSemaphorePermit) {
         let ConnContext { shared, peer, .. } = self.context;
-        if self.messages.take().is_some_and(|messages| peer.backlog.push((messages, permit))) {
-            shared.tasks.spawn(deliver_backlog(shared.clone(), peer.clone()));
-        }
+        let Some(messages) = self.messages.take() else { return };
+        let Some(queued) = self.queued.take() else {
+            return add_to_backlog(shared, peer, (messages, permit));
+        };
+        let shared = shared.clone();
+        let peer = peer.clone();
+        self.context.shared.tasks.spawn(async move {
+            let _turn = queued.await;
+            add_to_backlog(&shared, &peer, (messages, permit));
+        });
     }
 }
 
@@ -98,6 +112,12 @@ impl Drop for DeferOnDrop<'_> {
                 "dropped bulk messages: their connection has ended, and the inbox and its backlog are full"
             ),
         }
+    }
+}
+
+fn add_to_backlog(shared: &Arc<Shared>, peer: &Arc<Peer>, waiting: Waiting) {
+    if peer.backlog.push(waiting) {
+        shared.tasks.spawn(deliver_backlog(shared.clone(), peer.clone()));
     }
 }
 

@@ -79,6 +79,27 @@ async fn chunks_keep_their_order_when_another_stream_takes_over() {
     read(&mut inbox, 0..2000, Duration::ZERO).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn chunks_keep_their_order_through_an_outage_while_the_reader_has_stopped() {
+    for round_trip in [2, 40] {
+        for (begin, length) in [(50, 3), (300, 3), (700, 6), (1500, 3), (3000, 8)] {
+            let network = network(round_trip, QUICK / 20);
+            let (sender, _inbox) = start(on(&network, "sender", "stream")).await;
+            let receiver = on(&network, "receiver", "stream");
+            let (receiver, mut inbox) =
+                start(receiver.config(|config| config.inbox.messages = 4)).await;
+            tokio::join!(
+                async { push(&sender, &receiver, 120, &[3000]).await.unwrap() },
+                outage(&network, begin * MS, length * SECOND),
+                async {
+                    pass(30 * SECOND).await;
+                    read(&mut inbox, 0..120, Duration::ZERO).await;
+                },
+            );
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_push_outlasts_conns_that_are_cut_while_the_inbox_is_full() {
     for scheme in ["tcp", "tls", "ws"] {
