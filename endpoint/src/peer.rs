@@ -147,6 +147,8 @@ struct PeerState {
     last_used: Option<Instant>,
     /// When a listener at one of its addresses last accepted a dial.
     accepted_at: Option<Instant>,
+    /// When a handshake over datagrams last got a reply, and so more time.
+    dial_extended_at: Option<Instant>,
     /// When a conn was closed last because it had stalled.
     last_stall: Option<Instant>,
     /// When a conn was closed last because it had no usable key.
@@ -747,6 +749,14 @@ impl Peer {
     pub(crate) fn count_failure(&self) {
         self.failures.fetch_add(1, Relaxed);
         self.mark_used();
+    }
+
+    pub(crate) fn on_dial_extended(&self) {
+        self.lock().dial_extended_at = Some(Instant::now());
+    }
+
+    pub(crate) fn was_dial_extended_since(&self, since: Instant) -> bool {
+        self.lock().dial_extended_at >= Some(since)
     }
 
     pub(crate) fn reset_failures(&self) {

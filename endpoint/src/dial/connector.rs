@@ -377,7 +377,12 @@ impl EndpointInner {
             // A living address must not spend that time in the queue behind dead ones.
             drop(self.address_dials.acquire().await);
         }
+        let since = Instant::now();
         wait(self.dial_timeout()).await;
+        // A peer that replies has not departed, and its dial may take twice as long.
+        if peer.was_dial_extended_since(since) {
+            wait(self.dial_timeout()).await;
+        }
     }
 
     /// Waits until the cool-down of the peer is over.

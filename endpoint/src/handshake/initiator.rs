@@ -126,7 +126,8 @@ impl HandshakeConn<'_> {
             let (whole, reply) = self.send_hello(request, deadline, is_reply).await?;
             // Delays of seconds end a conn of datagrams, and its three round trips would never fit one
             // timeout. The dials of a known peer have a second limit, of twice that.
-            if self.is_lossy() && expected.is_some() {
+            if let Some(peer) = expected.filter(|_| self.is_lossy()) {
+                peer.on_dial_extended();
                 deadline = deadline.max(Instant::now() + self.endpoint.config.timeouts.dial);
             }
             let message = match reply {

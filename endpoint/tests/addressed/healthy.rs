@@ -43,6 +43,16 @@ async fn a_close_dials_a_peer_that_turns_out_to_have_restarted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_close_finishes_the_slow_handshake_of_a_live_peer() {
+    for round_trip in [1000, 1400] {
+        let (sender, _receiver, mut inbox) = pair(&network(round_trip, QUICK), "datagram").await;
+        sender.send_to(&addr(RECEIVER), "last").unwrap();
+        assert_eq!(sender.close(30 * SECOND).await.unsent, 0, "{round_trip} ms");
+        assert_eq!(recv(&mut inbox).await.bytes, "last");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_departed_peer_holds_a_close_up_for_one_dial() {
     for delivery in DELIVERIES {
         // The close falls into the wait for an ack, into each attempt to dial, and behind the last one.
