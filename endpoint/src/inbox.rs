@@ -237,6 +237,10 @@ impl InboxSender {
         cost.min(self.limits.bytes).min(MAX_BACKLOG_BYTES) as u32
     }
 
+    pub(crate) fn is_backlog_half_empty(&self) -> bool {
+        self.backlog_room.available_permits() > self.limits.bytes.min(MAX_BACKLOG_BYTES) / 2
+    }
+
     fn has_backlogs(&self) -> bool {
         self.backlog_room.available_permits() < self.limits.bytes.min(MAX_BACKLOG_BYTES)
     }

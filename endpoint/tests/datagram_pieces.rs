@@ -119,3 +119,25 @@ async fn a_path_that_drops_full_packets_still_carries_short_messages() {
     assert!(start.elapsed() < 2 * LONG, "the request was not given up");
     a.request(to, "after", LONG).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn replies_do_not_wait_behind_a_backlog_that_has_room() {
+    let network = Network::new(7);
+    let (a, _unread) = start(&network, 1);
+    let (b, mut inboxes) = start(&network, 2);
+    a.set_peer_addrs(b.node(), vec![b.listen(&"mem://b".parse().unwrap()).await.unwrap()]).unwrap();
+    a.send(b.node(), Class::Bulk, "first").unwrap();
+    inboxes.bulk.recv().await.unwrap();
+    for _ in 0..20 {
+        (0..500).for_each(|_| _ = b.send(a.node(), Class::Bulk, "unread"));
+        pause(20).await;
+    }
+    let since = Instant::now();
+    for _ in 0..50 {
+        b.send(a.node(), Class::Bulk, "unread").unwrap();
+        pause(2).await;
+        let reply = async { b.reply(&inboxes.bulk.recv().await.unwrap(), "reply").unwrap() };
+        tokio::join!(a.request(b.node(), "request", LONG), reply).0.unwrap();
+    }
+    assert!(since.elapsed() < Duration::from_millis(500), "{:?}", since.elapsed());
+}

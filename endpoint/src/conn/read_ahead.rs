@@ -52,10 +52,10 @@ impl ConnContext {
                 (inbox.is_slow() && must_read_on)
                     .then(|| inbox.try_reserve_backlog(messages))
                     .flatten()
-            } else if must_read_on {
+            } else if must_read_on || inbox.is_backlog_half_empty() {
                 inbox.reserve_backlog(messages).await
             } else {
-                // The backlog keeps its room for the next conn that ends.
+                // The backlog keeps the rest of its room for the next conn that ends.
                 sleep_until(Instant::now() + SLOW_INTERVAL).await;
                 continue;
             };
