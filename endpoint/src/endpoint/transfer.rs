@@ -26,7 +26,8 @@ impl Endpoint {
     /// most `deadline`. It takes them from the iterator as fast as the link and the receiving program allow.
     ///
     /// `Ok` means that one process of that node has received all of them, once and in order. Its program may not
-    /// have read them yet. Concurrent transfers to one node interleave.
+    /// have read them yet, and its endpoint drops them if it is closed, or has no room left when a conn ends.
+    /// Concurrent transfers to one node interleave.
     ///
     /// `addr` is where the node listens. It is dialled whenever there is no conn, as [`Config::retry`] says, and
     /// stays a route to the node. It may have come from a peer, and is checked as by [`send_to`](Self::send_to).
