@@ -45,6 +45,7 @@ pub trait Signer {
     }
 
     /// The session in which `node` has authenticated itself on a conn that is open; none by default.
+    #[doc(hidden)]
     #[deprecated(since = "0.8.0", note = "implement `Conns`, and pass it to `Swim::with_conns`")]
     fn live_session(&self, _node: NodeId) -> Option<u64> {
         None

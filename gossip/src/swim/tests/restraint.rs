@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use rumormill_endpoint::{Features, flow::FlowStatus};
 
-use super::{large::with_features, *};
+use super::large::with_features;
+use super::*;
 use crate::{
     detector::neighbors::{MAX_NEIGHBORS, closest},
     signed::batch::Entry,
