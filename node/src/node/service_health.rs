@@ -122,7 +122,7 @@ impl Report {
     }
 }
 
-/// How long calls are told to wait for a worker, after the node has started or a protocol has lost its last one.
+/// How long calls without a worker get `Busy`, after the node has started or a protocol has lost its last one.
 /// Callers whose `settle` is longer get `UnknownProtocol` after it.
 pub(crate) const VACANCY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same after the service has become healthy, since its check may be quicker than its workers.
