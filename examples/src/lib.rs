@@ -50,11 +50,6 @@ struct StatePage;
 #[doc = include_str!("../../docs/guide/clients.md")]
 struct ClientsPage;
 
-/// Compiles the code in docs/guide/inbox.md.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/guide/inbox.md")]
-struct InboxPage;
-
 /// Compiles and runs the code in docs/guide/own-gossip.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/own-gossip.md")]

@@ -3,7 +3,7 @@
 //! A relayed conn consists of two byte streams between its members. They travel in messages that
 //! each member exchanges with the relay, and that the relay passes on. The endpoint runs its
 //! handshake and its frames over them as over any conn, so the relay can neither forge nor repeat
-//! anything. docs/internals/relay.md has the limits, and docs/reference/wire.md the messages.
+//! anything. docs/internals/routes.md has the limits, and docs/reference/wire.md the messages.
 
 mod inner;
 
