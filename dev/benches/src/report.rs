@@ -42,6 +42,17 @@ pub fn grouped(number: f64) -> String {
     text
 }
 
+/// Formats `12345678` as `12 000 000` and `1.234` as `1.2`, or returns a dash if it is NaN.
+pub fn two_digits(number: f64) -> String {
+    let rounded = format!("{number:.1e}").parse().unwrap_or(number);
+    if rounded > 0.0 && rounded < 10.0 {
+        let decimals = (1.0 - rounded.log10().floor()) as usize;
+        format!("{rounded:.decimals$}")
+    } else {
+        grouped(rounded)
+    }
+}
+
 /// Formats a figure, or returns a dash if it is NaN.
 pub fn or_none(figure: f64, shown: impl Fn(f64) -> String) -> String {
     if figure.is_nan() { "-".into() } else { shown(figure) }

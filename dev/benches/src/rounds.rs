@@ -1,6 +1,6 @@
 //! Rounds in which the rivals take turns, so that other load on the machine affects them alike.
 
-use crate::statistics::median;
+use crate::{report::decimal, statistics::median};
 
 /// A sample of each rival from each round.
 pub struct Rounds<R, S> {
@@ -29,6 +29,15 @@ impl<R: Copy + PartialEq, S> Rounds<R, S> {
         let pairs = self.samples(rival).zip(self.samples(baseline));
         median(pairs.map(|(sample, baseline)| figure(sample) / figure(baseline)))
     }
+
+    /// Formats [`ratio`](Self::ratio), behind a `~` if the ratio of the medians disagrees with it. The rounds
+    /// were then too short or too few.
+    pub fn ratio_cell(&self, rival: R, baseline: R, figure: impl Fn(&S) -> f64) -> String {
+        let ratio = self.ratio(rival, baseline, &figure);
+        let of_medians = self.median(rival, &figure) / self.median(baseline, &figure);
+        let mark = if (of_medians / ratio - 1.0).abs() > MAX_DISAGREEMENT { "~" } else { "" };
+        format!("{mark}{}", decimal(ratio))
+    }
 }
 
 impl<R, S> Default for Rounds<R, S> {
@@ -36,3 +45,6 @@ impl<R, S> Default for Rounds<R, S> {
         Self { samples: Vec::new() }
     }
 }
+
+/// The share by which the ratio of the medians may differ from the median of the ratios.
+const MAX_DISAGREEMENT: f64 = 0.1;

@@ -9,7 +9,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rumormill_benches::{Outcome, report::print_line, rounds::Rounds};
+use rumormill_benches::{
+    Outcome,
+    report::{print_head, print_row, two_digits},
+    rounds::Rounds,
+};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Batch, Listener, Reader, Writer};
 use rumormill_transport_stdio as _;
@@ -36,11 +40,11 @@ async fn compare(rounds: usize) -> Outcome {
         times.add(BARE, bare().await?);
         times.add(OURS, ours().await?);
     }
-    print_line("64 B there and back            time   ÷ bare")?;
+    print_head("64 B to a child process and back | round trip, µs | ÷ bare")?;
     for rival in [BARE, OURS] {
-        let time = times.median(rival, |time| *time);
-        let ratio = times.ratio(rival, BARE, |time| *time);
-        print_line(&format!("{rival:<26} {time:>6.1} µs   {ratio:>6.2}"))?;
+        let time = two_digits(times.median(rival, |time| *time));
+        let ratio = times.ratio_cell(rival, BARE, |time| *time);
+        print_row(&format!("{rival} | {time} | {ratio}"))?;
     }
     Ok(())
 }

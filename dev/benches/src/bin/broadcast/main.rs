@@ -24,7 +24,7 @@ use std::process::ExitCode;
 use rumormill_benches::{
     Outcome, nats_server,
     process::allow_descriptors,
-    report::{decimal, grouped, print_head, print_line, print_row},
+    report::{decimal, print_head, print_line, print_row, two_digits},
     rounds::Rounds,
     run_program,
 };
@@ -89,9 +89,9 @@ fn compare_rates(options: &Options, load: Load) -> Outcome {
     }
     print_columns(options, &load.publishers())?;
     let ours = searches[0].highest_rate();
-    let mut cells = format!("{} | {}", search::HIGHEST_RATE, grouped(ours));
+    let mut cells = format!("{} | {}", search::HIGHEST_RATE, two_digits(ours));
     for theirs in searches[1..].iter().map(Search::highest_rate) {
-        cells += &format!(" | {} | {}", grouped(theirs), decimal(ours / theirs));
+        cells += &format!(" | {} | {}", two_digits(theirs), decimal(ours / theirs));
     }
     print_row(&cells)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rumormill_benches::{
     Outcome,
-    report::{decimal, grouped, print_head, print_row},
+    report::{decimal, print_head, print_row, two_digits},
     rounds::Rounds,
 };
 
@@ -53,12 +53,12 @@ pub(crate) fn print_tables(options: &Options) -> Outcome {
     print_rows(options, &results, System::Nats)?;
     let growth = PAIR.map(|system| {
         let [large, small] = [ALL_OF_64, ALL_OF_32].map(|load| (system, Case::Warm(load)));
-        decimal(results.ratio(large, small, PROCESSOR.1))
+        results.ratio_cell(large, small, PROCESSOR.1)
     });
     print_row(&format!("64 nodes ÷ 32 nodes | {} | {} | -", PROCESSOR.0, growth.join(" | ")))?;
     for (load, searches) in [(ALL_OF_32, among_32), (ONE_OF_8, among_8)] {
         let [ours, theirs] = searches.map(|search| search.highest_rate());
-        let figures = [grouped(ours), grouped(theirs), decimal(ours / theirs)].join(" | ");
+        let figures = [two_digits(ours), two_digits(theirs), decimal(ours / theirs)].join(" | ");
         print_row(&format!("{} | {HIGHEST_RATE} | {figures}", load.publishers()))?;
     }
     if options.baseline.is_some() {
@@ -101,8 +101,8 @@ fn print_rows(options: &Options, results: &Results, peer: System) -> Outcome {
             Case::Warm(load) => load.to_string(),
         };
         for (name, figure) in figures {
-            let medians = pair.map(|rival| decimal(results.median(rival, figure))).join(" | ");
-            let ratio = decimal(results.ratio(pair[0], pair[1], figure));
+            let medians = pair.map(|rival| two_digits(results.median(rival, figure))).join(" | ");
+            let ratio = results.ratio_cell(pair[0], pair[1], figure);
             print_row(&format!("{load} | {name} | {medians} | {ratio}"))?;
         }
         let delivered = pair.map(|rival| {

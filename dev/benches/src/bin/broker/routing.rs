@@ -27,7 +27,7 @@ pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome {
     let patterns = if options.is_quick { PATTERNS / 100 } else { PATTERNS };
     if !options.is_json {
         print_head(
-            "routing a block of | subscribers | ns | ns for a message | ÷ without patterns",
+            "routing a block of | subscribers | patterns | ns | ns for a message | ÷ without patterns",
         )?;
     }
     for plain in CASES {
@@ -37,11 +37,11 @@ pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome {
             plain_nanos.push(run_once(plain)?);
             pattern_nanos.extend(by_pattern.map(run_once).transpose()?);
         }
-        let ratios: Vec<_> =
-            pattern_nanos.iter().zip(&plain_nanos).map(|(one, other)| one / other).collect();
-        plain.print(median(plain_nanos), None, options)?;
+        let plain_nanos = median(plain_nanos);
+        plain.print(plain_nanos, None, options)?;
         if let Some(case) = by_pattern {
-            case.print(median(pattern_nanos), Some(median(ratios)), options)?;
+            let nanos = median(pattern_nanos);
+            case.print(nanos, Some(nanos / plain_nanos), options)?;
         }
     }
     Ok(())
@@ -73,13 +73,9 @@ impl Case {
                 json(ratio.unwrap_or(f64::NAN))
             ));
         }
-        let among = if patterns > 0 {
-            format!(", among {} patterns", grouped(patterns as f64))
-        } else {
-            String::new()
-        };
         print_row(&format!(
-            "{messages} × {size} B | {subscribers}{among} | {} | {} | {}",
+            "{messages} × {size} B | {subscribers} | {} | {} | {} | {}",
+            grouped(patterns as f64),
             grouped(nanos),
             grouped(each),
             decimal(ratio.unwrap_or(f64::NAN))

@@ -2,7 +2,7 @@
 
 use rumormill_benches::{
     Outcome,
-    report::{decimal, grouped, json, print_head, print_line, print_row},
+    report::{decimal, json, print_head, print_line, print_row, two_digits},
     rounds::Rounds,
     statistics::geometric_mean,
 };
@@ -85,15 +85,18 @@ impl Cell {
     }
 
     fn row(&self, rival: Rival, has_nats: bool, has_relay: bool) -> String {
-        let mut cells =
-            vec![self.workload.to_string(), rival.description().into(), grouped(self.rate(rival))];
+        let mut cells = vec![
+            self.workload.to_string(),
+            rival.description().into(),
+            two_digits(self.rate(rival)),
+        ];
         if has_nats {
-            cells.push(decimal(self.ratio(rival, Rival::Nats)));
+            cells.push(self.rounds.ratio_cell(rival, Rival::Nats, |throughput| throughput.rate));
         }
         if has_relay {
-            cells.push(decimal(self.ratio(rival, rival.bare())));
+            cells.push(self.rounds.ratio_cell(rival, rival.bare(), |throughput| throughput.rate));
         }
-        cells.push(grouped(self.rounds.median(rival, |throughput| throughput.cpu)));
+        cells.push(two_digits(self.rounds.median(rival, |throughput| throughput.cpu)));
         cells.join(" | ")
     }
 

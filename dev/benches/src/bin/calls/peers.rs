@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rumormill_benches::{
     Outcome,
-    report::{decimal, grouped, print_head, print_row},
+    report::{print_head, print_row, two_digits},
     rounds::Rounds,
 };
 
@@ -15,7 +15,7 @@ use crate::{
     load::rate,
     options::Options,
     ours::Client,
-    rivals::{Rival, measure, rival},
+    rivals::{measure, rival},
     servers::Servers,
 };
 
@@ -33,21 +33,8 @@ pub(crate) async fn print_tables(options: Options, servers: Servers) -> Outcome 
         print_calls(&rows, QUIC, &[BASELINE_QUIC])?;
     }
 
-    let time = options.time;
-    print_head("other loads | rumormill | peer | ÷ peer")?;
-    let tls = &servers.tls;
-    let rivals = [
-        rival("tokio-rustls", move || bare::tls_stream(tls, time)),
-        rival(TCP, move || tcp.clone().stream(time)),
-        rival(QUIC, move || quic.clone().stream(time)),
-    ];
-    print_other(&options, "MB/s of a stream", &rivals).await?;
-    let body = &Bytes::from(vec![7; 64]);
-    let rivals = [
-        rival("to a member", move || rate(time, 64, tcp, body, Client::call)),
-        rival(TCP, move || rate(time, 64, tcp, body, Client::call_service)),
-    ];
-    print_other(&options, "calls/s to a service, 64 callers, 64 B", &rivals).await
+    print_services(&rows)?;
+    print_streams(&options, &servers, tcp, quic).await
 }
 
 async fn measure_calls(
@@ -77,6 +64,10 @@ async fn measure_calls(
             rival(QUINN, move || rate(time, callers, quinn, body, bare_quinn::Client::call)),
             rival(QUIC, move || rate(time, callers, quic, body, Client::call)),
         ];
+        if name == MANY_SMALL {
+            rivals
+                .push(rival(SERVICE, move || rate(time, callers, tcp, body, Client::call_service)));
+        }
         if let Some(baseline) = &baseline {
             rivals.push(rival(BASELINE_QUIC, move || baseline.rate(QUIC, time, callers, len)));
             rivals.push(rival(BASELINE_TCP, move || baseline.rate(TCP, time, callers, len)));
@@ -94,10 +85,10 @@ fn print_calls(rows: &[Row], transport: &'static str, peers: &[&'static str]) ->
     }
     print_head(&columns)?;
     for (name, rounds) in rows {
-        let median = |rival| grouped(rounds.median(rival, |figure| *figure));
+        let median = |rival| two_digits(rounds.median(rival, |figure| *figure));
         let mut cells = format!("{name} | {}", median(transport));
         for peer in peers {
-            let ratio = decimal(rounds.ratio(transport, peer, |figure| *figure));
+            let ratio = rounds.ratio_cell(transport, peer, |figure| *figure);
             cells += &format!(" | {} | {ratio}", median(peer));
         }
         print_row(&cells)?;
@@ -105,15 +96,35 @@ fn print_calls(rows: &[Row], transport: &'static str, peers: &[&'static str]) ->
     Ok(())
 }
 
-/// Measures a load, and prints a row for each transport. The first rival is their peer.
-async fn print_other(options: &Options, name: &str, rivals: &[Rival<'_>]) -> Outcome {
-    let Some(rounds) = measure(options, name, rivals).await? else { return Ok(()) };
-    let median = |rival| grouped(rounds.median(rival, |figure| *figure));
-    let peer = rivals[0].0;
-    for (transport, _) in &rivals[1..] {
-        let ratio = decimal(rounds.ratio(transport, peer, |figure| *figure));
-        let medians = format!("{} | {peer}: {}", median(transport), median(peer));
-        print_row(&format!("{name}, over {transport} | {medians} | {ratio}"))?;
+fn print_services(rows: &[Row]) -> Outcome {
+    print_head("calls to a service over tcp | calls/s | ÷ calls to a member")?;
+    for (name, rounds) in rows.iter().filter(|(name, _)| *name == MANY_SMALL) {
+        let median = two_digits(rounds.median(SERVICE, |figure| *figure));
+        let ratio = rounds.ratio_cell(SERVICE, TCP, |figure| *figure);
+        print_row(&format!("{name} | {median} | {ratio}"))?;
+    }
+    Ok(())
+}
+
+async fn print_streams(
+    options: &Options,
+    servers: &Servers,
+    tcp: &Client,
+    quic: &Client,
+) -> Outcome {
+    let time = options.time;
+    let tls = &servers.tls;
+    let rivals = [
+        rival(RUSTLS, move || bare::tls_stream(tls, time)),
+        rival(TCP, move || tcp.clone().stream(time)),
+        rival(QUIC, move || quic.clone().stream(time)),
+    ];
+    let Some(rounds) = measure(options, "a stream", &rivals).await? else { return Ok(()) };
+    print_head(&format!("a stream over | MB/s | ÷ {RUSTLS}"))?;
+    for name in [TCP, QUIC, RUSTLS] {
+        let median = two_digits(rounds.median(name, |figure| *figure));
+        let ratio = rounds.ratio_cell(name, RUSTLS, |figure| *figure);
+        print_row(&format!("{name} | {median} | {ratio}"))?;
     }
     Ok(())
 }
@@ -122,13 +133,17 @@ async fn print_other(options: &Options, name: &str, rivals: &[Rival<'_>]) -> Out
 const LOADS: [(&str, usize, usize); 5] = [
     ("1 caller, 64 B", 1, 64),
     ("8 callers, 1 KiB", 8, 1 << 10),
-    ("64 callers, 64 B", 64, 64),
+    (MANY_SMALL, 64, 64),
     ("64 callers, 16 KiB", 64, 16 << 10),
     ("4 callers, 1 MB", 4, 1_000_000),
 ];
+/// The row in which a service is called, too.
+const MANY_SMALL: &str = "64 callers, 64 B";
 
 const TCP: &str = "tcp";
 const QUIC: &str = "quic";
+const SERVICE: &str = "service";
+const RUSTLS: &str = "tokio-rustls";
 const TARPC: &str = "tarpc";
 const TARPC_TLS: &str = "tarpc with TLS";
 const QUINN: &str = "bare quinn";

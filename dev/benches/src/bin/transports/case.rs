@@ -105,7 +105,7 @@ impl Case {
     /// Returns the rivals that prove the sender, by signatures or by the transport.
     fn signed(self) -> &'static [Rival] {
         match (self.work, self.transport) {
-            _ if self.payloads == Payloads::Own => &[Rival::Endpoint],
+            _ if self.payloads == Payloads::Own => &[Rival::SendTo, Rival::Endpoint],
             (_, Transport::Ws | Transport::Wt) => &[],
             (Work::Stream(64 | 1024), _) => &[Rival::Single, Rival::Signed, Rival::Endpoint],
             (Work::RoundTrip | Work::Connect, _) => &[Rival::Signed, Rival::Endpoint],
@@ -129,13 +129,6 @@ impl fmt::Display for Case {
             Work::Handshakes => f.write_str("handshakes"),
             Work::Another => f.write_str("another-conn"),
         }
-    }
-}
-
-impl Work {
-    /// Whether the result is the time of one operation, and not a number per second.
-    pub(crate) fn is_timed(self) -> bool {
-        !matches!(self, Self::Stream(_) | Self::Handshakes)
     }
 }
 
@@ -165,6 +158,8 @@ pub(crate) enum Rival {
     Endpoint,
     /// rumormill, through the erased handles of the registry.
     Ours,
+    /// rumormill's endpoint as the README uses it, with `send_to` and `recv` for each message.
+    SendTo,
     /// rumormill's endpoint with `signing = "always"`, which signs many messages at a time.
     Signed,
     /// The same with a signature for each message.
@@ -172,8 +167,15 @@ pub(crate) enum Rival {
 }
 
 impl Rival {
-    pub(crate) const ALL: [Self; 6] =
-        [Self::Bare, Self::Buffered, Self::Endpoint, Self::Ours, Self::Signed, Self::Single];
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Bare,
+        Self::Buffered,
+        Self::Endpoint,
+        Self::Ours,
+        Self::SendTo,
+        Self::Signed,
+        Self::Single,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -181,6 +183,7 @@ impl Rival {
             Self::Buffered => "buffered",
             Self::Endpoint => "endpoint",
             Self::Ours => "ours",
+            Self::SendTo => "send-to",
             Self::Signed => "signed",
             Self::Single => "single",
         }
@@ -188,7 +191,7 @@ impl Rival {
 
     /// Whether it is rumormill's endpoint.
     pub(crate) fn is_endpoint(self) -> bool {
-        matches!(self, Self::Endpoint | Self::Signed | Self::Single)
+        matches!(self, Self::Endpoint | Self::SendTo | Self::Signed | Self::Single)
     }
 
     pub(crate) fn named(name: &str) -> Option<Self> {

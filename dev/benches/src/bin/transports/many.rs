@@ -12,7 +12,7 @@ use rumormill_benches::{
     meter::Meter,
     options::is_quick,
     process::{Process, allow_descriptors},
-    report::{grouped, print_head, print_row},
+    report::{print_head, print_row, two_digits},
     rounds::Rounds,
     usage::{Usage, cpu_time},
 };
@@ -134,16 +134,16 @@ fn resident_of(process: &Process) -> Outcome<f64> {
 }
 
 fn print(kind: &'static str, conns: usize, samples: &Rounds<&'static str, Sample>) -> Outcome {
-    let of = |figure: fn(&Sample) -> f64| samples.median(kind, figure) / 1000.0;
-    let ratio = |figure: fn(&Sample) -> f64| samples.ratio(kind, BARE, figure);
+    let of = |figure: fn(&Sample) -> f64| two_digits(samples.median(kind, figure) / 1000.0);
+    let ratio = |figure: fn(&Sample) -> f64| samples.ratio_cell(kind, BARE, figure);
     print_row(&format!(
-        "{conns} | {kind} | {:.2} | {:.2} | {:.2} | {:.2} | {:.2} | {}",
+        "{conns} | {kind} | {} | {} | {} | {} | {} | {}",
         of(Sample::both),
         of(|sample| sample.client),
         of(|sample| sample.server),
         ratio(Sample::both),
         ratio(|sample| sample.server),
-        grouped(samples.median(kind, |sample| sample.memory)),
+        two_digits(samples.median(kind, |sample| sample.memory)),
     ))
 }
 

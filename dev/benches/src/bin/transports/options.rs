@@ -60,8 +60,8 @@ usage: transports [idle [udp] | lanes | many [CONNS] | table] [--only FILTER] [-
              In those with own- the sender makes each message and the receiver reads it; in the others
              all messages share their bytes
   --rival    one way or several (a,b): bare, buffered (tokio, by hand), ours; endpoint
-             (by default), signed, single (a signature for each message)
+             (by default), send-to, signed, single (a signature for each message)
   --rounds   rounds over all rivals, of which the table shows the medians (5)
   --ms       how long each run sends, in milliseconds (400)
   --quick    one short round, to see that everything works
-  --json     one object per line, for programs";
+  --json     one object per line, for programs; it has the processor times, too";

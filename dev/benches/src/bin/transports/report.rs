@@ -2,18 +2,19 @@
 
 use rumormill_benches::{
     Outcome,
-    report::{self, decimal, grouped, json, print_line},
+    report::{self, json, print_line, two_digits},
     rounds::Rounds,
 };
 
 use crate::{
-    case::{Case, Rival, Transport, Work},
+    case::{Case, Payloads, Rival, Transport, Work},
+    rivals::endpoint::MAX_GATHERED,
     run::Sample,
 };
 
 pub(crate) fn print_head() -> Outcome {
     report::print_head(
-        "case | sender and receiver | result | MB/s | processor time for a message, ns | ÷ bare | ÷ our transport",
+        "case | sender and receiver | per second | lost, % | ÷ bare | ÷ our transport",
     )
 }
 
@@ -25,30 +26,13 @@ pub(crate) fn print(case: Case, rounds: &Rounds<Rival, Sample>, is_json: bool) -
 }
 
 fn as_row(case: Case, rival: Rival, rounds: &Rounds<Rival, Sample>) -> String {
-    let rate = rounds.median(rival, |sample| sample.rate);
-    let lost = match case.transport {
-        Transport::Udp => {
-            format!(", {:.0} % lost", 100.0 * rounds.median(rival, |sample| sample.lost))
-        }
-        _ => String::new(),
-    };
-    let figures = match case.work {
-        Work::Stream(size) => {
-            format!("{} messages/s{lost} | {}", grouped(rate), grouped(rate * size as f64 / 1e6))
-        }
-        Work::Handshakes => format!("{} handshakes/s | -", grouped(rate)),
-        _ => format!("{:.1} µs | -", 1e6 / rate),
-    };
-    // How many times as fast it is or, where the result is a time, how many times as long it takes.
-    let relative = |baseline| {
-        let ratio = rounds.ratio(rival, baseline, |sample| sample.rate);
-        decimal(if case.work.is_timed() { 1.0 / ratio } else { ratio })
-    };
     let name = rival_name(case, rival);
-    let cpu = grouped(rounds.median(rival, |sample| sample.cpu));
+    let rate = two_digits(rounds.median(rival, |sample| sample.rate));
+    let lost = two_digits(100.0 * rounds.median(rival, |sample| sample.lost));
+    let relative = |baseline| rounds.ratio_cell(rival, baseline, |sample| sample.rate);
     let to_bare = relative(case.first());
     let to_ours = if rival.is_endpoint() { relative(Rival::Ours) } else { "-".into() };
-    format!("| {case} | {name} | {figures} | {cpu} | {to_bare} | {to_ours} |")
+    format!("| {case} | {name} | {rate} | {lost} | {to_bare} | {to_ours} |")
 }
 
 fn as_json(case: Case, rival: Rival, rounds: &Rounds<Rival, Sample>) -> String {
@@ -71,9 +55,12 @@ fn as_json(case: Case, rival: Rival, rounds: &Rounds<Rival, Sample>) -> String {
 
 /// Returns the name of a rival, which depends on the case.
 fn rival_name(case: Case, rival: Rival) -> &'static str {
+    let has_batches = case.payloads == Payloads::Own && case.size() <= MAX_GATHERED;
     match (rival, case.transport, case.work) {
         (Rival::Ours, ..) => "rumormill, transport",
         (Rival::Buffered, ..) => "tokio, buffered by hand",
+        (Rival::SendTo, ..) => "rumormill, endpoint with `send_to`",
+        (Rival::Endpoint, ..) if has_batches => "rumormill, endpoint with batches",
         (Rival::Endpoint, ..) => "rumormill, endpoint",
         (Rival::Signed, ..) => "rumormill, signed",
         (Rival::Single, ..) => "rumormill, each signed",

@@ -5,6 +5,7 @@ mod buffered;
 mod datagram;
 pub(crate) mod endpoint;
 pub(crate) mod ours;
+mod send_to;
 mod web_socket;
 
 use std::{fmt::Display, path::Path, time::Duration};
@@ -34,6 +35,7 @@ pub(crate) async fn serve(
 ) -> Outcome<Measurement> {
     match (rival, case.transport) {
         (Rival::Ours, _) => serve_ours(case, dir, ready).await,
+        (Rival::SendTo, _) => send_to::receive(&listen_addr(case, dir)?, ready).await,
         (rival, _) if rival.is_endpoint() => serve_endpoint(case, rival, dir, ready).await,
         (_, Transport::Tcp) => serve_stream::<Tcp>(case, rival, dir, ready).await,
         (_, Transport::Tls) => serve_stream::<Tls>(case, rival, dir, ready).await,
@@ -54,6 +56,7 @@ pub(crate) async fn run_client(
 ) -> Outcome<Measurement> {
     match (rival, case.transport) {
         (Rival::Ours, _) => run_ours(case, to, span).await,
+        (Rival::SendTo, _) => send_to::send(&to.parse()?, case.size(), span).await,
         (rival, _) if rival.is_endpoint() => run_endpoint(case, rival, to, span).await,
         (_, Transport::Tcp) => run_stream::<Tcp>(case, rival, to, span).await,
         (_, Transport::Tls) => run_stream::<Tls>(case, rival, to, span).await,

@@ -34,7 +34,8 @@ pub(crate) async fn run_once(
     let sent = rivals::run_client(case, rival, &addr, span).await?;
     // On another thread, so that this side can still send while it waits.
     let received = spawn_blocking(move || peer.line()).await??.parse::<Measurement>()?;
-    check(case, sent, received).map_err(|problem| format!("{case} {}: {problem}", rival.name()))?;
+    check(case, rival, sent, received)
+        .map_err(|problem| format!("{case} {}: {problem}", rival.name()))?;
     Ok(Sample::of(case, sent, received))
 }
 
@@ -55,8 +56,8 @@ impl Sample {
     }
 }
 
-fn check(case: Case, sent: Measurement, received: Measurement) -> Result<(), String> {
-    let may_lose = case.transport == Transport::Udp;
+fn check(case: Case, rival: Rival, sent: Measurement, received: Measurement) -> Result<(), String> {
+    let may_lose = case.transport == Transport::Udp || rival == Rival::SendTo;
     if sent.count != received.count && !(may_lose && received.count < sent.count) {
         return Err(format!("{} were sent, {} arrived", sent.count, received.count));
     }

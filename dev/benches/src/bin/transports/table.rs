@@ -9,7 +9,7 @@ use bytes::Bytes;
 use rumormill_benches::{
     Outcome,
     meter::Meter,
-    report::{decimal, grouped, print_head, print_row},
+    report::{grouped, print_head, print_row, two_digits},
     rounds::Rounds,
     temp_dir::TempDir,
     usage::loopback_traffic,
@@ -33,7 +33,7 @@ pub(crate) async fn print(args: &[String]) -> Outcome {
     let options = Options { rivals: vec![Rival::Bare, Rival::Ours], ..Options::parse(args)? };
     let temp_dir = TempDir::create()?;
     print_head(
-        "transport | round trip, µs | messages/s of 1 KiB | ÷ the layer beneath | connect, µs | with 0-RTT | bytes for a probe",
+        "transport | round trip, µs | a message of 1 KiB, µs | ÷ the layer beneath | connect, µs | with 0-RTT | bytes for a probe",
     )?;
     for scheme in ["udp", "dtls", "tcp", "tls", "quic", "unix", "ws", "wss", "wt"] {
         let at = listen_addr_on(scheme, temp_dir.path())?;
@@ -41,29 +41,29 @@ pub(crate) async fn print(args: &[String]) -> Outcome {
         for _ in 0..options.rounds {
             let limit = ROUND_TIMEOUT + 10 * options.span;
             rounds.add(Rival::Ours, timeout(limit, Box::pin(bare(&at, options.span))).await??);
-            rounds
-                .add(Rival::Endpoint, timeout(limit, Box::pin(send_to(&at, options.span))).await??);
+            rounds.add(Rival::SendTo, timeout(limit, Box::pin(send_to(&at, options.span))).await??);
         }
-        let mut to_library = f64::NAN;
-        // The cases `own-1KiB` compare these two with tokio.
-        if !matches!(scheme, "tcp" | "unix")
-            && let Some(case) = Case::named(&format!("{scheme}/1KiB"))
-        {
-            let rounds = crate::measure(case, &options, &temp_dir).await?;
-            to_library = rounds.ratio(Rival::Bare, Rival::Ours, |sample| sample.cpu);
+        let mut to_library = "-".to_owned();
+        let mut to_transport = "-".to_owned();
+        // The cases `own-1KiB` compare the layers of these two.
+        if !matches!(scheme, "tcp" | "unix") {
+            to_transport = rounds.ratio_cell(Rival::SendTo, Rival::Ours, |row| row.message);
+            if let Some(case) = Case::named(&format!("{scheme}/1KiB")) {
+                let rounds = crate::measure(case, &options, &temp_dir).await?;
+                to_library = rounds.ratio_cell(Rival::Ours, Rival::Bare, |sample| sample.cpu);
+            }
         }
-        let to_transport = rounds.ratio(Rival::Endpoint, Rival::Ours, |row| row.rate);
         for (rival, layer, ratio) in
-            [(Rival::Ours, "", to_library), (Rival::Endpoint, ", `send_to`", to_transport)]
+            [(Rival::Ours, "", to_library), (Rival::SendTo, ", `send_to`", to_transport)]
         {
-            let cell = |figure: fn(&Row) -> f64| grouped(rounds.median(rival, figure));
+            let cell = |figure: fn(&Row) -> f64| two_digits(rounds.median(rival, figure));
             let cells = [
                 cell(|row| row.round_trip),
-                cell(|row| row.rate),
-                decimal(ratio),
+                cell(|row| row.message),
+                ratio,
                 cell(|row| row.connect),
                 cell(|row| row.early),
-                cell(|row| row.probe),
+                grouped(rounds.median(rival, |row| row.probe)),
             ];
             print_row(&format!("`{scheme}`{layer} | {}", cells.join(" | ")))?;
         }
@@ -74,7 +74,8 @@ pub(crate) async fn print(args: &[String]) -> Outcome {
 /// The figures of one round. Times are in microseconds.
 struct Row {
     round_trip: f64,
-    rate: f64,
+    /// To send and receive one of many messages.
+    message: f64,
     /// From the dial to the first reply.
     connect: f64,
     early: f64,
@@ -98,7 +99,7 @@ async fn bare(at: &Addr, span: Duration) -> Outcome<Row> {
     let count = burst(here.info.caps.delivery);
     let send =
         async || carry(&mut here, &mut there, &MESSAGE, count, &mut batch, &mut received).await;
-    let rate = 1e6 * count as f64 / time(span, send).await?;
+    let message = time(span, send).await? / count as f64;
     let connect = connect_and_close(&registry()?, &target, &mut listener).await?;
 
     let mut early = f64::NAN;
@@ -110,7 +111,7 @@ async fn bare(at: &Addr, span: Duration) -> Outcome<Row> {
         sleep_until(Instant::now() + span).await;
         early = connect_and_close(&client, &target, &mut listener).await?;
     }
-    Ok(Row { round_trip, rate, connect, early, probe })
+    Ok(Row { round_trip, message, connect, early, probe })
 }
 
 /// Returns both ends of a new conn, and the time until its first reply.
@@ -195,10 +196,10 @@ async fn send_to(at: &Addr, span: Duration) -> Outcome<Row> {
         }
         Ok(())
     };
-    let rate = 1e6 * count as f64 / time(span, send).await?;
+    let message = time(span, send).await? / count as f64;
     client.close(span).await;
     server.close(span).await;
-    Ok(Row { round_trip, rate, connect, early: f64::NAN, probe })
+    Ok(Row { round_trip, message, connect, early: f64::NAN, probe })
 }
 
 /// Repeats an operation for `span`, and returns its mean time.

@@ -6,7 +6,7 @@ use rumormill_benches::{
     Outcome,
     meter::{Measurement, Meter},
     process::{Process, allow_descriptors},
-    report::{grouped, print_head, print_line, print_row},
+    report::{print_head, print_line, print_row, two_digits},
     usage::cpu_time,
 };
 
@@ -28,7 +28,7 @@ pub(crate) fn hold(conns: usize, max_conns: usize) -> Outcome {
         "connections | pairs of processes | server's processor time for a round trip, µs | \
          round trips/s of all | server's bytes for a connection",
     )?;
-    let [rate, memory] = [total.rate, total.memory].map(grouped);
+    let [rate, memory] = [total.rate, total.memory].map(two_digits);
     print_row(&format!("{} | {pairs} | {:.2} | {rate} | {memory}", total.conns, total.server))
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn scale(processors: usize, conns: usize) -> Outcome {
     for loops in (0..).map(|power| 1 << power).take_while(|loops| *loops <= processors) {
         let loops = loops.to_string();
         let setup = Setup { servers: 1, clients: processors, conns, loops: &loops, passes: 20 };
-        print_row(&format!("{loops} | {}", grouped(run(&setup)?.rate)))?;
+        print_row(&format!("{loops} | {}", two_digits(run(&setup)?.rate)))?;
     }
     Ok(())
 }

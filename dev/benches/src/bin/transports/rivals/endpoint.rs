@@ -202,7 +202,7 @@ async fn end(endpoint: &Endpoint, peer: NodeId) -> Outcome {
 }
 
 /// The length up to which messages are sent in a batch.
-const MAX_GATHERED: usize = 16 << 10;
+pub(crate) const MAX_GATHERED: usize = 16 << 10;
 /// The length of the queue. It is more than what is sent in a pause.
 const QUEUE: usize = 16 << 10;
 const CLOSED: &str = "the endpoint was closed";
