@@ -10,13 +10,18 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
-from contextlib import ExitStack
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 # In seconds.
 WAIT_TIMEOUT = 90
+START_INTERVAL = 0.05
+SLOW_START_INTERVAL = 0.3
+REJOIN_TIME = 5
+# A cluster of over 100 nodes may take longer than WAIT_TIMEOUT.
+TIMEOUT_PER_NODE = 0.9
 # The router drops packets of the hosts in these sets, so that their senders notice nothing.
 RULES = """
 table ip faults {
@@ -130,16 +135,37 @@ class Cluster:
         # The members that may be reported failed, and the reports of others.
         self.victims: set[str] = set()
         self.false_failures = 0
+        self.has_started = False
         self.is_broken = False
+        self.timeout = max(WAIT_TIMEOUT, TIMEOUT_PER_NODE * size)
 
     def __str__(self) -> str:
         return f"{len(self.hosts)} of {self.system.name}"
 
     async def start(self) -> None:
+        await self.start_all(START_INTERVAL)
+        await self.wait_for_start()
+
+    async def start_slowly(self) -> None:
+        """A start that is not measured, and so spares the processors and helps serf."""
+        await self.start_all(SLOW_START_INTERVAL)
+        with suppress(TimeoutError):
+            await self.wait(self.is_complete, REJOIN_TIME)
+        for index, node in self.nodes.items():
+            # If the gossip of serf has missed a node, a further join gives it the members of the seed.
+            if self.system == SERF and not self.is_complete(node):
+                join = self.network.start([*self.hosts[index].enter, "serf", "join", self.hosts[0].address])
+                await asyncio.to_thread(join.wait)
+        await self.wait_for_start()
+
+    async def start_all(self, interval: float) -> None:
         for index in range(len(self.hosts)):
             self.start_node(index)
-            await asyncio.sleep(0.05 if index else 0.2)
+            await asyncio.sleep(interval if index else 0.2)
+
+    async def wait_for_start(self) -> None:
         await self.wait(self.is_complete)
+        self.has_started = True
 
     def stop(self) -> None:
         self.victims.update(node.name for node in self.nodes.values())
@@ -227,9 +253,9 @@ class Cluster:
                 node.events[fields["name"]] += 1
                 (node.degraded.discard if fields["readiness"] == "ready" else node.degraded.add)(fields["name"])
 
-    async def wait(self, is_done: Callable[[Node], bool], seconds: float = WAIT_TIMEOUT) -> None:
+    async def wait(self, is_done: Callable[[Node], bool], seconds: float | None = None) -> None:
         """Waits until the condition holds for each node."""
-        deadline = time.monotonic() + seconds
+        deadline = time.monotonic() + (seconds or self.timeout)
         while late := next((node for node in self.nodes.values() if not is_done(node)), None):
             if time.monotonic() > deadline:
                 raise TimeoutError(f"{late.name} has {len(late.live)} members, and last printed: {late.last_line}")
@@ -269,11 +295,6 @@ def levels(cluster: Cluster) -> list[float]:
     rollups = [(folder / "smaps_rollup").read_text().split() for folder in folders]
     memory = [sum(int(words[words.index(kind) + 1]) for words in rollups) * 1024 / 1e6 for kind in ["Rss:", "Pss:"]]
     return [*memory, sum(len(list((folder / "fd").iterdir())) for folder in folders)]
-
-
-def table(header: list[str], rows: Iterable[list[str]]) -> str:
-    lines = ["| " + " | ".join(cells) + " |" for cells in [header, *rows]]
-    return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
 
 
 def progress(text: str) -> None:

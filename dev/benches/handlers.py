@@ -10,6 +10,7 @@ util-linux, iproute2 and serf, and runs in a network namespace of its own. A run
 
 import argparse
 import base64
+import math
 import os
 import random
 import socket
@@ -22,6 +23,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
+
+from report import ratio, table, two_digits
 
 PARTS = ["kill", "query", "memory"]
 INSIDE = "RUMORMILL_AGENT_INSIDE"
@@ -177,13 +180,19 @@ def wait_until(is_done: Callable[[], bool]) -> None:
         time.sleep(0.05)
 
 
-def compare(title: str, clusters: list[Cluster], rounds: int, measure: Callable[[Cluster], float | None]) -> str:
-    """Returns a row with the medians, and the median of the ratios. A round without a result counts as endless."""
-    seconds = [[measure(cluster) or float("inf") for cluster in clusters] for _ in range(rounds)]
-    cells = [f"{statistics.median(times) * 1000:.0f}" for times in zip(*seconds, strict=True)]
-    ratio = statistics.median(ours / serf for ours, serf in seconds)
-    missing = [str(times.count(float("inf"))) for times in zip(*seconds, strict=True)]
-    return f"| {title} | {rounds} | {' | '.join(cells)} | {ratio:.2f} | {' and '.join(missing)} |"
+def compare(
+    title: str, clusters: list[Cluster], rounds: int, measure: Callable[[Cluster], float | None]
+) -> list[list[str]]:
+    """Returns a row with the median of each program. A round without a result counts as endless."""
+    seconds = [[measure(cluster) or math.inf for cluster in clusters] for _ in range(rounds)]
+    ours, serf = zip(*seconds, strict=True)
+
+    def row(program: str, times: tuple[float, ...]) -> list[str]:
+        median = statistics.median(times)
+        figures = [two_digits(1000 * median), ratio(median, statistics.median(serf))]
+        return [title, program, str(rounds), str(times.count(math.inf)), *figures]
+
+    return [row("rumormill", ours), row("serf", serf)]
 
 
 def memory_table(cluster: Ours, calls: int) -> str:
@@ -235,12 +244,12 @@ def main() -> None:
         rows = []
         if "query" in arguments.parts:
             wait_until(lambda: all(cluster.query() for cluster in clusters))
-            rows.append(compare("until a query has all results", clusters, arguments.queries, pause_and_query))
+            rows.extend(compare("until a query has all results", clusters, arguments.queries, pause_and_query))
         if "kill" in arguments.parts:
-            rows.append(compare("from a kill to the handler's start", clusters, arguments.kills, Cluster.kill))
+            rows.extend(compare("from a kill to the handler's start", clusters, arguments.kills, Cluster.kill))
         if rows:
-            print(f"| {NODES} agents | rounds | rumormill, ms | serf, ms | ÷ serf | incomplete rounds of each |")
-            print("|---|---|---|---|---|---|", *rows, "", sep="\n", flush=True)
+            header = [f"{NODES} agents", "program", "rounds", "incomplete", "ms", "÷ serf"]
+            print(table(header, rows), end="\n\n", flush=True)
         if "memory" in arguments.parts:
             print(memory_table(ours, arguments.calls))
 

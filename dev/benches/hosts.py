@@ -12,7 +12,7 @@ the clusters of one size run side by side, about 250 processes at a time. A run 
 suffice if they are otherwise idle.
 
 The script needs Linux, iproute2, util-linux, nftables and serf, and changes nothing outside of its namespaces. Its exit
-code is 1 if a cluster did not reach a state in time, or dropped a live member.
+code is 3 if a cluster did not reach a state in time, or dropped a live member.
 """
 
 import argparse
@@ -32,7 +32,8 @@ from typing import TypeVar
 
 import mass_changes
 import spread
-from clusters import SERF, Cluster, Network, System, counters, levels, progress, table
+from clusters import SERF, Cluster, Network, System, counters, levels, progress
+from report import EXIT_FAULT, ratio, table, two_digits
 
 # A cluster that needs the whole machine.
 Large = TypeVar("Large", mass_changes.Fleet, spread.Broadcasters)
@@ -48,6 +49,8 @@ FAULT_TIME = 60
 SERF_KILL_TIME = 130
 # The size of the clusters of the parts `silent` and `half`.
 FEW = 10
+# For a system of which no measured start has worked.
+MAX_SLOW_STARTS = 2
 FAULTS = {
     "sends": "loses 80 % of what it sends",
     "gets": "loses 80 % of what it gets",
@@ -76,6 +79,8 @@ def main() -> None:
     )
     parser.add_argument("--sizes", nargs="+", type=int, default=[10, 50], help="of rest, kill, many and spread")
     parser.add_argument("--rounds", type=int, default=1, help="of many and spread")
+    parser.add_argument("--starts", type=int, default=1, help="in each round; the first that works goes on")
+    parser.add_argument("--without-serf", action="store_true", help="for many and spread")
     parser.add_argument("--kills", type=int, default=20, help="for each row of kill and silent")
     parser.add_argument("--settle", type=int, default=110, help="seconds before a cluster is at rest, over 90")
     parser.add_argument("--seconds", type=int, default=30, help="for which the rest is measured")
@@ -95,9 +100,12 @@ def main() -> None:
     printed = [tables[part](results) for part in PARTS if part in arguments.parts]
     print("\n\n".join([*printed, *mass_changes.tables(results.many), *spread.tables(results.broadcasters)]))
     false_failures = sum(cluster.false_failures for cluster in clusters if cluster.system != SERF)
-    print("\n| in all clusters of rumormill | times |\n|---|---|")
-    print(f"| a live member was reported as failed | {false_failures} |")
-    sys.exit(false_failures > 0 or any(cluster.is_broken for cluster in clusters))
+    # The table of `many` has a column for them.
+    if arguments.parts != ["many"]:
+        print("\n| in all clusters of rumormill | times |\n|---|---|")
+        print(f"| a live member was reported as failed | {false_failures} |")
+    if false_failures or any(cluster.is_broken for cluster in clusters):
+        sys.exit(EXIT_FAULT)
 
 
 class Run:
@@ -129,14 +137,35 @@ class Run:
 
     async def measure_singly(self, kind: type[Large], results: list[Large]) -> None:
         for size in self.arguments.sizes:
-            for system in [self.ours[0], *self.older, SERF] * self.arguments.rounds:
-                fleet = kind(self.network, system, size)
-                await fleet.attempt(fleet.measure)
-                fleet.stop()
-                results.append(fleet)
-                # The table shows where the other programs give up, and that is no failure of the run.
-                if system == self.ours[0]:
-                    self.clusters.append(fleet)
+            for _ in range(self.arguments.rounds):
+                results += await self.measure_round(kind, size)
+        # The table shows where the other programs give up, and that is no failure of the run.
+        self.clusters += [cluster for cluster in results if cluster.system == self.ours[0]]
+
+    async def measure_round(self, kind: type[Large], size: int) -> list[Large]:
+        """The systems start in turns. The first cluster of each that agrees goes through the changes."""
+        systems = [self.ours[0], *self.older, *([] if self.arguments.without_serf else [SERF])]
+        clusters: list[Large] = []
+
+        def has_started(system: System) -> bool:
+            return any(cluster.has_started for cluster in clusters if cluster.system == system)
+
+        async def run(system: System, is_slow: bool) -> None:
+            cluster = kind(self.network, system, size)
+            await cluster.attempt(cluster.start_slowly if is_slow else cluster.measure_start)
+            if not has_started(system):
+                await cluster.attempt(cluster.measure_changes)
+            cluster.stop()
+            for node in cluster.nodes.values():
+                node.process.wait()
+            clusters.append(cluster)
+
+        for system in systems * self.arguments.starts:
+            await run(system, is_slow=False)
+        for system in systems * MAX_SLOW_STARTS:
+            if not has_started(system):
+                await run(system, is_slow=True)
+        return clusters
 
     async def measure_size(self, size: int, ours: list[System], parts: list[str]) -> None:
         def create(systems: list[System], size: int, is_wanted: bool) -> list[Cluster]:
@@ -252,16 +281,9 @@ async def half_working(cluster: Cluster, fault: str) -> list[str]:
 
 
 def rest_table(results: Results) -> str:
-    def row(system: System, size: int) -> list[str]:
-        own, serf = results.rest[system, size], results.rest.get((SERF, size), [math.nan] * 5)
-        cells = [
-            f"{figure:.{digits}f}" + ("" if system == SERF else f" ({figure / theirs:.2f})")
-            for figure, theirs, digits in zip(own, serf, [0, 2, 1, 1, 1], strict=True)
-        ]
-        return [system.name, str(size), *cells]
-
-    header = ["a node at rest (÷ serf)", "nodes", "bytes/s", "processor, ms/s", "resident MB", "proportional MB"]
-    return table([*header, "descriptors"], (row(*key) for key in results.rest))
+    header = ["a node at rest", "nodes", "bytes/s", "processor, ms/s", "resident MB", "proportional MB", "descriptors"]
+    rows = ([system.name, str(size), *map(two_digits, figures)] for (system, size), figures in results.rest.items())
+    return table(header, rows)
 
 
 def kill_table(results: Results) -> str:
@@ -276,11 +298,11 @@ def times_table(title: str, results: dict[tuple[System, int], list[float]]) -> s
     def row(system: System, size: int) -> list[str]:
         seconds, serf = results[system, size], results.get((SERF, size)) or [math.nan]
         mean = statistics.mean(seconds)
-        times = [f"{mean:.2f} s", f"{max(seconds):.2f} s", f"{mean / statistics.mean(serf):.2f}"]
+        times = [two_digits(mean), two_digits(max(seconds)), ratio(mean, statistics.mean(serf))]
         return [system.name, str(size), str(len(seconds)), *times]
 
     rows = (row(*key) for key, seconds in results.items() if seconds)
-    return table([title, "nodes", "times", "mean", "longest", "mean ÷ serf"], rows)
+    return table([title, "nodes", "times", "mean, s", "longest, s", "mean ÷ serf"], rows)
 
 
 def half_table(results: Results) -> str:

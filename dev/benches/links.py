@@ -4,7 +4,7 @@
 
 Each node has a network namespace of its own with a tun device, and this script carries the packets between the two: at
 a rate, with a delay, and behind a queue of 100 ms or one round trip that drops its tail. It needs Linux, iproute2 and
-util-linux, changes nothing outside of its namespaces, and takes about four minutes.
+util-linux, changes nothing outside of its namespaces, and takes about three minutes.
 """
 
 import ctypes
@@ -20,6 +20,8 @@ from collections import deque
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
+
+from report import two_digits
 
 INSIDE = "RUMORMILL_LINKS_INSIDE"
 CLONE_NEWNET = 0x4000_0000
@@ -57,10 +59,10 @@ SHARES = [
     ("a stream", Cell("stream", "udp", 1, 100)),
     ("plain TCP beside a stream", Cell("rival", "udp", 1, 100)),
 ]
-OTHERS = [
-    ("handlers that hold their thread for 10 ms, 10 times too many: share", Cell("handlers", "tcp+udp", 10, 30)),
-    ("a small call beside 64 callers of 60 kB: seconds", Cell("small", "tcp+udp", 10, 30)),
-    ("a topic at half of the link: seconds to catch up after an outage of 3 s", Cell("outage", "tcp+udp", 10, 30)),
+HANDLERS = Cell("handlers", "tcp+udp", 10, 30)
+DELAYS = [
+    ("a small call beside 64 callers of 60 kB", Cell("small", "tcp+udp", 10, 30)),
+    ("a topic at half of the link catches up after an outage of 3 s", Cell("outage", "tcp+udp", 10, 30)),
 ]
 
 
@@ -128,7 +130,7 @@ def main() -> None:
         sys.exit(__doc__)
     if INSIDE not in os.environ:
         os.execvpe("unshare", ["unshare", "-rn", sys.executable, *sys.argv], {**os.environ, INSIDE: "1"})
-    cells = dict.fromkeys([cell for _, cell in SHARES + OTHERS] + [cell.plain() for _, cell in SHARES])
+    cells = dict.fromkeys([cell for _, cell in SHARES + DELAYS] + [HANDLERS] + [cell.plain() for _, cell in SHARES])
     figures: dict[Cell, float] = {}
     # The packets of a quick link need a processor of their own.
     for jobs, is_quick in [(3, False), (1, True)]:
@@ -138,9 +140,11 @@ def main() -> None:
     print("| useful bytes | transports | Mbit/s | round trip, ms | ÷ link | ÷ plain TCP |\n|---|---|---|---|---|---|")
     for name, cell in SHARES:
         print(f"| {name} | {cell} | {figures[cell]:.2f} | {figures[cell] / figures[cell.plain()]:.2f} |")
-    print("\n| other loads | transports | Mbit/s | round trip, ms | figure |\n|---|---|---|---|---|")
-    for name, cell in OTHERS:
-        print(f"| {name} | {cell} | {figures[cell]:.2f} |")
+    print("\n| a delay | transports | Mbit/s | round trip, ms | seconds |\n|---|---|---|---|---|")
+    for name, cell in DELAYS:
+        print(f"| {name} | {cell} | {two_digits(figures[cell])} |")
+    print("\n| busy handlers | transports | Mbit/s | round trip, ms | calls ÷ capacity |\n|---|---|---|---|---|")
+    print(f"| each holds its thread for 10 ms, 10 times too many calls | {HANDLERS} | {figures[HANDLERS]:.2f} |")
 
 
 if __name__ == "__main__":

@@ -10,15 +10,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from clusters import SERF, Cluster, Network, Node, System, counters, progress, table
+from clusters import SERF, START_INTERVAL, Cluster, Network, Node, System, counters, progress
+from report import ratio, table, two_digits
 
 # Times in seconds.
 SETTLE_TIME = 30
 PAUSE = 10
 FAULT_TIME = 30
 REST_WINDOW = 5
-REST_TIMEOUT = 90
-START_INTERVAL = 0.05
 # The scheduler's weight of a process with the niceness 19, as a share of the usual one.
 NICE_WEIGHT = 15 / 1024
 
@@ -39,6 +38,7 @@ class Fleet(Cluster):
         super().__init__(network, system, size, has_admin=True)
         self.zone = range(2, size, 3)
         self.steps: dict[str, Step] = {}
+        self.counted_failures = 0
         # The names in the zone, while it is cut off.
         self.cut_off: set[str] = set()
 
@@ -67,16 +67,19 @@ class Fleet(Cluster):
 
     def count_false_failures(self) -> None:
         """Adds the new ones to the latest step."""
-        *earlier, latest = self.steps.values()
-        latest.false_failures = self.false_failures - sum(step.false_failures for step in earlier)
+        if latest := next(reversed(self.steps.values()), None):
+            latest.false_failures += self.false_failures - self.counted_failures
+        self.counted_failures = self.false_failures
 
     async def pause(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
         self.count_false_failures()
 
-    async def measure(self) -> None:
+    async def measure_start(self) -> None:
         with self.step("all start"):
             await self.start()
+
+    async def measure_changes(self) -> None:
         await self.pause(SETTLE_TIME - REST_WINDOW)
         rest = await self.load()
         await self.partition()
@@ -136,7 +139,7 @@ class Fleet(Cluster):
         for loop in loops:
             loop.kill()
         with self.step("at rest after starving"):
-            async with asyncio.timeout(REST_TIMEOUT):
+            async with asyncio.timeout(self.timeout):
                 while await self.load() > 2 * rest or not all(map(self.is_complete, self.nodes.values())):
                     pass
 
@@ -154,28 +157,29 @@ def size_table(fleets: list[Fleet]) -> str:
     """Returns the medians of the times, and the sums of the false reports."""
     systems = list(dict.fromkeys(fleet.system for fleet in fleets))
 
-    def summary(name: str, system: System) -> Step | None:
-        steps = [fleet.steps[name] for fleet in fleets if fleet.system == system and name in fleet.steps]
-        if not steps:
-            return None
-        seconds = statistics.median(step.seconds for step in steps)
-        processor_seconds = statistics.median(step.processor_seconds for step in steps)
-        return Step(seconds, processor_seconds, sum(step.false_failures for step in steps))
+    def runs(name: str, system: System) -> list[Step]:
+        return [fleet.steps[name] for fleet in fleets if fleet.system == system and name in fleet.steps]
 
-    def cell(step: Step | None) -> str:
-        if not step:
-            return "-"
-        times = "timed out" if math.isinf(step.seconds) else f"{step.seconds:.1f}; {step.processor_seconds:.1f}"
-        return f"{times}; {step.false_failures} false" if step.false_failures else times
+    def median(figures: list[float]) -> float:
+        return statistics.median(figures or [math.nan])
 
-    def ratios(ours: Step | None, serf: Step | None) -> str:
-        if not ours or not serf or math.isinf(ours.seconds + serf.seconds):
-            return "-"
-        return f"{ours.seconds / serf.seconds:.2f}; {ours.processor_seconds / serf.processor_seconds:.2f}"
+    def row(name: str, system: System) -> list[str]:
+        steps = runs(name, system)
+        seconds = median([step.seconds for step in steps])
+        return [
+            name,
+            system.name,
+            str(len(steps)),
+            str(sum(math.isinf(step.seconds) for step in steps)),
+            f"over {fleets[0].timeout:.0f}" if math.isinf(seconds) else two_digits(seconds),
+            two_digits(median([step.processor_seconds for step in steps])),
+            str(sum(step.false_failures for step in steps)),
+            *([ratio(seconds, median([step.seconds for step in runs(name, SERF)]))] if SERF in systems else []),
+        ]
 
-    def row(name: str) -> list[str]:
-        cells = [cell(summary(name, system)) for system in systems]
-        return [name, *cells, ratios(summary(name, systems[0]), summary(name, SERF))]
-
-    header = [f"{len(fleets[0].hosts)} nodes: seconds; processor seconds", *(it.name for it in systems), "÷ serf"]
-    return table(header, map(row, dict.fromkeys(name for fleet in fleets for name in fleet.steps)))
+    title = f"{len(fleets[0].hosts)} nodes"
+    header = [title, "program", "runs", "timed out", "seconds", "processor seconds", "false failures"]
+    if SERF in systems:
+        header.append("seconds ÷ serf")
+    names = dict.fromkeys(name for fleet in fleets for name in fleet.steps)
+    return table(header, (row(name, system) for name in names for system in systems if runs(name, system)))

@@ -10,10 +10,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from clusters import SERF, WAIT_TIMEOUT, Cluster, Network, Node, System, progress, table
+from clusters import SERF, START_INTERVAL, WAIT_TIMEOUT, Cluster, Network, Node, System, progress
+from report import ratio, table, two_digits
 
 # Times in seconds.
-START_INTERVAL = 0.05
 SETTLE_TIME = 20
 WAVE_TIME = 5
 DELIVERY_TIMEOUT = 40
@@ -34,11 +34,12 @@ class Broadcast:
 
 @dataclass
 class Delays:
-    """The seconds until each delivery, and the number of those that never came."""
+    """The seconds until each delivery, and the numbers of those that were owed and that never came."""
 
     median: float
     p99: float
     longest: float
+    owed: int
     missing: int
 
 
@@ -59,11 +60,13 @@ class Broadcasters(Cluster):
             self.broadcasts[text[0]].arrived.setdefault(node.name, time.monotonic())
         super().on_line(node, line)
 
-    async def measure(self) -> None:
-        size = len(self.hosts)
-        await self.start_nodes(range(size))
-        await self.wait(self.is_complete)
+    async def measure_start(self) -> None:
+        await self.start_nodes(range(len(self.hosts)))
+        await self.wait_for_start()
         await self.end_phase("in the start")
+
+    async def measure_changes(self) -> None:
+        size = len(self.hosts)
         await asyncio.sleep(SETTLE_TIME)
         for index in range(0, size, math.ceil(size / SHARES)):
             await asyncio.gather(self.broadcast(index), asyncio.sleep(1))
@@ -116,8 +119,9 @@ class Broadcasters(Cluster):
             for sent in self.broadcasts.values()
             for node in sent.owed & set(sent.arrived)
         )
+        missing = self.count_missing()
         self.phases[name] = Delays(
-            delays[len(delays) // 2], delays[len(delays) * 99 // 100], delays[-1], self.count_missing()
+            delays[len(delays) // 2], delays[len(delays) * 99 // 100], delays[-1], len(delays) + missing, missing
         )
         self.broadcasts.clear()
         progress(f"{self}, {name}: {self.phases[name]}")
@@ -137,7 +141,7 @@ def tables(clusters: list[Broadcasters]) -> list[str]:
 
 
 def size_table(clusters: list[Broadcasters]) -> str:
-    """Returns the medians of the rounds, and the sums of their missing deliveries."""
+    """Returns the medians of the rounds, and the sums of their deliveries."""
 
     def rounds(phase: str, system: System) -> list[Delays]:
         return [cluster.phases[phase] for cluster in clusters if cluster.system == system and phase in cluster.phases]
@@ -148,12 +152,18 @@ def size_table(clusters: list[Broadcasters]) -> str:
 
     def row(phase: str, system: System) -> list[str]:
         own = rounds(phase, system)
-        ratio = seconds(own)[0] / seconds(rounds(phase, SERF))[0]
-        times = [f"{figure:.2g}" for figure in seconds(own)]
-        return [phase, system.name, str(len(own)), *times, str(sum(delays.missing for delays in own)), f"{ratio:.2f}"]
+        counts = [sum(delays.owed for delays in own), sum(delays.missing for delays in own)]
+        return [
+            phase,
+            system.name,
+            str(len(own)),
+            *map(two_digits, seconds(own)),
+            *(str(count) if own else "-" for count in counts),
+            ratio(seconds(own)[0], seconds(rounds(phase, SERF))[0]),
+        ]
 
     phases = dict.fromkeys(phase for cluster in clusters for phase in cluster.phases)
     systems = dict.fromkeys(cluster.system for cluster in clusters)
     title = f"a broadcast among {len(clusters[0].hosts)} nodes"
-    header = [title, "program", "rounds", "median, s", "p99, s", "longest, s", "missing", "median ÷ serf"]
+    header = [title, "program", "rounds", "median, s", "p99, s", "longest, s", "owed", "missing", "median ÷ serf"]
     return table(header, (row(phase, system) for phase in phases for system in systems))
