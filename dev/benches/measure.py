@@ -1,7 +1,8 @@
 """Measures the figures of docs/reference/performance.md, and writes them there, and a summary into the README.
 
 The page names the commands: each paragraph `$ COMMAND` is followed by the tables that it prints, which
-this script replaces. It shows the rest of the output, and notes the date behind the command.
+this script replaces. It shows the rest of the output, and notes the date behind the command. A command that fails
+keeps its former tables, and the others still run.
 """
 
 import argparse
@@ -12,13 +13,15 @@ import shlex
 import shutil
 import subprocess
 import sys
+import time
 import tomllib
 from datetime import date
-from decimal import Decimal
 from functools import cache
 from itertools import dropwhile, groupby
 from pathlib import Path
 from typing import NamedTuple
+
+from report import EXIT_FAULT, two_digits
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/reference/performance.md"
@@ -26,8 +29,9 @@ README = ROOT / "README.md"
 SUMMARY_HEAD = "| summary |"
 # The first cells of the tables that the summary is taken from.
 KILL = "`kill -9`, until all have dropped it"
-SILENCE = "a silent host, until all have dropped it"
-REST = "a node at rest (÷ serf)"
+SPREAD = "a broadcast among 100 nodes"
+MANY = "100 nodes"
+REST = "a node at rest"
 TOPIC_RATE = "all of 32 nodes publish | highest rate, messages a second"
 
 
@@ -47,41 +51,44 @@ class Headline(NamedTuple):
     peers: dict[str, Cell]
 
 
-def beside_tokio(label: str, layer: str) -> Headline:
-    tokio = Cell("tcp/own-1KiB | tokio, buffered by hand", "result")
-    return Headline(label, "case", Cell(f"tcp/own-1KiB | rumormill, {layer}", "result"), {"plain tokio": tokio})
-
-
 def beside_tarpc(load: str) -> Headline:
     peers = {"tarpc with TLS": Cell(load, "tarpc with TLS"), "plain tarpc": Cell(load, "tarpc")}
     return Headline(f"calls/s, {load}", "calls/s over tcp", Cell(load, "rumormill"), peers)
 
 
-def beside_serf(label: str, table: str, column: str) -> Headline:
-    return Headline(label, table, Cell("tcp and udp", column), {"serf": Cell("serf", column)})
+def beside_serf(label: str, table: str, row: str, column: str) -> Headline:
+    """`row` has braces in the place of the program."""
+    return Headline(label, table, Cell(row.format("tcp and udp"), column), {"serf": Cell(row.format("serf"), column)})
 
 
 SUMMARY = [
-    beside_tokio("messages/s of 1 KiB, plain `tcp` transport", "transport"),
-    beside_tokio("the same through an endpoint", "endpoint"),
-    *map(beside_tarpc, ["1 caller, 64 B", "64 callers, 64 B", "4 callers, 1 MB"]),
+    beside_serf("seconds until a broadcast reaches 99 % of 100 nodes", SPREAD, "at rest | {}", "p99, s"),
+    beside_serf("deliveries missing after a rolling update of 30 of them", SPREAD, "in an update | {}", "missing"),
+    beside_serf("seconds until 10 nodes have dropped a killed process", KILL, "{} | 10", "mean, s"),
+    beside_serf("seconds until 100 nodes have dropped a lost zone", MANY, "a third is cut off | {}", "seconds"),
+    beside_serf("seconds until 100 starting nodes know each other", MANY, "all start | {}", "seconds"),
+    beside_serf("resident MB of an idle node", REST, "{} | 10", "resident MB"),
+    Headline(
+        "messages/s of 1 KiB, `send_to` of an endpoint",
+        "case",
+        Cell("tcp/own-1KiB | rumormill, endpoint with `send_to`", "per second"),
+        {"plain tokio, batched": Cell("tcp/own-1KiB | tokio, buffered by hand", "per second")},
+    ),
+    *map(beside_tarpc, ["1 caller, 64 B", "4 callers, 1 MB"]),
     Headline(
         "messages/s of a topic, 32 publishing processes",
         "a process for each node",
         Cell(TOPIC_RATE, "rumormill"),
         {"plain nats-server": Cell(TOPIC_RATE, "nats-server")},
     ),
-    beside_serf("seconds until 10 nodes have dropped a killed one", KILL, "mean"),
-    beside_serf("seconds until they have dropped a silent host", SILENCE, "mean"),
-    beside_serf("bytes/s of an idle node", REST, "bytes/s"),
-    beside_serf("its resident MB", REST, "resident MB"),
 ]
 COMMAND = re.compile(r"`\$ ([^`]+)`(, measured on .*)?")
 HEADING = re.compile(r"^(`\$ (?!machine`).*`, measured on \S+ with version \S+)(?: on (.*))?:$", re.MULTILINE)
 PROCESSOR = re.compile(r"^\| processor \| (.*) \|$", re.MULTILINE)
 # The programs that can run beside those of another commit.
 WITH_BASELINE = ["broadcast", "calls"]
-SIMULATIONS = ["figures", "scale", "soak"]
+# The program that each script starts.
+SCRIPTS = {"handlers.py": "rumormill", "hosts.py": "rumormill", "links.py": "link"}
 TOOLS = ["cargo", "ip", "nats-server", "nft", "serf"]
 PEER_CRATES = ["tarpc", "tokio", "tokio-rustls", "quinn"]
 
@@ -92,25 +99,28 @@ def output(*command: str | Path) -> str:
 
 
 @cache
-def build(*arguments: str) -> Path:
-    """Builds with the release profile, and returns the folder of the programs."""
+def build(name: str) -> Path:
+    """Builds a program with the release profile, and returns its path."""
     target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+    if name == "rumormill":
+        arguments = ["-p", name]
+    else:
+        feature = "simulated" if name == "members" else "tarpc"
+        arguments = ["--manifest-path", "dev/benches/Cargo.toml", "--features", feature, f"--bin={name}"]
     output("cargo", "build", "--release", "--locked", "--target-dir", target, *arguments)
-    return target / "release"
+    return target / "release" / name
 
 
-def program(name: str) -> list[str | Path]:
-    """Builds what a command of the page needs, and returns the words that start it."""
-    if name in ("handlers.py", "hosts.py"):
-        return [sys.executable, f"dev/benches/{name}", build("-p", "rumormill") / "rumormill"]
-    if name == "links.py":
-        return [sys.executable, "dev/benches/links.py", *program("link")]
-    if name == "overload.py":
-        return [sys.executable, "dev/benches/overload.py"]
-    if name in SIMULATIONS:
-        return [build("-p", "rumormill-simulator", *(f"--bin={it}" for it in SIMULATIONS)) / name]
-    feature = "simulated" if name == "members" else "tarpc"
-    return [build("--manifest-path", "dev/benches/Cargo.toml", "--features", feature, f"--bin={name}") / name]
+def program(name: str, built: list[Path]) -> list[str | Path]:
+    """Returns the words that start a command of the page. Builds its program unless a folder of `built` has it."""
+    if name in SCRIPTS:
+        return [sys.executable, f"dev/benches/{name}", *program(SCRIPTS[name], built)]
+    paths = [folder.resolve() / name for folder in built]
+    return [next(filter(Path.is_file, paths), None) or build(name)]
+
+
+def release() -> str:
+    return tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
 def processor() -> str:
@@ -142,15 +152,35 @@ def version_in(text: str) -> str:
     return version[0] if version else "of an unknown version"
 
 
-def measure(command: str, baseline: Path | None) -> list[str]:
-    """Runs a command, shows its output, and returns its tables, without those that compare with the baseline."""
+def run(command: str, built: list[Path], baseline: Path | None) -> tuple[str, int]:
+    """Runs a command, shows its output and its duration, and returns the output and the exit code."""
     name, *arguments = shlex.split(command)
+    if name == "machine":
+        return machine(), 0
     if baseline and name in WITH_BASELINE:
         arguments += ["--baseline", str(baseline.resolve() / name)]
+    words = [*program(name, built), *arguments]
+    began = time.monotonic()
+    result = subprocess.run(words, cwd=ROOT, check=False, stdout=subprocess.PIPE, text=True)
+    print(f"{result.stdout}\n<-- {command}: {time.monotonic() - began:.0f} s", flush=True)
+    return result.stdout, result.returncode
+
+
+def measure(command: str, built: list[Path], baseline: Path | None) -> list[str]:
+    """Renews the tables of a command, without those that compare with the baseline. Returns what went wrong."""
     print(f"--> {command}", flush=True)
-    text = machine() if name == "machine" else output(*program(name), *arguments)
-    print(text, flush=True)
-    return [table for table in tables_of(text) if "÷ baseline" not in table]
+    try:
+        text, code = run(command, built, baseline)
+    except (OSError, subprocess.CalledProcessError) as error:
+        return [f"it has not run: {error}"]
+    tables = [table for table in tables_of(text) if "÷ baseline" not in table]
+    if code not in (0, EXIT_FAULT) or not tables:
+        return [f"it has failed with the exit code {code}, and keeps its former tables"]
+    PAGE.write_text(replace_output(PAGE.read_text(), command, tables))
+    problems = [f"its rounds are too short or too few for {row}" for row in text.splitlines() if "| ~" in row]
+    if code == EXIT_FAULT:
+        problems.append("a cluster has timed out, or has dropped a live member")
+    return problems
 
 
 def tables_of(text: str) -> list[str]:
@@ -167,8 +197,7 @@ def replace_output(page: str, command: str, tables: list[str]) -> str:
     paragraphs = page.rstrip("\n").split("\n\n")
     start = [command_in(paragraph) for paragraph in paragraphs].index(command)
     rest = dropwhile(lambda paragraph: paragraph.startswith("|"), paragraphs[start + 1 :])
-    version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-    heading = f"`$ {command}`, measured on {date.today()} with version {version}"
+    heading = f"`$ {command}`, measured on {date.today()} with version {release()}"
     heading += ":" if command == "machine" else f" on {processor()}:"
     renewed = "\n\n".join([*paragraphs[:start], heading, *tables, *rest]) + "\n"
     return name_processors(renewed, usual_processor(page))
@@ -189,35 +218,59 @@ def name_processors(page: str, former: str) -> str:
     return HEADING.sub(heading, page)
 
 
-def figure(table: str, cell: Cell) -> str:
-    """Returns the number at the start of a cell, rounded to two digits."""
-    head, *rows = table.splitlines()
-    row = next(row for row in rows if row.startswith(f"| {cell.row} |"))
-    cells = dict(zip(head[2:-2].split(" | "), row[2:-2].split(" | "), strict=True))
-    number = float(re.split(r"[^\d. ]", cells[cell.column])[0].replace(" ", ""))
-    return f"{Decimal(f'{number:.1e}'):,f}"
+def cells_of(page: str, title: str, row: str) -> dict[str, str]:
+    """Returns the cells of a row by their columns, or none if the page lacks that row."""
+    for head, *lines in map(str.splitlines, tables_of(page)):
+        for line in lines:
+            if head.startswith(f"| {title} |") and line.startswith(f"| {row} |"):
+                return dict(zip(head[2:-2].split(" | "), line[2:-2].split(" | "), strict=True))
+    return {}
+
+
+def figure(page: str, title: str, cell: Cell, peer: str = "") -> str:
+    """Returns the number of a cell with two digits, and in brackets the peer and the runs that have timed out."""
+    cells = cells_of(page, title, cell.row)
+    match = re.fullmatch(r"(over )?([\d. ]+)", cells.get(cell.column, ""))
+    if not match:
+        raise LookupError(f"the table '{title}' has no '{cell.column}' for '{cell.row}'")
+    number = (match[1] or "") + two_digits(float(match[2].replace(" ", ""))).replace(" ", ",")
+    notes = [peer] if peer else []
+    if cells.get("timed out", "0") != "0":
+        notes.append(f"{cells['timed out']} of {cells['runs']} timed out")
+    return f"{number} ({', '.join(notes)})" if notes else number
 
 
 def summary(page: str) -> str:
     """Returns the table of SUMMARY."""
     lines = [f"{SUMMARY_HEAD} rumormill | peer |", "|---|--:|---|"]
     for headline in SUMMARY:
-        table = next(it for it in tables_of(page) if it.startswith(f"| {headline.table} |"))
-        peers = [f"{figure(table, cell)} ({peer})" for peer, cell in headline.peers.items()]
-        lines.append(f"| {headline.label} | {figure(table, headline.ours)} | {'; '.join(peers)} |")
+        ours = figure(page, headline.table, headline.ours)
+        peers = [figure(page, headline.table, cell, peer) for peer, cell in headline.peers.items()]
+        lines.append(f"| {headline.label} | {ours} | {'; '.join(peers)} |")
     return "\n".join(lines)
 
 
 def write_summary() -> None:
-    table = summary(PAGE.read_text())
+    try:
+        table = summary(PAGE.read_text())
+    except LookupError as error:
+        print(f"the README keeps its summary, since {error}", flush=True)
+        return
     paragraphs = README.read_text().split("\n\n")
     README.write_text("\n\n".join(table if text.startswith(SUMMARY_HEAD) else text for text in paragraphs))
+
+
+def print_outdated() -> None:
+    for line in PAGE.read_text().splitlines():
+        if (command := command_in(line)) and f"with version {release()}" not in line:
+            print(f"not yet measured with {release()}: {command}")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("words", nargs="*", help="run only these commands, or those that contain one of these words")
     parser.add_argument("--baseline", type=Path, help="a folder with `calls` and `broadcast` of another commit")
+    parser.add_argument("--built", type=Path, action="append", default=[], help="a folder of programs not to build")
     arguments = parser.parse_args()
     words = arguments.words
     commands = [command for line in PAGE.read_text().splitlines() if (command := command_in(line))]
@@ -230,10 +283,13 @@ def main() -> None:
     # A whole command selects only itself, even if a longer one contains it.
     parts = [word for word in words if word not in commands]
     commands = [it for it in commands if not words or it in words or any(part in it for part in parts)]
+    problems = []
     for command in commands:
-        tables = measure(command, arguments.baseline)
-        PAGE.write_text(replace_output(PAGE.read_text(), command, tables))
+        problems += [f"{command}: {problem}" for problem in measure(command, arguments.built, arguments.baseline)]
         write_summary()
+    print_outdated()
+    if problems:
+        sys.exit("\n".join(problems))
 
 
 if __name__ == "__main__":

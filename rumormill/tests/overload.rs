@@ -1,6 +1,6 @@
 //! Full links and busy handlers, among whole nodes with the preset `lan`.
 //!
-//! Each test prints its figures, of which docs/reference/performance.md has the worst over many seeds.
+//! Each test prints its figures.
 #![cfg(feature = "testing")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

@@ -88,9 +88,10 @@ fn the_figures_of_the_readme_are_those_that_were_measured() {
     }
 }
 
-/// Returns the number at the start of a cell.
+/// Returns the number at the start of a cell. That of a timeout is behind "over".
 fn number(cell: &str) -> Option<f64> {
     cell.replace([' ', ','], "")
+        .trim_start_matches("over")
         .split(|c: char| !c.is_ascii_digit() && c != '.')
         .next()?
         .parse()
