@@ -6,7 +6,7 @@
 
 use std::array;
 
-use ed25519_dalek::{Signature, Signer, VerifyingKey};
+use ed25519_dalek::{Signature, Signer, Verifier, VerifyingKey};
 use ring::signature::{ED25519, UnparsedPublicKey};
 use rumormill_transport_api::NodeId;
 
@@ -130,10 +130,11 @@ impl PublicKey {
     }
 
     /// `S` is checked here, since any crate of a program can switch that off in ed25519-dalek, with the
-    /// feature `legacy_compatibility`.
+    /// feature `legacy_compatibility`. Its `verify_strict` would decompress `R`, and check the key again.
     fn verify_by_dalek(&self, message: &[u8], signature: &[u8; SIGNATURE_LEN]) -> bool {
         [number_at(signature, 48), number_at(signature, 32)] < GROUP_ORDER
-            && self.0.verify_strict(message, &Signature::from_bytes(signature)).is_ok()
+            && !has_small_r(signature)
+            && self.0.verify(message, &Signature::from_bytes(signature)).is_ok()
     }
 }
 
