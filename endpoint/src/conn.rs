@@ -7,6 +7,7 @@ pub(crate) mod context;
 pub(crate) mod coop;
 mod delivery;
 pub(crate) mod headroom;
+pub(crate) mod in_use;
 pub(crate) mod input_limiter;
 pub(crate) mod lanes;
 pub(crate) mod limit;

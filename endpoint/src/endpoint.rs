@@ -46,7 +46,7 @@ use crate::{
     accept::accept_conns,
     admission::{Admission, Denied, Ticket, refusal_log::RecentRefusal},
     config::Config,
-    conn::run_connection,
+    conn::{in_use::InUse, run_connection},
     dial::{connector::run_connector, policy::DialDenied, retry::Retry},
     endpoint::{
         clock::{Clock, saturating_add},
@@ -311,11 +311,13 @@ impl Endpoint {
         self.check_open()?;
         let established =
             self.inner.tasks.in_runtime(pin!(self.inner.connect_any(addr, retry))).await?;
-        self.run_connected(addr, established)
+        let node = established.peer.node();
+        self.run_connected(addr, established)?.wait().await;
+        Ok(node)
     }
 
     /// Starts the task of a conn. Not `async`, so that its code is not compiled in the caller's crate.
-    fn run_connected(&self, addr: &Addr, established: Established) -> Result<NodeId, Error> {
+    fn run_connected(&self, addr: &Addr, established: Established) -> Result<InUse, Error> {
         let node = established.peer.node();
         established.peer.mark_wanted();
 
@@ -331,14 +333,16 @@ impl Endpoint {
         drop(table);
         let peer = established.peer.clone();
         let dialled = Some(addr.for_peers());
+        let (notice, in_use) = InUse::new();
         self.inner.tasks.try_spawn(async move {
             tokio::select! {
                 biased;
                 () = run_connection(&inner, &link, Lane::Urgent, established) => (),
                 never = inner.follow_name(dialled, &peer, &link) => match never {},
+                never = notice => match never {},
             }
         })?;
-        Ok(node)
+        Ok(in_use)
     }
 
     /// Sets the addresses of a peer, in order of preference. They replace all earlier ones.

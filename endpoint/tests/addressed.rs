@@ -181,6 +181,16 @@ async fn messages_share_the_conn_of_a_connect() {
     }
 }
 
+/// On several threads, a message would otherwise overtake the task of the conn, and cause a second dial.
+#[tokio::test(start_paused = true)]
+async fn the_conn_of_a_connect_is_in_use_when_that_returns() {
+    let network = Network::new(1);
+    let (server, _server_inbox) = start(builder(&network).listen("mem://server")).await;
+    let (client, _inbox) = start(builder(&network)).await;
+    let node = client.connect(&server.addresses()[0]).await.unwrap();
+    assert!(client.peer_status(node).unwrap().route.is_some());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_living_address_is_reached_among_more_silent_ones_than_conns() {
     let network = Network::new(1);

@@ -11,7 +11,7 @@ use rumormill_transport_api::{NodeId, task::BoxFuture};
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    conn::link::Scope,
+    conn::{in_use::InUse, link::Scope},
     dial::requests::DialReason,
     endpoint::{Endpoint, PeerInfo, error::RequestFailure, inner::EndpointInner},
     peer::{Membership, Peer, Presence, conns::ConnRole},
@@ -138,8 +138,16 @@ impl EndpointInner {
             let dialling = pin!(self.dial_fastest(&addrs, peer, role, None));
             if let Some((established, addr)) = self.tasks.in_runtime(dialling).await {
                 let inner = self.clone();
-                let run = async move { inner.run_dialled(established, addr, role).await };
-                return self.tasks.try_spawn(run).is_ok();
+                let (notice, in_use) = InUse::new();
+                let spawned = self.tasks.try_spawn(async move {
+                    tokio::select! {
+                        biased;
+                        () = inner.run_dialled(established, addr, role) => (),
+                        never = notice => match never {},
+                    }
+                });
+                in_use.wait().await;
+                return spawned.is_ok();
             }
         }
         peer.is_connected()
