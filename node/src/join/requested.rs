@@ -25,8 +25,12 @@ impl RequestedJoins {
         let node = gossip.join(addr).await?;
         self.0.send_modify(|joins| {
             joins.retain(|(other, _)| other != addr);
-            if joins.len() == MAX_ADDRS {
-                joins.pop_front();
+            // The addresses of forgotten members are never dialled, so they give way first.
+            joins.retain(|(_, node)| gossip.read_members(|all| find(all, *node).is_some()));
+            if joins.len() == MAX_ADDRS
+                && let Some((addr, _)) = joins.pop_front()
+            {
+                debug!(%addr, "the oldest address that was joined is no longer remembered");
             }
             joins.push_back((addr.clone(), node));
         });
