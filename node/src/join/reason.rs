@@ -67,6 +67,13 @@ impl Reason {
         }
     }
 
+    /// Whether a node has replied that does not admit this one.
+    pub(super) fn is_refusal(&self) -> bool {
+        let Self::Join(JoinError::Endpoint(error)) = self else { return false };
+        // With different secrets, either side may be the first to deny the other's ticket.
+        error.is_not_admitted() || error.is_other_cluster() || matches!(error, Error::Denied { .. })
+    }
+
     /// Whether the dial got no reply from a node.
     pub(super) fn is_unanswered(&self) -> bool {
         matches!(self, Self::Join(JoinError::Endpoint(error)) | Self::OnlyTcp(error) if is_unanswered(error))

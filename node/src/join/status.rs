@@ -75,6 +75,12 @@ impl JoinStatus {
         self.attempts().by_address.get(address).is_some_and(is_unanswered)
     }
 
+    /// Whether the last attempt at any address has reached a node that does not admit this one.
+    pub(crate) fn was_refused(&self) -> bool {
+        let is_refused = |last: &Attempt| last.outcome.as_ref().is_err_and(Reason::is_refusal);
+        self.attempts().by_address.values().any(is_refused)
+    }
+
     /// Waits until the node has tried each address once, including those that it only remembers. Cancel-safe.
     #[cfg(feature = "admin")]
     pub(crate) async fn first_round(&self) {

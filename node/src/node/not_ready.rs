@@ -16,7 +16,8 @@ pub enum NotReady {
     Joining,
     /// It leaves or has left, or another process has its key.
     Leaving,
-    /// It was a member, and the cluster refuses it now.
+    /// The cluster does not admit it, or no longer: it has another secret, ticket or cluster name.
+    /// [`Operator::join_attempts`](super::Operator::join_attempts) has the details.
     Refused,
     /// An operator has removed it from the cluster.
     Removed,
@@ -38,7 +39,9 @@ impl fmt::Display for NotReady {
             Self::Draining => "it is draining",
             Self::Joining => "it has not joined yet",
             Self::Leaving => "it leaves or has left",
-            Self::Refused => "the cluster refuses it",
+            Self::Refused => {
+                "the cluster refuses it; check its secret or ticket, and the cluster's name"
+            }
             Self::Removed => "it was removed from the cluster",
             Self::Starting => "it is starting",
             Self::TicketInvalid => "its ticket has expired, was revoked, or is of another issuer",

@@ -80,6 +80,7 @@ impl<'a> Operator<'a> {
             _ if self.is_removed() => NotReady::Removed,
             _ if inner.admitter.own_denial().is_some() => NotReady::TicketInvalid,
             _ if inner.join_status.is_cut_off() => NotReady::Refused,
+            _ if !has_joined && inner.join_status.was_refused() => NotReady::Refused,
             _ if !has_joined => NotReady::Joining,
             Readiness::Ready => return None,
             Readiness::Draining => NotReady::Draining,
