@@ -21,7 +21,7 @@ use rumormill_node::{
 };
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, NodeId};
-use tracing::level_filters::LevelFilter;
+use tracing::{level_filters::LevelFilter, warn};
 
 pub(crate) use self::flags::Args;
 use self::{
@@ -113,9 +113,7 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
         ControlFlow::Continue(started) => started,
         ControlFlow::Break(code) => return Ok(code),
     };
-    if node.operator().settings().config.node.identity.is_none() {
-        output::note("a fresh key, for this run only; `rumormill keygen` makes one to keep");
-    }
+    print_notes(&node);
     let printer =
         NonBlockingPrinter::of_stdout(format).map_err(|source| CliError::Start { source })?;
     let node_loop = NodeLoop {
@@ -132,6 +130,18 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
         not_ready: None,
     };
     node_loop.run().await
+}
+
+/// Points out settings that are valid, but seldom meant.
+fn print_notes(node: &Node) {
+    let settings = node.operator().settings();
+    let config = &settings.config;
+    if config.node.identity.is_none() {
+        output::note("a fresh key, for this run only; `rumormill keygen` makes one to keep");
+    }
+    if config.listen.is_empty() && config.join.is_empty() && settings.discover.is_empty() {
+        warn!("this node listens nowhere and joins no address; add --listen :7946, or --join");
+    }
 }
 
 /// Adds where the other process can be reached.

@@ -556,6 +556,16 @@ async fn state_prints_the_keys_of_members_as_text() {
 }
 
 #[cfg(target_os = "linux")]
+#[test]
+fn a_node_that_no_other_can_find_warns() {
+    use crate::program::node::daemon::DaemonCommand;
+
+    let node = DaemonCommand::new().args(&["--cluster", "c", "--open", "--admin", "off"]).start();
+    let warning = node.wait_for_stderr(|line| line.contains("listens nowhere"));
+    assert!(warning.contains("--listen"), "{warning}");
+}
+
+#[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn ready_fails_with_the_reason_while_the_node_has_not_joined() {
     use crate::program::node::daemon::DaemonCommand;
