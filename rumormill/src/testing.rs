@@ -21,11 +21,12 @@
 //! # }
 //! ```
 
+mod convergence;
 mod partitions;
 mod transports;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     num::NonZeroU64,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
@@ -34,12 +35,12 @@ use std::{
 use rumormill_endpoint::Clock;
 use rumormill_identity::SecretKey;
 use rumormill_node::{Admission, Client, Node, NodeBuilder, Preset, StartError};
-use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
-pub use rumormill_transport_mem::{Link, Network};
+use rumormill_transport_api::{Addr, sync::Mutex};
+pub use rumormill_transport_mem::{Event, EventKind, Link, Network};
 use tokio::time::{Instant, sleep_until};
 
-use self::partitions::Partitions;
 pub use self::transports::Transports;
+use self::{convergence::Convergence, partitions::Partitions};
 
 /// Nodes on a simulated network, by name. Each is a host of the [`Network`] with that name.
 ///
@@ -132,7 +133,8 @@ impl Cluster {
 
     /// Returns the builder of a node that the test starts and keeps itself: one with an inbox or another
     /// admission, or a second process with the same key. It listens at the host `name` of the
-    /// [`network`](Self::network), has a fresh key and the preset `local`, and joins no node.
+    /// [`network`](Self::network), has the preset `local`, and joins no node. Its key is fresh, unless it has a
+    /// state directory with one.
     ///
     /// Of the methods that take a name, only [`partition`](Self::partition) knows such a node. Dropping it
     /// is a crash.
@@ -152,7 +154,7 @@ impl Cluster {
             .preset(Preset::Local)
             // With the other presets, too.
             .set("reach.local", true)
-            .identity(self.key(FRESH_KEY, number))
+            .default_key(self.key(FRESH_KEY, number))
             .registry(transports::registry(&self.network, name)?)
             .simulated(seed, self.clock);
         Ok(self.transports.addrs(name).fold(builder, NodeBuilder::listen))
@@ -222,23 +224,16 @@ impl Cluster {
         &self.network
     }
 
-    /// Waits until the live members of each running node are exactly the other running nodes.
+    /// Waits until the live members of each running node are exactly the other running nodes, and it knows
+    /// the tags and the readiness that they have set. It does not wait for changes that they make meanwhile.
     ///
     /// # Panics
     /// If that takes ten minutes of tokio's clock, as it does during a partition.
     pub async fn converged(&self) {
         let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
-        let all: BTreeSet<NodeId> = self.running.values().map(Node::id).collect();
-        let differs = |node: &Node| {
-            let live = node.gossip().live_members().into_iter().map(|member| member.node);
-            live.chain([node.id()]).collect::<BTreeSet<_>>() != all
-        };
-        while let Some((name, node)) = self.running.iter().find(|(_, node)| differs(node)) {
-            assert!(
-                Instant::now() < deadline,
-                "{name} still sees {:?}",
-                node.gossip().live_members()
-            );
+        let convergence = Convergence::begin(&self.running);
+        while let Some(difference) = convergence.difference() {
+            assert!(Instant::now() < deadline, "{difference}");
             sleep_until(Instant::now() + POLL_INTERVAL).await;
         }
     }

@@ -5,9 +5,10 @@
 use std::time::Duration;
 
 use rumormill::{
-    Admission, MemberStatus, Node, Preset, Protocol, StartError,
+    Admission, MemberStatus, Node, Preset, Protocol, Readiness, Secret, StartError,
+    node::NotReady,
     protocol::ErrorKind,
-    testing::{Cluster, Link, Transports},
+    testing::{Cluster, Event, EventKind, Link, Transports},
 };
 use tokio::{
     io::{AsyncWriteExt, copy, sink},
@@ -24,6 +25,92 @@ async fn one_seed_gives_one_run() {
     assert_eq!(events_of(7).await, run);
     assert_eq!(events_of(7).await, run);
     assert_ne!(events_of(8).await, run);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_converged_cluster_knows_all_tags_and_readiness() {
+    let mut cluster = Cluster::new(shifted(1));
+    let latency = Duration::from_millis(20);
+    cluster.network().set_default_link(Link { latency, ..Link::default() });
+    for name in ["a", "b", "c"] {
+        cluster.start_with(name, |node| node.tag("role", "worker")).await.unwrap();
+    }
+    let caller = cluster.start("caller").await.unwrap();
+    let selector = "role=worker".parse().unwrap();
+    let workers = || caller.select(&selector).iter().filter(|it| it.is_ready()).count();
+    cluster.converged().await;
+    assert_eq!(workers(), 3);
+
+    cluster.node("a").state().set_tag("role", "other").unwrap();
+    cluster.converged().await;
+    assert_eq!(workers(), 2);
+
+    cluster.node("b").state().set_readiness(Readiness::Draining).unwrap();
+    cluster.converged().await;
+    assert_eq!(workers(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_converges_while_a_tag_goes_on_changing() {
+    let mut cluster = Cluster::new(shifted(1));
+    let writer = cluster.start_with("writer", |node| node.tag("load", "none")).await.unwrap();
+    let reader = cluster.start("reader").await.unwrap();
+    let write = async {
+        for load in 0..10_000 {
+            writer.state().set_tag("load", &load.to_string()).unwrap();
+            sleep_until(Instant::now() + Duration::from_millis(1)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = write => panic!("the cluster has not converged"),
+        () = cluster.converged() => (),
+    }
+    assert!(reader.state().view().get(writer.id()).unwrap().tag("load").is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_builder_with_a_state_directory_keeps_the_key_that_the_seed_has_given_it() {
+    let mut ids = Vec::new();
+    for _run in 0..2 {
+        let directory = tempfile::tempdir().unwrap();
+        let cluster = Cluster::new(shifted(1));
+        for _start in 0..2 {
+            let builder = cluster.builder("a", Admission::Open).unwrap();
+            let node = builder.state_dir(directory.path()).start().await.unwrap();
+            ids.push(node.id());
+            node.leave().await;
+        }
+    }
+    assert_eq!(ids, [ids[0]; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_test_can_match_the_events_of_the_network() {
+    let mut cluster = Cluster::new(shifted(1));
+    cluster.network().record(1000);
+    cluster.start("a").await.unwrap();
+    cluster.start("b").await.unwrap().ready().await;
+    let is_join = |event: &Event| event.kind == EventKind::Dialed && &*event.from == "b";
+    assert!(cluster.network().take_events().iter().any(is_join));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_another_secret_or_cluster_says_that_it_is_refused() {
+    let cluster = Cluster::new(shifted(1));
+    let secret = Secret::generate();
+    let seed = cluster.builder("seed", secret.clone()).unwrap().start().await.unwrap();
+    let builders = [
+        cluster.builder("secret", Secret::generate()).unwrap(),
+        cluster.builder("open", Admission::Open).unwrap(),
+        cluster.builder("cluster", secret).unwrap().set("node.cluster", "other"),
+    ];
+    for builder in builders {
+        let node = builder.join_all(seed.addresses()).start().await.unwrap();
+        assert_eq!(node.operator().why_not_ready(), Some(NotReady::Joining));
+        sleep_until(Instant::now() + Duration::from_secs(10)).await;
+        assert_eq!(node.operator().why_not_ready(), Some(NotReady::Refused), "{}", node.name());
+    }
 }
 
 #[tokio::test(start_paused = true)]

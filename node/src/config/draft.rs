@@ -75,11 +75,16 @@ impl Draft {
         }
     }
 
+    /// Whether the program has chosen the key.
+    pub(super) fn has_passed_key(&self) -> bool {
+        self.identity.as_ref().is_some_and(|identity| !identity.is_default)
+    }
+
     /// Names the files of the state directory for the keys that no source sets.
     pub(super) fn name_state_files(&mut self, locations: &KeyLocations) {
         let Some(dir) = self.settings.state_dir.clone().map(StateDir::new) else { return };
         let is_unset = |key: &str| !locations.contains_key(key);
-        if is_unset("node.identity") && self.identity.is_none() {
+        if is_unset("node.identity") && !self.has_passed_key() {
             self.node.identity = Some(dir.key_file());
             if is_unset("node.ticket") && self.admission.issuers.is_some() {
                 self.node.ticket = Some(dir.ticket_file()).filter(|file| file.exists());

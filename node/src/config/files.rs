@@ -57,9 +57,15 @@ pub struct Files {
 pub struct Identity {
     key: SecretKey,
     pub(super) ticket: Option<Bytes>,
+    /// Whether it only replaces a random key, so that the key in a file has precedence.
+    pub(super) is_default: bool,
 }
 
 impl Identity {
+    pub(crate) fn by_default(key: SecretKey) -> Self {
+        Self { is_default: true, ..key.into() }
+    }
+
     /// Adds the ticket that was issued for the key.
     #[must_use]
     pub fn with_ticket(mut self, ticket: impl Into<Bytes>) -> Self {
@@ -70,7 +76,7 @@ impl Identity {
 
 impl From<SecretKey> for Identity {
     fn from(key: SecretKey) -> Self {
-        Self { key, ticket: None }
+        Self { key, ticket: None, is_default: false }
     }
 }
 

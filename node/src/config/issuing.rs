@@ -62,7 +62,7 @@ impl FileLoader<'_> {
     ) -> (Files, Issuing) {
         let mut issuing = self.issuing(settings);
         let config = issuing.admitted_in(settings.config.clone());
-        let identity = identity.or_else(|| first_identity(settings));
+        let identity = choose_identity(settings, identity);
         let now = Timestamp::now().0;
         let lifetime = settings.ticket_lifetime.as_secs();
         let replace =
@@ -104,12 +104,16 @@ impl FileLoader<'_> {
     }
 }
 
-/// Returns a new key if the state directory has none yet. The start of the node saves it.
-fn first_identity(settings: &Settings) -> Option<Identity> {
-    let file = StateDir::new(settings.state_dir.as_ref()?).key_file();
-    let is_missing = matches!(file.try_exists(), Ok(false));
-    let is_named = settings.config.node.identity == Some(file);
-    (is_named && is_missing).then(|| SecretKey::generate().into())
+/// Returns the identity, unless it is to be read from a file. The start of the node saves the first key of a state
+/// directory.
+fn choose_identity(settings: &Settings, passed: Option<Identity>) -> Option<Identity> {
+    let Some(file) = &settings.config.node.identity else { return passed };
+    let is_kept = settings.state_dir.iter().any(|dir| StateDir::new(dir).key_file() == *file);
+    if is_kept && matches!(file.try_exists(), Ok(false)) {
+        passed.or_else(|| Some(SecretKey::generate().into()))
+    } else {
+        passed.filter(|identity| !identity.is_default)
+    }
 }
 
 fn take_name(name: &mut Box<str>, ticket: &[u8]) {

@@ -9,6 +9,7 @@ use std::{
 
 use rumormill_discovery::{AnySource, Source};
 use rumormill_endpoint::{Clock, Inbox};
+use rumormill_identity::SecretKey;
 use rumormill_protocol::{Interceptor, Propagator, Protocol, nest};
 use rumormill_registry::Registry;
 use rumormill_state::Readiness;
@@ -263,6 +264,12 @@ impl NodeBuilder {
     pub fn simulated(mut self, seed: u64, clock: Clock) -> Self {
         self.options.simulation = Some((seed, clock));
         self
+    }
+
+    /// Sets the key that the node takes where it would generate one.
+    #[doc(hidden)]
+    pub fn default_key(self, key: SecretKey) -> Self {
+        self.identity(Identity::by_default(key))
     }
 
     /// Starts a node that receives no direct messages: those that others send it are dropped and

@@ -155,7 +155,7 @@ impl Checks<'_, Draft> {
     /// Refuses the files of what the program passes.
     fn check_passed_identity(&mut self) {
         let has_ticket = self.draft.identity.iter().any(|identity| identity.ticket.is_some());
-        if self.draft.node.identity.is_some() {
+        if self.draft.has_passed_key() && self.draft.node.identity.is_some() {
             self.reject(IDENTITY, "but the program passes a key; leave one of them out");
         }
         if has_ticket && self.draft.node.ticket.is_some() {

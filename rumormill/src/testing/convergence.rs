@@ -1,0 +1,53 @@
+//! Finds what the nodes of a cluster do not know of each other yet. It only reads, and so causes no traffic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rumormill_node::Node;
+
+use crate::state::{MemberState, Readiness};
+
+/// The running nodes with their names, and with their states at the beginning of a wait.
+pub(super) struct Convergence<'a>(Vec<(&'a str, &'a Node, MemberState)>);
+
+impl<'a> Convergence<'a> {
+    pub(super) fn begin(running: &'a BTreeMap<String, Node>) -> Self {
+        Self(running.iter().map(|(name, node)| (&**name, node, node.state().local())).collect())
+    }
+
+    /// Describes the first difference, if there is one.
+    pub(super) fn difference(&self) -> Option<String> {
+        self.other_members().or_else(|| self.other_summary())
+    }
+
+    fn other_members(&self) -> Option<String> {
+        let all: BTreeSet<_> = self.0.iter().map(|(_, node, _)| node.id()).collect();
+        self.0.iter().find_map(|(name, node, _)| {
+            let live = node.gossip().live_members();
+            let seen: BTreeSet<_> = live.iter().map(|it| it.node).chain([node.id()]).collect();
+            let names = live.iter().map(|member| &member.name);
+            (seen != all).then(|| format!("{name} still sees {:?}", Vec::from_iter(names)))
+        })
+    }
+
+    fn other_summary(&self) -> Option<String> {
+        self.0.iter().find_map(|(owner, member, first)| {
+            // No other node might ever catch up with a member that goes on changing.
+            let has_changed = !has_same_summary(first, &member.state().local());
+            let knows = |node: &Node| match node.state().known_state(member.id()) {
+                Some(known) => has_changed || has_same_summary(&known, first),
+                None => first.is_empty(),
+            };
+            let (name, ..) = self.0.iter().find(|(_, node, _)| !knows(node))?;
+            Some(format!("{name} lacks the tags or the readiness of {owner}"))
+        })
+    }
+}
+
+fn has_same_summary(one: &MemberState, other: &MemberState) -> bool {
+    // Each node decides for itself whether a ready member is degraded.
+    let readiness = |state: &MemberState| match state.readiness() {
+        Readiness::Degraded => Readiness::Ready,
+        readiness => readiness,
+    };
+    one.tags().eq(other.tags()) && readiness(one) == readiness(other)
+}
