@@ -139,7 +139,9 @@ fn print_notes(node: &Node) {
     if config.node.identity.is_none() {
         output::note("a fresh key, for this run only; `rumormill keygen` makes one to keep");
     }
-    if config.listen.is_empty() && config.join.is_empty() && settings.discover.is_empty() {
+    let has_seeds = !config.join.is_empty() || !settings.discover.is_empty();
+    // A state directory may have the members of the last run.
+    if config.listen.is_empty() && !has_seeds && settings.state_dir.is_none() {
         warn!("this node listens nowhere and joins no address; add --listen :7946, or --join");
     }
 }
