@@ -103,7 +103,7 @@ async fn a_node_with_another_secret_or_cluster_says_that_it_is_refused() {
     let builders = [
         cluster.builder("secret", Secret::generate()).unwrap(),
         cluster.builder("open", Admission::Open).unwrap(),
-        cluster.builder("cluster", secret).unwrap().set("node.cluster", "other"),
+        cluster.builder("cluster", secret.clone()).unwrap().set("node.cluster", "other"),
     ];
     for builder in builders {
         let node = builder.join_all(seed.addresses()).start().await.unwrap();
@@ -111,6 +111,13 @@ async fn a_node_with_another_secret_or_cluster_says_that_it_is_refused() {
         sleep_until(Instant::now() + Duration::from_secs(10)).await;
         assert_eq!(node.operator().why_not_ready(), Some(NotReady::Refused), "{}", node.name());
     }
+
+    let late = cluster.builder("late", secret.clone()).unwrap().start().await.unwrap();
+    cluster.partition(&["late"]);
+    let builder = cluster.builder("early", secret).unwrap().set("node.cluster", "other");
+    let node = builder.join_all(seed.addresses()).join_all(late.addresses()).start().await.unwrap();
+    sleep_until(Instant::now() + Duration::from_secs(10)).await;
+    assert_eq!(node.operator().why_not_ready(), Some(NotReady::Joining));
 }
 
 #[tokio::test(start_paused = true)]

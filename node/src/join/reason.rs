@@ -68,10 +68,14 @@ impl Reason {
     }
 
     /// Whether a node has replied that does not admit this one.
-    pub(super) fn is_refusal(&self) -> bool {
+    pub(super) fn is_denial(&self) -> bool {
         let Self::Join(JoinError::Endpoint(error)) = self else { return false };
         // With different secrets, either side may be the first to deny the other's ticket.
-        error.is_not_admitted() || error.is_other_cluster() || matches!(error, Error::Denied { .. })
+        error.is_not_admitted() || matches!(error, Error::Denied { .. })
+    }
+
+    pub(super) fn is_other_cluster(&self) -> bool {
+        matches!(self, Self::Join(JoinError::Endpoint(error)) if error.is_other_cluster())
     }
 
     /// Whether the dial got no reply from a node.

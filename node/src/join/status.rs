@@ -75,10 +75,13 @@ impl JoinStatus {
         self.attempts().by_address.get(address).is_some_and(is_unanswered)
     }
 
-    /// Whether the last attempt at any address has reached a node that does not admit this one.
+    /// Whether the last attempts show that the cluster does not admit this node.
     pub(crate) fn was_refused(&self) -> bool {
-        let is_refused = |last: &Attempt| last.outcome.as_ref().is_err_and(Reason::is_refusal);
-        self.attempts().by_address.values().any(is_refused)
+        let attempts = self.attempts();
+        let reasons = || attempts.by_address.values().filter_map(|it| it.outcome.as_ref().err());
+        // Another cluster may have taken one address, while the seed at another is only late.
+        reasons().any(Reason::is_denial)
+            || (reasons().any(Reason::is_other_cluster) && !reasons().any(Reason::is_unanswered))
     }
 
     /// Waits until the node has tried each address once, including those that it only remembers. Cancel-safe.

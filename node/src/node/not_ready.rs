@@ -16,7 +16,7 @@ pub enum NotReady {
     Joining,
     /// It leaves or has left, or another process has its key.
     Leaving,
-    /// The cluster does not admit it, or no longer: it has another secret, ticket or cluster name.
+    /// The cluster does not admit it, or no longer: it has another secret, ticket or cluster name. It goes on trying.
     /// [`Operator::join_attempts`](super::Operator::join_attempts) has the details.
     Refused,
     /// An operator has removed it from the cluster.
