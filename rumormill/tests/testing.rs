@@ -55,6 +55,11 @@ async fn a_cluster_converges_while_a_tag_goes_on_changing() {
     let mut cluster = Cluster::new(shifted(1));
     let writer = cluster.start_with("writer", |node| node.tag("load", "none")).await.unwrap();
     let reader = cluster.start("reader").await.unwrap();
+    cluster.converged().await;
+    writer.state().set_tag("role", "new").unwrap();
+    cluster
+        .network()
+        .set_default_link(Link { latency: Duration::from_millis(50), ..Link::default() });
     let write = async {
         for load in 0..10_000 {
             writer.state().set_tag("load", &load.to_string()).unwrap();
@@ -66,7 +71,7 @@ async fn a_cluster_converges_while_a_tag_goes_on_changing() {
         () = write => panic!("the cluster has not converged"),
         () = cluster.converged() => (),
     }
-    assert!(reader.state().view().get(writer.id()).unwrap().tag("load").is_some());
+    assert_eq!(reader.state().view().get(writer.id()).unwrap().tag("role"), Some("new"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -31,10 +31,9 @@ impl<'a> Convergence<'a> {
 
     fn other_summary(&self) -> Option<String> {
         self.0.iter().find_map(|(owner, member, first)| {
-            // No other node might ever catch up with a member that goes on changing.
-            let has_changed = !has_same_summary(first, &member.state().local());
+            let present = member.state().local();
             let knows = |node: &Node| match node.state().known_state(member.id()) {
-                Some(known) => has_changed || has_same_summary(&known, first),
+                Some(known) => has_caught_up(&known, first, &present),
                 None => first.is_empty(),
             };
             let (name, ..) = self.0.iter().find(|(_, node, _)| !knows(node))?;
@@ -43,11 +42,16 @@ impl<'a> Convergence<'a> {
     }
 }
 
-fn has_same_summary(one: &MemberState, other: &MemberState) -> bool {
+/// Whether all that is the same in `first` and `present` is known. The rest may never stop changing.
+fn has_caught_up(known: &MemberState, first: &MemberState, present: &MemberState) -> bool {
     // Each node decides for itself whether a ready member is degraded.
     let readiness = |state: &MemberState| match state.readiness() {
         Readiness::Degraded => Readiness::Ready,
         readiness => readiness,
     };
-    one.tags().eq(other.tags()) && readiness(one) == readiness(other)
+    let is_readiness_stale =
+        readiness(first) == readiness(present) && readiness(known) != readiness(first);
+    let is_stale =
+        |name: &str| first.tag(name) == present.tag(name) && known.tag(name) != first.tag(name);
+    !is_readiness_stale && !first.tags().chain(known.tags()).any(|(name, _)| is_stale(name))
 }
