@@ -249,7 +249,8 @@ class Cluster:
         )
         writer.write(b"GET /events HTTP/1.0\r\nHost: localhost\r\n\r\n")
         async for line in reader:
-            if line.startswith(b"{") and (fields := json.loads(line))["event"] == "state":
+            # A quiet stream has spaces as heartbeats.
+            if line.lstrip().startswith(b"{") and (fields := json.loads(line))["event"] == "state":
                 node.events[fields["name"]] += 1
                 (node.degraded.discard if fields["readiness"] == "ready" else node.degraded.add)(fields["name"])
 
