@@ -43,6 +43,8 @@ impl ConnContext {
                 let state = self.link.lock();
                 (state.sent_frames.ack_expected_at(), state.pending_acks.last_busy())
             };
+            // In a large start, each joiner would otherwise replace its stream to a seed that is only busy.
+            let patience = patience * self.shared.slowdown_for(&self.peer);
             match expected.map(|expected| expected.max(busy) + patience) {
                 None => self.link.ack_awaited().await,
                 Some(overdue) if overdue > Instant::now() => sleep_until(overdue).await,

@@ -234,7 +234,9 @@ impl EndpointInner {
         loop {
             // Many dials hang when a zone is lost, and none of them should wake the node.
             peer.until(Peer::is_connected).await;
-            if since.elapsed() >= peer.dial_head_start(role.delivery()) {
+            if since.elapsed()
+                >= peer.dial_head_start(role.delivery()) * self.shared.slowdown_for(peer)
+            {
                 self.try_substitute(peer, role, false);
                 peer.until(|peer| !peer.with_conns(|conns| conns.carries(role.lane()))).await;
             }

@@ -46,3 +46,22 @@ async fn a_slow_dial_for_gossip_causes_no_search_for_a_relay_while_the_node_is_s
         assert_eq!(stuck.try_recv().is_ok(), searches, "{is_starved} {class:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn late_acks_of_gossip_cause_no_further_dial_while_the_node_is_starved() {
+    for (is_starved, dials) in [(false, 2), (true, 1)] {
+        let network = Network::new(7);
+        let dialer = Node::start(&network, "a", 1, &["tcp"]).await;
+        let listener = Node::start(&network, "b", 2, &["tcp"]).await;
+        dialer.endpoint.set_starved(is_starved);
+        dialer.add_peer(&listener);
+        dialer.send(&listener, Class::Gossip, "first");
+        pause(millis(2000)).await;
+        listener.endpoint.pause_tasks();
+        dialer.send(&listener, Class::Gossip, "second");
+        pause(millis(3500)).await;
+        listener.endpoint.resume_tasks();
+        pause(millis(1000)).await;
+        assert_eq!(dialer.endpoint.snapshot().links.dialled, dials, "{is_starved}");
+    }
+}

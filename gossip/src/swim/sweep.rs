@@ -24,6 +24,8 @@ use crate::{
 const SWEEP_PAUSE: u32 = 5;
 /// The witnesses that are pinged again in each round, and get the accusations, at most.
 const MAX_WITNESSES: usize = 8;
+/// For how many probe intervals after its join the handshakes of a node may explain silent members.
+const JOIN_INTERVALS: u32 = 5;
 
 impl<S: Signer + ?Sized> Swim<S> {
     /// Ends the round of a sweep if that is due, or begins a sweep if there is a reason.
@@ -93,8 +95,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         let suspected = self.table.suspected_count();
         let live = self.table.live_count();
         self.sweeper.on_suspicions(suspected, live);
-        let has_reason =
-            self.sweeper.is_needed(suspected, live) || self.sweeper.has_doubt(suspected, live);
+        let has_reason = self.sweeper.is_needed(suspected, live)
+            || (self.sweeper.has_doubt(suspected, live) && !self.is_busy_joining(now));
         // With one other member, there is no witness.
         if !is_allowed || live < 2 || !has_reason || !self.sweeper.may_begin(now) {
             return;
@@ -121,6 +123,13 @@ impl<S: Signer + ?Sized> Swim<S> {
             }
         }
         self.sweeper.current = Some(sweep);
+    }
+
+    /// Whether members may be silent because this node is new and slow. A sweep would add handshakes to that.
+    fn is_busy_joining(&self, now: Time) -> bool {
+        let join = self.config.probe_interval.saturating_mul(JOIN_INTERVALS);
+        let is_joining = self.process.member_since.is_some_and(|since| now.since(since) < join);
+        self.spares_handshakes(now) && (is_joining || self.prober.late_acks.is_recent(now))
     }
 
     fn sweep_targets(&mut self, nodes: Vec<NodeId>) -> BTreeMap<u32, Target> {

@@ -156,6 +156,16 @@ fn a_wide_sweep_leaves_its_dials_to_witnesses_and_asks_them_twice() {
 }
 
 #[test]
+fn a_doubt_causes_no_sweep_right_after_a_join() {
+    for (seconds, sweeps) in [(1, false), (40, true)] {
+        let mut local = TestNode::new(20, Config::lan());
+        run(&mut local, seconds, 20);
+        doubt(&mut local);
+        assert_eq!(local.swim.sweeper.current.is_some(), sweeps, "{seconds}");
+    }
+}
+
+#[test]
 fn a_starved_node_with_few_witnesses_sweeps_only_its_neighbors() {
     for (is_starved, members) in [(false, 100), (true, MAX_NEIGHBORS)] {
         let mut local = settled(100, 5);
