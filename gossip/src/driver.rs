@@ -283,9 +283,7 @@ impl Gossip {
         let node = self.endpoint.connect_once(addr).await?;
         let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
         for attempt in 0..MAX_JOIN_ATTEMPTS {
-            // A seed that many nodes join is slow, and would reply to each request with all its members.
-            let status = self.endpoint.peer_report(node).gossip(Flow::DEFAULT);
-            if attempt == 0 || status.is_none_or(|status| status.in_flight == 0) {
+            if attempt == 0 || !self.is_reply_pending(node) {
                 self.commands.send(Command::Contact(node)).await.map_err(|_| JoinError::Over)?;
             }
             if node == self.endpoint.node() {
@@ -301,6 +299,15 @@ impl Gossip {
             }
         }
         Err(JoinError::Silent(node))
+    }
+
+    /// Whether a seed will still reply to the last request of a join. One that many nodes join acks a request long
+    /// before it replies, and would send all its members for each repetition.
+    fn is_reply_pending(&self, seed: NodeId) -> bool {
+        // A seed that is listed as gone may have replied, and its refutation may be lost.
+        let is_listed = self.members.borrow().iter().any(|member| member.node == seed);
+        let status = self.endpoint.peer_report(seed).gossip(Flow::DEFAULT);
+        status.is_some_and(|status| status.in_flight > 0 || !(status.has_datagrams || is_listed))
     }
 
     /// All other known members by id, including those that failed or left.

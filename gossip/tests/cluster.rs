@@ -39,22 +39,7 @@ impl Node {
         listen_addrs: &[String],
         config: EndpointConfig,
     ) -> Self {
-        let registry = Registry::of([
-            rumormill_transport_mem::FACTORY,
-            rumormill_transport_tcp::FACTORY,
-            rumormill_transport_udp::FACTORY,
-        ])
-        .expect("three schemes");
-        let mut context = Context::default();
-        context.extensions.insert(network.clone());
-        // Records carry no options, so this one is for all.
-        context.options.insert("delivery", delivery);
-        registry.configure("mem", context).expect("mem is there");
-        let reach = DialPolicy { loopback: true, local: true, ..DialPolicy::default() };
-        let config = EndpointConfig { reach, ..config };
-        let key = key(number);
-        let (endpoint, inboxes) =
-            Endpoint::start(Arc::new(registry), key, config).expect("good settings");
+        let (endpoint, inboxes) = start_endpoint(network, delivery, number, config);
         let mut addrs = Vec::new();
         for text in listen_addrs {
             let addr = text.parse().expect("an address");
@@ -92,6 +77,28 @@ impl Node {
         let is_so = |member: &MemberInfo| member.node == node && member.standing == standing;
         self.sees_member(&format!("{standing:?}"), is_so).await;
     }
+}
+
+fn start_endpoint(
+    network: &Network,
+    delivery: &str,
+    number: u8,
+    config: EndpointConfig,
+) -> (Endpoint, Inboxes) {
+    let registry = Registry::of([
+        rumormill_transport_mem::FACTORY,
+        rumormill_transport_tcp::FACTORY,
+        rumormill_transport_udp::FACTORY,
+    ])
+    .expect("three schemes");
+    let mut context = Context::default();
+    context.extensions.insert(network.clone());
+    // Records carry no options, so this one is for all.
+    context.options.insert("delivery", delivery);
+    registry.configure("mem", context).expect("mem is there");
+    let reach = DialPolicy { loopback: true, local: true, ..DialPolicy::default() };
+    let config = EndpointConfig { reach, ..config };
+    Endpoint::start(Arc::new(registry), key(number), config).expect("good settings")
 }
 
 fn key(number: u8) -> SecretKey {
@@ -375,6 +382,25 @@ async fn a_joiner_knows_the_other_members() {
     let joiner = Node::start(&network, "stream", 5, &addrs(5)).await;
     joiner.gossip.join(&nodes[3].addrs[0]).await.expect("a member replies");
     assert_eq!(joiner.gossip.members().len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_repeats_its_request_only_where_the_reply_may_be_lost() {
+    const STATE_REQUEST: u8 = 8;
+    for (delivery, expected) in [("stream", 1), ("datagram", 5)] {
+        let network = Network::new(7);
+        let joiner = Node::start(&network, delivery, 1, &["mem://n1".into()]).await;
+        // Like a busy seed, it acks requests and does not get to them.
+        let config = EndpointConfig::new("cluster", Admission::Open);
+        let (seed, mut inboxes) = start_endpoint(&network, delivery, 2, config);
+        let addr = seed.listen(&"mem://n2".parse().expect("an address")).await.expect("listening");
+        assert!(matches!(joiner.gossip.join(&addr).await, Err(JoinError::Silent(_))));
+        let mut requests = 0;
+        while let Ok(Some(message)) = timeout(TEST_TIMEOUT, inboxes.gossip.recv()).await {
+            requests += usize::from(message.bytes[1] == STATE_REQUEST);
+        }
+        assert_eq!(requests, expected, "{delivery}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -44,8 +44,12 @@ impl<S: Signer + ?Sized> Swim<S> {
         if self.is_over {
             return;
         }
+        let added = self.prober.order().len().saturating_sub(known);
         if matches!(body, Body::State { .. }) {
-            self.on_members_exchanged(self.prober.order().len().saturating_sub(known));
+            self.on_members_exchanged(added);
+        }
+        if added > 0 {
+            self.exchange_after_joins(now);
         }
         if self.owes_record {
             self.outbox.send_record(from, Via::Packet, &Body::Gossip, &self.own);
@@ -56,7 +60,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         self.answer_forgotten(from);
         self.review_alerts(from, now);
-        if self.spares_handshakes(now) && self.conns.is_responsive(from) {
+        if makes_contact(&body) && self.spares_handshakes(now) && self.conns.is_responsive(from) {
             self.contacts.add(from);
         }
         self.handle_body(now, from, body, rng);
@@ -203,4 +207,16 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.counters.unwanted += 1
         }
     }
+}
+
+/// Whether a new node may gossip with the sender. If replies to a join counted, all joiners would gossip with their seed.
+fn makes_contact(body: &Body) -> bool {
+    matches!(
+        body,
+        Body::Ping { .. }
+            | Body::Ack { .. }
+            | Body::PingRequest { .. }
+            | Body::Gossip
+            | Body::Join { .. }
+    )
 }

@@ -253,6 +253,16 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.timers.follow_up_exchange = is_allowed.then(|| now + delay);
     }
 
+    /// Has a starved node exchange state once no further members join. Only acks would show that it has missed
+    /// some, and its probes are up to nine times as rare as usual.
+    pub(super) fn exchange_after_joins(&mut self, now: Time) {
+        // The exchanges of a process whose key is contested must not be put off.
+        let is_allowed = self.config.exchange_interval.is_some() && !self.process.is_unsettled(now);
+        if is_allowed && self.is_starved(now) {
+            self.timers.follow_up_exchange = Some(now + self.config.probe_interval);
+        }
+    }
+
     /// Whether there are members that may return, and are dialled now and then.
     pub(super) fn has_absent(&self) -> bool {
         !self.table.failed().is_empty() || !self.table.left().is_empty()

@@ -80,6 +80,10 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         if !self.members.table.is_alive(member) {
             let Some(other) = self.members.packet_targets(1, member, rng).pop() else { return };
             member = other;
+        } else if let Some(other) = self.instead_of_busy(member, now) {
+            debug!(%member, %other, "the seed is busy, so another member is asked from now on");
+            self.tree.joins.continue_with(other);
+            member = other;
         }
         debug!(%member, "asking a member what has passed this node by during its join");
         // Over one stream, the records arrive before the digests that name their members.
@@ -92,6 +96,17 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 self.send_summary(member, Via::Stream, sequence, now, rng);
             }
         }
+    }
+
+    /// Returns the successor if a seed is late with its watermarks, as it is when many nodes join. It would reply to
+    /// each request with the same members. The successor is watched, so its stream costs no further handshake.
+    fn instead_of_busy(&self, seed: NodeId, now: Time) -> Option<NodeId> {
+        let waited = self.tree.topics.baseline.unanswered_for(seed, now)?;
+        if waited <= self.members.conns.round_trip_to(seed) * MAX_ROUND_TRIPS {
+            return None;
+        }
+        let mut members = self.tree.ring.members().iter().copied();
+        members.find(|member| *member != seed && self.passes_joins_on(*member))
     }
 
     /// Returns the members that share a range, the nearest first. Each serves those before the next one.
@@ -122,3 +137,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         stream.or_else(|| self.members.conns.is_responsive(to).then_some(Via::Packet))
     }
 }
+
+/// After so many round trips, watermarks are late. Dated ones take two.
+const MAX_ROUND_TRIPS: u32 = 3;

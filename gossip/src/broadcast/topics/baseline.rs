@@ -94,6 +94,12 @@ impl Baseline {
         is_due
     }
 
+    /// How long a member has owed its reply; `None` if it owes none.
+    pub(crate) fn unanswered_for(&self, member: NodeId, now: Time) -> Option<Duration> {
+        let request = self.requests.get(&member).filter(|request| !request.is_answered)?;
+        Some(now.since(request.sent_at))
+    }
+
     pub(crate) fn expects_reply(&self, now: Time) -> bool {
         self.requests.values().any(|request| !request.is_answered && now < request.retry_at)
     }

@@ -18,7 +18,7 @@ pub(crate) struct Joins {
 enum OwnJoin {
     #[default]
     Unannounced,
-    /// The node still compares what it has with the member that has got its announcement.
+    /// The node still compares what it has with a member, at first with the one that has got its announcement.
     CatchingUp {
         member: NodeId,
         due: Time,
@@ -67,6 +67,13 @@ impl Joins {
             OwnJoin::Done
         };
         Some(member)
+    }
+
+    /// Has the remaining comparisons use another member.
+    pub(crate) fn continue_with(&mut self, other: NodeId) {
+        if let OwnJoin::CatchingUp { member, .. } = &mut self.own {
+            *member = other;
+        }
     }
 
     /// Returns whether the join of a start is still to be passed on, and notes that it is.

@@ -1,10 +1,12 @@
 //! Tests of how soon a joiner is known, and of the broadcasts that cross its join.
 
+use std::collections::BTreeSet;
+
 use rumormill_endpoint::Features;
 
 use super::*;
 use super::{
-    network::{GOSSIP, JOIN},
+    network::{GOSSIP, JOIN, SUMMARY},
     tree::{MILLI, entry},
 };
 use crate::{
@@ -129,6 +131,25 @@ fn a_joiner_fetches_what_has_passed_it_by_even_if_its_seed_leaves() {
         world.pass(300 * MILLI);
         let joiner = &world.processes[SIZE];
         assert_eq!((joiner.rumors.len(), &joiner.topics[..]), (1, &[Ok(1)][..]));
+    }
+}
+
+#[test]
+fn a_joiner_catches_up_with_its_successor_if_its_seed_is_late() {
+    const SEED: usize = 3;
+    const SUCCESSOR: usize = 0;
+    for (is_late, expected) in [(false, SEED), (true, SUCCESSOR)] {
+        let mut world = World::current(SIZE);
+        world.start_at(SIZE, 1, CURRENT);
+        world.processes[SEED].is_deaf = is_late;
+        world.contact(SIZE, SEED);
+        let mut asked = BTreeSet::new();
+        for _ in 0..20_000 {
+            world.pass(MILLI / 10);
+            let summaries = world.in_flight.values().filter(|(.., bytes)| bytes[1] == SUMMARY);
+            asked.extend(summaries.map(|(_, to, _)| *to));
+        }
+        assert_eq!(asked, [expected].into(), "{is_late}");
     }
 }
 

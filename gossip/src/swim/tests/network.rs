@@ -92,6 +92,7 @@ pub(super) const RUMOR_DIGEST: u8 = 13;
 const RUMORS: u8 = 16;
 pub(super) const JOIN: u8 = 39;
 pub(super) const FORWARD: u8 = 48;
+pub(super) const SUMMARY: u8 = 60;
 
 impl Signer for ClockSigner {
     fn node(&self) -> NodeId {

@@ -98,6 +98,37 @@ fn from_34_members_on_a_backlog_of_updates_wakes_one_member_in_a_turn() {
 }
 
 #[test]
+fn a_joiner_gossips_with_members_that_probe_it_but_not_with_its_seed() {
+    let mut local = TestNode::new(0, Config::lan());
+    let by_distance = closest((1..=100).map(node).collect(), node(0), 100);
+    // Neither is a neighbor.
+    let [seed, prober] = [98, 99].map(|place| by_distance[place].0[0]);
+    let records = |n| Vec::from_iter((1..=100).map(|byte| encode_record(&record(byte, 1, n))));
+    local.receive(seed, &Body::State { wanted: Vec::new() }, &records(1));
+    local.receive(prober, &Body::Ping { number: 1, via: Via::Packet }, &records(2));
+    let gossiped = receivers(&run(&mut local, 10, 100), |body| *body == Body::Gossip);
+    assert_eq!([seed, prober].map(|member| gossiped.contains(&member)), [false, true]);
+}
+
+#[test]
+fn only_a_starved_node_exchanges_state_once_after_a_series_of_joins() {
+    for is_starved in [false, true] {
+        let mut local = settled(20, 30);
+        local.swim.timers.exchange = None;
+        if is_starved {
+            starve(&mut local);
+        }
+        for joiner in 21..=25 {
+            local.pass(SECOND / 2);
+            local.learn(1, &[encode_record(&record(joiner, 1, 1))]);
+        }
+        let asked =
+            receivers(&run(&mut local, 3, 30), |body| matches!(body, Body::StateRequest(_)));
+        assert_eq!(asked.len(), usize::from(is_starved));
+    }
+}
+
+#[test]
 fn most_helpers_have_their_target_as_a_neighbor() {
     let mut local = settled(100, 100);
     let all: Vec<_> = (0..=100).map(node).collect();
