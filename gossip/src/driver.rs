@@ -282,8 +282,11 @@ impl Gossip {
     pub async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
         let node = self.endpoint.connect_once(addr).await?;
         let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
-        for attempt in 0..MAX_JOIN_ATTEMPTS {
-            if attempt == 0 || !self.is_reply_pending(node) {
+        let mut asked = None;
+        for _ in 0..MAX_JOIN_ATTEMPTS {
+            // A seed that has restarted knows nothing of the last request.
+            let session = self.endpoint.live_session(node);
+            if asked.replace(session) != Some(session) || !self.is_reply_pending(node) {
                 self.commands.send(Command::Contact(node)).await.map_err(|_| JoinError::Over)?;
             }
             if node == self.endpoint.node() {

@@ -404,6 +404,24 @@ async fn a_join_repeats_its_request_only_where_the_reply_may_be_lost() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_join_is_repeated_if_the_seed_restarts_before_it_replies() {
+    let network = Network::new(7);
+    let joiner = Node::start(&network, "stream", 1, &["mem://n1".into()]).await;
+    let config = EndpointConfig::new("cluster", Admission::Open);
+    let (seed, mut inboxes) = start_endpoint(&network, "stream", 2, config);
+    let addr = seed.listen(&"mem://n2".parse().expect("an address")).await.expect("listening");
+    let restart = async {
+        inboxes.gossip.recv().await.expect("the request");
+        seed.close(Duration::ZERO).await;
+        let seed = Node::start(&network, "stream", 2, &["mem://n2".into()]).await;
+        joiner.endpoint.connect(&addr).await.expect("it listens again");
+        seed
+    };
+    let (joined, seed) = tokio::join!(joiner.gossip.join(&addr), restart);
+    assert_eq!(joined.expect("the new process replies"), seed.endpoint.node());
+}
+
+#[tokio::test(start_paused = true)]
 async fn joining_a_node_that_has_left_is_an_error() {
     let network = Network::new(7);
     let node = Node::start(&network, "stream", 1, &["mem://n1".into()]).await;

@@ -44,10 +44,12 @@ impl ConnContext {
                 (state.sent_frames.ack_expected_at(), state.pending_acks.last_busy())
             };
             // In a large start, each joiner would otherwise replace its stream to a seed that is only busy.
-            let patience = patience * self.shared.slowdown_for(&self.peer);
-            match expected.map(|expected| expected.max(busy) + patience) {
+            let stretched = patience * self.shared.slowdown_for(&self.peer);
+            let now = Instant::now();
+            match expected.map(|expected| expected.max(busy) + stretched) {
                 None => self.link.ack_awaited().await,
-                Some(overdue) if overdue > Instant::now() => sleep_until(overdue).await,
+                // A call may come meanwhile, which ends the stretch.
+                Some(overdue) if overdue > now => sleep_until(overdue.min(now + patience)).await,
                 Some(_) => return,
             }
         }

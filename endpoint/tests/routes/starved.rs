@@ -48,20 +48,28 @@ async fn a_slow_dial_for_gossip_causes_no_search_for_a_relay_while_the_node_is_s
 }
 
 #[tokio::test(start_paused = true)]
-async fn late_acks_of_gossip_cause_no_further_dial_while_the_node_is_starved() {
-    for (is_starved, dials) in [(false, 2), (true, 1)] {
+async fn late_acks_cause_no_further_dial_of_a_starved_node_unless_a_call_waits() {
+    for (is_starved, class, dials) in
+        [(false, Class::Gossip, 2), (true, Class::Gossip, 1), (true, Class::Bulk, 2)]
+    {
         let network = Network::new(7);
         let dialer = Node::start(&network, "a", 1, &["tcp"]).await;
         let listener = Node::start(&network, "b", 2, &["tcp"]).await;
         dialer.endpoint.set_starved(is_starved);
         dialer.add_peer(&listener);
-        dialer.send(&listener, Class::Gossip, "first");
+        dialer.send(&listener, class, "first");
         pause(millis(2000)).await;
         listener.endpoint.pause_tasks();
-        dialer.send(&listener, Class::Gossip, "second");
-        pause(millis(3500)).await;
+        dialer.send(&listener, class, "second");
+        pause(millis(500)).await;
+        if class == Class::Bulk {
+            let call = dialer.endpoint.request(listener.endpoint.node(), "call", millis(3000));
+            call.await.expect_err("the listener is paused");
+        } else {
+            pause(millis(3000)).await;
+        }
         listener.endpoint.resume_tasks();
         pause(millis(1000)).await;
-        assert_eq!(dialer.endpoint.snapshot().links.dialled, dials, "{is_starved}");
+        assert_eq!(dialer.endpoint.snapshot().links.dialled, dials, "{is_starved} {class:?}");
     }
 }
