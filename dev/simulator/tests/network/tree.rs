@@ -53,10 +53,13 @@ fn with_bound(forward: &[u8], host: usize) -> Bytes {
 
 #[test]
 fn each_member_gets_one_copy_within_a_few_hops() {
-    let mut net = cluster(1);
-    check_reach(&mut net, 5 * MILLISECOND);
-    net.run(5 * SECOND);
-    assert_eq!(forwarded(&net), 8 * (SIZE - 1));
+    for seed in 1..=4 {
+        let mut net = cluster(seed);
+        // Three hops, each of at most 1.5 times the mean delay.
+        check_reach(&mut net, 9 * MILLISECOND / 2);
+        net.run(5 * SECOND);
+        assert_eq!(forwarded(&net), 8 * (SIZE - 1));
+    }
 }
 
 #[test]

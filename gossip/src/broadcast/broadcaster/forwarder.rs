@@ -122,6 +122,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     pub(super) fn pass_on(&mut self, id: BatchId, scope: Scope, reach: u64, now: Time) {
         let Some((batch, range)) = self.tree.store.serve(id, scope, reach, now) else { return };
         self.refresh_scope(scope);
+        self.tree.ring.has_carried_batch = true;
         for part in self.tree.ring_of(scope).map(|ring| ring.split(range)).unwrap_or_default() {
             self.delegate(&batch, scope, part, 0, now);
         }

@@ -15,7 +15,7 @@ use crate::{
     signed::{accusation::short_id, record::Record},
 };
 
-/// The ring as one node sees it. It is computed when a batch needs it, so an idle cluster pays nothing.
+/// The ring as one node sees it. It is computed when a batch or a join needs it, so an idle cluster pays nothing.
 #[derive(Debug)]
 pub(crate) struct Ring {
     own: u64,
@@ -27,6 +27,8 @@ pub(crate) struct Ring {
     older: Vec<NodeId>,
     /// By distance.
     children: Vec<NodeId>,
+    /// Whether a batch was passed on, so that there are conns to children.
+    pub(crate) has_carried_batch: bool,
     /// Whether all members have the feature `FAN_OUT`.
     pub(crate) has_fan_out: bool,
     /// Whether all members have the feature `HIGH_QUOTA`.
@@ -66,6 +68,7 @@ impl Ring {
             members: Vec::new(),
             older: Vec::new(),
             children: Vec::new(),
+            has_carried_batch: false,
             has_fan_out: true,
             has_high_quota: true,
             has_joins: true,
@@ -145,6 +148,10 @@ impl Ring {
             }
         }
         self.older = older;
+        // Children that are off their places cost a hop, which is worth it only for their conns.
+        if !self.has_carried_batch {
+            self.children.clear();
+        }
         self.set_members(members);
         true
     }
@@ -167,6 +174,7 @@ fn position(node: NodeId) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{encoding::pack_features, signed::record::tests::record};
 
     fn ids(count: u32) -> Vec<NodeId> {
         let mut ids: Vec<_> =
@@ -203,6 +211,24 @@ mod tests {
             copies.push((origin, 0));
             copies.sort();
             assert!(copies.iter().map(|(node, _)| node).eq(&members), "among {count}");
+        }
+    }
+
+    #[test]
+    fn children_are_kept_only_after_a_batch() {
+        for (has_carried_batch, last_child) in [(false, 8), (true, 9)] {
+            let records: Vec<_> = (1..=10)
+                .map(|byte| {
+                    let mut record = record(byte, 1, 1);
+                    record.addresses = vec![pack_features(Features::SUPPORTED)];
+                    record
+                })
+                .collect();
+            let mut ring = Ring::new(NodeId([0; 32]));
+            ring.refresh(1, records[1..].iter());
+            ring.has_carried_batch = has_carried_batch;
+            ring.refresh(2, records.iter());
+            assert_eq!(ring.children.last(), Some(&NodeId([last_child; 32])));
         }
     }
 
