@@ -71,12 +71,18 @@ async fn a_start_and_a_lost_zone_cost_few_dials_and_frames() {
     for number in survivors.len()..size {
         cluster.power_off(&number.to_string()).await;
     }
-    let loss = Cost::of(&survivors, pass(30 * SECOND)).await;
+    let outage = async {
+        // Later, all routes have failed, and a member that no probe has hit yet is rightly sought through relays.
+        pass(5 * SECOND).await;
+        let refused: u64 =
+            survivors.iter().map(|node| node.gossip().relay_counters().refused).sum();
+        assert!(refused <= 8, "{refused} requests for relays to suspected or newly silent members");
+        pass(25 * SECOND).await;
+    };
+    let loss = Cost::of(&survivors, outage).await;
     assert!(start.frames <= 4 * rest.frames, "{start:?}, {rest:?}");
     assert!(loss.dials <= 8 && loss.failed_dials <= 70, "{loss:?}");
     assert!(loss.frames <= 10 * rest.frames, "{loss:?}, {rest:?}");
-    let refused: u64 = survivors.iter().map(|node| node.gossip().relay_counters().refused).sum();
-    assert!(refused <= 15, "{refused} requests for relays to failed members");
     assert_complete(&survivors);
 }
 
