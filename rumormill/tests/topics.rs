@@ -1,7 +1,7 @@
 //! Topics of the cluster among whole nodes, in virtual time.
 #![cfg(all(feature = "testing", feature = "typed"))]
 
-use std::{num::NonZeroU64, time::Duration};
+use std::{future::poll_fn, num::NonZeroU64, pin::pin, task::Poll, time::Duration};
 
 use rumormill::{
     Admission, Codec, Node, NodeBuilder, RumorEvent, TopicEvent,
@@ -410,12 +410,12 @@ async fn a_saturated_runtime_makes_batches_larger_and_an_idle_one_holds_nothing(
     let numbers = topic(&alice);
     let mut subscription = topic(&bob).subscribe();
     let signed = || alice.gossip().broadcast_counters().batches_signed;
-    // Each round of the scheduler takes 4 ms.
-    let load = tokio::spawn(async {
-        loop {
-            advance(Duration::from_millis(4)).await;
-        }
-    });
+    // A yield lasts about 60 polls, and so 4 ms. If the load yielded, too, that would depend on the order of tasks.
+    let load = tokio::spawn(poll_fn(|context| {
+        _ = pin!(advance(Duration::from_micros(70))).poll(context);
+        context.waker().wake_by_ref();
+        Poll::<()>::Pending
+    }));
     for number in 0..200 {
         numbers.publish(&number).await.unwrap();
         yield_now().await;
