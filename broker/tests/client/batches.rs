@@ -8,7 +8,7 @@ use rumormill_broker::{
     wire::{AckKind, ClientFrame},
 };
 use rumormill_endpoint::QueueLimits;
-use rumormill_testkit::soon;
+use rumormill_testkit::{quick_or_full, soon};
 
 use crate::client::{
     publishing::ack_first_message,
@@ -31,7 +31,7 @@ fn batch(messages: &[&str]) -> PublishBatch {
 
 #[tokio::test]
 async fn batches_keep_the_order_of_their_messages() {
-    for scheme in TRANSPORTS {
+    for scheme in TRANSPORTS.into_iter().take(quick_or_full(1, TRANSPORTS.len())) {
         for topic in ["fan", "queue"] {
             let server = TestBroker::new(scheme).await;
             let mut subscription = server.subscribe(topic).await;

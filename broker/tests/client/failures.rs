@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rumormill_testkit::quick_or_full;
+use rumormill_testkit::{quick_or_full, rows};
 
 use super::{
     scenario::{
@@ -51,7 +51,7 @@ async fn slow_jobs_after_quick_ones_run_once_in_batches() {
 
 #[tokio::test(start_paused = true)]
 async fn new_jobs_do_not_wait_after_a_worker_has_crashed_through_an_outage() {
-    for symptom in [Symptom::Crash, Symptom::Close] {
+    for symptom in rows([Symptom::Crash], [Symptom::Close]) {
         let scenario = Scenario {
             interval: SECOND / 20,
             outage: Some(Fault { time: 5 * SECOND..65 * SECOND, symptom }),
@@ -86,7 +86,7 @@ async fn concurrent_publishers_wait_at_a_full_queue() {
 #[tokio::test(start_paused = true)]
 async fn a_broken_worker_costs_neither_jobs_nor_time() {
     let count = quick_or_full(600, 2_000);
-    for symptom in SYMPTOMS {
+    for symptom in SYMPTOMS.into_iter().take(quick_or_full(2, SYMPTOMS.len())) {
         let workers = vec![HEALTHY, HEALTHY, HEALTHY, broken(symptom, RUN_TIMEOUT)];
         let end = end(&check(&Scenario::new(count, SECOND, workers)).await);
         assert!(end < SECOND * count as u32 / 3 + HANG_TIME, "{symptom:?}: {end:?}");
@@ -121,7 +121,7 @@ async fn healthy_workers_run_a_bad_job_five_times() {
 
 #[tokio::test(start_paused = true)]
 async fn a_backlog_outlasts_a_broken_worker_with_bad_jobs_and_an_outage() {
-    for symptom in SYMPTOMS {
+    for symptom in SYMPTOMS.into_iter().take(quick_or_full(2, SYMPTOMS.len())) {
         let workers = vec![HEALTHY, broken(Symptom::Nack, RUN_TIMEOUT)];
         let outage = Some(Fault { time: 100 * SECOND..160 * SECOND, symptom });
         let mut scenario = Scenario { outage, ..Scenario::new(300, SECOND, workers) };

@@ -3,7 +3,7 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{Node, TopicEvent, testing::Transports};
-use rumormill_testkit::{quick_or_full, rows};
+use rumormill_testkit::{is_full_run, quick_or_full, rows};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until, timeout},
@@ -411,6 +411,10 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
         |origin: usize| net.nodes[origin].gossip().broadcast_counters().direct_fallbacks;
     assert_eq!([fallbacks(0), fallbacks(1)], [0, 1]);
 
+    // Repairs among so many members take most of the time of this test.
+    if !is_full_run() {
+        return;
+    }
     let publish_through_outage = async |origin: usize| {
         let outage = async {
             net.cluster.partition(&[&format!("n{origin}")]);
