@@ -48,6 +48,24 @@ async fn a_slow_dial_for_gossip_causes_no_search_for_a_relay_while_the_node_is_s
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_starved_node_waits_longer_for_a_dial_before_it_uses_another_conn() {
+    for is_starved in [false, true] {
+        let network = Network::new(7);
+        let dialer = Node::start(&network, "a", 1, &["tcp", "udp"]).await;
+        let listener = Node::start(&network, "b", 2, &["tcp", "udp"]).await;
+        network.partition_both(&host("a", "udp"), &host("b", "udp"));
+        dialer.endpoint.set_starved(is_starved);
+        dialer.add_peer(&listener);
+        dialer.request(&listener, "over tcp").await;
+        pause(millis(1000)).await;
+        dialer.send(&listener, Class::Control, "probe");
+        pause(millis(300)).await;
+        assert_eq!(listener.find_message(&dialer, "probe").is_none(), is_starved);
+        assert_eq!(listener.expect_message(&dialer, "probe").await.scheme, "tcp");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn late_acks_cause_no_further_dial_of_a_starved_node_unless_a_call_waits() {
     for (is_starved, class, dials) in
         [(false, Class::Gossip, 2), (true, Class::Gossip, 1), (true, Class::Bulk, 2)]

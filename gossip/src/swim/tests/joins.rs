@@ -6,7 +6,7 @@ use rumormill_endpoint::Features;
 
 use super::*;
 use super::{
-    network::{GOSSIP, JOIN, SUMMARY},
+    network::{FORWARD, GOSSIP, JOIN, SUMMARY},
     tree::{MILLI, entry},
 };
 use crate::{
@@ -150,6 +150,26 @@ fn a_joiner_catches_up_with_its_successor_if_its_seed_is_late() {
             asked.extend(summaries.map(|(_, to, _)| *to));
         }
         assert_eq!(asked, [expected].into(), "{is_late}");
+    }
+}
+
+#[test]
+fn a_join_moves_far_children_only_if_they_have_carried_no_broadcast() {
+    // The joiner becomes the successor of this node, so all other members move by one place.
+    const ORIGIN: usize = SIZE - 1;
+    for (has_broadcast, expected) in
+        [(false, [SIZE, 0, 1, 2, 6, 10, 14]), (true, [SIZE, 0, 1, 2, 7, 11, 15])]
+    {
+        let mut world = World::current(SIZE);
+        if has_broadcast {
+            world.call(ORIGIN, |swim, now| swim.broadcast(now, Bytes::new())).unwrap();
+        }
+        world.join_until_ready(CURRENT);
+        world.pass(5 * SECOND);
+        world.call(ORIGIN, |swim, now| swim.broadcast(now, Bytes::new())).unwrap();
+        let forwards = world.in_flight.values().filter(|(.., bytes)| bytes[1] == FORWARD);
+        let children: BTreeSet<_> = forwards.map(|(_, to, _)| *to).collect();
+        assert_eq!(children, expected.into(), "{has_broadcast}");
     }
 }
 
