@@ -18,6 +18,7 @@ use std::{collections::BTreeSet, ops::ControlFlow, process::ExitCode};
 use rumormill_node::{
     Node,
     node::{StartError, StatusEvents},
+    tickets::StateDir,
 };
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, NodeId};
@@ -140,8 +141,8 @@ fn print_notes(node: &Node) {
         output::note("a fresh key, for this run only; `rumormill keygen` makes one to keep");
     }
     let has_seeds = !config.join.is_empty() || !settings.discover.is_empty();
-    // A state directory may have the members of the last run.
-    if config.listen.is_empty() && !has_seeds && settings.state_dir.is_none() {
+    let has_members = || settings.state_dir.iter().any(|dir| StateDir::new(dir).has_members());
+    if config.listen.is_empty() && !has_seeds && !has_members() {
         warn!("this node listens nowhere and joins no address; add --listen :7946, or --join");
     }
 }

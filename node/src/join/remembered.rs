@@ -26,7 +26,7 @@ use tokio::{
 };
 
 use super::screen::Screen;
-use crate::tickets::replace_file;
+use crate::tickets::{StateDir, replace_file};
 
 /// Returns the source of the members that are remembered in `dir`, and the task that writes them.
 pub(super) fn open(
@@ -42,6 +42,14 @@ pub(super) fn open(
 /// Reads the members that are remembered in `dir`. The source reports a file that is damaged.
 pub(crate) fn saved_members(dir: &Path) -> Vec<Candidate> {
     Members::of(read(&dir.join(FILE)).unwrap_or_else(|error| error.found().into())).candidates()
+}
+
+impl StateDir {
+    /// Whether a node that starts from this directory has members of its last run to dial.
+    #[doc(hidden)]
+    pub fn has_members(&self) -> bool {
+        !saved_members(self.path()).is_empty()
+    }
 }
 
 struct Remembered(Arc<Store>);

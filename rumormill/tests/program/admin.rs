@@ -560,9 +560,14 @@ async fn state_prints_the_keys_of_members_as_text() {
 fn a_node_that_no_other_can_find_warns() {
     use crate::program::node::daemon::DaemonCommand;
 
-    let node = DaemonCommand::new().args(&["--cluster", "c", "--open", "--admin", "off"]).start();
-    let warning = node.wait_for_stderr(|line| line.contains("listens nowhere"));
-    assert!(warning.contains("--listen"), "{warning}");
+    let directory = tempfile::tempdir().unwrap();
+    let state_dir = directory.path().join("new").display().to_string();
+    for further in [&[][..], &["--state-dir", &state_dir]] {
+        let args = [&["--cluster", "c", "--open", "--admin", "off"], further].concat();
+        let node = DaemonCommand::new().args(&args).start();
+        let warning = node.wait_for_stderr(|line| line.contains("listens nowhere"));
+        assert!(warning.contains("--listen"), "{warning}");
+    }
 }
 
 #[cfg(target_os = "linux")]
