@@ -411,7 +411,7 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
         |origin: usize| net.nodes[origin].gossip().broadcast_counters().direct_fallbacks;
     assert_eq!([fallbacks(0), fallbacks(1)], [0, 1]);
 
-    // Repairs among so many members take most of the time of this test.
+    // Repairs among so many members take long.
     if !is_full_run() {
         return;
     }
