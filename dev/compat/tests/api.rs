@@ -20,6 +20,7 @@ mod fixtures {
     mod v0_5;
     mod v0_6;
     mod v0_7;
+    mod v0_8;
 }
 
 /// Compiles while a field has the type that is named.
