@@ -10,7 +10,7 @@ use ed25519_dalek::{
     },
 };
 use rand::{RngExt, rand_core::UnwrapErr, rngs::SysRng};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{Credentials, NodeId};
 use zeroize::Zeroizing;
 
 use crate::{Error, Result, key_file, private_file::Content};
@@ -35,6 +35,18 @@ impl SecretKey {
     /// Creates the key from its seed, the 32 bytes that RFC 8032 calls the private key.
     pub fn from_bytes(seed: &[u8; 32]) -> Self {
         Self(SigningKey::from_bytes(seed))
+    }
+
+    /// Returns the key of the node in the credentials that a transport is built with. Returns `None` if they
+    /// have another key, as those with the certificate of an authority do.
+    pub fn from_credentials(credentials: &Credentials) -> Option<Self> {
+        Self::from_der(&credentials.key).filter(|key| key.node() == credentials.node)
+    }
+
+    /// Returns the seed, for a transport whose library proves the node with its own type of key. It is wiped
+    /// from memory when dropped.
+    pub fn to_bytes(&self) -> Zeroizing<[u8; 32]> {
+        Zeroizing::new(self.0.to_bytes())
     }
 
     /// The id of the node, which is the public key.
@@ -89,7 +101,6 @@ impl SecretKey {
         bytes.to_pkcs8_der().expect("invariant: a key fits into DER")
     }
 
-    #[cfg(feature = "tls")]
     pub(crate) fn from_der(der: &[u8]) -> Option<Self> {
         SigningKey::from_pkcs8_der(der).ok().map(Self)
     }
@@ -121,6 +132,16 @@ mod tests {
         let seed = hex("9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60");
         let public = hex("d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a");
         assert_eq!(SecretKey::from_bytes(&seed).node(), NodeId(public));
+    }
+
+    #[test]
+    fn credentials_yield_only_the_key_of_their_node() {
+        let mut credentials = SecretKey::from_bytes(&[7; 32]).credentials();
+        assert_eq!(*SecretKey::from_credentials(&credentials).unwrap().to_bytes(), [7; 32]);
+        credentials.key = SecretKey::generate().to_der();
+        assert!(SecretKey::from_credentials(&credentials).is_none());
+        credentials.key.truncate(20);
+        assert!(SecretKey::from_credentials(&credentials).is_none());
     }
 
     #[test]

@@ -63,7 +63,7 @@ pub struct Context {
 /// The identity of a node and the authorities that it trusts, in the form that TLS libraries take.
 ///
 /// The crate `rumormill-identity` creates them from a node's key, or from files of a certificate
-/// authority.
+/// authority. Its `SecretKey::from_credentials` returns the node's Ed25519 key.
 pub struct Credentials {
     /// The node's public key. Without authorities it is also the key of the certificate.
     pub node: NodeId,
