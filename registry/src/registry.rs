@@ -7,8 +7,8 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyConn, AnyListener, AnyTransport, Context, Credentials, Factory, Target,
-    Transport, excerpt, nearest,
+    Addr, AddrInfo, AddrUse, AnyConn, AnyListener, AnyTransport, Context, Credentials, Factory,
+    Target, Transport, excerpt, nearest,
     sync::{Mutex, MutexGuard},
 };
 
@@ -161,6 +161,15 @@ impl Registry {
     /// [`check_addr`](Transport::check_addr) returns, in [`Error::Transport`].
     pub fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         Ok(self.transport(addr.scheme())?.check_addr(addr, purpose)?)
+    }
+
+    /// Returns what `addr` means to the transport that it names.
+    ///
+    /// # Errors
+    /// As for [`transport`](Self::transport), and what the transport's
+    /// [`describe_addr`](Transport::describe_addr) returns, in [`Error::Transport`].
+    pub fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Ok(self.transport(addr.scheme())?.describe_addr(addr)?)
     }
 
     /// Returns the one instance of the transport for `scheme`, and builds it at the first call.

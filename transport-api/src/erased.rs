@@ -16,8 +16,8 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 
 use crate::{
-    Addr, AddrUse, Batch, Caps, Conn, Idempotent, Listener, Reader, ReceivedBatch, Result, Target,
-    Transport, Writer,
+    Addr, AddrInfo, AddrUse, Batch, Caps, Conn, Idempotent, Listener, Reader, ReceivedBatch,
+    Result, Target, Transport, Writer,
 };
 
 /// Any [`Transport`]. Clones share one instance.
@@ -62,6 +62,10 @@ impl Transport for AnyTransport {
 
     async fn listen(&self, addr: &Addr) -> Result<AnyListener> {
         self.0.listen(addr).await
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        self.0.describe_addr(addr)
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
@@ -163,6 +167,7 @@ trait ErasedTransport: Send + Sync {
         request: Idempotent,
     ) -> BoxFuture<'a, AnyConn>;
     fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, AnyListener>;
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo>;
     fn prefers_resolved_addrs(&self) -> bool;
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()>;
     fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()>;
@@ -187,6 +192,10 @@ impl<T: Transport> ErasedTransport for T {
 
     fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, AnyListener> {
         Box::pin(async { Ok(AnyListener(Box::new(Transport::listen(self, addr).await?))) })
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Transport::describe_addr(self, addr)
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

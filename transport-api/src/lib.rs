@@ -5,7 +5,7 @@
 //!
 //! | trait | verbs |
 //! |---|---|
-//! | [`Transport`] | `dial`, `listen` (and `dial_with_request`, `caps`, `check_addr`, `check_files`) |
+//! | [`Transport`] | `dial`, `listen` (and `dial_with_request`, `caps`, `describe_addr`, `check_addr`, `check_files`) |
 //! | [`Listener`] | `accept` (and its `addr`) |
 //! | [`Reader`] | `recv` (and `recv_batch`) |
 //! | [`Writer`] | `send`, `close` |
@@ -14,7 +14,7 @@
 //!
 //! | subject | types |
 //! |---|---|
-//! | where to dial or listen | [`Addr`], [`Options`], [`Target`], [`Expect`] |
+//! | where to dial or listen | [`Addr`], [`AddrInfo`], [`Options`], [`Target`], [`Expect`] |
 //! | an open connection | [`Conn`], [`Info`], [`Caps`], [`PeerIdentity`] |
 //! | messages | [`Batch`], [`ReceivedBatch`], [`Idempotent`] |
 //! | failures | [`Error`] |
@@ -72,7 +72,8 @@
 //! 2. Implement [`Transport`] and [`Listener`] with `async fn`s. Parse the address with
 //!    [`HostPort`] or with code of your own, refuse unsupported targets in `dial`
 //!    ([`Target::refuse_expectation`], [`Target::refuse_from`]), and convert [`Options`] to a
-//!    struct of settings once.
+//!    struct of settings once. If an address is not a `host:port` that this machine resolves,
+//!    implement [`Transport::describe_addr`].
 //! 3. Export a [`Factory`] as a `const`, and [`submit!`] it.
 //! 4. Add one line to `tests/conformance.rs`.
 //!
@@ -197,6 +198,7 @@
 mod transport;
 
 mod addr;
+mod addr_info;
 mod caps;
 mod conn;
 mod error;
@@ -225,6 +227,7 @@ pub use inventory;
 
 // The contract.
 pub use addr::{Addr, AddrUse};
+pub use addr_info::{AddrInfo, IpProtocol, NameLookup};
 pub use batch::{Batch, Message};
 pub use caps::{Caps, Delivery, End};
 pub use conn::{Conn, Expect, Info, PeerIdentity, Target};

@@ -5,7 +5,7 @@ use std::future::Future;
 use bytes::Bytes;
 use tokio::runtime::Handle;
 
-use crate::{Addr, AddrUse, Batch, Caps, Conn, ReceivedBatch, Result, Target};
+use crate::{Addr, AddrInfo, AddrUse, Batch, Caps, Conn, HostPort, ReceivedBatch, Result, Target};
 
 /// A transport of messages, which dials peers and listens for them.
 ///
@@ -102,11 +102,33 @@ pub trait Transport: Send + Sync + 'static {
     /// Dropping the future binds nothing.
     fn listen(&self, addr: &Addr) -> impl Future<Output = Result<Self::Listener>> + Send;
 
+    /// Returns, without I/O, the hosts that a dial of `addr` would contact, or that a listener would bind.
+    ///
+    /// A node dials the address of a member only if its dial policy (`reach`) allows each of these hosts. So
+    /// return **every IP address and name in `addr`**, even if a proxy is to contact it. Leave out the proxies
+    /// and relays that the operator has configured.
+    ///
+    /// The default is [`AddrInfo::from_host_port`]. With it, members never dial an address of another form,
+    /// such as a public key, and a node cannot join a name that only a proxy knows. A transport that is
+    /// [`local_only`](Caps::local_only) needs no other: it may have any address, and no name is looked up.
+    /// A transport that wraps another one forwards the call.
+    ///
+    /// # Errors
+    /// [`Address`](crate::Error::Address) if `addr` can neither be dialled nor listened at.
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        if self.caps().local_only {
+            Ok(AddrInfo::new(HostPort::parse(addr).ok()))
+        } else {
+            AddrInfo::from_host_port(addr)
+        }
+    }
+
     /// Whether an endpoint should look host names up, and choose which of their addresses is dialled.
     ///
     /// Nodes that send to one name then meet at the same host, and follow changes of the name. [`dial`](Self::dial)
-    /// gets an IP address, and [`HostPort::parse_named`](crate::HostPort::parse_named) returns the name, as for a
-    /// certificate or a proxy. The default is false, and leaves the name in the address.
+    /// gets an IP address, and [`HostPort::parse_named`] returns the name, as for a
+    /// certificate or a proxy. The default is false, and leaves the name in the address. For the addresses that a
+    /// node joins, [`describe_addr`](Self::describe_addr) alone decides.
     fn prefers_resolved_addrs(&self) -> bool {
         false
     }

@@ -62,8 +62,8 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use rumormill_identity::tls::DtlsCredentials;
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Context, Counters, Error, Factory, HostPort, Result, Target,
-    Transport, inventory,
+    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Context, Counters, Error, Factory, HostPort,
+    IpProtocol, Result, Target, Transport, inventory,
 };
 
 /// Registers this crate under the scheme `dtls`.
@@ -137,6 +137,10 @@ impl Transport for Dtls {
     async fn listen(&self, addr: &Addr) -> Result<DtlsListener> {
         let settings = self.settings.with(addr.options())?;
         DtlsListener::bind(addr, self.config.clone(), settings, self.counters.clone()).await
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Udp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

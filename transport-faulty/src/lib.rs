@@ -26,7 +26,7 @@ use std::{
 };
 
 use rumormill_transport_api::{
-    Addr, AddrUse, Caps, Conn, Info, Listener, Result, Target, Transport,
+    Addr, AddrInfo, AddrUse, Caps, Conn, Info, Listener, Result, Target, Transport,
 };
 
 use fault_injector::FaultInjector;
@@ -122,6 +122,10 @@ impl<T: Transport> Transport for Faulty<T> {
 
     fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.inner.check_files(addr, purpose)
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        self.inner.describe_addr(addr)
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

@@ -150,8 +150,8 @@ use std::{fmt, sync::Arc};
 
 use rumormill_identity::tls::{Sessions, Tls};
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory, FrameReader, FrameWriter,
-    HostPort, Idempotent, Result, Target, Transport, inventory,
+    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory, FrameReader,
+    FrameWriter, HostPort, Idempotent, IpProtocol, Result, Target, Transport, inventory,
 };
 
 use crate::{
@@ -284,6 +284,10 @@ impl Transport for Quic {
         let listener = QuicListener::bind(addr, settings, &self.inner).await?;
         self.inner.sockets.add_listener(listener.socket());
         Ok(listener)
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Udp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

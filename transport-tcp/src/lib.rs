@@ -36,8 +36,8 @@ use std::{num::NonZeroUsize, sync::Arc};
 
 use rumormill_tcp_socket::{Connected, ListeningSocket};
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoops, Factory, FrameReader,
-    FrameWriter, HostPort, Listener, Result, Target, Transport, inventory,
+    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoops, Factory, FrameReader,
+    FrameWriter, HostPort, IpProtocol, Listener, Result, Target, Transport, inventory,
 };
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -116,6 +116,10 @@ impl Transport for Tcp {
         let event_loops = EventLoops::count(addr.options())?.unwrap_or(self.event_loops);
         let proxies = self.proxies.overridden(addr.options())?;
         TcpListener::bind(addr, settings, event_loops, proxies, self.counters.clone()).await
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Tcp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

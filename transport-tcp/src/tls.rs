@@ -49,8 +49,9 @@ use std::{num::NonZeroUsize, sync::Arc};
 use rumormill_identity::tls::Sessions;
 use rumormill_tcp_socket::ProxyProtocol;
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, EventLoop, EventLoops,
-    Factory, FrameReader, FrameWriter, HostPort, Info, Result, Target, Transport, inventory,
+    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, EventLoop,
+    EventLoops, Factory, FrameReader, FrameWriter, HostPort, Info, IpProtocol, Result, Target,
+    Transport, inventory,
 };
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
@@ -164,6 +165,10 @@ impl Transport for Tls {
         let counters = self.counters.clone();
         let proxies = self.proxies.overridden(addr.options())?;
         TlsListener::bind(addr, config, settings, event_loops, proxies, counters).await
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Tcp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

@@ -94,8 +94,8 @@ pub use rumormill_udp_socket::{Settings, UdpListener, UdpReader, UdpWriter};
 use std::{fmt, sync::Arc};
 
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, HostPort, Result, Target,
-    Transport, inventory,
+    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, HostPort, IpProtocol,
+    Result, Target, Transport, inventory,
 };
 use rumormill_udp_socket::{MAX_MESSAGE, Sockets, check_dialled};
 
@@ -174,6 +174,10 @@ impl Transport for Udp {
 
     async fn listen(&self, addr: &Addr) -> Result<UdpListener> {
         self.sockets.listen(addr, self.settings.with(addr.options())?, None).await
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Udp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

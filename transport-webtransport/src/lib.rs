@@ -73,8 +73,8 @@ pub use settings::Settings;
 use std::{fmt, sync::Arc};
 
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, HostPort, Result, Target,
-    Transport, inventory,
+    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, HostPort, IpProtocol,
+    Result, Target, Transport, inventory,
 };
 use rumormill_web_listener::WebCertificate;
 
@@ -164,6 +164,10 @@ impl Transport for WebTransport {
     async fn listen(&self, addr: &Addr) -> Result<WtListener> {
         let settings = self.inner.settings.for_addr(addr)?;
         WtListener::bind(addr, settings, self.inner.clone()).await
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Udp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

@@ -62,8 +62,8 @@ pub use writer::WsWriter;
 use std::sync::Arc;
 
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoop, Factory, HostPort, Info, Result,
-    Target, Transport, bytes::BytesMut, inventory,
+    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoop, Factory, HostPort,
+    Info, IpProtocol, Result, Target, Transport, bytes::BytesMut, inventory,
 };
 use tokio::{
     io::AsyncRead,
@@ -121,6 +121,10 @@ impl Transport for Ws {
     async fn listen(&self, addr: &Addr) -> Result<WsListener> {
         let settings = self.settings.for_addr(addr)?;
         WsListener::bind(addr, settings, self.counters.clone()).await
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Tcp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

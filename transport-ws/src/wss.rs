@@ -31,8 +31,8 @@ use rumormill_identity::{
 };
 use rumormill_tcp_socket::tls::{ReadHalf, WriteHalf};
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, Error, Factory,
-    HostPort, Result, Target, Transport, inventory, with_causes,
+    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, Error,
+    Factory, HostPort, IpProtocol, Result, Target, Transport, inventory, with_causes,
 };
 use rumormill_web_listener::WebCertificate;
 use rustls::{ClientConfig, ServerConfig};
@@ -99,6 +99,10 @@ impl Transport for Wss {
     async fn listen(&self, addr: &Addr) -> Result<WssListener> {
         let settings = self.settings.for_addr(addr)?;
         WssListener::bind(addr, self.config.clone(), settings, self.counters.clone()).await
+    }
+
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Tcp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

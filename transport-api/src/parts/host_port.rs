@@ -39,10 +39,22 @@ impl HostPort {
     /// # Errors
     /// [`Error::Address`], which says what to write instead.
     pub fn parse(addr: &Addr) -> Result<Self> {
-        let text = addr.split_path().0;
         match addr.default_port() {
-            Some(port) if lacks_port(text) => Self::parse_text(addr, &format!("{text}:{port}")),
-            _ => Self::parse_text(addr, text),
+            Some(port) => Self::parse_with_default_port(addr, port),
+            None => Self::parse_text(addr, addr.rest()),
+        }
+    }
+
+    /// Parses the rest of `addr`, which may leave out its port.
+    ///
+    /// # Errors
+    /// As [`parse`](Self::parse).
+    pub fn parse_with_default_port(addr: &Addr, port: u16) -> Result<Self> {
+        let text = addr.split_path().0;
+        if lacks_port(text) {
+            Self::parse_text(addr, &format!("{text}:{port}"))
+        } else {
+            Self::parse_text(addr, text)
         }
     }
 

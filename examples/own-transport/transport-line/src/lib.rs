@@ -15,7 +15,7 @@ pub use writer::LineWriter;
 
 use std::{io, net::SocketAddr, sync::Arc};
 
-use rumormill_transport_api::{
+use rumormill_transport_api::{AddrInfo, IpProtocol, 
     Addr, AddrUse, AnyTransport, Caps, Conn, Counters, Error, Factory, HostPort, Info, OptionSpec,
     Options, Result, Target, Transport, submit,
 };
@@ -115,6 +115,11 @@ impl Transport for Line {
     // This protocol has no use for the name of a host.
     fn prefers_resolved_addrs(&self) -> bool {
         true
+    }
+
+    // Lets programs notice that another listener needs the same port.
+    fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Tcp))
     }
 
     // Lets programs refuse a misspelt address in a configuration before they use it.

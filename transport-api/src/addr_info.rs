@@ -1,0 +1,110 @@
+//! What an address means in the network, as its transport describes it.
+
+use crate::{Addr, HostPort, Result};
+
+/// The hosts in an address, and how they are reached: the result of
+/// [`Transport::describe_addr`](crate::Transport::describe_addr).
+///
+/// ```
+/// # mod rumormill { pub use {rumormill_transport_api::Addr, rumormill_transport_api as transport}; }
+/// use rumormill::{
+///     Addr,
+///     transport::{AddrInfo, HostPort, IpProtocol, Result},
+/// };
+///
+/// /// Describes `KEY` and `KEY@host:port`.
+/// fn describe(addr: &Addr) -> Result<AddrInfo> {
+///     let Some((_key, host)) = addr.rest().split_once('@') else { return Ok(AddrInfo::new([])) };
+///     let host = HostPort::parse(&addr.with_host(host)?)?;
+///     Ok(AddrInfo::new([host]).with_ip_protocol(IpProtocol::Udp))
+/// }
+///
+/// assert!(describe(&"own://a1b2".parse()?)?.hosts().is_empty());
+/// assert_eq!(describe(&"own://a1b2@192.0.2.1:7946".parse()?)?.hosts()[0].port(), 7946);
+/// # Ok::<(), rumormill_transport_api::Error>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AddrInfo {
+    hosts: Vec<HostPort>,
+    name_lookup: NameLookup,
+    ip_protocol: Option<IpProtocol>,
+}
+
+/// Whether a node looks up the host name in an address before it joins there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum NameLookup {
+    /// The transport gets the name, and the node sends it to no name server.
+    Never,
+    /// Like `Required`, but the transport gets the name if the look-up fails. A proxy may know it.
+    Optional,
+    /// The node looks the name up, and joins each of its IP addresses.
+    Required,
+}
+
+/// The protocol to which the ports of an address belong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum IpProtocol {
+    /// TCP.
+    Tcp,
+    /// UDP.
+    Udp,
+}
+
+impl AddrInfo {
+    /// Describes an address that has these hosts. A public key or the number of a virtual machine has none.
+    ///
+    /// The transport gets the address as it is ([`NameLookup::Never`]).
+    pub fn new(hosts: impl IntoIterator<Item = HostPort>) -> Self {
+        let hosts = hosts.into_iter().collect();
+        Self { hosts, name_lookup: NameLookup::Never, ip_protocol: None }
+    }
+
+    /// Describes an address that is `host:port`, with a name that this machine resolves. For a
+    /// [URL](Addr::is_url), the look-up is [optional](NameLookup::Optional).
+    ///
+    /// # Errors
+    /// As [`HostPort::parse`].
+    pub fn from_host_port(addr: &Addr) -> Result<Self> {
+        let lookup = if addr.is_url() { NameLookup::Optional } else { NameLookup::Required };
+        Ok(Self::new([HostPort::parse(addr)?]).with_name_lookup(lookup))
+    }
+
+    /// Sets whether a node looks the name up. Allow that only if the address is nothing but one host and
+    /// perhaps a port, since [`Addr::resolved_to`] replaces all of it.
+    #[must_use]
+    pub fn with_name_lookup(self, name_lookup: NameLookup) -> Self {
+        Self { name_lookup, ..self }
+    }
+
+    /// Sets the protocol of the ports. The check of a configuration then finds two listeners that need the
+    /// same port, and a node that joins over UDP reports a seed that accepts only TCP.
+    #[must_use]
+    pub fn with_ip_protocol(self, protocol: IpProtocol) -> Self {
+        Self { ip_protocol: Some(protocol), ..self }
+    }
+
+    /// The IP addresses and names that a dial would contact, or that a listener would bind.
+    pub fn hosts(&self) -> &[HostPort] {
+        &self.hosts
+    }
+
+    /// Whether a node looks the name up.
+    pub fn name_lookup(&self) -> NameLookup {
+        self.name_lookup
+    }
+
+    /// The protocol of the ports, if the transport names it.
+    pub fn ip_protocol(&self) -> Option<IpProtocol> {
+        self.ip_protocol
+    }
+
+    /// Returns the only host, if it is a name that the caller may look up.
+    pub fn name_to_look_up(&self) -> Option<&HostPort> {
+        match self.hosts() {
+            [name @ HostPort::Name { .. }] if self.name_lookup != NameLookup::Never => Some(name),
+            _ => None,
+        }
+    }
+}
