@@ -38,9 +38,7 @@ impl EndpointInner {
     /// here is allowed, since it is never dialled.
     pub(crate) fn may_dial(&self, addr: &Addr) -> Result<(), DialDenied> {
         let Ok(transport) = self.transport(addr) else { return Ok(()) };
-        self.config.reach.allows(addr, &transport.caps())?;
-        let checked = transport.check_addr(addr, AddrUse::DialReceived);
-        checked.map_err(|source| DialDenied::Transport { source })
+        self.config.reach.check(addr, &transport)
     }
 
     /// Returns the address at which a peer was reached, for later dials. It has no options, so that of a

@@ -8,6 +8,7 @@ mod lost;
 mod own;
 mod profile;
 mod steady;
+mod undiallable;
 
 pub(crate) use self::{
     conflicts::AddressConflicts,
@@ -15,4 +16,5 @@ pub(crate) use self::{
     own::{OwnAddressReader, OwnAddresses},
     profile::{Bound, OwnProfile, packed_addresses},
     steady::SteadyInterfaces,
+    undiallable::warn_of_undiallable,
 };

@@ -48,7 +48,7 @@ mod service;
 mod draft;
 mod key;
 mod kind;
-mod loopback;
+pub(crate) mod loopback;
 mod rule;
 mod table;
 mod tags;

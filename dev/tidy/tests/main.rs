@@ -6,6 +6,7 @@ mod growth;
 mod layers;
 mod packages;
 mod rust_version;
+mod schemes;
 mod shape;
 mod targets;
 mod versions;

@@ -46,8 +46,7 @@ impl EndpointInner {
     }
 
     fn host_name(&self, addr: &Addr) -> Option<HostPort> {
-        let is_local = self.transport(addr).ok()?.caps().local_only;
-        HostPort::parse(addr).ok().filter(|host| !is_local && matches!(host, HostPort::Name { .. }))
+        self.transport(addr).ok()?.describe_addr(addr).ok()?.name_to_look_up().cloned()
     }
 
     /// If `link` was dialled to a name, takes the name from it once that leads elsewhere. A conn in use would

@@ -8,7 +8,9 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use rumormill_transport_api::{Addr, Caps, Error as TransportError, HostPort, IpNetwork};
+use rumormill_transport_api::{
+    Addr, AddrInfo, AddrUse, Caps, Error as TransportError, HostPort, IpNetwork, Transport,
+};
 
 /// Which advertised addresses this node dials.
 ///
@@ -85,11 +87,11 @@ pub enum DialDenied {
         /// The address, or the name that stands for it.
         host: Box<str>,
     },
-    /// The address is not of the form `host:port`, which it must be if the transport leaves this
-    /// machine. No setting allows it.
+    /// The transport leaves this machine, and cannot [name the hosts](Transport::describe_addr) in the
+    /// address. No setting allows it.
     #[error("it cannot be judged, and no setting allows what cannot")]
     Malformed {
-        /// What is wrong with it as `host:port`.
+        /// What is wrong with it.
         source: TransportError,
     },
     /// The address has a host name instead of an IP address.
@@ -140,12 +142,32 @@ impl Default for DialPolicy {
 }
 
 impl DialPolicy {
-    /// Checks whether the advertised address `addr` may be dialled. `caps` are the capabilities of
-    /// its transport.
+    /// Checks whether `transport` may dial the advertised address `addr`. Each host that it
+    /// [finds in the address](Transport::describe_addr) has to be allowed.
+    ///
+    /// # Errors
+    /// [`DialDenied`], which names the setting that would allow it.
+    pub fn check(&self, addr: &Addr, transport: &impl Transport) -> Result<(), DialDenied> {
+        self.allows_described(addr, &transport.caps(), &|addr| transport.describe_addr(addr))?;
+        let checked = transport.check_addr(addr, AddrUse::DialReceived);
+        checked.map_err(|source| DialDenied::Transport { source })
+    }
+
+    /// Like [`check`](Self::check), for a caller without the transport. The address has to be `host:port`,
+    /// unless `caps` say that it does not leave this machine.
     ///
     /// # Errors
     /// [`DialDenied`], which names the setting that would allow it.
     pub fn allows(&self, addr: &Addr, caps: &Caps) -> Result<(), DialDenied> {
+        self.allows_described(addr, caps, &AddrInfo::from_host_port)
+    }
+
+    fn allows_described(
+        &self,
+        addr: &Addr,
+        caps: &Caps,
+        describe: &dyn Fn(&Addr) -> Result<AddrInfo, TransportError>,
+    ) -> Result<(), DialDenied> {
         if addr.options().iter().next().is_some() {
             return Err(DialDenied::Options);
         }
@@ -155,9 +177,22 @@ impl DialPolicy {
         if caps.local_only {
             return self.allows_local(addr.rest());
         }
-        match HostPort::parse_to_dial(addr).map_err(|source| DialDenied::Malformed { source })? {
+        let info = describe(addr).map_err(|source| DialDenied::Malformed { source })?;
+        if info.hosts().iter().any(|host| host.port() == 0) {
+            let source = addr.malformed("has port 0, which can only be listened on");
+            return Err(DialDenied::Malformed { source });
+        }
+        info.hosts().iter().try_for_each(|host| self.allows_host(host))
+    }
+
+    fn allows_host(&self, host: &HostPort) -> Result<(), DialDenied> {
+        match host {
             HostPort::Name { host, .. } if host.contains('%') => Err(DialDenied::Scope),
-            HostPort::Name { host, .. } => self.allows_name(&host),
+            // A transport that passes each host to a proxy may call an IP address a name.
+            HostPort::Name { host, .. } => match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+                Ok(ip) => self.allows_ip(ip.to_canonical()),
+                Err(_) => self.allows_name(host),
+            },
             HostPort::Socket(SocketAddr::V6(socket)) if socket.scope_id() != 0 => {
                 Err(DialDenied::Scope)
             }

@@ -158,9 +158,10 @@ impl Loaded {
     }
 
     /// Whether `reach.loopback` has its default, which depends on addresses that a reload can change.
-    pub(crate) fn has_default_loopback(&self) -> bool {
+    pub(crate) fn has_default_loopback(&self, registry: &Registry) -> bool {
+        let transports = &mut |scheme: &str| registry.transport(scheme).ok();
         let default = self.config.node.preset.reach().loopback
-            || loopback::is_only_on_loopback(&self.to_settings());
+            || loopback::is_only_on_loopback(&self.to_settings(), transports);
         self.config.reach.loopback == default && !self.is_loopback_set
     }
 
@@ -246,14 +247,17 @@ impl ConfigKind for Draft {
 
     fn check(checks: &mut Checks<'_, Self>) {
         checks.draft.name_state_files(&checks.locations);
+        let settings = checks.draft.settings.clone();
+        let transports = &mut |scheme: &str| checks.trial(scheme, &Options::default());
+        let is_only_on_loopback = loopback::is_only_on_loopback(&settings, transports);
+        let private_directories = loopback::private_directories(&settings.config, transports);
         if !checks.locations.contains_key(loopback::KEY) {
-            checks.draft.reach.loopback |= loopback::is_only_on_loopback(&checks.draft.settings);
+            checks.draft.reach.loopback |= is_only_on_loopback;
         }
         if !checks.locations.contains_key(loopback::DIRECTORIES_KEY)
             && checks.draft.reach.directories.is_empty()
         {
-            checks.draft.reach.directories =
-                loopback::private_directories(&checks.draft.settings.config);
+            checks.draft.reach.directories = private_directories;
         }
         checks.check_node();
     }

@@ -5,7 +5,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use rumormill_transport_api::{Addr, HostPort};
+use rumormill_transport_api::{Addr, AnyTransport, HostPort, Transport};
 
 use super::{Config, Settings};
 
@@ -13,23 +13,43 @@ use super::{Config, Settings};
 pub(super) const KEY: &str = "reach.loopback";
 pub(super) const DIRECTORIES_KEY: &str = "reach.directories";
 
+/// Returns the transport of a scheme.
+pub(super) type Transports<'a> = &'a mut dyn FnMut(&str) -> Option<AnyTransport>;
+
+/// How far addresses lead.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Scope {
+    /// There are none, or only such as socket files.
+    NoNetwork,
+    Loopback,
+    Network,
+}
+
 /// Whether the node is in the network only by the loopback. Its members are then on this machine, and
 /// advertise the loopback, too.
-pub(super) fn is_only_on_loopback(Settings { config, discover, .. }: &Settings) -> bool {
-    let mut hosts = hosts_of(&config.listen);
+pub(super) fn is_only_on_loopback(
+    Settings { config, discover, .. }: &Settings,
+    transports: Transports<'_>,
+) -> bool {
+    let mut scope = widest_scope(&config.listen, transports);
     // A node that only dials is where its cluster is. What a source will find is not known.
-    if hosts.is_empty() && discover.is_empty() {
-        hosts = hosts_of(&config.join);
+    if scope == Scope::NoNetwork && discover.is_empty() {
+        scope = widest_scope(&config.join, transports);
     }
     // A node behind a proxy listens on the loopback, but has members on other machines.
-    let advertised = hosts_of(&config.advertise);
-    !hosts.is_empty() && hosts.iter().chain(&advertised).all(is_loopback)
+    scope == Scope::Loopback && widest_scope(&config.advertise, transports) != Scope::Network
 }
 
 /// Returns the private directories of the node's socket files, unless it listens, advertises or joins in a network.
 /// Its members then run on this machine, and can reach all sockets there by themselves.
-pub(super) fn private_directories(Config { listen, advertise, join, .. }: &Config) -> Vec<PathBuf> {
-    if ![listen, advertise, join].iter().all(|addrs| hosts_of(addrs).iter().all(is_loopback)) {
+pub(super) fn private_directories(
+    Config { listen, advertise, join, .. }: &Config,
+    transports: Transports<'_>,
+) -> Vec<PathBuf> {
+    if [listen, advertise, join]
+        .iter()
+        .any(|addrs| widest_scope(addrs, transports) == Scope::Network)
+    {
         return Vec::new();
     }
     let directories = listen.iter().filter_map(|addr| Path::new(addr.rest()).parent());
@@ -40,6 +60,11 @@ pub(super) fn private_directories(Config { listen, advertise, join, .. }: &Confi
     let private: BTreeSet<_> =
         directories.filter(|path| is_valid(path) && is_private(path)).collect();
     private.into_iter().map(PathBuf::from).collect()
+}
+
+/// Whether other machines may reach a listener at `addr`.
+pub(crate) fn is_in_network(addr: &Addr, transport: &AnyTransport) -> bool {
+    !transport.caps().local_only && scope_of(addr, transport) == Some(Scope::Network)
 }
 
 /// Whether only the owner and the group have any access.
@@ -55,9 +80,19 @@ fn is_private(_directory: &Path) -> bool {
     false
 }
 
-/// Leaves out addresses without a host, such as socket files.
-fn hosts_of(addrs: &[Addr]) -> Vec<HostPort> {
-    addrs.iter().filter_map(|addr| HostPort::parse(addr).ok()).collect()
+fn widest_scope(addrs: &[Addr], transports: Transports<'_>) -> Scope {
+    let scopes = addrs.iter().filter_map(|addr| scope_of(addr, &transports(addr.scheme())?));
+    scopes.max().unwrap_or(Scope::NoNetwork)
+}
+
+fn scope_of(addr: &Addr, transport: &AnyTransport) -> Option<Scope> {
+    Some(match transport.describe_addr(addr).ok()?.hosts() {
+        [] if transport.caps().local_only => Scope::NoNetwork,
+        // A public key, for example, leads to other machines.
+        [] => Scope::Network,
+        hosts if hosts.iter().all(is_loopback) => Scope::Loopback,
+        _ => Scope::Network,
+    })
 }
 
 fn is_loopback(host: &HostPort) -> bool {

@@ -7,7 +7,9 @@
 use std::time::Duration;
 
 use rumormill_gossip::JoinError;
-use rumormill_transport_api::{Addr, NodeId, Reader, Target, Transport, Writer};
+use rumormill_transport_api::{
+    Addr, HostPort, IpProtocol, NameLookup, NodeId, Reader, Target, Transport, Writer,
+};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::{
@@ -23,7 +25,7 @@ impl JoinLoop {
     pub(super) fn start_join(&self, addr: Addr, joining: &mut Joining) {
         let gossip = self.gossip.clone();
         let screen = self.discovery.screen.clone();
-        let tries_tcp = OVER_UDP.contains(&addr.scheme()) && self.status.was_unanswered(&addr);
+        let tries_tcp = self.status.was_unanswered(&addr);
         joining.spawn(async move {
             let has_tcp = tries_tcp && accepts_tcp(&screen, &addr).await;
             let joined = gossip.join(&addr).await.map_err(|error| match error {
@@ -37,9 +39,22 @@ impl JoinLoop {
     }
 }
 
+/// Returns the same port over TCP, if the address is just an IP address and a port of UDP.
+fn over_tcp(screen: &Screen, addr: &Addr) -> Option<Addr> {
+    let info = screen.registry.describe_addr(addr).ok()?;
+    // Other addresses may be dialled through a proxy, which this must not bypass, or lead to a web server.
+    let is_plain = info.name_lookup() == NameLookup::Required;
+    match info.hosts() {
+        [HostPort::Socket(socket)] if is_plain && info.ip_protocol() == Some(IpProtocol::Udp) => {
+            Addr::new("tcp", &socket.to_string()).ok()
+        }
+        _ => None,
+    }
+}
+
 async fn accepts_tcp(screen: &Screen, addr: &Addr) -> bool {
-    let Ok(addr) = format!("tcp://{}", addr.rest()).parse::<Addr>() else { return false };
-    let Ok(tcp) = screen.registry.transport("tcp") else { return false };
+    let Some(addr) = over_tcp(screen, addr) else { return false };
+    let Ok(tcp) = screen.registry.transport(addr.scheme()) else { return false };
     let probe = async {
         screen.check(&addr).ok()?;
         let mut conn = tcp.dial(&Target::from(addr)).await.ok()?;
@@ -51,7 +66,5 @@ async fn accepts_tcp(screen: &Screen, addr: &Addr) -> bool {
     timeout(TCP_TIMEOUT, probe).await == Ok(Some(()))
 }
 
-/// The transports whose address is just a host and a port of UDP, which `Caps` does not say.
-const OVER_UDP: [&str; 3] = ["dtls", "quic", "udp"];
 /// How long the TCP connection may delay a join.
 const TCP_TIMEOUT: Duration = Duration::from_secs(1);

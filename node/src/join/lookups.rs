@@ -19,11 +19,9 @@ pub(super) type Lookup = Pin<Box<dyn Future<Output = io::Result<Vec<Addr>>> + Se
 
 impl Resolver for Registry {
     fn look_up(&self, addr: &Addr) -> Option<Lookup> {
-        self.factories()
-            .find(|factory| factory.scheme == addr.scheme() && !factory.caps.local_only)?;
-        let name = HostPort::parse(addr).ok()?;
+        let name = self.describe_addr(addr).ok()?.name_to_look_up()?.clone();
         // The name of a network interface is resolved by the transport.
-        if !matches!(&name, HostPort::Name { host, .. } if !host.contains('%')) {
+        if matches!(&name, HostPort::Name { host, .. } if host.contains('%')) {
             return None;
         }
         let addr = addr.clone();

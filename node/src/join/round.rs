@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rand::{Rng, seq::SliceRandom};
 use rumormill_gossip::MemberInfo;
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, NameLookup};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
@@ -80,8 +80,8 @@ impl JoinLoop {
                 let others = self.without_own(round, found);
                 round.order.add_resolved(others, &mut self.rng);
             }
-            // The name of a URL may be known to a proxy.
-            None if addr.is_url() => {
+            // The name may be known to a proxy.
+            None if self.discovery.screen.name_lookup(&addr) == NameLookup::Optional => {
                 round.seeds.insert(addr.clone());
                 round.order.add_written(addr);
             }

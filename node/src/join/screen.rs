@@ -1,14 +1,14 @@
 //! Which candidates of a source may be dialled.
 //!
 //! Names are resolved first, and the dial policy judges their addresses. So a name cannot lead to an
-//! address that the policy denies.
+//! address that the policy denies. A name that only its transport resolves needs `reach.names`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use rumormill_discovery::Candidate;
 use rumormill_endpoint::{DialDenied, DialPolicy};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, AddrUse, NodeId, Transport, with_causes};
+use rumormill_transport_api::{Addr, AddrUse, NameLookup, NodeId, Transport, with_causes};
 use tokio::task::JoinSet;
 
 use super::lookups::{Lookup, Resolver};
@@ -40,6 +40,10 @@ impl Screen {
         let look_up = |addr: &Addr| Some((addr.clone(), self.registry.look_up(addr)?));
         let waiting = listed.iter().filter_map(|candidate| look_up(&candidate.addr)).collect();
         Names { waiting, running: JoinSet::new() }
+    }
+
+    pub(super) fn name_lookup(&self, addr: &Addr) -> NameLookup {
+        self.registry.describe_addr(addr).map_or(NameLookup::Never, |info| info.name_lookup())
     }
 
     /// Replaces the names of a list by their addresses, and keeps what may be dialled.
@@ -74,8 +78,8 @@ impl Screen {
         let transport = self.registry.transport(addr.scheme());
         let transport = transport.map_err(|error| error.for_operators())?;
         transport.check_addr(addr, AddrUse::DialReceived).map_err(|error| with_causes(&error))?;
-        self.policy.allows(addr, &transport.caps()).map_err(|denied| match denied {
-            DialDenied::Name => {
+        self.policy.check(addr, &transport).map_err(|denied| match denied {
+            DialDenied::Name if self.name_lookup(addr) != NameLookup::Never => {
                 "its name is not resolved; check the name and the name servers".into()
             }
             DialDenied::Options => "it has options; set them in [transports] instead".into(),

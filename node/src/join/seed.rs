@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use rumormill_discovery::AnySource;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::{Addr, NameLookup, NodeId};
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -59,8 +59,8 @@ impl Seed {
         };
         match timeout(LOOKUP_TIMEOUT, lookup).await {
             Ok(Ok(addrs)) if !addrs.is_empty() => Ok(addrs),
-            // The name of a URL may be known to a proxy.
-            _ if addr.is_url() => Ok(vec![addr.clone()]),
+            // The name may be known to a proxy.
+            _ if self.screen.name_lookup(addr) == NameLookup::Optional => Ok(vec![addr.clone()]),
             Ok(Err(error)) => Err(format!("the name cannot be resolved: {error}")),
             Ok(Ok(_)) | Err(_) => Err("the name was not resolved in time".into()),
         }

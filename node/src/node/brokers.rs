@@ -1,7 +1,7 @@
 //! The brokers that the members of a cluster host.
 
 use rumormill_endpoint::DialPolicy;
-use rumormill_transport_api::{Addr, AddrUse, Caps, NodeId, Transport};
+use rumormill_transport_api::{Addr, Caps, NodeId};
 
 use super::Node;
 
@@ -18,10 +18,7 @@ impl Node {
     /// Whether clients may dial an address that another member has announced.
     fn may_dial_broker(&self, policy: &DialPolicy, addr: &Addr) -> bool {
         match self.0.registry.transport(addr.scheme()) {
-            Ok(transport) => {
-                policy.allows(addr, &transport.caps()).is_ok()
-                    && transport.check_addr(addr, AddrUse::DialReceived).is_ok()
-            }
+            Ok(transport) => policy.check(addr, &transport).is_ok(),
             Err(_) => addr.scheme() == "nats" && policy.allows(addr, &Caps::STREAM).is_ok(),
         }
     }

@@ -7,7 +7,7 @@ use tracing::warn;
 
 use super::{Node, ReloadError, start::metadata};
 use crate::{
-    addresses::OwnProfile,
+    addresses::{OwnProfile, warn_of_undiallable},
     config::{Config, Difference, Files, Loaded, Settings, Value},
 };
 
@@ -67,6 +67,9 @@ impl Node {
         if is_record_changed {
             self.change_profile(&mut current, profile).await?;
         }
+        if old.advertise != config.advertise {
+            warn_of_undiallable(&self.0.registry, config, &self.0.addresses, &current.addresses());
+        }
         self.0.gossip.recheck_admission().await;
         Ok(change)
     }
@@ -75,7 +78,7 @@ impl Node {
     /// a change of `advertise` or `join` could need a restart.
     fn settings_of_reload(&self, loaded: &Loaded) -> Settings {
         let mut settings = loaded.to_settings();
-        if self.0.has_default_loopback && loaded.has_default_loopback() {
+        if self.0.has_default_loopback && loaded.has_default_loopback(&self.0.registry) {
             settings.config.reach.loopback = self.0.settings().config.reach.loopback;
         }
         if self.0.has_default_directories && loaded.has_default_directories() {

@@ -17,7 +17,7 @@ use rumormill_gossip::Gossip;
 use rumormill_protocol::{Interceptor, Propagator, Protocol, Protocols};
 use rumormill_registry::Registry;
 use rumormill_state::Edit;
-use rumormill_transport_api::{Addr, HostPort, sync::Mutex, task::boxed};
+use rumormill_transport_api::{Addr, sync::Mutex, task::boxed};
 use tokio::sync::{Notify, OnceCell, watch};
 use tracing::warn;
 
@@ -29,11 +29,11 @@ use crate::{
         Bound, OwnAddressReader, OwnProfile,
         advertise::{self, is_loopback},
         interfaces::{self, InterfaceAddress},
-        ipv6,
+        ipv6, warn_of_undiallable,
     },
     admission::Admitter,
     client::{Client, Directory},
-    config::{Admission, Config, Loaded, Settings},
+    config::{Admission, Config, Loaded, Settings, loopback::is_in_network},
     join::{JoinLoop, Seed},
     tickets::{StateDir, StateLock},
 };
@@ -106,7 +106,7 @@ impl Node {
         #[cfg(not(feature = "broker"))]
         let broker_addresses = Vec::new();
         let bound = Bound { node: &addresses, broker: &broker_addresses };
-        let (own, interfaces) = first_profile(config, bound)?;
+        let (own, interfaces) = first_profile(&registry, config, bound)?;
         let Inboxes { control, gossip, bulk } = inboxes;
         let (of_gossip, profile) = (config.gossip.clone(), own.profile.clone());
         let gossip = Gossip::start(endpoint.clone(), [control, gossip], of_gossip, profile, seed);
@@ -140,9 +140,9 @@ impl Node {
             broker,
             addresses,
             broker_addresses,
+            has_default_loopback: loaded.has_default_loopback(&registry),
             registry,
             settings: Mutex::new(settings),
-            has_default_loopback: loaded.has_default_loopback(),
             has_default_directories: loaded.has_default_directories(),
             advertised,
             announced: watch::Sender::new(own.broker_addresses()),
@@ -242,6 +242,7 @@ async fn listen(endpoint: &Endpoint, addrs: &[Addr]) -> Result<Vec<Addr>, StartE
 
 /// Returns what the node advertises at first, and the addresses of this machine that it has considered.
 fn first_profile(
+    registry: &Registry,
     config: &Config,
     bound: Bound<'_>,
 ) -> Result<(OwnProfile, Vec<InterfaceAddress>), StartError> {
@@ -249,7 +250,8 @@ fn first_profile(
     let metadata = Bytes::copy_from_slice(metadata(config));
     let own = OwnProfile::new(config, bound, advertise::usable(&interfaces), metadata)?;
     warn_of_loopback(config, bound.node, &own);
-    warn_if_open(config, bound.node);
+    warn_of_undiallable(registry, config, bound.node, &own.addresses());
+    warn_if_open(registry, config, bound.node);
     Ok((own, interfaces))
 }
 
@@ -265,9 +267,10 @@ fn read_interfaces(bound: Bound<'_>) -> Vec<InterfaceAddress> {
 }
 
 /// Warns if every host of the network can become a member.
-fn warn_if_open(config: &Config, bound: &[Addr]) {
+fn warn_if_open(registry: &Registry, config: &Config, bound: &[Addr]) {
     let is_public = |addr: &&Addr| {
-        matches!(HostPort::parse(addr), Ok(HostPort::Socket(_))) && !is_loopback(addr)
+        let transport = registry.transport(addr.scheme());
+        transport.is_ok_and(|transport| is_in_network(addr, &transport))
     };
     if let Some(addr) = bound.iter().find(is_public).filter(|_| config.admission == Admission::Open)
     {

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::Path};
 
-use rumormill_transport_api::{Addr, AddrUse, Error, HostPort};
+use rumormill_transport_api::{Addr, AddrInfo, AddrUse, Error, HostPort, IpProtocol};
 
 use super::Checks;
 use crate::config::{Admin, kind::ConfigKind, problem::Fault};
@@ -68,10 +68,10 @@ impl<K: ConfigKind> Checks<'_, K> {
         let admin = &self.draft.common().admin;
         self.check_admin_address(admin);
         let all: Vec<_> = others.into_iter().chain(ListenAddr::admin(admin)).collect();
-        for (number, listener) in all.iter().enumerate() {
-            let mut before = all.iter().take(number);
-            let Some(first) = before.find(|first| is_same_socket(&first.addr, &listener.addr))
-            else {
+        let sockets: Vec<_> = all.iter().map(|listener| self.sockets_of(&listener.addr)).collect();
+        for (number, (listener, own)) in all.iter().zip(&sockets).enumerate() {
+            let mut before = all.iter().zip(&sockets).take(number);
+            let Some((first, _)) = before.find(|(_, other)| own.clash_with(other)) else {
                 continue;
             };
             let problem = if first.key == listener.key && is_equal(&first.addr, &listener.addr) {
@@ -88,18 +88,38 @@ impl<K: ConfigKind> Checks<'_, K> {
             }
         }
     }
+
+    fn sockets_of<'a>(&mut self, addr: &'a Addr) -> Sockets<'a> {
+        // The listeners for NATS and of the admin API use TCP, even in a build without that transport.
+        let info = if self.is_nats(addr) || addr.scheme() == "tcp" {
+            AddrInfo::from_host_port(addr).ok().map(|info| info.with_ip_protocol(IpProtocol::Tcp))
+        } else {
+            self.describe(addr)
+        };
+        Sockets { addr, info: info.unwrap_or_else(|| AddrInfo::new(HostPort::parse(addr).ok())) }
+    }
 }
 
-/// Whether only one of two listeners can have its address.
-fn is_same_socket(one: &Addr, other: &Addr) -> bool {
-    match (HostPort::parse(one), HostPort::parse(other)) {
-        // For port 0, the system chooses another port each time.
-        (Ok(host), _) | (_, Ok(host)) if host.port() == 0 => false,
-        (Ok(one_host), Ok(other_host)) if one_host.port() == other_host.port() => {
-            let is_same_protocol = protocol(one).is_some_and(|it| Some(it) == protocol(other));
-            is_equal(one, other) || is_same_protocol && is_overlapping(&one_host, &other_host)
+/// What a listener binds.
+struct Sockets<'a> {
+    addr: &'a Addr,
+    info: AddrInfo,
+}
+
+impl Sockets<'_> {
+    /// Whether only one of two listeners can have its address.
+    fn clash_with(&self, other: &Self) -> bool {
+        let is_same_addr = is_equal(self.addr, other.addr);
+        if self.info.hosts().is_empty() {
+            return is_same_addr;
         }
-        _ => is_equal(one, other),
+        let protocol = self.info.ip_protocol();
+        let shares_ports =
+            is_same_addr || protocol.is_some() && protocol == other.info.ip_protocol();
+        // For port 0, the system chooses another port each time.
+        let mut fixed = self.info.hosts().iter().filter(|host| host.port() != 0);
+        shares_ports
+            && fixed.any(|host| other.info.hosts().iter().any(|other| is_overlapping(host, other)))
     }
 }
 
@@ -108,60 +128,13 @@ fn is_equal(one: &Addr, other: &Addr) -> bool {
     one.clone().without_options() == other.clone().without_options()
 }
 
-fn protocol(addr: &Addr) -> Option<&'static str> {
-    let row = PROTOCOLS.iter().find(|(scheme, _)| *scheme == addr.scheme());
-    row.map(|(_, protocol)| *protocol)
-}
-
-/// Whether two hosts are the same, or one stands for all addresses of its family.
+/// Whether two hosts have the same port, and are the same or one stands for all addresses of its family.
 fn is_overlapping(one: &HostPort, other: &HostPort) -> bool {
     match (one, other) {
-        (HostPort::Socket(one), HostPort::Socket(other)) => {
+        (HostPort::Socket(one), HostPort::Socket(other)) if one.port() == other.port() => {
             let is_any = one.ip().is_unspecified() || other.ip().is_unspecified();
             one.ip() == other.ip() || is_any && one.is_ipv4() == other.is_ipv4()
         }
         _ => one == other,
-    }
-}
-
-/// The protocol whose ports a transport uses, for those that have ports. Two listeners cannot have
-/// the same port of a protocol.
-const PROTOCOLS: &[(&str, &str)] = &[
-    ("dtls", "udp"),
-    ("nats", "tcp"),
-    ("nats+http", "tcp"),
-    ("nats+ws", "tcp"),
-    ("quic", "udp"),
-    ("tcp", "tcp"),
-    ("tls", "tcp"),
-    ("udp", "udp"),
-    ("ws", "tcp"),
-    ("wss", "tcp"),
-    ("wt", "udp"),
-];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn listeners_of_one_protocol_share_its_ports() {
-        for (one, other, expected) in [
-            ("tcp://127.0.0.1:1", "tcp://127.0.0.1:1?nodelay=true", true),
-            ("tcp://127.0.0.1:1", "tls://127.0.0.1:1", true),
-            ("quic://0.0.0.0:1", "udp://10.0.0.1:1", true),
-            ("tcp://localhost:1", "tls://localhost:1", true),
-            ("unix:///a", "unix:///a?mode=0600", true),
-            ("tcp://127.0.0.1:1", "udp://127.0.0.1:1", false),
-            ("tcp://127.0.0.1:1", "tcp://127.0.0.1:2", false),
-            ("tcp://127.0.0.1:1", "tls://127.0.0.2:1", false),
-            ("tcp://0.0.0.0:1", "tls://[::]:1", false),
-            ("tcp://127.0.0.1:0", "tcp://127.0.0.1:0", false),
-            ("unix:///a", "unix:///b", false),
-        ] {
-            let [one, other] = [one, other].map(|text| text.parse::<Addr>().unwrap());
-            assert_eq!(is_same_socket(&one, &other), expected, "{one} {other}");
-            assert_eq!(is_same_socket(&other, &one), expected, "{other} {one}");
-        }
     }
 }

@@ -273,11 +273,14 @@ impl Checks<'_, Draft> {
     }
 
     /// Refuses addresses without a specific IP and port, whatever their transport says.
-    fn listen_only_fault(&self, addr: &Addr) -> Option<Fault> {
+    fn listen_only_fault(&mut self, addr: &Addr) -> Option<Fault> {
         let factory = self.factory(addr.scheme())?;
-        let host = HostPort::parse(addr).ok().filter(|_| !factory.caps.local_only)?;
+        let info = self.describe(addr).filter(|_| !factory.caps.local_only)?;
         let problem = "which no node can dial; write the address and port that others reach";
-        is_listen_only(&host).then(|| Fault::Contradiction { problem: problem.into() })
+        info.hosts()
+            .iter()
+            .any(is_listen_only)
+            .then(|| Fault::Contradiction { problem: problem.into() })
     }
 
     fn check_confidential(&mut self) {

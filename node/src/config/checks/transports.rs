@@ -4,8 +4,8 @@ use std::{cell::OnceCell, collections::BTreeMap, sync::Arc};
 
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Context, Credentials, Error, Factory, Options, Result, Transport,
-    excerpt,
+    Addr, AddrInfo, AddrUse, AnyTransport, Context, Credentials, Error, Factory, Options, Result,
+    Transport, excerpt,
 };
 #[cfg(feature = "broker")]
 use rumormill_transport_api::{Caps, Delivery};
@@ -102,7 +102,11 @@ impl<K: ConfigKind> Checks<'_, K> {
     /// Returns an instance of the transport with its configured options and these of an address, to
     /// try addresses. `None` if there is no such transport, or it refuses the options, which other
     /// checks report.
-    pub(super) fn trial(&mut self, scheme: &str, of_addr: &Options) -> Option<AnyTransport> {
+    pub(in crate::config) fn trial(
+        &mut self,
+        scheme: &str,
+        of_addr: &Options,
+    ) -> Option<AnyTransport> {
         if let Some(transport) = self.trials.built.get(scheme).filter(|_| of_addr.is_empty()) {
             return transport.clone();
         }
@@ -120,6 +124,11 @@ impl<K: ConfigKind> Checks<'_, K> {
             self.trials.built.insert(scheme.into(), transport.clone());
         }
         transport
+    }
+
+    /// Returns what an address means to its transport. Other checks report why there is no answer.
+    pub(super) fn describe(&mut self, addr: &Addr) -> Option<AddrInfo> {
+        self.trial(addr.scheme(), &Options::default())?.describe_addr(addr).ok()
     }
 
     /// Whether the transport of one of the addresses can do what `has` asks for.
