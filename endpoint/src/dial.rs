@@ -13,8 +13,7 @@ pub(crate) mod route_test;
 use std::{sync::Arc, time::Duration};
 
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyConn, AnyTransport, End, Error as TransportError, Expect, PeerIdentity,
-    Target, Transport, task::BoxFuture,
+    Addr, AddrUse, End, Error as TransportError, Expect, Target, Transport, task::BoxFuture,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -132,8 +131,12 @@ impl EndpointInner {
         let permit = self.conn_limiter.acquire(deadline).await.map_err(busy)?;
         let dialling = async {
             match open_conn(&transport, &target).await {
-                Err(error @ TransportError::Unsupported { .. }) if target.expect != Expect::Any => {
-                    dial_web_server(&transport, addr).await?.ok_or(error)
+                // The transport knows no node ids, or a proxy decrypts. The handshake then proves the node,
+                // and frames are encrypted unless the conn has a proof of that very node.
+                Err(TransportError::Unsupported { .. }) if target.expect != Expect::Any => {
+                    tracing::debug!(%addr, "the transport cannot prove the node; the handshake will");
+                    target.expect = Expect::Any;
+                    open_conn(&transport, &target).await
                 }
                 dialled => dialled,
             }
@@ -249,14 +252,4 @@ impl EndpointInner {
             });
         }
     }
-}
-
-/// Dials a node behind a proxy that decrypts. The transport can prove only the name of the proxy, and the
-/// handshake proves the node. Returns `None` if the transport proves no name either.
-async fn dial_web_server(
-    transport: &AnyTransport,
-    addr: &Addr,
-) -> Result<Option<AnyConn>, TransportError> {
-    let conn = transport.dial(&Target::new(addr.clone())).await?;
-    Ok(matches!(conn.info.proof, Some(PeerIdentity::Name(_))).then_some(conn))
 }

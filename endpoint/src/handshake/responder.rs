@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rumormill_transport_api::AnyConn;
+use rumormill_transport_api::{AnyConn, HostPort, Info};
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, debug, debug_span, trace};
 
@@ -223,8 +223,8 @@ impl HandshakeConn<'_> {
         {
             self.send(challenge.encode(0), deadline).await?;
             // The source address may be forged, so the conn is not kept. A genuine dialer repeats
-            // its Hello.
-            return if self.tolerates_errors(pending) {
+            // its Hello, which it cannot do if the drop closes a connection of the transport.
+            return if self.tolerates_errors(pending) || may_be_connected(&self.info) {
                 Ok(())
             } else {
                 Err(HandshakeError::Silent)
@@ -331,6 +331,13 @@ impl HandshakeConn<'_> {
         }
         rejected(Rejected::Elsewhere)
     }
+}
+
+/// Whether the datagrams of a conn may travel over a connection, although the transport reports no end. It has
+/// then had a handshake of its own, or reaches other machines by something else than an IP address.
+fn may_be_connected(info: &Info) -> bool {
+    let is_from_ip = matches!(HostPort::parse(&info.remote), Ok(HostPort::Socket(_)));
+    info.caps.secure || info.proof.is_some() || !(is_from_ip || info.caps.local_only)
 }
 
 fn parse_frame(whole: Bytes) -> HandshakeResult<Frame> {
