@@ -20,9 +20,12 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! [`check_transport`] runs a cluster over a real transport instead, to test a plug-in.
 
 mod convergence;
 mod partitions;
+mod transport_check;
 mod transports;
 
 use std::{
@@ -39,8 +42,11 @@ use rumormill_transport_api::{Addr, sync::Mutex};
 pub use rumormill_transport_mem::{Event, EventKind, Link, Network};
 use tokio::time::{Instant, sleep_until};
 
-pub use self::transports::Transports;
 use self::{convergence::Convergence, partitions::Partitions};
+pub use self::{
+    transport_check::{TransportCheckError, check_transport},
+    transports::Transports,
+};
 
 /// Nodes on a simulated network, by name. Each is a host of the [`Network`] with that name.
 ///

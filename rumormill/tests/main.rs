@@ -23,6 +23,7 @@ mod node;
 mod one_machine;
 mod ordinary_days;
 mod overload;
+mod plug_ins;
 mod pool;
 #[cfg(feature = "default")]
 mod program;
@@ -41,3 +42,4 @@ mod topic_restarts;
 mod topics;
 mod transport_options;
 mod updates;
+mod warnings;

@@ -1,77 +1,16 @@
-//! Collects the warnings of the nodes on this thread, and finds the false ones.
-
-use std::{
-    fmt::{Debug, Write},
-    sync::mpsc::{Receiver, Sender, channel},
-};
-
-use tracing::{
-    Dispatch, Event, Level, Metadata, Subscriber,
-    field::Field,
-    level_filters::LevelFilter,
-    span,
-    subscriber::{DefaultGuard, set_default},
-};
+//! Finds the false ones among the warnings of the nodes.
 
 use super::{SECOND, day::Trouble};
-
-pub(super) struct Warnings {
-    lines: Receiver<String>,
-    _default: DefaultGuard,
-    /// While there is only one subscriber, the thread that first reaches a warning decides for all whether it is
-    /// logged. That may be the thread of another test.
-    _second: Dispatch,
-}
-
-struct Collector(Sender<String>);
+pub(super) use crate::warnings::Warnings;
 
 impl Warnings {
-    pub(super) fn capture() -> Self {
-        let (sender, lines) = channel();
-        Self {
-            lines,
-            _second: Dispatch::new(Collector(sender.clone())),
-            _default: set_default(Collector(sender)),
-        }
-    }
-
     /// Returns the warnings since the last call that the trouble does not explain.
     pub(super) fn take_false(&self, trouble: Option<Trouble>) -> Vec<String> {
         let has_stalled = matches!(trouble, Some(Trouble::Pauses { each, .. }) if each >= SECOND);
         let is_true = |line: &str| {
             line.contains("admission is open") || (has_stalled && line.contains("was stalled for"))
         };
-        let lines = self.lines.try_iter().filter(|line| !is_true(line));
+        let lines = self.take().into_iter().filter(|line| !is_true(line));
         lines.map(|line| format!("a false warning:{line}")).collect()
     }
-}
-
-impl Subscriber for Collector {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && *metadata.level() <= Level::WARN
-    }
-
-    fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(LevelFilter::WARN)
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        let mut line = String::new();
-        event.record(&mut |field: &Field, value: &dyn Debug| {
-            write!(line, " {field}={value:?}").unwrap();
-        });
-        _ = self.0.send(line);
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-
-    fn enter(&self, _: &span::Id) {}
-
-    fn exit(&self, _: &span::Id) {}
 }
