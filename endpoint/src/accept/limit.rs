@@ -1,12 +1,17 @@
 //! Limits the accepted conns of each source address, so that none can take all of them.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::IpAddr,
+    sync::Arc,
+};
 
+use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    HostPort, Info, Rate, RateUsage,
+    Addr, HostPort, Rate, RateUsage,
     sync::{Mutex, MutexGuard},
 };
-use tokio::time::Instant;
+use tokio::{sync::oneshot, time::Instant};
 
 /// The sources of accepted conns. Each source may have at most half of all conns open, and at most
 /// a quarter with peers that are not authenticated yet. A source that sent too many forged frames
@@ -17,6 +22,8 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub(crate) struct AcceptLimiter {
     sources: Mutex<BTreeMap<IpAddr, Source>>,
+    /// Evicts the conns of datagrams whose dialers have not shown a cookie yet, the oldest first.
+    unvalidated: Mutex<VecDeque<oneshot::Sender<()>>>,
     open: usize,
     unauthenticated: usize,
 }
@@ -41,7 +48,12 @@ impl AcceptLimiter {
     pub(crate) fn of(accepted: usize) -> Arc<Self> {
         let open = (accepted / 2).max(MIN_CONNS_PER_SOURCE);
         let unauthenticated = (accepted / 4).max(MIN_CONNS_PER_SOURCE);
-        Arc::new(Self { sources: Mutex::default(), open, unauthenticated })
+        Arc::new(Self {
+            sources: Mutex::default(),
+            unvalidated: Mutex::default(),
+            open,
+            unauthenticated,
+        })
     }
 
     /// Returns the maximum number of conns of a source.
@@ -50,8 +62,11 @@ impl AcceptLimiter {
     }
 
     /// Returns a permit for an accepted conn, or `None` if its source has reached a limit.
-    pub(crate) fn try_acquire(self: &Arc<Self>, info: &Info, now: Instant) -> Option<AcceptPermit> {
-        let source = source(info);
+    pub(crate) fn try_acquire(
+        self: &Arc<Self>,
+        source: Option<IpAddr>,
+        now: Instant,
+    ) -> Option<AcceptPermit> {
         if let Some(ip) = source {
             let mut sources = self.lock();
             if sources.len() >= MAX_SOURCES {
@@ -67,6 +82,19 @@ impl AcceptLimiter {
             source.unauthenticated += 1;
         }
         Some(AcceptPermit { limiter: self.clone(), source, is_authenticated: false })
+    }
+
+    /// Lets a conn wait for its dialer's cookie. Returns what resolves when newer ones have evicted it.
+    pub(crate) fn keep_unvalidated(&self) -> oneshot::Receiver<()> {
+        let (sender, eviction) = oneshot::channel();
+        let mut conns = self.unvalidated.lock();
+        conns.retain(|conn| !conn.is_closed());
+        // Their sources may be forged, so all of them together must not use up the share of one.
+        if conns.len() >= self.unauthenticated / 2 {
+            conns.pop_front();
+        }
+        conns.push_back(sender);
+        eviction
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Source>> {
@@ -116,8 +144,12 @@ impl Drop for AcceptPermit {
     }
 }
 
-fn source(info: &Info) -> Option<IpAddr> {
-    let Ok(HostPort::Socket(socket)) = HostPort::parse(&info.remote) else { return None };
+/// Returns the source of a conn, if its remote address has an IP address.
+pub(crate) fn source_of(remote: &Addr, registry: &Registry) -> Option<IpAddr> {
+    let described = || registry.describe_addr(remote).ok()?.hosts().first().cloned();
+    let HostPort::Socket(socket) = HostPort::parse(remote).ok().or_else(described)? else {
+        return None;
+    };
     Some(rumormill_transport_api::source_of(socket.ip()))
 }
 
@@ -132,19 +164,16 @@ const MAX_SOURCES: usize = 4096;
 mod tests {
     use std::time::Duration;
 
-    use rumormill_transport_api::{Addr, Caps};
-
     use super::*;
 
-    fn info(remote: &str) -> Info {
-        let remote: Addr = remote.parse().unwrap();
-        Info::new(remote.clone(), remote, Caps::STREAM)
+    fn source(remote: &str) -> Option<IpAddr> {
+        source_of(&remote.parse().unwrap(), &Registry::of([]).unwrap())
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_source_cannot_exceed_its_share() {
         let (limiter, now) = (AcceptLimiter::of(40), Instant::now());
-        let acquire = |remote: &str| limiter.try_acquire(&info(remote), now);
+        let acquire = |remote: &str| limiter.try_acquire(source(remote), now);
         let mut permits: Vec<_> =
             (1..100).map_while(|n| acquire(&format!("tcp://10.0.0.1:{n}"))).collect();
         assert_eq!(permits.len(), 10, "unproven");
@@ -164,12 +193,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_source_of_forged_frames_is_refused_for_a_while() {
         let (limiter, mut now) = (AcceptLimiter::of(1000), Instant::now());
-        let forger = limiter.try_acquire(&info("tcp://10.0.0.1:1"), now).unwrap();
+        let forger = limiter.try_acquire(source("tcp://10.0.0.1:1"), now).unwrap();
         (0..64).for_each(|_| forger.count_forgery(now));
-        assert!(limiter.try_acquire(&info("tcp://10.0.0.1:2"), now).is_none());
-        assert!(limiter.try_acquire(&info("tcp://10.0.0.2:2"), now).is_some());
+        assert!(limiter.try_acquire(source("tcp://10.0.0.1:2"), now).is_none());
+        assert!(limiter.try_acquire(source("tcp://10.0.0.2:2"), now).is_some());
         now += Duration::from_secs(1);
-        assert!(limiter.try_acquire(&info("tcp://10.0.0.1:2"), now).is_some());
+        assert!(limiter.try_acquire(source("tcp://10.0.0.1:2"), now).is_some());
     }
 
     #[tokio::test(start_paused = true)]
@@ -177,7 +206,7 @@ mod tests {
         let (limiter, now) = (AcceptLimiter::of(1000), Instant::now());
         for n in 0..3 * MAX_SOURCES as u32 {
             let ip = std::net::Ipv4Addr::from_bits(n);
-            assert!(limiter.try_acquire(&info(&format!("tcp://{ip}:1")), now).is_some());
+            assert!(limiter.try_acquire(source(&format!("tcp://{ip}:1")), now).is_some());
         }
         assert!(limiter.lock().len() <= MAX_SOURCES);
     }

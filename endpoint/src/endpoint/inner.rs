@@ -75,7 +75,7 @@ pub(crate) struct EndpointInner {
     pub(crate) refusal_log: RefusalLog,
     pub(super) turns: Turns,
     pub(crate) stalled: Mutex<StalledMessages>,
-    registry: Arc<Registry>,
+    pub(crate) registry: Arc<Registry>,
     pub(super) peers: RwLock<BTreeMap<PeerId, Arc<Peer>>>,
     pub(crate) address_table: RwLock<AddressTable>,
     pub(crate) unreachable_addrs: OnceLock<broadcast::Sender<UnreachableAddr>>,

@@ -8,7 +8,10 @@ use rumormill_transport_api::{
     Addr, AnyConn, AnyReader, AnyWriter, Batch, Conn, Delivery, Error as TransportError, Info,
     NodeId, Reader, Writer,
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout_at},
+};
 
 use crate::{
     admission::{
@@ -55,6 +58,8 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) rules: RulesVersion,
     /// The turn of a dialer that has presented an invitation.
     pub(crate) turn: Option<Arc<Turn>>,
+    /// Resolves if the conn has to make way for a newer one before its dialer has shown a cookie.
+    pub(crate) eviction: Option<oneshot::Receiver<()>>,
     pub(crate) began: Instant,
     /// The bytes received so far.
     received_bytes: usize,
@@ -145,6 +150,7 @@ impl<'a> HandshakeConn<'a> {
             sequence: None,
             rules: endpoint.rules_version(),
             turn: None,
+            eviction: None,
             began: Instant::now(),
             received_bytes: 0,
         }

@@ -274,8 +274,15 @@ impl CookieKey {
         }
         let from = match HostPort::parse(&info.remote) {
             Ok(HostPort::Socket(addr)) => (addr.ip(), addr.port()),
-            // The addresses of the in-memory transport, for example, cannot be forged.
-            Ok(HostPort::Name { .. }) | Err(_) => (IpAddr::from([0; 4]), 0),
+            // A cookie for one address must not be valid for another, whatever their form is.
+            Ok(HostPort::Name { .. }) | Err(_) => {
+                let mut digest = [0; 16];
+                blake3::Hasher::new()
+                    .update(info.remote.rest().as_bytes())
+                    .finalize_xof()
+                    .fill(&mut digest);
+                (IpAddr::from(digest), 0)
+            }
         };
         let node = hello.claim.party.node;
         let is_shown = |cookie| self.knows(cookie, from, node, second);

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rumormill_transport_api::{AnyConn, HostPort, Info};
+use rumormill_transport_api::{AnyConn, IpProtocol};
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, debug, debug_span, trace};
 
@@ -16,6 +16,7 @@ use super::{
     offer_in,
 };
 use crate::{
+    accept::limit::source_of,
     conn::input_limiter::LastFlight,
     endpoint::inner::EndpointInner,
     features::Features,
@@ -76,7 +77,8 @@ async fn authenticate_dialer(
         endpoint.refusal_log.crowded(&conn.info.remote, limit, Instant::now());
         endpoint.counters.rejected(Rejected::Crowded);
     };
-    let Some(mut accept_permit) = endpoint.accept_limiter.try_acquire(&conn.info, Instant::now())
+    let source = source_of(&conn.info.remote, &endpoint.registry);
+    let Some(mut accept_permit) = endpoint.accept_limiter.try_acquire(source, Instant::now())
     else {
         crowded("its source has too many, or has sent forged frames");
         return None;
@@ -136,7 +138,7 @@ impl HandshakeConn<'_> {
         self.nonce = challenge;
         let mut pending = None;
         loop {
-            let whole = self.next(deadline).await?;
+            let whole = self.next_unless_evicted(deadline).await?;
             match self.on_message(whole, &mut pending, &challenge, deadline).await {
                 Ok(Some(proof)) => {
                     return self.on_confirm(pending, proof, expected, deadline).await;
@@ -149,6 +151,26 @@ impl HandshakeConn<'_> {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    async fn next_unless_evicted(&mut self, deadline: Instant) -> HandshakeResult<Bytes> {
+        let Some(mut eviction) = self.eviction.take() else { return self.next(deadline).await };
+        let whole = tokio::select! {
+            biased;
+            _ = &mut eviction => rejected(Rejected::Crowded),
+            whole = self.next(deadline) => whole,
+        };
+        self.eviction = Some(eviction);
+        whole
+    }
+
+    /// Whether the datagrams of the conn are plain UDP or local, so that a drop closes nothing.
+    fn is_connectionless(&self) -> bool {
+        let remote = self.endpoint.registry.describe_addr(&self.info.remote);
+        let is_udp = remote.is_ok_and(|remote| {
+            remote.ip_protocol() == Some(IpProtocol::Udp) && !remote.hosts().is_empty()
+        });
+        !self.info.caps.secure && (is_udp || self.info.caps.local_only)
     }
 
     /// Whether the conn continues after an invalid message: a genuine peer is at its other end, and
@@ -222,14 +244,18 @@ impl HandshakeConn<'_> {
             && let Some(challenge) = self.endpoint.shared.challenge(&self.info, &hello, len)
         {
             self.send(challenge.encode(0), deadline).await?;
+            if self.tolerates_errors(pending) {
+                return Ok(());
+            }
             // The source address may be forged, so the conn is not kept. A genuine dialer repeats
             // its Hello, which it cannot do if the drop closes a connection of the transport.
-            return if self.tolerates_errors(pending) || may_be_connected(&self.info) {
-                Ok(())
-            } else {
-                Err(HandshakeError::Silent)
-            };
+            if self.is_connectionless() {
+                return Err(HandshakeError::Silent);
+            }
+            self.eviction.get_or_insert_with(|| self.endpoint.accept_limiter.keep_unvalidated());
+            return Ok(());
         }
+        self.eviction = None;
         if let Some(pending) = pending.as_ref().filter(|pending| pending.hello.nonce == hello.nonce)
         {
             return self.send(pending.reply.clone(), deadline).await;
@@ -331,13 +357,6 @@ impl HandshakeConn<'_> {
         }
         rejected(Rejected::Elsewhere)
     }
-}
-
-/// Whether the datagrams of a conn may travel over a connection, although the transport reports no end. It has
-/// then had a handshake of its own, or reaches other machines by something else than an IP address.
-fn may_be_connected(info: &Info) -> bool {
-    let is_from_ip = matches!(HostPort::parse(&info.remote), Ok(HostPort::Socket(_)));
-    info.caps.secure || info.proof.is_some() || !(is_from_ip || info.caps.local_only)
 }
 
 fn parse_frame(whole: Bytes) -> HandshakeResult<Frame> {
