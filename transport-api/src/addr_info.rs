@@ -28,6 +28,7 @@ pub struct AddrInfo {
     hosts: Vec<HostPort>,
     name_lookup: NameLookup,
     ip_protocol: Option<IpProtocol>,
+    needs_options: bool,
 }
 
 /// Whether a node looks up the host name in an address before it joins there.
@@ -58,7 +59,7 @@ impl AddrInfo {
     /// The transport gets the address as it is ([`NameLookup::Never`]).
     pub fn new(hosts: impl IntoIterator<Item = HostPort>) -> Self {
         let hosts = hosts.into_iter().collect();
-        Self { hosts, name_lookup: NameLookup::Never, ip_protocol: None }
+        Self { hosts, name_lookup: NameLookup::Never, ip_protocol: None, needs_options: true }
     }
 
     /// Describes an address that is `host:port`, with a name that this machine resolves. For a
@@ -83,6 +84,18 @@ impl AddrInfo {
     #[must_use]
     pub fn with_ip_protocol(self, protocol: IpProtocol) -> Self {
         Self { ip_protocol: Some(protocol), ..self }
+    }
+
+    /// Sets whether a dial needs the options in the address, which is the default. Options are not advertised,
+    /// so a node warns if its listener reports some that are needed.
+    #[must_use]
+    pub fn with_needs_options(self, needs_options: bool) -> Self {
+        Self { needs_options, ..self }
+    }
+
+    /// Whether a dial needs the options in the address, if it has any.
+    pub fn needs_options(&self) -> bool {
+        self.needs_options
     }
 
     /// The IP addresses and names that a dial would contact, or that a listener would bind.

@@ -167,7 +167,9 @@ impl Transport for WebTransport {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Udp))
+        let info = AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Udp);
+        // A listener reports `cert_hash` for browsers. Nodes dial without it.
+        Ok(info.with_needs_options(false))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

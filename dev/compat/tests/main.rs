@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one program.
 
 mod api;
+mod dtls;
 mod programs;
 mod state_dirs;
 

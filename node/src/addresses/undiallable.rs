@@ -26,7 +26,7 @@ pub(crate) fn warn_of_undiallable(
         .iter()
         .filter_map(|addr| Some((addr, policy_problem(registry, &config.reach, addr)?)));
     for (addr, problem) in of_listeners.chain(of_advertised) {
-        tracing::warn!(%addr, "members cannot dial this address: {problem}");
+        tracing::warn!(%addr, "members cannot dial this address {problem}");
     }
 }
 
@@ -34,8 +34,11 @@ pub(crate) fn warn_of_undiallable(
 fn listener_problem(registry: &Registry, addr: &Addr) -> Option<String> {
     if pack(&addr.for_peers()).is_none() {
         return Some(format!(
-            "it is too long to advertise; set advertise to an address of at most {MAX_ADDRESS} bytes"
+            "because it is too long to advertise; set advertise to an address of at most {MAX_ADDRESS} bytes"
         ));
+    }
+    if registry.describe_addr(addr).is_ok_and(|info| !info.needs_options()) {
+        return None;
     }
     let scheme = addr.scheme();
     let configured = registry.context(scheme).ok()?.options;
@@ -44,7 +47,7 @@ fn listener_problem(registry: &Registry, addr: &Addr) -> Option<String> {
         addr.path() != Some(value) && configured.get(option) != Some(value)
     })?;
     Some(format!(
-        "it needs the option {option}, and options are not advertised; set transports.{scheme}.{option} \
+        "if it needs the option {option}, since options are not advertised; set transports.{scheme}.{option} \
          on all nodes, or set advertise to an address that needs none"
     ))
 }
@@ -55,22 +58,23 @@ fn policy_problem(registry: &Registry, policy: &DialPolicy, addr: &Addr) -> Opti
     let is_never_looked_up =
         || transport.describe_addr(addr).is_ok_and(|info| info.name_lookup() == NameLookup::Never);
     Some(match policy.check(addr, &transport).err()? {
-        DialDenied::Malformed { source } => format!(
-            "reach cannot judge it ({source}); implement `Transport::describe_addr` in its transport, \
+        DialDenied::Malformed { .. } => {
+            "because reach cannot judge it; implement `Transport::describe_addr` for such addresses, \
              or set advertise to a host and a port"
-        ),
+                .into()
+        }
         DialDenied::Name if is_never_looked_up() => {
-            "it has a name; set reach.names on all nodes".into()
+            "because it has a name; set reach.names on all nodes".into()
         }
         // The start has its own warnings for a plain loopback address.
         DialDenied::Loopback { .. } if !is_loopback(addr) => {
-            "it is on the loopback; for a cluster on one machine set reach.loopback".into()
+            "because it is on the loopback; for a cluster on one machine set reach.loopback".into()
         }
         DialDenied::Denied { ip, .. } if ip.is_unspecified() => {
-            format!("it has {ip}; set advertise to where others reach this node")
+            format!("because it has {ip}; set advertise to where others reach this node")
         }
         denied @ (DialDenied::Scope | DialDenied::Transport { .. }) => {
-            format!("{}; set advertise to where others reach this node", with_causes(&denied))
+            format!("because {}; set advertise to where others reach this node", with_causes(&denied))
         }
         // Members may well have other settings, and each logs what it refuses.
         _ => return None,

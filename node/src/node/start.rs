@@ -281,7 +281,8 @@ fn warn_if_open(registry: &Registry, config: &Config, bound: &[Addr]) {
 /// Warns if other nodes cannot reach this one because of the loopback.
 fn warn_of_loopback(config: &Config, bound: &[Addr], own: &OwnProfile) {
     let loopback = |addrs: &[Addr]| addrs.iter().find(|addr| is_loopback(addr)).cloned();
-    if config.reach.loopback {
+    let is_behind_proxy = !config.advertise.is_empty() && loopback(&config.advertise).is_none();
+    if config.reach.loopback || is_behind_proxy {
         return;
     }
     if let Some(addr) = loopback(bound) {

@@ -79,12 +79,14 @@ async fn a_secure_transport_without_node_ids_gets_our_encryption() {
 async fn datagrams_may_travel_over_connections() {
     for (caps, source) in [
         (Caps::DATAGRAM, "key"),
-        (Caps { secure: true, ..Caps::DATAGRAM }, "192.0.2.9:9"),
-        (Caps { end: End::Whole, ..Caps::DATAGRAM }, "192.0.2.9:9"),
+        (Caps { secure: true, ..Caps::DATAGRAM }, "key@192.0.2.9:9"),
+        (Caps { end: End::Whole, ..Caps::DATAGRAM }, "key@192.0.2.9:9"),
     ] {
         let plug_in = PlugIn::new(caps, key_with_hosts).with_source(source);
         check(&plug_in, "key#").await.unwrap_or_else(|error| panic!("{caps:?}: {error}"));
     }
+    let tunnel = PlugIn::new(Caps::DATAGRAM, AddrInfo::from_host_port).with_source("192.0.2.9:9");
+    check(&tunnel, "192.0.2.#:1").await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

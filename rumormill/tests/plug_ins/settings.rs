@@ -115,10 +115,26 @@ async fn a_node_that_cannot_be_dialled_warns_with_a_remedy_that_works() {
         builder().set(key, value).start().await.unwrap().leave().await;
         assert_eq!(warnings.take(), [""; 0], "{rest}");
     }
+}
 
-    let with_path = builder(key_with_hosts).listen("ws://127.0.0.1:0?path=/gossip");
-    with_path.start().await.unwrap().leave().await;
-    assert_eq!(warnings.take(), [""; 0]);
+#[tokio::test]
+async fn a_node_that_can_be_dialled_does_not_warn_of_its_address() {
+    let warnings = Warnings::capture();
+    let mut ours = builder(key_with_hosts).listen("ws://127.0.0.1:0?path=/gossip");
+    for factory in rumormill::registry().unwrap().factories() {
+        if !factory.caps.local_only {
+            ours = ours.listen(format!("{}://127.0.0.1:0", factory.scheme));
+        }
+    }
+    let behind_proxy = builder(host_behind_proxy)
+        .listen("own://127.0.0.1:1")
+        .advertise("own://node.invalid:1")
+        .set("reach.names", true);
+    for builder in [ours, behind_proxy] {
+        builder.start().await.unwrap().leave().await;
+        let lines = warnings.take().concat();
+        assert!(!lines.contains("dial"), "{lines}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@ use rumormill::{
     transport::{
         AddrInfo, AnyTransport, Batch, Caps, Conn, Context, Error, Factory, FrameReader,
         FrameWriter, Framing, Info, Listener, OptionSpec, Result, Target, Transport, Writer,
-        sync::Mutex,
+        bytes::Bytes, sync::Mutex,
     },
 };
 use tokio::{
@@ -23,7 +23,7 @@ pub(super) struct PlugIn {
     /// Where accepted conns seem to come from.
     source: &'static str,
     listeners: Arc<Mutex<BTreeMap<String, mpsc::UnboundedSender<OwnConn>>>>,
-    sent: Arc<Mutex<Vec<u8>>>,
+    sent: Arc<Mutex<Vec<Bytes>>>,
 }
 
 pub(super) type Describe = fn(&Addr) -> Result<AddrInfo>;
@@ -42,9 +42,7 @@ impl PlugIn {
     pub(super) fn registry(&self) -> Registry {
         const OPTIONS: &[OptionSpec] = &[OptionSpec::new("alpn", "", "has no effect")];
         let build = |context: &Context| {
-            // The check of options builds a transport without its extensions.
-            let unconnected = || Self::new(Caps::STREAM, AddrInfo::from_host_port);
-            Ok(AnyTransport::new(context.extensions.get().cloned().unwrap_or_else(unconnected)))
+            Ok(AnyTransport::new(context.extensions.get::<Self>().unwrap().clone()))
         };
         let factory =
             Factory { scheme: "own", provider: "a test", caps: self.caps, options: OPTIONS, build };
@@ -58,7 +56,11 @@ impl PlugIn {
 
     /// Whether any conn has carried this text in the clear.
     pub(super) fn has_carried(&self, text: &str) -> bool {
-        self.sent.lock().windows(text.len()).any(|bytes| bytes == text.as_bytes())
+        self.sent.lock().concat().windows(text.len()).any(|bytes| bytes == text.as_bytes())
+    }
+
+    pub(super) fn first_message(&self) -> Bytes {
+        self.sent.lock()[0].clone()
     }
 
     fn conn(
@@ -133,12 +135,12 @@ impl Listener for OwnListener {
 
 pub(super) struct RecordingWriter {
     inner: FrameWriter<DuplexStream>,
-    sent: Arc<Mutex<Vec<u8>>>,
+    sent: Arc<Mutex<Vec<Bytes>>>,
 }
 
 impl Writer for RecordingWriter {
     async fn send(&mut self, batch: &mut Batch) -> Result<()> {
-        self.sent.lock().extend(batch.iter().flat_map(|message| message.to_bytes()));
+        self.sent.lock().extend(batch.iter().map(|message| message.to_bytes()));
         self.inner.send(batch).await
     }
 

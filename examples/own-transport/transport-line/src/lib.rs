@@ -15,9 +15,9 @@ pub use writer::LineWriter;
 
 use std::{io, net::SocketAddr, sync::Arc};
 
-use rumormill_transport_api::{AddrInfo, IpProtocol, 
-    Addr, AddrUse, AnyTransport, Caps, Conn, Counters, Error, Factory, HostPort, Info, OptionSpec,
-    Options, Result, Target, Transport, submit,
+use rumormill_transport_api::{
+    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, Error, Factory, HostPort, Info,
+    IpProtocol, OptionSpec, Options, Result, Target, Transport, submit,
 };
 use tokio::net::{TcpStream, lookup_host};
 

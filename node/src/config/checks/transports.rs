@@ -93,7 +93,8 @@ impl<K: ConfigKind> Checks<'_, K> {
         if options.is_empty() {
             return None;
         }
-        let context = Context { options: options.clone(), ..Context::default() };
+        let extensions = self.registry.context(scheme).ok()?.extensions;
+        let context = Context { options: options.clone(), extensions, ..Context::default() };
         let known = options.check(factory.options);
         let built = known.and_then(|()| self.trials.build(&factory, context).map(drop));
         built.err().map(|error| error.to_string())
@@ -112,10 +113,10 @@ impl<K: ConfigKind> Checks<'_, K> {
         }
         let factory = self.factory(scheme)?;
         let configured = self.draft.transports().get(scheme).cloned();
-        let mut context = match configured {
-            Some(options) => Context { options, ..Context::default() },
-            None => self.registry.context(scheme).ok()?,
-        };
+        let mut context = self.registry.context(scheme).ok()?;
+        if let Some(options) = configured {
+            context = Context { options, extensions: context.extensions, ..Context::default() };
+        }
         for (name, text) in of_addr.iter() {
             context.options.insert(name, text);
         }
