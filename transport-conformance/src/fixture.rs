@@ -8,7 +8,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// A transport to test, and an address at which it can listen.
 pub struct Fixture {
     pub(crate) transport: AnyTransport,
-    /// Replaces `transport` where a thousand conns are dialled at once.
+    /// Dials instead of `transport`.
+    pub(crate) dial_from: Option<AnyTransport>,
+    /// Replaces the instance that dials where a thousand conns are dialled at once.
     pub(crate) under_load: Option<AnyTransport>,
     pub(crate) listen: Addr,
     pub(crate) raw: Option<RawDialer>,
@@ -42,6 +44,7 @@ impl Fixture {
         let transport = AnyTransport::new(transport);
         Self {
             transport,
+            dial_from: None,
             under_load: None,
             listen,
             raw: None,
@@ -51,6 +54,14 @@ impl Fixture {
             paused: false,
             keep: Vec::new(),
         }
+    }
+
+    /// Sets a second instance of the transport, which makes all dials to the listeners of the first.
+    /// A transport needs it if an instance cannot dial itself, as when its address is its key.
+    #[must_use]
+    pub fn dial_from(mut self, transport: impl Transport) -> Self {
+        self.dial_from = Some(AnyTransport::new(transport));
+        self
     }
 
     /// Sets how to connect to a listener beneath the transport's messages, but above its handshake:
@@ -100,6 +111,8 @@ impl Fixture {
 
     /// Sets the transport for the check that dials a thousand conns at once. If a transport has a
     /// timeout for handshakes, a longer one keeps a busy machine from failing that check.
+    ///
+    /// With [`dial_from`](Self::dial_from), it replaces only the instance that dials.
     #[must_use]
     pub fn under_load(mut self, transport: impl Transport) -> Self {
         self.under_load = Some(AnyTransport::new(transport));

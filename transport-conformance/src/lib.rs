@@ -20,6 +20,8 @@
 //! must not be altered, and a transport without an end needs no clean close. A check that does not
 //! apply says so on standard output and passes.
 //!
+//! A transport that cannot dial itself needs [a second instance](Fixture::dial_from) in its fixture.
+//!
 //! If the fixture has a [raw dialer](Fixture::raw), the checks also send hostile bytes. Checks that
 //! lack this or something else are listed once on standard error, with what to add, also where the
 //! harness captures the output of tests. `cargo test checks_that_cannot_run` prints the list alone.

@@ -36,19 +36,26 @@ pub(crate) async fn report(fixture: &Fixture) -> Option<String> {
 /// checks fail if the transport cannot listen.
 async fn error_without_listener(fixture: &Fixture) -> Option<Error> {
     let Fixture { transport, listen, .. } = fixture;
+    let dialling = fixture.dialling();
     // This one first, so that it does not get the address of the other.
-    let own = transport.listen(listen).await;
+    let own = dialling.listen(listen).await;
     let (own, unused) = match transport.listen(listen).await {
         Ok(other) => (own.ok(), other.addr().clone()),
         // The fixture has a single address, such as a path.
-        Err(_) => (None, own.ok()?.addr().clone()),
+        Err(_) if fixture.dial_from.is_none() => (None, own.ok()?.addr().clone()),
+        // The instance that dials may refuse an address that was its own.
+        Err(_) => {
+            drop(own);
+            tokio::task::yield_now().await;
+            (None, transport.listen(listen).await.ok()?.addr().clone())
+        }
     };
     // A dropped listener may need another turn of the runtime to close.
     tokio::task::yield_now().await;
     let from = own.as_ref().map(|listener| listener.addr().clone());
-    let dialled = match transport.dial(&Target { from, ..Target::new(unused.clone()) }).await {
+    let dialled = match dialling.dial(&Target { from, ..Target::new(unused.clone()) }).await {
         Err(Error::Address { .. } | Error::Unsupported { .. }) => {
-            transport.dial(&Target::new(unused)).await
+            dialling.dial(&Target::new(unused)).await
         }
         dialled => dialled,
     };

@@ -32,8 +32,13 @@ impl Fixture {
         listener.unwrap_or_else(|error| panic!("listening at {}: {error:?}", self.listen))
     }
 
+    /// Returns the instance of the transport that dials.
+    pub(crate) fn dialling(&self) -> &AnyTransport {
+        self.dial_from.as_ref().unwrap_or(&self.transport)
+    }
+
     pub(crate) fn dialer(&self) -> Dialer {
-        Dialer { transport: self.transport.clone(), listen: self.listen.clone() }
+        Dialer { transport: self.dialling().clone(), listen: self.listen.clone() }
     }
 
     pub(crate) async fn dial(&self, to: &Addr) -> AnyConn {
@@ -85,7 +90,16 @@ impl Fixture {
         listener: &mut AnyListener,
         to: &Addr,
     ) -> (AnyConn, AnyConn) {
-        let mut dialer = self.dial_and_send_hello(to).await;
+        // A handshake may wait for a call of `accept`.
+        let mut dialling = pin!(self.dial_and_send_hello(to));
+        let mut dialer = tokio::select! {
+            biased;
+            dialer = &mut dialling => dialer,
+            accepted = listener.accept() => {
+                let accepted = accepted.expect("accepting");
+                return (dialling.await, accepted);
+            }
+        };
         for _ in 0..MAX_SENDS {
             if let Ok(accepted) = timeout(RESEND_DELAY, listener.accept()).await {
                 return (dialer, accepted.expect("accepting"));

@@ -1,4 +1,6 @@
 //! The integration tests of this crate, in one program.
 
+mod datagram_handshake;
+mod dial_from;
 mod mutants;
 mod unrun;

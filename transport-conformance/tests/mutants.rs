@@ -1,8 +1,8 @@
 //! Tests of the kit: a transport with one deliberate defect fails exactly the check for it.
 
 pub(crate) mod defect;
-mod halves;
-mod pipe;
+pub(crate) mod halves;
+pub(crate) mod pipe;
 mod stream;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

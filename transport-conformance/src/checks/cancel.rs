@@ -195,7 +195,7 @@ pub(crate) async fn dropped_dials_and_listens_leave_nothing(fixture: Fixture) ->
     let before = process::descriptors();
     let tasks = alive_tasks();
     for _ in 0..200 {
-        let _ = poll_once(fixture.transport.dial(&target)).await;
+        let _ = poll_once(fixture.dialling().dial(&target)).await;
         let _ = poll_once(fixture.transport.listen(&fixture.listen)).await;
     }
     // Dialled conns wait at the listener, and are closed when it is dropped.

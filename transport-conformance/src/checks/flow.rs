@@ -93,7 +93,7 @@ pub(crate) async fn a_thousand_conns_echo(mut fixture: Fixture) -> Applicable {
         return Applicable::No("this system does not allow enough descriptors");
     }
     if let Some(transport) = fixture.under_load.take() {
-        fixture.transport = transport;
+        *fixture.dial_from.as_mut().unwrap_or(&mut fixture.transport) = transport;
     }
     let limits = Limits { max_conns: 2 * CONNS, ..Limits::default() };
     let server = serve(fixture.listen().await, limits, |_, message| ready(Some(message)));

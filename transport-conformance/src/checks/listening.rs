@@ -72,7 +72,7 @@ pub(super) async fn listen_again(fixture: &Fixture, addr: &Addr) -> AnyListener 
 pub(crate) async fn dial_to_nobody(fixture: Fixture) -> Applicable {
     if !fixture.is_stream() {
         let target = Target::new(unused_addr(&fixture).await);
-        match soon("dialling without a listener", fixture.transport.dial(&target)).await {
+        match soon("dialling without a listener", fixture.dialling().dial(&target)).await {
             Ok(conn) => assert_no_reply(conn).await,
             Err(error) => {
                 assert!(error.is_retryable(), "dialling without a listener gave {error:?}")
@@ -83,7 +83,7 @@ pub(crate) async fn dial_to_nobody(fixture: Fixture) -> Applicable {
     // Another program may have taken the address in the meantime, but hardly three times in a row.
     for _ in 0..3 {
         let target = Target::new(unused_addr(&fixture).await);
-        match soon("dialling without a listener", fixture.transport.dial(&target)).await {
+        match soon("dialling without a listener", fixture.dialling().dial(&target)).await {
             Err(Error::Unreachable { .. }) => return Applicable::Yes,
             Err(error) => {
                 panic!("dialling without a listener gave {error:?} instead of Unreachable")
@@ -153,7 +153,7 @@ pub(crate) async fn expectations_are_honoured_or_refused(fixture: Fixture) -> Ap
     ];
     for expect in unexpected {
         let target = Target { expect: expect.clone(), ..Target::new(server.addr().clone()) };
-        match soon("dialling another peer", fixture.transport.dial(&target)).await {
+        match soon("dialling another peer", fixture.dialling().dial(&target)).await {
             Err(Error::Unsupported { .. } | Error::Unproven { .. }) => (),
             Err(other) => {
                 panic!("expecting {expect:?} gave {other:?} instead of Unsupported or Unproven")
@@ -163,7 +163,7 @@ pub(crate) async fn expectations_are_honoured_or_refused(fixture: Fixture) -> Ap
     }
     let from = Some(Addr::new(server.addr().scheme(), "nowhere").expect("an address"));
     let target = Target { from, ..Target::new(server.addr().clone()) };
-    let dialled = soon("dialling from nowhere", fixture.transport.dial(&target)).await;
+    let dialled = soon("dialling from nowhere", fixture.dialling().dial(&target)).await;
     assert!(dialled.is_err(), "dialling from a listener that does not exist was ignored");
     Applicable::Yes
 }
@@ -171,7 +171,7 @@ pub(crate) async fn expectations_are_honoured_or_refused(fixture: Fixture) -> Ap
 pub(crate) async fn options_are_known_or_refused(fixture: Fixture) -> Applicable {
     let listener = fixture.listen().await;
     let target = Target::new(unknown_option(listener.addr()));
-    let dialled = soon("dialling", fixture.transport.dial(&target)).await.map(|_| ());
+    let dialled = soon("dialling", fixture.dialling().dial(&target)).await.map(|_| ());
     let listened = fixture.transport.listen(&unknown_option(&fixture.listen)).await.map(|_| ());
     for (what, result) in [("dial", dialled), ("listen", listened)] {
         match result {
@@ -184,17 +184,18 @@ pub(crate) async fn options_are_known_or_refused(fixture: Fixture) -> Applicable
 
 pub(crate) async fn addresses_are_checked_as_they_are_used(fixture: Fixture) -> Applicable {
     let Fixture { transport, listen, .. } = &fixture;
+    let dialling = fixture.dialling();
     let listener = fixture.listen().await;
     let is_accepted = transport.check_addr(listen, AddrUse::Listen);
     assert!(is_accepted.is_ok(), "it listens at {listen}, but its check gave {is_accepted:?}");
-    let is_accepted = transport.check_addr(listener.addr(), AddrUse::Dial);
+    let is_accepted = dialling.check_addr(listener.addr(), AddrUse::Dial);
     assert!(is_accepted.is_ok(), "its own listener's address gave {is_accepted:?}");
     let bound = listener.addr().clone();
     drop(listener);
     let is_implemented = checks_addresses(&fixture);
     for addr in variants(&bound).chain([listen.clone()]) {
-        let checked = transport.check_addr(&addr, AddrUse::Dial);
-        let dialled = soon("dialling", transport.dial(&Target::new(addr.clone()))).await.map(drop);
+        let checked = dialling.check_addr(&addr, AddrUse::Dial);
+        let dialled = soon("dialling", dialling.dial(&Target::new(addr.clone()))).await.map(drop);
         assert_agreement(&addr, is_implemented, &checked, &dialled);
     }
     for addr in variants(listen) {

@@ -15,8 +15,8 @@ use crate::{
 pub(crate) async fn conns_outlive_transport_and_listener(fixture: Fixture) -> Applicable {
     let Pair { listener, mut dialer, mut accepted } = fixture.pair().await;
     drop(listener);
-    let Fixture { transport, keep: _keep, .. } = fixture;
-    drop(transport);
+    let Fixture { transport, dial_from, keep: _keep, .. } = fixture;
+    drop((transport, dial_from));
     let sent: Vec<Bytes> = (0..20).map(|n| message(n, 1000)).collect();
     let delivery = dialer.info.caps.delivery;
     exchange(delivery, &mut dialer.writer, &mut accepted.reader, &sent).await;
@@ -28,8 +28,8 @@ pub(crate) async fn nothing_is_left(fixture: Fixture) -> Applicable {
     let descriptors = process::descriptors();
     let tasks = alive_tasks();
     let path = use_everything(&fixture).await;
-    let Fixture { transport, keep: _keep, .. } = fixture;
-    drop(transport);
+    let Fixture { transport, dial_from, keep: _keep, .. } = fixture;
+    drop((transport, dial_from));
     until("what was opened to be closed again", || {
         process::descriptors() <= descriptors && alive_tasks() <= tasks
     })

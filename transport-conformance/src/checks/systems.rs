@@ -38,7 +38,7 @@ pub(crate) async fn resolved_addresses_keep_their_name(fixture: Fixture) -> Appl
     };
     let target = Target::new(resolved);
     let dialled = tokio::select! {
-        dialled = soon("dialling", fixture.transport.dial(&target)) => dialled,
+        dialled = soon("dialling", fixture.dialling().dial(&target)) => dialled,
         never = accepting => never,
     };
     match dialled.map(|conn| conn.info.proof) {
