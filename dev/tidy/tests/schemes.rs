@@ -28,7 +28,7 @@ fn lists_and_branches_are_found() {
 
 fn named_schemes(file: &File) -> Vec<Finding> {
     let remedy = "ask the transport, by `caps` or `describe_addr`";
-    let source = file.text.split("\nmod tests {").next().unwrap_or_default();
+    let source = file.text.split("mod tests {").next().unwrap_or_default();
     let names_scheme = |line: &str| {
         let mut literals = line.split('"').skip(1).step_by(2);
         line.contains(".is_url()")
