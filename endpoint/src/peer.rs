@@ -89,7 +89,7 @@ pub enum Presence {
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) id: PeerId,
-    /// Pays for the retries of a channel, so that a dead address takes none from others.
+    /// Pays for the retries of a channel or a transfer, so that a dead address takes none from others.
     pub(crate) retry_budget: Mutex<RetryBudget>,
     pub(crate) outbox: Outbox,
     pub(crate) counters: Arc<EndpointCounters>,

@@ -419,8 +419,10 @@ impl EndpointInner {
         if is_channel && attempt > 0 && peer.with_routes(|routes| routes.is_refused()) {
             return None;
         }
+        // Other dials share a budget, since many members can fail at once.
+        let has_own_budget = is_channel || peer.transfers.is_active();
         let mut retry_budget =
-            if is_channel { &peer.retry_budget } else { &self.retry_budget }.lock();
+            if has_own_budget { &peer.retry_budget } else { &self.retry_budget }.lock();
         if attempt == 0 {
             retry_budget.earn();
         } else if retry_budget.spend() {
