@@ -47,13 +47,14 @@ use crate::{
         context::{CloseReason, ConnContext},
         headroom::Origin,
         input_limiter::InputLimiter,
-        limit::Permit,
+        limit::{Permit, Place},
         link::{Link, OPEN, Scope},
         sent_frames::{AckTimeouts, Unacked},
         wakeups::Part,
         write_loop::WriteLoop,
     },
-    endpoint::inner::EndpointInner,
+    endpoint::{error::TransferError, inner::EndpointInner},
+    features::Features,
     frame::Lane,
     handshake::Established,
     peer::{
@@ -89,7 +90,7 @@ async fn run_established(
     established: Established,
 ) {
     let Established { peer, session, key, info, reader, writer, arrived, .. } = established;
-    let (permit, accept_permit) = established.permits;
+    let (mut permit, accept_permit) = established.permits;
     let Some(_conn_count) = peer.count_conn(link) else {
         endpoint.counters.rejected(Rejected::Crowded);
         tracing::debug!("closed a conn: the peer has too many");
@@ -120,11 +121,13 @@ async fn run_established(
         counters: counters.clone(),
         ack_timeouts: AckTimeouts::of(info.caps.delivery, endpoint.config.timeouts),
         warned_of_drop: Once::new(),
+        acked: Default::default(),
         info,
     });
     let info = &context.info;
     let conn = Conn { endpoint, context: &context };
     conn.begin(role);
+    endpoint.stalled.lock().on_conn_opened(&context.session.reassembly);
     let since = Instant::now();
     let _active =
         counters.open(if context.is_dialled { Opened::Dialled } else { Opened::Accepted });
@@ -136,7 +139,7 @@ async fn run_established(
                 biased;
                 () = link.aborted() => (),
                 () = endpoint.admission_ended(peer, established.rules, established.expires) => (),
-                never = conn.hold_permit(permit, accept_permit.as_ref()) => match never {},
+                never = conn.hold_permit(&mut permit, accept_permit.as_ref()) => match never {},
             }
         });
         let stalled = pin!(context.stalled(role));
@@ -148,6 +151,7 @@ async fn run_established(
         }
     };
     tracing::debug!(?reason, is_replaced = link.is_replaced(), after = ?since.elapsed(), "closed");
+    conn.keep_received(Arc::new((permit, accept_permit)));
     if endpoint.tasks.is_closed() && reason == CloseReason::Clean && info.caps.end == End::None {
         // No ack can arrive any more, but the transport has accepted the frames.
         let missing = link.lock().sent_frames.take_missing();
@@ -206,6 +210,7 @@ impl Conn<'_> {
                 // The replaced conn may be dead: its unacked frames are sent again before newer
                 // ones.
                 before.iter().chain(&relayed).for_each(|before| self.requeue_unacked(before));
+                self.take_over_transfers();
                 // Another conn may carry the lane that this one was dialled for.
                 endpoint.shared.dials.dial_for_all(peer);
             }
@@ -221,26 +226,53 @@ impl Conn<'_> {
         }
     }
 
+    /// Replaces the stream that has carried transfers in place of this one. Its unacked frames have to be the
+    /// first here: behind a probe or an ack, whose counters are higher, they could not be sent again.
+    fn take_over_transfers(&self) {
+        let ConnContext { peer, link, .. } = &**self.context;
+        if link.lanes().has(Lane::Bulk)
+            && let Some(former) = peer.transfers.conn()
+            // The conns of a peer that has restarted are not among them, and their frames are for another session.
+            && peer.with_conns(|conns| conns.links().any(|other| Arc::ptr_eq(other, &former)))
+        {
+            tracing::debug!(former = %former.remote(), "taking over the transfers");
+            former.mark_replaced();
+            peer.withdraw(&former);
+            self.requeue_unacked(&former);
+        }
+    }
+
     /// Holds the permit of the conn, which may be evicted from now on. A provisional permit is replaced
     /// while the conn is in use already; if no idle conn gives way in time, this one is closed.
-    async fn hold_permit(&self, mut permit: Permit, accepted: Option<&AcceptPermit>) -> Infallible {
+    async fn hold_permit(
+        &self,
+        permit: &mut Permit,
+        accepted: Option<&AcceptPermit>,
+    ) -> Infallible {
         let endpoint = self.endpoint;
         let ConnContext { link, info, .. } = &**self.context;
         if permit.is_provisional {
             let deadline = Instant::now() + endpoint.config.timeouts.dial;
             if let Ok(regular) = endpoint.conn_limiter.acquire(deadline).await {
-                permit = regular;
+                *permit = regular;
             } else {
                 endpoint.refusal_log.crowded(&info.remote, "max_conns are open", Instant::now());
                 endpoint.counters.rejected(Rejected::Crowded);
                 link.drain();
             }
         }
-        let _permit = permit;
         endpoint.conn_limiter.register(Arc::<Link>::downgrade(link));
         let origin = accepted.map_or(Origin::Dialled, |permit| Origin::Accepted(permit.source()));
         endpoint.headroom.register(link, origin);
         pending().await
+    }
+
+    /// Keeps what the conn has acked and not delivered. If there is no other room, that holds its place.
+    fn keep_received(&self, place: Arc<Place>) {
+        self.context.keep_acked(place.clone());
+        let session = &self.context.session.reassembly;
+        let max_bytes = self.endpoint.config.inbox.bytes;
+        self.endpoint.stalled.lock().on_conn_ended(session, place, max_bytes, Instant::now());
     }
 
     /// Counts the failure of this conn, and of its route unless a new conn uses that.
@@ -283,7 +315,15 @@ impl Conn<'_> {
 
     /// Hands the unacked frames of `link` over to the next conn of the peer.
     fn requeue_unacked(&self, link: &Link) {
-        let ConnContext { peer, session, ack_timeouts, .. } = &**self.context;
+        let ConnContext { peer, session, ack_timeouts, offer, .. } = &**self.context;
+        // Before 0.8, which has brought this feature, a receiver drops the acked frame that waits for its inbox.
+        if !offer.features.contains(Features::JOINS)
+            && peer.transfers.conn().is_some_and(|conn| std::ptr::eq(&*conn, link))
+            && link.lock().sent_frames.is_bulk_ack_repeated()
+        {
+            tracing::debug!("the conn of an older receiver has ended while its inbox was full");
+            peer.transfers.fail(|| TransferError::Lost);
+        }
         self.context.note_stuck_frames(link);
         let Unacked { retransmits, lost } =
             link.lock().sent_frames.take_unacked(ack_timeouts, Instant::now());
@@ -365,14 +405,8 @@ struct RequeueOnDrop<'a>(&'a Conn<'a>);
 
 impl Drop for RequeueOnDrop<'_> {
     fn drop(&mut self) {
-        let endpoint = self.0.endpoint;
-        let ConnContext { peer, session, link, .. } = &**self.0.context;
+        let ConnContext { peer, link, .. } = &**self.0.context;
         self.0.requeue_unacked(link);
-        endpoint.stalled.lock().add(
-            &session.reassembly,
-            endpoint.config.inbox.bytes,
-            Instant::now(),
-        );
         if peer.is_forgotten() {
             Lane::ALL.iter().for_each(|lane| peer.give_up_retransmits(*lane));
         }

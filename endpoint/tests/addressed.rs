@@ -3,6 +3,7 @@
 mod healthy;
 mod ids;
 mod links;
+mod many_transfers;
 #[cfg(target_os = "linux")]
 mod names;
 mod random;

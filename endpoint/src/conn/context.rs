@@ -2,12 +2,14 @@
 
 use std::sync::{Arc, Once, Weak};
 
-use rumormill_transport_api::{Addr, Delivery, Info, PeerIdentity};
+use rumormill_transport_api::{Addr, Delivery, Info, PeerIdentity, sync::Mutex};
 use tokio::runtime::Handle;
 
 use crate::{
     config::Signing,
-    conn::{coop::FrameCost, link::Link, sent_frames::AckTimeouts, shared::Shared},
+    conn::{
+        coop::FrameCost, link::Link, read_ahead::Acked, sent_frames::AckTimeouts, shared::Shared,
+    },
     frame::Lane,
     handshake::offer::Offer,
     peer::{Peer, session::Session},
@@ -49,6 +51,8 @@ pub(crate) struct ConnContext {
     pub(crate) counters: Arc<TransportCounters>,
     pub(crate) ack_timeouts: AckTimeouts,
     pub(crate) warned_of_drop: Once,
+    /// The messages that were waiting for their inbox when the read loop ended.
+    pub(crate) acked: Mutex<Option<Acked>>,
 }
 
 /// Why one side of a conn has ended.

@@ -22,6 +22,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+use crate::accept::limit::AcceptPermit;
+
 /// Limits the open conns of a node: the links of its endpoint and the conns of its pool together.
 ///
 /// Each open conn holds a [`Permit`]; if none is left, tasks wait in order. An idle conn of the
@@ -89,6 +91,9 @@ pub(crate) struct Permit {
     /// Whether it is beyond the limit, and has to be replaced soon.
     pub(crate) is_provisional: bool,
 }
+
+/// The place of a conn among all open ones and, if it was accepted, among those of its source.
+pub(crate) type Place = (Permit, Option<AcceptPermit>);
 
 /// Reports the end of a permit when it is dropped.
 #[derive(Debug)]

@@ -3,6 +3,9 @@
 //! Usually a conn is not read while its messages wait for room, which slows their sender. But what follows
 //! them would wait as well. So if the inbox is slow, the messages go to a backlog, and the sender is asked
 //! to pause. A sender that does not pause fills the backlogs, and is then slowed by its conn again.
+//!
+//! Waiting messages are acked already, so they outlast their conn. That is one frame, and it holds the place of
+//! the conn until the backlog has room.
 
 use std::{pin::pin, sync::Arc};
 
@@ -15,10 +18,10 @@ use tokio::{
 };
 
 use crate::{
-    conn::{context::ConnContext, shared::Shared},
+    conn::{context::ConnContext, limit::Place, shared::Shared},
     features::Features,
     frame::{Class, INBOX_PAUSE, INBOX_RESUME},
-    inbox::{SLOW_INTERVAL, Undelivered, Waiting, message_batch::MessageBatch},
+    inbox::{SLOW_INTERVAL, Undelivered, message_batch::MessageBatch},
     peer::{Peer, pause::PAUSE_TIMEOUT},
 };
 
@@ -35,18 +38,18 @@ impl ConnContext {
         if turn.is_some() && !backlog.is_active() && inbox.offer(&mut messages) {
             return;
         }
-        let mut acked = DeferOnDrop { context: self, messages: Some(messages), turn, queued: None };
-        if acked.turn.is_none() {
+        let turn = match turn {
+            Some(turn) => Turn::Held { _guard: turn },
             // The first poll has to join the queue, even if the task is due to yield.
-            let queued = Box::pin(unconstrained(inbox_turn.clone().lock_owned()));
-            acked.turn = Some(acked.queued.insert(queued).await);
-            acked.queued = None;
-        }
-        while let Some(messages) = &mut acked.messages {
+            None => Turn::Queued(Box::pin(unconstrained(inbox_turn.clone().lock_owned()))),
+        };
+        let mut waiting = KeepOnDrop { context: self, acked: Some(Acked { messages, turn }) };
+        while let Some(Acked { messages, turn }) = &mut waiting.acked {
+            turn.wait().await;
             let must_read_on = self.expects_more() || self.link.is_replaced();
             let permit = if !backlog.is_active() {
                 if inbox.offer(messages) {
-                    acked.messages = None;
+                    waiting.acked = None;
                     return;
                 }
                 (inbox.is_slow() && must_read_on)
@@ -59,11 +62,34 @@ impl ConnContext {
                 sleep_until(Instant::now() + SLOW_INTERVAL).await;
                 continue;
             };
-            match permit {
-                Some(permit) => acked.defer(permit),
-                None => timeout(SLOW_INTERVAL, inbox.taken()).await.unwrap_or_default(),
+            if let Some(permit) = permit
+                && let Some(acked) = waiting.acked.take()
+            {
+                return acked.defer(&self.shared, &self.peer, permit);
             }
+            timeout(SLOW_INTERVAL, inbox.taken()).await.unwrap_or_default();
         }
+    }
+
+    /// Moves the messages that were waiting at the end of the conn to the backlog, once that has room.
+    pub(super) fn keep_acked(&self, place: Arc<Place>) {
+        let Some(mut acked) = self.acked.lock().take() else { return };
+        tracing::debug!("acked messages outlast their conn");
+        let shared = self.shared.clone();
+        let peer = self.peer.clone();
+        self.shared.tasks.spawn(async move {
+            let _place = place;
+            let room = async {
+                // Room that is taken before the turn could be missing for the earlier messages.
+                acked.turn.wait().await;
+                shared.inbox(Class::Bulk).reserve_backlog(&acked.messages).await
+            };
+            tokio::select! {
+                biased;
+                () = shared.tasks.closed() => (),
+                Some(permit) = room => acked.defer(&shared, &peer, permit),
+            }
+        });
     }
 
     /// Whether anything may follow on the conn that does not need the inbox.
@@ -73,51 +99,45 @@ impl ConnContext {
     }
 }
 
-/// Bulk messages that wait for their inbox. Their frame is acked, so they go to the backlog if their conn ends.
-struct DeferOnDrop<'a> {
+/// Bulk messages that are acked, and wait for their inbox.
+pub(crate) struct Acked {
+    messages: Undelivered,
+    turn: Turn,
+}
+
+/// The position of messages behind the earlier ones of other conns, which they keep if their own conn ends.
+enum Turn {
+    Queued(BoxFuture<'static, OwnedMutexGuard<()>>),
+    Held { _guard: OwnedMutexGuard<()> },
+}
+
+/// Leaves waiting messages to [`ConnContext::keep_acked`] if the read loop is dropped.
+struct KeepOnDrop<'a> {
     context: &'a ConnContext,
-    messages: Option<Undelivered>,
-    turn: Option<OwnedMutexGuard<()>>,
-    /// Their position behind the earlier messages of other conns, which they keep if their own conn ends.
-    queued: Option<BoxFuture<'static, OwnedMutexGuard<()>>>,
+    acked: Option<Acked>,
 }
 
-impl DeferOnDrop<'_> {
-    fn defer(&mut self, permit: OwnedSemaphorePermit) {
-        let ConnContext { shared, peer, .. } = self.context;
-        let Some(messages) = self.messages.take() else { return };
-        let Some(queued) = self.queued.take() else {
-            return add_to_backlog(shared, peer, (messages, permit));
-        };
-        let shared = shared.clone();
-        let peer = peer.clone();
-        self.context.shared.tasks.spawn(async move {
-            let _turn = queued.await;
-            add_to_backlog(&shared, &peer, (messages, permit));
-        });
+impl Acked {
+    fn defer(self, shared: &Arc<Shared>, peer: &Arc<Peer>, permit: OwnedSemaphorePermit) {
+        debug_assert!(matches!(self.turn, Turn::Held { .. }));
+        if peer.backlog.push((self.messages, permit)) {
+            shared.tasks.spawn(deliver_backlog(shared.clone(), peer.clone()));
+        }
     }
 }
 
-impl Drop for DeferOnDrop<'_> {
+impl Turn {
+    /// Cancel-safe: the position stays in `self`.
+    async fn wait(&mut self) {
+        if let Self::Queued(queued) = self {
+            *self = Self::Held { _guard: queued.await };
+        }
+    }
+}
+
+impl Drop for KeepOnDrop<'_> {
     fn drop(&mut self) {
-        let ConnContext { shared, peer, .. } = self.context;
-        let Some(messages) = &self.messages else { return };
-        if shared.tasks.is_closed() || peer.is_forgotten() {
-            return;
-        }
-        match shared.inbox(Class::Bulk).try_reserve_backlog(messages) {
-            Some(permit) => self.defer(permit),
-            None => tracing::warn!(
-                node = %peer.node(),
-                "dropped bulk messages: their connection has ended, and the inbox and its backlog are full"
-            ),
-        }
-    }
-}
-
-fn add_to_backlog(shared: &Arc<Shared>, peer: &Arc<Peer>, waiting: Waiting) {
-    if peer.backlog.push(waiting) {
-        shared.tasks.spawn(deliver_backlog(shared.clone(), peer.clone()));
+        *self.context.acked.lock() = self.acked.take();
     }
 }
 

@@ -92,8 +92,19 @@ impl ConnContext {
             }
             for whole in arrived.drain(..) {
                 let len = whole.len();
-                let handled = self.handle(whole, &mut input_limiter, &mut decryption);
-                if handled.await.is_err_and(|why| !self.tolerates(why, &mut input_limiter)) {
+                let is_bulk = whole.get(LANE_OFFSET) == Some(&Lane::Bulk.byte());
+                let handled = {
+                    let mut handling =
+                        pin!(self.handle(whole, &mut input_limiter, &mut decryption));
+                    // A conn and its successor may read the same frames on two threads. One poll opens a frame
+                    // and takes its turn at the inbox, and the next frame must not get between these steps.
+                    poll_fn(|context| {
+                        let _opening = is_bulk.then(|| self.session.opening_bulk.lock());
+                        handling.as_mut().poll(context)
+                    })
+                    .await
+                };
+                if handled.is_err_and(|why| !self.tolerates(why, &mut input_limiter)) {
                     return CloseReason::Broken(ConnFailure::Misbehaved);
                 }
                 if self.link.state() == ABORTED {
@@ -497,6 +508,8 @@ impl Arrivals {
     }
 }
 
+/// Where the head of a frame has its lane, whether it is encrypted or not.
+const LANE_OFFSET: usize = 2;
 /// The most memory that is allocated at once for opened frames.
 const MAX_MEMORY: usize = 64 << 10;
 /// How much longer the read loop waits than the write loop before it closes an idle conn.

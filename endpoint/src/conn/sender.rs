@@ -30,7 +30,7 @@ use crate::{
         encoded_payloads::EncodedPayloads,
         piece::{MAX_SHORT_MESSAGE, SentPiece},
     },
-    peer::{conns::ConnRole, retransmits::Retransmit},
+    peer::{conns::ConnRole, outbox::receipt::Receipt, retransmits::Retransmit},
     session::{Sequence, SessionKey},
     stats::transport::Direction,
 };
@@ -49,6 +49,7 @@ pub(super) struct FrameSender<'a> {
     piece: Option<SentPiece>,
     /// Those of them whose senders [watch them](crate::Endpoint::send_in_flow).
     watched: Vec<Bytes>,
+    receipts: Vec<Receipt>,
 }
 
 impl Flush for ConnContext {
@@ -127,6 +128,7 @@ impl<'a> FrameSender<'a> {
             payloads: EncodedPayloads::default(),
             piece: None,
             watched: Vec::new(),
+            receipts: Vec::new(),
         })
     }
 
@@ -203,7 +205,7 @@ impl<'a> FrameSender<'a> {
             return true;
         }
         let len = HEAD + self.payloads.len() + MESSAGE_HEAD + SIGNATURE_LEN;
-        let is_awaited = lane == Lane::Bulk && !self.watched.is_empty();
+        let is_awaited = !self.receipts.is_empty();
         let is_needed = lane != Lane::Urgent
             && self.payloads.messages() != [0; 3]
             && len <= self.context.max_frame
@@ -219,6 +221,7 @@ impl<'a> FrameSender<'a> {
         let sealer = &session.sealer;
         let is_prompt = self.ask_for_ack(lane);
         let payloads = std::mem::take(&mut self.payloads);
+        let receipts = std::mem::take(&mut self.receipts);
         let count = payloads.count();
         let messages = payloads.messages();
         if lane == Lane::Bulk {
@@ -252,6 +255,7 @@ impl<'a> FrameSender<'a> {
                 .with_piece(self.piece.take())
                 .with_prompt_ack(is_prompt)
                 .holding(std::mem::take(&mut self.watched))
+                .with_receipts(receipts)
                 .sealed_with(&self.sealing, position);
             self.state.sent_frames.on_sent(sent_frame);
             self.state.last_frame = now;

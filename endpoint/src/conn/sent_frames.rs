@@ -24,7 +24,7 @@ use crate::{
         piece::SentPiece,
     },
     handshake::message,
-    peer::long_losses::Stuck,
+    peer::{long_losses::Stuck, outbox::receipt::Receipt},
     session::{EncryptedHead, Position, Sequence, SessionKey},
 };
 
@@ -51,6 +51,7 @@ pub(crate) struct SentFrames {
     measurement: Option<Box<Measurement>>,
     /// Whether frames of the peer, and so its acks, are not read at the moment.
     is_read_paused: bool,
+    is_bulk_ack_repeated: bool,
     highest: [u64; 3],
     last_activity: Instant,
     /// When a frame was last acked while half of the window was used.
@@ -105,6 +106,7 @@ pub(crate) struct SentFrame {
     pub(crate) wire_len: usize,
     /// The messages whose senders [watch them](crate::Endpoint::send_in_flow).
     _watched: Vec<Bytes>,
+    receipts: Vec<Receipt>,
     /// The number of conns that have ended before it was acked.
     pub(crate) failed_conns: u8,
 }
@@ -183,6 +185,7 @@ impl SentFrame {
             wire_len: bytes.len(),
             bytes: Some(bytes),
             _watched: Vec::new(),
+            receipts: Vec::new(),
             messages: [0; 3],
             is_carried: false,
             is_unopened: false,
@@ -227,6 +230,10 @@ impl SentFrame {
     /// Keeps messages for as long as the frame is under way.
     pub(crate) fn holding(self, messages: Vec<Bytes>) -> Self {
         Self { _watched: messages, ..self }
+    }
+
+    pub(crate) fn with_receipts(self, receipts: Vec<Receipt>) -> Self {
+        Self { receipts, ..self }
     }
 
     pub(crate) fn is_plain(&self) -> bool {
@@ -311,6 +318,7 @@ impl SentFrames {
             measurement: None,
             probes: 0,
             is_read_paused: false,
+            is_bulk_ack_repeated: false,
             highest: [0; 3],
             last_activity: now,
             backlog_acked_at: None,
@@ -420,6 +428,9 @@ impl SentFrames {
         self.end_measurement(ack, is_lossy, now);
         let is_far_back = |frame: &SentFrame| frame.lane == ack.lane && ack.acks(frame.counter);
         let latest = self.frames.iter().rfind(|frame| has_arrived(frame)).map(|frame| frame.number);
+        if ack.lane == Lane::Bulk {
+            self.is_bulk_ack_repeated = latest.is_none();
+        }
         let had_backlog = self.window.unacked() >= self.window.size() / 2;
         if self.largest_acked < latest.unwrap_or_default() {
             let is_prompt = self.frames.iter().any(|frame| frame.is_prompt && has_arrived(frame));
@@ -447,6 +458,7 @@ impl SentFrames {
                 if !frame.is_carried {
                     add(&mut carried, &frame);
                 }
+                frame.receipts.into_iter().for_each(Receipt::on_acked);
                 frame.bytes.into_iter().for_each(long_buffers::keep);
             } else if frame.is_out_of_range || (is_lossy && is_far_back(&frame)) {
                 lost.extend(self.on_out_of_range(frame, now));
@@ -523,6 +535,11 @@ impl SentFrames {
     /// Returns when the last ack arrived.
     pub(crate) fn last_ack(&self) -> Option<Instant> {
         self.last_ack
+    }
+
+    /// Whether the last ack of bulk frames had nothing new, as those of a peer that waits for its inbox.
+    pub(crate) fn is_bulk_ack_repeated(&self) -> bool {
+        self.is_bulk_ack_repeated
     }
 
     pub(crate) fn backlog_acked_at(&self) -> Option<Instant> {
@@ -723,6 +740,29 @@ mod tests {
         assert_eq!((outcome.carried, outcome.lost.len()), ([0, 1, 0], 0));
         assert_eq!(sent_frames.next_action(&timeouts, now), NextAction::Wait(None));
         assert!(sent_frames.take_unacked(&timeouts, now).retransmits.is_empty());
+    }
+
+    #[test]
+    fn a_repeated_bulk_ack_counts_until_the_peer_reads_on() {
+        let now = Instant::now();
+        let mut sent_frames = SentFrames::new(Delivery::Stream, Duration::ZERO, now);
+        for counter in [1, 2] {
+            sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(counter, now) });
+        }
+        for (lane, highest, expected) in [
+            (Lane::Bulk, 1, false),
+            (Lane::Urgent, 1, false),
+            (Lane::Bulk, 1, true),
+            (Lane::Bulk, 2, false),
+        ] {
+            sent_frames.on_ack(
+                &Ack { lane, highest, seen: 0 },
+                None,
+                &timeouts(Delivery::Stream),
+                now,
+            );
+            assert_eq!(sent_frames.is_bulk_ack_repeated(), expected, "{lane:?} {highest}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

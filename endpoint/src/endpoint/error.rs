@@ -214,8 +214,11 @@ pub enum TransferError {
     /// The address cannot be dialled, or the table of peers is full. Nothing was sent.
     #[error(transparent)]
     Address(#[from] Error),
-    /// A bulk message to the peer was dropped, or given up without an ack.
-    #[error("a message was not acked; the peer may have restarted, or have a lower max_message")]
+    /// A bulk message to the peer was dropped, or given up without an ack. Or a conn has ended while a peer
+    /// of 0.7 or older had a full inbox.
+    #[error(
+        "a message may be lost; the peer may have restarted, have a lower max_message, or run 0.7 with a full inbox"
+    )]
     Lost,
     /// Only datagrams lead to the peer, and they keep no order.
     #[error("no stream leads to the peer; use an address of a reliable transport")]

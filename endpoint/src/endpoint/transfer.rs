@@ -1,13 +1,13 @@
 //! Sends a series of bulk messages, and waits until the peer has acked all of them.
 //!
 //! Nothing is new on the wire. The messages keep their order, and any loss fails the
-//! transfer. So it is complete when the endpoint releases the last one, which it keeps until the ack.
+//! transfer. So it is complete when the receipt of the last one reports its ack.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::{Addr, AddrUse, Delivery, NodeId, Transport};
-use tokio::{sync::oneshot, time::timeout};
+use tokio::time::timeout;
 
 use crate::{
     endpoint::{
@@ -17,7 +17,11 @@ use crate::{
     },
     flow::TRANSFERS,
     frame::{Class, Lane, Payload},
-    peer::{Peer, id::PeerId},
+    peer::{
+        Peer,
+        id::PeerId,
+        outbox::receipt::{Outcome, Receipt},
+    },
 };
 
 /// Acked transfers.
@@ -25,8 +29,8 @@ impl Endpoint {
     /// Sends messages of [`Class::Bulk`] to a node over a stream, and waits until it has acked all of them, for at
     /// most `deadline`. It takes them from the iterator as fast as the link and the receiving program allow.
     ///
-    /// `Ok` means that one process of that node has received all of them, once and in order. Its program may not
-    /// have read them yet, and its endpoint drops them if it is closed, or has no room left when a conn ends.
+    /// After `Ok`, a receiver that keeps running and reading gets each of them, once and in order. Its program
+    /// may not have read them yet. A receiver before version 0.9 can still lose some if its inbox is full.
     /// Concurrent transfers to one node interleave.
     ///
     /// `addr` is where the node listens. It is dialled whenever there is no conn, as [`Config::retry`] says, and
@@ -62,26 +66,30 @@ impl Endpoint {
         let mut transfer = peer.transfers.begin();
         let send = async {
             let mut messages = messages.into_iter();
-            let Some(mut message) = messages.next().map(Into::into) else { return Ok(()) };
+            let Some(mut message) = messages.next().map(Into::into) else {
+                return Ok(Outcome::Acked);
+            };
             while let Some(next) = messages.next().map(Into::into) {
-                endpoint.queue_transferred(&peer, message, false).await?;
+                endpoint.queue_transferred(&peer, message, None).await?;
                 message = next;
             }
-            let (_held, released) = oneshot::channel();
-            let last = Bytes::from_owner(LastMessage { message, _held });
-            // A message that ends its frame is not copied.
-            endpoint.queue_transferred(&peer, last, true).await?;
-            released.await.ok();
-            endpoint.shared.check_open()
+            let (receipt, outcome) = Receipt::new();
+            endpoint.queue_transferred(&peer, message, Some(receipt)).await?;
+            let outcome = outcome.await;
+            endpoint.shared.check_open().map(|()| outcome)
         };
-        tokio::select! {
+        let outcome = tokio::select! {
             biased;
             () = endpoint.tasks.closed() => return Err(SendError::Closed.into()),
             Ok(error) = &mut transfer.failure => return Err(error),
             sent = timeout(deadline, send) => sent.map_err(|_| TransferError::Timeout)??,
+        };
+        // Another thread may have given an earlier message up just now.
+        match (transfer.failure.try_recv(), outcome) {
+            (Ok(error), _) => Err(error),
+            (Err(_), Outcome::GivenUp) => Err(TransferError::Lost),
+            (Err(_), Outcome::Acked) => Ok(()),
         }
-        // Another thread may have given the last message up just now.
-        transfer.failure.try_recv().map_or(Ok(()), Err)
     }
 }
 
@@ -104,7 +112,7 @@ impl EndpointInner {
         &self,
         peer: &Arc<Peer>,
         message: Bytes,
-        ends_frame: bool,
+        mut receipt: Option<Receipt>,
     ) -> Result<(), SendError> {
         let len = message.len();
         self.shared.check(peer, len)?;
@@ -113,23 +121,11 @@ impl EndpointInner {
             peer.outbox.wait_for_room(TRANSFERS, len).await?;
             let payload = Payload::message(Class::Bulk, message.clone());
             let queued = self.shared.queue(peer, Lane::Bulk, Class::Bulk, len, |outbox| {
-                outbox.push_in(Lane::Bulk, TRANSFERS, payload, ends_frame)
+                outbox.push_with_receipt(TRANSFERS, payload, &mut receipt)
             });
             if queued != Err(SendError::Full) {
                 return queued;
             }
         }
-    }
-}
-
-/// Wakes its transfer when it is dropped.
-struct LastMessage {
-    message: Bytes,
-    _held: oneshot::Sender<()>,
-}
-
-impl AsRef<[u8]> for LastMessage {
-    fn as_ref(&self) -> &[u8] {
-        &self.message
     }
 }

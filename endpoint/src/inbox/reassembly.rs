@@ -10,7 +10,10 @@ use bytes::Bytes;
 use rumormill_transport_api::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::frame::{PAYLOAD_HEAD, piece::Piece};
+use crate::{
+    conn::limit::Place,
+    frame::{PAYLOAD_HEAD, piece::Piece},
+};
 
 /// The incomplete messages of one session of a peer: at most one in each lane, which all its conns
 /// continue. Memory grows with the bytes that have arrived, never with the length that is claimed.
@@ -18,8 +21,8 @@ use crate::frame::{PAYLOAD_HEAD, piece::Piece};
 pub(crate) struct Reassembly {
     lanes: [Incomplete; 3],
     early: [EarlyPieces; 3],
-    /// The number of pieces so far, which shows whether there was progress.
-    pieces: u64,
+    /// The number of open conns of the session.
+    conns: usize,
 }
 
 #[derive(Debug, Default)]
@@ -51,16 +54,18 @@ pub(crate) enum Reassembled {
     Pending,
 }
 
-/// The sessions whose stream has ended in the middle of a message, the oldest first. Their bytes are
-/// bounded for all peers together, since the limit of conns no longer bounds them.
+/// The sessions whose last conn has ended in the middle of a message, the oldest first.
+///
+/// Their pieces are acked, so they are kept for as long as the sender may continue. They share a limit of bytes,
+/// and each session beyond it holds the place of its conn.
 #[derive(Debug, Default)]
 pub(crate) struct StalledMessages(VecDeque<Stalled>);
 
 #[derive(Debug)]
 struct Stalled {
     session: Weak<Mutex<Reassembly>>,
-    pieces: u64,
     bytes: usize,
+    place: Option<Arc<Place>>,
     since: Instant,
 }
 
@@ -110,7 +115,6 @@ impl Reassembly {
         if piece.id < message.id || message.is_done {
             return Reassembled::Pending;
         }
-        self.pieces += 1;
         let known = message.bytes.len();
         if piece.offset > known || known >= piece.total || piece.total > max_message + PAYLOAD_HEAD
         {
@@ -164,26 +168,34 @@ impl EarlyPieces {
 }
 
 impl StalledMessages {
-    /// Notes that a stream of `session` has ended. If the incomplete messages of all such sessions have
-    /// more than `max_bytes`, the oldest ones are discarded.
-    pub(crate) fn add(&mut self, session: &Arc<Mutex<Reassembly>>, max_bytes: usize, now: Instant) {
-        let reassembly = session.lock();
-        let pieces = reassembly.pieces;
+    /// Notes a new conn of `session`, which now accounts for its incomplete messages.
+    pub(crate) fn on_conn_opened(&mut self, session: &Arc<Mutex<Reassembly>>) {
+        session.lock().conns += 1;
+        // The session of a peer that has restarted is gone.
+        let session = Arc::downgrade(session);
+        self.0.retain(|other| !other.session.ptr_eq(&session) && other.session.strong_count() > 0);
+    }
+
+    /// Notes that a conn of `session` has ended. `max_bytes` is the limit that all sessions share.
+    pub(crate) fn on_conn_ended(
+        &mut self,
+        session: &Arc<Mutex<Reassembly>>,
+        place: Arc<Place>,
+        max_bytes: usize,
+        now: Instant,
+    ) {
+        let mut reassembly = session.lock();
+        reassembly.conns -= 1;
         let bytes = reassembly.allocated();
-        drop(reassembly);
-        if bytes == 0 {
+        if bytes == 0 || reassembly.conns > 0 {
             return;
         }
-        let session = Arc::downgrade(session);
-        self.0.retain(|other| !other.session.ptr_eq(&session) && other.is_stalled());
-        let mut all = bytes + self.0.iter().map(|other| other.bytes).sum::<usize>();
-        while (all > max_bytes || self.0.len() >= MAX_STALLED)
-            && let Some(oldest) = self.0.pop_front()
-        {
-            all -= oldest.bytes;
-            oldest.discard();
-        }
-        self.0.push_back(Stalled { session, pieces, bytes, since: now });
+        let sharing = || self.0.iter().filter(|other| other.place.is_none());
+        let shared_bytes: usize = sharing().map(|other| other.bytes).sum();
+        let has_room = shared_bytes + bytes <= max_bytes && sharing().count() < MAX_STALLED;
+        tracing::debug!(bytes, has_room, "an incomplete message outlasts its conn");
+        let place = (!has_room).then_some(place);
+        self.0.push_back(Stalled { session: Arc::downgrade(session), bytes, place, since: now });
     }
 
     /// Discards the messages that no sender continues any more.
@@ -198,18 +210,13 @@ impl StalledMessages {
 }
 
 impl Stalled {
-    fn is_stalled(&self) -> bool {
-        self.session.upgrade().is_some_and(|it| it.lock().pieces == self.pieces)
-    }
-
-    /// Frees the bytes, unless the message has gone on. Its sender may begin it again.
+    /// Frees the bytes. After so long, a sender begins its message again.
     fn discard(&self) {
         let Some(session) = self.session.upgrade() else { return };
         let mut reassembly = session.lock();
-        if reassembly.pieces == self.pieces {
-            reassembly.lanes.iter_mut().for_each(|message| message.bytes = Vec::new());
-            reassembly.early = Default::default();
-        }
+        debug_assert_eq!(reassembly.conns, 0);
+        reassembly.lanes.iter_mut().for_each(|message| message.bytes = Vec::new());
+        reassembly.early = Default::default();
     }
 }
 
@@ -220,9 +227,9 @@ fn cost(piece: &Piece) -> usize {
 /// The bytes of the early pieces of a lane: those of the 64 frames on which an ack reports, and as many of a
 /// conn before. Beyond it, the missing piece is given up.
 const MAX_EARLY_BYTES: usize = 192 << 10;
-/// How long an incomplete message is kept at least after its stream has ended, if there is room.
+/// How long an incomplete message is kept after the last conn of its session has ended.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(600);
-/// The maximum number of sessions with such messages. The oldest one beyond it loses them.
+/// The maximum number of sessions with such messages. Each further one holds the place of its conn.
 const MAX_STALLED: usize = 1024;
 
 #[cfg(test)]
@@ -327,21 +334,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_oldest_stalled_message_gives_way_and_one_that_goes_on_stays() {
+    async fn stalled_messages_beyond_the_limit_hold_a_place_until_they_go_on_or_expire() {
         let (mut stalled, now) = (StalledMessages::default(), Instant::now());
-        let mut begin = || {
+        let limiter = crate::conn::limit::ConnLimiter::new(9);
+        let sessions = [(); 4].map(|()| {
             let session = Arc::<Mutex<Reassembly>>::default();
+            stalled.on_conn_opened(&session);
             session.lock().add(1, piece(1, 0, 5), 99);
-            stalled.add(&session, 25, now);
+            let place = Arc::new((limiter.try_acquire().unwrap(), None));
+            stalled.on_conn_ended(&session, place, 25, now);
             session
-        };
-        let (resumed, oldest) = (begin(), begin());
-        resumed.lock().add(1, piece(1, 5, 6), 99);
-        let sessions = [resumed, oldest, begin(), begin()];
+        });
         let kept = || sessions.each_ref().map(|it| it.lock().allocated() > 0);
-        assert_eq!(kept(), [true, false, true, true]);
+        assert_eq!((kept(), limiter.link_count()), ([true; 4], 2));
+        stalled.on_conn_opened(&sessions[2]);
+        assert_eq!(limiter.link_count(), 1);
         stalled.expire(now + STALL_TIMEOUT);
-        assert_eq!(kept(), [true, false, false, false]);
+        assert_eq!((kept(), limiter.link_count()), ([false, false, true, false], 0));
         let again = sessions[3].lock().add(1, piece(1, 0, 10), 99);
         assert_eq!(again, Complete(TEXT.into()), "its sender begins again");
     }

@@ -4,6 +4,7 @@ mod addressed;
 pub(crate) mod long;
 mod queue;
 pub(crate) mod queued;
+pub(crate) mod receipt;
 
 use std::{
     ops::{Index, IndexMut},
@@ -27,6 +28,7 @@ use tokio::{
 use self::{
     queue::{MAX_COPIED_MESSAGE, Queue},
     queued::Queued,
+    receipt::Receipt,
 };
 use crate::{
     conn::{
@@ -196,6 +198,21 @@ impl Outbox {
         let class = payload.class;
         let len = payload.bytes.len();
         self.push_with(lane, flow, class, len, |queue| queue.push(flow, payload, ends_frame))
+    }
+
+    /// Like [`push_in`](Self::push_in) for a bulk payload. If there is room, its `receipt` is taken along.
+    pub(crate) fn push_with_receipt(
+        &self,
+        flow: Flow,
+        payload: Payload,
+        receipt: &mut Option<Receipt>,
+    ) -> Result<Pushed, SendError> {
+        self.push_with(Lane::Bulk, flow, Class::Bulk, payload.bytes.len(), |queue| {
+            match receipt.take() {
+                Some(receipt) => queue.push_with_receipt(flow, payload, receipt),
+                None => queue.push(flow, payload, false),
+            }
+        })
     }
 
     /// Like [`push_in`](Self::push_in) for a bulk payload that does not end its frame. A short one is copied, so
@@ -398,7 +415,7 @@ impl Outbox {
     pub(crate) fn put_back(&self, payloads: Vec<Payload>) {
         let mut queues = self.lock();
         for payload in payloads.into_iter().rev() {
-            queues[payload.class as usize].push_front(Flow::DEFAULT, payload);
+            queues[payload.class as usize].push_front(Flow::DEFAULT, payload, None);
         }
         drop(queues);
         self.wake(Lane::Urgent);
@@ -601,7 +618,7 @@ mod tests {
         outbox.take(lane, room(bytes, count), &mut taken);
         let payloads = taken.into_iter().flat_map(|queued| match queued {
             Queued::Encoded(mut encoded) => std::iter::from_fn(|| encoded.pop()).collect(),
-            Queued::Single(payload) => vec![payload],
+            Queued::Single(payload, _) => vec![payload],
         });
         payloads.map(|payload| String::from_utf8(payload.bytes.to_vec()).unwrap()).collect()
     }
@@ -678,7 +695,7 @@ mod tests {
                 for queued in taken {
                     match queued {
                         Queued::Encoded(encoded) => all.append(encoded),
-                        Queued::Single(payload) => {
+                        Queued::Single(payload, _) => {
                             all.push(payload.class, payload.kind, &payload.bytes)
                         }
                     }

@@ -29,6 +29,8 @@ pub(crate) struct Session {
     /// What the peer has offered in its handshakes.
     pub(crate) offer: OnceLock<Offer>,
     pub(crate) reassembly: Arc<Mutex<Reassembly>>,
+    /// Held while a conn opens a bulk frame and passes it on.
+    pub(crate) opening_bulk: Mutex<()>,
 }
 
 impl Session {
@@ -43,6 +45,7 @@ impl Session {
             keys: Default::default(),
             offer: Default::default(),
             reassembly: Default::default(),
+            opening_bulk: Mutex::default(),
         })
     }
 }

@@ -51,7 +51,7 @@ impl Transfers {
         self.is_active.load(SeqCst)
     }
 
-    /// Fails all transfers. The caller must still hold the messages that it gives up, or they would count as acked.
+    /// Fails all transfers.
     pub(crate) fn fail(&self, error: impl Fn() -> TransferError) {
         if self.is_active() {
             for transfer in self.state.lock().pending.drain(..) {
@@ -77,6 +77,11 @@ impl Transfers {
             state.conn = Arc::downgrade(link);
         }
         true
+    }
+
+    /// Returns the conn that may have unacked frames of transfers.
+    pub(crate) fn conn(&self) -> Option<Arc<Link>> {
+        self.state.lock().conn.upgrade()
     }
 
     /// Notes that a conn has handed its unacked frames over.

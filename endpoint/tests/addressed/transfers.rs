@@ -80,6 +80,21 @@ async fn chunks_keep_their_order_when_another_stream_takes_over() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_second_stream_does_not_make_an_outage_fail_the_push() {
+    // That stream carries the first chunks, until the one for bulk messages is dialled.
+    for begin in (0..200).step_by(10) {
+        let network = network(40, QUICK);
+        let Pair { sender, receiver, mut inbox } = Pair::on(&network).await;
+        sender.connect(&addr(RECEIVER)).await.unwrap();
+        tokio::join!(
+            async { push(&sender, &receiver, 200, &[3000]).await.unwrap() },
+            outage(&network, begin * MS, 5 * SECOND),
+            read(&mut inbox, 0..200, Duration::ZERO),
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn chunks_keep_their_order_through_an_outage_while_the_reader_has_stopped() {
     for round_trip in [2, 40] {
         for (begin, length) in [(50, 3), (300, 3), (700, 6), (1500, 3), (3000, 8)] {
@@ -233,7 +248,7 @@ fn receiver_key() -> SecretKey {
 }
 
 /// Pushes numbered chunks whose lengths repeat `lens`.
-fn push<'a>(
+pub(super) fn push<'a>(
     from: &'a Endpoint,
     to: &Endpoint,
     count: u32,

@@ -105,8 +105,7 @@ impl FrameSender<'_> {
             }
         }
         let has_taken = !taken.is_empty();
-        let is_transfer = lane == Lane::Bulk && peer.transfers.is_active();
-        if lane == Lane::Heavy || is_transfer {
+        if lane == Lane::Heavy {
             self.watched.extend(taken.iter().filter_map(Queued::single).cloned());
         }
         self.add_taken();
@@ -206,7 +205,7 @@ impl FrameSender<'_> {
             // A first buffer of short messages becomes the frame.
             if !self.payloads.is_empty() {
                 self.payloads.reserve(rest);
-            } else if matches!(queued, Queued::Single(_)) {
+            } else if matches!(queued, Queued::Single(..)) {
                 self.payloads = EncodedPayloads::with_capacity(rest);
             }
             rest -= queued.len();
@@ -216,7 +215,10 @@ impl FrameSender<'_> {
                         .for_each(|payload| self.add_payload(&payload, max_len));
                 }
                 Queued::Encoded(encoded) => self.payloads.append(encoded),
-                Queued::Single(payload) => self.add_payload(&payload, max_len),
+                Queued::Single(payload, receipt) => {
+                    self.add_payload(&payload, max_len);
+                    self.receipts.extend(receipt.filter(|_| payload.bytes.len() <= max_len));
+                }
             }
         }
         if taken.capacity() <= MAX_KEPT_ENTRIES {

@@ -12,6 +12,7 @@ use super::{
     Outbox, Passing, Queue, QueueLimits,
     addressed::{ADDRESSED, Lateness, PASSING},
     queues_of,
+    receipt::Receipt,
 };
 use crate::{
     flow::{Flow, TRANSFERS},
@@ -40,6 +41,7 @@ pub(super) struct LongMessages {
 #[derive(Debug)]
 struct LongMessage {
     payload: Payload,
+    receipt: Option<Receipt>,
     flow: Flow,
     /// Given with the first piece, so that the ids rise in the order in which the messages leave.
     id: u64,
@@ -139,10 +141,11 @@ impl Outbox {
         if first.acked < first.total {
             return None;
         }
-        let complete = long.messages.pop_front();
+        let complete = long.messages.pop_front()?;
         slot.take_if(|long| long.messages.is_empty());
         self.on_taken(lane);
-        complete.map(|message| message.payload)
+        complete.receipt.into_iter().for_each(Receipt::on_acked);
+        Some(complete.payload)
     }
 
     /// Notes that the peer has restarted, and could not open a piece. Without its last one a message has not
@@ -404,6 +407,7 @@ impl Scheduler<'_> {
             return false;
         }
         let Some(flow) = self.queue.first_flow() else { return false };
+        let receipt = self.queue.take_receipt();
         let Some(payload) = self.queue.pop() else { return false };
         if payload.bytes.len() > self.caps.max_message {
             self.given_up.dropped.push(payload);
@@ -414,6 +418,7 @@ impl Scheduler<'_> {
         long.unsent += total;
         long.messages.push_back(LongMessage {
             payload,
+            receipt,
             flow,
             id: 0,
             total,
@@ -436,7 +441,7 @@ impl Scheduler<'_> {
         {
             long.unsent -= last.total - last.sent;
             self.queue.long.take_if(|long| long.messages.is_empty());
-            self.queue.push_front(last.flow, last.payload);
+            self.queue.push_front(last.flow, last.payload, last.receipt);
         }
     }
 
@@ -447,7 +452,7 @@ impl Scheduler<'_> {
             if message.ends_sent > 0 {
                 self.given_up.uncertain.push(message.payload);
             } else {
-                self.queue.push_front(message.flow, message.payload);
+                self.queue.push_front(message.flow, message.payload, message.receipt);
             }
         }
     }

@@ -16,6 +16,7 @@ use super::{
     cost,
     long::LongMessages,
     queued::Queued,
+    receipt::Receipt,
 };
 use crate::{
     flow::{Flow, SIGNALS},
@@ -115,7 +116,7 @@ impl Queue {
 
     /// Removes a message that matches and was not copied. Returns whether there was one.
     pub(super) fn remove_single(&mut self, is_match: impl Fn(&Payload) -> bool) -> bool {
-        let is_it = |entry: &Entry| matches!(&entry.queued, Queued::Single(it) if is_match(it));
+        let is_it = |entry: &Entry| matches!(&entry.queued, Queued::Single(it, _) if is_match(it));
         let found = self.flows.iter_mut().enumerate().find_map(|(index, flow)| {
             Some((index, flow.waiting.remove(flow.waiting.iter().position(is_it)?)?))
         });
@@ -127,9 +128,10 @@ impl Queue {
         self.flows.iter().filter(|other| other.flow != flow && other.cost >= min_cost).count()
     }
 
-    pub(super) fn push_front(&mut self, flow: Flow, payload: Payload) {
+    pub(super) fn push_front(&mut self, flow: Flow, payload: Payload, receipt: Option<Receipt>) {
         self.taken = self.taken.saturating_sub(1);
-        self.add(flow, 1, cost(&payload)).push_front(Entry::new(Queued::Single(payload), 0));
+        self.add(flow, 1, cost(&payload))
+            .push_front(Entry::new(Queued::Single(payload, receipt), 0));
     }
 
     pub(super) fn push(&mut self, flow: Flow, payload: Payload, ends_frame: bool) {
@@ -141,11 +143,27 @@ impl Queue {
         let position = self.end();
         let waiting = self.add(flow, 1, cost(&payload));
         waiting.push_back(Entry {
-            queued: Queued::Single(payload),
+            queued: Queued::Single(payload, None),
             position,
             ends_frame,
             since: None,
         });
+    }
+
+    pub(super) fn push_with_receipt(&mut self, flow: Flow, payload: Payload, receipt: Receipt) {
+        self.has_had_others = true;
+        let position = self.end();
+        let waiting = self.add(flow, 1, cost(&payload));
+        waiting.push_back(Entry::new(Queued::Single(payload, Some(receipt)), position));
+    }
+
+    /// Removes the receipt of the next message.
+    pub(super) fn take_receipt(&mut self) -> Option<Receipt> {
+        let index = self.next()?;
+        match &mut self.flows[index].waiting[0].queued {
+            Queued::Encoded(_) => None,
+            Queued::Single(_, receipt) => receipt.take(),
+        }
     }
 
     /// Adds a message of `send_to`. Short ones that follow each other share a buffer.
@@ -155,7 +173,7 @@ impl Queue {
         let waiting = self.add(flow, 1, message.len() + OVERHEAD);
         let mut capacity = len;
         let queued = if message.len() > MAX_COPIED_MESSAGE {
-            Queued::Single(Payload::message(Class::Gossip, message))
+            Queued::Single(Payload::message(Class::Gossip, message), None)
         } else {
             // A buffer that is filled while a conn takes from it would grow and age for ever.
             if let Some(Entry { queued: Queued::Encoded(last), position: first, .. }) =
@@ -282,7 +300,7 @@ impl Queue {
         let index = self.index_of(flow)?;
         let id = match &self.flows[index].waiting[0].queued {
             Queued::Encoded(encoded) => encoded.first_request_id(),
-            Queued::Single(payload) => payload.kind.request_id(&payload.bytes),
+            Queued::Single(payload, _) => payload.kind.request_id(&payload.bytes),
         };
         if is_match(id?) { self.pop_at(index) } else { None }
     }
@@ -331,7 +349,7 @@ impl Queue {
         match self.next().map(|index| &self.flows[index].waiting[0].queued) {
             None => 0,
             Some(Queued::Encoded(encoded)) => encoded.first_len(),
-            Some(Queued::Single(payload)) => payload.bytes.len(),
+            Some(Queued::Single(payload, _)) => payload.bytes.len(),
         }
     }
 
@@ -367,7 +385,7 @@ impl Queue {
         let waiting = &mut self.flows[index].waiting;
         let Entry { queued, position, since, .. } = waiting.pop_front()?;
         let payload = match queued {
-            Queued::Single(payload) => payload,
+            Queued::Single(payload, _) => payload,
             Queued::Encoded(mut encoded) => {
                 let payload = encoded.pop()?;
                 if !encoded.is_empty() {
@@ -452,7 +470,7 @@ impl Queued {
         match self {
             // Their frame is made in place, and copying many more to it would cost too much.
             Self::Encoded(_) => MAX_ENCODED_BYTES,
-            Self::Single(payload) => match payload.kind {
+            Self::Single(payload, _) => match payload.kind {
                 Kind::Reply(NAMED_MESSAGE) => usize::MAX,
                 Kind::Reply(_) | Kind::Request(_) => MAX_CALL_BYTES,
                 _ => usize::MAX,
@@ -463,7 +481,7 @@ impl Queued {
     fn cost(&self) -> usize {
         match self {
             Self::Encoded(encoded) => encoded.contents_len() + encoded.count() * OVERHEAD,
-            Self::Single(payload) => cost(payload),
+            Self::Single(payload, _) => cost(payload),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::receipt::Receipt;
 use crate::frame::{PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads};
 
 /// One or several messages that follow each other in a queue.
@@ -9,7 +10,7 @@ use crate::frame::{PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads};
 pub(crate) enum Queued {
     /// Short bulk messages.
     Encoded(EncodedPayloads),
-    Single(Payload),
+    Single(Payload, Option<Receipt>),
 }
 
 impl Queued {
@@ -17,7 +18,7 @@ impl Queued {
     pub(crate) fn single(&self) -> Option<&Bytes> {
         match self {
             Self::Encoded(_) => None,
-            Self::Single(payload) => Some(&payload.bytes),
+            Self::Single(payload, _) => Some(&payload.bytes),
         }
     }
 
@@ -25,7 +26,7 @@ impl Queued {
     pub(super) fn count(&self) -> usize {
         match self {
             Self::Encoded(encoded) => encoded.count(),
-            Self::Single(_) => 1,
+            Self::Single(..) => 1,
         }
     }
 
@@ -33,7 +34,7 @@ impl Queued {
     pub(crate) fn len(&self) -> usize {
         match self {
             Self::Encoded(encoded) => encoded.len(),
-            Self::Single(payload) => PAYLOAD_HEAD + payload.bytes.len(),
+            Self::Single(payload, _) => PAYLOAD_HEAD + payload.bytes.len(),
         }
     }
 }
