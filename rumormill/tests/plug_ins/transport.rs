@@ -22,7 +22,7 @@ pub(super) struct PlugIn {
     describe: Describe,
     /// Where accepted conns seem to come from.
     source: &'static str,
-    listeners: Arc<Mutex<BTreeMap<String, mpsc::UnboundedSender<OwnConn>>>>,
+    listeners: Arc<Mutex<BTreeMap<String, mpsc::Sender<OwnConn>>>>,
     sent: Arc<Mutex<Vec<Bytes>>>,
 }
 
@@ -97,7 +97,7 @@ impl Transport for PlugIn {
         let down = duplex(1 << 16);
         let accepted = self.conn(to, from, up.0, down.0);
         match self.listeners.lock().get(to.rest()) {
-            Some(listener) if listener.send(accepted).is_ok() => {
+            Some(listener) if listener.try_send(accepted).is_ok() => {
                 Ok(self.conn(from, to, down.1, up.1))
             }
             _ => Err(Error::no_listener(to, io::Error::other("closed"))),
@@ -105,7 +105,7 @@ impl Transport for PlugIn {
     }
 
     async fn listen(&self, addr: &Addr) -> Result<OwnListener> {
-        let (sender, conns) = mpsc::unbounded_channel();
+        let (sender, conns) = mpsc::channel(1024);
         self.listeners.lock().insert(addr.rest().into(), sender);
         Ok(OwnListener { addr: addr.clone(), conns })
     }
@@ -117,7 +117,7 @@ impl Transport for PlugIn {
 
 pub(super) struct OwnListener {
     addr: Addr,
-    conns: mpsc::UnboundedReceiver<OwnConn>,
+    conns: mpsc::Receiver<OwnConn>,
 }
 
 impl Listener for OwnListener {
