@@ -151,7 +151,7 @@ async fn run_established(
         }
     };
     tracing::debug!(?reason, is_replaced = link.is_replaced(), after = ?since.elapsed(), "closed");
-    conn.keep_received(Arc::new((permit, accept_permit)));
+    conn.keep_received((permit, accept_permit));
     if endpoint.tasks.is_closed() && reason == CloseReason::Clean && info.caps.end == End::None {
         // No ack can arrive any more, but the transport has accepted the frames.
         let missing = link.lock().sent_frames.take_missing();
@@ -267,12 +267,12 @@ impl Conn<'_> {
         pending().await
     }
 
-    /// Keeps what the conn has acked and not delivered. If there is no other room, that holds its place.
-    fn keep_received(&self, place: Arc<Place>) {
-        self.context.keep_acked(place.clone());
+    /// Keeps what the conn has acked and not delivered.
+    fn keep_received(&self, place: Place) {
+        self.context.keep_acked(place);
         let session = &self.context.session.reassembly;
         let max_bytes = self.endpoint.config.inbox.bytes;
-        self.endpoint.stalled.lock().on_conn_ended(session, place, max_bytes, Instant::now());
+        self.endpoint.stalled.lock().on_conn_ended(session, max_bytes, Instant::now());
     }
 
     /// Counts the failure of this conn, and of its route unless a new conn uses that.

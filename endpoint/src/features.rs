@@ -86,6 +86,8 @@ impl Features {
     pub const JOINS: Self = Self(1 << 21);
     /// The member replies to a summary of broadcasts with all that its sender lacks.
     pub const SUMMARIES: Self = Self(1 << 22);
+    /// The node begins a long message again if its receiver refuses the rest.
+    pub const REWINDS: Self = Self(1 << 23);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT.union(Self::IS_DEGRADED));
     const KNOWN: Self = {
@@ -177,6 +179,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::IS_DEGRADED, "is-degraded"),
     (Features::JOINS, "joins"),
     (Features::SUMMARIES, "summaries"),
+    (Features::REWINDS, "rewinds"),
 ];
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ use tokio::{
 };
 
 use crate::{
+    conn::limit::Place,
     frame::Class,
     inbox::message_batch::{Message, MessageBatch, MessageRef},
     peer::outbox::{OVERHEAD, QueueLimits},
@@ -89,12 +90,24 @@ struct InboxQueue {
     reader: Option<Waker>,
 }
 
-/// The messages of a peer that wait for room in the inbox, while its conn is read on. The permits bound
+/// The messages of a peer that wait for room in the inbox, while its conn is read on. Their [`Room`] bounds
 /// the backlogs of all peers together.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog(Mutex<Option<VecDeque<Waiting>>>);
 
-pub(crate) type Waiting = (Undelivered, OwnedSemaphorePermit);
+pub(crate) type Waiting = (Undelivered, Room);
+
+/// What bounds messages in a backlog.
+#[derive(Debug)]
+pub(crate) enum Room {
+    Bytes {
+        _permit: OwnedSemaphorePermit,
+    },
+    /// Their conn has ended while the backlogs were full, and still counts as open.
+    Conn {
+        _place: Box<Place>,
+    },
+}
 
 pub(crate) fn inbox(
     class: Class,

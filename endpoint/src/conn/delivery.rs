@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 use crate::{
     conn::context::ConnContext,
     endpoint::error::RequestFailure,
+    features::Features,
     frame::{
         Class, INBOX_CANCEL, INBOX_PAUSE, INBOX_RESUME, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST,
         NO_INBOX, REPLY_DROPPED, opened_frame::OpenedFrame, piece::Piece,
@@ -22,6 +23,14 @@ use crate::{
 };
 
 impl ConnContext {
+    /// Whether a piece must not be acked, since its message cannot be completed. An older sender would
+    /// repeat it without end, so its message is dropped instead.
+    pub(super) fn refuses(&self, lane: Lane, piece: &Piece) -> bool {
+        !self.is_lossy()
+            && self.offer.features.contains(Features::REWINDS)
+            && self.session.reassembly.lock().lacks_beginning(lane as usize, piece)
+    }
+
     /// Adds a piece to its message. Returns the messages that are complete now: a datagram may have held up several.
     pub(super) fn reassemble(&self, lane: Lane, piece: Piece) -> Vec<OpenedFrame> {
         let mut complete = Vec::new();

@@ -4,15 +4,15 @@
 //! them would wait as well. So if the inbox is slow, the messages go to a backlog, and the sender is asked
 //! to pause. A sender that does not pause fills the backlogs, and is then slowed by its conn again.
 //!
-//! Waiting messages are acked already, so they outlast their conn. That is one frame, and it holds the place of
-//! the conn until the backlog has room.
+//! Waiting messages are acked already, so they outlast their conn. If the backlogs are full, they hold the place
+//! of that conn until they are delivered.
 
 use std::{pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_transport_api::task::BoxFuture;
 use tokio::{
-    sync::{OwnedMutexGuard, OwnedSemaphorePermit},
+    sync::OwnedMutexGuard,
     task::unconstrained,
     time::{Instant, sleep_until, timeout},
 };
@@ -21,7 +21,7 @@ use crate::{
     conn::{context::ConnContext, limit::Place, shared::Shared},
     features::Features,
     frame::{Class, INBOX_PAUSE, INBOX_RESUME},
-    inbox::{SLOW_INTERVAL, Undelivered, message_batch::MessageBatch},
+    inbox::{Room, SLOW_INTERVAL, Undelivered, message_batch::MessageBatch},
     peer::{Peer, pause::PAUSE_TIMEOUT},
 };
 
@@ -65,30 +65,31 @@ impl ConnContext {
             if let Some(permit) = permit
                 && let Some(acked) = waiting.acked.take()
             {
-                return acked.defer(&self.shared, &self.peer, permit);
+                return acked.defer(&self.shared, &self.peer, Room::Bytes { _permit: permit });
             }
             timeout(SLOW_INTERVAL, inbox.taken()).await.unwrap_or_default();
         }
     }
 
-    /// Moves the messages that were waiting at the end of the conn to the backlog, once that has room.
-    pub(super) fn keep_acked(&self, place: Arc<Place>) {
+    /// Moves the messages that were waiting at the end of the conn to the backlog.
+    pub(super) fn keep_acked(&self, place: Place) {
         let Some(mut acked) = self.acked.lock().take() else { return };
         tracing::debug!("acked messages outlast their conn");
         let shared = self.shared.clone();
         let peer = self.peer.clone();
         self.shared.tasks.spawn(async move {
-            let _place = place;
-            let room = async {
-                // Room that is taken before the turn could be missing for the earlier messages.
-                acked.turn.wait().await;
-                shared.inbox(Class::Bulk).reserve_backlog(&acked.messages).await
-            };
+            // Room that is taken before the turn could be missing for the earlier messages.
             tokio::select! {
                 biased;
-                () = shared.tasks.closed() => (),
-                Some(permit) = room => acked.defer(&shared, &peer, permit),
+                () = shared.tasks.closed() => return,
+                () = acked.turn.wait() => (),
             }
+            // A wait for permits would take those that are free from other peers.
+            let room = match shared.inbox(Class::Bulk).try_reserve_backlog(&acked.messages) {
+                Some(permit) => Room::Bytes { _permit: permit },
+                None => Room::Conn { _place: Box::new(place) },
+            };
+            acked.defer(&shared, &peer, room);
         });
     }
 
@@ -118,9 +119,9 @@ struct KeepOnDrop<'a> {
 }
 
 impl Acked {
-    fn defer(self, shared: &Arc<Shared>, peer: &Arc<Peer>, permit: OwnedSemaphorePermit) {
+    fn defer(self, shared: &Arc<Shared>, peer: &Arc<Peer>, room: Room) {
         debug_assert!(matches!(self.turn, Turn::Held { .. }));
-        if peer.backlog.push((self.messages, permit)) {
+        if peer.backlog.push((self.messages, room)) {
             shared.tasks.spawn(deliver_backlog(shared.clone(), peer.clone()));
         }
     }

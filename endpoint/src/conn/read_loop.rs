@@ -279,6 +279,12 @@ impl ConnContext {
             urgency: frame.ack_urgency(self.is_lossy()),
             has_backlog: frame.has_backlog(),
         };
+        if frame.piece.as_ref().is_some_and(|piece| self.refuses(lane, piece)) {
+            // The acks of later frames would cover this one, and their messages would overtake it.
+            tracing::debug!(?lane, "closing: the beginning of a long message was not kept");
+            self.link.abort();
+            return Ok(());
+        }
         // A piece is stored first. A sender may flush the ack at once, and the peer go on over another conn.
         let complete = frame.piece.take().map(|piece| self.reassemble(lane, piece));
         self.abort_dead_conn(lane, counter);

@@ -330,6 +330,8 @@ impl SentFrames {
     /// Notes that a frame is about to be sent.
     pub(crate) fn on_sent(&mut self, frame: SentFrame) {
         self.sent += 1;
+        // With nothing in flight, no ack could show that the peer has read on.
+        self.is_bulk_ack_repeated &= self.window.unacked() > 0;
         self.begin_measurement(&frame);
         let flight = match frame.lane {
             Lane::Urgent => Flight::default(),
@@ -754,6 +756,7 @@ mod tests {
             (Lane::Urgent, 1, false),
             (Lane::Bulk, 1, true),
             (Lane::Bulk, 2, false),
+            (Lane::Bulk, 2, true),
         ] {
             sent_frames.on_ack(
                 &Ack { lane, highest, seen: 0 },
@@ -763,6 +766,8 @@ mod tests {
             );
             assert_eq!(sent_frames.is_bulk_ack_repeated(), expected, "{lane:?} {highest}");
         }
+        sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(3, now) });
+        assert!(!sent_frames.is_bulk_ack_repeated(), "that was before this frame");
     }
 
     #[tokio::test(start_paused = true)]

@@ -30,7 +30,7 @@ impl Endpoint {
     /// most `deadline`. It takes them from the iterator as fast as the link and the receiving program allow.
     ///
     /// After `Ok`, a receiver that keeps running and reading gets each of them, once and in order. Its program
-    /// may not have read them yet. A receiver before version 0.9 can still lose some if its inbox is full.
+    /// may not have read them yet. A receiver before version 0.9 can still lose some if a conn ends.
     /// Concurrent transfers to one node interleave.
     ///
     /// `addr` is where the node listens. It is dialled whenever there is no conn, as [`Config::retry`] says, and

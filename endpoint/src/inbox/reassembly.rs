@@ -1,6 +1,7 @@
 //! Puts the pieces of long messages together again.
 
 use std::{
+    cmp::Ordering,
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Weak},
     time::Duration,
@@ -10,10 +11,7 @@ use bytes::Bytes;
 use rumormill_transport_api::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::{
-    conn::limit::Place,
-    frame::{PAYLOAD_HEAD, piece::Piece},
-};
+use crate::frame::{PAYLOAD_HEAD, piece::Piece};
 
 /// The incomplete messages of one session of a peer: at most one in each lane, which all its conns
 /// continue. Memory grows with the bytes that have arrived, never with the length that is claimed.
@@ -54,10 +52,8 @@ pub(crate) enum Reassembled {
     Pending,
 }
 
-/// The sessions whose last conn has ended in the middle of a message, the oldest first.
-///
-/// Their pieces are acked, so they are kept for as long as the sender may continue. They share a limit of bytes,
-/// and each session beyond it holds the place of its conn.
+/// The sessions whose last conn has ended in the middle of a message, the oldest first. Their bytes are
+/// bounded for all peers together, since the limit of conns no longer bounds them.
 #[derive(Debug, Default)]
 pub(crate) struct StalledMessages(VecDeque<Stalled>);
 
@@ -65,11 +61,20 @@ pub(crate) struct StalledMessages(VecDeque<Stalled>);
 struct Stalled {
     session: Weak<Mutex<Reassembly>>,
     bytes: usize,
-    place: Option<Arc<Place>>,
     since: Instant,
 }
 
 impl Reassembly {
+    /// Whether a piece of a stream continues bytes that were discarded.
+    pub(crate) fn lacks_beginning(&self, lane: usize, piece: &Piece) -> bool {
+        let message = &self.lanes[lane];
+        match piece.id.cmp(&message.id) {
+            Ordering::Less => false,
+            Ordering::Equal => !message.is_done && piece.offset > message.bytes.len(),
+            Ordering::Greater => piece.offset > 0,
+        }
+    }
+
     /// Returns the piece to [add](Self::add) now that this one has arrived. An early one is kept.
     pub(crate) fn order(&mut self, lane: usize, piece: Piece) -> Option<Piece> {
         let early = &mut self.early[lane];
@@ -176,11 +181,11 @@ impl StalledMessages {
         self.0.retain(|other| !other.session.ptr_eq(&session) && other.session.strong_count() > 0);
     }
 
-    /// Notes that a conn of `session` has ended. `max_bytes` is the limit that all sessions share.
+    /// Notes that a conn of `session` has ended. If the incomplete messages of all sessions without one
+    /// have more than `max_bytes`, the oldest ones are discarded.
     pub(crate) fn on_conn_ended(
         &mut self,
         session: &Arc<Mutex<Reassembly>>,
-        place: Arc<Place>,
         max_bytes: usize,
         now: Instant,
     ) {
@@ -190,12 +195,15 @@ impl StalledMessages {
         if bytes == 0 || reassembly.conns > 0 {
             return;
         }
-        let sharing = || self.0.iter().filter(|other| other.place.is_none());
-        let shared_bytes: usize = sharing().map(|other| other.bytes).sum();
-        let has_room = shared_bytes + bytes <= max_bytes && sharing().count() < MAX_STALLED;
-        tracing::debug!(bytes, has_room, "an incomplete message outlasts its conn");
-        let place = (!has_room).then_some(place);
-        self.0.push_back(Stalled { session: Arc::downgrade(session), bytes, place, since: now });
+        drop(reassembly);
+        let mut all = bytes + self.0.iter().map(|other| other.bytes).sum::<usize>();
+        while (all > max_bytes || self.0.len() >= MAX_STALLED)
+            && let Some(oldest) = self.0.pop_front()
+        {
+            all -= oldest.bytes;
+            oldest.discard();
+        }
+        self.0.push_back(Stalled { session: Arc::downgrade(session), bytes, since: now });
     }
 
     /// Discards the messages that no sender continues any more.
@@ -210,7 +218,7 @@ impl StalledMessages {
 }
 
 impl Stalled {
-    /// Frees the bytes. After so long, a sender begins its message again.
+    /// Frees the bytes. Their sender may begin its message again.
     fn discard(&self) {
         let Some(session) = self.session.upgrade() else { return };
         let mut reassembly = session.lock();
@@ -227,9 +235,9 @@ fn cost(piece: &Piece) -> usize {
 /// The bytes of the early pieces of a lane: those of the 64 frames on which an ack reports, and as many of a
 /// conn before. Beyond it, the missing piece is given up.
 const MAX_EARLY_BYTES: usize = 192 << 10;
-/// How long an incomplete message is kept after the last conn of its session has ended.
+/// How long an incomplete message is kept at least after its last conn has ended, if there is room.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(600);
-/// The maximum number of sessions with such messages. Each further one holds the place of its conn.
+/// The maximum number of sessions with such messages. The oldest one beyond it loses them.
 const MAX_STALLED: usize = 1024;
 
 #[cfg(test)]
@@ -334,23 +342,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn stalled_messages_beyond_the_limit_hold_a_place_until_they_go_on_or_expire() {
+    async fn the_oldest_stalled_message_gives_way_and_one_that_goes_on_stays() {
         let (mut stalled, now) = (StalledMessages::default(), Instant::now());
-        let limiter = crate::conn::limit::ConnLimiter::new(9);
-        let sessions = [(); 4].map(|()| {
+        let sessions = [true, false, false, false].map(|goes_on| {
             let session = Arc::<Mutex<Reassembly>>::default();
             stalled.on_conn_opened(&session);
             session.lock().add(1, piece(1, 0, 5), 99);
-            let place = Arc::new((limiter.try_acquire().unwrap(), None));
-            stalled.on_conn_ended(&session, place, 25, now);
+            stalled.on_conn_ended(&session, 25, now);
+            if goes_on {
+                stalled.on_conn_opened(&session);
+            }
             session
         });
-        let kept = || sessions.each_ref().map(|it| it.lock().allocated() > 0);
-        assert_eq!((kept(), limiter.link_count()), ([true; 4], 2));
-        stalled.on_conn_opened(&sessions[2]);
-        assert_eq!(limiter.link_count(), 1);
+        let kept = || sessions.each_ref().map(|it| !it.lock().lacks_beginning(1, &piece(1, 5, 6)));
+        assert_eq!(kept(), [true, false, true, true]);
         stalled.expire(now + STALL_TIMEOUT);
-        assert_eq!((kept(), limiter.link_count()), ([false, false, true, false], 0));
+        assert_eq!(kept(), [true, false, false, false]);
         let again = sessions[3].lock().add(1, piece(1, 0, 10), 99);
         assert_eq!(again, Complete(TEXT.into()), "its sender begins again");
     }

@@ -12,10 +12,11 @@ use std::{
 
 use bytes::Buf;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use rumormill_endpoint::{AddressedInbox, Config, Endpoint, TransferError};
+use rumormill_endpoint::{AddressedInbox, Admission, Config, Endpoint, TransferError};
 use rumormill_identity::SecretKey;
+use rumormill_registry::Registry;
 use rumormill_testkit::quick_or_full;
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{Context, NodeId};
 use rumormill_transport_mem::Network;
 use tokio::{runtime::Builder, task::JoinSet, time::timeout};
 
@@ -41,7 +42,7 @@ fn all_chunks_arrive_once_and_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn interrupted_chunks_are_kept_although_they_exceed_the_inbox() {
+async fn interrupted_chunks_arrive_although_they_exceed_the_inbox() {
     let network = network(20, QUICK / 20);
     let (receiver, mut inbox) = host(&network, "receiver", 0, small_inbox).await;
     let mut pushes = JoinSet::new();
@@ -81,6 +82,34 @@ async fn a_stopped_reader_acks_no_more_than_it_can_keep() {
 
     let (sender, _inbox) = host(&network, "late", 99, |_| ()).await;
     push(&sender, &receiver, 1, &[MAX_CHUNK]).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn replies_pass_the_chunks_that_ended_conns_have_left() {
+    let network = network(2, QUICK);
+    let (receiver, _inbox) = host(&network, "receiver", 0, small_inbox).await;
+    // One fits the inbox, and one the backlog.
+    for number in 1..=3 {
+        let (sender, _inbox) = host(&network, &format!("10.0.0.{number}"), number, |_| ()).await;
+        push(&sender, &receiver, 1, &[MAX_CHUNK]).await.unwrap();
+        sender.close(SECOND).await;
+        pass(10 * SECOND).await;
+    }
+    let registry = Registry::linked().unwrap();
+    let mut context = Context::default();
+    context.extensions.insert(network.clone());
+    registry.configure("mem", context).unwrap();
+    let config = Config::new("test", Admission::Open);
+    let (healthy, mut inboxes) =
+        Endpoint::start(registry.into(), SecretKey::generate(), config).unwrap();
+    // Three chunks fit the inbox, and the reply is behind the fourth.
+    push(&healthy, &receiver, 4, &[30_000]).await.unwrap();
+    let reply = async {
+        let request = inboxes.bulk.recv().await.unwrap();
+        healthy.reply(&request, "!").unwrap();
+    };
+    let (replied, ()) = tokio::join!(receiver.request(healthy.node(), "?", 10 * SECOND), reply);
+    assert_eq!(replied.unwrap(), "!");
 }
 
 async fn run(seed: u64) {

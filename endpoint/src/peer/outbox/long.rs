@@ -33,6 +33,8 @@ pub(super) struct LongMessages {
     /// The session of the peer and the conn that pieces were last sent to.
     last_conn: Option<(u64, u64)>,
     last_piece: Option<Instant>,
+    /// How many conns have taken over since a piece was acked.
+    resumptions: u8,
     /// How long pieces have been sent since a short message had its turn.
     busy: Duration,
     is_shorts_turn: bool,
@@ -135,6 +137,7 @@ impl Outbox {
         let long = slot.as_mut().filter(|it| it.last_conn.is_some_and(|it| it.1 == piece.conn))?;
         let first = long.messages.front_mut().filter(|first| first.id == piece.id)?;
         first.acked = first.acked.max(piece.end);
+        long.resumptions = 0;
         // The lane may have come back to this conn, which has then gone back too far.
         long.unsent -= first.acked.saturating_sub(first.sent);
         first.sent = first.sent.max(first.acked);
@@ -476,7 +479,11 @@ impl LongMessages {
             return;
         }
         self.last_conn = Some((caps.session, caps.conn));
-        let is_discarded = self.last_piece.is_some_and(|last| now - last >= STALL_TIMEOUT / 2);
+        self.resumptions = self.resumptions.saturating_add(1);
+        // A peer that has discarded the beginning closes each conn that continues it.
+        let is_refused = self.resumptions > MAX_RESUMPTIONS;
+        let is_discarded =
+            is_refused || self.last_piece.is_some_and(|last| now - last >= STALL_TIMEOUT / 2);
         for message in &mut self.messages {
             message.acked = if is_discarded { 0 } else { message.acked };
             self.unsent += message.sent - message.acked;
@@ -535,6 +542,8 @@ impl LongMessages {
     }
 }
 
+/// How many conns may continue a message without an ack, before it begins again. An outage can end one or two.
+const MAX_RESUMPTIONS: u8 = 3;
 /// The round trip up to which a conn stays idle so that it can send whole messages again.
 const MAX_ACK_WAIT: Duration = Duration::from_micros(500);
 /// How long short messages wait behind long ones. On a fast link that keeps all in their order.
