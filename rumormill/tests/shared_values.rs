@@ -67,6 +67,28 @@ async fn the_change_of_a_node_that_is_just_ready_is_pushed_to_all_holders() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_joiner_that_lacks_a_state_passes_the_changes_of_others_on_at_once() {
+    let mut cluster = Cluster::new(shifted(1));
+    let (_nodes, values) = start(&mut cluster, 12).await;
+    cluster.start("dead").await.unwrap().ready().await;
+    pause(SECOND / 50).await;
+    cluster.power_off("dead").await;
+    let mut joiners = Vec::new();
+    for name in ["a", "b", "c"] {
+        let joiner = cluster.start(name).await.unwrap();
+        joiners.push(hold(&joiner));
+        joiner.ready().await;
+    }
+    for (key, value) in (0..).zip(&values) {
+        pause(SECOND / 50).await;
+        let began = Instant::now();
+        value.merge(text(key, 1)).unwrap();
+        have(&values, key as usize + 1).await;
+        assert!(began.elapsed() < SECOND / 10, "{key}: {:?}", began.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn with_message_pack_a_field_is_added_in_a_rolling_upgrade() {
     #[derive(Clone, Default, Serialize, Deserialize)]
     struct Old {

@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    pin::pin,
     sync::Arc,
 };
 
@@ -58,19 +59,20 @@ impl<T: Merge> Holder<T> {
     pub(super) async fn spread(self: &Arc<Self>, mut forwards: mpsc::Receiver<Forward>) {
         let mut pushes = JoinSet::new();
         let mut seen = Seen::default();
-        let mut may_wait = true;
+        // It outlives a turn of the loop, so that the changes of others neither wait for it nor restart it.
+        let mut unsent = pin!(self.wait_for_unsent(true));
         loop {
             let has_room = pushes.len() < MAX_PUSHES;
             let forward = tokio::select! {
                 biased;
                 Some(_) = pushes.join_next() => None,
-                () = self.has_unsent.notified(), if has_room => self.take_unsent(),
+                may_wait = &mut unsent, if has_room => {
+                    unsent.set(self.wait_for_unsent(may_wait));
+                    self.take_unsent()
+                }
                 forward = forwards.recv(), if has_room => forward,
             };
             let Some(forward) = forward.map(Arc::new) else { continue };
-            if may_wait && self.sync.lock().is_none() {
-                may_wait = self.wait_for_holders().await;
-            }
             let holders = Arc::new(self.holders());
             let hops = holders.hops(forward.bound);
             if !hops.is_empty() && seen.of(&forward.change).admit(&holders.ring, forward.bound) {
@@ -80,6 +82,13 @@ impl<T: Merge> Holder<T> {
                 }
             }
         }
+    }
+
+    /// Waits until a change of this node is to be pushed. Returns whether the next one may wait for its holders.
+    async fn wait_for_unsent(&self, may_wait: bool) -> bool {
+        self.has_unsent.notified().await;
+        let is_synced = self.sync.lock().is_some();
+        may_wait && (is_synced || self.wait_for_holders().await)
     }
 
     /// Waits for the states that say which members hold the value. A node is ready before it has them, and would
