@@ -9,6 +9,7 @@ mod degraded;
 #[cfg(feature = "stream")]
 mod event_stream;
 mod gap_log;
+mod hold;
 mod incidents;
 mod member_list;
 mod outputs;
@@ -585,12 +586,18 @@ impl Driver {
         rng: &mut StdRng,
     ) -> Work {
         loop {
-            self.send_topics().await;
+            let held_until = self.send_topics().await;
             self.yield_to_subscribers().await;
             let deadline = self.swim.deadline();
             if timer.deadline.replace(deadline) != Some(deadline) {
                 timer.sleep.as_mut().reset(self.next_wake(deadline));
             }
+            let held = async {
+                match held_until {
+                    Some(until) => sleep_until(until).await,
+                    None => pending().await,
+                }
+            };
             let message = tokio::select! {
                 biased;
                 // First, so that a flood of messages does not keep this node from probing.
@@ -603,6 +610,7 @@ impl Driver {
                 message = gossip.recv() => message,
                 // Last, since each turn takes what is there.
                 () = self.broadcasts.hub.queue.wake.notified() => continue,
+                () = held => continue,
                 () = self.endpoint.gossip_taken(), if self.broadcasts.is_uplink_full => continue,
             };
             let Some(message) = message else { return Work::Stop };

@@ -1,14 +1,17 @@
 //! Topics of the cluster among whole nodes, in virtual time.
 #![cfg(all(feature = "testing", feature = "typed"))]
 
-use std::{num::NonZeroU64, time::Duration};
+use std::{future::poll_fn, num::NonZeroU64, pin::pin, task::Poll, time::Duration};
 
 use rumormill::{
     Admission, Codec, Node, NodeBuilder, RumorEvent, TopicEvent,
     gossip::{GapCause, Subscription, TopicError, TopicGap},
     testing::{Cluster, Link},
 };
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::{
+    task::yield_now,
+    time::{Instant, advance, sleep_until, timeout},
+};
 
 use crate::seeds::shifted;
 
@@ -401,26 +404,28 @@ async fn a_message_has_the_same_id_at_each_member_however_it_is_batched() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn late_acks_make_batches_larger_and_timely_ones_hold_nothing() {
-    let (cluster, [alice, bob]) = start(["alice", "bob"]).await;
+async fn a_saturated_runtime_makes_batches_larger_and_an_idle_one_holds_nothing() {
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
     let topic = |node: &Node| node.topic("numbers").unwrap().typed::<u32>();
     let numbers = topic(&alice);
     let mut subscription = topic(&bob).subscribe();
     let signed = || alice.gossip().broadcast_counters().batches_signed;
-    // The conn has measured a shorter round trip, so this looks like a queue.
-    let late = Link { latency: Duration::from_millis(20), ..Link::default() };
-    cluster.network().set_default_link(late);
+    // A yield lasts about 60 polls, and so 4 ms. If the load yielded, too, that would depend on the order of tasks.
+    let load = tokio::spawn(poll_fn(|context| {
+        _ = pin!(advance(Duration::from_micros(70))).poll(context);
+        context.waker().wake_by_ref();
+        Poll::<()>::Pending
+    }));
     for number in 0..200 {
         numbers.publish(&number).await.unwrap();
-        sleep_until(Instant::now() + Duration::from_millis(4)).await;
+        yield_now().await;
     }
-    cluster.network().set_default_link(Link::default());
+    load.abort();
     for number in 0..200 {
         assert_eq!(value(&mut subscription).await, number);
     }
     let before = signed();
     assert!(before < 100, "{before} batches for 200 messages");
-    assert!(alice.gossip().broadcast_counters().batches_paced > 0);
 
     sleep_until(Instant::now() + Duration::from_secs(1)).await;
     for number in 0..50 {

@@ -1,6 +1,5 @@
 //! Membership cores in a simulated network, in virtual time, under a seed.
 
-mod bursts;
 mod busy;
 mod clocks;
 mod faults;

@@ -25,7 +25,6 @@ pub(crate) mod early;
 pub(crate) mod forwards;
 pub(crate) mod joins;
 mod missing;
-pub(crate) mod pace;
 pub(crate) mod ring;
 pub(crate) mod store;
 pub(crate) mod summary;
@@ -50,7 +49,6 @@ use crate::{
             forwards::Forwards,
             joins::Joins,
             missing::Missing,
-            pace::Pace,
             ring::{Range, Ring},
             store::BatchStore,
             zones::{Scope, Zones},
@@ -68,7 +66,6 @@ pub(crate) struct Tree {
     pub(crate) ring: Ring,
     pub(crate) zones: Zones,
     pub(crate) direct: Direct,
-    pub(crate) pace: Pace,
     pub(crate) store: BatchStore,
     pub(crate) forwards: Forwards,
     pub(crate) early: EarlyForwards,
@@ -107,7 +104,7 @@ type ClaimKey = (NodeId, Sequence, NodeId, u64);
 /// The entries of the next batch of one sequence.
 ///
 /// A signature costs a receiver that verifies it more than all else, so an origin makes a limited number
-/// of those. An idle origin signs at once. A busy one signs what has accumulated, every 10 ms or at its [`Pace`].
+/// of those. An idle origin signs at once. A busy one signs what has accumulated, every 10 ms.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     entries: Vec<Entry>,
@@ -115,10 +112,6 @@ pub(crate) struct Pending {
     start: (u64, u64),
     bytes: usize,
     due: Option<Time>,
-    /// When the last entry was added.
-    grown_at: Time,
-    /// Whether the pace has made the entries wait.
-    pub(crate) is_paced: bool,
     signatures: RateUsage<Time>,
 }
 
@@ -128,7 +121,6 @@ impl Tree {
             ring: Ring::new(own),
             zones: Zones::new(own),
             direct: Direct::default(),
-            pace: Pace::default(),
             store: BatchStore::new(&config.rumors, own),
             forwards: Forwards::new(config),
             early: EarlyForwards::default(),
@@ -146,17 +138,6 @@ impl Tree {
 
     pub(crate) fn pending(&mut self, sequence: Sequence) -> &mut Pending {
         &mut self.pending[sequence as usize]
-    }
-
-    /// When the pending entries are to be signed; `None` if there are none.
-    pub(crate) fn batch_due(&self, sequence: Sequence) -> Option<Time> {
-        let pending = &self.pending[sequence as usize];
-        pending.due.map(|ready| self.pace.release(ready, pending.bytes, pending.grown_at))
-    }
-
-    /// Returns how long the members take no further message; `None` if they do.
-    pub(crate) fn full_for(&self, sequence: Sequence, now: Time) -> Option<Duration> {
-        self.pace.full_for(self.pending[sequence as usize].bytes, now)
     }
 
     pub(crate) fn ring_of(&self, scope: Scope) -> Option<&Ring> {
@@ -179,8 +160,8 @@ impl Tree {
     /// When the next task is due.
     pub(crate) fn next_due(&self) -> Option<Time> {
         let due = [
-            self.batch_due(Sequence::Rumors),
-            self.batch_due(Sequence::Topics),
+            self.pending[0].due(),
+            self.pending[1].due(),
             self.forwards.next_due(),
             self.early.next_due(),
             self.joins.next_due(),
@@ -215,7 +196,7 @@ impl Claims {
 }
 
 impl Pending {
-    /// When the entries may be signed, but for the pace; `None` if there are none.
+    /// When the entries are to be signed; `None` if there are none.
     pub(crate) fn due(&self) -> Option<Time> {
         self.due
     }
@@ -239,7 +220,6 @@ impl Pending {
             let wait = self.signatures.wait(1, SIGNATURES, now);
             self.due = Some(now + direct_wait.map_or(wait, |direct| direct.min(wait)));
         }
-        self.grown_at = now;
         self.bytes += entry.max_len();
         self.entries.push(entry);
     }

@@ -26,7 +26,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.broadcaster.with(members, config, signer, outbox, counters, self.leave.as_mut())
     }
 
-    /// Returns how many bytes of topic messages the uplink and the members take now.
+    /// Returns how many bytes of topic messages the uplink takes now.
     pub fn uplink_room(&mut self, now: Time) -> usize {
         self.broadcasting().uplink_room(now)
     }

@@ -7,7 +7,6 @@
 mod load;
 mod options;
 
-mod burst;
 mod search;
 mod topics;
 
@@ -53,7 +52,6 @@ fn measure(options: &Options) -> Outcome {
     match options.command {
         Command::Table => topics::print_tables(options),
         Command::Load(load) => compare(options, load),
-        Command::Burst(load) => burst::print_table(options, load),
         Command::Rate(load) => compare_rates(options, load),
     }
 }
