@@ -10,7 +10,10 @@ use tokio::{sync::Notify, time::Instant};
 
 use crate::frame::piece::Piece;
 #[doc(hidden)]
-pub use crate::peer::report::PeerReport;
+pub use crate::peer::{
+    outbox::receipt::{Receipt, Tracker},
+    report::PeerReport,
+};
 
 /// Messages to a peer that keep their order, and take turns with those of other flows. It is not on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

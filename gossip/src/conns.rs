@@ -42,8 +42,8 @@ pub trait Conns: Send + Sync {
         None
     }
 
-    /// Whether the bytes of a message for a stream are dropped when it is acked or given up, and no sooner.
-    fn keeps_messages(&self) -> bool {
+    /// Whether the receipt of a message is kept until the message is acked or given up.
+    fn keeps_receipts(&self) -> bool {
         false
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod queue;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use rumormill_endpoint::flow::Receipt;
 use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
@@ -21,7 +22,7 @@ use crate::{
 /// The outputs that wait for `poll`, and the member updates that wait for a packet.
 #[derive(Debug)]
 pub(crate) struct Outbox {
-    pub(crate) outputs: VecDeque<Output>,
+    pub(crate) outputs: VecDeque<(Output, Option<Receipt>)>,
     pub(crate) updates: BroadcastQueue<UpdateKey>,
     pub(crate) page_limit: PageLimit,
     /// The length of the longest message that fits a packet.
@@ -44,8 +45,12 @@ impl Outbox {
 
     /// Adds an output, unless the caller does not poll.
     pub(crate) fn emit(&mut self, output: Output) {
+        self.emit_with_receipt(output, None);
+    }
+
+    pub(crate) fn emit_with_receipt(&mut self, output: Output, receipt: Option<Receipt>) {
         if self.outputs.len() < MAX_OUTPUTS {
-            self.outputs.push_back(output)
+            self.outputs.push_back((output, receipt))
         } else {
             self.unsent += 1
         }

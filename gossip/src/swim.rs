@@ -21,6 +21,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use rand::{Rng, RngExt};
 use rumormill_endpoint::Features;
+use rumormill_endpoint::flow::Receipt;
 use rumormill_transport_api::NodeId;
 
 use crate::{
@@ -280,6 +281,12 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Returns the next output, or `None` until there is another input or `wake`.
     pub fn poll(&mut self) -> Option<Output> {
+        self.poll_with_receipt().map(|(output, _)| output)
+    }
+
+    /// Like [`poll`](Self::poll), for a caller that [keeps receipts](crate::Conns::keeps_receipts).
+    #[doc(hidden)]
+    pub fn poll_with_receipt(&mut self) -> Option<(Output, Option<Receipt>)> {
         self.outbox.outputs.pop_front()
     }
 

@@ -10,7 +10,6 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use bytes::Bytes;
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::{Delivery, Writer};
 use tokio::time::Instant;
@@ -47,8 +46,6 @@ pub(super) struct FrameSender<'a> {
     payloads: EncodedPayloads,
     /// The piece among them, if there is one.
     piece: Option<SentPiece>,
-    /// Those of them whose senders [watch them](crate::Endpoint::send_in_flow).
-    watched: Vec<Bytes>,
     receipts: Vec<Receipt>,
 }
 
@@ -127,7 +124,6 @@ impl<'a> FrameSender<'a> {
             max_gathered,
             payloads: EncodedPayloads::default(),
             piece: None,
-            watched: Vec::new(),
             receipts: Vec::new(),
         })
     }
@@ -205,7 +201,8 @@ impl<'a> FrameSender<'a> {
             return true;
         }
         let len = HEAD + self.payloads.len() + MESSAGE_HEAD + SIGNATURE_LEN;
-        let is_awaited = !self.receipts.is_empty();
+        // Gossip looks at its receipts, but does not wait for them.
+        let is_awaited = lane == Lane::Bulk && !self.receipts.is_empty();
         let is_needed = lane != Lane::Urgent
             && self.payloads.messages() != [0; 3]
             && len <= self.context.max_frame
@@ -254,7 +251,6 @@ impl<'a> FrameSender<'a> {
                 .with(messages, is_ack_eliciting)
                 .with_piece(self.piece.take())
                 .with_prompt_ack(is_prompt)
-                .holding(std::mem::take(&mut self.watched))
                 .with_receipts(receipts)
                 .sealed_with(&self.sealing, position);
             self.state.sent_frames.on_sent(sent_frame);

@@ -104,8 +104,6 @@ pub(crate) struct SentFrame {
     flight: Flight,
     /// Its length as it was sent.
     pub(crate) wire_len: usize,
-    /// The messages whose senders [watch them](crate::Endpoint::send_in_flow).
-    _watched: Vec<Bytes>,
     receipts: Vec<Receipt>,
     /// The number of conns that have ended before it was acked.
     pub(crate) failed_conns: u8,
@@ -184,7 +182,6 @@ impl SentFrame {
             counter,
             wire_len: bytes.len(),
             bytes: Some(bytes),
-            _watched: Vec::new(),
             receipts: Vec::new(),
             messages: [0; 3],
             is_carried: false,
@@ -225,11 +222,6 @@ impl SentFrame {
     /// Sets whether the peer acks the frame at once.
     pub(crate) fn with_prompt_ack(self, is_prompt: bool) -> Self {
         Self { is_prompt, ..self }
-    }
-
-    /// Keeps messages for as long as the frame is under way.
-    pub(crate) fn holding(self, messages: Vec<Bytes>) -> Self {
-        Self { _watched: messages, ..self }
     }
 
     pub(crate) fn with_receipts(self, receipts: Vec<Receipt>) -> Self {

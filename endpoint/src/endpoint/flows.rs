@@ -5,7 +5,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     endpoint::{Endpoint, error::SendError},
-    flow::{Arriving, Flow},
+    flow::{Arriving, Flow, Receipt},
     frame::{Class, Lane, Payload},
     peer::report::PeerReport,
 };
@@ -13,16 +13,22 @@ use crate::{
 impl Endpoint {
     /// Queues a message of gossip as [`send_over_stream`](Self::send_over_stream) does.
     ///
-    /// The endpoint keeps `message` until the peer has acked it or it is given up. So its sender can watch
-    /// whether it is under way, by the [owner](Bytes::from_owner) of its bytes.
+    /// The `receipt` reports when the peer has acked the message, or it is given up.
     ///
     /// # Errors
     /// [`SendError`]; the message was not queued.
     #[doc(hidden)]
-    pub fn send_in_flow(&self, to: NodeId, flow: Flow, message: Bytes) -> Result<(), SendError> {
+    pub fn send_in_flow(
+        &self,
+        to: NodeId,
+        flow: Flow,
+        message: Bytes,
+        mut receipt: Option<Receipt>,
+    ) -> Result<(), SendError> {
         let peer = self.inner.peer(to).ok_or(SendError::UnknownPeer)?;
         self.inner.shared.queue(&peer, Lane::Heavy, Class::Gossip, message.len(), |outbox| {
-            outbox.push_in(Lane::Heavy, flow, Payload::message(Class::Gossip, message), false)
+            let payload = Payload::message(Class::Gossip, message);
+            outbox.push_with_receipt(Lane::Heavy, flow, payload, &mut receipt)
         })
     }
 

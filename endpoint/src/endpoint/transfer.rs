@@ -1,7 +1,7 @@
 //! Sends a series of bulk messages, and waits until the peer has acked all of them.
 //!
-//! Nothing is new on the wire. The messages keep their order, and any loss fails the
-//! transfer. So it is complete when the receipt of the last one reports its ack.
+//! The messages keep their order, and any loss fails the transfer. So it is complete when the receipt of the last
+//! one reports its ack.
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,7 +30,7 @@ impl Endpoint {
     /// most `deadline`. It takes them from the iterator as fast as the link and the receiving program allow.
     ///
     /// After `Ok`, a receiver that keeps running and reading gets each of them, once and in order. Its program
-    /// may not have read them yet. A receiver before version 0.9 can still lose some if a conn ends.
+    /// may not have read them yet. If the peer is older than 0.9, some can still be lost when a conn ends.
     /// Concurrent transfers to one node interleave.
     ///
     /// `addr` is where the node listens. It is dialled whenever there is no conn, as [`Config::retry`] says, and
@@ -73,9 +73,9 @@ impl Endpoint {
                 endpoint.queue_transferred(&peer, message, None).await?;
                 message = next;
             }
-            let (receipt, outcome) = Receipt::new();
+            let (receipt, tracker) = Receipt::new();
             endpoint.queue_transferred(&peer, message, Some(receipt)).await?;
-            let outcome = outcome.await;
+            let outcome = tracker.outcome().await;
             endpoint.shared.check_open().map(|()| outcome)
         };
         let outcome = tokio::select! {
@@ -121,7 +121,7 @@ impl EndpointInner {
             peer.outbox.wait_for_room(TRANSFERS, len).await?;
             let payload = Payload::message(Class::Bulk, message.clone());
             let queued = self.shared.queue(peer, Lane::Bulk, Class::Bulk, len, |outbox| {
-                outbox.push_with_receipt(TRANSFERS, payload, &mut receipt)
+                outbox.push_with_receipt(Lane::Bulk, TRANSFERS, payload, &mut receipt)
             });
             if queued != Err(SendError::Full) {
                 return queued;

@@ -200,14 +200,15 @@ impl Outbox {
         self.push_with(lane, flow, class, len, |queue| queue.push(flow, payload, ends_frame))
     }
 
-    /// Like [`push_in`](Self::push_in) for a bulk payload. If there is room, its `receipt` is taken along.
+    /// Like [`push_in`](Self::push_in). If there is room, the `receipt` is taken along.
     pub(crate) fn push_with_receipt(
         &self,
+        lane: Lane,
         flow: Flow,
         payload: Payload,
         receipt: &mut Option<Receipt>,
     ) -> Result<Pushed, SendError> {
-        self.push_with(Lane::Bulk, flow, Class::Bulk, payload.bytes.len(), |queue| {
+        self.push_with(lane, flow, payload.class, payload.bytes.len(), |queue| {
             match receipt.take() {
                 Some(receipt) => queue.push_with_receipt(flow, payload, receipt),
                 None => queue.push(flow, payload, false),

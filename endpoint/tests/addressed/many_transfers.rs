@@ -10,9 +10,12 @@ use std::{
     time::Duration,
 };
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use rumormill_endpoint::{AddressedInbox, Admission, Config, Endpoint, TransferError};
+use rumormill_endpoint::{
+    AddressedInbox, Admission, Config, Endpoint, TransferError,
+    flow::{Flow, Receipt},
+};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_testkit::quick_or_full;
@@ -110,6 +113,26 @@ async fn replies_pass_the_chunks_that_ended_conns_have_left() {
     };
     let (replied, ()) = tokio::join!(receiver.request(healthy.node(), "?", 10 * SECOND), reply);
     assert_eq!(replied.unwrap(), "!");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receipt_waits_for_the_ack_and_not_for_the_buffer() {
+    let network = network(200, QUICK);
+    let (receiver, _inbox) = host(&network, "receiver", 0, |_| ()).await;
+    let (sender, _inbox) = host(&network, "sender", 1, |_| ()).await;
+    push(&sender, &receiver, 1, &[100]).await.unwrap();
+    for len in [100, MAX_CHUNK] {
+        let message = Bytes::from(vec![0; len]);
+        let (receipt, tracker) = Receipt::new();
+        sender
+            .send_in_flow(receiver.node(), Flow::DEFAULT, message.clone(), Some(receipt))
+            .unwrap();
+        pass(150 * MS).await;
+        assert!(tracker.is_under_way(), "{len}");
+        pass(10 * SECOND).await;
+        assert!(!tracker.is_under_way(), "{len}");
+        assert!(message.is_unique(), "{len}");
+    }
 }
 
 async fn run(seed: u64) {

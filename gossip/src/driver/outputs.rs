@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, mem, sync::atomic::Ordering::Relaxed, time::Dur
 use bytes::Bytes;
 use rumormill_endpoint::{
     Class, Endpoint,
-    flow::{Arriving, FlowStatus},
+    flow::{Arriving, FlowStatus, Receipt},
 };
 use rumormill_transport_api::NodeId;
 use tracing::{trace, warn};
@@ -47,9 +47,9 @@ impl Driver {
     fn carry_out(&mut self, now: Time) -> Changes {
         let mut changed = BTreeSet::new();
         let mut events = Vec::new();
-        while let Some(output) = self.swim.poll() {
+        while let Some((output, receipt)) = self.swim.poll_with_receipt() {
             match output {
-                Output::Send { to, via, bytes } => self.send(to, via, bytes),
+                Output::Send { to, via, bytes } => self.send(to, via, bytes, receipt),
                 Output::Learn { node, addresses, .. } => {
                     self.set_advertised_addrs(node, &addresses);
                     self.update_peer(node);
@@ -118,7 +118,7 @@ impl Driver {
         });
     }
 
-    pub(super) fn send(&mut self, to: NodeId, via: Via, bytes: Bytes) {
+    pub(super) fn send(&mut self, to: NodeId, via: Via, bytes: Bytes, receipt: Option<Receipt>) {
         self.restore_peer(to);
         let former = self.swim.member(to).map(Member::status).filter(|status| !status.is_live());
         // A message over a stream answers the member, or follows the dial that has reached it.
@@ -141,7 +141,9 @@ impl Driver {
         }
         let sent = match via {
             Via::Packet => self.endpoint.send(to, Class::Control, bytes),
-            Via::Stream | Via::Anew => self.endpoint.send_in_flow(to, flow_of(&bytes), bytes),
+            Via::Stream | Via::Anew => {
+                self.endpoint.send_in_flow(to, flow_of(&bytes), bytes, receipt)
+            }
         };
         if let Err(error) = sent {
             trace!(%to, ?via, %error, "the endpoint did not accept a message");
@@ -182,7 +184,7 @@ impl Conns for Endpoint {
         self.gossip_arriving()
     }
 
-    fn keeps_messages(&self) -> bool {
+    fn keeps_receipts(&self) -> bool {
         true
     }
 }

@@ -156,7 +156,7 @@ impl Driver {
         let is_live = self.swim.member(node).is_some_and(|member| member.status().is_live());
         let is_new = !self.reachability.unreached.contains_key(&(node, Loss::All));
         if is_live && is_new && self.swim.live() > MAX_NEIGHBORS {
-            self.send(node, Via::Packet, encode_body(&Body::Gossip).freeze());
+            self.send(node, Via::Packet, encode_body(&Body::Gossip).freeze(), None);
         }
     }
 
@@ -166,7 +166,7 @@ impl Driver {
         let failures = status.filter(|status| status.lacks_streams).map(|status| status.failures);
         if failures.is_some() && !self.reachability.unreached.contains_key(&(node, Loss::Streams)) {
             // The last dials may be from a time when the member was down. This message causes new ones.
-            self.send(node, Via::Anew, encode_body(&Body::Gossip).freeze());
+            self.send(node, Via::Anew, encode_body(&Body::Gossip).freeze(), None);
         }
         self.check_loss((node, Loss::Streams), failures, now);
     }

@@ -283,7 +283,7 @@ fn a_ping_request_causes_a_ping_and_its_ack_is_passed_on() {
 #[test]
 fn outputs_that_are_not_polled_are_bounded() {
     let mut local = TestNode::new(1, probes());
-    local.swim.outbox.outputs.resize(MAX_OUTPUTS, Output::Noted(node(1)));
+    local.swim.outbox.outputs.resize_with(MAX_OUTPUTS, || (Output::Noted(node(1)), None));
     local.learn(1, &[encode_record(&record(2, 1, 1))]);
     assert_eq!((local.swim.outbox.outputs.len(), local.swim.counters().unsent), (MAX_OUTPUTS, 2));
     assert_eq!(local.standing(2), MemberStatus::Alive);

@@ -306,7 +306,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         if let Some(report) = report {
             debug!(?report, "this node has left");
             // Not by `emit`: there is only one, and its receiver waits for it.
-            self.outbox.outputs.push_back(Output::Left(report));
+            self.outbox.outputs.push_back((Output::Left(report), None));
             self.is_over = true;
         }
     }

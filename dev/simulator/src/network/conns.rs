@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
-use rumormill_endpoint::flow::{Arriving, FlowStatus};
+use rumormill_endpoint::flow::{Arriving, FlowStatus, Receipt};
 use rumormill_gossip::{Conns, Time};
 use rumormill_transport_api::{NodeId, sync::Mutex};
 
@@ -38,6 +38,26 @@ pub(super) struct Conn {
     /// The messages that wait for a slow uplink, each with its bytes that have yet to leave.
     pub(super) backlog: VecDeque<(Bytes, usize)>,
     pub(super) backlog_moved_at: Option<Time>,
+}
+
+/// The owner of the bytes of a message.
+struct Tracked {
+    bytes: Bytes,
+    _receipt: Receipt,
+}
+
+/// Ties a receipt to its message. The simulated network has no acks, so the receipt ends when the message does.
+pub(super) fn with_receipt(bytes: Bytes, receipt: Option<Receipt>) -> Bytes {
+    match receipt {
+        Some(receipt) => Bytes::from_owner(Tracked { bytes, _receipt: receipt }),
+        None => bytes,
+    }
+}
+
+impl AsRef<[u8]> for Tracked {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Net {
@@ -146,7 +166,7 @@ impl Conns for HostConns {
         (table.now.since(at) < BACKLOG_TIMEOUT).then_some(arriving)
     }
 
-    fn keeps_messages(&self) -> bool {
+    fn keeps_receipts(&self) -> bool {
         true
     }
 }

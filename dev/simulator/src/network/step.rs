@@ -8,6 +8,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     network::{
+        conns::with_receipt,
         host::Host,
         in_flight::InFlightMessage,
         invariants::{MAX_DEPTH, Observation},
@@ -119,9 +120,11 @@ impl Net {
 
     /// Handles all outputs of a core, then observes its state.
     pub(super) fn drain(&mut self, at: usize) {
-        while let Some(output) = self.hosts[at].swim.poll() {
+        while let Some((output, receipt)) = self.hosts[at].swim.poll_with_receipt() {
             match output {
-                Output::Send { to, via, bytes } => self.send(at, to, via, bytes),
+                Output::Send { to, via, bytes } => {
+                    self.send(at, to, via, with_receipt(bytes, receipt))
+                }
                 Output::Event(event) => self.log_event(at, event),
                 Output::Left(report) => {
                     let epoch = self.hosts[at].swim.own().version.epoch;

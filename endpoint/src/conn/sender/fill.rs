@@ -105,9 +105,6 @@ impl FrameSender<'_> {
             }
         }
         let has_taken = !taken.is_empty();
-        if lane == Lane::Heavy {
-            self.watched.extend(taken.iter().filter_map(Queued::single).cloned());
-        }
         self.add_taken();
         has_taken
     }

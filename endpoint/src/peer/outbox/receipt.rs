@@ -1,11 +1,19 @@
 //! Reports to the sender of a message whether it was acked.
 
-use tokio::sync::oneshot;
+use std::sync::Arc;
+
+use tokio::sync::SetOnce;
 
 /// Travels with a message from its queue to its frame. Dropping it reports that the message was given up, so
 /// only an ack can look like a success.
+#[doc(hidden)]
 #[derive(Debug)]
-pub(crate) struct Receipt(oneshot::Sender<()>);
+pub struct Receipt(Arc<SetOnce<Outcome>>);
+
+/// The part of a [`Receipt`] that the sender keeps.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Tracker(Arc<SetOnce<Outcome>>);
 
 /// What has become of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,13 +23,32 @@ pub(crate) enum Outcome {
 }
 
 impl Receipt {
-    pub(crate) fn new() -> (Self, impl Future<Output = Outcome>) {
-        let (sender, acked) = oneshot::channel();
-        (Self(sender), async { acked.await.map_or(Outcome::GivenUp, |()| Outcome::Acked) })
+    /// Returns the receipt for a message, and the tracker that it reports to.
+    pub fn new() -> (Self, Tracker) {
+        let outcome = Arc::new(SetOnce::new());
+        (Self(outcome.clone()), Tracker(outcome))
     }
 
     pub(crate) fn on_acked(self) {
-        // An error means that the sender has stopped waiting.
-        self.0.send(()).ok();
+        let is_first = self.0.set(Outcome::Acked).is_ok();
+        debug_assert!(is_first, "invariant: a receipt reports once");
+    }
+}
+
+impl Drop for Receipt {
+    fn drop(&mut self) {
+        // An error means that the message was acked.
+        self.0.set(Outcome::GivenUp).ok();
+    }
+}
+
+impl Tracker {
+    /// Whether the message is neither acked nor given up.
+    pub fn is_under_way(&self) -> bool {
+        !self.0.initialized()
+    }
+
+    pub(crate) async fn outcome(&self) -> Outcome {
+        *self.0.wait().await
     }
 }

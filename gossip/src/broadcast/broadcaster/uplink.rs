@@ -14,7 +14,7 @@ use crate::{
         broadcaster::{Broadcasting, forwarder::MAX_RETRANSMITTED},
         tree::{copies::Reason, direct::MAX_LOCAL_ROUND_TRIP, wire::TreeMessage},
     },
-    output::Via,
+    output::{Output, Via},
     signed::{batch::BatchId, signer::Signer},
     time::Time,
 };
@@ -124,11 +124,10 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         message: &TreeMessage<Bytes>,
         now: Time,
     ) {
-        let mut bytes = message.encode();
-        if self.members.conns.keeps_messages() {
-            bytes = self.tree.copies.watch(to, reason, ids, bytes, now);
-        }
-        self.outbox.push(to, Via::Stream, bytes);
+        let bytes = message.encode();
+        let watch = || self.tree.copies.watch(to, reason, ids, bytes.len(), now);
+        let receipt = self.members.conns.keeps_receipts().then(watch);
+        self.outbox.emit_with_receipt(Output::Send { to, via: Via::Stream, bytes }, receipt);
     }
 }
 

@@ -1,15 +1,14 @@
 //! The copies of batches that are under way to members.
 //!
-//! The endpoint keeps a message until it is acked or given up. So a copy is under way for as long as its bytes
-//! exist, and the queues of the endpoint bound what is listed here.
+//! Each has a receipt, which reports when it is acked or given up. So the queues of the endpoint bound what is
+//! listed here.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::{Arc, Weak},
     time::Duration,
 };
 
-use bytes::Bytes;
+use rumormill_endpoint::flow::{Receipt, Tracker};
 use rumormill_transport_api::NodeId;
 
 use crate::{signed::batch::BatchId, time::Time};
@@ -32,7 +31,7 @@ pub(crate) struct Copies {
 #[derive(Debug)]
 struct LongForward {
     sent: Time,
-    messages: Vec<Weak<Bytes>>,
+    messages: Vec<Tracker>,
     /// How long all of them were seen to be under way.
     quickest: Duration,
     /// How many of them were seen to have ended.
@@ -57,47 +56,40 @@ struct Sent {
 struct SentCopy {
     id: BatchId,
     sent: Time,
-    message: Weak<Bytes>,
+    message: Tracker,
 }
 
-/// The owner of the bytes of a message.
-struct Watched(Arc<Bytes>);
-
 impl Copies {
-    /// Lists a message with these batches. Returns the bytes to send.
+    /// Lists a message of `len` bytes with these batches. Returns the receipt that is to travel with it.
     pub(crate) fn watch(
         &mut self,
         to: NodeId,
         reason: Reason,
         ids: &[BatchId],
-        message: Bytes,
+        len: usize,
         now: Time,
-    ) -> Bytes {
-        let message = Arc::new(message);
+    ) -> Receipt {
+        let (receipt, tracker) = Receipt::new();
         let sent = self.members.entry(to).or_default();
         if reason == Reason::Forward {
             sent.last_forward = Some(now);
             self.last_forward = now;
         }
-        if let (Reason::Forward, [id], MIN_LONG_FORWARD..) = (reason, ids, message.len()) {
+        if let (Reason::Forward, [id], MIN_LONG_FORWARD..) = (reason, ids, len) {
             let new = || LongForward {
                 sent: now,
                 messages: Vec::new(),
                 quickest: Duration::ZERO,
                 ended: 0,
             };
-            self.long.entry(*id).or_insert_with(new).messages.push(Arc::downgrade(&message));
+            self.long.entry(*id).or_insert_with(new).messages.push(tracker.clone());
         }
         let copies = &mut sent.copies[reason as usize];
         while copies.front().is_some_and(|copy| !copy.is_under_way()) {
             copies.pop_front();
         }
-        copies.extend(ids.iter().map(|&id| SentCopy {
-            id,
-            sent: now,
-            message: Arc::downgrade(&message),
-        }));
-        Bytes::from_owner(Watched(message))
+        copies.extend(ids.iter().map(|&id| SentCopy { id, sent: now, message: tracker.clone() }));
+        receipt
     }
 
     /// Notes that a member gets a batch of this node from it.
@@ -151,7 +143,7 @@ impl Copies {
     pub(crate) fn observe_long(&mut self, now: Time) {
         self.long.retain(|id, forward| {
             let under_way =
-                forward.messages.iter().filter(|message| message.strong_count() > 0).count();
+                forward.messages.iter().filter(|message| message.is_under_way()).count();
             // A single one may be late because of its member.
             if under_way == forward.messages.len() && under_way > 1 {
                 forward.quickest = now.since(forward.sent);
@@ -195,13 +187,7 @@ impl Sent {
 
 impl SentCopy {
     fn is_under_way(&self) -> bool {
-        self.message.strong_count() > 0
-    }
-}
-
-impl AsRef<[u8]> for Watched {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
+        self.message.is_under_way()
     }
 }
 
