@@ -450,7 +450,12 @@ impl Peer {
     /// Whether the peer has only connected by itself, has no conn, and nothing is queued for it.
     pub(crate) fn is_idle_inbound(&self) -> bool {
         let is_idle = || Lane::ALL.iter().all(|lane| !self.has_work(*lane));
-        self.is_inbound_only() && !self.is_connected() && is_idle()
+        self.is_inbound_only() && !self.is_connected() && is_idle() && !self.has_undelivered()
+    }
+
+    /// Whether acked messages of the peer wait for the inbox. If it were evicted, its later ones could pass them.
+    pub(crate) fn has_undelivered(&self) -> bool {
+        self.backlog.is_active() || self.inbox_turn.try_lock().is_err()
     }
 
     /// Whether the peer has only connected by itself, or was only found at an address.

@@ -301,6 +301,7 @@ impl EndpointInner {
 impl Dispensable {
     fn of(peer: &Peer) -> Option<Self> {
         match peer.gone_since() {
+            Some(_) if peer.has_undelivered() => None,
             Some(since) if peer.is_connected() => Some(Self::GoneWithConn(since)),
             Some(since) => Some(Self::Gone(since)),
             None => peer.is_idle_inbound().then_some(Self::IdleInbound),

@@ -116,6 +116,35 @@ async fn replies_pass_the_chunks_that_ended_conns_have_left() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_full_table_keeps_a_sender_whose_chunks_wait() {
+    let network = network(2, QUICK);
+    let (receiver, mut inbox) = host(&network, "10.1.0.1", 0, |config| {
+        small_inbox(config);
+        config.max_peers = 2;
+    })
+    .await;
+    let (sender, _inbox) = host(&network, "10.0.0.1", 1, |_| ()).await;
+    let (visitor, _inbox) = host(&network, "visitor", 2, |_| ()).await;
+    let at = &receiver.addresses()[0];
+    let chunks = (0..200_u32).map(|number| number.to_be_bytes().repeat(5000));
+    let read = async {
+        pass(2 * SECOND).await;
+        cut(&receiver);
+        network.partition_both("10.0.0.1", "10.1.0.1");
+        pass(200 * MS).await;
+        visitor.connect(at).await.ok();
+        visitor.close(SECOND).await;
+        network.heal_both("10.0.0.1", "10.1.0.1");
+        pass(5 * SECOND).await;
+        read_all(&mut inbox, MS).await
+    };
+    let transfer = sender.transfer(receiver.node(), Some(at), chunks, 60 * SECOND);
+    let (pushed, arrived) = tokio::join!(transfer, read);
+    pushed.unwrap();
+    assert_eq!(arrived[&sender.node()], 200);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_receipt_waits_for_the_ack_and_not_for_the_buffer() {
     let network = network(200, QUICK);
     let (receiver, _inbox) = host(&network, "receiver", 0, |_| ()).await;
