@@ -57,6 +57,8 @@ pub struct Counters {
 pub struct BroadcastCounters {
     /// Batches that this node has signed for the tree. Under load each has many messages.
     pub batches_signed: u64,
+    /// Batches of this node that have waited, because members were late with their acks.
+    pub batches_paced: u64,
     /// Signatures of batches that this node has verified. Topic messages from their origin need none.
     pub batches_verified: u64,
     /// Rumors and topic messages of other members that arrived in a new batch.

@@ -9,7 +9,6 @@ mod degraded;
 #[cfg(feature = "stream")]
 mod event_stream;
 mod gap_log;
-mod hold;
 mod incidents;
 mod member_list;
 mod outputs;
@@ -526,12 +525,27 @@ struct Timer {
     sleep: Pin<Box<Sleep>>,
     /// The deadline for which it is set, until it has fired. Most messages leave that as it is.
     deadline: Option<Option<Time>>,
+    /// Since when the task has found a message each time that it looked.
+    backlog_since: Option<Instant>,
+}
+
+impl Timer {
+    /// Notes that it has fired. Returns how long the task has been behind, with the timer or with its messages.
+    fn fire(&mut self) -> Duration {
+        self.deadline = None;
+        let due = self.sleep.deadline();
+        self.backlog_since.map_or(due, |since| since.min(due)).elapsed()
+    }
 }
 
 impl Driver {
     async fn run(mut self, mut sources: Sources, mut gossip: Inbox, mut rng: StdRng) {
         self.deliver_topics(now(&self.clock));
-        let mut timer = Timer { sleep: Box::pin(sleep_until(Instant::now())), deadline: None };
+        let mut timer = Timer {
+            sleep: Box::pin(sleep_until(Instant::now())),
+            deadline: None,
+            backlog_since: None,
+        };
         while !self.swim.is_over() {
             let work = {
                 let next = pin!(sources.next());
@@ -586,23 +600,22 @@ impl Driver {
         rng: &mut StdRng,
     ) -> Work {
         loop {
-            let held_until = self.send_topics().await;
+            self.send_topics().await;
             self.yield_to_subscribers().await;
             let deadline = self.swim.deadline();
             if timer.deadline.replace(deadline) != Some(deadline) {
                 timer.sleep.as_mut().reset(self.next_wake(deadline));
             }
-            let held = async {
-                match held_until {
-                    Some(until) => sleep_until(until).await,
-                    None => pending().await,
-                }
+            // It is polled only if all else is pending.
+            let idle = async {
+                timer.backlog_since = None;
+                pending().await
             };
             let message = tokio::select! {
                 biased;
                 // First, so that a flood of messages does not keep this node from probing.
                 () = &mut timer.sleep => {
-                    timer.deadline = None;
+                    self.swim.on_own_wait(timer.fire());
                     return Work::Timer;
                 }
                 work = &mut next => return work,
@@ -610,9 +623,10 @@ impl Driver {
                 message = gossip.recv() => message,
                 // Last, since each turn takes what is there.
                 () = self.broadcasts.hub.queue.wake.notified() => continue,
-                () = held => continue,
                 () = self.endpoint.gossip_taken(), if self.broadcasts.is_uplink_full => continue,
+                () = idle => continue,
             };
+            timer.backlog_since.get_or_insert_with(Instant::now);
             let Some(message) = message else { return Work::Stop };
             if is_tree_message(&message.bytes) {
                 self.receive_broadcast(message.from, message.bytes, rng);

@@ -8,10 +8,7 @@ use rumormill::{
     gossip::{GapCause, Subscription, TopicError, TopicGap},
     testing::{Cluster, Link},
 };
-use tokio::{
-    task::yield_now,
-    time::{Instant, advance, sleep_until, timeout},
-};
+use tokio::time::{Instant, advance, sleep_until, timeout};
 
 use crate::seeds::shifted;
 
@@ -410,22 +407,29 @@ async fn a_saturated_runtime_makes_batches_larger_and_an_idle_one_holds_nothing(
     let numbers = topic(&alice);
     let mut subscription = topic(&bob).subscribe();
     let signed = || alice.gossip().broadcast_counters().batches_signed;
-    // A yield lasts about 60 polls, and so 4 ms. If the load yielded, too, that would depend on the order of tasks.
+    // Each task waits for 2 ms before it runs.
     let load = tokio::spawn(poll_fn(|context| {
-        _ = pin!(advance(Duration::from_micros(70))).poll(context);
+        _ = pin!(advance(Duration::from_millis(2))).poll(context);
         context.waker().wake_by_ref();
         Poll::<()>::Pending
     }));
-    for number in 0..200 {
-        numbers.publish(&number).await.unwrap();
-        yield_now().await;
-    }
+    sleep_until(Instant::now() + Duration::from_secs(1)).await;
+    let publish = numbers.clone();
+    let mut unsent = 0..200;
+    let publisher = tokio::spawn(poll_fn(move |context| {
+        let Some(number) = unsent.next() else { return Poll::Ready(()) };
+        assert!(matches!(pin!(publish.publish(&number)).poll(context), Poll::Ready(Ok(_))));
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }));
+    publisher.await.unwrap();
     load.abort();
     for number in 0..200 {
         assert_eq!(value(&mut subscription).await, number);
     }
     let before = signed();
     assert!(before < 100, "{before} batches for 200 messages");
+    assert!(alice.gossip().broadcast_counters().batches_paced > 0);
 
     sleep_until(Instant::now() + Duration::from_secs(1)).await;
     for number in 0..50 {
@@ -454,4 +458,31 @@ async fn a_new_subscription_costs_no_more_beside_many_others() {
     let among_many = cost();
     eprintln!("a subscription takes {alone:?} alone, and {among_many:?} among 20,000");
     assert!(among_many < 20 * alone);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_longer_path_and_paused_members_are_not_taken_for_load() {
+    let troubles: [fn(&Cluster); 2] = [
+        |cluster| {
+            let latency = Duration::from_millis(75);
+            cluster.network().set_default_link(Link { latency, ..Link::default() });
+        },
+        |cluster| ["carol", "dave"].into_iter().for_each(|name| cluster.pause(name)),
+    ];
+    for trouble in troubles {
+        let (cluster, [alice, bob, ..]) = start(["alice", "bob", "carol", "dave"]).await;
+        for round in 0..150 {
+            if round == 50 {
+                trouble(&cluster);
+            }
+            for node in [&alice, &bob] {
+                node.topic("news").unwrap().publish("short").await.unwrap();
+                node.broadcast(vec![7; 1000]).await.unwrap();
+            }
+            sleep_until(Instant::now() + Duration::from_millis(20)).await;
+        }
+        for node in [alice, bob] {
+            assert_eq!(node.gossip().broadcast_counters().batches_paced, 0);
+        }
+    }
 }

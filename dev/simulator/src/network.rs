@@ -4,8 +4,9 @@
 //! delay, duplicate and reorder packets, and partition hosts. Each host reports its conns to its
 //! core as an endpoint does, with unresponsive peers and a full uplink. An [`InvariantChecker`] sees every
 //! step of every core. [`run_seed`] injects random faults, ends them, and checks that the cluster
-//! converges.
+//! converges. A [`Burst`] overloads the processors of the hosts.
 
+mod burst;
 mod clock;
 mod conns;
 mod host;
@@ -17,11 +18,13 @@ mod link;
 mod load;
 mod machine;
 mod net;
+mod processor;
 mod random_faults;
 mod step;
 mod traffic;
 mod uplink;
 
+pub use burst::{Burst, LoadReport, MessageKind};
 pub use clock::HostClock;
 pub use host::{Asleep, Host, Share};
 pub use invariants::{InvariantChecker, InvariantViolation, MemberView, Observation, Tamper};

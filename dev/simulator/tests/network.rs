@@ -1,5 +1,6 @@
 //! Membership cores in a simulated network, in virtual time, under a seed.
 
+mod bursts;
 mod busy;
 mod clocks;
 mod faults;

@@ -20,6 +20,8 @@ mod topic_join;
 
 mod legacy;
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
 use rand::{Rng, RngExt};
 use rumormill_endpoint::Features;
@@ -45,7 +47,6 @@ use crate::{
     output::{Output, Via},
     signed::{
         accusation::{ShortId, short_id},
-        batch::Sequence,
         record::Record,
         rumor::{Gap, RumorId},
         signer::{ClusterSigner, Signer},
@@ -163,9 +164,8 @@ impl Broadcaster {
         self.tree.topics.baseline.is_promised = is_promised;
     }
 
-    /// Sets whether the next topic messages have waited for each other only because the runtime is saturated.
-    pub(crate) fn set_topics_held(&mut self, are_held: bool) {
-        self.tree.direct.are_held = are_held;
+    pub(crate) fn on_own_wait(&mut self, wait: Duration) {
+        self.tree.pace.on_own_wait(wait);
     }
 
     /// Returns what the subscribers of topics get next. Nothing is kept for them before the first call.
@@ -296,7 +296,10 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             TreeMessage::ZoneForward { token, bound, batch } => {
                 self.handle_forward(now, from, token, Scope::Zone(self.zone()), bound, &batch)
             }
-            TreeMessage::Ack { token } => self.tree.forwards.ack(from, token, now),
+            TreeMessage::Ack { token } => {
+                self.tree.forwards.ack(from, token, now);
+                self.tree.pace.on_ack(from, token, now);
+            }
             TreeMessage::Request(ranges) => self.serve_batches(now, from, &ranges),
             TreeMessage::Batches(batches) => self.handle_batches(now, from, &batches),
             TreeMessage::Pending(ranges) if self.members.table.is_live(from) => {
@@ -321,14 +324,15 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 self.handle_topic_watermarks(now, from, &watermarks, pages_left)
             }
         }
+        // An ack or a batch may have ended the pause.
+        self.sign_due(now);
         self.send_inquiries(Some(from), now, rng);
     }
 
     pub(crate) fn on_timers(&mut self, now: Time, rng: &mut dyn Rng) {
         self.on_rumor_timer(now, rng);
-        for sequence in [Sequence::Rumors, Sequence::Topics] {
-            self.sign_if_due(sequence, now);
-        }
+        self.tree.pace.on_timer(now);
+        self.sign_due(now);
         self.on_forward_timer(now);
         self.tree.early.expire(now);
         self.on_join_timer(now, rng);
@@ -402,6 +406,10 @@ const LOOKUP_COST: usize = 64;
 impl Broadcaster {
     pub(crate) fn tree(&self) -> &Tree {
         &self.tree
+    }
+
+    pub(crate) fn tree_mut(&mut self) -> &mut Tree {
+        &mut self.tree
     }
 
     pub(crate) fn rumors(&self) -> &RumorState {

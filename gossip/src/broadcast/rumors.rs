@@ -144,15 +144,18 @@ impl RumorState {
         lowered: Option<Quota>,
         now: Time,
     ) -> Result<(u64, u64), BroadcastError> {
-        let most = self.config.longest.min(MAX_RUMOR);
-        if most < len {
-            return Err(BroadcastError::TooLong { len, most });
-        }
+        self.check_len(len)?;
         let quota = lowered.unwrap_or(self.own.quota);
         self.own.usage.reserve(len, quota, now)?;
         self.own.last += 1;
         self.own.last_broadcast = now;
         Ok((self.own.epoch, self.own.last))
+    }
+
+    /// Checks the length of a rumor of this node.
+    pub(crate) fn check_len(&self, len: usize) -> Result<(), BroadcastError> {
+        let most = self.config.longest.min(MAX_RUMOR);
+        if len > most { Err(BroadcastError::TooLong { len, most }) } else { Ok(()) }
     }
 
     /// Starts another epoch of this node. If no member can have received its rumors, they keep their

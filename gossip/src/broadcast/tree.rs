@@ -25,6 +25,7 @@ pub(crate) mod early;
 pub(crate) mod forwards;
 pub(crate) mod joins;
 mod missing;
+pub(crate) mod pace;
 pub(crate) mod ring;
 pub(crate) mod store;
 pub(crate) mod summary;
@@ -49,6 +50,7 @@ use crate::{
             forwards::Forwards,
             joins::Joins,
             missing::Missing,
+            pace::Pace,
             ring::{Range, Ring},
             store::BatchStore,
             zones::{Scope, Zones},
@@ -66,6 +68,7 @@ pub(crate) struct Tree {
     pub(crate) ring: Ring,
     pub(crate) zones: Zones,
     pub(crate) direct: Direct,
+    pub(crate) pace: Pace,
     pub(crate) store: BatchStore,
     pub(crate) forwards: Forwards,
     pub(crate) early: EarlyForwards,
@@ -104,7 +107,7 @@ type ClaimKey = (NodeId, Sequence, NodeId, u64);
 /// The entries of the next batch of one sequence.
 ///
 /// A signature costs a receiver that verifies it more than all else, so an origin makes a limited number
-/// of those. An idle origin signs at once. A busy one signs what has accumulated, every 10 ms.
+/// of those. An idle origin signs at once. A busy one signs what has accumulated, every 10 ms or at its [`Pace`].
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     entries: Vec<Entry>,
@@ -112,6 +115,10 @@ pub(crate) struct Pending {
     start: (u64, u64),
     bytes: usize,
     due: Option<Time>,
+    /// When the last entry was added.
+    grown_at: Time,
+    /// Whether the pace has made the entries wait.
+    pub(crate) is_paced: bool,
     signatures: RateUsage<Time>,
 }
 
@@ -121,6 +128,7 @@ impl Tree {
             ring: Ring::new(own),
             zones: Zones::new(own),
             direct: Direct::default(),
+            pace: Pace::default(),
             store: BatchStore::new(&config.rumors, own),
             forwards: Forwards::new(config),
             early: EarlyForwards::default(),
@@ -138,6 +146,17 @@ impl Tree {
 
     pub(crate) fn pending(&mut self, sequence: Sequence) -> &mut Pending {
         &mut self.pending[sequence as usize]
+    }
+
+    /// When the pending entries are to be signed; `None` if there are none.
+    pub(crate) fn batch_due(&self, sequence: Sequence) -> Option<Time> {
+        let pending = &self.pending[sequence as usize];
+        pending.due.map(|ready| self.pace.release(ready, pending.bytes, pending.grown_at))
+    }
+
+    /// Returns how long the members take no further message; `None` if they do.
+    pub(crate) fn full_for(&self, sequence: Sequence, now: Time) -> Option<Duration> {
+        self.pace.full_for(self.pending[sequence as usize].bytes, now)
     }
 
     pub(crate) fn ring_of(&self, scope: Scope) -> Option<&Ring> {
@@ -160,8 +179,9 @@ impl Tree {
     /// When the next task is due.
     pub(crate) fn next_due(&self) -> Option<Time> {
         let due = [
-            self.pending[0].due(),
-            self.pending[1].due(),
+            self.batch_due(Sequence::Rumors),
+            self.batch_due(Sequence::Topics),
+            self.pace.next_due(),
             self.forwards.next_due(),
             self.early.next_due(),
             self.joins.next_due(),
@@ -196,7 +216,7 @@ impl Claims {
 }
 
 impl Pending {
-    /// When the entries are to be signed; `None` if there are none.
+    /// When the entries may be signed, but for the pace; `None` if there are none.
     pub(crate) fn due(&self) -> Option<Time> {
         self.due
     }
@@ -220,6 +240,7 @@ impl Pending {
             let wait = self.signatures.wait(1, SIGNATURES, now);
             self.due = Some(now + direct_wait.map_or(wait, |direct| direct.min(wait)));
         }
+        self.grown_at = now;
         self.bytes += entry.max_len();
         self.entries.push(entry);
     }

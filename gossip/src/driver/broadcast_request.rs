@@ -9,14 +9,13 @@ use rumormill_transport_api::NodeId;
 use tokio::{
     sync::oneshot,
     task::{coop::consume_budget, yield_now},
-    time::Instant,
 };
 
 use crate::{
     BroadcastCounters, BroadcastError, Dissemination, Gossip, Input, RumorId, Time,
     driver::{
-        Command, Driver, hold::Hold, now, publish_queue::PublishQueue,
-        rumor_channel::RumorReceiver, topic_hub::TopicHub,
+        Command, Driver, now, publish_queue::PublishQueue, rumor_channel::RumorReceiver,
+        topic_hub::TopicHub,
     },
 };
 
@@ -31,8 +30,7 @@ pub(super) struct BroadcastRequest {
 #[derive(Debug)]
 pub(super) struct Broadcasts {
     pub(super) hub: Arc<TopicHub>,
-    hold: Hold,
-    /// Whether publishers wait for the uplink.
+    /// Whether publishers wait for the uplink, or for the members.
     pub(super) is_uplink_full: bool,
     requests: u64,
     /// How many messages were delivered when the task last yielded to the subscribers.
@@ -101,32 +99,15 @@ impl Driver {
         self.handle_broadcast_outputs(now);
     }
 
-    /// Sends the topic messages of the program, unless they are held. Returns until when they are.
-    pub(super) async fn send_topics(&mut self) -> Option<Instant> {
+    /// Passes the topic messages of the program to the state machine.
+    pub(super) async fn send_topics(&mut self) {
         if self.broadcasts.is_uplink_full {
             self.check_uplink();
         }
-        let mut were_held = false;
-        if self.broadcasts.hub.queue.may_be_held() {
-            let now = now(&self.clock);
-            let time_left = self.broadcasts.hold.time_left(now);
-            if !time_left.is_zero() {
-                return Some(Instant::now() + time_left);
-            }
-            were_held = self.broadcasts.hold.has_pause(now);
-        }
-        self.swim.broadcaster.set_topics_held(were_held);
         if self.take_from_hub() {
             self.check_uplink();
-            let sent = now(&self.clock);
-            if self.broadcasts.hold.on_sent(sent) {
-                yield_now().await;
-                self.broadcasts.hold.on_yielded(sent, now(&self.clock), self.swim.live());
-            } else {
-                consume_budget().await;
-            }
+            consume_budget().await;
         }
-        None
     }
 
     /// Lets publishers queue as much as the uplink and the members take.
@@ -179,7 +160,7 @@ impl Driver {
 impl Broadcasts {
     pub(super) fn new(config: &Dissemination, clock: Clock) -> Self {
         let hub = Arc::new(TopicHub::new(PublishQueue::new(config, clock), config.max_backlog()));
-        Self { hub, hold: Hold::default(), is_uplink_full: false, requests: 0, yielded_at: 0 }
+        Self { hub, is_uplink_full: false, requests: 0, yielded_at: 0 }
     }
 
     /// Counts a request. Returns whether the driver may go on without its other work.

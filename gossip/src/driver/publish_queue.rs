@@ -108,12 +108,6 @@ impl PublishQueue {
         Ok(())
     }
 
-    /// Whether there are messages, and room for more.
-    pub(super) fn may_be_held(&self) -> bool {
-        let queued = self.queued.lock();
-        !queued.entries.is_empty() && !queued.is_full()
-    }
-
     /// Takes all messages.
     pub(super) fn take(&self) -> Vec<Entry> {
         let mut queued = self.queued.lock();

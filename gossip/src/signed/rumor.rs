@@ -63,7 +63,7 @@ pub struct Gap {
 /// Why a rumor was not broadcast. Nothing was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum BroadcastError {
-    /// This node has broadcast as much as [`Dissemination`](crate::Dissemination) allows.
+    /// This node has broadcast as much as [`Dissemination`](crate::Dissemination) allows, or as the members take.
     #[error("this node has broadcast its share; try again in {wait:?}")]
     Full {
         /// How long to wait, if nothing else is broadcast before.

@@ -1,5 +1,7 @@
 //! Passes broadcasts to the [broadcaster](crate::broadcast::broadcaster), and lends it what it needs.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use crate::{
@@ -26,9 +28,15 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.broadcaster.with(members, config, signer, outbox, counters, self.leave.as_mut())
     }
 
-    /// Returns how many bytes of topic messages the uplink takes now.
+    /// Returns how many bytes of topic messages the uplink and the members take now.
     pub fn uplink_room(&mut self, now: Time) -> usize {
         self.broadcasting().uplink_room(now)
+    }
+
+    /// Notes, when a timer fires, how long this node has been behind: with that timer, or with its messages.
+    #[doc(hidden)]
+    pub fn on_own_wait(&mut self, wait: Duration) {
+        self.broadcaster.on_own_wait(wait);
     }
 
     /// What the tree has carried.

@@ -144,6 +144,8 @@ pub(crate) const POOL: &[Family<pool::Pool>] = families! { |pool|
 pub(crate) const BROADCAST: &[Family<BroadcastCounters>] = families! { |counters|
     /// Batches of rumors or topic messages that this node has signed. Under load each has many messages.
     Counter "rumormill_tree_batches_signed_total" => counters.batches_signed;
+    /// Batches of this node that have waited, because members were late with their acks.
+    Counter "rumormill_tree_batches_paced_total" => counters.batches_paced;
     /// Signatures of batches that this node has verified. Topic messages from their origin need none.
     Counter "rumormill_tree_batches_verified_total" => counters.batches_verified;
     /// Rumors and topic messages of other members that arrived in new batches.

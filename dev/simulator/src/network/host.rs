@@ -15,6 +15,7 @@ use crate::network::{
     conns::HostConns,
     invariants::{MemberView, Observation},
     keys::id,
+    processor::Processor,
 };
 
 /// A host of the network, also after its process has ended.
@@ -44,6 +45,8 @@ pub struct Host {
     pub(super) asleep: Option<(Time, Asleep)>,
     /// Its share of a busy machine; `None` if it can always run.
     pub(super) share: Option<Share>,
+    /// `None` if its work takes no time.
+    pub(super) processor: Option<Processor>,
     pub(super) next_turn: Time,
     /// The messages that wait for its next turn, with their senders.
     pub(super) queue: VecDeque<(usize, Bytes)>,
@@ -93,6 +96,7 @@ impl Host {
             conns,
             asleep: None,
             share: None,
+            processor: None,
             next_turn: Time::default(),
             queue: VecDeque::new(),
             paused: None,

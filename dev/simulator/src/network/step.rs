@@ -29,6 +29,8 @@ const MAX_CAPTURED: usize = 10_000;
 const MAX_CAPTURED_LEN: usize = 4096;
 /// The maximum number of messages in flight, for each host. More violate an invariant.
 const MAX_IN_FLIGHT: usize = 2 * MAX_SOCKET_QUEUE;
+/// The further wakes in a second of a host under a lasting load, where each batch and each unacked forward has a timer.
+const MAX_WAKES_FOR_LOAD: u64 = 1000;
 const LEAVE_ACK: u8 = 7;
 /// The kinds of the messages that carry batches.
 const BATCH_KINDS: [u8; 3] = [48, 51, 56];
@@ -56,6 +58,7 @@ impl Net {
     fn wake(&mut self, at: usize) {
         match self.hosts[at].share {
             Some(share) => self.run_turn(at, share),
+            None if self.hosts[at].processor.is_some() => self.run_processor(at),
             None => self.wake_core(at),
         }
     }
@@ -63,7 +66,8 @@ impl Net {
     pub(super) fn wake_core(&mut self, at: usize) {
         self.wakes += 1;
         let times = self.hosts[at].count_wake(self.now);
-        let limit = max_wakes_per_second(self.hosts.len());
+        let for_load = if self.hosts[at].processor.is_some() { MAX_WAKES_FOR_LOAD } else { 0 };
+        let limit = max_wakes_per_second(self.hosts.len()) + for_load;
         self.see(Observation::Woken { host: at, times, limit });
         let time = self.call_time(at);
         self.hosts[at].swim.wake(time, &mut self.rng);
@@ -90,6 +94,10 @@ impl Net {
         let InFlightMessage { to, from, is_packet, depth, bytes, .. } = message;
         if self.hosts[from].is_up {
             self.connect(from, to, is_packet);
+        }
+        if let Some(processor) = &mut self.hosts[to].processor {
+            self.undelivered += u64::from(!processor.push(from, is_packet, &bytes));
+            return self.reschedule(to);
         }
         let is_busy = self.hosts[to].share.is_some();
         match &mut self.hosts[to].paused {
@@ -120,6 +128,7 @@ impl Net {
 
     /// Handles all outputs of a core, then observes its state.
     pub(super) fn drain(&mut self, at: usize) {
+        self.charge_signatures(at);
         while let Some((output, receipt)) = self.hosts[at].swim.poll_with_receipt() {
             match output {
                 Output::Send { to, via, bytes } => {
@@ -194,6 +203,9 @@ impl Net {
         if self.hosts[from].withholds && has_batches {
             return;
         }
+        if let Some(processor) = &mut self.hosts[from].processor {
+            processor.charge_message(bytes.len(), self.now);
+        }
         self.traffic.add(&bytes);
         self.see(Observation::Sent {
             host: from,
@@ -238,7 +250,9 @@ impl Net {
         }
         let extra =
             if is_packet { self.link.sample_reorder_delay(&mut self.rng) } else { Duration::ZERO };
-        let arrives = self.now + self.link.sample_delay(&mut self.rng) + extra;
+        let processor = self.hosts[from].processor.as_ref();
+        let leaves = processor.map_or(self.now, |processor| processor.busy_until.max(self.now));
+        let arrives = leaves + self.link.sample_delay(&mut self.rng) + extra;
         self.sends += 1;
         let number = self.sends;
         self.in_flight.push(Reverse(InFlightMessage {
@@ -271,7 +285,7 @@ impl Net {
         }
         let due = host.swim.deadline().map(|due| host.clock.network_time(due));
         let due = match host.share {
-            None => due,
+            None => host.processor.as_ref().map_or(due, |processor| processor.next_due(due)),
             Some(_) if host.queue.is_empty() => due.map(|due| due.max(host.next_turn)),
             Some(_) => Some(host.next_turn),
         };

@@ -1,7 +1,8 @@
 //! Random faults, each run with its seed, and the convergence after them.
 
 use rumormill_simulator::{
-    network::{FaultKinds, run_seed},
+    Counts,
+    network::{Burst, FaultKinds, MessageKind, SECOND, run_seed},
     requested_seeds, seed_factor, sweep,
 };
 
@@ -70,4 +71,28 @@ fn invariants_hold_under_load_while_clusters_change_their_size() {
     let faults = ["backlogs", "full uplinks", "grown", "shrunk", "turns", "unresponsive"];
     // These seeds begin once with each size on either side of a rule.
     check((0..78 * seed_factor()).collect(), FaultKinds::Load, &faults, 20);
+}
+
+#[test]
+fn topics_in_zones_keep_up_with_a_burst() {
+    let burst = Burst {
+        size: 60,
+        zones: 3,
+        hosts_per_core: 30,
+        round_trip: SECOND / 2500,
+        kind: MessageKind::Topic,
+        per_second: 600,
+    };
+    let report = burst.check(1);
+    assert!(report.refused == 0 && report.delay < SECOND, "{report:?}");
+}
+
+#[test]
+fn clusters_recover_from_bursts_on_slow_processors() {
+    let seeds = requested_seeds().unwrap_or_else(|| (0..4 * seed_factor()).collect());
+    sweep(&seeds, |seed| {
+        let mut counts = Counts::default();
+        counts.add("refused", Burst::random(seed).check(seed).refused);
+        counts
+    });
 }

@@ -3,8 +3,9 @@
 //! | fault | what happens |
 //! |---|---|
 //! | a forwarder has crashed, or is slow | Its ack is overdue after three round trips, and at least a fifth of the probe timeout. The next member of its range takes over. The forwarder gets no range until it has acked again, nor does a suspected member |
+//! | most members are late | No member takes over for as long as the [pace](crate::broadcast::tree::pace) explains the missing ack |
 //! | the uplink of a forwarder is full | It neither passes the batch on nor acks it, so the next member takes over. Its own forwards get the time that they are queued |
-//! | a forward is lost | A short one is sent again, unless it is still under way. Members with an empty range are asked for acks only while the network counts as lossy, and no stream to them makes progress |
+//! | a forward is lost | A short one is sent again, unless it is still under way or a stream has delivered it. Members with an empty range are asked for acks only while the network counts as lossy, and no stream to them makes progress |
 //! | the origin is not known yet | The forward [waits](super::early) for its record |
 //! | a forwarder acks and withholds, or a view lacks a member | A later batch or a digest shows what is missing. The node waits for one ack timeout, and requests the ranges of numbers from that peer |
 
@@ -66,7 +67,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                     self.pass_on(id, scope, reach, now);
                 }
             }
-            // Without an ack, the next member takes over, and the sender tries again.
+            // Without an ack, the next member takes over, and a further copy or repair brings it here.
             Err(RumorRejection::Unknown | RumorRejection::Unpolled | RumorRejection::Forged) => {
                 return;
             }
@@ -132,8 +133,13 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         if self.tree.forwards.first_overdue(now).is_some() {
             self.tree.copies.observe_long(now);
         }
-        while let Some((forward, was_late)) = self.tree.forwards.first_overdue(now) {
+        while let Some((forward, sent, was_late)) = self.tree.forwards.first_overdue(now) {
             let queued_at = self.tree.copies.forwarded_at(forward.to, forward.batch.id);
+            // The next member would be as late, and would add copies and dials to the load.
+            if self.tree.pace.explains_late_ack(sent, now) {
+                self.tree.forwards.postpone_first(was_late, now);
+                continue;
+            }
             // If the next member took over, the whole range would get the batch twice.
             // One that has just arrived has had no time for its ack yet.
             if queued_at.map_or(was_late, |at| self.is_merely_late(forward.to, at, was_late, now)) {
@@ -152,7 +158,11 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 self.tree.counters.takeovers += 1;
                 self.delegate(&batch, scope, rest, skipped + 1, now);
             }
+            // A stream has delivered it, so a busy member would find each further copy in the same queue.
+            let has_arrived =
+                self.members.conns.progress_to(to).is_some_and(|status| !status.has_datagrams);
             let is_repeated = queued_at.is_none()
+                && !has_arrived
                 && timeouts < MAX_TIMEOUTS
                 && batch.whole.len() <= MAX_RETRANSMITTED;
             if is_repeated && self.tree.ring.contains(to) && self.members.table.is_alive(to) {
@@ -188,6 +198,16 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 let round_trip = self.members.conns.round_trip_to(to);
                 token = self.tree.forwards.track(forward, round_trip, now).unwrap_or(0);
                 self.tree.counters.untracked += u64::from(token == 0);
+            }
+            // An ack that waits for a dial says nothing of load.
+            if self.tree.pace.wants_ack()
+                && self.members.table.is_alive(to)
+                && let Some(status) = self.members.conns.progress_to(to)
+            {
+                if token == 0 {
+                    token = self.tree.forwards.next_token();
+                }
+                self.tree.pace.expect_ack(to, token, status.round_trip, now);
             }
             self.tree.counters.forwarded += 1;
             let bound = self.tree.ring.bound(reach);
@@ -300,6 +320,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     fn accept_batch(&mut self, batch: Batch, from: NodeId, now: Time) {
         let BatchId { sequence, origin, epoch, first } = batch.id;
         self.tree.counters.received += batch.count();
+        self.tree.pace.on_received(batch.whole.len());
         let (is_early, gossiped) = match sequence {
             Sequence::Topics => {
                 let is_first = self.tree.topics.is_first(batch.id);

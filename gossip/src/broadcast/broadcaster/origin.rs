@@ -1,6 +1,6 @@
 //! This node as an origin: signing its rumors and topic messages, and starting them on the tree.
 
-use std::time::Duration;
+use std::{mem::take, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::NodeId;
@@ -33,7 +33,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             self.tree.counters.topic_published += 1;
             self.enqueue(Sequence::Topics, entry, id, now);
         }
-        self.sign_if_due(Sequence::Topics, now);
+        self.sign_due(now);
     }
 
     /// Whether the members accept topic messages at the default quota. A node without any may be about to join
@@ -49,12 +49,16 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         now: Time,
         payload: Bytes,
     ) -> Result<RumorId, BroadcastError> {
+        self.rumors.check_len(payload.len())?;
+        if let Some(wait) = self.tree.full_for(Sequence::Rumors, now) {
+            return Err(BroadcastError::Full { wait });
+        }
         let lowered = self.gossip_quota();
         let (epoch, number) = self.rumors.reserve_number(payload.len(), lowered, now)?;
         if self.is_tree_enough() {
             let entry = Entry { topic: Bytes::new(), payload };
             self.enqueue(Sequence::Rumors, entry, (epoch, number), now);
-            self.sign_if_due(Sequence::Rumors, now);
+            self.sign_due(now);
         } else {
             self.sign_pending(Sequence::Rumors, now);
             self.send_singly(epoch, number, &payload, now);
@@ -105,9 +109,17 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         }
     }
 
-    pub(super) fn sign_if_due(&mut self, sequence: Sequence, now: Time) {
-        if self.tree.pending(sequence).due().is_some_and(|due| due <= now) {
-            self.sign_pending(sequence, now);
+    /// Signs and sends the batches that are due.
+    pub(super) fn sign_due(&mut self, now: Time) {
+        // Both are judged first, or the pause after one would starve the other.
+        let batches = [Sequence::Rumors, Sequence::Topics]
+            .map(|sequence| Some((sequence, self.tree.batch_due(sequence)?)));
+        for (sequence, due) in batches.into_iter().flatten() {
+            let pending = self.tree.pending(sequence);
+            pending.is_paced |= pending.due() < Some(due);
+            if due <= now {
+                self.sign_pending(sequence, now);
+            }
         }
     }
 
@@ -131,13 +143,17 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     }
 
     /// Whether a batch of topic messages goes to all members directly. Most need no look at the uplink.
-    fn goes_directly(&self, batch: &Batch, now: Time) -> bool {
+    fn goes_directly(&mut self, batch: &Batch, now: Time) -> bool {
         let members = self.tree.ring.members().len();
+        // The empty queues to members that are no children would hide that the tree fills the uplink.
+        if self.tree.direct.was_refused() && self.room_of_conns(now) == 0 {
+            return false;
+        }
+        let is_paced = self.tree.pending(Sequence::Topics).is_paced;
         let allows = |burst| self.tree.direct.allows(batch.whole.len(), members, burst, now);
-        // Without the hold, its messages would have gone directly one by one. The tree would make each member verify
+        // Without the pause, its messages would have gone directly one by one. The tree would make each member verify
         // them, just when processor time is scarce.
-        let is_held = self.tree.direct.are_held
-            && batch.whole.len() / batch.count() as usize * members <= MIN_BURST;
+        let is_held = is_paced && batch.whole.len() / batch.count() as usize * members <= MIN_BURST;
         self.is_small_cluster(now)
             && (allows(Burst::Least)
                 || (is_held && allows(Burst::Full) && self.is_uplink_keeping_up())
@@ -207,10 +223,21 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         }
     }
 
-    /// Sends a batch of this node to all members: directly, over a tree for each zone, or over one tree.
+    /// Sends a batch of this node, and shows it to the pace.
     fn send_own(&mut self, batch: &Batch, now: Time) {
         self.tree.counters.batches_signed += 1;
         self.refresh_ring();
+        let len = batch.whole.len();
+        self.tree.pace.begin_batch(len, self.tree.ring.members().len(), now);
+        let earlier = self.tree.counters.forwarded;
+        self.send_copies(batch, now);
+        self.tree.pace.end_batch(len * (self.tree.counters.forwarded - earlier) as usize);
+        let is_paced = take(&mut self.tree.pending(batch.id.sequence).is_paced);
+        self.tree.counters.batches_paced += u64::from(is_paced);
+    }
+
+    /// Sends a batch of this node to all members: directly, over a tree for each zone, or over one tree.
+    fn send_copies(&mut self, batch: &Batch, now: Time) {
         self.check_direct_copies(now);
         let members = self.tree.ring.members().len();
         let is_topics = batch.id.sequence == Sequence::Topics;

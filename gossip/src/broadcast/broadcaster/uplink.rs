@@ -15,13 +15,24 @@ use crate::{
         tree::{copies::Reason, direct::MAX_LOCAL_ROUND_TRIP, wire::TreeMessage},
     },
     output::{Output, Via},
-    signed::{batch::BatchId, signer::Signer},
+    signed::{
+        batch::{BatchId, Sequence},
+        signer::Signer,
+    },
     time::Time,
 };
 
 impl<S: Signer + ?Sized> Broadcasting<'_, S> {
-    /// Returns how many bytes of topic messages the uplink takes now.
+    /// Returns how many bytes of topic messages the uplink and the members take now.
     pub(crate) fn uplink_room(&self, now: Time) -> usize {
+        if self.tree.full_for(Sequence::Topics, now).is_some() {
+            return 0;
+        }
+        self.room_of_conns(now).min(self.tree.pace.window())
+    }
+
+    /// Returns how many bytes the uplink alone takes now.
+    pub(super) fn room_of_conns(&self, now: Time) -> usize {
         let copies = &self.tree.copies;
         let mut room = usize::MAX;
         for &to in copies.own_receivers() {
@@ -44,7 +55,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         self.is_half_without(|status| status.queued > 0 || is_loaded(status))
     }
 
-    /// The same, except that the batch may be in flight. A saturated runtime delays its acks on any uplink.
+    /// The same, except that the batch may be in flight. Busy members delay their acks on any uplink.
     pub(super) fn is_uplink_keeping_up(&self) -> bool {
         self.is_half_without(|status| status.queued > 0)
     }

@@ -2,7 +2,7 @@
 //!
 //! That saves the hops, and the members verify no signature. But the origin pays for every copy, so it
 //! is for small clusters, and for as many packets and bytes as one node easily sends. A slow uplink needs the tree
-//! most, so a higher burst applies only while the uplink is idle, or to messages that a saturated runtime has held
+//! most, so a higher burst applies only while the uplink is idle, or to messages that the pace has held
 //! back. The higher number of members applies only in a local network, and only while the copies arrive in time.
 
 use std::time::Duration;
@@ -25,8 +25,6 @@ pub(crate) struct Direct {
     late_since: Option<Time>,
     /// Until when the higher number of members does not apply, because copies were late.
     lowered_until: Time,
-    /// Whether the next batches are long only because the runtime is saturated.
-    pub(crate) are_held: bool,
 }
 
 /// How many bytes of copies may leave at once.
@@ -63,6 +61,10 @@ impl Direct {
     /// Returns the other members that an origin in a local network sends to directly, at most.
     pub(crate) fn max_local_members(&self, now: Time) -> usize {
         if now < self.lowered_until { MAX_MEMBERS } else { MAX_LOCAL_MEMBERS }
+    }
+
+    pub(crate) fn was_refused(&self) -> bool {
+        self.was_refused
     }
 
     pub(crate) fn has_late_copies(&self) -> bool {

@@ -117,15 +117,21 @@ impl Forwards {
         if self.unacked.len() >= MAX_UNACKED {
             return None;
         }
-        self.last_token = self.last_token.checked_add(2).unwrap_or(2);
+        let token = self.next_token();
         // Few forwards are acked, so their average may know nothing of this path.
         let deadline = now + self.timeout().max(round_trip.saturating_mul(2).min(self.max_timeout));
-        self.due.insert((deadline, self.last_token));
+        self.due.insert((deadline, token));
         // A long batch may need a second window, and so arrive just at this deadline.
         let was_late = !round_trip.is_zero() && forward.batch.whole.len() >= MIN_LONG_FORWARD;
         let unacked = Unacked { forward, sent: now, deadline, timeouts: 0, was_late };
-        self.unacked.insert(self.last_token, unacked);
-        Some(self.last_token)
+        self.unacked.insert(token, unacked);
+        Some(token)
+    }
+
+    /// Returns a token that no forward has. Unless it is tracked, nothing follows if its ack is missing.
+    pub(crate) fn next_token(&mut self) -> u32 {
+        self.last_token = self.last_token.checked_add(2).unwrap_or(2);
+        self.last_token
     }
 
     pub(crate) fn ack(&mut self, from: NodeId, token: u32, now: Time) {
@@ -153,10 +159,11 @@ impl Forwards {
         self.due.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Returns the forward that [`take_overdue`](Self::take_overdue) would, and whether it was postponed as late.
-    pub(crate) fn first_overdue(&self, now: Time) -> Option<(&Forward, bool)> {
+    /// Returns the forward that [`take_overdue`](Self::take_overdue) would, when it was sent, and whether it was
+    /// postponed as late.
+    pub(crate) fn first_overdue(&self, now: Time) -> Option<(&Forward, Time, bool)> {
         let (_, token) = self.due.first().filter(|(deadline, _)| *deadline <= now)?;
-        self.unacked.get(token).map(|unacked| (&unacked.forward, unacked.was_late))
+        self.unacked.get(token).map(|unacked| (&unacked.forward, unacked.sent, unacked.was_late))
     }
 
     /// Gives that forward another timeout, without holding it against its member.

@@ -185,11 +185,12 @@ fn long_batches_of_a_busy_origin_go_directly() {
 }
 
 #[test]
-fn a_hold_keeps_short_messages_on_the_direct_path_and_long_ones_on_the_tree() {
+fn a_pause_keeps_short_messages_on_the_direct_path_and_long_ones_on_the_tree() {
     let long = Entry { payload: vec![7; 12_000].into(), ..entry() };
-    let copies = |are_held, entries: Vec<Entry>| {
+    let copies = |is_paced, entries: Vec<Entry>| {
         let mut world = World::settled(25);
-        world.processes[0].swim.broadcaster.set_topics_held(are_held);
+        world.processes[0].swim.broadcaster.tree_mut().pending(Sequence::Topics).is_paced =
+            is_paced;
         world.call(0, |swim, now| swim.publish(now, entries)).unwrap();
         world.pass(5 * MILLI);
         world.processes[0].swim.broadcast_counters().forwarded

@@ -7,6 +7,7 @@
 mod load;
 mod options;
 
+mod burst;
 mod search;
 mod topics;
 
@@ -52,6 +53,7 @@ fn measure(options: &Options) -> Outcome {
     match options.command {
         Command::Table => topics::print_tables(options),
         Command::Load(load) => compare(options, load),
+        Command::Burst(load) => burst::print_table(options, load),
         Command::Rate(load) => compare_rates(options, load),
     }
 }

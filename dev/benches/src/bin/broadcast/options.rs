@@ -21,6 +21,7 @@ pub(crate) struct Options {
 pub(crate) enum Command {
     Table,
     Load(Load),
+    Burst(Load),
     Rate(Load),
 }
 
@@ -48,6 +49,10 @@ impl Options {
                     let load = parse_load(&mut args)?;
                     options.command = Command::Load(Load { per_second: args.value()?, ..load });
                 }
+                "burst" => {
+                    let load = parse_load(&mut args)?;
+                    options.command = Command::Burst(Load { per_second: args.value()?, ..load });
+                }
                 "rate" => options.command = Command::Rate(parse_load(&mut args)?),
                 "--process-per-node" => options.layout = Layout::ProcessPerNode,
                 "--baseline" => options.baseline = Some(args.value()?),
@@ -57,7 +62,7 @@ impl Options {
         }
         let needs_topics = matches!(options.command, Command::Table) || options.baseline.is_some();
         if needs_topics && options.systems[0] != System::Topics {
-            return Err(args.error("rumors need load or rate, and have no baseline"));
+            return Err(args.error("rumors need load, burst or rate, and have no baseline"));
         }
         if options.baseline.is_some() {
             options.systems.push(System::Baseline);
@@ -82,11 +87,12 @@ fn parse_load(args: &mut Args<'_>) -> Outcome<Load> {
 
 pub(crate) const USAGE: &str = "\
 usage: broadcast topics [OPTION..]
-       broadcast [topics] load NODES ORIGINS BYTES PER_SECOND [OPTION..]
+       broadcast [topics] load|burst NODES ORIGINS BYTES PER_SECOND [OPTION..]
        broadcast [topics] rate NODES ORIGINS BYTES [OPTION..]
 
   topics               topics beside nats-server; without it, rumors beside gossipsub
   load                 the latency and the cost of deliveries at one rate
+  burst                the deliveries and the recovery at that rate, and at ten times it
   rate                 the highest rate that is delivered in time
   --process-per-node   a process for each node or client, instead of one for all
   --baseline PROGRAM   topics also beside this benchmark, built from another commit
