@@ -529,15 +529,6 @@ struct Timer {
     backlog_since: Option<Instant>,
 }
 
-impl Timer {
-    /// Notes that it has fired. Returns how long the task has been behind, with the timer or with its messages.
-    fn fire(&mut self) -> Duration {
-        self.deadline = None;
-        let due = self.sleep.deadline();
-        self.backlog_since.map_or(due, |since| since.min(due)).elapsed()
-    }
-}
-
 impl Driver {
     async fn run(mut self, mut sources: Sources, mut gossip: Inbox, mut rng: StdRng) {
         self.deliver_topics(now(&self.clock));
@@ -615,7 +606,9 @@ impl Driver {
                 biased;
                 // First, so that a flood of messages does not keep this node from probing.
                 () = &mut timer.sleep => {
-                    self.swim.on_own_wait(timer.fire());
+                    timer.deadline = None;
+                    let backlog = timer.backlog_since.map_or(Duration::ZERO, |since| since.elapsed());
+                    self.swim.on_own_wait(timer.sleep.deadline().elapsed(), backlog);
                     return Work::Timer;
                 }
                 work = &mut next => return work,

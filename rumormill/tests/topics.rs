@@ -1,7 +1,7 @@
 //! Topics of the cluster among whole nodes, in virtual time.
 #![cfg(all(feature = "testing", feature = "typed"))]
 
-use std::{future::poll_fn, num::NonZeroU64, pin::pin, task::Poll, time::Duration};
+use std::{future::poll_fn, mem::replace, num::NonZeroU64, pin::pin, task::Poll, time::Duration};
 
 use rumormill::{
     Admission, Codec, Node, NodeBuilder, RumorEvent, TopicEvent,
@@ -414,14 +414,19 @@ async fn a_saturated_runtime_makes_batches_larger_and_an_idle_one_holds_nothing(
         Poll::<()>::Pending
     }));
     sleep_until(Instant::now() + Duration::from_secs(1)).await;
-    let publish = numbers.clone();
-    let mut unsent = 0..200;
-    let publisher = tokio::spawn(poll_fn(move |context| {
-        let Some(number) = unsent.next() else { return Poll::Ready(()) };
-        assert!(matches!(pin!(publish.publish(&number)).poll(context), Poll::Ready(Ok(_))));
-        context.waker().wake_by_ref();
-        Poll::Pending
-    }));
+    let shared = numbers.clone();
+    let publisher = tokio::spawn(async move {
+        for number in 0..200 {
+            shared.publish(&number).await.unwrap();
+            // It gives each task one turn. A yield would give them about 60.
+            let mut has_waited = false;
+            let turn = poll_fn(|context| {
+                context.waker().wake_by_ref();
+                if replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending }
+            });
+            turn.await;
+        }
+    });
     publisher.await.unwrap();
     load.abort();
     for number in 0..200 {

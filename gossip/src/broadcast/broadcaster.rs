@@ -164,8 +164,8 @@ impl Broadcaster {
         self.tree.topics.baseline.is_promised = is_promised;
     }
 
-    pub(crate) fn on_own_wait(&mut self, wait: Duration) {
-        self.tree.pace.on_own_wait(wait);
+    pub(crate) fn on_own_wait(&mut self, late: Duration, backlog: Duration) {
+        self.tree.pace.on_own_wait(late, backlog);
     }
 
     /// Returns what the subscribers of topics get next. Nothing is kept for them before the first call.

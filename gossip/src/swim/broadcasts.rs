@@ -33,10 +33,10 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.broadcasting().uplink_room(now)
     }
 
-    /// Notes, when a timer fires, how long this node has been behind: with that timer, or with its messages.
+    /// Notes how `late` a timer has fired, and for how long this node has had a `backlog` of messages.
     #[doc(hidden)]
-    pub fn on_own_wait(&mut self, wait: Duration) {
-        self.broadcaster.on_own_wait(wait);
+    pub fn on_own_wait(&mut self, late: Duration, backlog: Duration) {
+        self.broadcaster.on_own_wait(late, backlog);
     }
 
     /// What the tree has carried.

@@ -51,7 +51,7 @@ impl Net {
         let host = &mut self.hosts[at];
         let due = host.swim.deadline().map(|due| host.clock.network_time(due));
         if let Some(due) = due.filter(|due| *due <= now) {
-            host.swim.on_own_wait(now.since(due.min(backlog_since)));
+            host.swim.on_own_wait(now.since(due), now.since(backlog_since));
             self.wake_core(at);
         }
         if let Some((from, bytes)) = self.processor(at).take(now) {

@@ -9,7 +9,7 @@
 //!
 //! Acks are also late after a change of the path, on a full link, and beside paused members. Waiting helps in none
 //! of these. But each node handles each batch, so an origin shares the load of its members. Unless it is *busy*
-//! itself, it therefore tolerates [`MAX_NETWORK_DELAY`], and only an ack that does arrive can begin a pause.
+//! itself, it therefore tolerates [`MAX_NETWORK_DELAY`], and waits for no ack until one has been that late.
 
 mod share;
 
@@ -168,10 +168,15 @@ impl Pace {
         self.share.add_other(len);
     }
 
-    /// Notes how long the work of this node has waited, when a timer fires.
-    pub(crate) fn on_own_wait(&mut self, wait: Duration) {
-        // The limit keeps one long pause from counting for long.
-        self.own_wait = (3 * self.own_wait + wait.min(MAX_DELAY)) / 4;
+    /// Notes how `late` a timer has fired, and for how long this node has had a `backlog` of messages.
+    pub(crate) fn on_own_wait(&mut self, late: Duration, backlog: Duration) {
+        if late > MAX_NETWORK_DELAY && !self.is_busy() {
+            debug!(?late, "this node has stalled, so the acks of its sample show no load");
+            self.sample = None;
+            return;
+        }
+        // The limit keeps one long wait from counting for long.
+        self.own_wait = (3 * self.own_wait + late.max(backlog).min(MAX_DELAY)) / 4;
     }
 
     /// Returns when the sample becomes overdue. A timer at that time shows whether this node is late, too.
@@ -205,9 +210,10 @@ impl Pace {
 
     /// Returns for how long load has held up the acks of the sample.
     fn overdue(&self, now: Time) -> Duration {
-        // Beside a member that was in time, the others are more likely dead than busy, unless late acks have shown load.
-        let is_load =
-            |sample: &&Sample| self.was_late() || (self.is_busy() && !sample.has_timely_ack);
+        // Beside a member that was in time, the others are more likely dead than busy. Then both signs are needed.
+        let is_load = |sample: &&Sample| {
+            if sample.has_timely_ack { self.is_busy() && self.was_late() } else { self.has_load() }
+        };
         let sample = self.sample.as_ref().filter(is_load);
         sample.map_or(Duration::ZERO, |sample| now.since(sample.due + self.tolerance()))
     }
@@ -222,7 +228,7 @@ impl Pace {
         // Among many origins, samples that run into the limit raise it further. Among few, it stays low.
         let per_origin = MAX_DELAY + self.delay() / MAX_GAIN;
         let limit = self.since + (per_origin * origins).min(MAX_PAUSE);
-        let pause = self.delay() * origins.min(MAX_GAIN);
+        let pause = self.delay() * (origins / ORIGINS_PER_GAIN).clamp(1, MAX_GAIN);
         // An origin that stays far below its pace is not the cause, and may send some batches in a row.
         let end = now.max(self.since + pause.min((2 * pause).saturating_sub(self.interval)));
         now.max(if self.overdue(end).is_zero() { end.min(limit) } else { limit })
@@ -275,7 +281,9 @@ const MAX_UNSAMPLED: usize = 100;
 const MAX_IDLE_DELAY: Duration = Duration::from_millis(3);
 /// The time of a byte at 100 Mbit/s. What the copies take on such an uplink is no sign of load.
 const BYTE_TIME: Duration = Duration::from_nanos(80);
-/// The pause is the delay times the origins, up to this factor. A higher one keeps queues shorter, and pauses longer.
+/// The pause is the delay times a gain. A higher one keeps queues shorter, and pauses longer. Few origins cannot
+/// make a queue long, so they only wait for their acks.
+const ORIGINS_PER_GAIN: u32 = 4;
 const MAX_GAIN: u32 = 6;
 /// The delay of acks that the network of an ordinary day may add.
 const MAX_NETWORK_DELAY: Duration = Duration::from_millis(250);
@@ -305,8 +313,8 @@ mod tests {
         /// Returns a busy origin.
         fn beside(others: usize) -> Self {
             let mut origin = Self::idle_beside(others);
-            origin.pace.on_own_wait(MAX_DELAY);
-            origin.pace.on_own_wait(MAX_DELAY);
+            origin.pace.on_own_wait(MAX_DELAY, Duration::ZERO);
+            origin.pace.on_own_wait(MAX_DELAY, Duration::ZERO);
             origin
         }
 
@@ -352,6 +360,27 @@ mod tests {
             assert_eq!(origin.wait(0) > Duration::ZERO, waits, "{millis}");
             assert_eq!(origin.pace.full_for(WINDOW, origin.now).is_some(), waits, "{millis}");
         }
+    }
+
+    #[test]
+    fn stalls_of_the_origin_are_no_load() {
+        let mut origin = Origin::idle_beside(50);
+        for _ in 0..3 {
+            origin.send(0, 500 * MILLI);
+            origin.pace.on_own_wait(500 * MILLI, Duration::ZERO);
+            assert_eq!(origin.pace.full_for(WINDOW, origin.now), None);
+            (0..MAX_ASKED).for_each(|_| origin.pace.on_ack(MEMBER, 2, origin.now));
+            assert_eq!(origin.wait(0), Duration::ZERO);
+        }
+    }
+
+    #[test]
+    fn members_that_pause_again_hold_up_no_quick_one() {
+        let mut origin = Origin::idle_beside(50);
+        origin.send(3, 1000 * MILLI);
+        origin.send(1, Duration::ZERO);
+        origin.now = origin.now + 500 * MILLI;
+        assert_eq!(origin.wait(0), Duration::ZERO);
     }
 
     #[test]
