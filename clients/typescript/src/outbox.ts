@@ -9,10 +9,15 @@ import type { Credit, Receipt, Refused } from "./wire/broker-frame.js";
 
 /** A publisher that waits for room. */
 interface Publisher {
-  readonly queue: TopicQueue;
   readonly message: Outgoing;
   readonly accepted: () => void;
   readonly refused: (error: Error) => void;
+}
+
+/** The publishers that wait for one topic, and the bytes of their messages. */
+interface Waiting {
+  readonly publishers: Fifo<Publisher>;
+  bytes: number;
 }
 
 /** The messages of all topics that wait to be sent, and that were sent. */
@@ -23,8 +28,8 @@ export class Outbox {
   readonly #ready = new Set<TopicQueue>();
   readonly #receipts = new Map<number, TopicQueue>();
   #lastReceipt = 0;
-  /** Publishers that wait for room, with at most as many bytes as the buffer. */
-  readonly #publishers = new Fifo<Publisher>();
+  /** The topics with publishers that wait for room, in turn. */
+  readonly #waiting = new Map<TopicQueue, Waiting>();
   #publisherBytes = 0;
   #bytes = 0;
   #conn: Conn | undefined;
@@ -49,7 +54,7 @@ export class Outbox {
 
   /** Whether no message waits. */
   get isEmpty(): boolean {
-    return this.#bytes === 0 && this.#publishers.length === 0;
+    return this.#bytes === 0 && this.#waiting.size === 0;
   }
 
   /** Whether no message waits, and no receipt is missing. */
@@ -64,7 +69,7 @@ export class Outbox {
     if (error) {
       return Promise.reject(error);
     }
-    if (this.#publishers.length === 0 && this.#hasRoom(message)) {
+    if (!this.#waiting.has(queue) && this.#hasRoom(queue, message)) {
       this.#accept(queue, message);
       return Promise.resolve();
     }
@@ -125,8 +130,10 @@ export class Outbox {
   /** Accepts no more messages. */
   close(): void {
     this.#isOpen = false;
-    for (let next = this.#publishers.shift(); next; next = this.#publishers.shift()) {
-      next.refused(new PublishError("closed"));
+    for (const { publishers } of this.#waiting.values()) {
+      for (let next = publishers.shift(); next; next = publishers.shift()) {
+        next.refused(new PublishError("closed"));
+      }
     }
   }
 
@@ -144,7 +151,7 @@ export class Outbox {
     this.#isScheduled = false;
     for (const queue of this.#ready) {
       if (!this.#conn || this.#conn.isBusy) {
-        return;
+        break;
       }
       // At the end of the set, it comes again. It is added anew when there are more messages or more credit.
       this.#ready.delete(queue);
@@ -152,12 +159,13 @@ export class Outbox {
         this.#ready.add(queue);
       }
     }
+    this.#admit();
   }
 
   /** Each reply has a topic of its own, so their queues must not stay. The broker grants credit to a new one, too. */
   #forgetIdleQueues(): void {
     for (const [topic, queue] of this.#queues) {
-      if (queue.isIdle) {
+      if (queue.isIdle && !this.#waiting.has(queue)) {
         this.#forgottenUncertain += queue.uncertain;
         this.#queues.delete(topic);
       }
@@ -166,8 +174,7 @@ export class Outbox {
   }
 
   #queue(topic: string): TopicQueue {
-    // A publisher that waits for room has its queue already.
-    if (this.#queues.size >= this.#maxQueues && this.#publishers.length === 0) {
+    if (this.#queues.size >= this.#maxQueues) {
       this.#forgetIdleQueues();
     }
     const queue = this.#queues.get(topic) ?? new TopicQueue(topic, this.#conn && this.#limits);
@@ -186,12 +193,21 @@ export class Outbox {
     return queue.refusal(performance.now());
   }
 
-  #hasRoom(message: Outgoing): boolean {
+  /** Blocked topics leave half of the buffer to the others. */
+  #hasRoom(queue: TopicQueue, message: Outgoing): boolean {
+    if (queue.isBlocked && this.#bytes * 2 > this.#maxBytes) {
+      return false;
+    }
     return this.#bytes + bufferBytes(message) <= this.#maxBytes;
   }
 
+  #count(queue: TopicQueue, bytes: number): void {
+    this.#bytes += bytes;
+    queue.bufferedBytes += bytes;
+  }
+
   #accept(queue: TopicQueue, message: Outgoing): void {
-    this.#bytes += bufferBytes(message);
+    this.#count(queue, bufferBytes(message));
     queue.push(message);
     if (queue.waitsForCredit) {
       return;
@@ -206,13 +222,19 @@ export class Outbox {
 
   #waitForRoom(queue: TopicQueue, message: Outgoing, signal: AbortSignal | undefined): Promise<void> {
     const bytes = bufferBytes(message);
-    if (this.#publisherBytes + bytes > this.#maxBytes) {
+    const waiting = this.#waiting.get(queue) ?? { publishers: new Fifo<Publisher>(), bytes: 0 };
+    const isTopicFull = queue.bufferedBytes + waiting.bytes + bytes > MAX_TOPIC_BUFFERS * this.#maxBytes;
+    if (isTopicFull || this.#bytes + this.#publisherBytes + bytes > MAX_BUFFERS * this.#maxBytes) {
       return Promise.reject(new PublishError("full"));
     }
     return new Promise((resolve, reject) => {
       const leave = () => {
         signal?.removeEventListener("abort", abort);
         this.#publisherBytes -= bytes;
+        waiting.bytes -= bytes;
+        if (waiting.bytes === 0) {
+          this.#waiting.delete(queue);
+        }
       };
       const accepted = () => {
         leave();
@@ -222,32 +244,40 @@ export class Outbox {
         leave();
         reject(error);
       };
-      const publisher = { queue, message, accepted, refused };
+      const publisher = { message, accepted, refused };
       const abort = () => {
-        this.#publishers.remove(publisher);
+        waiting.publishers.remove(publisher);
         refused(signal?.reason);
         // The next one may be shorter.
         this.#admit();
       };
       signal?.addEventListener("abort", abort);
       this.#publisherBytes += bytes;
-      this.#publishers.push(publisher);
+      waiting.bytes += bytes;
+      waiting.publishers.push(publisher);
+      this.#waiting.set(queue, waiting);
     });
   }
 
   /** Accepts the messages of waiting publishers, as far as there is room. */
   #admit(): void {
-    for (let next = this.#publishers.at(0); next && this.#hasRoom(next.message); next = this.#publishers.at(0)) {
-      this.#publishers.shift();
-      this.#accept(next.queue, next.message);
-      next.accepted();
+    for (const [queue, waiting] of this.#waiting) {
+      const next = waiting.publishers.at(0);
+      if (next && this.#hasRoom(queue, next.message)) {
+        // At the end of the map, the topic comes again.
+        this.#waiting.delete(queue);
+        this.#waiting.set(queue, waiting);
+        waiting.publishers.shift();
+        this.#accept(queue, next.message);
+        next.accepted();
+      }
     }
   }
 
   /** Sends the next block of a topic. Returns false if there is none, or no credit for it. */
   #sendBlock(queue: TopicQueue, conn: Conn): boolean {
     for (let message = queue.takeTooLong(); message; message = queue.takeTooLong()) {
-      this.#bytes -= bufferBytes(message);
+      this.#count(queue, -bufferBytes(message));
       this.unsent += 1;
       message.report?.(PublishError.refused("too-large"));
     }
@@ -255,9 +285,8 @@ export class Outbox {
     if (block.length !== 0) {
       const receipt = queue.wantsReceipt(block) ? this.#nextReceipt(queue) : undefined;
       conn.send(queue.send(block, receipt, performance.now()));
-      this.#bytes -= sum(block.map(bufferBytes));
+      this.#count(queue, -sum(block.map(bufferBytes)));
     }
-    this.#admit();
     return block.length !== 0;
   }
 
@@ -290,4 +319,7 @@ const bufferBytes = (message: Outgoing): number => MESSAGE_OVERHEAD + lengthOf(m
 
 /** So many bytes count for a message beside its length. */
 const MESSAGE_OVERHEAD = 256;
+/** A publisher is refused if so many times the buffer waits for its topic, or for all topics. */
+const MAX_TOPIC_BUFFERS = 2;
+const MAX_BUFFERS = 4;
 const MIN_QUEUES = 1024;

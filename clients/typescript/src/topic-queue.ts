@@ -58,6 +58,8 @@ export class TopicQueue {
   #waitsForCredit = false;
   /** Messages that were sent and may be lost. */
   uncertain = 0;
+  /** What its messages take of the client's buffer. The outbox counts them. */
+  bufferedBytes = 0;
 
   constructor(topic: string, limits: PublishLimits | undefined) {
     this.#topic = topic;
@@ -73,6 +75,11 @@ export class TopicQueue {
   /** Whether the next block waits for a Credit, however many messages come. */
   get waitsForCredit(): boolean {
     return this.#waitsForCredit;
+  }
+
+  /** Whether it has more than the broker accepts for now. Before its first conn, that is not known. */
+  get isBlocked(): boolean {
+    return this.#credit > 0 && this.bufferedBytes > Math.max(0, this.#credit - this.#sentBytes);
   }
 
   /** Whether no message waits, and no receipt is missing. */

@@ -78,6 +78,21 @@ test("publishers wait while the broker is blocked, and then go on", { skip: noBr
   await publishing;
 });
 
+test("publishers at a full queue keep their order, and hold up no other topic", { skip: noBroker }, async (t) => {
+  const [, alice, bob] = await start(t, { set: ["topics.q.buffer_size=1"] }, { buffer: 4096 * KIB });
+  const job = (number) => new Uint8Array((number % 2 === 0 ? 150 : 50) * KIB).fill(number);
+  const jobs = Promise.all(Array.from({ length: 70 }, (_, number) => alice.publish("q", job(number))));
+  const signal = AbortSignal.timeout(30_000);
+  await Promise.all(
+    Array.from({ length: 8 }, () => alice.publishAcknowledged("t", new Uint8Array(500 * KIB), { signal })),
+  );
+  const queue = bob.subscribe("q");
+  for (let number = 0; number < 70; number += 1) {
+    assert.equal((await queue.next()).value.data[0], number);
+  }
+  await jobs;
+});
+
 test("a publisher that gives up makes room for shorter messages", { skip: noBroker }, async (t) => {
   const [broker, alice] = await start(t, {}, { buffer: 10 * KIB });
   await broker.kill();
