@@ -34,7 +34,7 @@ impl Backoff {
     }
 
     /// Returns the delay after so many failed deliveries, without jitter.
-    pub(crate) fn delay(&self, failures: u8) -> Duration {
+    pub(crate) fn delay(&self, failures: u16) -> Duration {
         self.delays.iter().take(failures.into()).next_back().copied().unwrap_or_default()
     }
 }

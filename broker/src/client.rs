@@ -169,8 +169,9 @@ impl Client {
     /// # }
     /// ```
     ///
-    /// Any number of these calls may wait at once. Each waits for room in the client's buffer and then
-    /// for the receipt, both for at most twice [`ClientConfig::acknowledge`].
+    /// Any number of these calls may wait at once. Those for one topic keep their order, and hold up no
+    /// other topic. A call fails with [`PublishError::Full`] if the client's buffer has no room for it
+    /// within twice [`ClientConfig::acknowledge`], and ends at the latest after as long again.
     ///
     /// If the future is dropped, the message may be published.
     ///

@@ -43,7 +43,7 @@ pub struct Limits {
     /// Bytes that one conn may publish to one topic before the broker grants more; 1 MiB by
     /// default, at least the longest message of any topic. While the topic is full and blocks,
     /// messages beyond the window are refused. Those with receipts have eight windows, as long as
-    /// half of `memory` is free.
+    /// a quarter of `memory` is free.
     pub publish_window: usize,
     /// Control frames, such as receipts, refusals and credit, that may wait for one conn, 16 to
     /// 1,000,000; 4,096 by default. While there are more, the broker does not read from the conn.
@@ -78,8 +78,8 @@ pub struct TopicConfig {
     /// one, from when its program takes the message; 30 s by default.
     pub ack_timeout: Duration,
     /// How often programs may take a message of a queue before it is given up, 1 to 255; 5 by
-    /// default. A [`Backoff`](crate::Backoff) spaces these deliveries. Unless that is off or this is 1,
-    /// a few failures do not count if their consumer is the likely cause.
+    /// default. A [`Backoff`](crate::Backoff) spaces these deliveries. Up to three more runs do not
+    /// count, if their consumer is the likely cause of the failure.
     pub max_deliveries: u8,
     /// The topic of this broker that gets messages after their last delivery. With `None`, the
     /// default, they are dropped and counted.

@@ -11,6 +11,7 @@ mod conservation;
 mod end_to_end;
 mod eviction;
 mod failures;
+mod full_queue;
 mod ignored_nack;
 mod patterns;
 mod permissions;

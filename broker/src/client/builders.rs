@@ -7,7 +7,8 @@ use tokio::time::timeout;
 
 use super::{
     AckPolicy, ClientError, Delivery, Message, PublishError, Receipt, RequestError,
-    SubscribeOptions, Subscription, handle::ClientHandle, replies::Replies,
+    SubscribeOptions, Subscription, handle::ClientHandle, inner::ClientInner, outbox::Ticket,
+    replies::Replies,
 };
 use crate::{NameError, TopicName, wire::StartAt};
 
@@ -41,8 +42,18 @@ impl PublishBuilder {
         let inner = self.handle.inner();
         let message = self.message?;
         let max_wait = 2 * inner.config.acknowledge;
-        let accepted = inner.publish_message_when_room(&message);
-        let receipt = timeout(max_wait, accepted).await.unwrap_or(Err(PublishError::Full))?;
+        let (name, block) = message.encode();
+        let (mut receipt, ticket) =
+            inner.with_outbox(|outbox, _| outbox.publish_named_or_wait(&name, block))?;
+        if let Some(ticket) = ticket {
+            // Cancel-safe: the guard withdraws a message that still waits.
+            let guard = WaitGuard { inner, ticket };
+            match timeout(max_wait, &mut receipt).await {
+                Ok(outcome) => return Ok(outcome?),
+                Err(_) if guard.withdraw() => return Err(PublishError::Full.into()),
+                Err(_) => (),
+            }
+        }
         Ok(timeout(max_wait, receipt).await.unwrap_or(Err(PublishError::Uncertain))?)
     }
 }
@@ -159,7 +170,8 @@ impl SubscribeBuilder {
     }
 
     /// Lets [`next_batch`](Subscription::next_batch) join messages of a queue that were published
-    /// singly. Redelivered messages are never joined.
+    /// singly. A batch that fails comes back in parts of up to 64, and those that fail again are
+    /// not joined. With a broker before 0.9, no redelivery is.
     ///
     /// Use it if a batch costs about as much as one message, as with a commit. A batch may have thousands
     /// of messages, and all are redelivered if it takes longer than the ack timeout.
@@ -195,6 +207,24 @@ impl IntoFuture for SubscribeBuilder {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.subscribe())
+    }
+}
+
+/// Withdraws a message that waits for the client's buffer when it is dropped.
+struct WaitGuard<'a> {
+    inner: &'a ClientInner,
+    ticket: Ticket,
+}
+
+impl WaitGuard<'_> {
+    fn withdraw(&self) -> bool {
+        self.inner.with_outbox(|outbox, _| outbox.withdraw(self.ticket))
+    }
+}
+
+impl Drop for WaitGuard<'_> {
+    fn drop(&mut self) {
+        self.withdraw();
     }
 }
 

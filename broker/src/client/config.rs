@@ -21,6 +21,9 @@ pub struct ClientConfig {
     /// The limits for messages that wait to be sent, for all topics together; 65,536 messages and
     /// 16 MiB by default. Each message counts with 4 bytes more than its length. Messages beyond
     /// the limits are refused as [`Full`](crate::PublishError::Full).
+    ///
+    /// Calls that wait for room take only half of it for messages that the broker does not accept
+    /// yet, so a full topic holds up no other.
     pub buffer: QueueLimits,
     /// Bytes of each subscription that may be in flight or unacked; 1 MiB by default, at least 1.
     /// After a reconnect the window is smaller, as long as messages of an earlier conn are unacked.

@@ -28,6 +28,7 @@ pub(super) struct Established {
     pub(super) broker: Option<NodeId>,
     pub(super) limits: PublishLimits,
     pub(super) idle: Duration,
+    pub(super) allows_rejoin: bool,
     pub(super) accepts_in_progress: bool,
 }
 
@@ -110,6 +111,7 @@ impl Handshake<'_> {
             broker,
             limits,
             idle,
+            allows_rejoin: welcome.allows_rejoin(),
             accepts_in_progress: InProgress::is_offered_by(&welcome),
         })
     }

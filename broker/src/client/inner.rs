@@ -20,7 +20,7 @@ use super::{
     handshake::Established,
     inbox::{AckNotice, Inbox},
     message::Message,
-    outbox::{AckTiming, ConnParams, Outbox},
+    outbox::{AckTiming, ConnParams, Outbox, WhenFull},
     publish_ack::{Outcomes, PublishAckFuture, complete_all},
     publish_batch::PublishBatch,
     report::{ClientEvent, ClientStats},
@@ -51,6 +51,8 @@ pub(super) struct ClientInner {
     pub(super) room: Notify,
     /// The last conn whose broker accepts an InProgress, or 0.
     pub(super) in_progress_conn: AtomicU64,
+    /// The last conn whose broker lets second deliveries be joined, or 0.
+    pub(super) rejoin_conn: AtomicU64,
     pub(super) waits: Waits,
     outbox: Mutex<Outbox>,
     subscriptions: Mutex<Subscriptions>,
@@ -69,6 +71,7 @@ impl ClientInner {
             received: AtomicU64::new(0),
             room: Notify::new(),
             in_progress_conn: AtomicU64::new(0),
+            rejoin_conn: AtomicU64::new(0),
             waits: Waits::default(),
             subscriptions: Mutex::default(),
         }
@@ -87,13 +90,14 @@ impl ClientInner {
         queue_index: usize,
         message: &[u8],
         ack_mode: PublishAckMode,
+        when_full: WhenFull,
     ) -> Result<Option<PublishAckFuture>, PublishError> {
         // A long message is copied before the lock is taken, unless it will be refused as too long.
         let is_long =
             MAX_BLOCK_LEN < encoded_len(message.len()) && message.len() <= self.config.max_message;
         let long = is_long.then(|| Block::of(message));
         let mut outbox = self.outbox();
-        let result = outbox.publish(queue_index, message, long, ack_mode);
+        let result = outbox.publish(queue_index, message, long, ack_mode, when_full);
         let wake = result.is_ok() && outbox.take_idle();
         drop(outbox);
         if wake {
@@ -106,10 +110,10 @@ impl ClientInner {
         &self,
         queue_index: usize,
         batch: &mut PublishBatch,
-        max_waiting: u64,
+        when_full: WhenFull,
     ) -> Result<(), PublishError> {
         let mut outbox = self.outbox();
-        let result = outbox.publish_batch(queue_index, batch, max_waiting);
+        let result = outbox.publish_batch(queue_index, batch, when_full);
         let wake = outbox.take_idle_if_pending();
         drop(outbox);
         if wake {
@@ -123,25 +127,12 @@ impl ClientInner {
         message: &Message,
     ) -> Result<PublishAckFuture, PublishError> {
         let (name, block) = message.encode();
-        self.with_outbox(|outbox, _| outbox.publish_named(&name, &block))
+        self.with_outbox(|outbox, _| outbox.publish_named(&name, block))
     }
 
-    /// Does the same as soon as the buffer has room.
-    pub(super) async fn publish_message_when_room(
-        &self,
-        message: &Message,
-    ) -> Result<PublishAckFuture, PublishError> {
-        let (name, block) = message.encode();
-        // With room for only a part of the message, each attempt would wake the next one at once.
-        let max_waiting = self.config.buffer.bytes.saturating_sub(block.bytes().len()) as u64 + 1;
-        let publish = || self.with_outbox(|outbox, _| outbox.publish_named(&name, &block));
-        self.when_room(max_waiting, publish).await
-    }
-
-    /// Calls `publish` until it finds room, each time when fewer than `max_waiting` bytes wait.
+    /// Calls `publish`, which uses [`WhenFull::Wait`], until it finds room.
     pub(super) async fn when_room<T>(
         &self,
-        max_waiting: u64,
         mut publish: impl FnMut() -> Result<T, PublishError>,
     ) -> Result<T, PublishError> {
         loop {
@@ -151,7 +142,6 @@ impl ClientInner {
             }
             let mut room = std::pin::pin!(self.room.notified());
             room.as_mut().enable();
-            self.outbox().wait_for_room(max_waiting);
             match publish() {
                 Err(PublishError::Full) => room.await,
                 done => return done,
@@ -204,6 +194,9 @@ impl ClientInner {
     }
 
     pub(super) fn opened(&self, established: &Established, conn: u64) {
+        if established.allows_rejoin {
+            self.rejoin_conn.store(conn, Relaxed);
+        }
         if established.accepts_in_progress {
             self.in_progress_conn.store(conn, Relaxed);
         }

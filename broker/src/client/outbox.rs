@@ -1,6 +1,10 @@
 //! What a client has to send: the queues of topics, and control frames.
+//!
+//! A topic is *blocked* while its messages wait for the broker to accept earlier ones. Publishers that
+//! can wait leave half of the buffer to the topics that are not.
 
 mod gather;
+mod waiting;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -11,9 +15,11 @@ use std::{
 use bytes::Bytes;
 use tokio::time::Instant;
 
+pub(super) use self::waiting::Ticket;
+use self::waiting::Waiting;
 use super::{
     inbox::Inbox,
-    publish_ack::{Outcomes, PublishAckFuture, Receipt},
+    publish_ack::{Outcomes, PublishAckFuture, PublishAckRange, Receipt},
     publish_batch::PublishBatch,
     report::ClientStats,
     topic_queue::{PUBLISH_HEADER_LEN, PublishAckMode, PublishLimits, TopicQueue},
@@ -45,8 +51,9 @@ pub(super) struct Outbox {
     conn: Option<ConnState>,
     /// Whether the write loop waits and has not been woken.
     is_idle: bool,
-    /// Publishers wait until fewer bytes than this wait to be sent; 0 if none waits.
-    wanted_room: u64,
+    /// By the index of a queue: its publishers wait until it has fewer unsent bytes than this.
+    wanted_room: BTreeMap<usize, u64>,
+    waiting: Waiting,
     limits: BufferLimits,
 }
 
@@ -103,6 +110,16 @@ pub(super) enum WriteAction {
     Close,
 }
 
+/// What a publisher does if the buffer has no room for it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum WhenFull {
+    Fail,
+    /// It waits, and does so also while its topic has this many unsent bytes.
+    Wait {
+        max_unsent: u64,
+    },
+}
+
 /// When acks are sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum AckTiming {
@@ -143,7 +160,8 @@ impl Outbox {
             state: State::Open,
             conn: None,
             is_idle: false,
-            wanted_room: 0,
+            wanted_room: BTreeMap::new(),
+            waiting: Waiting::default(),
             limits,
         }
     }
@@ -171,12 +189,17 @@ impl Outbox {
         message: &[u8],
         long: Option<Block>,
         ack_mode: PublishAckMode,
+        when_full: WhenFull,
     ) -> Result<Option<PublishAckFuture>, PublishError> {
-        self.admit(message.len())?;
+        self.check(message.len())?;
+        if !self.fits(encoded_len(message.len())) || !self.has_room(index, when_full) {
+            return Err(self.on_full(index, when_full));
+        }
         let queue = self.queues.get_mut(index).ok_or(PublishError::Closed)?;
         if let Some(why) = queue.refusal() {
             return Err(PublishError::Refused(why));
         }
+        queue.unsent_bytes += encoded_len(message.len()) as u64;
         self.stats.on_queued(encoded_len(message.len()));
         if !queue.is_listed {
             queue.is_listed = true;
@@ -188,13 +211,12 @@ impl Outbox {
         })
     }
 
-    /// Accepts the first messages of a batch, as many as there is room for, and none while
-    /// `max_waiting` bytes wait to be sent.
+    /// Accepts the first messages of a batch, as many as there is room for.
     pub(super) fn publish_batch(
         &mut self,
         index: usize,
         batch: &mut PublishBatch,
-        max_waiting: u64,
+        when_full: WhenFull,
     ) -> Result<(), PublishError> {
         self.check(batch.largest())?;
         let queue = self.queues.get_mut(index).ok_or(PublishError::Closed)?;
@@ -202,45 +224,58 @@ impl Outbox {
             return Err(PublishError::Refused(why));
         }
         let limits = self.limits;
-        let stats = &mut self.stats;
-        while stats.waiting_bytes < max_waiting
+        while self.has_room(index, when_full)
             && let Some(block) = batch.take(
-                limits.messages.saturating_sub(stats.waiting),
-                limits.bytes.saturating_sub(stats.waiting_bytes),
+                limits.messages.saturating_sub(self.stats.waiting),
+                limits.bytes.saturating_sub(self.stats.waiting_bytes),
             )
         {
-            stats.on_queued_block(&block);
-            queue.push_block(block);
+            self.stats.on_queued_block(&block);
+            self.queues[index].unsent_bytes += block.bytes().len() as u64;
+            self.queues[index].push_block(block);
         }
+        let queue = &mut self.queues[index];
         if !queue.is_listed && !queue.is_empty() {
             queue.is_listed = true;
             self.listed.push_back(index);
         }
-        if batch.is_empty() { Ok(()) } else { Err(PublishError::Full) }
+        if batch.is_empty() { Ok(()) } else { Err(self.on_full(index, when_full)) }
     }
 
     /// Accepts a message for any topic. All of them share a queue, which has the name of no topic.
     pub(super) fn publish_named(
         &mut self,
         name: &str,
-        block: &Block,
+        block: Block,
     ) -> Result<PublishAckFuture, PublishError> {
+        self.check_named(name, &block)?;
+        if !self.fits(block.bytes().len()) {
+            return Err(PublishError::Full);
+        }
+        let acks = PublishAckRange::default();
+        let future = acks.future(0);
+        self.push_named(name.into(), block, acks);
+        Ok(future)
+    }
+
+    fn push_named(&mut self, name: Box<str>, block: Block, acks: PublishAckRange) {
+        let index = match self.named_index {
+            Some(index) => index,
+            None => self.add_queue(">".parse().expect("invariant: this is a pattern")),
+        };
+        self.named_index = Some(index);
+        self.update_queue(index, |queue, stats| {
+            stats.on_queued_block(&block);
+            queue.unsent_bytes += block.bytes().len() as u64;
+            queue.push_named(name, block, acks);
+        });
+    }
+
+    fn check_named(&self, name: &str, block: &Block) -> Result<(), PublishError> {
         if name.len() > TopicName::MAX_LEN {
             return Err(PublishError::Refused(RefusedWhy::BadName));
         }
-        self.admit(block.bytes().len().saturating_sub(encoded_len(0)))?;
-        let index = match self.named_index {
-            Some(index) => index,
-            None => self.add_queue(">".parse().map_err(|_| PublishError::Closed)?),
-        };
-        self.named_index = Some(index);
-        let queue = self.queues.get_mut(index).ok_or(PublishError::Closed)?;
-        self.stats.on_queued_block(block);
-        if !queue.is_listed {
-            queue.is_listed = true;
-            self.listed.push_back(index);
-        }
-        Ok(queue.push_named(name.into(), block.clone()))
+        self.check(block.bytes().len().saturating_sub(encoded_len(0)))
     }
 
     fn check(&self, len: usize) -> Result<(), PublishError> {
@@ -254,28 +289,42 @@ impl Outbox {
         }
     }
 
-    fn admit(&mut self, len: usize) -> Result<(), PublishError> {
-        self.check(len)?;
-        let stats = &self.stats;
-        let bytes = stats.waiting_bytes + encoded_len(len) as u64;
-        if stats.waiting < self.limits.messages && bytes <= self.limits.bytes {
-            Ok(())
-        } else {
-            Err(PublishError::Full)
-        }
+    /// Returns whether the buffer has room for a message of this encoded length.
+    fn fits(&self, len: usize) -> bool {
+        self.stats.waiting < self.limits.messages
+            && self.stats.waiting_bytes + len as u64 <= self.limits.bytes
     }
 
-    /// Notes that a publisher waits until fewer than `max_waiting` bytes wait to be sent.
-    pub(super) fn wait_for_room(&mut self, max_waiting: u64) {
-        self.wanted_room = self.wanted_room.max(max_waiting.min(self.limits.bytes));
+    fn is_half_full(&self) -> bool {
+        self.stats.waiting > self.limits.messages / 2
+            || self.stats.waiting_bytes > self.limits.bytes / 2
+    }
+
+    /// Returns whether a publisher may add to its queue, as far as its messages fit.
+    fn has_room(&self, index: usize, when_full: WhenFull) -> bool {
+        let WhenFull::Wait { max_unsent } = when_full else { return true };
+        let queue = &self.queues[index];
+        queue.unsent_bytes < max_unsent && !(self.is_half_full() && queue.is_blocked())
+    }
+
+    /// Notes that a publisher has found no room, and returns its error.
+    fn on_full(&mut self, index: usize, when_full: WhenFull) -> PublishError {
+        if let WhenFull::Wait { max_unsent } = when_full {
+            let wanted = self.wanted_room.entry(index).or_default();
+            *wanted = max_unsent.max(*wanted);
+        }
+        PublishError::Full
     }
 
     /// Returns whether publishers that wait for room have to be notified. True only once.
     pub(super) fn take_room_waiter(&mut self) -> bool {
-        let stats = &self.stats;
-        let has_room = self.state != State::Open
-            || (stats.waiting < self.limits.messages && stats.waiting_bytes < self.wanted_room);
-        has_room && std::mem::take(&mut self.wanted_room) != 0
+        let has_room = self.wanted_room.iter().any(|(&index, &max_unsent)| {
+            !self.is_open() || (self.fits(1) && self.has_room(index, WhenFull::Wait { max_unsent }))
+        });
+        if has_room {
+            self.wanted_room.clear();
+        }
+        has_room
     }
 
     /// Appends a control frame, if there is a conn.
@@ -305,7 +354,8 @@ impl Outbox {
 
     /// Returns whether the write loop has to be woken because something may wait for it.
     pub(super) fn take_idle_if_pending(&mut self) -> bool {
-        let has_pending = !self.listed.is_empty() || !self.control.is_empty();
+        let has_pending =
+            !self.listed.is_empty() || !self.control.is_empty() || !self.waiting.is_empty();
         (has_pending || self.state != State::Open) && self.take_idle()
     }
 
@@ -324,7 +374,7 @@ impl Outbox {
         self.update_queue(index, |queue, stats| queue.receipt(receipt, first, stats, out));
     }
 
-    /// Passes a frame of the broker to a queue, which may have more to send after it.
+    /// Changes a queue, which may have more to send after it.
     fn update_queue(
         &mut self,
         index: usize,
@@ -413,7 +463,8 @@ impl Outbox {
     }
 
     /// Accepts no more messages.
-    pub(super) fn close(&mut self) {
+    pub(super) fn close(&mut self, out: &mut Outcomes) {
+        self.waiting.close(out);
         if self.state == State::Open {
             self.state = State::Closing;
         }
@@ -422,6 +473,7 @@ impl Outbox {
     /// Accepts and sends no more messages.
     pub(super) fn end(&mut self, out: &mut Outcomes) {
         self.lost(out);
+        self.waiting.close(out);
         self.state = State::Closed;
         let stats = &mut self.stats;
         self.queues.iter_mut().for_each(|queue| queue.abandon(stats, out));

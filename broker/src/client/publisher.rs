@@ -6,6 +6,7 @@ use tokio::time::timeout;
 
 use super::{
     handle::ClientHandle,
+    outbox::WhenFull,
     publish_ack::{PublishAckFuture, Receipt},
     publish_batch::PublishBatch,
     topic_queue::PublishAckMode,
@@ -64,19 +65,19 @@ impl Publisher {
     pub fn publish(&self, message: impl AsRef<[u8]>) -> Result<(), PublishError> {
         self.handle
             .inner()
-            .publish(self.queue_index, message.as_ref(), PublishAckMode::Nothing)
+            .publish(self.queue_index, message.as_ref(), PublishAckMode::Nothing, WhenFull::Fail)
             .map(drop)
     }
 
-    /// Publishes a message like [`publish`](Self::publish), but waits while the buffer is full.
+    /// Publishes a message like [`publish`](Self::publish), but waits for room in the
+    /// [buffer](crate::ClientConfig::buffer).
     ///
     /// It may wait as long as there is no broker. Cancel-safe: the message was not accepted.
     ///
     /// # Errors
     /// Those of `publish`, except `Full`.
     pub async fn publish_when_room(&self, message: impl AsRef<[u8]>) -> Result<(), PublishError> {
-        let message = message.as_ref();
-        self.handle.inner().when_room(u64::MAX, || self.publish(message)).await
+        self.when_room(message.as_ref(), PublishAckMode::Nothing).await.map(drop)
     }
 
     /// Publishes the messages of a batch, in order and without receipts, like
@@ -106,11 +107,11 @@ impl Publisher {
     /// Those of `publish`. With [`PublishError::Full`], the messages that were accepted are not in
     /// the batch any more, and the others still are. With other errors, none was accepted.
     pub fn publish_batch(&self, batch: &mut PublishBatch) -> Result<(), PublishError> {
-        self.handle.inner().publish_batch(self.queue_index, batch, u64::MAX)
+        self.handle.inner().publish_batch(self.queue_index, batch, WhenFull::Fail)
     }
 
     /// Publishes a batch like [`publish_batch`](Self::publish_batch), but waits while the buffer is
-    /// full, or has 256 KiB that were not sent yet. So a publisher that is faster than its conn does
+    /// full, or has 256 KiB of this topic. So a publisher that is faster than its conn does
     /// not fill the buffer, which costs latency, and time for memory that no cache holds.
     ///
     /// It may wait as long as there is no broker. Cancel-safe: messages that were not accepted are
@@ -123,8 +124,8 @@ impl Publisher {
         batch: &mut PublishBatch,
     ) -> Result<(), PublishError> {
         let inner = self.handle.inner();
-        let publish = || inner.publish_batch(self.queue_index, batch, MAX_UNSENT_BYTES);
-        inner.when_room(MAX_UNSENT_BYTES, publish).await
+        let when_full = WhenFull::Wait { max_unsent: MAX_UNSENT_BYTES };
+        inner.when_room(|| inner.publish_batch(self.queue_index, batch, when_full)).await
     }
 
     /// Publishes a message with a receipt. This never waits, so any number of messages may be in
@@ -154,12 +155,17 @@ impl Publisher {
     /// Those of [`publish`](Self::publish). The future has the later ones.
     pub fn submit(&self, message: impl AsRef<[u8]>) -> Result<PublishAckFuture, PublishError> {
         let inner = self.handle.inner();
-        let submitted =
-            inner.publish(self.queue_index, message.as_ref(), PublishAckMode::Receipt)?;
+        let submitted = inner.publish(
+            self.queue_index,
+            message.as_ref(),
+            PublishAckMode::Receipt,
+            WhenFull::Fail,
+        )?;
         submitted.ok_or(PublishError::Closed)
     }
 
-    /// Publishes a message like [`submit`](Self::submit), but waits while the buffer is full.
+    /// Publishes a message like [`submit`](Self::submit), but waits for room in the
+    /// [buffer](crate::ClientConfig::buffer).
     ///
     /// It may wait as long as there is no broker. Cancel-safe: the message was not accepted.
     ///
@@ -169,8 +175,7 @@ impl Publisher {
         &self,
         message: impl AsRef<[u8]>,
     ) -> Result<PublishAckFuture, PublishError> {
-        let message = message.as_ref();
-        self.handle.inner().when_room(u64::MAX, || self.submit(message)).await
+        self.when_room(message.as_ref(), PublishAckMode::Receipt).await?.ok_or(PublishError::Closed)
     }
 
     /// Publishes a message and waits for its receipt, at most twice as long as
@@ -189,7 +194,17 @@ impl Publisher {
         let max_wait = 2 * self.handle.inner().config.acknowledge;
         timeout(max_wait, submitted).await.unwrap_or(Err(PublishError::Uncertain))
     }
+
+    async fn when_room(
+        &self,
+        message: &[u8],
+        ack_mode: PublishAckMode,
+    ) -> Result<Option<PublishAckFuture>, PublishError> {
+        let inner = self.handle.inner();
+        let when_full = WhenFull::Wait { max_unsent: u64::MAX };
+        inner.when_room(|| inner.publish(self.queue_index, message, ack_mode, when_full)).await
+    }
 }
 
-/// While this many bytes wait to be sent, [`Publisher::publish_batch_when_room`] waits.
+/// While this many bytes of its topic wait to be sent, [`Publisher::publish_batch_when_room`] waits.
 const MAX_UNSENT_BYTES: u64 = 256 << 10;

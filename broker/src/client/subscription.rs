@@ -407,8 +407,9 @@ impl Subscription {
             return Some(batch);
         }
         let generation = self.generation;
-        // A bad message would fail the same batch again and again.
-        if self.joins_batches && redelivered == 0 {
+        // Later deliveries are not joined, since a bad message would fail the same batch each time.
+        let may_rejoin = redelivered == 1 && self.handle.inner().rejoin_conn.load(Relaxed) == conn;
+        if self.joins_batches && (redelivered == 0 || may_rejoin) {
             self.join_blocks(&mut batch);
         }
         let bytes = batch.rest.iter().chain([&batch.head]).map(|part| part.block.len()).sum();
@@ -417,7 +418,11 @@ impl Subscription {
 
     /// Adds the blocks of a queue whose numbers follow those of a batch.
     fn join_blocks(&mut self, batch: &mut DeliveryBatch) {
-        let max_len = self.inbox.max_batch_len();
+        let redelivered = batch.head.redelivered;
+        let mut max_len = self.inbox.max_batch_len();
+        if redelivered > 0 {
+            max_len = max_len.min(MAX_REJOINED_LEN);
+        }
         let generation = self.generation;
         loop {
             if self.taken.is_empty() {
@@ -429,10 +434,13 @@ impl Subscription {
             let follows = self.generation == generation
                 && next.conn == batch.conn
                 && next.first == batch.first + len;
-            if !follows && len == 1 {
+            if !follows && len == 1 && redelivered == 0 {
                 self.inbox.note_interleaved();
             }
-            if !follows || next.redelivered > 0 || len + u64::from(next.block.count()) > max_len {
+            if !follows
+                || next.redelivered != redelivered
+                || len + u64::from(next.block.count()) > max_len
+            {
                 return;
             }
             batch.count += next.block.count();
@@ -620,3 +628,6 @@ fn subscribe_error(ended: Ended, topic: &TopicName) -> SubscribeError {
         Ended::Refused(why) => SubscribeError::Refused(why),
     }
 }
+
+/// No more redelivered messages are joined. If one of them is bad, all come back singly.
+const MAX_REJOINED_LEN: u64 = 64;

@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::time::Instant;
 
 use self::named_windows::NamedWindows;
+pub(super) use self::named_windows::topic_key;
 use super::{
     publish_ack::{Outcomes, PublishAckFuture, PublishAckRange, Receipt},
     report::ClientStats,
@@ -24,6 +25,8 @@ pub(super) struct TopicQueue {
     pub(super) topic: TopicName,
     /// Whether the queue is in the outbox's list of queues with something to send.
     pub(super) is_listed: bool,
+    /// What its messages take of the buffer. The outbox adds those that it accepts.
+    pub(super) unsent_bytes: u64,
     /// The upper bits of the numbers of its receipts.
     receipt_base: u64,
     closed: VecDeque<Pending>,
@@ -78,6 +81,7 @@ impl TopicQueue {
                 .map_or(MAX_BLOCK_LEN, |limits| limits.max_block_len(&topic).min(MAX_BLOCK_LEN)),
             topic,
             is_listed: false,
+            unsent_bytes: 0,
             receipt_base: (index as u64) << RECEIPT_COUNTER_BITS,
             closed: VecDeque::new(),
             open: BlockBuilder::default(),
@@ -179,14 +183,21 @@ impl TopicQueue {
     }
 
     /// Appends a message for any topic. It passes those that wait for the window of another topic.
-    pub(super) fn push_named(&mut self, name: Box<str>, block: Block) -> PublishAckFuture {
-        let mut acks = None;
-        let future = ack_future(&mut acks, 0);
-        let message = Pending { name: Some(name), block, acks, wants_receipt: true };
+    pub(super) fn push_named(&mut self, name: Box<str>, block: Block, acks: PublishAckRange) {
+        let message = Pending { name: Some(name), block, acks: Some(acks), wants_receipt: true };
         if let Some(message) = self.named.get_or_insert_default().admit(message, self.window) {
             self.closed.push_back(message);
         }
-        future
+    }
+
+    /// Returns whether the queue has more than its credit permits. Without a conn, it has none.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.unsent_bytes > self.credit.saturating_sub(self.sent_bytes)
+    }
+
+    /// Returns whether a named message would wait for the window of the topic with this key.
+    pub(super) fn is_named_blocked(&self, key: u64) -> bool {
+        self.named.as_ref().is_some_and(|named| named.is_full(key, self.window))
     }
 
     fn close_block(&mut self) {
@@ -254,6 +265,7 @@ impl TopicQueue {
         let end = self.sent_bytes;
         let messages = block.count();
         let largest = block.largest();
+        self.unsent_bytes -= block.bytes().len() as u64;
         stats.on_sent(&block);
         self.sent.push_back(SentBlock { end, messages, largest, receipt, acks, at: now });
         [head.freeze(), block.bytes().clone()]
@@ -280,6 +292,7 @@ impl TopicQueue {
                 parts.into_iter().rev().for_each(|part| self.closed.push_front(part));
                 continue;
             }
+            self.unsent_bytes -= pending.block.bytes().len() as u64;
             stats.sub_waiting(&pending.block);
             stats.on_refused(RefusedWhy::TooLarge, 1);
             let refused = Err(PublishError::Refused(RefusedWhy::TooLarge));

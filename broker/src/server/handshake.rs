@@ -77,6 +77,7 @@ fn welcome(inner: &BrokerInner, hello: &Hello, info: &Info, limits: &Limits) -> 
     let mut nonce = rand::random();
     if hello.wants_pulls() {
         InProgress::offer(&mut nonce);
+        Welcome::allow_rejoin(&mut nonce);
     }
     let broker = inner.key.as_ref().map(|key| {
         let node = key.node();

@@ -6,13 +6,13 @@ use tokio::time::Instant;
 
 use super::{
     ConnId, FetchRemaining, TopicContext,
-    attempts::{Attempts, Cause, Failure, Taken},
+    attempts::{Attempts, Cause, Failure, Stage, Taken},
     health::Results,
     unacked::{SentRange, Unacked},
 };
 use crate::{
     TopicStats,
-    wire::{Block, LENGTH_PREFIX_LEN, Pull, PullState, lengths},
+    wire::{Block, Pull, PullState},
 };
 
 /// Consecutive messages of one block.
@@ -58,13 +58,15 @@ pub(super) struct Consumer {
     pub(super) hold_timeout: Duration,
     unsent_bytes: u64,
     unsent: VecDeque<MessageRange>,
-    unacked: Unacked,
+    pub(super) unacked: Unacked,
     isolation: Isolation,
     /// The positions up to which messages were taken by its program, sent, assigned, and asked for.
     taken: u64,
     sent: u64,
     assigned: u64,
     limit: u64,
+    /// The number of the message that it was assigned last.
+    last_seq: u64,
     /// The position of the message that its program has last waited for.
     awaited: Option<u64>,
     /// Whether its program has ever asked for a message and found none. With [`Flow::Push`], always.
@@ -84,6 +86,8 @@ pub(super) struct Consumer {
     /// The number of the message at which its program seems to hang.
     hangs_at: Option<u64>,
     pub(super) results: Results,
+    /// The number of the message of its last trial, and how often that had been delivered before.
+    pub(super) trial: Option<(u64, u8)>,
     /// The reviews of the queue in a row at which it neither had nor awaited a message.
     absent_reviews: u8,
     /// Its entry in the queue's deadlines.
@@ -127,18 +131,6 @@ impl MessageRange {
     }
 }
 
-/// Removes one message from the range that has it.
-pub(super) fn remove_message(from: &mut VecDeque<MessageRange>, seq: u64) -> Option<MessageRange> {
-    let at = from.iter().position(|range| (range.first..=range.last()).contains(&seq))?;
-    let mut after = from.remove(at)?;
-    let before = after.split_front((seq - after.first) as u32);
-    let message = after.split_front(1);
-    for rest in [after, before].into_iter().filter(|rest| rest.block.count() > 0) {
-        from.insert(at, rest);
-    }
-    Some(message)
-}
-
 impl Consumer {
     pub(super) fn new(
         conn: ConnId,
@@ -161,6 +153,7 @@ impl Consumer {
             sent: 0,
             assigned: 0,
             limit: if flow == Flow::Pull { 0 } else { u64::MAX },
+            last_seq: 0,
             awaited: None,
             has_asked: flow == Flow::Push,
             is_sharing: false,
@@ -171,6 +164,7 @@ impl Consumer {
             sent_at_ack: 0,
             hangs_at: None,
             results: Results::default(),
+            trial: None,
             absent_reviews: 0,
             scheduled: None,
             is_notified: false,
@@ -205,7 +199,7 @@ impl Consumer {
     /// Returns whether it has a message alone that the next failure gives up.
     pub(super) fn has_last_attempt(&self) -> bool {
         matches!(self.isolation, Isolation::Active)
-            && self.unacked().any(|range| range.attempts.is_last)
+            && self.unacked.iter().any(|range| range.attempts.stage >= Stage::Last)
     }
 
     /// Returns whether its program waits for the next message that is assigned.
@@ -223,19 +217,20 @@ impl Consumer {
         self.absent_reviews = if is_present { 0 } else { self.absent_reviews.saturating_add(1) };
     }
 
-    /// Returns whether the consumer may get messages of a range, if it is free.
-    pub(super) fn accepts(&self, range: &MessageRange) -> bool {
-        self.wanted(range) > 0
-    }
-
     /// Returns how many messages of a range it may get, if its window has room.
-    fn wanted(&self, range: &MessageRange) -> u64 {
-        if self.flow == Flow::Pull && !range.attempts.allows_prefetch() {
+    pub(super) fn wanted(&self, range: &MessageRange) -> u64 {
+        let stage = range.attempts.stage;
+        // A client joins consecutive second deliveries, and does not know whether they are the last.
+        let may_be_joined = range.attempts.possible == 1 && range.first == self.last_seq + 1;
+        // A broken consumer would fail all that it has prefetched, even if a better one comes.
+        let is_at_risk = (stage == Stage::Last && may_be_joined)
+            || (stage >= Stage::Reserved && self.results.is_broken());
+        if self.flow == Flow::Pull && (is_at_risk || !range.attempts.allows_prefetch()) {
             return (self.awaits_next() && self.assigned < self.limit).into();
         }
         // A crash says too little about spare messages to find its cause. But a program that polls only
         // once gets no others.
-        let may_be_spare = !range.attempts.was_in_crash || !self.has_asked;
+        let may_be_spare = stage == Stage::Open || !self.has_asked;
         if self.wants_spare && !self.is_sharing && may_be_spare {
             u64::MAX
         } else {
@@ -249,7 +244,7 @@ impl Consumer {
 
     fn isolates(&self, range: &MessageRange) -> bool {
         let is_needed = match self.flow {
-            Flow::Pull => range.attempts.needs_isolation,
+            Flow::Pull => range.attempts.stage >= Stage::Suspect,
             // Its client prefetches all that it is sent.
             Flow::Push => !range.attempts.allows_prefetch(),
         };
@@ -265,27 +260,15 @@ impl Consumer {
         let block = &range.block;
         let max = self.wanted(range).min(max.into()) as u32;
         let room = self.window.saturating_sub(self.load());
-        let len = block.cost() as u64;
-        if block.count() <= max && len <= room {
-            return block.count();
-        }
-        let fits = self.fitting_in(block, max, room);
+        let headers = (block.cost() - block.bytes().len()) as u64;
+        let fits = block.fitting_encoded(max.into(), room.saturating_sub(headers));
         if self.load() == 0 { fits.max(1) } else { fits }
-    }
-
-    fn fitting_in(&self, block: &Block, max: u32, room: u64) -> u32 {
-        let headers = block.cost() - block.bytes().len();
-        let mut left = room.saturating_sub(headers as u64);
-        let fits = |len: &usize| {
-            let needed = (LENGTH_PREFIX_LEN + len) as u64;
-            left.checked_sub(needed).inspect(|rest| left = *rest).is_some()
-        };
-        lengths(block.bytes()).take(max as usize).take_while(fits).count() as u32
     }
 
     /// Assigns messages to the consumer.
     pub(super) fn assign(&mut self, range: MessageRange) {
         self.assigned += u64::from(range.block.count());
+        self.last_seq = range.last();
         if self.isolates(&range) {
             self.isolation = Isolation::Pending(range);
         } else {
@@ -308,8 +291,9 @@ impl Consumer {
     /// Returns when a consumer that does not pull gets a message for its last attempt. A program that
     /// acks and closes is gone by then. Otherwise it would seem to have crashed with that message.
     fn isolation_deadline(&self) -> Option<Instant> {
-        let is_delayed =
-            self.pending()?.attempts.is_last && self.flow == Flow::Push && self.load() == 0;
+        let is_delayed = self.pending()?.attempts.stage >= Stage::Last
+            && self.flow == Flow::Push
+            && self.load() == 0;
         is_delayed.then_some(self.progress_at? + self.hold_timeout / LAST_ATTEMPT_DELAY_DIVISOR)
     }
 
@@ -409,16 +393,19 @@ impl Consumer {
         let message = if self.pending().is_some_and(|pending| pending.first == seq) {
             self.take_pending()?
         } else {
-            let message = remove_message(&mut self.unsent, seq)?;
+            let has_it = |range: &MessageRange| (range.first..=range.last()).contains(&seq);
+            let at = self.unsent.iter().position(has_it)?;
+            let mut after = self.unsent.remove(at)?;
+            let before = after.split_front((seq - after.first) as u32);
+            let message = after.split_front(1);
+            for rest in [after, before].into_iter().filter(|rest| rest.block.count() > 0) {
+                self.unsent.insert(at, rest);
+            }
             self.unsent_bytes -= message.block.cost() as u64;
             message
         };
         self.assigned -= 1;
         Some(message)
-    }
-
-    pub(super) fn extend_timeouts(&mut self, runs: &[(u64, u32)], deadline: Instant) {
-        self.unacked.extend_timeouts(runs, deadline);
     }
 
     /// Handles a Pull. Returns the messages that the consumer returns with it.
@@ -493,7 +480,10 @@ impl Consumer {
             // Otherwise each restart would count for the spare messages, or for the whole window of a
             // consumer that does not pull.
             let was_wanted = (self.sent_at_ack..self.limit).contains(&range.position);
-            let taken = if was_wanted { Taken::Possibly } else { Taken::Unlikely };
+            // A program may keep crashing among spare messages before it has reported any.
+            let is_silent = self.flow == Flow::Pull && self.taken == 0;
+            let may_loop = is_silent && range.messages.attempts.stage > Stage::Open;
+            let taken = if was_wanted || may_loop { Taken::Possibly } else { Taken::Unlikely };
             lost.push((range.messages, Failure { taken, cause }));
         }
         while self.unacked.ack_deadline().is_some_and(is_lost)
@@ -506,10 +496,8 @@ impl Consumer {
         } else if self.isolation_deadline().is_some_and(is_lost) {
             self.advance_isolation();
         }
-        for (range, failure) in &mut lost {
-            if self.is_excused && range.attempts.may_be_excused() {
-                failure.taken = Taken::Probably;
-            }
+        if self.is_excused {
+            lost.iter_mut().for_each(|(_, failure)| failure.taken = Taken::Probably);
         }
         lost
     }
@@ -549,10 +537,6 @@ impl Consumer {
             messages.count_delivered(stats);
         }
         Some((messages, Failure { taken, cause }))
-    }
-
-    pub(super) fn unacked(&self) -> impl Iterator<Item = &MessageRange> {
-        self.unacked.iter()
     }
 }
 

@@ -112,12 +112,16 @@ impl Publishers {
         conn: ConnId,
         receipt: Option<u64>,
     ) -> Result<(), RefusedWhy> {
-        let is_extended = receipt.is_some() && context.has_spare_memory();
-        let window = if is_extended { self.window * MAX_RECEIPT_WINDOWS } else { self.window };
-        if conn == ConnId::BROKER || self.credit(conn).parked < window {
+        let parked = self.credit(conn).parked;
+        if conn == ConnId::BROKER || parked < self.window {
             Ok(())
-        } else {
+        } else if receipt.is_none() || parked >= self.window * MAX_RECEIPT_WINDOWS {
             Err(RefusedWhy::Overrun)
+        } else if context.memory.is_short() {
+            // The rest is for the topics that are not full.
+            Err(RefusedWhy::Memory)
+        } else {
+            Ok(())
         }
     }
 

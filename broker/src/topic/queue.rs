@@ -2,18 +2,20 @@
 
 mod assignment;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    time::Duration,
+};
 
 use bytes::BytesMut;
 use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
-use self::assignment::IsolationShare;
 use super::{
     Capacity, ConnId, FetchRemaining, Output, TopicContext,
-    attempts::{Attempts, Cause, Failure, Leniency, Taken},
+    attempts::{Attempts, Blame, Cause, Failure, Stage, Taken},
     consumer::{Consumer, Flow, MessageRange, Rank},
-    health::{HealthTracker, Results},
+    health::{Health, Results},
     slab::Slab,
     unassigned::Unassigned,
 };
@@ -41,14 +43,15 @@ pub(super) struct Queue {
     turn: u64,
     /// The number of consumers that [have asked](Consumer::has_asked) for a message.
     asking: usize,
-    health: HealthTracker,
-    isolation: IsolationShare,
+    /// The results of consumers that have failed and are gone. New ones begin with these, since a worker
+    /// that crashes comes back over a new conn.
+    departed: VecDeque<Results>,
+    /// Until when a consumer that has acked and is gone is expected back.
+    restart_deadline: Option<Instant>,
     /// How many suspects were acked since one has last lost its consumer.
     acked_suspects: u8,
     /// When the consumers are [reviewed](Self::review), if reserved messages wait.
-    pub(super) review_at: Option<Instant>,
-    /// Whether a message was given up since the last review.
-    has_given_up: bool,
+    review_at: Option<Instant>,
     stop: Option<Stop>,
 }
 
@@ -90,17 +93,13 @@ impl Queue {
     /// Checks whether the policy accepts a block. Blocking is up to the caller.
     pub(super) fn admits(&self, context: &TopicContext, block: &Block) -> Result<(), RefusedWhy> {
         let limits = self.limits(context);
-        let (messages, bytes) = match context.config.policy {
+        let (stays, messages, bytes) = match context.config.policy {
             OverflowPolicy::Block => return Ok(()),
             OverflowPolicy::Disconnect | OverflowPolicy::DropNewest => {
-                (block.count(), block.payload() as u64)
+                (self.total, block.count(), block.payload() as u64)
             }
             // Unassigned messages can be dropped to make room, assigned ones cannot.
-            OverflowPolicy::DropOldest => (1, block.largest().into()),
-        };
-        let stays = match context.config.policy {
-            OverflowPolicy::DropOldest => self.assigned_size(),
-            _ => self.total,
+            OverflowPolicy::DropOldest => (self.assigned_size(), 1, block.largest().into()),
         };
         let fits = stays.messages + u64::from(messages) <= limits.messages
             && stays.bytes + bytes <= limits.bytes;
@@ -162,7 +161,7 @@ impl Queue {
 
     /// Follows a change of a consumer: notifies it, and updates its deadline and its rank.
     fn update(&mut self, index: u32, out: &mut Vec<Output>) {
-        let Some(consumer) = self.consumers.get_mut(index) else { return };
+        let consumer = &mut self.consumers[index];
         consumer.update_isolation();
         if consumer.has_unsent() && !consumer.is_notified {
             consumer.is_notified = true;
@@ -204,11 +203,10 @@ impl Queue {
             out.push(pull_start(context, &consumer));
         }
         let index = self.consumers.insert(conn, consumer);
-        if let Some(consumer) = self.consumers.get_mut(index) {
-            consumer.index = index;
-            consumer.results = self.health.on_subscribe();
-            consumer.is_sharing = self.asking > 0;
-        }
+        let consumer = &mut self.consumers[index];
+        consumer.index = index;
+        consumer.results = self.departed.pop_front().unwrap_or_default();
+        consumer.is_sharing = self.asking > 0;
         if flow == Flow::Push {
             self.set_asking(context, self.asking + 1, out);
         }
@@ -226,7 +224,7 @@ impl Queue {
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
         let index = self.consumers.find(conn).ok_or(RefusedWhy::NotSubscribed)?;
-        let Some(consumer) = self.consumers.get_mut(index) else { return Ok(()) };
+        let consumer = &mut self.consumers[index];
         let had_asked = consumer.has_asked;
         let returned = consumer.pull(pull, now, context);
         if pull.state == PullState::Returning {
@@ -235,7 +233,7 @@ impl Queue {
         if consumer.has_asked && !had_asked {
             self.set_asking(context, self.asking + 1, out);
         }
-        self.unassigned.put_back(0, returned);
+        returned.into_iter().for_each(|range| self.unassigned.push(range));
         self.update(index, out);
         self.assign_at(now, out);
         Ok(())
@@ -264,15 +262,12 @@ impl Queue {
     }
 
     pub(super) fn has_last_attempt(&self, conn: ConnId) -> bool {
-        let consumer = self.consumers.find(conn).and_then(|index| self.consumers.get(index));
-        consumer.is_some_and(Consumer::has_last_attempt)
+        self.consumers.find(conn).is_some_and(|index| self.consumers[index].has_last_attempt())
     }
 
     pub(super) fn excuse(&mut self, conn: ConnId) {
-        if let Some(consumer) =
-            self.consumers.find(conn).and_then(|index| self.consumers.get_mut(index))
-        {
-            consumer.is_excused = consumer.has_last_attempt();
+        if let Some(index) = self.consumers.find(conn) {
+            self.consumers[index].is_excused = self.consumers[index].has_last_attempt();
         }
     }
 
@@ -285,7 +280,10 @@ impl Queue {
         cause: Cause,
         out: &mut Vec<Output>,
     ) -> bool {
-        let Some(mut consumer) = self.consumers.remove(conn) else { return false };
+        let Some(index) = self.consumers.find(conn) else { return false };
+        let lost = self.consumers[index].lose(cause, now, &mut context.stats);
+        self.count_failures(context, now, index, lost, out);
+        let mut consumer = self.consumers.remove(conn).expect("invariant: it was just found");
         if let Some(rank) = consumer.rank {
             self.free.remove(&rank);
         }
@@ -295,33 +293,50 @@ impl Queue {
         if consumer.has_asked {
             self.set_asking(context, self.asking - 1, out);
         }
-        let lost = consumer.lose(cause, now, &mut context.stats);
-        note_failures(&mut self.health, &mut consumer, &lost);
-        self.health.on_remove(consumer.results, now);
-        let again = self.count_failures(context, now, conn, consumer.results, lost, out);
-        self.unassigned.put_back(0, consumer.take_unsent());
-        self.unassigned.put_back(0, again);
+        if consumer.results.has_acked {
+            self.restart_deadline = Some(now + RESTART_TIMEOUT);
+        }
+        if consumer.results.failures > 0 && self.departed.len() < MAX_DEPARTED {
+            self.departed.push_back(consumer.results);
+        }
+        consumer.take_unsent().into_iter().for_each(|range| self.unassigned.push(range));
         self.assign_at(now, out);
         true
     }
 
-    /// Gives up the messages that have failed too often, and delays others. Returns the rest in order.
+    /// Gives up the messages that have failed too often, and queues the others again.
     fn count_failures(
         &mut self,
         context: &mut TopicContext,
         now: Instant,
-        from: ConnId,
-        results: Results,
+        index: u32,
         mut failed: Vec<(MessageRange, Failure)>,
         out: &mut Vec<Output>,
-    ) -> Vec<MessageRange> {
+    ) {
+        let consumer = &mut self.consumers[index];
+        if !failed.is_empty() {
+            self.turn += 1;
+            consumer.results.on_failure(self.turn);
+        }
+        let Consumer { conn, flow, results, trial, .. } = *consumer;
+        let failed_bytes: usize = failed.iter().map(|(range, _)| range.block.cost()).sum();
+        let room = consumer.window.saturating_sub(consumer.load() + failed_bytes as u64);
+        let fails_alone =
+            !results.has_acked && results.is_broken() && self.best_health() == Some(Health::Acking);
+        let max_deliveries = context.config.max_deliveries;
         failed.sort_by_key(|(range, _)| range.first);
-        let leniency = self.leniency(context, results);
-        let mut again = Vec::new();
         for (mut range, failure) in failed {
-            range.last_consumer = Some(from);
-            let is_retried =
-                range.attempts.on_failure(failure, leniency, context.config.max_deliveries);
+            range.last_consumer = Some(conn);
+            let blame = if self.backoff.is_none() || max_deliveries == 1 {
+                Blame::Message
+            } else if fails_alone || trial == Some((range.first, range.attempts.possible)) {
+                Blame::Consumer
+            } else if results.is_broken() {
+                Blame::Outage
+            } else {
+                Blame::Unknown
+            };
+            let is_retried = range.attempts.on_failure(failure, flow, blame, max_deliveries);
             let delay = self.backoff.as_ref().map(|backoff| range.attempts.delay(failure, backoff));
             if failure.cause != Cause::Nack && !range.attempts.allows_prefetch() {
                 self.acked_suspects = 0;
@@ -331,13 +346,14 @@ impl Queue {
                 first = range.first,
                 last = range.last(),
                 ?failure,
-                ?leniency,
+                ?blame,
                 attempts = ?range.attempts,
                 is_retried,
                 ?delay,
                 "messages of a queue were not acked"
             );
             if !is_retried {
+                self.consumers[index].results.given_up = results.given_up.saturating_add(1);
                 self.give_up(context, &range, out);
                 continue;
             }
@@ -345,10 +361,14 @@ impl Queue {
                 self.timed_out.extend(range.first..=range.last());
             }
             let Some(delay) = delay.filter(|delay| !delay.is_zero()) else {
-                again.push(range);
+                match (failure.cause, range.attempts.stage) {
+                    // At the very front, it would fail again in a moment.
+                    (Cause::Nack, Stage::Open) => self.unassigned.push_nacked(range, room),
+                    _ => self.unassigned.push(range),
+                }
                 continue;
             };
-            let part_len = range.attempts.split(range.block.count(), context.config.max_deliveries);
+            let part_len = range.attempts.split(range.block.count(), failure.cause, max_deliveries);
             for seq in (range.first..=range.last()).step_by(part_len as usize) {
                 let delay =
                     with_jitter(delay, (context.name.as_str(), seq, range.attempts.possible));
@@ -356,27 +376,11 @@ impl Queue {
                 self.unassigned.delay(range.split_front(part_len), now + delay);
             }
         }
-        again
-    }
-
-    /// Returns which failures of a consumer with these results do not count.
-    fn leniency(&self, context: &TopicContext, results: Results) -> Leniency {
-        if self.backoff.is_none() || context.config.max_deliveries == 1 {
-            Leniency::None
-        } else if self.health.of(results).is_broken()
-            && self.best_health().is_some_and(|best| !best.is_broken())
-        {
-            Leniency::All
-        } else {
-            Leniency::Unclear
-        }
     }
 
     /// Sends messages to the dead-letter topic. Without one, drops and counts them.
     fn give_up(&mut self, context: &mut TopicContext, range: &MessageRange, out: &mut Vec<Output>) {
         self.forget(range);
-        self.has_given_up = true;
-        self.health.on_given_up();
         let count = u64::from(range.block.count());
         // With the short delays of a stop, good messages get here, too.
         if let Some(stop) = &mut self.stop {
@@ -402,24 +406,19 @@ impl Queue {
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
         let index = self.consumers.find(conn).ok_or(RefusedWhy::NotSubscribed)?;
-        let Some(consumer) = self.consumers.get_mut(index) else { return Ok(()) };
-        let room = consumer.window.saturating_sub(consumer.load());
+        let consumer = &mut self.consumers[index];
         let mut unknown = Vec::new();
         let settled = consumer.settle(runs, now, context, |run| unknown.push(run));
         match verdict {
             AckKind::Done => {
-                self.health.on_ack(&mut consumer.results);
+                consumer.results.on_ack();
                 settled.iter().for_each(|range| self.confirm(context, range));
                 unknown.retain(|run| !self.confirm_late(context, *run, out));
             }
             AckKind::GiveBack => {
                 let failure = Failure { taken: Taken::Yes, cause: Cause::Nack };
                 let failed = Vec::from_iter(settled.into_iter().map(|range| (range, failure)));
-                note_failures(&mut self.health, consumer, &failed);
-                let results = consumer.results;
-                let again = self.count_failures(context, now, conn, results, failed, out);
-                // At the very front, those without a delay would fail again in a moment.
-                self.unassigned.put_back(room, again);
+                self.count_failures(context, now, index, failed, out);
             }
         }
         context.stats.ignored += unknown.len() as u64;
@@ -431,12 +430,12 @@ impl Queue {
     fn confirm(&mut self, context: &mut TopicContext, range: &MessageRange) {
         self.forget(range);
         context.stats.confirmed += u64::from(range.block.count());
-        if !range.attempts.may_end_isolation() || self.backoff.is_none() {
+        if range.attempts.allows_prefetch() || self.backoff.is_none() {
             return;
         }
         self.acked_suspects += 1;
-        let max =
-            if range.attempts.needs_isolation { MAX_ACKED_SUSPECTS } else { MAX_ACKED_UNCLEAR };
+        let is_suspect = range.attempts.stage >= Stage::Suspect;
+        let max = if is_suspect { MAX_ACKED_SUSPECTS } else { MAX_ACKED_UNCLEAR };
         // The crashes had another cause, such as an outage, which leaves too many to isolate each.
         if self.acked_suspects >= max {
             tracing::debug!(topic = %context.name, "suspects are no longer isolated");
@@ -458,7 +457,7 @@ impl Queue {
             self.timed_out.range(first..first.saturating_add(count.into())).copied(),
         );
         for &seq in &late {
-            let message = self.remove_assigned(seq, out).or_else(|| self.unassigned.remove(seq));
+            let message = self.remove_assigned(seq, out).or_else(|| self.unassigned.remove(seq, 1));
             let message = message.expect("invariant: the queue has each message of `timed_out`");
             tracing::debug!(topic = %context.name, seq, "a late ack ends a message");
             if !message.attempts.was_taken {
@@ -487,8 +486,7 @@ impl Queue {
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
         let index = self.consumers.find(conn).ok_or(RefusedWhy::NotSubscribed)?;
-        let Some(consumer) = self.consumers.get_mut(index) else { return Ok(()) };
-        consumer.extend_timeouts(runs, deadline);
+        self.consumers[index].unacked.extend_timeouts(runs, deadline);
         self.update(index, out);
         Ok(())
     }
@@ -515,7 +513,7 @@ impl Queue {
         out: &mut Vec<Output>,
     ) {
         let Some(index) = self.consumers.find(conn) else { return };
-        let Some(consumer) = self.consumers.get_mut(index) else { return };
+        let consumer = &mut self.consumers[index];
         // A consumer that pulls was told its timeout, so a reload does not change that one.
         if consumer.flow == Flow::Push {
             consumer.hold_timeout = context.config.ack_timeout;
@@ -542,11 +540,10 @@ impl Queue {
 
     /// Returns whether a consumer may get more at once. If not, it is notified later.
     pub(super) fn is_ready(&mut self, conn: ConnId) -> bool {
-        let index = self.consumers.find(conn);
-        index.and_then(|index| self.consumers.get_mut(index)).is_some_and(|consumer| {
-            consumer.is_notified = consumer.has_unsent();
-            consumer.is_notified
-        })
+        let Some(index) = self.consumers.find(conn) else { return false };
+        let consumer = &mut self.consumers[index];
+        consumer.is_notified = consumer.has_unsent();
+        consumer.is_notified
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -556,20 +553,13 @@ impl Queue {
 
     /// Redelivers messages that were not acked in time, or whose delay is over.
     pub(super) fn wake(&mut self, context: &mut TopicContext, now: Instant, out: &mut Vec<Output>) {
-        let mut late = Vec::new();
         while let Some(&(deadline, index)) = self.deadlines.first()
             && deadline <= now
-            && let Some(consumer) = self.consumers.get_mut(index)
         {
-            let conn = consumer.conn;
-            let lost = consumer.lose(Cause::Timeout, now, &mut context.stats);
-            note_failures(&mut self.health, consumer, &lost);
-            let results = consumer.results;
-            late.extend(self.count_failures(context, now, conn, results, lost, out));
+            let lost = self.consumers[index].lose(Cause::Timeout, now, &mut context.stats);
+            self.count_failures(context, now, index, lost, out);
             self.update(index, out);
         }
-        late.sort_by_key(|range| range.first);
-        self.unassigned.put_back(0, late);
         self.unassigned.release(|due| due <= now);
         if self.review_at.take_if(|at| *at <= now).is_some() {
             self.review(out);
@@ -622,7 +612,10 @@ impl Queue {
         };
         for consumer in self.consumers.iter() {
             let conn = Some(consumer.conn);
-            consumer.unacked().for_each(|range| report(conn, range, UndeliveredState::Unconfirmed));
+            consumer
+                .unacked
+                .iter()
+                .for_each(|range| report(conn, range, UndeliveredState::Unconfirmed));
             consumer.unsent().for_each(|range| report(conn, range, UndeliveredState::Queued));
         }
         self.unassigned.iter().for_each(|range| report(None, range, UndeliveredState::Held));
@@ -632,8 +625,7 @@ impl Queue {
     }
 
     pub(super) fn queued_for(&self, conn: ConnId) -> u64 {
-        let consumer = self.consumers.find(conn).and_then(|index| self.consumers.get(index));
-        consumer.map_or(0, Consumer::load)
+        self.consumers.find(conn).map_or(0, |index| self.consumers[index].load())
     }
 
     pub(super) fn count(&self, stats: &mut TopicStats) {
@@ -648,21 +640,11 @@ fn pull_start(context: &TopicContext, consumer: &Consumer) -> Output {
     Output::Send(consumer.conn, PullStart { topic: context.name.as_str(), hold_ms }.encode())
 }
 
-/// Notes a failure of a consumer, unless it is gone with messages that it had only prefetched.
-fn note_failures(
-    health: &mut HealthTracker,
-    consumer: &mut Consumer,
-    failed: &[(MessageRange, Failure)],
-) {
-    if failed
-        .iter()
-        .any(|(_, failure)| failure.taken.is_counted() || failure.cause == Cause::Timeout)
-    {
-        health.on_failure(&mut consumer.results);
-    }
-}
-
 /// After so many suspects in a row were acked, the others are no longer isolated.
 const MAX_ACKED_SUSPECTS: u8 = 2;
 /// The same for messages that may only have been prefetched in the crashes, whose acks say less.
 const MAX_ACKED_UNCLEAR: u8 = 16;
+/// The results of further consumers that are gone are forgotten.
+const MAX_DEPARTED: usize = 64;
+/// For so long, messages rather wait for a consumer that is gone than go to a broken one.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);

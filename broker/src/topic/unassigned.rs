@@ -1,21 +1,21 @@
 //! The messages of a queue that no consumer has.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use super::consumer::{MessageRange, remove_message};
+use super::{attempts::Stage, consumer::MessageRange};
 use crate::stats::Traffic;
 
 /// The messages that wait for a consumer or for their back-off. The limits of the queue bound them.
 #[derive(Debug, Default)]
 pub(super) struct Unassigned {
-    /// The messages that are due and that any consumer may get, in the order of their delivery.
-    ready: VecDeque<MessageRange>,
-    /// Messages that go before those, since their delay is over. They are sorted by their numbers,
-    /// so that the oldest goes first.
-    released: BTreeMap<u64, MessageRange>,
-    /// Single messages that are due, and wait for the consumers with the best health.
+    /// The messages that are due and that any consumer may get, by their first numbers.
+    ready: BTreeMap<u64, MessageRange>,
+    /// Nacked messages, which wait for the ready ones up to the number `nacked_behind`.
+    nacked: BTreeMap<u64, MessageRange>,
+    nacked_behind: u64,
+    /// Messages that are due, and wait for the consumers with the best health.
     reserved: BTreeMap<u64, MessageRange>,
     /// Reserved messages that also need isolation.
     suspects: BTreeMap<u64, MessageRange>,
@@ -37,35 +37,34 @@ impl Unassigned {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &MessageRange> {
         let delayed = self.delayed.values().map(|(_, message)| message);
-        let reserved = self.suspects.values().chain(self.reserved.values());
-        reserved.chain(delayed).chain(self.released.values()).chain(&self.ready)
+        self.due_maps().into_iter().flat_map(BTreeMap::values).chain(delayed)
     }
 
-    /// Appends new messages.
-    pub(super) fn push(&mut self, range: MessageRange) {
+    fn due_maps(&self) -> [&BTreeMap<u64, MessageRange>; 4] {
+        [&self.suspects, &self.reserved, &self.nacked, &self.ready]
+    }
+
+    /// Adds messages that are due.
+    pub(super) fn push(&mut self, mut range: MessageRange) {
         self.size.add(range.block.count(), range.block.payload());
-        self.ready.push_back(range);
+        // In one frame they would form a batch, which one bad message could fail again.
+        while range.attempts.stage >= Stage::Last && range.block.count() > 1 {
+            self.insert_due(range.split_front(1));
+        }
+        self.insert_due(range);
     }
 
-    /// Puts messages back in their order, behind as many ready ones as fit into `room` bytes.
-    pub(super) fn put_back(&mut self, room: u64, ranges: Vec<MessageRange>) {
-        let mut bytes = 0;
-        let fits = |range: &&MessageRange| {
-            bytes += range.block.cost() as u64;
-            bytes <= room
-        };
-        let behind = self.ready.iter().take(MAX_SCANNED_RANGES).take_while(fits).count();
-        for mut range in ranges.into_iter().rev() {
-            self.size.add(range.block.count(), range.block.payload());
-            if range.attempts.is_reserved() {
-                // In one frame they would form a batch, which one bad message could fail again.
-                while range.block.count() > 0 {
-                    self.insert_due(range.split_front(1));
-                }
-            } else {
-                self.ready.insert(behind, range);
-            }
+    /// Adds messages behind as many ready ones as fit into `room` bytes, or with earlier nacked ones.
+    pub(super) fn push_nacked(&mut self, range: MessageRange, mut room: u64) {
+        if self.nacked.is_empty() {
+            let ahead = self.ready.values().take(MAX_SCANNED_RANGES).map_while(|ready| {
+                room = room.checked_sub(ready.block.cost() as u64)?;
+                Some(ready.last())
+            });
+            self.nacked_behind = ahead.last().unwrap_or(0);
         }
+        self.size.add(range.block.count(), range.block.payload());
+        self.nacked.insert(range.first, range);
     }
 
     /// Adds messages that wait until they are due.
@@ -97,10 +96,10 @@ impl Unassigned {
     }
 
     fn insert_due(&mut self, message: MessageRange) {
-        let into = match (message.attempts.needs_isolation, message.attempts.is_reserved()) {
-            (true, _) => &mut self.suspects,
-            (false, true) => &mut self.reserved,
-            (false, false) => &mut self.released,
+        let into = match message.attempts.stage {
+            Stage::Open | Stage::Requested => &mut self.ready,
+            Stage::Reserved | Stage::Last => &mut self.reserved,
+            Stage::Suspect | Stage::Repeated => &mut self.suspects,
         };
         into.insert(message.first, message);
     }
@@ -109,11 +108,9 @@ impl Unassigned {
     pub(super) fn end_isolation(&mut self) {
         let mut suspects = std::mem::take(&mut self.suspects);
         let delayed = self.delayed.values_mut().map(|(_, message)| message);
-        let due = suspects
-            .values_mut()
-            .chain(self.reserved.values_mut())
-            .chain(self.released.values_mut());
-        due.chain(delayed).chain(&mut self.ready).for_each(|range| range.attempts.end_isolation());
+        let due =
+            suspects.values_mut().chain(self.reserved.values_mut()).chain(self.ready.values_mut());
+        due.chain(delayed).for_each(|range| range.attempts.end_isolation());
         suspects.into_values().for_each(|message| self.insert_due(message));
     }
 
@@ -133,62 +130,42 @@ impl Unassigned {
     }
 
     pub(super) fn first_ready(&self) -> Option<&MessageRange> {
-        self.released.values().next().or_else(|| self.ready.front())
+        let ready = self.ready.values().next();
+        let ahead = ready.filter(|ready| ready.first <= self.nacked_behind);
+        ahead.or_else(|| self.nacked.values().next()).or(ready)
     }
 
     pub(super) fn first_suspect(&self) -> Option<&MessageRange> {
         self.suspects.values().next()
     }
 
-    /// Removes up to `count` messages of the first ready range.
-    pub(super) fn pop_ready(&mut self, count: u32) -> Option<MessageRange> {
-        if let Some(&seq) = self.released.keys().next() {
-            return self.remove_released(seq, count);
-        }
-        let rest = self.ready.front_mut()?;
-        let front = rest.split_front(count);
-        if rest.block.count() == 0 {
-            self.ready.pop_front();
-        }
-        self.size.sub(front.block.count(), front.block.payload());
-        Some(front)
-    }
-
     /// Removes up to `count` of the oldest messages, whether they are due or not.
     pub(super) fn pop_oldest(&mut self, count: u32) -> Option<MessageRange> {
-        let reserved =
-            self.first_suspect().into_iter().chain(self.first_reserved()).map(|range| range.first);
-        let failed = self.delayed.keys().next().copied().into_iter().chain(reserved).min();
-        match failed {
-            Some(seq) if self.first_ready().is_none_or(|ready| seq < ready.first) => {
-                self.remove(seq)
-            }
-            _ => self.pop_ready(count),
-        }
+        let due = self.due_maps().into_iter().filter_map(|map| map.keys().next());
+        let seq = *due.chain(self.delayed.keys().next()).min()?;
+        self.remove(seq, count)
     }
 
-    /// Removes a message that has timed out, or is the first of its range. The search is short, since
-    /// those that have failed are near the front.
-    pub(super) fn remove(&mut self, seq: u64) -> Option<MessageRange> {
-        if let Some(message) = self.remove_released(seq, 1) {
-            return Some(message);
-        }
-        let message = self
-            .remove_delayed(seq)
-            .or_else(|| self.reserved.remove(&seq))
-            .or_else(|| self.suspects.remove(&seq))
-            .or_else(|| remove_message(&mut self.ready, seq))?;
-        self.size.sub(1, message.block.payload());
-        Some(message)
+    /// Removes up to `count` messages of a range from this number on. In a delayed one, it is the first.
+    pub(super) fn remove(&mut self, seq: u64, count: u32) -> Option<MessageRange> {
+        let range = self.remove_due(seq, count).or_else(|| self.remove_delayed(seq))?;
+        self.size.sub(range.block.count(), range.block.payload());
+        Some(range)
     }
 
-    fn remove_released(&mut self, first: u64, count: u32) -> Option<MessageRange> {
-        let mut rest = self.released.remove(&first)?;
+    fn remove_due(&mut self, seq: u64, count: u32) -> Option<MessageRange> {
+        let maps = [&mut self.ready, &mut self.nacked, &mut self.reserved, &mut self.suspects];
+        let mut rest = maps.into_iter().find_map(|map| {
+            let (&first, range) = map.range(..=seq).next_back()?;
+            if seq <= range.last() { map.remove(&first) } else { None }
+        })?;
+        if seq > rest.first {
+            self.insert_due(rest.split_front((seq - rest.first) as u32));
+        }
         let front = rest.split_front(count);
         if rest.block.count() > 0 {
-            self.released.insert(rest.first, rest);
+            self.insert_due(rest);
         }
-        self.size.sub(front.block.count(), front.block.payload());
         Some(front)
     }
 

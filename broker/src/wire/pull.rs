@@ -107,6 +107,17 @@ impl<'a> Pull<'a> {
     }
 }
 
+impl Welcome {
+    /// Promises in a nonce that a client can join second deliveries without joining last ones.
+    pub(crate) fn allow_rejoin(nonce: &mut [u8; NONCE]) {
+        features::add(nonce, REJOIN_FEATURE);
+    }
+
+    pub(crate) fn allows_rejoin(&self) -> bool {
+        features::of(&self.nonce) & REJOIN_FEATURE != 0
+    }
+}
+
 impl<'a> PullStart<'a> {
     /// Returns whether a frame from a broker is of this kind.
     pub(crate) fn is_kind_of(frame: &[u8]) -> bool {
@@ -201,6 +212,7 @@ const PULL_START: u8 = 0x8b;
 const RECALL: u8 = 0x8c;
 /// A bit in the features of a Welcome.
 const IN_PROGRESS_FEATURE: u8 = 1;
+const REJOIN_FEATURE: u8 = 2;
 /// A bit in the state of a Pull.
 const WANTS_SPARE: u8 = 0x80;
 /// The length of a Pull without its topic.

@@ -109,6 +109,34 @@ async fn all_workers_share_the_last_deliveries_after_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_bad_job_idles_no_worker_after_an_outage() {
+    let outage = Some(Fault { time: Duration::ZERO..40 * SECOND, symptom: Symptom::Nack });
+    let mut scenario = Scenario { outage, ..Scenario::new(1_600, SECOND / 2, vec![HEALTHY; 8]) };
+    scenario.fails_after = SECOND / 1_000;
+    scenario.jobs.iter_mut().step_by(20).for_each(|job| job.symptom = Some(Symptom::Nack));
+    // The last deliveries begin after about 75 s, and are 95 s of work for each worker.
+    let end = end(&check(&scenario).await);
+    assert!(end < 180 * SECOND, "{end:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_commit_delays_rows_only_briefly() {
+    let worker = Worker { reads: Reads::JoinedBatches, ..HEALTHY };
+    let scenario = Scenario {
+        interval: SECOND / 1_000,
+        commit_time: SECOND / 10,
+        fails_after: SECOND / 10,
+        outage: Some(Fault { time: 2 * SECOND..SECOND * 21 / 10, symptom: Symptom::Nack }),
+        ..Scenario::new(3_000, Duration::ZERO, vec![worker])
+    };
+    let rows = check(&scenario).await.jobs;
+    assert!(rows.iter().any(|row| row.failures > 0));
+    for row in rows {
+        assert!(row.done_at.unwrap() < row.accepted_at + SECOND * 6 / 5, "{row:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn healthy_workers_run_a_bad_job_five_times() {
     for (count, step) in [(1, 1), (50, 1), (1_000, 10)] {
         let mut scenario = Scenario::new(count, SECOND, vec![HEALTHY; 4]);
@@ -305,6 +333,5 @@ fn pick<T: Copy, const N: usize>(rng: &mut StdRng, from: [T; N]) -> T {
 }
 
 const SYMPTOMS: [Symptom; 4] = [Symptom::Nack, Symptom::Crash, Symptom::Close, Symptom::Timeout];
-/// Three times `max_deliveries`. Some failures are waived, and a nack takes back the crashes that came
-/// before a worker could report its job.
-const MAX_RUNS: usize = 15;
+/// The bound of the guide: `max_deliveries` and three more.
+const MAX_RUNS: usize = 8;

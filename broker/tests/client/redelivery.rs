@@ -310,16 +310,24 @@ async fn a_last_delivery_goes_to_the_worker_with_the_fewest_failures() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn redelivered_jobs_are_not_joined() {
-    let mut queue = Queue::with_delayed(TopicConfig::queue(), 100).await;
-    queue.jobs.unsubscribe().await;
-    pass(SECOND * 150).await;
-    queue.jobs = queue.client.subscribe_to(JOBS).join_batches().await.unwrap();
-    for _ in 0..100 {
-        let Some(SubscriptionBatch::Messages(jobs)) = queue.jobs.next_batch().await else {
-            panic!("no job")
-        };
-        assert_eq!(jobs.len(), 1);
+async fn only_a_second_delivery_that_is_not_the_last_is_joined_again() {
+    for (max_deliveries, expected) in [(2, &[1][..]), (3, &[64, 1]), (5, &[64, 1, 1, 1])] {
+        let config = TopicConfig { max_deliveries, ..TopicConfig::queue() };
+        let Queue { server: _server, client, jobs } = Queue::new(config, None, 1_000).await;
+        jobs.unsubscribe().await;
+        let mut rows =
+            client.subscribe_to(JOBS).ack_policy(AckPolicy::Manual).join_batches().await.unwrap();
+        let mut longest = vec![0; max_deliveries.into()];
+        while let Ok(Some(SubscriptionBatch::Messages(batch))) =
+            timeout(SECOND * 200, rows.next_batch()).await
+        {
+            for row in batch.iter().map(|row| row.to_delivery()) {
+                let longest = &mut longest[usize::from(row.redelivered)];
+                *longest = batch.len().max(*longest);
+                rows.nack(&row);
+            }
+        }
+        assert_eq!(longest[1..], *expected);
     }
 }
 

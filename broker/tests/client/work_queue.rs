@@ -260,7 +260,9 @@ async fn run_seed(rng: &mut StdRng) {
     assert!(!runs.contains(&0), "{version:?}: {runs:?}");
     match poisoned {
         // Without pulls, the broker can only guess how often a job was taken.
-        Some(index) if version == Version::Current => assert!(runs[index] >= 5, "{runs:?}"),
+        Some(index) if version == Version::Current => {
+            assert!((5..=8).contains(&runs[index]), "{runs:?}")
+        }
         None if !has_crashes && !has_restarts => assert_eq!(*runs, expected, "{version:?}"),
         _ => (),
     }

@@ -28,7 +28,10 @@ impl Outbox {
             batch.push(frame);
         }
         self.ping_and_expire(now, &mut conn, batch, out);
+        self.admit_waiting();
         self.gather_messages(now, conn.limits, batch, out);
+        // Otherwise new messages of other topics could always take the room first.
+        self.admit_waiting();
         self.gather_acks(now, batch);
         let next = if batch.is_empty() {
             self.next_when_idle(now, &mut conn, batch)

@@ -11,7 +11,7 @@ use crate::wire::MAX_RECEIPT_WINDOWS;
 /// The topics with named messages that the broker has neither accepted nor refused.
 #[derive(Debug, Default)]
 pub(super) struct NamedWindows {
-    /// By the [key](key_of) of their topic.
+    /// By the [key](topic_key) of their topic.
     windows: BTreeMap<u64, Window>,
     /// The receipts that are missing, each with its key and its bytes. They do not expire, since the
     /// broker keeps a parked message for as long as its conn.
@@ -36,6 +36,10 @@ impl NamedWindows {
         }
         window.held.push_back(message);
         None
+    }
+
+    pub(super) fn is_full(&self, key: u64, publish_window: u64) -> bool {
+        self.windows.get(&key).is_some_and(|window| !window.has_room(publish_window))
     }
 
     pub(super) fn is_holding(&self) -> bool {
@@ -98,12 +102,16 @@ impl Window {
 
 /// Returns the FNV-1a hash of a message's topic, which costs less than a copy of its name. Topics
 /// with the same hash would only share a window.
-fn key_of(message: &Pending) -> u64 {
+pub(in crate::client) fn topic_key(name: &str) -> u64 {
     // The topic for replies follows a space.
-    let topic = message.name.as_deref().unwrap_or("").bytes().take_while(|byte| *byte != b' ');
+    let topic = name.bytes().take_while(|byte| *byte != b' ');
     topic.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
     })
+}
+
+fn key_of(message: &Pending) -> u64 {
+    topic_key(message.name.as_deref().unwrap_or(""))
 }
 
 fn len_of(message: &Pending) -> u64 {

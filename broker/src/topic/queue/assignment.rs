@@ -12,35 +12,15 @@ use super::Queue;
 use crate::topic::{
     Output,
     consumer::{Consumer, MessageRange},
-    health::Health,
+    health::{Health, RESTARTING},
+    unassigned::Unassigned,
 };
-
-/// Limits the time for which isolation keeps a consumer from other messages.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum IsolationShare {
-    #[default]
-    Available,
-    UsedSince(Instant),
-    /// Only idle consumers get suspects.
-    PausedUntil(Instant),
-}
 
 impl Queue {
     /// Does what [`assign`](Self::assign) does, and keeps the times on which that depends.
     pub(super) fn assign_at(&mut self, now: Instant, out: &mut Vec<Output>) {
-        self.health.expire(now);
-        self.isolation = match self.isolation {
-            IsolationShare::UsedSince(since) if !self.is_isolating() => {
-                IsolationShare::PausedUntil(now + (now - since) * ISOLATION_PAUSE_FACTOR)
-            }
-            IsolationShare::PausedUntil(until) if until <= now => IsolationShare::Available,
-            unchanged => unchanged,
-        };
-        let has_suspects = self.unassigned.first_suspect().is_some();
+        self.restart_deadline.take_if(|deadline| *deadline <= now);
         self.assign(out);
-        if has_suspects && self.isolation == IsolationShare::Available && self.is_isolating() {
-            self.isolation = IsolationShare::UsedSince(now);
-        }
         let needs_review = self.unassigned.has_reserved() && self.consumers.len() > 0;
         self.review_at = needs_review.then(|| self.review_at.unwrap_or(now + REVIEW_INTERVAL));
     }
@@ -48,51 +28,41 @@ impl Queue {
     /// Assigns the messages that are due to the free consumers.
     pub(super) fn assign(&mut self, out: &mut Vec<Output>) {
         if !self.unassigned.has_reserved() {
-            return self.assign_ready(|_, _| true, out);
+            return self.assign_ready(|_| true, out);
         }
         let best = self.best_health();
-        let is_best = |queue: &Self, consumer: &Consumer| queue.is_among(best, consumer);
+        let is_best = |consumer: &Consumer| is_among(best, consumer);
         // Isolation empties a consumer, so only one at a time is taken from the other messages.
-        let mut is_blocked = false;
-        while !is_blocked
-            && self.isolation == IsolationShare::Available
-            && self.unassigned.first_suspect().is_some()
-            && !self.is_isolating()
-        {
-            is_blocked = !self.assign_suspect(is_best, out);
-        }
-        while !is_blocked && let Some(message) = self.unassigned.first_reserved() {
-            match self.choose_consumer(message, 1, is_best) {
-                Some((index, _)) => self.assign_reserved(index, message.first, false, out),
-                None => is_blocked = true,
-            }
+        let mut is_blocked = self.unassigned.first_suspect().is_some()
+            && !self.consumers.iter().any(Consumer::is_isolated)
+            && !self.assign_first(Unassigned::first_suspect, 1, is_best, out);
+        while !is_blocked && self.unassigned.first_reserved().is_some() {
+            is_blocked = !self.assign_first(Unassigned::first_reserved, u32::MAX, is_best, out);
         }
         // No program would ever wait for a blocked message if they could go on prefetching.
-        self.assign_ready(|queue, consumer| !is_blocked || !is_best(queue, consumer), out);
-        let is_idle =
-            |queue: &Self, consumer: &Consumer| consumer.load() == 0 && is_best(queue, consumer);
-        while self.assign_suspect(is_idle, out) {}
+        let is_awaited = |consumer: &Consumer| is_best(consumer) && !consumer.results.is_broken();
+        self.assign_ready(|consumer| !is_blocked || !is_awaited(consumer), out);
+        let is_idle = |consumer: &Consumer| consumer.load() == 0 && is_best(consumer);
+        while self.assign_first(Unassigned::first_suspect, 1, is_idle, out) {}
     }
 
     /// Notes which consumers have stopped reading, and gives trials to those that are passed over.
     pub(super) fn review(&mut self, out: &mut Vec<Output>) {
         self.consumers.iter_mut().for_each(Consumer::on_review);
-        let has_given_up = std::mem::take(&mut self.has_given_up);
         let best = self.best_health();
         let free = Vec::from_iter(self.free.iter().map(|rank| rank.index));
         for index in free {
             let Some(message) = self.unassigned.first_for_trial() else { return };
-            let Some(consumer) = self.consumers.get(index) else { continue };
-            let health = self.health.of(consumer.results);
+            let consumer = &mut self.consumers[index];
+            let health = consumer.results.health();
             // Without a back-off a failed trial counts, so a consumer that has failed gets none.
             if self.backoff.is_none() && health != Health::Unknown {
                 continue;
             }
-            // Among bad messages all consumers fail, and so each has its turn without a trial.
-            let gets_turn = has_given_up && !health.is_broken();
-            let is_idle = consumer.load() == 0 && consumer.accepts(message);
-            if is_idle && !gets_turn && !self.is_among(best, consumer) {
-                self.assign_reserved(index, message.first, true, out);
+            let is_idle = consumer.load() == 0 && consumer.wanted(message) > 0;
+            if is_idle && !is_among(best, consumer) {
+                consumer.trial = Some((message.first, message.attempts.possible));
+                self.assign_to(index, message.first, 1, out);
             }
         }
     }
@@ -100,90 +70,58 @@ impl Queue {
     /// Returns the best health among the consumers that are worth waiting for.
     pub(super) fn best_health(&self) -> Option<Health> {
         let reading = self.consumers.iter().filter(|consumer| consumer.is_reading());
-        reading
-            .map(|consumer| self.health.of(consumer.results))
-            .chain(self.health.restarting())
-            .min()
-    }
-
-    fn is_among(&self, best: Option<Health>, consumer: &Consumer) -> bool {
-        best.is_none_or(|best| self.health.of(consumer.results) <= best)
-    }
-
-    fn is_isolating(&self) -> bool {
-        self.consumers.iter().any(Consumer::is_isolated)
-    }
-
-    /// Assigns one message that needs isolation. Returns false if there is none, or no consumer for it.
-    fn assign_suspect(
-        &mut self,
-        is_eligible: impl Fn(&Self, &Consumer) -> bool,
-        out: &mut Vec<Output>,
-    ) -> bool {
-        let Some(suspect) = self.unassigned.first_suspect() else { return false };
-        let Some((index, _)) = self.choose_consumer(suspect, 1, is_eligible) else { return false };
-        self.assign_reserved(index, suspect.first, false, out);
-        true
-    }
-
-    fn assign_reserved(&mut self, index: u32, seq: u64, is_trial: bool, out: &mut Vec<Output>) {
-        let mut message = self.unassigned.remove(seq).expect("invariant: the caller has found it");
-        message.attempts.is_trial = is_trial;
-        let consumer = self.consumers.get(index).map(|consumer| (consumer.conn, consumer.results));
-        tracing::debug!(seq, ?consumer, attempts = ?message.attempts, "a reserved message is assigned");
-        self.assign_to(index, message, out);
+        let restarting = self.restart_deadline.map(|_| RESTARTING);
+        reading.map(|consumer| consumer.results.health()).chain(restarting).min()
     }
 
     /// Assigns the other messages, each range in equal parts.
-    fn assign_ready(
-        &mut self,
-        is_eligible: impl Fn(&Self, &Consumer) -> bool,
-        out: &mut Vec<Output>,
-    ) {
+    fn assign_ready(&mut self, is_eligible: impl Fn(&Consumer) -> bool, out: &mut Vec<Output>) {
         while let Some(range) = self.unassigned.first_ready() {
             let last = range.last();
             let part = (range.block.count() / self.free.len().max(1) as u32).max(1);
-            while let Some(rest) = self.unassigned.first_ready().filter(|rest| rest.last() == last)
-            {
-                let Some((index, count)) = self.choose_consumer(rest, part, &is_eligible) else {
+            while self.unassigned.first_ready().is_some_and(|rest| rest.last() == last) {
+                if !self.assign_first(Unassigned::first_ready, part, &is_eligible, out) {
                     return;
-                };
-                let Some(front) = self.unassigned.pop_ready(count) else { return };
-                self.assign_to(index, front, out);
+                }
             }
         }
     }
 
-    /// Returns the consumer that gets the front of this range, and how many messages it gets.
-    fn choose_consumer(
-        &self,
-        range: &MessageRange,
-        part: u32,
-        is_eligible: impl Fn(&Self, &Consumer) -> bool,
-    ) -> Option<(u32, u32)> {
+    /// Assigns up to `max` messages of a range. Returns false if there is none, or no consumer for it.
+    fn assign_first(
+        &mut self,
+        range: fn(&Unassigned) -> Option<&MessageRange>,
+        max: u32,
+        is_eligible: impl Fn(&Consumer) -> bool,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        let Some(range) = range(&self.unassigned) else { return false };
         let free = self.free.iter().filter_map(|rank| self.consumers.get(rank.index));
         let mut candidates =
-            free.filter(|consumer| consumer.accepts(range) && is_eligible(self, consumer));
-        let first = candidates.next()?;
+            free.filter(|consumer| consumer.wanted(range) > 0 && is_eligible(consumer));
+        let Some(first) = candidates.next() else { return false };
         // Prefer another consumer than the last one, unless the message would wait there for a busy program.
         let other = if range.last_consumer == Some(first.conn) { candidates.next() } else { None };
         let other = other.filter(|other| other.awaits_next() || !first.awaits_next());
-        other.into_iter().chain([first]).find_map(|consumer| {
-            let count = consumer.fitting(range, part);
-            (count > 0).then_some((consumer.index, count))
-        })
+        let has_room = |consumer: &&Consumer| consumer.fitting(range, 1) > 0;
+        let Some(chosen) = other.into_iter().chain([first]).find(has_room) else { return false };
+        self.assign_to(chosen.index, range.first, chosen.fitting(range, max), out);
+        true
     }
 
-    fn assign_to(&mut self, index: u32, range: MessageRange, out: &mut Vec<Output>) {
+    fn assign_to(&mut self, index: u32, seq: u64, count: u32, out: &mut Vec<Output>) {
+        let range = self.unassigned.remove(seq, count).expect("invariant: the caller has found it");
         self.turn += 1;
-        let Some(consumer) = self.consumers.get_mut(index) else { return };
+        let consumer = &mut self.consumers[index];
         consumer.turn = self.turn;
         consumer.assign(range);
         self.update(index, out);
     }
 }
 
+fn is_among(best: Option<Health>, consumer: &Consumer) -> bool {
+    best.is_none_or(|best| consumer.results.health() <= best)
+}
+
 /// The time between two trials of a consumer.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
-/// After an isolation, other messages go first for so many times as long.
-const ISOLATION_PAUSE_FACTOR: u32 = 4;

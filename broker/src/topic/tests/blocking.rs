@@ -97,7 +97,9 @@ fn more_than_was_granted_is_refused_while_the_topic_blocks() {
 
 #[test]
 fn blocks_with_receipts_have_eight_windows_unless_memory_is_short() {
-    for (memory, expected) in [(100 * WINDOW, 8..9), (10 * WINDOW, 1..6)] {
+    for (memory, expected, why) in
+        [(100 * WINDOW, 8..9, RefusedWhy::Overrun), (6 * WINDOW, 1..6, RefusedWhy::Memory)]
+    {
         let mut harness = queue(OverflowPolicy::Block, 1);
         harness.memory.set_limit(memory);
         harness.publish(9, one_byte_messages(1)).expect("accepted");
@@ -105,7 +107,7 @@ fn blocks_with_receipts_have_eight_windows_unless_memory_is_short() {
             |receipt| harness.submit(9, Some(receipt), block(["x".repeat(WINDOW - 4)]));
         let parked = (0..20).take_while(|receipt| submit(*receipt).is_ok()).count();
         assert!(expected.contains(&parked), "{parked}");
-        assert_eq!(submit(20), Err(RefusedWhy::Overrun));
+        assert_eq!(submit(20), Err(why));
     }
 }
 

@@ -84,8 +84,7 @@ impl RandomTest {
         let sent = block(&messages);
         let largest = messages.iter().map(Bytes::len).max().unwrap_or(0);
         let bytes = sent.bytes().len();
-        let has_spare_memory = self.harness.memory.used() <= self.harness.memory.limit() / 2;
-        let window = if receipt.is_some() && has_spare_memory { 8 * WINDOW } else { WINDOW };
+        let window = if receipt.is_some() { 8 * WINDOW } else { WINDOW };
         let expected = if self.model.config.max_message_size < largest {
             Err(RefusedWhy::TooLarge)
         } else if self.model.has_parked() && window <= self.model.parked_bytes(from) {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::harness::{ALL, ReceivedItem, TopicHarness, TopicOutput, config, one_byte_messages};
 use crate::{
     OverflowPolicy, Routing, TopicConfig,
-    topic::{FetchLimit, Router},
+    topic::FetchLimit,
     wire::{AckKind, RefusedWhy},
 };
 
@@ -292,8 +292,14 @@ impl RandomTest {
         let unacked = self.messages.values().filter(|state| is_unacked(state)).count();
         assert!(unacked as u64 <= stats.queued.messages);
         let timeout = self.messages.values().filter_map(deadline).min();
-        let Router::Queue(queue) = &self.harness.topic.router else { panic!("no queue") };
-        assert_eq!(self.harness.topic.deadline(), timeout.into_iter().chain(queue.review_at).min());
+        let deadline = self.harness.topic.deadline();
+        if deadline != timeout {
+            // Only the review for a message that has failed may come earlier, and it takes 5 s at most.
+            let review = deadline.expect("a timeout has a deadline");
+            assert!(self.messages.values().any(|state| matches!(state, MessageState::Queued(1..))));
+            assert!(review <= self.harness.now + Duration::from_secs(5));
+            assert!(timeout.is_none_or(|timeout| review < timeout));
+        }
     }
 
     /// Lets one consumer take and ack all messages.
@@ -311,6 +317,7 @@ impl RandomTest {
                 }
             }
             self.harness.ack(6, &runs);
+            self.handle_outputs();
             self.number();
         }
         self.handle_outputs();

@@ -1,0 +1,122 @@
+//! Publishers wait at a full queue in their order, and hold up no other topic. Time is virtual.
+
+use std::future::poll_fn;
+
+use futures_util::{FutureExt, future::join_all};
+use rumormill_broker::{Client, ClientError, PublishBatch, PublishError, Receipt};
+use tokio::{task::JoinSet, time::timeout};
+
+use super::{
+    scenario::SECOND,
+    test_broker::{TestBroker, name},
+    workers::pass,
+};
+
+#[tokio::test(start_paused = true)]
+async fn publishers_at_a_full_queue_hold_up_no_other_topic() {
+    for has_publisher in [false, true] {
+        let server = TestBroker::new("mem").await;
+        let client = server.client().await;
+        let mut tasks = JoinSet::new();
+        for _ in 0..500 {
+            let client = client.clone();
+            tasks.spawn(async move {
+                if has_publisher {
+                    client.publisher(name("queue")).publish_when_room(&JOB[..]).await.unwrap();
+                } else {
+                    client.publish_to("queue", &JOB[..]).await.unwrap();
+                }
+            });
+        }
+        pass(SECOND).await;
+        let others = async {
+            for _ in 0..30 {
+                client.publish_to("fan", &JOB[..]).await.unwrap();
+                client.publisher(name("fan")).publish_when_room(&JOB[..]).await.unwrap();
+                let mut batch = PublishBatch::default();
+                batch.push(&JOB[..]);
+                client.publish_batch_to("fan", &mut batch).await.unwrap();
+            }
+        };
+        timeout(SECOND, others).await.expect("no wait");
+        tokio::spawn(drain(server));
+        timeout(SECOND, tasks.join_all()).await.expect("room");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishers_keep_their_order_and_are_woken_once() {
+    let server = TestBroker::new("mem").await;
+    let client = server.client().await;
+    let publish = |seq: u64| {
+        let len = 1_000 + seq as usize * 7_919 % 18_000;
+        let mut receipt = client.publish_to("queue", &JOB[..len]).into_future();
+        let mut polls = 0;
+        tokio::spawn(poll_fn(move |context| {
+            polls += 1;
+            receipt.poll_unpin(context).map(|receipt| (receipt.unwrap().seq, polls))
+        }))
+    };
+    let tasks = Vec::from_iter((1..=7_000).map(publish));
+    pass(SECOND).await;
+    tokio::spawn(drain(server));
+    for (seq, outcome) in (1..).zip(join_all(tasks).await) {
+        assert_eq!(outcome.unwrap(), (seq, 2));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn twenty_clients_wait_at_a_full_queue() {
+    let server = TestBroker::new("mem").await;
+    let mut clients = Vec::new();
+    for _ in 0..20 {
+        clients.push(publish_jobs(&server.client().await, 100).await);
+    }
+    server.client().await.publish_to("block", &JOB[..]).await.unwrap();
+    tokio::spawn(drain(server));
+    for tasks in clients {
+        for receipt in tasks.join_all().await {
+            receipt.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_whose_wait_is_cancelled_or_times_out_is_never_sent() {
+    let server = TestBroker::new("mem").await;
+    let client = server.client().await;
+    publish_jobs(&client, 500).await.shutdown().await;
+    let accepted = client.stats().published;
+    let late = client.publish_to("queue", &JOB[..]).await;
+    assert!(matches!(late, Err(ClientError::Publish(PublishError::Full))), "{late:?}");
+    // This one is not polled again, and the next one does not depend on that.
+    let mut idle = client.publish_to("queue", &JOB[..]).into_future();
+    assert!((&mut idle).now_or_never().is_none());
+    tokio::spawn(drain(server));
+    assert_eq!(client.publish_to("queue", "last").await.unwrap().seq, accepted + 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn closing_the_client_ends_the_waits() {
+    let server = TestBroker::new("mem").await;
+    let client = server.client().await;
+    let tasks = publish_jobs(&client, 500).await;
+    let _ = client.close(SECOND).await;
+    let mut outcomes = timeout(SECOND, tasks.join_all()).await.unwrap();
+    outcomes.retain(|outcome| matches!(outcome, Err(ClientError::Publish(PublishError::Closed))));
+    assert_eq!(outcomes.len() as u64, 500 - client.stats().published);
+}
+
+async fn publish_jobs(client: &Client, count: usize) -> JoinSet<Result<Receipt, ClientError>> {
+    let tasks = (0..count).map(|_| client.publish_to("queue", &JOB[..]).into_future()).collect();
+    pass(SECOND).await;
+    tasks
+}
+
+async fn drain(server: TestBroker) {
+    let mut queue = server.subscribe("queue").await;
+    while queue.next().await.is_some() {}
+}
+
+/// 168 of these fill the queue, and as many fill a client's buffer.
+static JOB: [u8; 100_000] = [0; 100_000];
