@@ -43,7 +43,7 @@ pub struct Limits {
     /// Bytes that one conn may publish to one topic before the broker grants more; 1 MiB by
     /// default, at least the longest message of any topic. While the topic is full and blocks,
     /// messages beyond the window are refused. Those with receipts have eight windows, as long as
-    /// a quarter of `memory` is free.
+    /// about 28 % of `memory` is free.
     pub publish_window: usize,
     /// Control frames, such as receipts, refusals and credit, that may wait for one conn, 16 to
     /// 1,000,000; 4,096 by default. While there are more, the broker does not read from the conn.

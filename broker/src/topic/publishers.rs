@@ -117,7 +117,7 @@ impl Publishers {
             Ok(())
         } else if receipt.is_none() || parked >= self.window * MAX_RECEIPT_WINDOWS {
             Err(RefusedWhy::Overrun)
-        } else if context.memory.is_short() {
+        } else if context.memory.is_short_after(context.memory.limit() / MEMORY_MARGIN_DIVISOR) {
             // The rest is for the topics that are not full.
             Err(RefusedWhy::Memory)
         } else {
@@ -221,3 +221,6 @@ impl Publishers {
         }
     }
 }
+
+/// Further windows end this part of the memory before it is short, which would evict kept messages.
+const MEMORY_MARGIN_DIVISOR: usize = 32;

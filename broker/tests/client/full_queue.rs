@@ -3,11 +3,14 @@
 use std::future::poll_fn;
 
 use futures_util::{FutureExt, future::join_all};
-use rumormill_broker::{Client, ClientError, PublishBatch, PublishError, Receipt};
+use rumormill_broker::{
+    Client, ClientError, PublishBatch, PublishError, Receipt, Retention, StartAt,
+};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::{
     scenario::SECOND,
+    scripted_broker::message,
     test_broker::{TestBroker, name},
     workers::pass,
 };
@@ -79,6 +82,20 @@ async fn twenty_clients_wait_at_a_full_queue() {
             receipt.unwrap();
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn too_many_clients_at_a_full_queue_evict_no_kept_message() {
+    let server = TestBroker::new("mem").await;
+    let mut retention = Retention::default();
+    retention.messages = 1;
+    server.broker.set_retention([(name("fan"), retention)].into());
+    let client = server.client().await;
+    client.publish_to("fan", "kept").await.unwrap();
+    let clients = join_all((0..30).map(|_| server.client())).await;
+    let _tasks = join_all(clients.iter().map(|client| publish_jobs(client, 100))).await;
+    let mut fan = client.subscribe_to("fan").start(StartAt::Last).await.unwrap();
+    assert_eq!(message(&mut fan).await.payload, "kept");
 }
 
 #[tokio::test(start_paused = true)]
