@@ -77,7 +77,11 @@ fn welcome(inner: &BrokerInner, hello: &Hello, info: &Info, limits: &Limits) -> 
     let mut nonce = rand::random();
     if hello.wants_pulls() {
         InProgress::offer(&mut nonce);
-        Welcome::allow_rejoin(&mut nonce);
+        // A bad message then costs the others a further delivery, which a lower limit cannot spare.
+        let config = inner.current_config();
+        if config.get().topics.values().all(|topic| topic.max_deliveries >= MIN_REJOIN_DELIVERIES) {
+            Welcome::allow_rejoin(&mut nonce);
+        }
     }
     let broker = inner.key.as_ref().map(|key| {
         let node = key.node();
@@ -136,3 +140,6 @@ impl From<rumormill_transport_api::Error> for HandshakeError {
         Self::Disconnected
     }
 }
+
+/// The lowest `max_deliveries` with which clients may join second deliveries.
+const MIN_REJOIN_DELIVERIES: u8 = 5;

@@ -220,7 +220,7 @@ impl Consumer {
     /// Returns how many messages of a range it may get, if its window has room.
     pub(super) fn wanted(&self, range: &MessageRange) -> u64 {
         let stage = range.attempts.stage;
-        // A client joins consecutive second deliveries, and does not know whether they are the last.
+        // A client joins consecutive second deliveries, even if a reload has made them the last.
         let may_be_joined = range.attempts.possible == 1 && range.first == self.last_seq + 1;
         // A broken consumer would fail all that it has prefetched, even if a better one comes.
         let is_at_risk = (stage == Stage::Last && may_be_joined)

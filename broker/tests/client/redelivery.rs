@@ -310,10 +310,14 @@ async fn a_last_delivery_goes_to_the_worker_with_the_fewest_failures() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_second_delivery_that_is_not_the_last_is_joined_again() {
-    for (max_deliveries, expected) in [(2, &[1][..]), (3, &[64, 1]), (5, &[64, 1, 1, 1])] {
-        let config = TopicConfig { max_deliveries, ..TopicConfig::queue() };
-        let Queue { server: _server, client, jobs } = Queue::new(config, None, 1_000).await;
+async fn only_a_second_delivery_of_five_or_more_is_joined_again() {
+    let cases = [(5, 2, &[1][..]), (3, 3, &[1, 1]), (4, 4, &[1, 1, 1]), (5, 5, &[64, 1, 1, 1])];
+    for (before_reload, max_deliveries, expected) in cases {
+        let config = TopicConfig { max_deliveries: before_reload, ..TopicConfig::queue() };
+        let Queue { server, client, jobs } = Queue::new(config, None, 1_000).await;
+        let mut config = server.broker.config();
+        config.topics.values_mut().for_each(|topic| topic.max_deliveries = max_deliveries);
+        server.broker.reload(config).unwrap();
         jobs.unsubscribe().await;
         let mut rows =
             client.subscribe_to(JOBS).ack_policy(AckPolicy::Manual).join_batches().await.unwrap();
