@@ -25,6 +25,7 @@ pub(crate) mod counters;
 pub(crate) mod page;
 pub(crate) mod response;
 pub(crate) mod server;
+pub(crate) mod tcp_table;
 
 #[cfg(unix)]
 pub use self::server::inherit;

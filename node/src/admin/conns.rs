@@ -44,6 +44,7 @@ use self::{
 use super::{
     counters::{AdminCounters, add},
     response::Body,
+    tcp_table::SocketId,
 };
 use crate::admin::server::SHUTDOWN_TIMEOUT;
 
@@ -52,18 +53,10 @@ pub(crate) trait AdminListener: Send + 'static {
     type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
     const INGRESS: Ingress;
     fn accept(&mut self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
-    /// Has the system end a conn whose client acks nothing for so long. `None` restores its default.
-    fn set_ack_timeout(_stream: &Self::Stream, _timeout: Option<Duration>) {}
-}
-
-/// The extension of a response whose conn has to end soon after the host of its client has vanished.
-///
-/// The system would also end a conn whose client pauses with a full buffer. So other streams do without, and so does
-/// this one while its client is busy with a long call.
-#[derive(Clone)]
-pub(crate) struct NeedsAcks {
-    /// Returns for how long the client has had its oldest open call.
-    pub(crate) busy_time: Arc<dyn Fn() -> Duration + Send + Sync>,
+    /// Returns the socket of a conn whose client can be cut off from the node.
+    fn socket_id(_stream: &Self::Stream) -> Option<SocketId> {
+        None
+    }
 }
 
 /// The listener that has accepted a request.
@@ -118,10 +111,9 @@ impl AdminListener for TcpListener {
         Ok(stream)
     }
 
-    /// Keepalive sends no probe while a heartbeat is unacked, and Linux retransmits that for 15 minutes.
     #[cfg(target_os = "linux")]
-    fn set_ack_timeout(stream: &TcpStream, timeout: Option<Duration>) {
-        SockRef::from(stream).set_tcp_user_timeout(timeout).unwrap_or_default();
+    fn socket_id(stream: &TcpStream) -> Option<SocketId> {
+        Some(SocketId(rustix::fs::fstat(stream).ok()?.st_ino))
     }
 }
 
@@ -214,6 +206,7 @@ struct Shared<H> {
 
 /// One conn, as its requests and its timer share it.
 struct Conn<S> {
+    socket: Option<SocketId>,
     stream: SharedStream<S>,
     idle: IdleConn,
     permit: ConnPermit,
@@ -221,7 +214,6 @@ struct Conn<S> {
     has_request: AtomicBool,
     /// Whether the last request has its response, and a further one may follow.
     is_kept: AtomicBool,
-    needs_acks: watch::Sender<Option<NeedsAcks>>,
 }
 
 /// Why a conn has ended.
@@ -240,13 +232,13 @@ impl<H: RequestHandler> Shared<H> {
     ) {
         let _gauge = self.handler.counters().conn();
         let conn = Conn {
+            socket: L::socket_id(&stream),
             stream: SharedStream::new(stream),
             idle,
             permit: ConnPermit(Mutex::new(permit)),
             deadline: watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT)),
             has_request: AtomicBool::new(false),
             is_kept: AtomicBool::new(false),
-            needs_acks: watch::Sender::new(None),
         };
         let serving = async {
             let service = service_fn(|request| self.respond(request, &conn));
@@ -267,7 +259,6 @@ impl<H: RequestHandler> Shared<H> {
             () = conn.idle.evicted() => End::Evicted,
             // Any other error concerns the client alone, which sees it, too.
             result = serving => if result.as_ref().is_err_and(is_timeout) { End::TimedOut } else { End::Closed },
-            never = conn.adjust_ack_timeout(L::set_ack_timeout) => match never {},
         };
         match (end, conn.has_request.load(Relaxed)) {
             (End::Closed, _) => return,
@@ -286,7 +277,7 @@ impl<H: RequestHandler> Shared<H> {
 
     async fn respond<S>(
         &self,
-        request: Request<Incoming>,
+        mut request: Request<Incoming>,
         conn: &Conn<S>,
     ) -> Result<Response<Body>, Infallible> {
         conn.has_request.store(true, Relaxed);
@@ -295,12 +286,10 @@ impl<H: RequestHandler> Shared<H> {
         if is_trusted {
             conn.idle.mark_active();
         }
+        request.extensions_mut().insert(conn.socket);
         let wants_more = wants_keep_alive(&request);
         let mut response =
             self.handler.handle(self.ingress, request, &conn.deadline, &conn.permit).await;
-        if let Some(needs_acks) = response.extensions_mut().remove() {
-            conn.needs_acks.send_replace(Some(needs_acks));
-        }
         let is_last = response.body().size_hint().upper().is_none()
             || response.headers().contains_key(CONNECTION);
         if is_trusted
@@ -330,17 +319,6 @@ impl<H: RequestHandler> Shared<H> {
 }
 
 impl<S> Conn<S> {
-    /// Waits for a response that [`NeedsAcks`], and then keeps its timeout current.
-    async fn adjust_ack_timeout(&self, set: fn(&S, Option<Duration>)) -> Infallible {
-        drop(self.needs_acks.subscribe().wait_for(Option::is_some).await);
-        loop {
-            let busy_time = self.needs_acks.borrow().as_ref().map(|needs| (needs.busy_time)());
-            let applies = busy_time.is_some_and(|time| time + 2 * ACK_CHECK_INTERVAL < ACK_TIMEOUT);
-            self.stream.with(|stream| set(stream, applies.then_some(ACK_TIMEOUT)));
-            sleep_until(Instant::now() + ACK_CHECK_INTERVAL).await;
-        }
-    }
-
     /// Waits until the client has missed a deadline, or has left the conn idle for too long.
     async fn expired(&self) -> End {
         loop {
@@ -404,10 +382,6 @@ const MAX_CONNS: u64 = 2048;
 /// many clients ignore the hint. So the sum is longer than pools keep a conn, and is a prime, which no round interval meets.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(611);
 const KEEP_ALIVE_HINT: &str = "timeout=600";
-/// How long a response that [`NeedsAcks`] may go without one.
-const ACK_TIMEOUT: Duration = Duration::from_secs(45);
-/// How often such a conn checks whether its client is busy.
-const ACK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two warnings of one kind.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// What a conn gets that has to give way before its request has arrived.

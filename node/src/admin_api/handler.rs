@@ -36,6 +36,7 @@ use crate::{
         page,
         response::{Body, HttpError},
         server::OpenCall,
+        tcp_table::SocketId,
     },
     json::ErrorReply,
 };
@@ -67,6 +68,7 @@ pub(super) struct Request<'a> {
     pub(super) grant: &'a Grant,
     pub(super) query: Query<'a>,
     pub(super) headers: &'a HeaderMap,
+    pub(super) socket: Option<SocketId>,
     target: Target,
     body: &'a mut Incoming,
     conn_deadline: &'a watch::Sender<Option<Instant>>,
@@ -174,12 +176,12 @@ impl Handler {
         let handle = routes::find(&head.method, path)?;
         let is_name = |name: &str| target.node().is_some_and(|node| is_name_of_member(node, name));
         let query = Query::parse(head.uri.query().unwrap_or_default(), is_name)?;
-        let headers = &head.headers;
         let mut request = Request {
             handler: self,
             grant,
             query,
-            headers,
+            headers: &head.headers,
+            socket: head.extensions.get().copied().flatten(),
             target,
             body,
             conn_deadline,

@@ -16,7 +16,7 @@ use rumormill_protocol::{Forwarded, ServeError};
 use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
 use tokio::{
     sync::{mpsc, oneshot},
-    task::JoinSet,
+    task::{JoinSet, spawn_blocking},
     time::{Instant, sleep_until},
 };
 use tracing::{debug, warn};
@@ -25,6 +25,7 @@ use self::workers::{QueuedCall, Workers};
 use super::limit::MAX_STREAMS;
 use crate::{
     Node,
+    admin::tcp_table::{SocketId, cut_off_sockets},
     json::{IncomingCall, Payload},
     node::{VACANCY_TIMEOUT, WeakNode},
 };
@@ -34,7 +35,7 @@ use crate::{
 pub(super) struct Served(Arc<Mutex<Table>>);
 
 /// What a client asks to serve.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Offer {
     pub(super) protocol: String,
     /// Its name among the workers that share the protocol. Without one, it serves alone.
@@ -42,6 +43,7 @@ pub(super) struct Offer {
     /// The nodes that may call, unless all may.
     pub(super) callers: Option<BTreeSet<NodeId>>,
     pub(super) concurrency: usize,
+    pub(super) socket: Option<SocketId>,
 }
 
 /// Why an offer was refused. Nothing has changed.
@@ -77,6 +79,7 @@ pub(super) struct Server {
     calls: mpsc::Receiver<QueuedCall>,
 }
 
+#[derive(Default)]
 struct Table {
     /// For servers and calls. It begins at a random number, so that a late reply to a call from before a restart
     /// of the node answers no other call.
@@ -85,6 +88,8 @@ struct Table {
     protocols: BTreeMap<String, Weak<Workers>>,
     /// The protocols that have lost their last worker, each with the task that frees its name.
     vacant: BTreeMap<String, JoinSet<()>>,
+    /// Runs [`follow_sockets`] from the first worker over TCP on.
+    socket_task: JoinSet<()>,
     reporter: Reporter,
     /// Whether a second reporter was logged.
     has_warned: bool,
@@ -94,32 +99,31 @@ struct Table {
 
 struct OpenCall {
     server: u64,
-    taken_at: Instant,
     reply: oneshot::Sender<Forwarded>,
 }
 
 impl Served {
     pub(super) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Table {
-            next_id: rand::random_range(0..MAX_FIRST_ID),
-            protocols: BTreeMap::new(),
-            vacant: BTreeMap::new(),
-            reporter: Reporter::default(),
-            has_warned: false,
-            calls: BTreeMap::new(),
-        })))
+        let next_id = rand::random_range(0..MAX_FIRST_ID);
+        Self(Arc::new(Mutex::new(Table { next_id, ..Table::default() })))
     }
 
     pub(super) fn serve(&self, node: &Node, offer: Offer) -> Result<Server, OfferError> {
         let name = &offer.protocol;
         let mut table = self.0.lock();
         let id = table.take_id();
+        if offer.socket.is_some() && table.socket_task.is_empty() {
+            table.socket_task.spawn(boxed(follow_sockets(Arc::downgrade(&self.0))));
+        }
+        for old in table.workers(name).and_then(|all| all.replaced_by(&offer)).unwrap_or_default() {
+            self.remove(&mut table, node, name, old);
+        }
         let others = table.workers(name);
         let workers =
             others.clone().unwrap_or_else(|| Workers::new(node, name, offer.callers.clone()));
         let calls = workers.add(id, &offer)?;
         if others.is_some() {
-            workers.update_concurrency(node);
+            workers.update_concurrency();
         } else {
             let protocol = workers.protocol().replacing(table.vacant.contains_key(name));
             node.protocols().serve(protocol)?;
@@ -182,7 +186,7 @@ impl Served {
             return;
         };
         if workers.remove_unless_last(id) {
-            return workers.update_concurrency(node);
+            return workers.update_concurrency();
         }
         table.protocols.remove(protocol);
         let has_reporter_gone = match &table.reporter {
@@ -238,7 +242,7 @@ impl Server {
             // A client need not reply to calls whose deadline has passed.
             table.calls.retain(|_, call| !call.reply.is_closed());
             let id = table.take_id();
-            table.calls.insert(id, OpenCall { server: self.id, taken_at: Instant::now(), reply });
+            table.calls.insert(id, OpenCall { server: self.id, reply });
             drop(table);
             return Some(IncomingCall {
                 id,
@@ -252,18 +256,6 @@ impl Server {
                 payload: Payload::new(&request),
             });
         }
-    }
-
-    /// Returns a function that returns for how long the client has had its oldest open call.
-    pub(super) fn busy_time(&self) -> Arc<dyn Fn() -> Duration + Send + Sync> {
-        let id = self.id;
-        let served = self.served.clone();
-        Arc::new(move || {
-            let table = served.0.lock();
-            let oldest =
-                table.calls.values().find(|call| call.server == id && !call.reply.is_closed());
-            oldest.map(|call| call.taken_at.elapsed()).unwrap_or_default()
-        })
     }
 
     /// Whether its stream has ended because a client has [stopped](Served::stop) it, and not with the node.
@@ -296,5 +288,17 @@ impl Table {
     }
 }
 
+/// Notes which workers are cut off. Their conns stay open, so they serve again when their network is back.
+async fn follow_sockets(table: Weak<Mutex<Table>>) {
+    while let Ok(sockets) = spawn_blocking(cut_off_sockets).await {
+        let Some(table) = table.upgrade() else { return };
+        let all = Vec::from_iter(table.lock().protocols.values().filter_map(Weak::upgrade));
+        drop(table);
+        all.into_iter().for_each(|workers| workers.set_cut_off(&sockets));
+        sleep_until(Instant::now() + SOCKET_CHECK_INTERVAL).await;
+    }
+}
+
+const SOCKET_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Ids stay below 2^53, up to which JavaScript's numbers are exact.
 const MAX_FIRST_ID: u64 = 1 << 52;

@@ -2,6 +2,8 @@
 
 mod calls;
 mod conns;
+#[cfg(target_os = "linux")]
+mod outages;
 mod readiness;
 mod released_bytes;
 mod services;

@@ -21,10 +21,6 @@ impl<S> SharedStream<S> {
         Self { stream: Mutex::new(stream), is_write_blocked: AtomicBool::new(false) }
     }
 
-    pub(super) fn with(&self, access: impl FnOnce(&S)) {
-        access(&self.stream.lock());
-    }
-
     /// Whether the last write waits for the client to read.
     pub(super) fn is_write_blocked(&self) -> bool {
         self.is_write_blocked.load(Relaxed)

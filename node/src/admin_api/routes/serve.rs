@@ -9,10 +9,7 @@ use rumormill_transport_api::{NodeId, excerpt};
 
 use super::{Reply, Request};
 use crate::{
-    admin::{
-        conns::NeedsAcks,
-        response::{HttpError, empty_response},
-    },
+    admin::response::{HttpError, empty_response},
     admin_api::{
         event_stream::{Feed, StreamState},
         served::{Offer, OfferError},
@@ -31,13 +28,9 @@ pub(super) async fn serve(mut request: Request<'_>) -> Reply {
     }
     let node = request.node()?;
     let permit = request.acquire(|limits| &limits.subscriptions).await?;
-    let server =
-        request.handler.served.serve(&node, Offer { protocol, worker, callers, concurrency });
-    let server = server.map_err(serve_error)?;
-    let needs_acks = NeedsAcks { busy_time: server.busy_time() };
-    let mut response = StreamState::new(&request, Feed::Calls(server), permit).into_response();
-    response.extensions_mut().insert(needs_acks);
-    Ok(response)
+    let offer = Offer { protocol, worker, callers, concurrency, socket: request.socket };
+    let server = request.handler.served.serve(&node, offer).map_err(serve_error)?;
+    Ok(StreamState::new(&request, Feed::Calls(server), permit).into_response())
 }
 
 /// Completes a call. It needs no permit, since each open call has only one reply.

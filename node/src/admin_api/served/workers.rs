@@ -9,10 +9,10 @@ use bytes::Bytes;
 use rumormill_protocol::{Caller, Forwarded, Protocol};
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::sync::{mpsc, oneshot};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::{Offer, OfferError};
-use crate::{Node, node::WeakNode};
+use crate::{Node, admin::tcp_table::SocketId, node::WeakNode};
 
 /// The clients that serve one protocol.
 pub(super) struct Workers {
@@ -36,8 +36,9 @@ pub(super) struct QueuedCall {
 
 struct Worker {
     id: u64,
-    name: Option<String>,
-    concurrency: usize,
+    offer: Offer,
+    /// Whether its host acks nothing. It gets no calls meanwhile, and a new worker may replace it.
+    is_cut_off: bool,
     /// Whether it has not replied since it was last chosen. Deadlines end the calls of a hung worker, so it looks idle.
     is_silent: bool,
     /// Each of its calls holds a clone until it has its reply, which keeps the stream of a stopped worker open.
@@ -76,22 +77,34 @@ impl Workers {
         offer: &Offer,
     ) -> Result<mpsc::Receiver<QueuedCall>, OfferError> {
         let mut all = self.all.lock();
-        let name = offer.worker.clone();
-        if all.iter().any(|other| name.is_none() || other.name.is_none() || other.name == name) {
+        if all.iter().any(|other| other.excludes(offer)) {
             return Err(OfferError::Taken);
         }
         if offer.callers != self.callers {
             return Err(OfferError::OtherCallers);
         }
         let (calls, receiver) = mpsc::channel(1);
-        all.push_front(Worker {
-            id,
-            name,
-            concurrency: offer.concurrency,
-            is_silent: false,
-            calls,
-        });
+        let offer = offer.clone();
+        all.push_front(Worker { id, offer, is_cut_off: false, is_silent: false, calls });
         Ok(receiver)
+    }
+
+    /// Returns the workers that keep an offer out, if all of them are cut off.
+    pub(super) fn replaced_by(&self, offer: &Offer) -> Option<Vec<u64>> {
+        let all = self.all.lock();
+        let rivals = all.iter().filter(|old| old.excludes(offer) || offer.callers != self.callers);
+        rivals.map(|old| old.is_cut_off.then_some(old.id)).collect()
+    }
+
+    pub(super) fn set_cut_off(&self, sockets: &BTreeSet<SocketId>) {
+        for worker in self.all.lock().iter_mut() {
+            let is_cut_off = worker.offer.socket.is_some_and(|socket| sockets.contains(&socket));
+            if is_cut_off && !worker.is_cut_off {
+                warn!(protocol = self.protocol, "a worker gets no calls until its host acks again");
+            }
+            worker.is_cut_off = is_cut_off;
+        }
+        self.update_concurrency();
     }
 
     /// Returns whether other workers are left.
@@ -107,7 +120,8 @@ impl Workers {
     }
 
     /// Lets the protocol run as many calls as its workers take, beside those that stopping ones still have.
-    pub(super) fn update_concurrency(&self, node: &Node) {
+    pub(super) fn update_concurrency(&self) {
+        let Some(node) = self.node.upgrade() else { return };
         if let Some(stopping) = &mut *self.stopping.lock() {
             stopping.retain(|calls| calls.strong_count() > 0);
             let unfinished: usize = stopping.iter().map(mpsc::WeakSender::strong_count).sum();
@@ -120,11 +134,12 @@ impl Workers {
     }
 
     pub(super) fn id_of(&self, name: Option<&str>) -> Option<u64> {
-        self.all.lock().iter().find(|worker| worker.name.as_deref() == name).map(|worker| worker.id)
+        Some(self.all.lock().iter().find(|worker| worker.offer.worker.as_deref() == name)?.id)
     }
 
     fn concurrency(&self) -> usize {
-        self.all.lock().iter().map(|worker| worker.concurrency).sum()
+        let all = self.all.lock();
+        all.iter().filter(|worker| !worker.is_cut_off).map(|worker| worker.offer.concurrency).sum()
     }
 
     async fn forward(self: Arc<Self>, caller: Caller, request: Bytes) -> Forwarded {
@@ -155,9 +170,12 @@ impl Workers {
     /// Returns the worker that uses the least part of its concurrency. Equal ones take turns.
     fn choose(&self) -> Option<mpsc::Sender<QueuedCall>> {
         let mut all = self.all.lock();
-        let connected = all.iter().enumerate().filter(|(_, worker)| !worker.calls.is_closed());
+        let connected = all
+            .iter()
+            .enumerate()
+            .filter(|(_, worker)| !worker.calls.is_closed() && !worker.is_cut_off);
         let (index, _) = connected.min_by_key(|(_, worker)| {
-            ((worker.calls.strong_count() - 1) * 1024 / worker.concurrency, worker.is_silent)
+            ((worker.calls.strong_count() - 1) * 1024 / worker.offer.concurrency, worker.is_silent)
         })?;
         let mut worker = all.remove(index)?;
         worker.is_silent = true;
@@ -167,12 +185,17 @@ impl Workers {
     }
 }
 
+impl Worker {
+    /// Whether one of the two serves alone, or both have one name.
+    fn excludes(&self, new: &Offer) -> bool {
+        self.offer.worker.is_none() || new.worker.is_none() || self.offer.worker == new.worker
+    }
+}
+
 impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        let has_stopping =
-            self.0.stopping.lock().as_ref().is_some_and(|workers| !workers.is_empty());
-        if has_stopping && let Some(node) = self.0.node.upgrade() {
-            self.0.update_concurrency(&node);
+        if self.0.stopping.lock().as_ref().is_some_and(|workers| !workers.is_empty()) {
+            self.0.update_concurrency();
         }
     }
 }

@@ -89,7 +89,7 @@ impl MemoryServer {
         server
     }
 
-    pub(super) fn listen(&self, listener: impl AdminListener) {
+    fn listen(&self, listener: impl AdminListener) {
         tokio::spawn(serve(listener, self.handler.clone(), self.server.shutdown()));
     }
 
@@ -108,7 +108,7 @@ pub(super) async fn status(conn: &mut DuplexStream) -> String {
     String::from_utf8_lossy(&start[9..]).into()
 }
 
-fn client(node: &Node, token: &str) -> Client {
+pub(super) fn client(node: &Node, token: &str) -> Client {
     let addr = AdminAddr::Tcp(node.operator().admin_tcp().unwrap().to_string().into());
     Client::new(addr).with_deadline(DEADLINE).with_token(token).unwrap()
 }
