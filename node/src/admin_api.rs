@@ -4,6 +4,7 @@
 mod cors;
 mod handler;
 mod limit;
+mod limiter;
 mod query;
 mod resolve;
 mod routes;

@@ -136,13 +136,12 @@ pub(crate) trait RequestHandler: Send + Sync + 'static {
 }
 
 /// The permit that a conn holds until it is closed.
-#[derive(Debug)]
-pub(crate) struct ConnPermit(Mutex<OwnedSemaphorePermit>);
+pub(crate) struct ConnPermit(Mutex<Box<dyn Send>>);
 
 impl ConnPermit {
     /// Lets the conn count against another limit, which makes room for a further conn of its listener.
-    pub(crate) fn replace(&self, permit: OwnedSemaphorePermit) {
-        *self.0.lock() = permit;
+    pub(crate) fn replace(&self, permit: impl Send + 'static) {
+        *self.0.lock() = Box::new(permit);
     }
 }
 
@@ -235,7 +234,7 @@ impl<H: RequestHandler> Shared<H> {
             socket: L::socket_id(&stream),
             stream: SharedStream::new(stream),
             idle,
-            permit: ConnPermit(Mutex::new(permit)),
+            permit: ConnPermit(Mutex::new(Box::new(permit))),
             deadline: watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT)),
             has_request: AtomicBool::new(false),
             is_kept: AtomicBool::new(false),
@@ -376,7 +375,7 @@ async fn deadline_passed(mut deadline: watch::Receiver<Option<Instant>>) {
     }
 }
 
-/// The conns of a listener if the process has enough descriptors. That is twice the calls that may run or wait.
+/// The conns of a listener if the process has enough descriptors. That is twice the calls to one destination that may run or wait.
 const MAX_CONNS: u64 = 2048;
 /// How long a conn is kept alive after the 30 s for reading its response. A request that crosses the close fails, and
 /// many clients ignore the hint. So the sum is longer than pools keep a conn, and is a prime, which no round interval meets.

@@ -4,7 +4,6 @@ use hyper::StatusCode;
 use rumormill_protocol::{CallError, ErrorKind, Query};
 use rumormill_state::{Member, View};
 
-use super::limit::BodyPermit;
 use crate::{
     admin::server::OpenCall,
     json::{ErrorReply, Payload, QueryResult},
@@ -16,7 +15,6 @@ pub(super) struct QueryResults {
     /// The members that are called.
     pub(super) members: View,
     pub(super) _call: OpenCall,
-    pub(super) _room: BodyPermit,
 }
 
 impl QueryResults {

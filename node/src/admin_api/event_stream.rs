@@ -18,7 +18,7 @@ use hyper::{
 use rumormill_gossip::{Subscription, TopicError};
 
 use tokio::{
-    sync::{OwnedSemaphorePermit, watch},
+    sync::watch,
     time::{Instant, Sleep, sleep_until},
 };
 
@@ -26,6 +26,7 @@ use super::{
     call_results::QueryResults,
     event_log::{EventLog, Position},
     handler::Request,
+    limit::RequestPermit,
     member_watch::MemberWatch,
     served::Server,
 };
@@ -65,7 +66,7 @@ pub(super) struct StreamState {
     /// The stream ends when this is revoked.
     grant: Grant,
     counters: Arc<AdminCounters>,
-    _permits: (OwnedSemaphorePermit, GaugeGuard),
+    _permits: (RequestPermit, GaugeGuard),
     is_over: bool,
 }
 
@@ -155,7 +156,7 @@ impl EventStream {
 
 impl StreamState {
     /// Returns a stream without a head, which has whole payloads.
-    pub(super) fn new(request: &Request<'_>, feed: Feed, permit: OwnedSemaphorePermit) -> Self {
+    pub(super) fn new(request: &Request<'_>, feed: Feed, permit: RequestPermit) -> Self {
         let counters = request.handler.counters.clone();
         // The released example for Python would end for good when its node crashes. It ignores unknown events.
         let needs_lines = matches!(feed, Feed::Calls(_)) && yields_cut_lines(request.headers);

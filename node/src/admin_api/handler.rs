@@ -12,14 +12,14 @@ use hyper::{
 };
 use rumormill_transport_api::task::boxed;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    sync::{Semaphore, watch},
     time::Instant,
 };
 
 use super::{
     Target, cors,
     event_log::EventLog,
-    limit::{BodyPermit, Limit, Limits, MAX_SHORT_BODY},
+    limit::{Limit, Limits, MAX_SHORT_BODY, PERMIT_TIMEOUT, RequestPermit},
     query::Query,
     resolve::is_name_of_member,
     routes::{self, RecentOwners},
@@ -70,9 +70,15 @@ pub(super) struct Request<'a> {
     pub(super) headers: &'a HeaderMap,
     pub(super) socket: Option<SocketId>,
     target: Target,
-    body: &'a mut Incoming,
+    body: &'a mut RequestBody,
     conn_deadline: &'a watch::Sender<Option<Instant>>,
     conn_permit: &'a ConnPermit,
+}
+
+struct RequestBody {
+    frames: Incoming,
+    /// Whether the client waits for `100 Continue`, which the first read sends.
+    is_withheld: bool,
 }
 
 /// What the handler of a route returns.
@@ -94,7 +100,8 @@ impl RequestHandler for Handler {
         conn_deadline: &watch::Sender<Option<Instant>>,
         conn_permit: &ConnPermit,
     ) -> Response<Body> {
-        let (head, mut body) = request.into_parts();
+        let (head, frames) = request.into_parts();
+        let mut body = RequestBody { frames, is_withheld: head.headers.contains_key(EXPECT) };
         conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
         let origin = self.allowed_origin(ingress, &head.headers);
         let grant = self.grant(ingress, &head.headers);
@@ -103,11 +110,8 @@ impl RequestHandler for Handler {
         } else {
             self.dispatch(&grant, &head, &mut body, conn_deadline, conn_permit).await
         };
-        if result.is_err() {
-            conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
-            drain(&head.headers, &mut body).await;
-        }
-        let has_unread_body = result.is_err() && !body.is_end_stream();
+        conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
+        let has_unread_body = result.is_err() && !body.drain().await;
         let mut response = result.unwrap_or_else(HttpError::into_response);
         if has_unread_body {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -163,7 +167,7 @@ impl Handler {
         &self,
         grant: &Grant,
         head: &Parts,
-        body: &mut Incoming,
+        body: &mut RequestBody,
         conn_deadline: &watch::Sender<Option<Instant>>,
         conn_permit: &ConnPermit,
     ) -> Reply {
@@ -219,8 +223,8 @@ impl Request<'_> {
     pub(super) fn acquire(
         &self,
         limit: fn(&Limits) -> &Limit,
-    ) -> impl Future<Output = Result<OwnedSemaphorePermit, HttpError>> {
-        limit(&self.handler.limits).acquire(self.conn_permit)
+    ) -> impl Future<Output = Result<RequestPermit, HttpError>> {
+        limit(&self.handler.limits).acquire(self.conn_permit, "")
     }
 
     /// Counts a call that a leave of the node waits for, unless that wait has begun.
@@ -244,58 +248,86 @@ impl Request<'_> {
     /// Reads a body of at most `limit` bytes. Memory grows only with the bytes that have arrived.
     pub(super) async fn read_body(&mut self, limit: usize) -> Result<Bytes, HttpError> {
         let mut bytes = BytesMut::new();
-        if self.read_up_to(limit, &mut bytes).await? {
-            Ok(bytes.freeze())
-        } else {
-            Err(too_long(limit))
-        }
+        while self.body.read_frame(limit, &mut bytes).await? {}
+        Ok(bytes.freeze())
     }
 
-    /// Like [`read_body`](Self::read_body), but a long body first waits for room within the limit of its kind.
-    pub(super) async fn read_counted_body(
+    /// Waits until a call may run, and reads its request. Calls with one `destination` share their limits.
+    pub(super) async fn read_call(
         &mut self,
-        kind: fn(&Limits) -> &Limit,
-        protocol: Option<&str>,
+        destination: &str,
+        deadline: Duration,
+    ) -> Result<(Bytes, RequestPermit), HttpError> {
+        let limit = self.node()?.endpoint().max_message();
+        let read = self.admit(&self.handler.limits.calls, destination, limit, deadline).await;
+        self.lift_deadline();
+        read
+    }
+
+    /// Waits until a message or a change of the state may be sent, and reads it.
+    pub(super) async fn read_message(
+        &mut self,
+        limit: usize,
+    ) -> Result<(Bytes, RequestPermit), HttpError> {
+        self.admit(&self.handler.limits.sends, "", limit, PERMIT_TIMEOUT).await
+    }
+
+    async fn admit(
+        &mut self,
+        kind: &Limit,
+        destination: &str,
         limit: usize,
         wait: Duration,
-    ) -> Result<(Bytes, BodyPermit), HttpError> {
-        let announced = self.body.size_hint().exact();
-        let mut bytes = BytesMut::new();
-        if self.read_up_to(limit.min(MAX_SHORT_BODY), &mut bytes).await? {
-            return Ok((bytes.freeze(), BodyPermit::default()));
-        }
-        // All of it is reserved at once, or bodies that have arrived in part could wait for each other.
-        let len = announced.unwrap_or(limit as u64);
-        if len > limit as u64 {
-            return Err(too_long(limit));
-        }
-        self.lift_deadline();
-        let mut permit = kind(&self.handler.limits)
-            .reserve(protocol.unwrap_or_default(), len as usize, wait)
-            .await?;
+    ) -> Result<(Bytes, RequestPermit), HttpError> {
+        let mut permit = kind.acquire(self.conn_permit, destination).await?;
         self.conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
-        if !self.read_up_to(limit, &mut bytes).await? {
-            return Err(too_long(limit));
+        let max_len = self.body.frames.size_hint().exact().map_or(limit, |len| len as usize);
+        let mut read_ahead = kind.read_ahead.permit(destination);
+        let mut bytes = BytesMut::new();
+        let mut has_more = true;
+        while has_more && read_ahead.try_resize(bytes.len().saturating_sub(MAX_SHORT_BODY)) {
+            has_more = self.body.read_frame(limit, &mut bytes).await?;
         }
-        permit.shrink_to(bytes.len());
+        if bytes.len() > MAX_SHORT_BODY {
+            self.lift_deadline();
+            // The rest is reserved at once, or bodies that have arrived in part could wait for each other.
+            permit.reserve(if has_more { max_len } else { bytes.len() }, wait).await?;
+            drop(read_ahead);
+            self.conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
+            while self.body.read_frame(limit, &mut bytes).await? {}
+            permit.shrink_to(bytes.len());
+        }
         Ok((bytes.freeze(), permit))
-    }
-
-    /// Reads the body until it turns out to be longer than `limit`. Returns whether it has ended instead.
-    async fn read_up_to(&mut self, limit: usize, into: &mut BytesMut) -> Result<bool, HttpError> {
-        while self.body.size_hint().lower().saturating_add(into.len() as u64) <= limit as u64 {
-            let Some(frame) = self.body.frame().await else { return Ok(true) };
-            let frame =
-                frame.map_err(|_| HttpError::bad_request("the body has not come to its end"))?;
-            into.extend_from_slice(&frame.into_data().unwrap_or_default());
-        }
-        Ok(false)
     }
 }
 
-fn too_long(limit: usize) -> HttpError {
-    let text = format!("a body of more than {limit} bytes, which is the limit");
-    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+impl RequestBody {
+    /// Appends the next part of a body of at most `limit` bytes. Returns false at its end.
+    async fn read_frame(&mut self, limit: usize, into: &mut BytesMut) -> Result<bool, HttpError> {
+        if self.frames.size_hint().lower().saturating_add(into.len() as u64) > limit as u64 {
+            let text = format!("a body of more than {limit} bytes, which is the limit");
+            return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
+        self.is_withheld = false;
+        let Some(frame) = self.frames.frame().await else { return Ok(false) };
+        let frame =
+            frame.map_err(|_| HttpError::bad_request("the body has not come to its end"))?;
+        into.extend_from_slice(&frame.into_data().unwrap_or_default());
+        Ok(true)
+    }
+
+    /// Discards the rest, up to a limit, and returns whether it has ended. Closing a conn with unread input can
+    /// destroy the response on its way.
+    async fn drain(&mut self) -> bool {
+        let mut drained = 0;
+        while !self.is_withheld && drained <= MAX_DRAIN_BYTES {
+            match self.frames.frame().await {
+                Some(Ok(frame)) => drained += frame.data_ref().map_or(0, Bytes::len),
+                end => return end.is_none(),
+            }
+        }
+        self.frames.is_end_stream()
+    }
 }
 
 /// Cuts off the conn of an event stream soon after its token was replaced. The stream ends by itself, but
@@ -307,23 +339,6 @@ async fn close_when_revoked(mut grant: Grant, conn_deadline: watch::Sender<Optio
             conn_deadline.send_replace(Some(Instant::now() + END_TIMEOUT));
         }
         () = conn_deadline.closed() => (),
-    }
-}
-
-/// Reads and discards the rest of a body, up to a limit: closing a conn with unread input can
-/// destroy the response on its way.
-async fn drain(headers: &HeaderMap, body: &mut Incoming) {
-    // The client has not sent the body: it waits for `100 Continue`.
-    if headers.contains_key(EXPECT) {
-        return;
-    }
-    let mut remaining = MAX_DRAIN_BYTES;
-    while let Some(Ok(frame)) = body.frame().await {
-        let length = frame.data_ref().map_or(0, Bytes::len);
-        match remaining.checked_sub(length) {
-            Some(rest) => remaining = rest,
-            None => return,
-        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod calls;
 mod conns;
+mod limits;
 #[cfg(target_os = "linux")]
 mod outages;
 mod readiness;
@@ -466,6 +467,7 @@ async fn a_slow_client_misses_the_oldest_events_and_learns_how_many() {
         (0..50).for_each(|_| _ = fixture.events.send(Event::Joined(member(0).node)));
         tokio::task::yield_now().await;
     }
+    fixture.assert_healthy_call().await;
     let (mut received, mut missed) = (0, 0);
     while received + missed < all {
         let value = event(timeout(DEADLINE, next_event(&mut lines)).await.unwrap().unwrap());
@@ -490,6 +492,7 @@ async fn event_streams_are_limited_and_permits_are_returned() {
     }
     let (status, text) = fixture.refused("GET", "/events", "").await;
     assert_eq!((status, &*text), (503, "256 streams are open; end one of them"));
+    fixture.assert_healthy_call().await;
     streams.pop();
     let reopened = async {
         while fixture.client.follow("/events").await.is_err() {
@@ -514,6 +517,7 @@ async fn a_thousand_requests_at_once_are_all_answered() {
             }
         });
     }
+    fixture.assert_healthy_call().await;
     while let Some(response) = requests.join_next().await {
         match response.unwrap() {
             Ok(_) | Err(ClientError::Refused { status: 503, .. }) => (),

@@ -38,20 +38,24 @@ pub(super) async fn call(mut request: Request<'_>) -> Reply {
     }
     let node = request.node()?;
     let _call = request.begin_call()?;
-    let _permit = request.acquire(|limits| &limits.calls).await?;
-    let limit = node.endpoint().max_message();
-    let (body, _room) =
-        request.read_counted_body(|limits| &limits.calls, Some(&protocol), limit, deadline).await?;
-    request.lift_deadline();
+    let handler = request.handler;
+    let owners = |key: &Key| handler.owners.get(node.state(), key.placement(node.state()));
+    let callee = match &destination {
+        Destination::Member(text) => format!("to {text}"),
+        Destination::Owner(key) => match owners(key).current().owners(&key.key) {
+            [first, ..] => format!("to {first}"),
+            [] => "without an owner".into(),
+        },
+        Destination::Service(selector) => format!("among {selector}"),
+    };
+    // With the protocol, the calls that a worker makes do not wait behind those that wait for that worker.
+    let (body, _permit) = request.read_call(&format!("{protocol} {callee}"), deadline).await?;
     let call = match &destination {
         Destination::Member(text) => match find_member(&node, text) {
             Err(ResolveError::Myself { .. }) => node.call_bytes(node.id(), &protocol, body),
             found => node.call_bytes(found?, &protocol, body),
         },
-        Destination::Owner(key) => {
-            let owners = request.handler.owners.get(node.state(), key.placement(node.state()));
-            owners.call_bytes(&key.key, &protocol, body)
-        }
+        Destination::Owner(key) => owners(key).call_bytes(&key.key, &protocol, body),
         Destination::Service(selector) => {
             node.service(selector.clone()).call_bytes(&protocol, body)
         }
@@ -70,11 +74,7 @@ pub(super) async fn query(mut request: Request<'_>) -> Reply {
     let selector = request.query.selector()?.unwrap_or_default();
     let node = request.node()?;
     let _call = request.begin_call()?;
-    let permit = request.acquire(|limits| &limits.calls).await?;
-    let limit = node.endpoint().max_message();
-    let (body, _room) =
-        request.read_counted_body(|limits| &limits.calls, Some(&protocol), limit, deadline).await?;
-    request.lift_deadline();
+    let (body, permit) = request.read_call(&format!("{protocol} all {selector}"), deadline).await?;
     let end = Instant::now() + deadline;
     let synced = SyncedMembers::of(&node);
     let any = Selector::default();
@@ -87,7 +87,7 @@ pub(super) async fn query(mut request: Request<'_>) -> Reply {
     let remaining = end.saturating_duration_since(Instant::now());
     let query = node.query_bytes(members.ids(), &protocol, body).timeout(remaining);
     let query = metadata.iter().fold(query, |query, (key, value)| query.metadata(key, value));
-    let feed = Feed::Results(Box::new(QueryResults { query, members, _call, _room }));
+    let feed = Feed::Results(Box::new(QueryResults { query, members, _call }));
     Ok(StreamState::new(&request, feed, permit).into_response())
 }
 

@@ -20,10 +20,7 @@ use crate::{
 pub(super) async fn broadcast(mut request: Request<'_>) -> Reply {
     let topic = request.query.optional("topic");
     let node = request.node()?;
-    let _permit = request.acquire(|limits| &limits.sends).await?;
-    let limit = node.endpoint().max_message();
-    let (message, _room) =
-        request.read_counted_body(|limits| &limits.sends, None, limit, PERMIT_TIMEOUT).await?;
+    let (message, _permit) = request.read_message(node.endpoint().max_message()).await?;
     if let Some(topic) = topic {
         return publish(&node, topic, message).await;
     }
@@ -34,11 +31,8 @@ pub(super) async fn broadcast(mut request: Request<'_>) -> Reply {
 pub(super) async fn send(mut request: Request<'_>) -> Reply {
     let to = request.query.required("to")?;
     let node = request.node()?;
-    let _permit = request.acquire(|limits| &limits.sends).await?;
     let to = find_member(&node, &to)?;
-    let limit = node.endpoint().max_message();
-    let (message, _room) =
-        request.read_counted_body(|limits| &limits.sends, None, limit, PERMIT_TIMEOUT).await?;
+    let (message, _permit) = request.read_message(node.endpoint().max_message()).await?;
     let bytes = message.len() as u64;
     node.send(to, message).map_err(send_error)?;
     Ok(json_response(&json::Sent { to: to.to_string(), bytes }))
@@ -49,12 +43,8 @@ pub(super) async fn request(mut request: Request<'_>) -> Reply {
     let deadline = request.query.deadline()?;
     let node = request.node()?;
     let _call = request.begin_call()?;
-    let _permit = request.acquire(|limits| &limits.calls).await?;
     let to = find_member(&node, &to)?;
-    let limit = node.endpoint().max_message();
-    let (body, _room) =
-        request.read_counted_body(|limits| &limits.calls, None, limit, deadline).await?;
-    request.lift_deadline();
+    let (body, _permit) = request.read_call(&to.to_string(), deadline).await?;
     let reply = node.endpoint().request_with_reason(to, body, deadline).await;
     Ok(bytes_response(StatusCode::OK, BYTES, reply.map_err(request_error)?))
 }

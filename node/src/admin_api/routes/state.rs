@@ -15,7 +15,6 @@ use crate::{
         response::{HttpError, json_response},
     },
     admin_api::{
-        limit::PERMIT_TIMEOUT,
         members_json::tags_of,
         resolve::{ResolveError, find_member},
         synced_members::SYNC_TIMEOUT,
@@ -56,11 +55,9 @@ pub(super) async fn states(mut request: Request<'_>) -> Reply {
 /// Sets and removes keys of the node, all or none.
 pub(super) async fn set(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
-    let _permit = request.acquire(|limits| &limits.sends).await?;
     // Base64 and escapes make the values longer.
     let limit = 2 * node.operator().settings().max_state + MAX_TAGS_PATCH;
-    let (body, _room) =
-        request.read_counted_body(|limits| &limits.sends, None, limit, PERMIT_TIMEOUT).await?;
+    let (body, _permit) = request.read_message(limit).await?;
     let invalid = || {
         HttpError::bad_request(
             r#"the body is no object of strings, payloads and nulls, as in {"a":"1","b":{"base64":"/w=="},"old":null}"#,

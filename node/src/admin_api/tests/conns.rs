@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rumormill_protocol::Protocol;
 use serde_json::Value;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -11,11 +12,11 @@ use tokio::{
 use super::tokens::{FULL, MemoryServer, TokenFiles, status};
 use crate::admin::conns::Ingress;
 
-async fn start() -> MemoryServer {
+pub(super) async fn start() -> MemoryServer {
     MemoryServer::of(TokenFiles::new().builder().start().await.unwrap()).await
 }
 
-fn request(line: &str, headers: &str) -> String {
+pub(super) fn request(line: &str, headers: &str) -> String {
     format!("{line}\r\nAuthorization: Bearer {FULL}\r\n{headers}\r\n")
 }
 
@@ -35,6 +36,7 @@ async fn a_conn_that_gives_way_gets_a_status_and_the_others_stay() {
         conn.write_all(b"\r\n\r\n").await.unwrap();
         assert_eq!(status(conn).await, "200");
     }
+    server.assert_healthy_call().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -93,6 +95,7 @@ async fn a_kept_conn_is_counted_if_it_is_cut_for_a_timeout_and_not_if_it_is_idle
     let kept = request("GET /healthz HTTP/1.1", "Connection: keep-alive\r\n");
     let without_body = kept.clone() + &request("POST /tags HTTP/1.1", "Content-Length: 1\r\n");
     let _unread = server.send(&kept).await;
+    server.assert_healthy_call().await;
     let mut text = String::new();
     for request in [without_body, kept, request("GET /metrics HTTP/1.0", "")] {
         server.send(&request).await.read_to_string(&mut text).await.unwrap();
@@ -102,26 +105,21 @@ async fn a_kept_conn_is_counted_if_it_is_cut_for_a_timeout_and_not_if_it_is_idle
 }
 
 #[tokio::test(start_paused = true)]
-async fn long_bodies_wait_for_room_while_short_ones_and_other_protocols_pass() {
+async fn an_error_closes_a_conn_only_if_its_body_is_unread() {
     let server = start().await;
-    let call = async |deadline: &str, len: usize| {
-        let line = format!("POST /call?protocol=a/1&among=&deadline={deadline} HTTP/1.1");
-        let headers = format!("Content-Length: {len}\r\nExpect: 100-continue\r\n");
-        server.send(&request(&line, &headers)).await
-    };
-    // With the status 100, the node asks for the body.
-    let mut admitted = Vec::new();
-    for _ in 0..12 {
-        let mut conn = call("1m", 8 << 20).await;
-        assert_eq!(status(&mut conn).await, "100");
-        admitted.push(conn);
+    server.node.serve(Protocol::bytes("a/1", (), async |(), _, request| Err(request))).unwrap();
+    for (query, expect, status, is_kept) in [
+        ("protocol=a/1", "", "422", true),
+        ("protocol=a/1", "Expect: 100-continue\r\n", "422", true),
+        ("protocol=", "", "400", true),
+        ("protocol=", "Expect: 100-continue\r\n", "400", false),
+    ] {
+        let headers = format!("User-Agent: a\r\nTransfer-Encoding: chunked\r\n{expect}");
+        let call = request(&format!("POST /call?among=&{query} HTTP/1.1"), &headers);
+        let requests = call + "2\r\nno\r\n0\r\n\r\n" + &request("GET /healthz HTTP/1.1", "");
+        let mut text = String::new();
+        server.send(&requests).await.read_to_string(&mut text).await.unwrap();
+        assert!(text.contains(&format!("HTTP/1.1 {status}")), "{text}");
+        assert_eq!(text.contains("200 OK"), is_kept, "{text}");
     }
-    let mut waiting = call("1m", 8 << 20).await;
-    assert_eq!(status(&mut call("5s", 8 << 20).await).await, "503");
-    assert_eq!(status(&mut call("1s", 1000).await).await, "100");
-    let headers = "Content-Length: 8000000\r\nExpect: 100-continue\r\n";
-    let nested = request("POST /call?protocol=b/1&among=&deadline=1s HTTP/1.1", headers);
-    assert_eq!(status(&mut server.send(&nested).await).await, "100");
-    admitted.pop();
-    assert_eq!(timeout(Duration::from_secs(1), status(&mut waiting)).await.unwrap(), "100");
 }

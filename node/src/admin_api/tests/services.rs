@@ -56,6 +56,7 @@ async fn workers_share_the_calls_and_each_stops_alone() {
     let results = [b"1", b"2", b"3"].map(|request| fixture.call(request));
     let taken = [next(&mut one).await, next(&mut two).await];
     until(|| fixture.node.prometheus().contains("queued{protocol=\"a/1\"} 1")).await;
+    fixture.assert_healthy_call().await;
     fixture.client.post("/stop-serving?protocol=a/1&worker=1", "").await.unwrap();
     for call in &taken {
         fixture.reply(call, "ok", "").await;

@@ -76,6 +76,7 @@ async fn a_client_that_disconnects_fails_only_the_calls_that_it_has_taken() {
     next(&mut calls).await;
     let queued = fixture.call(b"");
     until(|| fixture.node.prometheus().contains("queued{protocol=\"a/1\"} 1")).await;
+    fixture.assert_healthy_call().await;
     drop(calls);
     assert_eq!(taken.await.unwrap().unwrap_err().kind(), Some(ErrorKind::Panicked));
     assert_eq!(queued.await.unwrap().unwrap_err().kind(), Some(ErrorKind::Unavailable));
@@ -141,6 +142,7 @@ async fn slow_calls_and_many_subscribers_do_not_lock_out_the_operator() {
         last = next(&mut calls).await;
     }
     assert_eq!(fixture.refused("POST", &path, "").await.0, 503);
+    fixture.assert_healthy_call().await;
     fixture.client.follow("/events").await.unwrap();
     for path in ["/broadcast?topic=a", "/drain"] {
         fixture.client.post(path, "").await.unwrap();

@@ -71,6 +71,7 @@ impl AdminListener for MemoryListener {
 
 /// The admin API of a node at a [`MemoryListener`].
 pub(super) struct MemoryServer {
+    pub(super) node: Node,
     conns: mpsc::Sender<DuplexStream>,
     handler: Arc<Handler>,
     server: AdminServer,
@@ -81,10 +82,11 @@ impl MemoryServer {
     pub(super) async fn of(node: Node) -> Self {
         let (server, _) = AdminServer::listen(&config::Admin::default()).await.unwrap();
         let log = watch::Sender::new(EventLog::default());
+        let target = node.clone();
         let handler =
-            Handler::new(move || Some(node.clone().into()), server.hooks(), log.subscribe());
+            Handler::new(move || Some(target.clone().into()), server.hooks(), log.subscribe());
         let (conns, accepted) = mpsc::channel(1024);
-        let server = Self { conns, handler: Arc::new(handler), server, _log: log };
+        let server = Self { node, conns, handler: Arc::new(handler), server, _log: log };
         server.listen(MemoryListener(accepted));
         server
     }
@@ -198,6 +200,7 @@ async fn streams_of_a_replaced_token_are_cut_off_if_they_are_not_read() {
     {
         stalled.push(conn);
     }
+    server.assert_healthy_call().await;
     files.replace(&node, "read_token").await;
     let reopened = async {
         let mut ticks = tokio::time::interval(Duration::from_secs(1));
@@ -216,13 +219,14 @@ async fn streams_of_a_replaced_token_are_cut_off_if_they_are_not_read() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_without_a_token_make_room_for_a_health_check() {
-    let node = Node::builder("tokens", Admission::Open).start().await.unwrap();
+    let node = TokenFiles::new().builder().start().await.unwrap();
     let server = MemoryServer::of(node).await;
     let mut slow = Vec::new();
     for _ in 0..Ingress::Tcp.max_conns() {
         slow.push(server.send("POST /leave HTTP/1.1\r\nContent-Length: 1\r\n\r\n").await);
     }
     assert_eq!(status(&mut server.send("GET /healthz HTTP/1.1\r\n\r\n").await).await, "200");
+    server.assert_healthy_call().await;
     // The last one is still served, so the health check has not waited for their timeout.
     let last = slow.last_mut().unwrap();
     last.write_all(b"x").await.unwrap();

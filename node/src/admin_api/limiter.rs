@@ -1,0 +1,96 @@
+//! A semaphore that no single destination can exhaust.
+//!
+//! A destination holds no more than it leaves free, as the queues of a switch with dynamic thresholds do. So one alone
+//! gets half of all, and nine that are stuck leave a tenth. A fixed share for each would grow with the cluster.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use rumormill_transport_api::sync::Mutex;
+use tokio::sync::Notify;
+
+/// Counts requests or bytes by their destination.
+pub(super) struct Limiter {
+    state: Mutex<State>,
+    released: Notify,
+}
+
+/// What one request holds of a [`Limiter`], until it is dropped.
+pub(super) struct Permit {
+    limiter: Arc<Limiter>,
+    destination: String,
+    count: usize,
+}
+
+struct State {
+    free: usize,
+    shares: BTreeMap<String, Share>,
+}
+
+/// A destination that has permits.
+#[derive(Default)]
+struct Share {
+    permits: usize,
+    held: usize,
+    /// Keeps the permits that wait in order.
+    queue: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Limiter {
+    pub(super) fn new(max_share: usize) -> Arc<Self> {
+        let state = State { free: 2 * max_share, shares: BTreeMap::new() };
+        Arc::new(Self { state: Mutex::new(state), released: Notify::new() })
+    }
+
+    /// Returns a permit that holds nothing yet.
+    pub(super) fn permit(self: &Arc<Self>, destination: &str) -> Permit {
+        self.state.lock().shares.entry(destination.into()).or_default().permits += 1;
+        Permit { limiter: self.clone(), destination: destination.into(), count: 0 }
+    }
+}
+
+impl Permit {
+    /// Waits behind the earlier permits of its destination until it holds `count`. Cancel-safe.
+    pub(super) async fn grow_to(&mut self, count: usize) {
+        let limiter = self.limiter.clone();
+        let queue = limiter.state.lock().share(self).queue.clone();
+        let _turn = queue.lock().await;
+        while let released = limiter.released.notified()
+            && !self.try_resize(count)
+        {
+            released.await;
+        }
+    }
+
+    /// Returns whether it holds `count` now. Shrinking always succeeds.
+    pub(super) fn try_resize(&mut self, count: usize) -> bool {
+        let mut state = self.limiter.state.lock();
+        let held = state.share(self).held + count - self.count;
+        if count > self.count && held > state.free {
+            return false;
+        }
+        state.share(self).held = held;
+        state.free = state.free + self.count - count;
+        if count < self.count {
+            self.limiter.released.notify_waiters();
+        }
+        self.count = count;
+        true
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.try_resize(0);
+        let mut state = self.limiter.state.lock();
+        state.share(self).permits -= 1;
+        if state.share(self).permits == 0 {
+            state.shares.remove(&self.destination);
+        }
+    }
+}
+
+impl State {
+    fn share(&mut self, permit: &Permit) -> &mut Share {
+        self.shares.get_mut(&permit.destination).expect("invariant: a share outlives its permits")
+    }
+}
