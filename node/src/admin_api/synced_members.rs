@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use hyper::StatusCode;
 use rumormill_state::{ClusterState, Member, Selector, View};
 use tokio::time::{Instant, timeout, timeout_at};
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use crate::{
     Node,
@@ -74,7 +74,7 @@ impl SyncedMembers {
         let seconds = (until - Instant::now()).as_secs();
         info!(%selector, seconds, "the node has just started, and waits for another member that matches");
         if timeout_at(until, self.state.wait_for(|view| has_other(view, selector))).await.is_err() {
-            warn!(%selector, "the node has waited in vain for another member that matches, so the list of members counts as complete");
+            info!(%selector, "no other member matches, so the list of members counts as complete");
         }
     }
 }

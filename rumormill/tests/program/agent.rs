@@ -10,9 +10,11 @@ use std::{
     fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Command, thread, time::Duration,
 };
 
+use rumormill::admin::{AdminAddr, Client};
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
+use tokio::time::timeout;
 
 use super::{
     keys::Key,
@@ -213,6 +215,21 @@ fn a_check_reports_to_a_restarted_node_before_its_next_run() {
         agent = agent.restart(signal);
         agent.wait_for_ready(1);
     }
+}
+
+#[tokio::test]
+async fn a_healthy_node_does_not_warn_that_no_member_matches() {
+    let agent = Agent::start("a", None, &["--health-ttl", "1h"]);
+    let _check = agent.command(&["check", "--", "true"]).start();
+    let _watch = agent.command(&["watch", "--tag", "role=web", "--", "true"]).start();
+    let client = Client::new(AdminAddr::Socket(agent.path("admin.sock").into()));
+    let mut lists = client.with_deadline(DEADLINE).follow("/watch").await.unwrap();
+    let is_provisional =
+        |list: &[u8]| serde_json::from_slice::<Value>(list).unwrap()["alone"] == true;
+    while is_provisional(&timeout(2 * DEADLINE, lists.next()).await.unwrap().unwrap()) {}
+    agent.process.signal(Signal::TERM);
+    let log = agent.process.finish().stderr;
+    assert!(!log.lines().any(|line| line.contains("WARN") && line.contains("matches")), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
