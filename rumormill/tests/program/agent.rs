@@ -207,14 +207,21 @@ fn a_node_is_ready_while_its_check_runs_and_succeeds() {
 }
 
 #[test]
-fn a_check_reports_to_a_restarted_node_before_its_next_run() {
+fn a_check_runs_again_for_a_restarted_node() {
     let mut agent = Agent::start("a", None, &["--health-ttl", "1h"]);
-    let _check = agent.command(&["check", "--interval=1h", "--timeout=1h", "--", "true"]).start();
+    let file = agent.path("healthy");
+    fs::write(&file, "").unwrap();
+    let check =
+        agent.command(&["check", "--interval=1h", "--timeout=1h", "--", "cat", &file]).start();
     agent.wait_for_ready(1);
     for signal in [Signal::KILL, Signal::TERM] {
         agent = agent.restart(signal);
         agent.wait_for_ready(1);
     }
+    fs::remove_file(&file).unwrap();
+    let agent = agent.restart(Signal::KILL);
+    check.wait_for_stderr(|line| line.contains("the service is unhealthy"));
+    assert_eq!(agent.run(&["members", "--status", "starting"]).stdout.len(), 2);
 }
 
 #[tokio::test]

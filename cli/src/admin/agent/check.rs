@@ -5,8 +5,8 @@ use std::{convert::Infallible, ffi::OsString, process::ExitCode, time::Duration}
 use rumormill_child_process::{Exited, Output, Program};
 use rumormill_node::admin::{Client, ClientError};
 use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
+    sync::{Notify, watch},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::{
@@ -51,12 +51,13 @@ pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
     let mut signals = Signals::new()?.with_hangup()?;
     // The result of the last run. Each notification causes a report.
     let health = watch::Sender::new(None);
+    let restarted = Notify::new();
     tokio::select! {
         biased;
         () = signals.next() => (),
         Err(error) = report_repeatedly(&args, health.subscribe(), &mut client) => return Err(error),
-        never = check_repeatedly(&args, &program, &health) => match never {},
-        never = follow_restarts(&args, &health) => match never {},
+        never = check_repeatedly(&args, &program, &health, &restarted) => match never {},
+        never = follow_restarts(&args, &restarted) => match never {},
     }
     // If this fails, the last report expires.
     drop(report(&args, &client.with_deadline(REPORT_MARGIN), false).await);
@@ -69,6 +70,7 @@ async fn check_repeatedly(
     args: &Args,
     program: &Program,
     health: &watch::Sender<Option<bool>>,
+    restarted: &Notify,
 ) -> Infallible {
     loop {
         let problem = problem(args, program).await;
@@ -79,19 +81,23 @@ async fn check_repeatedly(
                 None => output::note("the service is healthy"),
             }
         }
-        sleep_until(Instant::now() + args.interval).await;
+        timeout(args.interval, restarted.notified()).await.unwrap_or_default();
     }
 }
 
-/// Has the last result reported to each new process of the node. A stream shows when one ends.
-async fn follow_restarts(args: &Args, health: &watch::Sender<Option<bool>>) -> Infallible {
+/// Has the program run again for each new process of the node, since the service may have ended with the old one.
+/// A stream shows when a process ends.
+async fn follow_restarts(args: &Args, restarted: &Notify) -> Infallible {
+    let mut is_first_attempt = true;
     loop {
         let mut pause = RETRY_INTERVAL;
         if let Ok(client) = args.admin.service_client() {
             // No member matches, so the stream stays quiet.
             match client.follow("/watch?among=a,!a").await {
                 Ok(mut lines) => {
-                    health.send_modify(|_| ());
+                    if !is_first_attempt {
+                        restarted.notify_one();
+                    }
                     while lines.next().await.is_some() {}
                 }
                 Err(error) if is_temporary(&error) => (),
@@ -99,6 +105,7 @@ async fn follow_restarts(args: &Args, health: &watch::Sender<Option<bool>>) -> I
                 Err(_) => pause = args.interval,
             }
         }
+        is_first_attempt = false;
         sleep_until(Instant::now() + pause).await;
     }
 }
