@@ -1,6 +1,8 @@
 //! `rumormill handle`: serves a protocol with a program, which runs once for each call.
 
 use std::{
+    collections::BTreeMap,
+    env,
     ffi::OsString,
     hash::{BuildHasher, RandomState},
     process::{self, ExitCode},
@@ -83,6 +85,9 @@ struct Handler {
 
 pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
     let program = program::parse(&args.program, Output::Captured(args.max_output))?;
+    let program = program.without_variables(|name, value| {
+        TRACE_VARIABLES.contains(&name) || program::is_withheld(name, value)
+    });
     let permits = Semaphore::new(args.concurrency.into());
     let handler = Arc::new(Handler { args, program, permits });
     let args = &handler.args;
@@ -143,12 +148,8 @@ impl Handler {
         let input = payload.bytes().unwrap_or_default();
         let mut variables =
             vec![("RUMORMILL_FROM", &*from), ("RUMORMILL_PROTOCOL", &self.args.protocol)];
-        for name in TRACE_VARIABLES {
-            // The program would not start with a zero in its environment.
-            let value =
-                metadata.get(&name.to_ascii_lowercase()).filter(|value| !value.contains('\0'));
-            variables.extend(value.map(|value| (name, value.as_str())));
-        }
+        let trace = trace_context(&metadata);
+        variables.extend(trace.iter().map(|(name, value)| (*name, value.as_str())));
         let ran = self.program.run(&input, &variables, timeout).await;
         let (status, body) = self.reply(ran.inspect(program::note_left_processes));
         drop(permit);
@@ -195,6 +196,20 @@ impl Handler {
             Err(failure) => ("aborted", program::explain(&failure).into()),
         }
     }
+}
+
+/// Returns the trace variables of a call, or those of this process if it has none. A mix would belong to no trace.
+fn trace_context(metadata: &BTreeMap<String, String>) -> Vec<(&'static str, String)> {
+    let is_traced = TRACE_VARIABLES.iter().any(|name| metadata.contains_key(&name.to_lowercase()));
+    let value = |name: &str| {
+        if is_traced {
+            // The program would not start with a zero in its environment.
+            metadata.get(&name.to_lowercase()).filter(|value| !value.contains('\0')).cloned()
+        } else {
+            env::var(name).ok()
+        }
+    };
+    TRACE_VARIABLES.into_iter().filter_map(|name| Some((name, value(name)?))).collect()
 }
 
 /// Returns the parameter `from`, which is left out if any node may call.

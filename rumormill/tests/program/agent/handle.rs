@@ -186,10 +186,21 @@ fn a_script_can_clean_up_and_is_killed_if_it_goes_on() {
 #[tokio::test]
 async fn a_script_gets_the_trace_context_of_its_call() {
     let agent = Agent::start("a", None, &[]);
-    let _handle = agent.handle(&["a/1", "--from", "any"], r#"echo "$TRACEPARENT,$TRACESTATE""#);
+    let script = r#"echo "${TRACEPARENT-unset},${TRACESTATE-unset}""#;
+    let handle = agent.command(&["handle", "a/1", "--from", "any", "--", "sh", "-c", script]);
+    let handle = handle.env("TRACEPARENT", "00-8-9-01").env("TRACESTATE", "own=1").start();
+    handle.wait_for_stderr(|line| line == "serving a/1");
     let client = Client::new(AdminAddr::Socket(agent.path("admin.sock").into()));
-    let path = "/call?to=a&protocol=a/1&deadline=1m&metadata.traceparent=00-1-2-01&metadata.tracestate=%00";
-    assert_eq!(client.with_deadline(DEADLINE).post(path, "").await.unwrap(), "00-1-2-01,\n");
+    let client = client.with_deadline(DEADLINE);
+    for (metadata, expected) in [
+        ("&metadata.traceparent=00-1-2-01&metadata.tracestate=a%3D1", "00-1-2-01,a=1\n"),
+        ("&metadata.traceparent=00-1-2-01&metadata.tracestate=%00", "00-1-2-01,unset\n"),
+        ("&metadata.traceparent=00-1-2-01", "00-1-2-01,unset\n"),
+        ("", "00-8-9-01,own=1\n"),
+    ] {
+        let path = format!("/call?to=a&protocol=a/1&deadline=1m{metadata}");
+        assert_eq!(client.post(&path, "").await.unwrap(), expected);
+    }
 }
 
 #[cfg(target_os = "linux")]
