@@ -24,6 +24,8 @@ use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, NodeId};
 use tracing::{level_filters::LevelFilter, warn};
 
+#[cfg(feature = "admin")]
+pub(crate) use self::defaults::with_scheme;
 pub(crate) use self::flags::Args;
 use self::{
     event_loop::NodeLoop,

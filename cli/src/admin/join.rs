@@ -8,6 +8,7 @@ use rumormill_transport_api::Addr;
 use super::{AdminArgs, percent_encode, print_json, typed};
 use crate::{
     Result,
+    node::with_scheme,
     output::{self, columns::escape},
 };
 
@@ -18,8 +19,8 @@ only the addresses of its configuration.
 
 Example: rumormill join tcp://10.0.0.7:7946")]
 pub(crate) struct Args {
-    /// The address of a node of the cluster
-    #[arg(value_name = "ADDR")]
+    /// The address of a node of the cluster. tcp and port 7946 may be left out
+    #[arg(value_name = "ADDR", value_parser = |text: &str| with_scheme(text).parse::<Addr>())]
     addr: Addr,
     #[command(flatten)]
     admin: AdminArgs,

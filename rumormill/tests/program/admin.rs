@@ -298,7 +298,7 @@ async fn join_prints_the_node_or_the_reason() {
     assert_eq!((joined.code, &*joined.stdout), (Some(0), &[expected][..]), "{joined:?}");
     let members = second.node.wait_for_members(|members| !members.is_empty());
     assert_eq!(timeout(DEADLINE, members).await.unwrap()[0].node, first.node.id());
-    let json = first.run(&["join", &addr(&second), "--json"]).await;
+    let json = first.run(&["join", addr(&second).strip_prefix("tcp://").unwrap(), "--json"]).await;
     let json: Value = serde_json::from_str(&json.stdout.concat()).unwrap();
     assert_eq!(
         (&json["node"], &json["name"]),
@@ -313,7 +313,7 @@ async fn join_prints_the_node_or_the_reason() {
         (&*silent, 1, &*format!("no peer answers at {silent}")),
         (&*addr(&other), 1, "it is of another cluster"),
         (&*addr(&first), 2, "is an address of this very node"),
-        ("10.0.0.7:7946", 2, "write scheme://"),
+        ("127.0.0.1:0", 2, "write the port that the peer listens on"),
         ("tcp://10.0.0.7", 2, "has no port; write tcp://10.0.0.7:PORT"),
         ("tcp://10.0.0.7:0", 2, "write the port that the peer listens on"),
         ("http://10.0.0.7:7946", 2, "no transport 'http'; linked: "),
