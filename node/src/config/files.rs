@@ -95,11 +95,17 @@ impl Token {
         bytes.and_then(Self::parse).map_err(io::Error::other)
     }
 
-    /// Whether an error may show this path of a token. Any text may be the token itself, unless it begins with the
-    /// name of a file or a directory.
+    /// Whether an error may show this path of a token. Any text may be the token itself, unless it is too short for
+    /// that, is written like the name of such a file, or begins with the name of a file or a directory.
     #[doc(hidden)]
     pub fn is_path(path: &Path) -> bool {
-        path.ancestors().any(|start| start.file_name().is_some() && start.exists())
+        let text = path.to_string_lossy();
+        text.len() < MIN_TOKEN_BYTES
+            || path.extension().is_some_and(|extension| extension == "token" || extension == "txt")
+            || [".", "..", "~"].iter().any(|start| path.starts_with(start))
+            // A token in base64 has slashes, too.
+            || (text.contains(std::path::is_separator) && text.contains("token"))
+            || path.ancestors().any(|start| start.file_name().is_some() && start.exists())
     }
 
     fn parse(bytes: Vec<u8>) -> Result<Self, String> {

@@ -268,13 +268,20 @@ fn no_error_repeats_a_token_that_was_given_in_place_of_its_path() {
         "node --cluster a --open --admin-tcp 127.0.0.1:0 --admin-read-token",
         "node --cluster a --open --admin-tcp 127.0.0.1:0 --admin-service-token",
     ] {
-        let path = "/etc/no-such-folder/token";
-        let mistyped = run(&Vec::from_iter(command.split(' ').chain([path])));
-        assert!(mistyped.stderr.contains(path), "{mistyped:?}");
-        let refused = run(&Vec::from_iter(command.split(' ').chain(["/hush/0123456789hush"])));
-        assert!(
-            refused.stderr.contains("token") && !refused.stderr.contains("hush"),
-            "{refused:?}"
-        );
+        let error = |value| run(&Vec::from_iter(command.split(' ').chain([value]))).stderr;
+        for path in [
+            "/etc/no-such-folder/token",
+            "/no-such-folder/admin-token",
+            "./no-such-file-0123456789",
+            "no-such-service.token",
+            "no-such-file",
+        ] {
+            let text = error(path);
+            assert!(text.contains(path.trim_start_matches("./")), "{text}");
+        }
+        for token in ["/hush/0123456789hush", "hush-0123456789-token", "hush.0123456789.hush"] {
+            let text = error(token);
+            assert!(text.contains("token") && !text.contains("hush"), "{text}");
+        }
     }
 }
