@@ -4,11 +4,10 @@
 //! out a probe. Those that are kept alive have a limit of their own, so none is closed just when it is used again.
 
 mod idle;
-mod stream;
+mod writer;
 
 use std::{
     convert::Infallible,
-    error::Error as _,
     io,
     pin::pin,
     sync::{
@@ -29,17 +28,17 @@ use hyper_util::rt::TokioIo;
 use rumormill_transport_api::{sync::Mutex, task::boxed, warn_if_descriptors_are_exhausted};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt, join, split},
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     task::JoinSet,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout, timeout_at},
 };
 use tracing::{debug, warn};
 
 use self::{
     idle::{IdleConn, IdleConns},
-    stream::SharedStream,
+    writer::Writer,
 };
 use super::{
     counters::{AdminCounters, add},
@@ -69,7 +68,7 @@ pub(crate) enum Ingress {
 }
 
 impl Ingress {
-    /// Conns at a time, beside those that count against [another limit](ConnPermit::replace). A further one
+    /// Conns at a time, beside those that count against [another limit](Conn::replace_permit). A further one
     /// replaces the oldest idle conn.
     pub(crate) fn max_conns(self) -> usize {
         let min = match self {
@@ -124,25 +123,25 @@ pub(crate) trait RequestHandler: Send + Sync + 'static {
     fn is_trusted(&self, _ingress: Ingress, _headers: &HeaderMap) -> bool {
         true
     }
-    /// Returns the response to a request. Sets `conn_deadline` to when the client has to have sent
-    /// or read the next part, or to `None` while it may wait.
+    /// Returns the response to a request, and [sets the timeouts](Conn::set_timeout) of its conn.
     fn handle(
         &self,
-        ingress: Ingress,
         request: Request<Incoming>,
-        conn_deadline: &watch::Sender<Option<Instant>>,
-        conn_permit: &ConnPermit,
+        conn: &Conn,
     ) -> impl Future<Output = Response<Body>> + Send;
 }
 
-/// The permit that a conn holds until it is closed.
-pub(crate) struct ConnPermit(Mutex<Box<dyn Send>>);
-
-impl ConnPermit {
-    /// Lets the conn count against another limit, which makes room for a further conn of its listener.
-    pub(crate) fn replace(&self, permit: impl Send + 'static) {
-        *self.0.lock() = Box::new(permit);
-    }
+/// One conn, as its requests and its timer share it.
+pub(crate) struct Conn {
+    pub(crate) ingress: Ingress,
+    pub(crate) socket: Option<SocketId>,
+    pub(crate) deadline: watch::Sender<Option<Instant>>,
+    idle: IdleConn,
+    permit: Mutex<Box<dyn Send>>,
+    has_request: AtomicBool,
+    /// Whether the last request has its response, and a further one may follow.
+    is_kept: AtomicBool,
+    is_write_blocked: AtomicBool,
 }
 
 /// Serves conns until `shutdown`. Open requests then have [`SHUTDOWN_TIMEOUT`] to get their
@@ -154,7 +153,6 @@ pub(crate) async fn serve<L: AdminListener, H: RequestHandler>(
 ) {
     let permits = Arc::new(Semaphore::new(L::INGRESS.max_conns()));
     let shared = Arc::new(Shared {
-        ingress: L::INGRESS,
         handler,
         kept_alive: Arc::new(Semaphore::new(L::INGRESS.max_conns() / 4)),
         shutdown: shutdown.clone(),
@@ -194,25 +192,12 @@ pub(crate) async fn serve<L: AdminListener, H: RequestHandler>(
 
 /// What the conns of one listener share.
 struct Shared<H> {
-    ingress: Ingress,
     handler: Arc<H>,
     /// For the conns that wait for a further request. Without a permit, a conn ends with its response.
     kept_alive: Arc<Semaphore>,
     shutdown: watch::Receiver<bool>,
     /// When a timeout was last logged as a warning.
     last_warning: Mutex<Option<Instant>>,
-}
-
-/// One conn, as its requests and its timer share it.
-struct Conn<S> {
-    socket: Option<SocketId>,
-    stream: SharedStream<S>,
-    idle: IdleConn,
-    permit: ConnPermit,
-    deadline: watch::Sender<Option<Instant>>,
-    has_request: AtomicBool,
-    /// Whether the last request has its response, and a further one may follow.
-    is_kept: AtomicBool,
 }
 
 /// Why a conn has ended.
@@ -225,25 +210,28 @@ enum End {
 impl<H: RequestHandler> Shared<H> {
     async fn serve_conn<L: AdminListener>(
         self: Arc<Self>,
-        stream: L::Stream,
+        mut stream: L::Stream,
         idle: IdleConn,
         permit: OwnedSemaphorePermit,
     ) {
         let _gauge = self.handler.counters().conn();
         let conn = Conn {
+            ingress: L::INGRESS,
             socket: L::socket_id(&stream),
-            stream: SharedStream::new(stream),
             idle,
-            permit: ConnPermit(Mutex::new(Box::new(permit))),
+            permit: Mutex::new(Box::new(permit)),
             deadline: watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT)),
             has_request: AtomicBool::new(false),
             is_kept: AtomicBool::new(false),
+            is_write_blocked: AtomicBool::new(false),
         };
         let serving = async {
+            let (reader, inner) = split(&mut stream);
+            let stream = join(reader, Writer { inner, is_blocked: &conn.is_write_blocked });
             let service = service_fn(|request| self.respond(request, &conn));
             let mut http = http1::Builder::new();
             http.max_buf_size(MAX_HEADER_BYTES);
-            let mut http = pin!(http.serve_connection(TokioIo::new(&conn.stream), service));
+            let mut http = pin!(http.serve_connection(TokioIo::new(stream), service));
             let mut shutdown = self.shutdown.clone();
             tokio::select! {
                 biased;
@@ -256,16 +244,16 @@ impl<H: RequestHandler> Shared<H> {
             biased;
             end = conn.expired() => end,
             () = conn.idle.evicted() => End::Evicted,
-            // Any other error concerns the client alone, which sees it, too.
-            result = serving => if result.as_ref().is_err_and(is_timeout) { End::TimedOut } else { End::Closed },
+            // An error concerns the client alone, which sees it, too.
+            _ = serving => End::Closed,
         };
         match (end, conn.has_request.load(Relaxed)) {
             (End::Closed, _) => return,
             (End::Evicted, true) => (),
             (End::Evicted, false) => {
-                drop(timeout(Duration::ZERO, (&conn.stream).write_all(EVICTED.as_bytes())).await);
+                drop(timeout(Duration::ZERO, stream.write_all(EVICTED.as_bytes())).await);
             }
-            (End::TimedOut, true) => self.log_timeout(),
+            (End::TimedOut, true) => self.log_timeout(conn.ingress),
             // Browsers open conns in advance.
             (End::TimedOut, false) => {
                 debug!("the admin API has closed a conn that sent no request in time")
@@ -274,21 +262,19 @@ impl<H: RequestHandler> Shared<H> {
         add(&self.handler.counters().turned_away, 1);
     }
 
-    async fn respond<S>(
+    async fn respond(
         &self,
-        mut request: Request<Incoming>,
-        conn: &Conn<S>,
+        request: Request<Incoming>,
+        conn: &Conn,
     ) -> Result<Response<Body>, Infallible> {
         conn.has_request.store(true, Relaxed);
         conn.is_kept.store(false, Relaxed);
-        let is_trusted = self.handler.is_trusted(self.ingress, request.headers());
+        let is_trusted = self.handler.is_trusted(conn.ingress, request.headers());
         if is_trusted {
             conn.idle.mark_active();
         }
-        request.extensions_mut().insert(conn.socket);
         let wants_more = wants_keep_alive(&request);
-        let mut response =
-            self.handler.handle(self.ingress, request, &conn.deadline, &conn.permit).await;
+        let mut response = self.handler.handle(request, conn).await;
         let is_last = response.body().size_hint().upper().is_none()
             || response.headers().contains_key(CONNECTION);
         if is_trusted
@@ -296,7 +282,7 @@ impl<H: RequestHandler> Shared<H> {
             && !is_last
             && let Ok(kept) = self.kept_alive.clone().try_acquire_owned()
         {
-            conn.permit.replace(kept);
+            conn.replace_permit(kept);
             conn.is_kept.store(true, Relaxed);
             response.headers_mut().insert("keep-alive", HeaderValue::from_static(KEEP_ALIVE_HINT));
         } else {
@@ -305,31 +291,45 @@ impl<H: RequestHandler> Shared<H> {
         Ok(response)
     }
 
-    fn log_timeout(&self) {
+    fn log_timeout(&self, listener: Ingress) {
         let text = "the admin API has closed a conn whose client did not send its body or read its response in time";
         let mut last = self.last_warning.lock();
         if last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
             *last = Some(Instant::now());
-            warn!(listener = ?self.ingress, "{text}");
+            warn!(?listener, "{text}");
         } else {
-            debug!(listener = ?self.ingress, "{text}");
+            debug!(?listener, "{text}");
         }
     }
 }
 
-impl<S> Conn<S> {
+impl Conn {
+    /// Sets how long the client may take to send or read the next part. With `None` it may wait.
+    pub(crate) fn set_timeout(&self, timeout: Option<Duration>) {
+        self.deadline.send_replace(timeout.map(|timeout| Instant::now() + timeout));
+    }
+
+    /// Lets the conn count against another limit, which makes room for a further conn of its listener.
+    pub(crate) fn replace_permit(&self, permit: impl Send + 'static) {
+        *self.permit.lock() = Box::new(permit);
+    }
+
     /// Waits until the client has missed a deadline, or has left the conn idle for too long.
     async fn expired(&self) -> End {
-        loop {
-            deadline_passed(self.deadline.subscribe()).await;
-            if !self.is_kept.load(Relaxed) || self.stream.is_write_blocked() {
+        let mut deadline = self.deadline.subscribe();
+        while let Ok(Some(due)) = deadline.wait_for(Option::is_some).await.map(|due| *due) {
+            if timeout_at(due, deadline.changed()).await.is_ok() {
+                continue;
+            }
+            if !self.is_kept.load(Relaxed) || self.is_write_blocked.load(Relaxed) {
                 return End::TimedOut;
             }
             // The next request sets a deadline.
-            if timeout(IDLE_TIMEOUT, self.deadline.subscribe().changed()).await.is_err() {
-                return End::Closed;
+            if timeout(IDLE_TIMEOUT, deadline.changed()).await.is_err() {
+                break;
             }
         }
+        End::Closed
     }
 }
 
@@ -347,32 +347,6 @@ fn wants_keep_alive(request: &Request<Incoming>) -> bool {
     };
     let is_default = request.version() == Version::HTTP_11 && headers.contains_key(USER_AGENT);
     !has("close") && (is_default || has("keep-alive"))
-}
-
-/// Whether the system has given up on a client. It reports the last ICMP error in place of the timeout.
-fn is_timeout(error: &hyper::Error) -> bool {
-    use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
-
-    let kind = error.source().and_then(|cause| cause.downcast_ref()).map(io::Error::kind);
-    matches!(kind, Some(HostUnreachable | NetworkUnreachable | TimedOut))
-}
-
-/// Waits until the deadline has passed, which may change meanwhile. `None` is no deadline.
-async fn deadline_passed(mut deadline: watch::Receiver<Option<Instant>>) {
-    loop {
-        let current = *deadline.borrow_and_update();
-        let waiting = async {
-            match current {
-                Some(current) => sleep_until(current).await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            biased;
-            changed = deadline.changed() => if changed.is_err() { std::future::pending().await },
-            () = waiting => return,
-        }
-    }
 }
 
 /// The conns of a listener if the process has enough descriptors. That is twice the calls to one destination that may run or wait.

@@ -43,7 +43,7 @@ use crate::{
 /// A response body without an end, with one event a line. Events for which the client has no room
 /// yet wait in the log. When the log drops events before the client has taken them, a line says so.
 struct EventStream {
-    next: Pin<Box<dyn Future<Output = (Option<Event>, StreamState)> + Send>>,
+    next: Pin<Box<dyn Future<Output = (Event, StreamState)> + Send>>,
     heartbeat: Pin<Box<Sleep>>,
     /// The heartbeats since the last line.
     spaces: usize,
@@ -67,7 +67,6 @@ pub(super) struct StreamState {
     grant: Grant,
     counters: Arc<AdminCounters>,
     _permits: (RequestPermit, GaugeGuard),
-    is_over: bool,
 }
 
 /// What a stream has after its head.
@@ -113,10 +112,7 @@ impl Body for EventStream {
             ready!(self.heartbeat.as_mut().poll(context));
             return Poll::Ready(Some(Ok(self.encode(None))));
         };
-        let Some(value) = value else {
-            self.is_over = true;
-            return Poll::Ready(None);
-        };
+        self.is_over = matches!(value.kind, EventKind::End(_));
         self.next = Box::pin(state.next());
         Poll::Ready(Some(Ok(self.encode(Some(value)))))
     }
@@ -124,7 +120,7 @@ impl Body for EventStream {
 
 impl EventStream {
     fn new(
-        next: impl Future<Output = (Option<Event>, StreamState)> + Send + 'static,
+        next: impl Future<Output = (Event, StreamState)> + Send + 'static,
         max_spaces: usize,
     ) -> Self {
         Self {
@@ -169,7 +165,6 @@ impl StreamState {
             grant: request.grant.clone(),
             _permits: (permit, counters.stream()),
             counters,
-            is_over: false,
         }
     }
 
@@ -179,17 +174,13 @@ impl StreamState {
     }
 
     /// Waits for the next line. Returns it with the state for the line after it.
-    async fn next(mut self) -> (Option<Event>, Self) {
-        if self.is_over {
-            return (None, self);
-        }
+    async fn next(mut self) -> (Event, Self) {
         let next = match self.head.take() {
             Some(head) => Ok(now(EventKind::Node(head))),
             None => self.next_event().await,
         };
-        self.is_over = next.is_err();
         let end = |reason: &str| now(EventKind::End(End { reason: reason.into() }));
-        (Some(next.unwrap_or_else(end)), self)
+        (next.unwrap_or_else(end), self)
     }
 
     /// Waits for the next event. Returns why there is none, once the token was replaced or the feed has ended.

@@ -31,12 +31,11 @@ use crate::{
     admin::{
         Hooks,
         auth::{Access, Grant},
-        conns::{ConnPermit, Ingress, RequestHandler},
+        conns::{Conn, Ingress, RequestHandler},
         counters::AdminCounters,
         page,
         response::{Body, HttpError},
         server::OpenCall,
-        tcp_table::SocketId,
     },
     json::ErrorReply,
 };
@@ -68,11 +67,9 @@ pub(super) struct Request<'a> {
     pub(super) grant: &'a Grant,
     pub(super) query: Query<'a>,
     pub(super) headers: &'a HeaderMap,
-    pub(super) socket: Option<SocketId>,
+    pub(super) conn: &'a Conn,
     target: Target,
     body: &'a mut RequestBody,
-    conn_deadline: &'a watch::Sender<Option<Instant>>,
-    conn_permit: &'a ConnPermit,
 }
 
 struct RequestBody {
@@ -93,24 +90,18 @@ impl RequestHandler for Handler {
         self.grant(ingress, headers).access != Access::None
     }
 
-    async fn handle(
-        &self,
-        ingress: Ingress,
-        request: hyper::Request<Incoming>,
-        conn_deadline: &watch::Sender<Option<Instant>>,
-        conn_permit: &ConnPermit,
-    ) -> Response<Body> {
+    async fn handle(&self, request: hyper::Request<Incoming>, conn: &Conn) -> Response<Body> {
         let (head, frames) = request.into_parts();
         let mut body = RequestBody { frames, is_withheld: head.headers.contains_key(EXPECT) };
-        conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
-        let origin = self.allowed_origin(ingress, &head.headers);
-        let grant = self.grant(ingress, &head.headers);
+        conn.set_timeout(Some(BODY_TIMEOUT));
+        let origin = self.allowed_origin(conn.ingress, &head.headers);
+        let grant = self.grant(conn.ingress, &head.headers);
         let result = if origin.is_some() && head.method == Method::OPTIONS {
             Ok(cors::preflight())
         } else {
-            self.dispatch(&grant, &head, &mut body, conn_deadline, conn_permit).await
+            self.dispatch(&grant, &head, &mut body, conn).await
         };
-        conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
+        conn.set_timeout(Some(BODY_TIMEOUT));
         let has_unread_body = result.is_err() && !body.drain().await;
         let mut response = result.unwrap_or_else(HttpError::into_response);
         if has_unread_body {
@@ -121,9 +112,9 @@ impl RequestHandler for Handler {
         }
         self.counters.count_response(response.status());
         let is_endless = response.body().size_hint().upper().is_none();
-        conn_deadline.send_replace((!is_endless).then(|| Instant::now() + RESPONSE_TIMEOUT));
+        conn.set_timeout((!is_endless).then_some(RESPONSE_TIMEOUT));
         if is_endless {
-            drop(tokio::spawn(boxed(close_when_revoked(grant, conn_deadline.clone()))));
+            drop(tokio::spawn(boxed(close_when_revoked(grant, conn.deadline.clone()))));
         }
         response
     }
@@ -168,8 +159,7 @@ impl Handler {
         grant: &Grant,
         head: &Parts,
         body: &mut RequestBody,
-        conn_deadline: &watch::Sender<Option<Instant>>,
-        conn_permit: &ConnPermit,
+        conn: &Conn,
     ) -> Reply {
         let target = (self.target)().ok_or_else(HttpError::node_ended)?;
         let path = head.uri.path();
@@ -180,17 +170,8 @@ impl Handler {
         let handle = routes::find(&head.method, path)?;
         let is_name = |name: &str| target.node().is_some_and(|node| is_name_of_member(node, name));
         let query = Query::parse(head.uri.query().unwrap_or_default(), is_name)?;
-        let mut request = Request {
-            handler: self,
-            grant,
-            query,
-            headers: &head.headers,
-            socket: head.extensions.get().copied().flatten(),
-            target,
-            body,
-            conn_deadline,
-            conn_permit,
-        };
+        let mut request =
+            Request { handler: self, grant, query, headers: &head.headers, target, body, conn };
         if !routes::reads_body(&head.method, path) {
             let body = request.read_body(MAX_PARAMETER_BYTES).await?;
             request.query.add_body(&body)?;
@@ -224,7 +205,7 @@ impl Request<'_> {
         &self,
         limit: fn(&Limits) -> &Limit,
     ) -> impl Future<Output = Result<RequestPermit, HttpError>> {
-        limit(&self.handler.limits).acquire(self.conn_permit, "")
+        limit(&self.handler.limits).acquire(self.conn, "")
     }
 
     /// Counts a call that a leave of the node waits for, unless that wait has begun.
@@ -242,7 +223,7 @@ impl Request<'_> {
 
     /// Keeps the conn open until the response is made. The handler has a deadline of its own.
     pub(super) fn lift_deadline(&self) {
-        self.conn_deadline.send_replace(None);
+        self.conn.set_timeout(None);
     }
 
     /// Reads a body of at most `limit` bytes. Memory grows only with the bytes that have arrived.
@@ -279,8 +260,8 @@ impl Request<'_> {
         limit: usize,
         wait: Duration,
     ) -> Result<(Bytes, RequestPermit), HttpError> {
-        let mut permit = kind.acquire(self.conn_permit, destination).await?;
-        self.conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
+        let mut permit = kind.acquire(self.conn, destination).await?;
+        self.conn.set_timeout(Some(BODY_TIMEOUT));
         let max_len = self.body.frames.size_hint().exact().map_or(limit, |len| len as usize);
         let mut read_ahead = kind.read_ahead.permit(destination);
         let mut bytes = BytesMut::new();
@@ -293,7 +274,7 @@ impl Request<'_> {
             // The rest is reserved at once, or bodies that have arrived in part could wait for each other.
             permit.reserve(if has_more { max_len } else { bytes.len() }, wait).await?;
             drop(read_ahead);
-            self.conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
+            self.conn.set_timeout(Some(BODY_TIMEOUT));
             while self.body.read_frame(limit, &mut bytes).await? {}
             permit.shrink_to(bytes.len());
         }

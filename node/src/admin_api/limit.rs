@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::limiter::{Limiter, Permit};
 use crate::admin::{
-    conns::{ConnPermit, Ingress},
+    conns::{Conn, Ingress},
     response::HttpError,
 };
 
@@ -74,14 +74,14 @@ impl Limit {
     /// Counts a conn against this limit until it is closed, and waits until its request may run.
     pub(super) async fn acquire(
         &self,
-        conn: &ConnPermit,
+        conn: &Conn,
         destination: &str,
     ) -> Result<RequestPermit, HttpError> {
         let mut counted = self.conns.permit(destination);
         if !counted.try_resize(1) {
             return Err(refusal(&self.refusal));
         }
-        conn.replace(counted);
+        conn.replace_permit(counted);
         let mut running = self.running.permit(destination);
         timeout(PERMIT_TIMEOUT, running.grow_to(1)).await.map_err(|_| refusal(&self.refusal))?;
         Ok(RequestPermit { _running: running, room: self.bytes.permit(destination) })

@@ -17,12 +17,11 @@ use hyper::{
 };
 use rumormill_transport_api::with_causes;
 use serde_json::Value;
-use tokio::{sync::watch, time::Instant};
 
 use super::gate::{Admitted, Gate, Refused};
 use crate::admin::{
     client::{Client, ClientError, Lines},
-    conns::{ConnPermit, Ingress, RequestHandler},
+    conns::{Conn, RequestHandler},
     counters::AdminCounters,
     page,
     response::{Body, HttpError, bytes_response, json_response, stream_response},
@@ -113,19 +112,13 @@ impl RequestHandler for Proxy {
         &self.counters
     }
 
-    async fn handle(
-        &self,
-        _: Ingress,
-        request: Request<Incoming>,
-        conn_deadline: &watch::Sender<Option<Instant>>,
-        _: &ConnPermit,
-    ) -> Response<Body> {
+    async fn handle(&self, request: Request<Incoming>, conn: &Conn) -> Response<Body> {
         // The client of the admin API has deadlines of its own.
-        conn_deadline.send_replace(None);
+        conn.set_timeout(None);
         let (head, _) = request.into_parts();
         let response = self.respond(&head).await.unwrap_or_else(HttpError::into_response);
         let is_endless = response.body().size_hint().upper().is_none();
-        conn_deadline.send_replace((!is_endless).then(|| Instant::now() + RESPONSE_TIMEOUT));
+        conn.set_timeout((!is_endless).then_some(RESPONSE_TIMEOUT));
         response
     }
 }
