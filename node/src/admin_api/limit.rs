@@ -53,7 +53,7 @@ impl Default for Limits {
         Self {
             events: Limit::new(MAX_STREAMS, 0, "streams are open; end one of them"),
             subscriptions: Limit::new(MAX_STREAMS, 0, "subscriptions are open; end one of them"),
-            calls: Limit::new(MAX_CALLS, waiting, "calls are open; try again"),
+            calls: Limit::new(MAX_CALLS, waiting, "calls, or a full share, are open; try again"),
             sends: Limit::new(MAX_SENDS, waiting, "messages are being sent; try again"),
             actions: Limit::new(MAX_ACTIONS, waiting, "others are being served; try again"),
         }

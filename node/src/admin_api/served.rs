@@ -200,10 +200,8 @@ impl Served {
         if node.has_service() && table.vacant.len() < MAX_STREAMS {
             // Until a worker is back or the keys have moved, callers have to get
             // the refusal of a member that leaves, since they do not wait after `UnknownProtocol`.
-            drop(
-                node.protocols()
-                    .serve(Workers::new(node, protocol, None).protocol().replacing(true)),
-            );
+            let vacancy = Workers::new(node, protocol, None).protocol().replacing(true);
+            drop(node.protocols().serve(vacancy));
             table.vacant.insert(protocol.into(), self.free_later(node, protocol.into()));
         } else {
             node.protocols().stop_serving(protocol);

@@ -38,8 +38,7 @@ pub(super) async fn call(mut request: Request<'_>) -> Reply {
     }
     let node = request.node()?;
     let _call = request.begin_call()?;
-    let handler = request.handler;
-    let owners = |key: &Key| handler.owners.get(node.state(), key.placement(node.state()));
+    let owners = |key: &Key| request.handler.owners.get(node.state(), key.placement(node.state()));
     let callee = match &destination {
         Destination::Member(text) => format!("to {text}"),
         Destination::Owner(key) => match owners(key).current().owners(&key.key) {

@@ -139,7 +139,10 @@ impl Workers {
 
     fn concurrency(&self) -> usize {
         let all = self.all.lock();
-        all.iter().filter(|worker| !worker.is_cut_off).map(|worker| worker.offer.concurrency).sum()
+        let (cut_off, others): (Vec<_>, Vec<_>) = all.iter().partition(|worker| worker.is_cut_off);
+        let offered: usize = others.iter().map(|worker| worker.offer.concurrency).sum();
+        // Even without a worker, a handler has to run that refuses the calls.
+        offered.max(1) + cut_off.into_iter().map(Worker::open_calls).sum::<usize>()
     }
 
     async fn forward(self: Arc<Self>, caller: Caller, request: Bytes) -> Forwarded {
@@ -170,12 +173,10 @@ impl Workers {
     /// Returns the worker that uses the least part of its concurrency. Equal ones take turns.
     fn choose(&self) -> Option<mpsc::Sender<QueuedCall>> {
         let mut all = self.all.lock();
-        let connected = all
-            .iter()
-            .enumerate()
-            .filter(|(_, worker)| !worker.calls.is_closed() && !worker.is_cut_off);
+        let is_connected = |worker: &Worker| !worker.calls.is_closed() && !worker.is_cut_off;
+        let connected = all.iter().enumerate().filter(|(_, worker)| is_connected(worker));
         let (index, _) = connected.min_by_key(|(_, worker)| {
-            ((worker.calls.strong_count() - 1) * 1024 / worker.offer.concurrency, worker.is_silent)
+            (worker.open_calls() * 1024 / worker.offer.concurrency, worker.is_silent)
         })?;
         let mut worker = all.remove(index)?;
         worker.is_silent = true;
@@ -186,6 +187,10 @@ impl Workers {
 }
 
 impl Worker {
+    fn open_calls(&self) -> usize {
+        self.calls.strong_count() - 1
+    }
+
     /// Whether one of the two serves alone, or both have one name.
     fn excludes(&self, new: &Offer) -> bool {
         self.offer.worker.is_none() || new.worker.is_none() || self.offer.worker == new.worker

@@ -28,8 +28,10 @@ fn a_worker_that_is_cut_off_gets_no_calls_and_stays_unless_another_takes_over() 
 
 async fn run_outage() {
     let node = TokenFiles::new().builder().start().await.unwrap();
-    let mut healthy = Worker::start(&node, NEAR, "shared/1&worker=1").await.unwrap();
-    let mut sharing = Worker::start(&node, FAR, "shared/1&worker=2").await.unwrap();
+    let mut sharing = Worker::start(&node, FAR, "shared/1&worker=old").await.unwrap();
+    let open = node.call_bytes(node.id(), "shared/1", "open").timeout(10 * DEADLINE);
+    let _open = tokio::spawn(open.into_future());
+    soon(async { while !sharing.0.next_line().await.unwrap().unwrap().contains("open") {} }).await;
     let mut returning = Worker::start(&node, FAR, "returning/1").await.unwrap();
     let _vanishing = Worker::start(&node, FAR, "vanishing/1").await.unwrap();
     assert!(Worker::start(&node, NEAR, "vanishing/1").await.is_none());
@@ -44,14 +46,12 @@ async fn run_outage() {
     retry(async || is_refused(&node, "returning/1").await.then_some(())).await;
     assert!(Worker::start(&node, NEAR, "busy/1").await.is_none());
 
-    // Once the other one is known to be cut off, a new worker gets all calls.
-    let stop = "/stop-serving?protocol=shared/1&worker=1";
-    client(&node, FULL).post(stop, "").await.unwrap();
-    soon(async { while healthy.0.next_line().await.unwrap().is_some() {} }).await;
+    // A further worker gets all calls, and the open call takes none of its concurrency.
     retry(async || is_refused(&node, "shared/1").await.then_some(())).await;
-    let mut healthy = Worker::start(&node, NEAR, "shared/1&worker=1").await.unwrap();
+    let healthy = Worker::start(&node, NEAR, "shared/1&worker=new&concurrency=3").await;
+    let mut healthy = healthy.unwrap();
     healthy.serve_calls(&node, "shared/1").await;
-    client(&node, FULL).post(stop, "").await.unwrap();
+    client(&node, FULL).post("/stop-serving?protocol=shared/1&worker=new", "").await.unwrap();
 
     nft("flush chain inet test input");
     for (worker, protocol) in [(&mut returning, "returning/1"), (&mut sharing, "shared/1")] {
