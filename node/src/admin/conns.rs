@@ -304,7 +304,7 @@ impl<H: RequestHandler> Shared<H> {
 }
 
 impl Conn {
-    /// Sets how long the client may take to send or read the next part. With `None` it may wait.
+    /// Sets how long the client may take to send or read the next part. A handler with its own deadline sets `None`.
     pub(crate) fn set_timeout(&self, timeout: Option<Duration>) {
         self.deadline.send_replace(timeout.map(|timeout| Instant::now() + timeout));
     }

@@ -221,11 +221,6 @@ impl Request<'_> {
         })
     }
 
-    /// Keeps the conn open until the response is made. The handler has a deadline of its own.
-    pub(super) fn lift_deadline(&self) {
-        self.conn.set_timeout(None);
-    }
-
     /// Reads a body of at most `limit` bytes. Memory grows only with the bytes that have arrived.
     pub(super) async fn read_body(&mut self, limit: usize) -> Result<Bytes, HttpError> {
         let mut bytes = BytesMut::new();
@@ -241,7 +236,7 @@ impl Request<'_> {
     ) -> Result<(Bytes, RequestPermit), HttpError> {
         let limit = self.node()?.endpoint().max_message();
         let read = self.admit(&self.handler.limits.calls, destination, limit, deadline).await;
-        self.lift_deadline();
+        self.conn.set_timeout(None);
         read
     }
 
@@ -270,7 +265,7 @@ impl Request<'_> {
             has_more = self.body.read_frame(limit, &mut bytes).await?;
         }
         if bytes.len() > MAX_SHORT_BODY {
-            self.lift_deadline();
+            self.conn.set_timeout(None);
             // The rest is reserved at once, or bodies that have arrived in part could wait for each other.
             permit.reserve(if has_more { max_len } else { bytes.len() }, wait).await?;
             drop(read_ahead);

@@ -60,7 +60,7 @@ pub(super) async fn remove(mut request: Request<'_>) -> Reply {
     let text = request.query.required("node")?;
     let node = request.node()?;
     let _permit = request.acquire(|limits| &limits.actions).await?;
-    request.lift_deadline();
+    request.conn.set_timeout(None);
     let id = find_to_remove(&node, &text).await?;
     let removal = node.operator().remove_with_report(id).await.map_err(conflict)?;
     Ok(json_response(&json::Removed {

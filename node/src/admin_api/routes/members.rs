@@ -42,7 +42,7 @@ pub(super) async fn join(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
     let addr = resolve::other_addr(&node, &text)?;
     let _permit = request.acquire(|limits| &limits.actions).await?;
-    request.lift_deadline();
+    request.conn.set_timeout(None);
     let joined = timeout(JOIN_TIMEOUT, node.operator().join(&addr)).await;
     let joined = joined.map_err(|_| {
         HttpError::new(StatusCode::GATEWAY_TIMEOUT, format!("no node has answered at {addr}"))

@@ -17,7 +17,7 @@ pub(super) async fn ping(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
     let _permit = request.acquire(|limits| &limits.actions).await?;
     // Each step of a test has a timeout, and a record has few addresses.
-    request.lift_deadline();
+    request.conn.set_timeout(None);
     if to.contains("://") {
         return Ok(json_response(&[test(&node, &other_addr(&node, &to)?, None).await]));
     }

@@ -79,7 +79,7 @@ pub(super) fn describe(request: &Request<'_>) -> Reply {
 /// Has the node leave, or stops the broker, even if the client disconnects meanwhile.
 pub(super) async fn leave(request: Request<'_>) -> Reply {
     let target = request.target()?;
-    request.lift_deadline();
+    request.conn.set_timeout(None);
     let leaving = tokio::spawn(async move {
         match target {
             Target::Node(node) => json_response(&leave_report(&node.leave().await)),
@@ -96,7 +96,7 @@ pub(super) async fn reload(mut request: Request<'_>) -> Reply {
     let text = "this program does not read its configuration again; restart the node";
     let no_reloader = || HttpError::new(StatusCode::NOT_IMPLEMENTED, text);
     let reloader = request.handler.hooks.reloader().ok_or_else(no_reloader)?;
-    request.lift_deadline();
+    request.conn.set_timeout(None);
     let deadline = Instant::now() + RELOAD_TIMEOUT;
     let slow = |_| HttpError::new(StatusCode::GATEWAY_TIMEOUT, "the program takes too long");
     let (answer, receiver) = oneshot::channel();
