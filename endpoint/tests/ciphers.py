@@ -1,6 +1,4 @@
-"""X25519, ChaCha20-Poly1305, AES-128-GCM and the keys of a session in plain Python, for the scripts beside it."""
-
-import hmac
+"""X25519, ChaCha20-Poly1305 and AES-128-GCM in plain Python, for the scripts beside it."""
 
 from primitives import P
 
@@ -18,7 +16,7 @@ def x25519(scalar: bytes, point: bytes) -> bytes:
         a, b, c, d = e * f % P, (e - f) * (e + 121665 * (e - f)) % P, (g + h) ** 2 % P, u * (g - h) ** 2 % P
         if swap:
             a, b, c, d = c, d, a, b
-    return (a * pow(b, -1, P) % P).to_bytes(32, "little")
+    return (a * pow(b, P - 2, P) % P).to_bytes(32, "little")
 
 
 BASE_POINT = (9).to_bytes(32, "little")
@@ -128,38 +126,3 @@ def ghash(key: bytes, nonce: bytes, head: bytes, text: bytes) -> bytes:
             left = left >> 1 ^ (0xE1 << 120 if left & 1 else 0)
         tag = product
     return xor(tag.to_bytes(16, "big"), aes_block(keys, nonce + b"\0\0\0\1"))
-
-
-# The keys of a session, and its frames (docs/reference/wire.md).
-CIPHERS = {1: (16, aes_gcm, ghash), 2: (32, chacha20, poly1305)}
-
-
-def expand(secret: bytes, name: bytes, length: int) -> bytes:
-    return hmac.digest(secret, b"rumormill 1 " + name + b"\1", "sha256")[:length]
-
-
-class Half:
-    """What encrypts the frames of one side, "dialer" or "listener"."""
-
-    def __init__(self, cipher: int, secret: bytes, side: bytes) -> None:
-        length, self.encrypt, self.tag = CIPHERS[cipher]
-        self.key, self.iv = expand(secret, side + b" key", length), expand(secret, side + b" iv", 12)
-
-    def nonce(self, head: bytes) -> bytes:
-        return xor(self.iv, bytes(3) + head[2:3] + head[11:19])
-
-    def seal(self, head: bytes, text: bytes) -> bytes:
-        text = self.encrypt(self.key, self.nonce(head), text)
-        return head + text + self.tag(self.key, self.nonce(head), head, text)
-
-    def open_at(self, frame: bytes, position: bytes) -> bytes:
-        """Opens a frame of a peer with the feature "sequence"."""
-        head, text, tag = frame[:27], frame[27:-16], frame[-16:]
-        nonce = xor(self.iv, b"\1\0\0\0" + head[19:])
-        assert tag == self.tag(self.key, nonce, head + position, text)
-        return self.encrypt(self.key, nonce, text)
-
-    def open(self, frame: bytes) -> bytes:
-        head, text, tag = frame[:19], frame[19:-16], frame[-16:]
-        assert head[:2] == b"\1\x12" and tag == self.tag(self.key, self.nonce(head), head, text)
-        return self.encrypt(self.key, self.nonce(head), text)

@@ -1,11 +1,12 @@
 //! Tests that a second implementation, in Python, opens frames and agrees on session keys.
 
+mod live;
+
 use std::{
     fmt::Write as _,
-    io::{BufRead, BufReader, ErrorKind, Write as _},
+    io::{ErrorKind, Write as _},
     path::Path,
     process::{Command, Stdio},
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -13,12 +14,9 @@ use rumormill_endpoint::{
     Class,
     ack::Ack,
     frame::{Kind, Lane, Payload},
-    handshake::message::{HandshakeMessage, PeerClaims},
     seal::{Cluster, NodeSession, Sealer},
-    session::{Moment, exchange::ListenerExchange},
 };
-use rumormill_identity::{PublicKey, SecretKey};
-use tokio::time::Instant;
+use rumormill_identity::SecretKey;
 
 fn key(seed: u8) -> SecretKey {
     SecretKey::from_bytes(&[seed; 32])
@@ -37,11 +35,6 @@ fn hex(bytes: &[u8]) -> String {
 
 fn line(cluster: &str, session: u64, to: NodeSession, frame: &[u8]) -> String {
     format!("{cluster} {session} {} {} {}\n", hex(&to.node.0), to.session, hex(frame))
-}
-
-fn unhex(text: &str) -> Bytes {
-    let byte = |index| u8::from_str_radix(&text[index..index + 2], 16).expect("hexadecimal");
-    (0..text.len()).step_by(2).map(byte).collect()
 }
 
 fn script(name: &str) -> Command {
@@ -138,55 +131,10 @@ fn another_implementation_refuses_changed_frames() {
 }
 
 #[test]
-fn another_implementation_opens_the_documented_frames_of_both_ciphers() {
+fn another_implementation_makes_the_documented_handshakes_and_frames() {
     let page = include_str!("../../docs/reference/wire.md");
-    if let Some(opened) = output("vectors.py", page) {
-        let payload = format!("0100000005{}", hex(b"rumor"));
-        assert_eq!(opened, [&*payload; 4]);
+    if let Some(differences) = output("vectors.py", page) {
+        let rows = differences.join("\n");
+        assert!(rows.is_empty(), "by the peer in Python, wire.md should say:\n{rows}");
     }
-}
-
-#[tokio::test]
-async fn another_implementation_agrees_on_a_session_key() {
-    for cipher in ["1", "2"] {
-        agree_on_a_key(cipher);
-    }
-}
-
-/// The script is the dialer, and chooses the cipher. The listener is this test, over pipes.
-fn agree_on_a_key(cipher: &str) {
-    let seed = hex(&[1; 32]);
-    let mut command = script("session.py");
-    let mut python = match command.args(["test", &seed, "11", cipher]).spawn() {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            rumormill_testkit::skip("there is no python3");
-            return;
-        }
-        python => python.expect("python3 starts"),
-    };
-    let mut input = python.stdin.take().expect("it is piped");
-    let mut output = BufReader::new(python.stdout.take().expect("it is piped")).lines();
-    let mut receive = || unhex(&output.next().expect("a line").expect("text"));
-    let mut send = |bytes: &[u8]| writeln!(input, "{}", hex(bytes)).expect("it reads");
-
-    let cluster = Cluster::named("test");
-    let now = Moment { monotonic: Instant::now(), unix: Duration::ZERO };
-    let Ok(Some(HandshakeMessage::Hello(hello))) = HandshakeMessage::parse(&receive()) else {
-        panic!("it begins with a Hello")
-    };
-    let party = session_of(2, 22);
-    let claim = PeerClaims { cluster: cluster.mark(), party, max_frame: 9, ticket: Bytes::new() };
-    let (mut exchange, answer) = ListenerExchange::answer(&cluster, &hello, claim, None);
-    send(&answer);
-    let dialer = PublicKey::of(hello.claim.party.node).expect("a key");
-    let confirmed = exchange.on_message(&receive(), (&key(2), &dialer), |_| None, now);
-    let confirmed = confirmed.expect("it is genuine").expect("a Confirm");
-    send(&confirmed.reply);
-    for (len, counter) in [0, 1, 63, 64, 65, 1000].into_iter().zip(1..) {
-        let payloads = [Payload::message(Class::Control, vec![7; len])];
-        send(&confirmed.key.seal(Lane::Urgent, counter, payloads.iter()));
-        assert_eq!(confirmed.key.open(&receive()), Ok(payloads.into()));
-    }
-    send(&[]);
-    assert!(python.wait().expect("it ends").success());
 }

@@ -1,50 +1,93 @@
-"""Opens the recorded exchanges and encrypted frames of docs/reference/wire.md with a second implementation.
+"""Makes the vectors of key exchanges and encrypted frames in docs/reference/wire.md with the peer in Python.
 
-It reads the page on standard input, and prints what the frame of each cipher holds.
+It reads the page on standard input, and prints each row that the page lacks.
 """
 
-import hmac
 import sys
-from hashlib import sha256
+from dataclasses import replace
 
-from ciphers import Half, expand, x25519
-from primitives import derive_key, verifies
+from peer.conn import Conn
+from peer.handshake import Ephemeral, Peer
+from peer.memory import Handshake
+from peer.messages import Class, Feature, Hello, Kind, Lane, Offer, Payload, PayloadKind
 
-vectors = dict(line.strip().split(": ", 1) for line in sys.stdin if ": " in line)
-cluster = derive_key("rumormill 1 cluster", b"test")
+Rows = dict[str, bytes]
 
-for cipher, prefix in ((1, "AES "), (2, "")):
-    hello, answer, confirm, confirmed, tag, frame = (
-        bytes.fromhex(vectors[name])
-        for name in (
-            "marked Hello",
-            *(prefix + row for row in ("KeyAnswer", "Confirm", "Confirmed", "key tag", "encrypted frame")),
-        )
-    )
-    head, dialer_proof, listener_proof = confirm[:36], confirm[36:], confirmed[2:]
-    assert head[:4] == bytes([1, 8, cipher, 0]) and answer[-41] == cipher % 2
-    transcript = sha256(b"rumormill 1 session" + cluster + hello + answer + head).digest()
-    assert transcript.hex() == vectors[prefix + "transcript"]
-    shared = x25519(b"\6" * 32, answer[-32:])
-    assert shared == x25519(b"\7" * 32, head[4:])
-    secret = hmac.digest(transcript, shared, "sha256")
-    for node, purpose, side, proof in (
-        (hello[10:42], b"rumormill.dialr", b"dialer", dialer_proof),
-        (answer[10:42], b"rumormill.listn", b"listener", listener_proof),
-    ):
-        assert verifies(node, purpose + transcript, proof[:64])
-        assert proof[64:] == hmac.digest(expand(secret, side + b" proof", 32), transcript + proof[:64], "sha256")
-    assert tag == expand(secret, b"key tag", 8) == frame[3:11]
-    print(Half(cipher, secret, b"dialer").open(frame).hex())
 
-hello, answer, confirm, *frames = (
-    bytes.fromhex(vectors["offering " + row])
-    for row in ("Hello", "KeyAnswer", "Confirm", "first frame", "second frame")
-)
-offer = b"\5" + (10 << 20).to_bytes(4, "big") + b"\3"
-assert hello[62:70] == b"offrrmk1" and answer[-6:] == confirm[36:42] == offer
-transcript = sha256(b"rumormill 1 session" + cluster + hello + answer + confirm[:42]).digest()
-assert verifies(hello[10:42], b"rumormill.dialr" + transcript, confirm[42:106])
-secret = hmac.digest(transcript, x25519(b"\6" * 32, answer[-38:-6]), "sha256")
-for index, frame in enumerate(frames):
-    print(Half(2, secret, b"dialer").open_at(frame, transcript[:16] + index.to_bytes(8, "big")).hex())
+class FixedPeer(Peer):
+    """Node 1 or 2 of the page, with its values in place of random ones."""
+
+    def __init__(self, number: int, offer: Offer | None, *, has_aes: bool = False) -> None:
+        super().__init__("test", bytes([number]) * 32, offer, has_aes=has_aes)
+        self.party = replace(self.party, session=(11 * number).to_bytes(8))
+        self.x25519_key = bytes([5 + number]) * 32
+
+    def random(self, length: int) -> bytes:
+        return bytes([3]) * length
+
+    def new_ephemeral(self) -> Ephemeral:
+        return Ephemeral(self.x25519_key)
+
+
+def without_offers(prefix: str, *, has_aes: bool) -> Rows:
+    handshake = Handshake(FixedPeer(1, None, has_aes=has_aes), FixedPeer(2, None, has_aes=has_aes))
+    conn = handshake.dialled.result()
+    rows = messages(prefix, handshake)
+    rows["marked Hello"] = rows.pop(f"{prefix}Hello")
+    rows[f"{prefix}transcript"] = conn.transcript
+    rows[f"{prefix}key tag"] = conn.key.tag
+    rows[f"{prefix}encrypted frame"] = frame(conn, handshake.accepted.result())
+    return rows
+
+
+def with_offers() -> Rows:
+    offer = Offer(Feature.PIECES | Feature.SEQUENCE)
+    one = FixedPeer(1, offer)
+    two = FixedPeer(2, offer)
+    first = Handshake(one, two)
+    sender = first.dialled.result()
+    receiver = first.accepted.result()
+    rows = messages("offering ", first)
+    sender.channel.counters[Lane.URGENT] = 4
+    rows["offering first frame"] = frame(sender, receiver)
+    rows["offering second frame"] = frame(sender, receiver)
+    sender.transport.is_stream = False
+    receiver.transport.is_stream = False
+    rows["offering datagram"] = frame(sender, receiver)
+
+    second = Handshake(two, one)
+    rows |= messages("known-key ", second)
+    rows["known-key frame"] = frame(second.dialled.result(), second.accepted.result())
+    return rows
+
+
+def messages(prefix: str, handshake: Handshake) -> Rows:
+    hello, confirm = handshake.dialer_end.sent
+    answer, confirmed = handshake.listener_end.sent
+    return {
+        f"{prefix}Hello": Hello.parse(hello).core(),
+        f"{prefix}KeyAnswer": answer,
+        f"{prefix}Confirm": confirm,
+        f"{prefix}Confirmed": confirmed,
+    }
+
+
+def frame(sender: Conn, receiver: Conn) -> bytes:
+    rumor = Payload(PayloadKind.MESSAGE, Class.GOSSIP, b"rumor")
+    sender.send(Lane.URGENT, rumor)
+    message = receiver.transport.recv(Kind.ENCRYPTED_FRAME)
+    assert receiver.open(message).payloads == [rumor]
+    return message
+
+
+def main() -> None:
+    page = sys.stdin.buffer.read().decode().splitlines()
+    rows = without_offers("", has_aes=False) | without_offers("AES ", has_aes=True) | with_offers()
+    for name, value in rows.items():
+        row = f"{name}: {value.hex()}"
+        if row not in page:
+            print(row)
+
+
+if __name__ == "__main__":
+    main()

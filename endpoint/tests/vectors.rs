@@ -55,7 +55,7 @@ fn vectors() -> Vec<(&'static str, Bytes)> {
     vec![
         ("node 1", Bytes::copy_from_slice(&one.node.0)),
         ("node 2", Bytes::copy_from_slice(&two.node.0)),
-        ("mark", Bytes::copy_from_slice(&cluster.mark())),
+        ("cluster prefix", Bytes::copy_from_slice(&cluster.mark())),
         ("tag of node 2", Bytes::copy_from_slice(&cluster.tag(two))),
         ("Hello", encoded(HandshakeMessage::Hello(hello))),
         ("Challenge", encoded(HandshakeMessage::Challenge(Challenge { nonce, cookie }))),

@@ -236,32 +236,83 @@ async fn the_documented_vectors_are_current() {
     assert_eq!(missing, 0, "docs/reference/wire.md should say:\n{rows}");
 }
 
-/// Returns the rows of an exchange with offers, and of the first two frames of its stream.
+/// Returns the rows of an exchange with offers, of its first frames, and of a later use of its key.
 fn vectors_with_offers(dialer: &Share, share: Share, shared: &[u8]) -> String {
     let (mut hello, cipher) = (hello(), Cipher::ChaCha20Poly1305);
     ask_for_offer(&mut hello.nonce);
-    let features = Features::PIECES.union(Features::SEQUENCE);
-    let offer = Offer { features, max_message: 10 << 20, channel: None }.encode();
+    let offer = documented_offer().encode();
     let head = new_key_head(cipher, Lane::Urgent, dialer, &offer);
     let (claim, nonce, known) = (claim(2, 22), hello.nonce, Tag::default());
     let answer = KeyAnswer { claim, nonce, has_aes: false, known, share, offer }.encode();
     let said = said(&Cluster::named("test"), &hello, &answer);
     let secrets = Secrets::new(shared, transcript(&[&said, &head]));
     let session = SessionKey::new(&secrets, cipher, Side::Dialer, now());
-    let mut sequence = Sequence::new(secrets.transcript(), Delivery::Stream);
-    let mut frame = |counter| {
-        let payloads = EncodedPayloads::of([Payload::message(Class::Gossip, "rumor")].iter());
-        session
-            .seal_payloads((Lane::Urgent, counter), Some(sequence.advance()), payloads)
-            .expect("a frame")
-    };
-    [
+    let mut stream = Sequence::new(secrets.transcript(), Delivery::Stream);
+    let mut datagrams = Sequence::new(secrets.transcript(), Delivery::Datagram);
+    let mut rows: String = [
         ("Hello", hello.core().freeze()),
         ("KeyAnswer", answer),
         ("Confirm", dialer_confirm(&head, &secrets, &key(1))),
-        ("first frame", frame(5)),
-        ("second frame", frame(6)),
+        ("Confirmed", listener_confirm(&secrets, &key(2))),
+        ("first frame", numbered_frame(&session, 5, &mut stream)),
+        ("second frame", numbered_frame(&session, 6, &mut stream)),
+        ("datagram", numbered_frame(&session, 7, &mut datagrams)),
     ]
     .map(|(name, bytes)| format!("offering {name}: {}\n", hex(&bytes)))
+    .concat();
+    rows += &vectors_with_a_known_key(&secrets, cipher, *dialer);
+    rows
+}
+
+/// Returns the rows of a handshake in which node 2 dials node 1, with the key of an exchange in which
+/// node 1 has dialled.
+fn vectors_with_a_known_key(secrets: &Secrets, cipher: Cipher, share: Share) -> String {
+    let of_one = Arc::new(SessionKey::new(secrets, cipher, Side::Dialer, now()));
+    let of_two = Arc::new(SessionKey::new(secrets, cipher, Side::Listener, now()));
+    let cluster = Cluster::named("test");
+    let mut hello = Hello { claim: claim(2, 22), ..hello() };
+    ask_for_offer(&mut hello.nonce);
+    let answer = KeyAnswer {
+        claim: claim(1, 11),
+        nonce: hello.nonce,
+        has_aes: false,
+        known: of_one.tag(),
+        share,
+        offer: documented_offer().encode(),
+    };
+    let (dialer, confirm) = DialerExchange::confirm_with(
+        (&cluster, &hello, &answer),
+        (Lane::Urgent, documented_offer()),
+        (&key(2), public(1)),
+        Some(of_two),
+    )
+    .expect("a known key needs no X25519");
+    let listener = ListenerExchange {
+        said: said(&cluster, &hello, &answer.encode()),
+        refusal_nonce: answer.refusal_nonce(),
+        has_offered: true,
+        own: None,
+        agreed: None,
+    };
+    let confirmed = listener.on_known_key(&confirm, Lane::Urgent, |_| Some(of_one));
+    let mut stream = Sequence::new(dialer.transcript(), Delivery::Stream);
+    [
+        ("Hello", hello.core().freeze()),
+        ("KeyAnswer", answer.encode()),
+        ("Confirm", confirm),
+        ("Confirmed", confirmed.expect("it is genuine").reply),
+        ("frame", numbered_frame(&dialer.key(now()), 1, &mut stream)),
+    ]
+    .map(|(name, bytes)| format!("known-key {name}: {}\n", hex(&bytes)))
     .concat()
+}
+
+fn documented_offer() -> Offer {
+    let features = Features::PIECES.union(Features::SEQUENCE);
+    Offer { features, max_message: 10 << 20, channel: None }
+}
+
+fn numbered_frame(key: &SessionKey, counter: u64, sequence: &mut Sequence) -> Bytes {
+    let payloads = EncodedPayloads::of([Payload::message(Class::Gossip, "rumor")].iter());
+    key.seal_payloads((Lane::Urgent, counter), Some(sequence.advance()), payloads).expect("a frame")
 }
