@@ -3,7 +3,8 @@
 //! The [`exchange`] authenticates both nodes and has a [`SessionKey`] as its result, which belongs
 //! to this pair of sessions and serves all conns between them. Nothing here does I/O, and time is
 //! an argument. Only the ephemeral keys come from the system's randomness, never from a seed.
-//! docs/reference/wire.md specifies the messages, with test vectors.
+//! docs/reference/wire.md specifies the messages, with test vectors. dev/handshake/ has a model of the
+//! exchange, which has to change with it.
 
 pub mod exchange;
 mod key;
