@@ -98,6 +98,7 @@ fn start() -> (Arc<Endpoint>, Inboxes) {
     let registry = Arc::new(Registry::of(factories).expect("two schemes"));
     let mut config = Config::new("test", Admission::Open);
     config.timeouts.dial = PEER_TIMEOUT;
+    config.timeouts.read = PEER_TIMEOUT;
     let (endpoint, inboxes) = Endpoint::start(registry, key(2), config).expect("a good config");
     (Arc::new(endpoint), inboxes)
 }
