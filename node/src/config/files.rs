@@ -100,11 +100,12 @@ impl Token {
     #[doc(hidden)]
     pub fn is_path(path: &Path) -> bool {
         let text = path.to_string_lossy();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
         text.len() < MIN_TOKEN_BYTES
-            || path.extension().is_some_and(|extension| extension == "token" || extension == "txt")
+            || matches!(name.split_once('.'), Some((stem, "token" | "txt")) if stem.len() < MIN_TOKEN_BYTES)
             || [".", "..", "~"].iter().any(|start| path.starts_with(start))
             // A token in base64 has slashes, too.
-            || (text.contains(std::path::is_separator) && text.contains("token"))
+            || (text.contains(std::path::is_separator) && name.ends_with("token"))
             || path.ancestors().any(|start| start.file_name().is_some() && start.exists())
     }
 

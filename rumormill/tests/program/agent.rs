@@ -279,7 +279,14 @@ fn no_error_repeats_a_token_that_was_given_in_place_of_its_path() {
             let text = error(path);
             assert!(text.contains(path.trim_start_matches("./")), "{text}");
         }
-        for token in ["/hush/0123456789hush", "hush-0123456789-token", "hush.0123456789.hush"] {
+        for token in [
+            "/hush/0123456789hush",
+            "hush-0123456789-token",
+            "hush.0123456789.hush",
+            "token-hush/0123456789",
+            "my.hush.secret.token",
+            "hush0123456789abcdef.token",
+        ] {
             let text = error(token);
             assert!(text.contains("token") && !text.contains("hush"), "{text}");
         }
