@@ -19,7 +19,7 @@ use tokio::{
 use super::{
     Target, cors,
     event_log::EventLog,
-    limit::{Limit, Limits, MAX_SHORT_BODY, PERMIT_TIMEOUT, RequestPermit},
+    limit::{Limit, Limits, MAX_COUNTED_BODY, MAX_SHORT_BODY, PERMIT_TIMEOUT, RequestPermit},
     query::Query,
     resolve::is_name_of_member,
     routes::{self, RecentOwners},
@@ -271,7 +271,7 @@ impl Request<'_> {
             drop(read_ahead);
             self.conn.set_timeout(Some(BODY_TIMEOUT));
             while self.body.read_frame(limit, &mut bytes).await? {}
-            permit.shrink_to(bytes.len());
+            permit.room.try_resize(bytes.len().min(MAX_COUNTED_BODY));
         }
         Ok((bytes.freeze(), permit))
     }

@@ -43,7 +43,7 @@ pub(super) struct Limit {
 pub(super) struct RequestPermit {
     _running: Permit,
     /// The room of its body, if that is long.
-    room: Permit,
+    pub(super) room: Permit,
 }
 
 impl Default for Limits {
@@ -94,11 +94,6 @@ impl RequestPermit {
         let text = "the bodies of other requests take the room for this one; nothing was sent, so try again";
         timeout(wait, self.room.grow_to(len.min(MAX_COUNTED_BODY))).await.map_err(|_| refusal(text))
     }
-
-    /// Gives back what a body of unknown length has not needed.
-    pub(super) fn shrink_to(&mut self, len: usize) {
-        self.room.try_resize(len.min(MAX_COUNTED_BODY));
-    }
 }
 
 fn refusal(text: &str) -> HttpError {
@@ -115,7 +110,7 @@ const MAX_ACTIONS: usize = 16;
 /// retries, and the chart gives a node 512 MiB.
 const MAX_BYTES: usize = 64 << 20;
 /// A longer body counts as this, so that it fits whatever `endpoint.max_message` is.
-const MAX_COUNTED_BODY: usize = MAX_BYTES / 2;
+pub(super) const MAX_COUNTED_BODY: usize = MAX_BYTES / 2;
 /// The bytes of each kind and destination that are read before their bodies have room. The rest waits in its socket.
 const MAX_READ_AHEAD: usize = 32 << 20;
 /// A body up to this length never waits behind long ones. The number of requests bounds their memory.

@@ -1,7 +1,7 @@
 //! A semaphore that no single destination can exhaust.
 //!
 //! A destination holds no more than it leaves free, as the queues of a switch with dynamic thresholds do. So one alone
-//! gets half of all, and nine that are stuck leave a tenth. A fixed share for each would grow with the cluster.
+//! gets half of all, and those of one protocol leave a quarter. A fixed share for each would grow with the cluster.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,7 +17,7 @@ pub(super) struct Limiter {
 /// What one request holds of a [`Limiter`], until it is dropped.
 pub(super) struct Permit {
     limiter: Arc<Limiter>,
-    destination: String,
+    names: [String; 2],
     count: usize,
 }
 
@@ -26,7 +26,7 @@ struct State {
     shares: BTreeMap<String, Share>,
 }
 
-/// A destination that has permits.
+/// A destination or protocol that has permits.
 #[derive(Default)]
 struct Share {
     permits: usize,
@@ -41,10 +41,14 @@ impl Limiter {
         Arc::new(Self { state: Mutex::new(state), released: Notify::new() })
     }
 
-    /// Returns a permit that holds nothing yet.
+    /// Returns a permit that holds nothing yet. The first word of `destination` is its protocol.
     pub(super) fn permit(self: &Arc<Self>, destination: &str) -> Permit {
-        self.state.lock().shares.entry(destination.into()).or_default().permits += 1;
-        Permit { limiter: self.clone(), destination: destination.into(), count: 0 }
+        let protocol = destination.split(' ').next().unwrap_or_default();
+        let names = [format!("at {destination}"), protocol.into()];
+        for name in &names {
+            self.state.lock().shares.entry(name.clone()).or_default().permits += 1;
+        }
+        Permit { limiter: self.clone(), names, count: 0 }
     }
 }
 
@@ -52,7 +56,7 @@ impl Permit {
     /// Waits behind the earlier permits of its destination until it holds `count`. Cancel-safe.
     pub(super) async fn grow_to(&mut self, count: usize) {
         let limiter = self.limiter.clone();
-        let queue = limiter.state.lock().share(self).queue.clone();
+        let queue = limiter.state.lock().share(&self.names[0]).queue.clone();
         let _turn = queue.lock().await;
         while let released = limiter.released.notified()
             && !self.try_resize(count)
@@ -64,11 +68,14 @@ impl Permit {
     /// Returns whether it holds `count` now. Shrinking always succeeds.
     pub(super) fn try_resize(&mut self, count: usize) -> bool {
         let mut state = self.limiter.state.lock();
-        let held = state.share(self).held + count - self.count;
-        if count > self.count && held > state.free {
+        let [own, protocol] = self.names.each_ref().map(|name| state.share(name).held);
+        let growth = count.saturating_sub(self.count);
+        // Its protocol weighs a third, so that many stuck members leave room to other protocols.
+        if growth > 0 && (2 * own + protocol) / 3 + growth > state.free.saturating_sub(growth) {
             return false;
         }
-        state.share(self).held = held;
+        state.share(&self.names[0]).held = own + count - self.count;
+        state.share(&self.names[1]).held = protocol + count - self.count;
         state.free = state.free + self.count - count;
         if count < self.count {
             self.limiter.released.notify_waiters();
@@ -82,15 +89,17 @@ impl Drop for Permit {
     fn drop(&mut self) {
         self.try_resize(0);
         let mut state = self.limiter.state.lock();
-        state.share(self).permits -= 1;
-        if state.share(self).permits == 0 {
-            state.shares.remove(&self.destination);
+        for name in &self.names {
+            state.share(name).permits -= 1;
+            if state.share(name).permits == 0 {
+                state.shares.remove(name);
+            }
         }
     }
 }
 
 impl State {
-    fn share(&mut self, permit: &Permit) -> &mut Share {
-        self.shares.get_mut(&permit.destination).expect("invariant: a share outlives its permits")
+    fn share(&mut self, name: &str) -> &mut Share {
+        self.shares.get_mut(name).expect("invariant: a share outlives its permits")
     }
 }

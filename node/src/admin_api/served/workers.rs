@@ -153,9 +153,8 @@ impl Workers {
                 && let Ok(replied) = on_taken.await
             {
                 let reply = replied.await.unwrap_or(Forwarded::Gone);
-                if let Some(worker) =
-                    self.all.lock().iter_mut().find(|it| it.calls.same_channel(&worker))
-                {
+                let mut all = self.all.lock();
+                if let Some(worker) = all.iter_mut().find(|it| it.calls.same_channel(&worker)) {
                     worker.is_silent = false;
                 }
                 return reply;

@@ -166,12 +166,28 @@ fn destinations_that_are_stuck_leave_a_part_free_and_give_all_back() {
         let mut permits: Vec<_> = names.map(|name| limiter.permit(&name)).collect();
         permits.retain_mut(|permit| permit.try_resize(1));
         assert_eq!(permits.len(), expected);
-        assert!(limiter.permit("healthy").try_resize(1000 - expected));
-        assert!(!limiter.permit("healthy").try_resize(1001 - expected));
+        let half = (1000 - expected) / 2;
+        assert!(limiter.permit("healthy").try_resize(half));
+        assert!(!limiter.permit("healthy").try_resize(half + 1));
     }
 }
 
-fn quick(name: &str) -> Protocol {
+#[test]
+fn long_bodies_for_many_stuck_members_leave_room_to_other_members_and_protocols() {
+    let limiter = Limiter::new(64 << 20);
+    for members in [1, 2, 3, 16, 200] {
+        for len in [4 << 20, 8 << 20, 10 << 20] {
+            let names = (0..400).map(|number| format!("a/1 to {}", number % members));
+            let mut permits: Vec<_> = names.map(|name| limiter.permit(&name)).collect();
+            permits.retain_mut(|permit| permit.try_resize(len));
+            assert!(permits.len() * len <= 96 << 20);
+            assert!(limiter.permit("a/1 to healthy").try_resize(1 << 20));
+            assert!(limiter.permit("b/1 to healthy").try_resize(16 << 20));
+        }
+    }
+}
+
+pub(super) fn quick(name: &str) -> Protocol {
     Protocol::bytes(name, (), async |(), _, _| Ok(Bytes::new()))
 }
 
