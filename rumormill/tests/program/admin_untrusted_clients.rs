@@ -8,7 +8,7 @@ use std::{
     thread,
 };
 
-use rumormill::gossip::Event;
+use rumormill::{Protocol, gossip::Event};
 use rumormill_testkit::quick_or_full;
 use tokio::{
     sync::broadcast::error::TryRecvError,
@@ -55,6 +55,17 @@ fn get(socket: &Path, path: &str) -> String {
 
 fn status(response: &str) -> &str {
     response.split(' ').nth(1).unwrap_or("none")
+}
+
+fn serve_healthy_calls(node: &AdminNode) {
+    let echo = Protocol::bytes("healthy/1", (), async |(), _, request| Ok(request));
+    node.node.serve(echo).expect("a free name");
+}
+
+fn assert_healthy_call(socket: &Path, to: &str) {
+    let request = format!("POST /call?protocol=healthy/1&deadline=1m&to={to} HTTP/1.1\r\n\r\n");
+    let response = send(socket, request.as_bytes());
+    assert_eq!(status(&response), "200", "{response}");
 }
 
 /// Runs blocking work while the node goes on.
@@ -137,10 +148,12 @@ async fn a_body_without_end_is_refused_at_the_limit() {
         config.endpoint.max_message = 64 << 10;
     });
     let node = node.await;
+    serve_healthy_calls(&node);
     let response = run_blocking(&node, |socket| {
         let stream = open(&socket);
         let head = "POST /broadcast HTTP/1.1\r\nHost: node\r\nTransfer-Encoding: chunked\r\n\r\n";
         (&stream).write_all(head.as_bytes()).unwrap();
+        assert_healthy_call(&socket, "long");
         let chunk = [b"4000\r\n".to_vec(), vec![b'x'; 0x4000], b"\r\n".to_vec()].concat();
         let writer = stream.try_clone().unwrap();
         let writing = thread::spawn(move || while (&writer).write_all(&chunk).is_ok() {});
@@ -158,6 +171,7 @@ async fn a_body_without_end_is_refused_at_the_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_conns_make_room_and_are_closed() {
     let node = AdminNode::start("slow", None).await;
+    serve_healthy_calls(&node);
     run_blocking(&node, |socket| {
         let slow: Vec<_> = (0..200)
             .map(|_| {
@@ -168,6 +182,7 @@ async fn idle_conns_make_room_and_are_closed() {
             .collect();
         let start = Instant::now();
         assert_eq!(status(&get(&socket, "/healthz")), "200");
+        assert_healthy_call(&socket, "slow");
         assert!(start.elapsed() < DEADLINE);
         // The node closes each of them in the end, with or without a response.
         assert!(slow.iter().all(|stream| ["none", "408"].contains(&status(&read_all(stream)))));
@@ -179,6 +194,7 @@ async fn idle_conns_make_room_and_are_closed() {
 async fn a_client_that_disconnects_frees_its_permit() {
     let first = AdminNode::start("first", None).await;
     let second = AdminNode::start("second", Some(&first.node)).await;
+    serve_healthy_calls(&second);
     run_blocking(&first, |socket| {
         // The other node never replies, so each request would keep its permit for minutes.
         for _ in 0..40 {
@@ -186,6 +202,7 @@ async fn a_client_that_disconnects_frees_its_permit() {
             let request = "POST /request?to=second&deadline=10m HTTP/1.1\r\nHost: node\r\n\
                            Content-Length: 4\r\n\r\nwell";
             (&stream).write_all(request.as_bytes()).unwrap();
+            assert_healthy_call(&socket, "second");
         }
         let request = "POST /broadcast HTTP/1.1\r\nHost: node\r\nContent-Length: 2\r\n\r\nhi";
         let start = Instant::now();
@@ -202,6 +219,7 @@ async fn a_flood_of_requests_does_not_disturb_membership() {
     let first = AdminNode::start("first", None).await;
     let second = AdminNode::start("second", Some(&first.node)).await;
     let mut events = [first.node.events(), second.node.events()];
+    serve_healthy_calls(&second);
     let flood = |socket: PathBuf| {
         let paths = ["/members", "/metrics", "/status", "/nothing"];
         let threads: Vec<_> = (0..8)
@@ -215,6 +233,7 @@ async fn a_flood_of_requests_does_not_disturb_membership() {
                 })
             })
             .collect();
+        assert_healthy_call(&socket, "second");
         threads.into_iter().for_each(|thread| thread.join().unwrap());
     };
     run_blocking(&first, flood).await;

@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{DEADLINE, Fixture, builder, serving::next};
+use super::{DEADLINE, Fixture, builder, limits::quick, serving::next};
 use crate::{
     admin::{AdminAddr, Client, ClientError},
     admin_api::{
@@ -103,10 +103,12 @@ async fn a_call_to_an_owner_waits_for_its_first_worker_and_outlasts_one_crash() 
     served.report_health(&node, Reporter::Other, 3600 * second);
     let owners = node.owners(Placement::new("a").partitions(1));
     let call = |name| owners.call_bytes("key", name, "").idempotent(true).timeout(DEADLINE);
+    node.serve(quick("healthy/1")).unwrap();
     for expected in [Ok(()), Err(Some(ErrorKind::Panicked))] {
         let result = tokio::spawn(call("a/1").into_future());
         for replies in [false, expected.is_ok()] {
             sleep_until(Instant::now() + 5 * second).await;
+            call("healthy/1").timeout(second / 4).await.unwrap();
             let offer = Offer { protocol: "a/1".into(), concurrency: 1, ..Offer::default() };
             let mut worker = served.serve(&node, offer).unwrap();
             let id = soon(worker.next()).await.unwrap().id;
@@ -196,10 +198,13 @@ async fn a_leave_waits_for_the_open_calls_of_clients_and_takes_new_ones_meanwhil
     let other = Fixture::with(0).await;
     fixture.join(&other).await;
     let mut calls = other.serve("protocol=a/1").await;
+    other.node.serve(quick("healthy/1")).unwrap();
     let to = format!("to={}", other.node.id());
     let result = fixture.post_call(&to);
     let call = next(&mut calls).await;
     let reply = async {
+        let healthy = format!("/call?protocol=healthy/1&deadline=1m&{to}");
+        fixture.client.post(&healthy, "").await.unwrap();
         let late = fixture.post_call(&to);
         other.reply(&next(&mut calls).await, "ok", "8").await;
         assert_eq!(late.await.unwrap().unwrap(), 8);
