@@ -1,4 +1,4 @@
-//! One queue of an outbox, in which flows take turns. Pure.
+//! One queue of an outbox, in which flows take turns. It reads the clock only for the messages of `send_to`.
 //!
 //! The flow that was served the fewest bytes goes next, as in start-time fair queueing. So a message of an
 //! idle flow passes the backlog of the others.
