@@ -63,9 +63,8 @@ impl EndpointInner {
         Box::pin(self.dial_and_authenticate(addr, expected, lane, deadline))
     }
 
-    /// A starved node finishes the handshakes that it has begun, instead of beginning them again.
     fn dial_timeout(&self) -> Duration {
-        self.config.timeouts.dial * self.shared.slowdown()
+        self.config.timeouts.dial * self.shared.restraint().slowdown
     }
 
     /// Connects to whichever node is at `addr`, and retries within the timeout of one dial.

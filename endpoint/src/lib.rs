@@ -57,6 +57,7 @@ mod addressed;
 mod config;
 mod endpoint;
 mod features;
+mod restraint;
 
 mod admission;
 mod peer;
@@ -130,6 +131,8 @@ pub use inbox::{
 pub use peer::Presence;
 pub use peer::{outbox::QueueLimits, status::PeerStatus};
 pub use pool::{Pool, PooledConn};
+#[doc(hidden)]
+pub use restraint::Restraint;
 pub use rumormill_transport_api::{IpNetwork, IpNetworkError};
 #[doc(inline)]
 pub use seal::Cluster;

@@ -575,7 +575,7 @@ impl Driver {
                 None => self.swim.wake(now, &mut rng),
             }
             self.check_crashes(&mut sources.crash_checks, now, &mut rng);
-            self.endpoint.set_starved(self.swim.is_starved(now));
+            self.endpoint.set_starved(self.swim.restraint(now).is_starved);
             self.handle_outputs(now);
             self.check_reachability();
             self.broadcasts.hub.trim(now);

@@ -129,6 +129,18 @@ fn the_tests_that_pages_name_exist() {
     assert_clean(missing);
 }
 
+#[test]
+fn the_tests_that_the_rules_of_starvation_name_exist() {
+    let rules = tree::text("endpoint/src/restraint.rs");
+    let names: Vec<_> = rules.split('`').filter(|code| is_test(code)).collect();
+    assert!(!names.is_empty(), "each rule names its test");
+    let sources = tree::files("rs");
+    for name in names {
+        let head = format!("fn {name}(");
+        assert!(sources.iter().any(|file| file.text.contains(&head)), "there is no `{name}`");
+    }
+}
+
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_alphanumeric() && letter != '_')
 }

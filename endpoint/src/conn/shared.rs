@@ -24,6 +24,7 @@ use crate::{
     handshake::message::{CookieKey, HandshakeMessage, Hello},
     inbox::{self, NamedReceiver},
     peer::{Peer, lost_replies::LostReplies},
+    restraint::Restraint,
     stats::EndpointCounters,
 };
 
@@ -47,14 +48,13 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Returns how many times as long as usual a peer may take to reply.
-    pub(crate) fn slowdown(&self) -> u32 {
-        if self.is_starved.load(Relaxed) { STARVED_SLOWDOWN } else { 1 }
+    pub(crate) fn restraint(&self) -> Restraint {
+        Restraint::of(self.is_starved.load(Relaxed))
     }
 
-    /// Like [`slowdown`](Self::slowdown), unless a call or a bulk message would pay for the wait.
+    /// Returns [`Restraint::slowdown`], unless a call or a bulk message would pay for the wait.
     pub(crate) fn slowdown_for(&self, peer: &Peer) -> u32 {
-        let slowdown = self.slowdown();
+        let slowdown = self.restraint().slowdown;
         if slowdown > 1 && peer.has_bulk_work() { 1 } else { slowdown }
     }
 
@@ -88,6 +88,3 @@ impl Shared {
         self.cookies.challenge(info, hello, len, self.config.clock.seconds())
     }
 }
-
-/// On a starved machine each hop takes up to a second, and a handshake over datagrams has six.
-const STARVED_SLOWDOWN: u32 = 4;

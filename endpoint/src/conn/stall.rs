@@ -43,7 +43,6 @@ impl ConnContext {
                 let state = self.link.lock();
                 (state.sent_frames.ack_expected_at(), state.pending_acks.last_busy())
             };
-            // In a large start, each joiner would otherwise replace its stream to a seed that is only busy.
             let stretched = patience * self.shared.slowdown_for(&self.peer);
             let now = Instant::now();
             match expected.map(|expected| expected.max(busy) + stretched) {

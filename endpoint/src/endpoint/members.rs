@@ -15,6 +15,7 @@ use crate::{
     dial::requests::DialReason,
     endpoint::{Endpoint, PeerInfo, error::RequestFailure, inner::EndpointInner},
     peer::{Membership, Peer, Presence, conns::ConnRole},
+    restraint::Restraint,
 };
 
 /// For gossip and clients.
@@ -79,17 +80,16 @@ impl Endpoint {
         }
     }
 
-    /// Sets whether this node is short of processor time. Conns and dials then get longer before they
-    /// count as dead, since a new handshake would be slower still.
+    /// Sets whether this node is short of processor time.
     pub fn set_starved(&self, is_starved: bool) {
         if self.inner.shared.is_starved.swap(is_starved, Relaxed) != is_starved {
             tracing::info!(is_starved, "late timers have changed the timeouts of connections");
         }
     }
 
-    /// Returns what [`set_starved`](Self::set_starved) has set.
-    pub fn is_starved(&self) -> bool {
-        self.inner.shared.is_starved.load(Relaxed)
+    /// Returns the rules that follow from [`set_starved`](Self::set_starved).
+    pub fn restraint(&self) -> Restraint {
+        self.inner.shared.restraint()
     }
 
     /// Returns the session and the ticket that [`set_member`](Self::set_member) has reported last.

@@ -89,7 +89,7 @@ async fn authenticate_dialer(
     };
     let mut conn = HandshakeConn::new(endpoint, conn, None);
     let span = debug_span!("handshake", from = %conn.info.remote);
-    let deadline = Instant::now() + HANDSHAKE_TIMEOUT * endpoint.shared.slowdown();
+    let deadline = Instant::now() + HANDSHAKE_TIMEOUT * endpoint.shared.restraint().slowdown;
     let error = match conn.run_responder(None, deadline).instrument(span).await {
         Ok(data) => {
             let node = data.peer.node();

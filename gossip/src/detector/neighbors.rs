@@ -38,9 +38,6 @@ pub(crate) struct Contacts(VecDeque<NodeId>);
 /// The neighbors of a node. With `lan` each is probed at least every 63 s, so its conn stays open.
 pub(crate) const MAX_NEIGHBORS: usize = 32;
 
-/// Up to how many other members the handshakes with all of them do no harm.
-pub(crate) const FEW_MEMBERS: usize = 16;
-
 /// Returns the distance of two nodes: the finalizer of SplitMix64, of both ids.
 pub(crate) fn distance(one: NodeId, other: NodeId) -> u64 {
     let bits = u64::from_be_bytes(short_id(one)) ^ u64::from_be_bytes(short_id(other));

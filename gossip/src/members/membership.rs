@@ -5,14 +5,12 @@
 //! work, and probes open the others, one in a period.
 
 use rand::{Rng, seq::IndexedRandom};
+use rumormill_endpoint::Restraint;
 use rumormill_transport_api::NodeId;
 
 use crate::{
     conns::Conns,
-    detector::{
-        neighbors::{FEW_MEMBERS, closest},
-        probe::Prober,
-    },
+    detector::{neighbors::closest, probe::Prober},
     members::table::MemberTable,
     signed::record::Record,
     time::Time,
@@ -37,7 +35,7 @@ impl Membership<'_> {
         except: NodeId,
         rng: &mut dyn Rng,
     ) -> Vec<NodeId> {
-        if self.table.live_count() <= FEW_MEMBERS {
+        if !Restraint::is_large(self.table.live_count()) {
             return self.prober.random_members(count, except, rng);
         }
         let is_wanted = |node| node != except && self.conns.is_responsive(node);
@@ -74,7 +72,7 @@ impl Membership<'_> {
     /// Whether only probes should dial a member. It is suspected or gone, and so many other members could be
     /// that further pings for each would starve this node.
     pub(crate) fn is_given_up(&self, node: NodeId) -> bool {
-        self.table.live_count() > FEW_MEMBERS
+        Restraint::is_large(self.table.live_count())
             && !self.table.is_alive(node)
             && !self.conns.is_responsive(node)
     }

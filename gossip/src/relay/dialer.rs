@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_endpoint::Event;
+use rumormill_endpoint::{Event, Restraint};
 use rumormill_transport_api::{NodeId, backoff_delay, task::boxed};
 use tokio::{
     sync::{broadcast::error::RecvError, mpsc},
@@ -19,7 +19,7 @@ use tracing::Instrument;
 use crate::{
     MemberStatus,
     broadcast::tree::wire::FORWARDS,
-    detector::neighbors::{FEW_MEMBERS, MAX_NEIGHBORS, closest},
+    detector::neighbors::{MAX_NEIGHBORS, closest},
     relay::{
         any_conn::relayed_conn,
         inner::{ConnKey, RelayInner, RelayedConn},
@@ -123,8 +123,8 @@ impl RelayInner {
     fn is_worth_asking(&self, node: NodeId) -> bool {
         let peer = self.endpoint.peer_report(node);
         // A member that has fallen silent is suspected before all its routes have failed, unless helpers reach it.
-        peer.has_waiting(FORWARDS)
-            || (self.is_alive(node) && !peer.is_newly_silent() && !self.endpoint.is_starved())
+        let shows_life = self.is_alive(node) && !peer.is_newly_silent();
+        peer.has_waiting(FORWARDS) || (shows_life && !self.endpoint.restraint().spares_relays)
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
@@ -140,7 +140,7 @@ impl RelayInner {
         let mut connected = self.shuffled(connected, target, attempt);
         let is_awaited =
             self.is_alive(target) && self.endpoint.peer_report(target).has_waiting(FORWARDS);
-        let few = if is_awaited { MAX_NEIGHBORS } else { FEW_MEMBERS };
+        let few = if is_awaited { MAX_NEIGHBORS } else { Restraint::FEW_MEMBERS };
         if others.len() < few {
             connected.truncate(MAX_CANDIDATES);
             return connected.into();
@@ -293,7 +293,40 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
+    use rumormill_endpoint::{Admission, Class, Config, Endpoint};
+    use rumormill_identity::SecretKey;
+    use rumormill_registry::Registry;
+
     use super::*;
+    use crate::{MemberInfo, ordered_watch, signed::record::Version};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_starved_node_seeks_a_relay_only_if_a_message_waits() {
+        let registry = Arc::new(Registry::of([rumormill_transport_mem::FACTORY]).unwrap());
+        let config = Config::new("relay", Admission::Open);
+        let (endpoint, _inboxes) =
+            Endpoint::start(registry, SecretKey::generate(), config).unwrap();
+        let node = SecretKey::generate().node();
+        endpoint.set_peer_addrs(node, vec!["mem://absent".parse().unwrap()]).unwrap();
+        let member = MemberInfo {
+            node,
+            name: "absent".into(),
+            addresses: Vec::new(),
+            standing: MemberStatus::Alive,
+            metadata: None,
+            version: Version::default(),
+        };
+        let members = ordered_watch::Sender::<Vec<MemberInfo>>::default();
+        members.send_modify(|members| members.push(member));
+        let inner = RelayInner::new(Arc::new(endpoint), members.subscribe(), mpsc::channel(1).0);
+
+        inner.endpoint.send(node, Class::Control, "probe").unwrap();
+        assert!(inner.is_worth_asking(node));
+        inner.endpoint.set_starved(true);
+        assert!(!inner.is_worth_asking(node));
+        inner.endpoint.send(node, Class::Bulk, "message").unwrap();
+        assert!(inner.is_worth_asking(node));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn failed_attempts_are_repeated_with_back_off() {

@@ -6,12 +6,11 @@ use std::{
 };
 
 use rand::{Rng, seq::IndexedRandom};
-use rumormill_endpoint::Features;
+use rumormill_endpoint::{Features, Restraint};
 use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
-    detector::neighbors::FEW_MEMBERS,
     encoding::unpack_features,
     members::{
         member::{Member, MemberStatus},
@@ -177,7 +176,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Handles that a state exchange has added so many live members. If they are several, this node is new or
     /// members join faster than gossip spreads them. Its packets would then mostly repeat what exchanges bring.
     pub(super) fn on_members_exchanged(&mut self, count: usize) {
-        if count >= MIN_MISSED_JOINS && self.live() > FEW_MEMBERS {
+        if count >= MIN_MISSED_JOINS && Restraint::is_large(self.live()) {
             debug!(count, "an exchange is ahead of gossip; joins are left to exchanges");
             self.keep_latest_joins(0);
         }
@@ -209,7 +208,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         if self.prober.has_only_neighbors() && !self.spares_handshakes(now) {
             return self.exchange(wanted);
         }
-        let is_alive = |node| self.table.get(node).map(Member::status) == Some(MemberStatus::Alive);
+        let is_alive = |node| self.table.is_alive(node);
         let partner = self.exchanges.partners.choose(wanted, is_alive, now, rng);
         self.exchange(partner);
     }

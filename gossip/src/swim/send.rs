@@ -2,12 +2,12 @@
 
 use bytes::BytesMut;
 use rand::{Rng, RngExt};
+use rumormill_endpoint::Restraint;
 use rumormill_transport_api::NodeId;
 use tracing::trace;
 
 use crate::{
-    detector::neighbors::{FEW_MEMBERS, MAX_NEIGHBORS},
-    members::member::{Member, MemberStatus},
+    detector::neighbors::MAX_NEIGHBORS,
     message::{Body, encode_accusation, encode_body},
     outbox::queue::UpdateKey,
     output::Via,
@@ -69,9 +69,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let mut targets =
             self.membership().packet_targets(self.config.gossip_fanout, self.node(), rng);
         if self.spares_handshakes(now) {
-            let is_alive =
-                |node| self.table.get(node).map(Member::status) == Some(MemberStatus::Alive);
-            targets = self.contacts.choose(targets, is_alive, rng);
+            targets = self.contacts.choose(targets, |node| self.table.is_alive(node), rng);
         }
         if targets.first().is_some_and(|to| self.gossip_backlog(*to)) {
             targets.clear();
@@ -116,7 +114,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Whether this node has joined many members so lately that its probes have not reached all neighbors.
     pub(super) fn spares_handshakes(&self, now: Time) -> bool {
         let round = self.config.probe_interval.saturating_mul(MAX_NEIGHBORS as u32);
-        self.table.live_count() > FEW_MEMBERS
+        Restraint::is_large(self.live())
             && self.process.member_since.is_some_and(|since| now.since(since) < round)
     }
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use rand::{Rng, seq::IndexedRandom};
+use rumormill_endpoint::Restraint;
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
 use crate::{
     detector::{
-        neighbors::{FEW_MEMBERS, MAX_NEIGHBORS, distance},
+        neighbors::{MAX_NEIGHBORS, distance},
         reach::Reach,
         suspicion::Timing,
         sweep::{MAX_TARGETS, RoundOutcome, Sweep, Target},
@@ -41,11 +42,10 @@ impl<S: Signer + ?Sized> Swim<S> {
         };
         sweep.excuse(|node| self.has_moving_backlog(node));
         let outcome = sweep.end_round(now + interval);
+        let is_narrow = self.restraint(now).narrows_sweeps;
         match outcome {
-            // This node would have to dial the further members, and so few witnesses are no narrow majority.
-            RoundOutcome::Widen
-                if self.is_starved(now) && sweep.witnesses().len() < MAX_WITNESSES =>
-            {
+            // So few witnesses are no narrow majority.
+            RoundOutcome::Widen if is_narrow && sweep.witnesses().len() < MAX_WITNESSES => {
                 debug!("this node is starved, so its sweep keeps to the neighbors")
             }
             RoundOutcome::Widen => {
@@ -72,17 +72,16 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Makes up for a pause, in which the acks of the current sweep were not read.
     pub(super) fn on_sweep_paused(&mut self, now: Time) {
-        let is_starved = self.is_starved(now);
+        let resumes = self.restraint(now).resumes_sweeps;
         match &mut self.sweeper.current {
-            // The pings may have caused the pause, and so would those of a new sweep.
-            Some(sweep) if is_starved => sweep.round_end = now + self.config.probe_interval,
+            Some(sweep) if resumes => sweep.round_end = now + self.config.probe_interval,
             current => *current = None,
         }
     }
 
     /// Whether most members are silent or this node is starved, so that a failed dial says little about its member.
     pub(crate) fn is_cut_off_or_slow(&self, now: Time) -> bool {
-        self.sweeper.is_outage() || self.is_starved(now)
+        self.sweeper.is_outage() || self.restraint(now).ignores_failed_dials
     }
 
     /// Returns which members this node reaches, if that has changed since the last call.
@@ -148,8 +147,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         // Of so many witnesses, the closest to a member has a conn to it, and this node need not dial.
         let is_indirect = witnesses.len() >= MAX_WITNESSES && !self.prober.has_only_neighbors();
         // A request costs four packets, and often a dial of the helper.
-        let asks_helpers =
-            sweep.is_first_round() || sweep.is_last_round() || silent.len() <= FEW_MEMBERS;
+        let are_few = silent.len() <= Restraint::FEW_MEMBERS;
+        let asks_helpers = sweep.is_first_round() || sweep.is_last_round() || are_few;
         let uses_streams = sweep.is_last_round() && self.probes_over_streams(now);
         for (number, witness) in witnesses.sample(rng, MAX_WITNESSES) {
             self.ping(*witness, Via::Packet, *number);

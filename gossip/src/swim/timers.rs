@@ -3,11 +3,11 @@
 use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
 use rand::{Rng, RngExt};
+use rumormill_endpoint::Restraint;
 use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
-    detector::neighbors::FEW_MEMBERS,
     members::{leave::Leave, member::MemberStatus, metadata::MetadataRequest},
     message::{Body, encode_body},
     output::{Output, Via},
@@ -78,10 +78,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    /// Whether this node is short of processor time, in a cluster so large that dials and pings for each late
-    /// ack would keep it so.
-    pub(crate) fn is_starved(&self, now: Time) -> bool {
-        self.live() > FEW_MEMBERS && self.starvation.lasts(now)
+    pub(crate) fn restraint(&self, now: Time) -> Restraint {
+        Restraint::new(self.live(), self.starvation.lasts(now))
     }
 
     fn on_probe_timer(&mut self, now: Time, rng: &mut dyn Rng) {
@@ -148,15 +146,16 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Whether a probe without an ack is repeated over a stream now.
     pub(super) fn probes_over_streams(&self, now: Time) -> bool {
-        self.config.stream_probe && !self.prober.late_acks.is_recent(now) && !self.is_starved(now)
+        self.config.stream_probe
+            && !self.prober.late_acks.is_recent(now)
+            && !self.restraint(now).skips_stream_probes
     }
 
     fn on_gossip_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         let Some(interval) = self.config.gossip_interval else { return };
         if self.has_updates() && self.timers.gossip <= now {
-            // Where replies are late, further packets only make them later.
-            let interval =
-                if self.is_starved(now) { self.awareness.stretch(interval) } else { interval };
+            let is_slow = self.restraint(now).gossips_slowly;
+            let interval = if is_slow { self.awareness.stretch(interval) } else { interval };
             self.timers.gossip = next_tick(self.timers.gossip, interval, now);
             self.gossip(now, rng);
         }
@@ -253,12 +252,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.timers.follow_up_exchange = is_allowed.then(|| now + delay);
     }
 
-    /// Has a starved node exchange state once no further members join. Only acks would show that it has missed
-    /// some, and its probes are up to nine times as rare as usual.
+    /// Has a starved node exchange state once no further members join.
     pub(super) fn exchange_after_joins(&mut self, now: Time) {
         // The exchanges of a process whose key is contested must not be put off.
         let is_allowed = self.config.exchange_interval.is_some() && !self.process.is_unsettled(now);
-        if is_allowed && self.is_starved(now) {
+        if is_allowed && self.restraint(now).exchanges_after_joins {
             self.timers.follow_up_exchange = Some(now + self.config.probe_interval);
         }
     }

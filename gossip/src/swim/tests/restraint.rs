@@ -209,6 +209,32 @@ fn a_starved_node_with_few_witnesses_sweeps_only_its_neighbors() {
 }
 
 #[test]
+fn only_a_starved_node_resumes_its_sweep_after_a_pause() {
+    for is_starved in [false, true] {
+        let mut local = settled(20, 20);
+        if is_starved {
+            starve(&mut local);
+        }
+        doubt(&mut local);
+        assert!(local.swim.sweeper.current.is_some());
+        local.swim.handle_pause(local.now + 2 * SECOND);
+        assert_eq!(local.swim.sweeper.current.is_some(), is_starved);
+    }
+}
+
+#[test]
+fn from_18_members_on_joins_are_left_to_an_exchange_that_is_ahead() {
+    for (others, is_gossiped) in [(16, true), (17, false)] {
+        let mut local = settled(others - 2, others);
+        let joins = [others - 1, others].map(|joiner| encode_record(&record(joiner, 1, 1)));
+        local.receive(1, &Body::State { wanted: Vec::new() }, &joins);
+        let sent = run(&mut local, 2, others);
+        let mut updates = sent.iter().flat_map(|(.., message)| &message.updates);
+        assert_eq!(updates.any(|update| is_about(update, others)), is_gossiped);
+    }
+}
+
+#[test]
 fn from_18_members_on_a_starved_node_gossips_slowly_and_neither_dials_streams_nor_warns() {
     for (others, holds_back) in [(16, false), (17, true)] {
         let mut local = settled(others, others);
