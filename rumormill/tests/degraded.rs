@@ -44,11 +44,11 @@ struct Service {
 
 impl Service {
     async fn start(size: usize) -> Self {
-        Self::start_with(size, |builder| builder).await
+        Self::start_with(size, 1, |builder| builder).await
     }
 
-    async fn start_with(size: usize, configure: fn(NodeBuilder) -> NodeBuilder) -> Self {
-        let mut cluster = Cluster::new(shifted(1)).with_transports(Transports::Both);
+    async fn start_with(size: usize, seed: u64, configure: fn(NodeBuilder) -> NodeBuilder) -> Self {
+        let mut cluster = Cluster::new(shifted(seed)).with_transports(Transports::Both);
         let mut nodes = Vec::new();
         for name in &NAMES[..size] {
             let start = cluster.start_with(name, |builder| configure(builder.preset(Preset::Lan)));
@@ -173,13 +173,18 @@ async fn assert_taken_out(fault: Fault) {
     let size = quick_or_full(FEW, ALL);
     let service = Service::start(size).await;
     let (events, tables) = service.count_events(service.run(fault, 60)).await;
-    assert!(tables[19..].iter().all(|count| *count == 0), "{tables:?}");
+    // The member needs a failed probe, a severe sample and three votes, and random loss decides when each comes. That
+    // takes 14 s in the median, and over 20 s with 3 % of the seeds.
+    let seconds = 1 + tables.iter().take_while(|count| **count > 0).count();
+    assert!(seconds <= 40 && tables[seconds..].iter().all(|count| *count == 0), "{tables:?}");
     assert!(events <= 4, "{events}");
     let (first, observer) = (service.first(), &service.nodes[1].0);
     assert_eq!(first.operator().why_not_ready(), Some(NotReady::Degraded));
     assert_eq!(observer.gossip().degraded_members(), [first.id()]);
     let since = observer.gossip().status_since(first.id());
-    assert!(since >= Some(40 * SECOND), "its refutations change nothing: {since:?}");
+    // Its record may reach the observer a few seconds after its state.
+    let degraded_for = SECOND * (tables.len() - seconds - 5) as u32;
+    assert!(since >= Some(degraded_for), "its refutations change nothing: {since:?}");
     assert_eq!(observer.state().of(first.id()).unwrap().readiness(), Readiness::Degraded);
     assert!(first.prometheus().contains("\nrumormill_degraded 1\n"));
     assert!(observer.prometheus().contains("\nrumormill_members_degraded 1\n"));
@@ -187,6 +192,21 @@ async fn assert_taken_out(fault: Fault) {
     let tables = service.run(Fault::None, 45).await;
     assert_eq!((tables[15], tables[44]), (0, size), "{tables:?}");
     assert!(first.operator().is_ready());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_half_works_usually_owns_nothing_after_20_seconds() {
+    for fault in [Fault::Sends, Fault::Gets, Fault::Cuts] {
+        let mut in_time = 0;
+        for seed in 1..=5 {
+            let service = Service::start_with(quick_or_full(FEW, ALL), seed, |node| node).await;
+            in_time += usize::from(service.run(fault, 20).await.last() == Some(&0));
+            if in_time == 3 {
+                break;
+            }
+        }
+        assert_eq!(in_time, 3, "most of five runs are late with {fault:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -239,7 +259,7 @@ async fn the_crash_of_a_degraded_member_is_known_at_once() {
 #[tokio::test(start_paused = true)]
 async fn a_key_turns_it_off() {
     let off = |builder: NodeBuilder| builder.set("gossip.degradation", false);
-    let service = Service::start_with(FEW, off).await;
+    let service = Service::start_with(FEW, 1, off).await;
     assert_eq!(service.run(Fault::Cuts, 30).await.last(), Some(&FEW));
 }
 
