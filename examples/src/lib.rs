@@ -1,14 +1,9 @@
 //! Runs the code in the guides as doctests. The examples are in `bin/`, and use nothing of this library.
 
-/// Compiles and runs the code in README.md.
+/// Compiles and runs the code in README.md. `dev/tidy` checks that rumormill/README.md has the same.
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
 struct Readme;
-
-/// Compiles and runs the code in rumormill/README.md.
-#[cfg(doctest)]
-#[doc = include_str!("../../rumormill/README.md")]
-struct PackageReadme;
 
 /// Compiles the code in docs/guide/library.md.
 #[cfg(all(doctest, unix))]

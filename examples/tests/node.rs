@@ -1,4 +1,4 @@
-//! Tests of the examples `chat`, `counter`, `embedded`, `hello`, `presence`, `rpc` and `service`.
+//! Tests of the examples `calls`, `chat`, `counter`, `embedded`, `hello`, `presence`, `rpc` and `service`.
 #![cfg(all(unix, feature = "quic", feature = "tcp", feature = "udp"))]
 
 use std::{
@@ -94,6 +94,15 @@ fn the_program_of_the_readme_calls_and_publishes() {
     hello.wait_for("hello, Bob");
     hello.wait_for("Bob is here");
     hello.finish();
+}
+
+#[test]
+fn three_nodes_serve_a_call_a_query_and_a_stream() {
+    let mut calls = Example::start(env!("CARGO_BIN_EXE_calls"), &[]);
+    for line in ["second has 'be' 1 times", "all have it 3 times", "all you need is love"] {
+        calls.wait_for(line);
+    }
+    calls.finish();
 }
 
 #[test]

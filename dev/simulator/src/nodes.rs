@@ -4,16 +4,7 @@
 //! A [`Scenario`] says what happens to a cluster. [`run`] runs it and returns a [`RunReport`] with
 //! a log of all events. The same scenario has the same log each time. A [`Check`] reads the log and
 //! finds what must not happen. [`checks`] returns all of them, and [`violations`] applies them to a
-//! report.
-//!
-//! ```
-//! use rumormill_simulator::nodes::{self, named_scenario};
-//!
-//! let scenario = named_scenario("crash").ok_or("no such scenario")?.with_seed(7);
-//! let report = nodes::run(&scenario);
-//! assert_eq!(nodes::violations(&report), []);
-//! # Ok::<(), &str>(())
-//! ```
+//! report. `tests/nodes/named_scenarios.rs` shows their use.
 
 mod scenario;
 

@@ -50,6 +50,14 @@ async fn send_all(packets: &[Vec<u8>], to: &Addr) {
     }
 }
 
+async fn gets_retry(dialer: &UdpSocket, packet: &[u8], to: &Addr) -> bool {
+    let mut reply = [0; 2048];
+    dialer.send_to(packet, to.rest()).await.expect("sending");
+    WAIT.soon(dialer.recv(&mut reply)).await.expect("a reply");
+    // A long header of the type Retry (RFC 9000, section 17.2.5).
+    reply[0] & 0xb0 == 0xb0
+}
+
 fn counted() -> (Quic, Context) {
     let context = context();
     (Quic::new(Settings::default(), &context).expect("a transport"), context)
@@ -58,23 +66,23 @@ fn counted() -> (Quic, Context) {
 /// 5,000 dialers at 500 ports send a hello and nothing more. Honest dialers are served in between.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn half_open_handshakes_do_not_block_honest_dialers() {
-    let guard = HEAVY.lock().await;
+    let _guard = HEAVY.lock().await;
     let packets = first_packets(5_000).await;
     let (server, context) = counted();
-    // A stalled handshake may be replaced after six seconds. Dialers give up after five.
-    let server = echo_server(&server, "?handshake=12s").await;
+    // A stalled handshake ends or may be replaced after 30 seconds. Dialers give up after five.
+    let server = echo_server(&server, "?handshake=1m").await;
     let mut before = dial(&quic(), server.addr()).await;
+    let further = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     // The packets are not sent all at once, because the kernel's queue is not what is tested.
     for chunk in packets.chunks(100) {
         send_all(chunk, server.addr()).await;
         echo(&mut dial(&quic(), server.addr()).await, "served").await;
         echo(&mut before, "not affected").await;
     }
-    drop(guard);
-    // The handshakes that started without address validation fail, and nothing else is counted.
-    let vanished = || context.counters.conns_vanished.get();
-    WAIT.until(|| 64 <= vanished()).await;
-    assert!(vanished() <= 5_000 && context.counters.conns_evicted.get() == 0);
+    // The flood has begun handshakes. Only on a busy machine have some of them ended by now.
+    let are_pending = gets_retry(&further, &first_packets(1).await[0], server.addr()).await;
+    assert!(are_pending || context.counters.conns_vanished.get() > 0);
+    assert_eq!(context.counters.conns_evicted.get(), 0);
     assert_eq!(context.counters.conns_refused.get(), 0);
 }
 
@@ -83,11 +91,8 @@ async fn dialers_beyond_the_pending_handshakes_have_to_validate_their_address() 
     let server = echo_server(&quic(), "?retry=3&handshake=1m").await;
     let (mut dialers, mut are_retries) = (Vec::new(), Vec::new());
     for packet in first_packets(5).await {
-        let (dialer, mut reply) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), [0; 2048]);
-        dialer.send_to(&packet, server.addr().rest()).await.unwrap();
-        WAIT.soon(dialer.recv(&mut reply)).await.unwrap();
-        // A long header of the type Retry (RFC 9000, section 17.2.5).
-        are_retries.push(reply[0] & 0xb0 == 0xb0);
+        let dialer = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        are_retries.push(gets_retry(&dialer, &packet, server.addr()).await);
         dialers.push(dialer);
     }
     assert_eq!(are_retries, [false, false, false, true, true]);
@@ -103,6 +108,7 @@ async fn a_stalled_handshake_ends_at_its_deadline() {
     let counters = &context.counters;
     let ended = [&counters.conns_vanished, &counters.conns_refused, &counters.conns_evicted];
     WAIT.until(|| ended.iter().map(|count| count.get()).sum::<u64>() == 3).await;
+    assert!(counters.conns_vanished.get() > 0);
     echo(&mut dial(&quic(), server.addr()).await, "served").await;
 }
 
