@@ -79,7 +79,7 @@ def main() -> None:
     )
     parser.add_argument("--sizes", nargs="+", type=int, default=[10, 50], help="of rest, kill, many and spread")
     parser.add_argument("--rounds", type=int, default=1, help="of many and spread")
-    parser.add_argument("--starts", type=int, default=1, help="in each round; the first that works goes on")
+    parser.add_argument("--starts", type=int, default=1, help="in each round; the first that works has all changes")
     parser.add_argument("--without-serf", action="store_true", help="for many and spread")
     parser.add_argument("--kills", type=int, default=20, help="for each row of kill and silent")
     parser.add_argument("--settle", type=int, default=110, help="seconds before a cluster is at rest, over 90")
@@ -155,6 +155,9 @@ class Run:
             await cluster.attempt(cluster.start_slowly if is_slow else cluster.measure_start)
             if not has_started(system):
                 await cluster.attempt(cluster.measure_changes)
+            elif isinstance(cluster, mass_changes.Fleet):
+                # The README quotes this time, and it varies between runs.
+                await cluster.attempt(cluster.measure_lost_zone)
             cluster.stop()
             for node in cluster.nodes.values():
                 node.process.wait()

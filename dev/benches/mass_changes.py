@@ -99,18 +99,25 @@ class Fleet(Cluster):
         await asyncio.sleep(REST_WINDOW)
         return self.processor_seconds() - before
 
-    async def partition(self) -> None:
+    async def measure_lost_zone(self) -> None:
+        await self.pause(SETTLE_TIME)
+        await self.cut_zone_off(0)
+
+    async def cut_zone_off(self, min_seconds: float) -> None:
         self.cut_off = {self.nodes[index].name for index in self.zone}
         zone = "{ " + ", ".join(self.hosts[index].address for index in self.zone) + " }"
         rules = f"ip saddr {zone} ip daddr != {zone} drop\nip saddr != {zone} ip daddr {zone} drop\n"
         nft(f"table ip split {{ chain forward {{ type filter hook forward priority 0;\n{rules}}}\n}}")
-        heal_at = time.monotonic() + FAULT_TIME
+        heal_at = time.monotonic() + min_seconds
         try:
             with self.step("a third is cut off"):
                 await self.wait(lambda node: node.name in self.cut_off or not node.live & self.cut_off)
             await self.pause(heal_at - time.monotonic())
         finally:
             nft("delete table ip split")
+
+    async def partition(self) -> None:
+        await self.cut_zone_off(FAULT_TIME)
         with self.step("the partition heals"):
             await self.wait(self.is_complete)
         # The suspicions that the healing has caused end in this time.
