@@ -57,7 +57,7 @@ fn check(scenario: &Scenario) -> Counts {
     assert!(
         violations.is_empty(),
         "{violations:#?}\nto find the steps that cause it: \
-         cargo run -p rumormill-simulator --bin services -- {name} --seed {seed} --shrink"
+         cargo run -p rumormill-simulator --features programs --bin services -- {name} --seed {seed} --shrink"
     );
     history.counts()
 }
