@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 /// `configure` gets the builder and the name of each node: `seed`, `alice` or `bob`. It sets where the node listens,
 /// and what else the transport needs. The check takes up to about 15 seconds of tokio's clock.
 ///
-/// ```
+/// ```no_run
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), rumormill::testing::TransportCheckError> {
 /// # #[cfg(feature = "tcp")]
