@@ -8,7 +8,6 @@ use std::{collections::BTreeMap, time::Duration};
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{sync::Notify, time::Instant};
 
-use crate::frame::piece::Piece;
 #[doc(hidden)]
 pub use crate::peer::{
     outbox::receipt::{Receipt, Tracker},
@@ -112,9 +111,9 @@ impl GossipFlows {
         *self.backlog_until.lock() = Some(Instant::now() + BACKLOG_TIMEOUT);
     }
 
-    /// Notes a piece. Unless it is the last one, the rest is under way, however many conns share the link.
-    pub(crate) fn on_piece(&self, from: NodeId, piece: &Piece) {
-        if piece.offset + piece.bytes.len() == piece.total {
+    /// Notes a piece. Unless its message is done, the rest is under way, however many conns share the link.
+    pub(crate) fn on_piece(&self, from: NodeId, is_done: bool) {
+        if is_done {
             self.incomplete.lock().remove(&from);
         } else {
             self.on_part(from, Duration::ZERO);

@@ -16,5 +16,6 @@ mod random_faults;
 mod route_tests;
 mod sizes;
 mod sockets;
+mod stale;
 mod starved;
 mod status;

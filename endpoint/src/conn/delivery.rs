@@ -39,9 +39,6 @@ impl ConnContext {
         while let Some(piece) = next {
             let class = piece.class;
             let len = piece.total;
-            if lane == Lane::Heavy {
-                self.shared.gossip_flows.on_piece(self.peer.node(), &piece);
-            }
             match reassembly.add(lane as usize, piece, self.shared.config.max_message) {
                 Reassembled::Complete(payload) => match OpenedFrame::read(payload, lane) {
                     Ok(message) => complete.push(message),
@@ -49,6 +46,11 @@ impl ConnContext {
                 },
                 Reassembled::Dropped => self.drop_received(class, len),
                 Reassembled::Pending => (),
+            }
+            // A replaced conn may repeat a piece of a message that is done, and no rest follows that one.
+            if lane == Lane::Heavy {
+                let is_done = reassembly.is_done(lane as usize);
+                self.shared.gossip_flows.on_piece(self.peer.node(), is_done);
             }
             next = reassembly.take_next(lane as usize);
         }

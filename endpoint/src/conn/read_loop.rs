@@ -385,7 +385,17 @@ impl ConnContext {
     fn on_ack(&self, state: &mut ConnState, ack: &Ack, arrival: Option<u32>, now: Instant) {
         let sent_frames = &mut state.sent_frames;
         let was_full = sent_frames.is_full() || sent_frames.is_window_full();
+        let round_trip = sent_frames.window().rtt().latest();
         let outcome = sent_frames.on_ack(ack, arrival, &self.ack_timeouts, now);
+        // Timeouts grow with the latest round trip. If a pause has held this ack up, they would stay long for as long
+        // as the conn is idle, and a lost path would be noticed late. Another ack shows whether the link is slow.
+        if sent_frames.window().rtt().latest() > round_trip + MAX_ROUND_TRIP_JUMP
+            && sent_frames.is_settled()
+        {
+            tracing::debug!(before = ?round_trip, "the round trip has jumped, and is measured again");
+            sent_frames.request_probe();
+            self.link.wake();
+        }
         match ack.lane {
             Lane::Bulk => self.peer.outbox.follow(Some(sent_frames.window())),
             Lane::Heavy => self.peer.outbox.set_addressed_window(sent_frames.window().size()),
@@ -524,6 +534,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Fewer may be pings of the transport, which must not keep an idle conn open.
 const MIN_WAKE_UPS: u32 = 8;
+/// By how much an ack may be slower than the one before it, without a probe that confirms it.
+const MAX_ROUND_TRIP_JUMP: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use rumormill_transport_api::Addr;
 use tokio::{
     sync::mpsc,
-    time::{Instant, timeout},
+    time::{Instant, timeout, timeout_at},
 };
 use tracing::Instrument;
 
@@ -226,12 +226,13 @@ impl EndpointInner {
         let since = Instant::now();
         let round_trips = *self.handshake_round_trip.lock() * UNREPORTED_ROUND_TRIPS;
         let unreported = round_trips.max(MIN_UNREPORTED * self.shared.slowdown_for(peer));
-        let is_connected = timeout(unreported, peer.until(Peer::is_connected)).await.is_ok();
-        // A handshake that is slow would be no quicker through a relay.
-        if !is_connected && !peer.has_accepted_since(since) {
-            self.report_stuck(peer);
-        }
         loop {
+            // This is checked again whenever a substitute has ended, since the dial may hang for long after that.
+            let connected = timeout_at(since + unreported, peer.until(Peer::is_connected)).await;
+            // A handshake that is slow would be no quicker through a relay.
+            if connected.is_err() && !peer.has_accepted_since(since) {
+                self.report_stuck(peer);
+            }
             // Many dials hang when a zone is lost, and none of them should wake the node.
             peer.until(Peer::is_connected).await;
             if since.elapsed()

@@ -75,8 +75,16 @@ impl Endpoint {
     /// Sets whether a member is suspected or gone. Only a few such members are dialled at a time, unless
     /// requests or bulk messages wait for them.
     pub fn set_in_doubt(&self, node: NodeId, is_in_doubt: bool) {
-        if let Some(peer) = self.inner.peer(node) {
-            peer.set_in_doubt(is_in_doubt);
+        let Some(peer) = self.inner.peer(node) else { return };
+        let has_returned = peer.is_in_doubt() && !is_in_doubt;
+        peer.set_in_doubt(is_in_doubt);
+        // After a failed dial, only the other kind of transport is retried, and its handshake has backed off by now.
+        // Messages would wait seconds for that.
+        if has_returned && !peer.is_connected() {
+            tracing::debug!(%node, "a member is alive again, so all its routes may be dialled");
+            peer.with_conns(|conns| conns.clear_substituted());
+            peer.with_routes(|routes| routes.reset_backoff());
+            self.inner.shared.dials.dial_for_all(&peer);
         }
     }
 

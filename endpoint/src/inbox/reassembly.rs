@@ -138,6 +138,11 @@ impl Reassembly {
         }
     }
 
+    /// Whether the latest message of a lane was delivered or dropped.
+    pub(crate) fn is_done(&self, lane: usize) -> bool {
+        self.lanes[lane].is_done
+    }
+
     fn allocated(&self) -> usize {
         let early = self.early.iter().map(|early| early.cost);
         self.lanes.iter().map(|message| message.bytes.capacity()).chain(early).sum()
