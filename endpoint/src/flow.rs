@@ -40,6 +40,8 @@ pub struct FlowStatus {
     pub round_trip: Duration,
     /// What the bytes in flight add to that.
     pub queue_delay: Duration,
+    /// How long the last ack was held up, at the peer or on its way back.
+    pub ack_delay: Duration,
     /// Whether no ack is overdue.
     pub has_progress: bool,
     /// Whether a frame is missing that the endpoint will send again.

@@ -31,6 +31,7 @@ impl Peer {
             capacity: window.capacity() / (1 + backlog.rivals) as f64,
             round_trip: window.rtt().base(),
             queue_delay: window.queue_delay(),
+            ack_delay: window.rtt().latest_ack_delay(),
             has_progress,
             is_recovering,
         })

@@ -14,6 +14,8 @@ use super::recv_buffer::INITIAL_WINDOW;
 #[derive(Debug)]
 pub(super) struct Congestion {
     window: u64,
+    /// Since when the window is as small as it can be.
+    least_since: Option<Instant>,
     in_flight: u64,
     /// The bytes since the last piece that has ended its frame.
     unflushed: u64,
@@ -24,6 +26,11 @@ pub(super) struct Congestion {
     period: Instant,
     /// How many messages other than those of streams were sent to the peer, and when the last one was seen.
     others: (Option<u64>, Option<Instant>),
+    /// The recent bytes of streams in each direction. Each period halves them.
+    sent: u64,
+    received: u64,
+    /// The shortest delay of an ack in this period, which shows a standing queue on the way back.
+    ack_delay: Duration,
 }
 
 /// The round trip of a piece, and the bytes that were in flight with it.
@@ -31,18 +38,30 @@ pub(super) struct Congestion {
 pub(super) struct Sample {
     pub(super) round_trip: Duration,
     pub(super) in_flight: u64,
+    /// The part of the round trip for which the ack was held up.
+    pub(super) ack_delay: Duration,
+}
+
+impl Sample {
+    pub(super) fn new(round_trip: Duration, in_flight: u64) -> Self {
+        Self { round_trip, in_flight, ack_delay: Duration::ZERO }
+    }
 }
 
 impl Congestion {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             window: INITIAL_WINDOW,
+            least_since: None,
             in_flight: 0,
             unflushed: 0,
             base: Duration::MAX,
             rates: [0.0; 2],
             period: now,
             others: (None, None),
+            sent: 0,
+            received: 0,
+            ack_delay: Duration::ZERO,
         }
     }
 
@@ -62,6 +81,7 @@ impl Congestion {
 
     /// Adds a piece. Returns the bytes that are in flight with it.
     pub(super) fn on_sent(&mut self, bytes: u64) -> u64 {
+        self.sent += bytes;
         self.unflushed += bytes;
         self.in_flight += bytes;
         self.in_flight
@@ -97,9 +117,16 @@ impl Congestion {
         }
     }
 
-    pub(super) fn on_sample(&mut self, Sample { round_trip, in_flight }: Sample, now: Instant) {
+    /// Notes that bytes of the peer's streams have arrived.
+    pub(super) fn on_received(&mut self, bytes: u64) {
+        self.received += bytes;
+    }
+
+    pub(super) fn on_sample(&mut self, sample: Sample, now: Instant) {
+        let Sample { round_trip, in_flight, ack_delay } = sample;
         let round_trip = round_trip.max(MIN_ROUND_TRIP);
         self.base = self.base.min(round_trip);
+        self.ack_delay = self.ack_delay.min(ack_delay);
         self.rates[0] = self.rates[0].max(in_flight as f64 / round_trip.as_secs_f64());
         // Writers that leave the window empty show nothing of the path.
         if in_flight < self.window / 2 {
@@ -107,15 +134,25 @@ impl Congestion {
         }
         let is_shared = self.others.1.is_some_and(|seen| now - seen < MAX_SHARED_INTERVAL);
         let delay = if is_shared { self.base / 2 } else { self.base.max(UNSHARED_DELAY) };
-        let target = self.base + delay;
+        // Acks wait in the queue of the peer's streams. If that counted as the queue of this side, it would give way
+        // for good. A call waits in both queues, so only a side that has fallen behind allows for the other one.
+        let is_behind = !is_shared && self.sent < self.received * 2 / 3;
+        let their_queue = if is_behind { self.ack_delay.min(delay) } else { Duration::ZERO };
+        let target = self.base + delay + their_queue;
         let carried = (self.rates[0].max(self.rates[1]) * target.as_secs_f64()) as u64;
         self.window = carried.min(self.window.max(2 * in_flight)).clamp(MIN_WINDOW, MAX_WINDOW);
         if now - self.period > round_trip * ROUND_TRIPS_PER_PERIOD {
             self.rates = [0.0, self.rates[0]];
+            self.ack_delay = ack_delay;
+            self.sent /= 2;
+            self.received /= 2;
             self.period = now;
         }
-        // So little cannot have caused the delay. Other traffic or a new route has.
-        if round_trip > target && self.window == MIN_WINDOW && in_flight <= 2 * MIN_WINDOW {
+        self.least_since = (self.window == MIN_WINDOW).then(|| self.least_since.unwrap_or(now));
+        // So little cannot have caused the delay. Other traffic or a new route has. A piece from before the window
+        // was so small may have met a burst that is over, and a base that is too long would stay.
+        let was_least = self.least_since.is_some_and(|since| now - since >= round_trip);
+        if round_trip > target && was_least && in_flight <= 2 * MIN_WINDOW {
             self.base = round_trip;
         }
     }
@@ -149,7 +186,7 @@ mod tests {
             let round_trip = latency.max(Duration::from_nanos(100 * in_flight));
             *now += round_trip;
             congestion.observe(congestion.others.0.unwrap_or(1) + u64::from(is_shared), *now);
-            congestion.on_sample(Sample { round_trip, in_flight }, *now);
+            congestion.on_sample(Sample::new(round_trip, in_flight), *now);
         }
         (congestion.window + 500) / 1000
     }
@@ -158,10 +195,38 @@ mod tests {
     fn the_window_follows_the_path_and_shrinks_beside_other_messages() {
         let now = &mut Instant::now();
         let congestion = &mut Congestion::new(*now);
-        congestion.on_sample(Sample { round_trip: 10 * MS, in_flight: 100 }, *now);
+        congestion.on_sample(Sample::new(10 * MS, 100), *now);
         assert_eq!(congestion.window, INITIAL_WINDOW);
         assert_eq!(settle(congestion, now, 10 * MS, false), 200);
         assert_eq!(settle(congestion, now, 10 * MS, true), 150);
         assert_eq!(settle(congestion, now, 100 * MS, false), 2000, "a longer route");
+    }
+
+    #[test]
+    fn only_a_side_that_is_behind_allows_for_the_queue_of_the_other() {
+        for (received, window) in [(0, 200), (1000, 200), (2000, 250)] {
+            let now = &mut Instant::now();
+            let congestion = &mut Congestion::new(*now);
+            congestion.begin(|| Some(10 * MS));
+            for _ in 0..20 {
+                *now += 25 * MS;
+                congestion.on_sent(1000);
+                congestion.on_received(received);
+                let sample = Sample { round_trip: 25 * MS, in_flight: 250_000, ack_delay: 5 * MS };
+                congestion.on_sample(sample, *now);
+            }
+            assert_eq!((congestion.window + 500) / 1000, window, "{received}");
+        }
+    }
+
+    #[test]
+    fn a_delay_that_ends_when_the_window_is_smallest_leaves_no_longer_queue() {
+        let now = &mut Instant::now();
+        let congestion = &mut Congestion::new(*now);
+        congestion.begin(|| Some(10 * MS));
+        congestion.window = 2 * MIN_WINDOW;
+        congestion.on_sample(Sample::new(100 * MS, 2 * MIN_WINDOW), *now);
+        assert_eq!((congestion.window, congestion.base), (MIN_WINDOW, 10 * MS));
+        assert_eq!(settle(congestion, now, 10 * MS, false), 200);
     }
 }

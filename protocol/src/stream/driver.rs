@@ -11,6 +11,7 @@ use tokio::{
 };
 
 use super::{
+    congestion::Sample,
     peer::PeerStreams,
     recv_buffer::{RecvBuffer, Violation},
     send_buffer::SendBuffer,
@@ -158,6 +159,7 @@ impl Driver {
     }
 
     pub(crate) fn on_data(&self, data: Data) {
+        self.peer.congestion.lock().on_received(data.bytes.len() as u64);
         let mut state = self.state.lock();
         state.last_heard = Instant::now();
         state.is_accepted = true;
@@ -203,6 +205,8 @@ impl Driver {
         let is_due = had_probed || state.is_over() || state.probe_at() < state.wakes_at;
         let has_missing = state.send.has_missing();
         drop(state);
+        let ack_delay = status.map_or(Duration::ZERO, |status| status.ack_delay);
+        let sample = sample.map(|sample| Sample { ack_delay, ..sample });
         self.peer.on_acked(&self.link, acked, sample, now);
         writer.into_iter().for_each(Waker::wake);
         if is_due {

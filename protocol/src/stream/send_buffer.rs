@@ -242,9 +242,7 @@ impl SendBuffer {
                 self.spare.push(buffer);
             }
             let in_flight = in_flight.filter(|_| is_timely);
-            sample = in_flight
-                .map(|in_flight| Sample { round_trip: now - sent_at, in_flight })
-                .or(sample);
+            sample = in_flight.map(|in_flight| Sample::new(now - sent_at, in_flight)).or(sample);
         }
         if self.in_flight.is_empty() && self.unsent.is_empty() {
             self.spare = Vec::new();

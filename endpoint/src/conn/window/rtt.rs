@@ -2,7 +2,7 @@
 
 use tokio::time::{Duration, Instant};
 
-use super::ack_delay::AckDelay;
+use super::{GRANULARITY, ack_delay::AckDelay};
 use crate::ack::MAX_ACK_DELAY;
 
 /// Estimates the round trip of a conn from its handshake and its acks.
@@ -16,6 +16,7 @@ pub(crate) struct RttEstimator {
     /// A longer round trip that [counts as the base](Self::raise_base), and since when it does.
     raised: Option<(Duration, Instant)>,
     ack_delay: AckDelay,
+    latest_ack_delay: Duration,
 }
 
 /// When the peer acks a frame.
@@ -47,6 +48,7 @@ impl RttEstimator {
             recent_min: None,
             raised: None,
             ack_delay: AckDelay::default(),
+            latest_ack_delay: Duration::ZERO,
         }
     }
 
@@ -71,6 +73,7 @@ impl RttEstimator {
         if timing == AckTiming::Prompt {
             self.ack_delay.add(ack_delay, now);
         }
+        self.latest_ack_delay = ack_delay.saturating_sub(GRANULARITY);
         let adjusted = total - ack_delay;
         self.min = self.min.min(adjusted);
         self.raised = self
@@ -117,6 +120,11 @@ impl RttEstimator {
     /// Returns how long acks usually queue on their way back.
     pub(super) fn ack_delay(&self) -> Duration {
         self.ack_delay.smoothed()
+    }
+
+    /// Returns how long the last ack was held up, beyond what the milliseconds in acks explain.
+    pub(crate) fn latest_ack_delay(&self) -> Duration {
+        self.latest_ack_delay
     }
 }
 
