@@ -246,7 +246,7 @@ impl<T: Merge> Holder<T> {
             let merged = self.with_value(|value, now| value.merge_change(now, change));
             result = result.and(merged);
             if let Some(id) = change.id {
-                self.offers.lock().remove(id);
+                self.offers.lock().remove(self.driver.now(), id);
             }
             self.has_changed.notify_one();
         }

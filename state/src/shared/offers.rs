@@ -1,6 +1,9 @@
 //! The long changes that were offered to a holder, and have not arrived yet. Pure.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use super::journal::{ChangeId, MAX_SOURCES};
 
@@ -11,6 +14,8 @@ pub(super) struct Offers {
     open: BTreeMap<ChangeId, Offer>,
     /// For each source, the number of the first change that is missing, and since when that is known.
     gaps: BTreeMap<u64, (u64, Duration)>,
+    /// The last changes that have arrived, and until when they count as recent.
+    arrived: VecDeque<(ChangeId, Duration)>,
 }
 
 struct Offer {
@@ -38,7 +43,7 @@ impl Offers {
         if self.open.contains_key(&id) {
             return true;
         }
-        if self.wanted() == 0 {
+        if self.wanted() == 0 && !self.is_passed(now, id, timeout) {
             return false;
         }
         if self.gaps.len() > MAX_SOURCES {
@@ -51,13 +56,29 @@ impl Offers {
         now < gap.1 + timeout
     }
 
+    /// Whether a change is missing in the middle of long ones that have just arrived. They pass each other while an
+    /// offer waits to be repeated, and a pull would bring all later ones again. After an outage, no earlier change
+    /// is recent.
+    fn is_passed(&self, now: Duration, id: ChangeId, timeout: Duration) -> bool {
+        let of_source = || self.arrived.iter().filter(|(other, _)| other.source == id.source);
+        of_source().any(|(other, until)| *other > id && now < *until)
+            && of_source().any(|(other, until)| *other < id && now < *until + timeout)
+    }
+
     /// The number of changes that were asked for.
     pub(super) fn wanted(&self) -> usize {
         self.open.values().filter(|offer| offer.is_wanted).count()
     }
 
-    pub(super) fn remove(&mut self, id: ChangeId) {
-        self.open.remove(&id);
+    /// Notes that a change has arrived.
+    pub(super) fn remove(&mut self, now: Duration, id: ChangeId) {
+        let Some(offer) = self.open.remove(&id) else { return };
+        // A change that this one has passed may wait at another holder, for a full set of such transfers.
+        let took = now.saturating_sub(offer.at);
+        self.arrived.push_back((id, now + took * MAX_WANTED as u32));
+        if self.arrived.len() > MAX_ARRIVED {
+            self.arrived.pop_front();
+        }
     }
 
     /// Drops the offers that were not repeated within `timeout`, and those whose transfer has failed or has
@@ -74,6 +95,8 @@ const MAX_WANTED: usize = 8;
 /// The offers that are remembered, beyond which only wanted ones are added. Repair may then bring a change
 /// that is on its way.
 const MAX_OFFERS: usize = 1024;
+/// The arrivals that are remembered. Beyond that the oldest gives way, and repair may bring its change again.
+const MAX_ARRIVED: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -92,7 +115,7 @@ mod tests {
         assert!(offers.accept(START, id(1)) && !offers.accept(START, id(1)));
         (2..2 * MAX_OFFERS).for_each(|number| _ = offers.accept(START, id(number)));
         assert_eq!((offers.wanted(), offers.open.len()), (MAX_WANTED, MAX_OFFERS));
-        offers.remove(id(1));
+        offers.remove(START, id(1));
         assert!(offers.accept(START, id(2 * MAX_OFFERS)));
     }
 
@@ -104,6 +127,18 @@ mod tests {
         assert!(offers.is_on_its_way(START, id(1), TIMEOUT));
         let later = [1, 2, 3].map(|number| offers.is_on_its_way(TIMEOUT, id(number), TIMEOUT));
         assert_eq!(later, [false, true, true]);
+    }
+
+    #[test]
+    fn a_change_between_two_that_have_just_arrived_is_awaited() {
+        let mut offers = Offers::default();
+        for number in [2, 4] {
+            offers.accept(START, id(number));
+            offers.remove(TIMEOUT / 10, id(number));
+        }
+        let soon = [1, 5, 3].map(|number| offers.is_on_its_way(TIMEOUT / 2, id(number), TIMEOUT));
+        assert_eq!(soon, [false, false, true]);
+        assert!(!offers.is_on_its_way(TIMEOUT, id(3), TIMEOUT));
     }
 
     #[test]
