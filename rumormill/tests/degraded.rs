@@ -2,10 +2,10 @@
 #![cfg(feature = "testing")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::time::Duration;
+use std::{future::pending, time::Duration};
 
 use rumormill::{
-    MemberChange, Node, NodeBuilder, Owners, Placement, Preset, Readiness,
+    MemberChange, Node, NodeBuilder, Owners, Placement, Preset, Protocol, Readiness,
     gossip::Event,
     node::NotReady,
     testing::{Cluster, Link, Transports},
@@ -254,6 +254,35 @@ async fn the_crash_of_a_degraded_member_is_known_at_once() {
         assert_eq!(node.gossip().live_members().len(), FEW - 2);
         assert_eq!(node.gossip().degraded_members(), []);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_degraded_member_gets_calls_only_while_the_others_fail_them() {
+    let service = Service::start(FEW).await;
+    for (node, _) in &service.nodes[..2] {
+        let is_first = node.id() == service.first().id();
+        let ask = Protocol::bytes("ask/1", is_first, async |is_first, _, request| {
+            if !is_first && request == "hangs" {
+                pending::<()>().await;
+            }
+            Ok(if is_first { "degraded" } else { "ready" }.into())
+        });
+        node.serve(ask).unwrap();
+        node.state().set_tag("role", "db").unwrap();
+    }
+    service.degrade_first().await;
+    let client = service.nodes[2].0.service("role=db".parse().unwrap());
+    let count_degraded = async |request: &'static str| {
+        let mut count = 0;
+        for _ in 0..20 {
+            let reply = client.call_bytes("ask/1", request).timeout(SECOND).await;
+            count += usize::from(reply.is_ok_and(|reply| reply == "degraded"));
+        }
+        count
+    };
+    assert_eq!(count_degraded("works").await, 0);
+    assert!(count_degraded("hangs").await >= 15);
+    assert_eq!(service.first().state().local().readiness(), Readiness::Degraded);
 }
 
 #[tokio::test(start_paused = true)]

@@ -52,14 +52,21 @@ impl View {
     }
 }
 
-/// Gives a client the [working](View::working) members of a view.
+/// Gives a client the [working](View::working) members of a view, and a reserve.
 pub(crate) fn send_candidates(
     observer: &Observer,
     sender: &CandidateSender,
     view: &View,
     selector: &Selector,
 ) {
-    sender.send(observer.zone(view), view.working(selector).iter().map(candidate).collect());
+    let working = view.working(selector);
+    // Gossip keeps a member degraded for a while after its trouble, so it may well work when the others do not.
+    let degraded = view.degraded.iter().filter_map(|node| view.get(*node));
+    let reserve = degraded
+        .filter(|it| it.is_degraded() && it.matches(selector) && working.get(it.id()).is_none());
+    let regular = working.iter().map(|member| candidate(member, false));
+    let candidates = regular.chain(reserve.map(|member| candidate(member, true)));
+    sender.send(observer.zone(view), candidates.collect());
 }
 
 /// Returns a client, and starts the task that follows the members until the client is dropped.
@@ -83,10 +90,12 @@ fn start(observer: &Observer, selector: Selector, seed: u64) -> ServiceClient {
     client
 }
 
-fn candidate(member: &Member) -> Candidate {
+fn candidate(member: &Member, is_reserve: bool) -> Candidate {
     let mut candidate = Candidate::new(member.id(), member.tag(ZONE_TAG));
     candidate.epoch = member.epoch();
-    candidate.is_suspected = member.is_suspected();
+    // A degraded member may stay suspected until it recovers, and would never be tried beside one that fails calls.
+    candidate.is_suspected = member.is_suspected() && !is_reserve;
+    candidate.is_reserve = is_reserve;
     candidate
 }
 

@@ -66,6 +66,7 @@ struct Member {
     serial: u64,
     is_in_own_zone: bool,
     is_suspected: bool,
+    is_reserve: bool,
     health: Health,
     load: Load,
 }
@@ -97,17 +98,28 @@ impl Balancer {
     /// Replaces the members by candidates that are sorted by id. What is known of those that stay is kept.
     pub(super) fn set_candidates(&mut self, own_zone: Option<&str>, candidates: &[Candidate]) {
         let mut old = mem::take(&mut self.members).into_iter().peekable();
-        for &Candidate { id, ref zone, epoch, is_suspected } in candidates {
+        for &Candidate { id, ref zone, epoch, is_suspected, is_reserve } in candidates {
             while old.next_if(|member| member.id < id).is_some() {}
             let (serial, health, load) = match old.next_if(|member| member.id == id) {
-                Some(old) if old.epoch == epoch => (old.serial, old.health, old.load),
+                Some(old) if old.epoch == epoch && old.is_reserve == is_reserve => {
+                    (old.serial, old.health, old.load)
+                }
                 _ => {
                     self.next_serial += 1;
                     (self.next_serial, Health::default(), Load::default())
                 }
             };
             let is_in_own_zone = own_zone.is_some() && zone.as_deref() == own_zone;
-            let member = Member { id, epoch, serial, is_in_own_zone, is_suspected, health, load };
+            let member = Member {
+                id,
+                epoch,
+                serial,
+                is_in_own_zone,
+                is_suspected,
+                is_reserve,
+                health,
+                load,
+            };
             self.members.push(member);
         }
         self.choice = None;
@@ -211,9 +223,10 @@ impl Balancer {
             Some(sample) => self.other_zones.record(sample),
             None => (),
         }
-        let rank = member.health.rank(now);
+        let state = |health: &Health| (health.rank(now), health.keeps_failing());
+        let before = state(&member.health);
         let left_out = member.health.record(outcome, now, &mut self.rng);
-        if member.health.rank(now) != rank {
+        if state(&member.health) != before {
             self.choice = None;
         }
         left_out
@@ -234,7 +247,7 @@ impl Balancer {
     }
 
     fn get(&self, id: NodeId) -> Option<&Member> {
-        self.members.get(self.index(id)?)
+        self.members.get(self.index(id)?).filter(|member| !member.is_reserve)
     }
 
     fn index(&self, id: NodeId) -> Option<usize> {
@@ -258,13 +271,17 @@ impl Choice {
     fn among(members: &[Member], tried: &[NodeId], now: Instant) -> Self {
         let expiry = members.iter().filter_map(|member| member.health.avoided_until(now)).min();
         let mut choice = Self { expiry, ..Self::default() };
-        let untried = members.iter().enumerate().filter(|(_, member)| !tried.contains(&member.id));
+        let needs_reserve =
+            members.iter().all(|member| member.is_reserve || member.health.keeps_failing());
+        let usable =
+            members.iter().enumerate().filter(|(_, member)| needs_reserve || !member.is_reserve);
+        let untried = usable.clone().filter(|(_, member)| !tried.contains(&member.id));
         let ranks = untried.map(|(index, member)| (index, member.rank(tried, now)));
         let lowest = ranks.clone().map(|(_, rank)| rank).min();
         // As in Envoy's panic mode: if most members fail, the calls are the likely cause, and the few others
         // could not carry them all.
         let failing = ranks.clone().filter(|(_, rank)| *rank == Rank::Failing).count();
-        let takes_failing = tried.is_empty() && failing > members.len() / 2;
+        let takes_failing = tried.is_empty() && failing > usable.count() / 2;
         for (index, rank) in ranks {
             if Some(rank) == lowest || (takes_failing && rank == Rank::Failing) {
                 choice.all.push(index);

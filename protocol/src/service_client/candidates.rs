@@ -20,6 +20,8 @@ pub struct Candidate {
     pub epoch: u64,
     /// Whether it is under suspicion. It then gets only the calls that no other member takes.
     pub is_suspected: bool,
+    /// Whether it gets calls only while all other members fail them.
+    pub is_reserve: bool,
 }
 
 /// Gives a [`ServiceClient`](super::ServiceClient) its members. Once it is dropped, calls that find no
@@ -34,7 +36,7 @@ pub struct CandidateSender {
 impl Candidate {
     /// Returns a member that is not suspected, with the epoch 0.
     pub fn new(id: NodeId, zone: Option<&str>) -> Self {
-        Self { id, zone: zone.map(Into::into), epoch: 0, is_suspected: false }
+        Self { id, zone: zone.map(Into::into), epoch: 0, is_suspected: false, is_reserve: false }
     }
 }
 

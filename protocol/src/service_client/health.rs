@@ -99,6 +99,11 @@ impl Health {
         self.back_off.map_or(Rank::Healthy, |back_off| back_off.rank)
     }
 
+    /// Whether the member has failed more than a single call, and no reply has shown a recovery since.
+    pub(super) fn keeps_failing(&self) -> bool {
+        self.failures > 1 || self.last_rank() == Rank::Failing
+    }
+
     pub(super) fn avoided_until(&self, now: Instant) -> Option<Instant> {
         Some(self.back_off?.until).filter(|until| *until > now)
     }

@@ -44,9 +44,9 @@ impl Members {
         }
     }
 
-    /// Returns the candidates, by id.
+    /// Returns the candidates that are no reserve, by id.
     pub(super) fn candidates(&self) -> impl Iterator<Item = &Candidate> {
-        self.candidates.iter()
+        self.candidates.iter().filter(|candidate| !candidate.is_reserve)
     }
 
     /// Replaces the members. What is known of those that stay is kept.
