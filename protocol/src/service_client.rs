@@ -112,7 +112,8 @@ impl ServiceClient {
         PendingOpen { to: self.any(Work::OPEN), ..self.0.protocols.open(self.local(), name) }
     }
 
-    /// Returns the members that it knows now, by id, including those that it leaves out.
+    /// Returns the members that it knows now, by id, including those that it leaves out. Degraded members are
+    /// among them only if no ready one is free of suspicion.
     pub fn members(&self) -> Vec<NodeId> {
         self.0.members.lock().candidates().map(|candidate| candidate.id).collect()
     }

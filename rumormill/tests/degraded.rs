@@ -281,6 +281,14 @@ async fn a_degraded_member_gets_calls_only_while_the_others_fail_them() {
         count
     };
     assert_eq!(count_degraded("works").await, 0);
+    for _ in 0..2 {
+        client.call_bytes("ask/1", "hangs").timeout(SECOND).await.unwrap_err();
+    }
+    // Until the degraded member has replied, only one call of a burst is at stake.
+    let burst: JoinSet<_> =
+        (0..10).map(|_| client.call_bytes("ask/1", "works").into_future()).collect();
+    let replies = burst.join_all().await;
+    assert_eq!(replies.iter().flatten().filter(|reply| **reply == "ready").count(), 9);
     assert!(count_degraded("hangs").await >= 15);
     assert_eq!(service.first().state().local().readiness(), Readiness::Degraded);
 }

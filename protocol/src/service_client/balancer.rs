@@ -136,9 +136,9 @@ impl Balancer {
         let for_retry;
         let choice = if tried.is_empty() {
             self.choice.take_if(|choice| choice.expiry.is_some_and(|expiry| expiry <= now));
-            self.choice.get_or_insert_with(|| Choice::among(&self.members, tried, now))
+            self.choice.get_or_insert_with(|| Choice::among(&self.members, tried, moment))
         } else {
-            for_retry = Choice::among(&self.members, tried, now);
+            for_retry = Choice::among(&self.members, tried, moment);
             &for_retry
         };
         let mut draw = |indices| better_of_two(&self.members, indices, moment, &mut self.rng);
@@ -182,6 +182,7 @@ impl Balancer {
         self.picks += 1;
         let counted = self.index(to).map(|index| {
             let member = &mut self.members[index];
+            self.choice.take_if(|_| member.is_reserve);
             (member.serial, member.load.begin(moment))
         });
         Attempt { to, start: now, counted }
@@ -226,7 +227,7 @@ impl Balancer {
         let state = |health: &Health| (health.rank(now), health.keeps_failing());
         let before = state(&member.health);
         let left_out = member.health.record(outcome, now, &mut self.rng);
-        if state(&member.health) != before {
+        if state(&member.health) != before || member.is_reserve {
             self.choice = None;
         }
         left_out
@@ -246,6 +247,7 @@ impl Balancer {
         Moment { now, picks: self.picks, members, limit: self.latencies.limit() }
     }
 
+    /// A reserve counts as gone, so an attempt that is lost on it costs nothing of the retry budget.
     fn get(&self, id: NodeId) -> Option<&Member> {
         self.members.get(self.index(id)?).filter(|member| !member.is_reserve)
     }
@@ -260,6 +262,12 @@ impl Member {
         Pick { to: self.id, rank: self.rank(tried, now), queueing: Queueing::Allowed }
     }
 
+    /// A reserve may still be broken, so it gets one call at a time, and another one for each reply in a row.
+    fn has_earned_call(&self, moment: Moment) -> bool {
+        let earned = if self.load.is_silent(moment) { 0 } else { self.health.replies() };
+        self.load.in_flight() <= earned
+    }
+
     /// Only a first attempt finds out whether a member has recovered, so a call meets few that have not.
     fn rank(&self, tried: &[NodeId], now: Instant) -> Rank {
         let rank = if tried.is_empty() { self.health.rank(now) } else { self.health.last_rank() };
@@ -268,13 +276,15 @@ impl Member {
 }
 
 impl Choice {
-    fn among(members: &[Member], tried: &[NodeId], now: Instant) -> Self {
+    fn among(members: &[Member], tried: &[NodeId], moment: Moment) -> Self {
+        let now = moment.now;
         let expiry = members.iter().filter_map(|member| member.health.avoided_until(now)).min();
         let mut choice = Self { expiry, ..Self::default() };
         let needs_reserve =
             members.iter().all(|member| member.is_reserve || member.health.keeps_failing());
-        let usable =
-            members.iter().enumerate().filter(|(_, member)| needs_reserve || !member.is_reserve);
+        let usable = members.iter().enumerate().filter(|(_, member)| {
+            !member.is_reserve || (needs_reserve && member.has_earned_call(moment))
+        });
         let untried = usable.clone().filter(|(_, member)| !tried.contains(&member.id));
         let ranks = untried.map(|(index, member)| (index, member.rank(tried, now)));
         let lowest = ranks.clone().map(|(_, rank)| rank).min();

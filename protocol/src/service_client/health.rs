@@ -15,6 +15,8 @@ use super::outcome::Outcome;
 pub(super) struct Health {
     /// The failures since the last reply.
     failures: u32,
+    /// The replies since the last failure.
+    replies: u32,
     /// The last back-off, until a reply shows that the member has recovered.
     back_off: Option<BackOff>,
 }
@@ -60,6 +62,7 @@ impl Health {
         let (rank, retry) = match outcome {
             Outcome::Opened | Outcome::Rejected | Outcome::Replied => {
                 self.failures = 0;
+                self.replies = self.replies.saturating_add(1);
                 // A member that fails most calls still replies to some.
                 if self.rank(now) != Rank::Failing {
                     self.back_off = None;
@@ -67,6 +70,7 @@ impl Health {
                 return None;
             }
             Outcome::Failed | Outcome::TimedOut => {
+                self.replies = 0;
                 self.failures = self.failures.saturating_add(1);
                 if self.failures < MAX_FAILURES {
                     return None;
@@ -102,6 +106,10 @@ impl Health {
     /// Whether the member has failed more than a single call, and no reply has shown a recovery since.
     pub(super) fn keeps_failing(&self) -> bool {
         self.failures > 1 || self.last_rank() == Rank::Failing
+    }
+
+    pub(super) fn replies(&self) -> u32 {
+        self.replies
     }
 
     pub(super) fn avoided_until(&self, now: Instant) -> Option<Instant> {

@@ -146,6 +146,10 @@ impl Load {
             || self.silent_since.is_some_and(|since| moment.now - since > moment.limit)
     }
 
+    pub(super) fn in_flight(&self) -> u32 {
+        self.in_flight
+    }
+
     pub(super) fn is_full(&self, now: Instant) -> bool {
         self.full_until.is_some_and(|until| until > now)
     }
