@@ -17,6 +17,7 @@ pub(crate) mod clock;
 pub(crate) mod error;
 mod flows;
 pub(crate) mod inner;
+mod local_ips;
 pub(crate) mod members;
 mod peer_features;
 mod peer_table;

@@ -2,6 +2,7 @@
 
 use std::{fmt, time::Duration};
 
+use bytes::Bytes;
 use rumormill_endpoint::flow::{Arriving, FlowStatus};
 use rumormill_transport_api::NodeId;
 
@@ -24,6 +25,11 @@ pub trait Conns: Send + Sync {
 
     /// Whether a packet to a peer would leave at once, over a conn on which no ack is overdue.
     fn is_responsive(&self, _peer: NodeId) -> bool {
+        true
+    }
+
+    /// Whether a crash check of a peer may dial this address of its record.
+    fn is_checked_at(&self, _peer: NodeId, _address: &Bytes) -> bool {
         true
     }
 

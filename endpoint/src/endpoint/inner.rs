@@ -1,7 +1,8 @@
 //! The state that all tasks of an endpoint share.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::IpAddr,
     sync::{Arc, OnceLock, atomic::AtomicU64},
     time::Duration,
 };
@@ -85,6 +86,7 @@ pub(crate) struct EndpointInner {
     pub(super) retired: Mutex<VecDeque<(PeerId, Arc<Session>)>>,
     pub(super) counter_floor: AtomicU64,
     listeners: Mutex<Vec<Addr>>,
+    pub(super) local_ips: RwLock<BTreeSet<IpAddr>>,
     events: broadcast::Sender<Event>,
     stuck_peers: OnceLock<mpsc::Sender<NodeId>>,
     pub(crate) lost_peers: broadcast::Sender<NodeId>,
@@ -167,6 +169,7 @@ impl EndpointInner {
             retired: Mutex::default(),
             counter_floor: AtomicU64::new(0),
             listeners: Mutex::default(),
+            local_ips: RwLock::default(),
             events: broadcast::Sender::new(MAX_EVENTS),
             stuck_peers: OnceLock::new(),
             lost_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
@@ -247,11 +250,12 @@ impl EndpointInner {
             Ok(transport) => Ok(transport.caps()),
             Err(error) => Err(dial_problem(&error)),
         };
-        addrs
-            .into_iter()
-            .map(|addr| (caps(&addr), addr))
-            .map(|(caps, addr)| Route::new(addr, caps))
-            .collect()
+        let route = |addr: Addr| {
+            let caps = caps(&addr);
+            let locality = self.locality(&addr);
+            Route::new(addr, caps).with_locality(locality)
+        };
+        addrs.into_iter().map(route).collect()
     }
 
     /// Returns the ticket that this node presents.

@@ -9,7 +9,10 @@ use rand::{Rng, RngExt};
 use rumormill_transport_api::{Addr, Caps, Delivery};
 use tokio::time::Instant;
 
-use crate::{dial::retry::Retry, endpoint::error::Error};
+use crate::{
+    dial::retry::Retry,
+    endpoint::error::{Error, OWN_NODE},
+};
 
 /// A route to a peer: an address, and what is known of it.
 #[derive(Clone, Debug)]
@@ -17,6 +20,7 @@ pub(crate) struct Route {
     pub(crate) addr: Addr,
     /// The capabilities of its transport; `None` if this node cannot use it.
     caps: Option<Caps>,
+    locality: Locality,
     /// Whether the address was only advertised.
     is_advertised: bool,
     /// Whether the peer was only found there, by a dial of the address.
@@ -43,6 +47,17 @@ pub(crate) struct Route {
     is_refused: bool,
     /// Set while a node of another cluster answers there.
     taken: Option<Taken>,
+}
+
+/// Where a dial of an address arrives, as far as its IP address shows that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Locality {
+    /// The address is a name or a path, or the loopback, where a tunnel may begin.
+    Unknown,
+    OtherHost,
+    ThisHost,
+    /// At a listener of this node.
+    ThisNode,
 }
 
 /// A node that answers at the address of a peer, and counts each dial as a refusal.
@@ -75,6 +90,7 @@ impl Route {
         Self {
             addr,
             caps,
+            locality: Locality::Unknown,
             is_advertised: false,
             is_found: false,
             is_own: false,
@@ -90,6 +106,10 @@ impl Route {
             is_refused: false,
             taken: None,
         }
+    }
+
+    pub(crate) fn with_locality(self, locality: Locality) -> Self {
+        Self { locality, ..self }
     }
 
     fn is(&self, delivery: Delivery) -> bool {
@@ -183,6 +203,12 @@ impl Routes {
         self.0.iter_mut().for_each(|route| route.addr = to.clone());
     }
 
+    pub(crate) fn set_locality(&mut self, addr: &Addr, locality: Locality) {
+        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
+            route.locality = locality;
+        }
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
@@ -264,7 +290,12 @@ impl Routes {
     /// address that the peer does not advertise may be that of a load balancer.
     pub(crate) fn to_check(&self, delivery: Delivery) -> Vec<(Addr, bool)> {
         let has_own = self.of(delivery).any(|route| route.is_own);
-        self.of(delivery).map(|route| (route.addr.clone(), route.is_own || !has_own)).collect()
+        // Another node on this host may have the same port as the peer has on its own.
+        let is_beside = |route: &Route| {
+            route.locality == Locality::ThisHost && !route.has_worked && self.is_on_other_host()
+        };
+        let checked = self.of(delivery).filter(|route| !is_beside(route));
+        checked.map(|route| (route.addr.clone(), route.is_own || !has_own)).collect()
     }
 
     /// Whether the peer has answered on any route with this delivery, since a check was last refused.
@@ -393,8 +424,11 @@ impl Routes {
 
     /// Returns the addresses that do not lead to the peer, each with the reason.
     pub(crate) fn problems(&self) -> impl Iterator<Item = (Addr, Box<str>)> {
-        let problem = |route: &Route| Some((route.addr.clone(), route.problem.clone()?));
-        self.0.iter().filter_map(problem)
+        self.0.iter().filter_map(|route| {
+            let problem =
+                if self.leads_back(route) { OWN_NODE.into() } else { route.problem.clone()? };
+            Some((route.addr.clone(), problem))
+        })
     }
 
     /// Marks all routes as up.
@@ -410,7 +444,18 @@ impl Routes {
     }
 
     fn of(&self, delivery: Delivery) -> impl Iterator<Item = &Route> {
-        self.0.iter().filter(move |route| route.is(delivery))
+        self.0.iter().filter(move |route| route.is(delivery) && !self.leads_back(route))
+    }
+
+    /// Whether an address is no route, since it leads to this node. If the peer has no other host, the address
+    /// may be that of a load balancer that both share, and only a handshake shows where it leads.
+    fn leads_back(&self, route: &Route) -> bool {
+        route.locality == Locality::ThisNode && self.is_on_other_host()
+    }
+
+    /// Whether the peer advertises an IP address that this host does not have.
+    fn is_on_other_host(&self) -> bool {
+        self.0.iter().any(|route| route.is_own && route.locality == Locality::OtherHost)
     }
 }
 
@@ -507,6 +552,41 @@ mod tests {
         let routes = routes.with_advertised(routes_to(&["tcp://b"]));
         assert_eq!(texts(routes.addrs()), ["tcp://configured", "tcp://b"]);
         assert_eq!(texts(routes.with_advertised(Vec::new()).addrs()), ["tcp://configured"]);
+    }
+
+    fn advertised(addrs: &[(&str, Locality)]) -> Routes {
+        let route = |(addr, locality): &(&str, Locality)| {
+            Route::new(addr.parse().unwrap(), Ok(Caps::STREAM)).with_locality(*locality)
+        };
+        Routes::default().with_advertised(addrs.iter().map(route).collect())
+    }
+
+    fn checked(routes: &Routes) -> Vec<String> {
+        texts(routes.to_check(Delivery::Stream).into_iter().map(|(addr, _)| addr).collect())
+    }
+
+    #[tokio::test]
+    async fn an_address_of_this_host_says_nothing_of_a_peer_on_another() {
+        let mut routes = advertised(&[
+            ("tcp://bridge:1", Locality::ThisNode),
+            ("tcp://bridge:2", Locality::ThisHost),
+            ("tcp://lan:1", Locality::OtherHost),
+        ]);
+        let dialled = routes.to_try(Delivery::Stream, Instant::now());
+        assert_eq!(texts(dialled), ["tcp://bridge:2", "tcp://lan:1"]);
+        assert_eq!(checked(&routes), ["tcp://lan:1"]);
+        assert_eq!(texts(routes.problems().map(|(addr, _)| addr).collect()), ["tcp://bridge:1"]);
+
+        routes.on_success(&"tcp://bridge:2".parse().unwrap(), Caps::STREAM);
+        routes.set_locality(&"tcp://bridge:1".parse().unwrap(), Locality::OtherHost);
+        assert_eq!(checked(&routes).len(), 3, "one has led to the peer, and one has moved");
+    }
+
+    #[test]
+    fn a_peer_without_another_host_keeps_its_addresses() {
+        for locality in [Locality::ThisNode, Locality::ThisHost] {
+            assert_eq!(checked(&advertised(&[("tcp://shared:1", locality)])), ["tcp://shared:1"]);
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@ use crate::{
         member_list::{unpack_all, update_own},
     },
     message::required_member_feature,
+    unpack,
 };
 
 /// What the outputs of one turn say of the members.
@@ -170,6 +171,10 @@ impl Conns for Endpoint {
 
     fn is_responsive(&self, peer: NodeId) -> bool {
         self.peer_report(peer).is_responsive()
+    }
+
+    fn is_checked_at(&self, peer: NodeId, address: &Bytes) -> bool {
+        unpack(address).is_ok_and(|addr| Self::is_checked_at(self, peer, &addr))
     }
 
     fn forwards_to(&self, peer: NodeId) -> Option<FlowStatus> {

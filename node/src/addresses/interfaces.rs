@@ -46,6 +46,14 @@ pub(crate) fn read() -> io::Result<Vec<InterfaceAddress>> {
         .collect())
 }
 
+/// Returns the addresses of all interfaces. A dial of one stays on this machine even if its interface is down.
+pub(crate) fn local_ips() -> Vec<IpAddr> {
+    match if_addrs::get_if_addrs() {
+        Ok(interfaces) => interfaces.iter().map(|interface| interface.ip()).collect(),
+        Err(_) => default_sources(),
+    }
+}
+
 fn default_address(ip: IpAddr) -> InterfaceAddress {
     InterfaceAddress { ip, interface: 0, is_default: true, is_temporary: false }
 }

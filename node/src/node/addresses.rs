@@ -116,8 +116,10 @@ async fn follow_addresses(node: WeakNode, mut steady: SteadyInterfaces) {
         polls.tick().await;
         // While interfaces are added, the system may take long to answer.
         let read = spawn_blocking(interfaces::read).await;
+        let local_ips = spawn_blocking(interfaces::local_ips).await.unwrap_or_default();
         let node = node.upgrade().filter(|node| !node.0.is_leaving.load(Relaxed));
         let (Some(node), Ok(read)) = (node, read) else { return };
+        node.0.endpoint.set_local_ips(local_ips);
         match read {
             Ok(addresses) => {
                 let usable_ips = advertise::usable(&steady.update(&addresses));

@@ -202,9 +202,13 @@ impl<S: Signer + ?Sized> Swim<S> {
                 && other.status().is_live()
                 && now.since(other.since) >= min_age
         };
-        let mut addresses =
-            self.table.iter().filter(is_settled).flat_map(|other| &other.record.addresses);
-        addresses.any(|it| !it.starts_with(&FEATURES) && member.record.addresses.contains(it))
+        let is_shared = |address| {
+            let mut others = self.table.iter().filter(is_settled);
+            others.any(|other| other.record.addresses.contains(address))
+        };
+        let mut addresses = member.record.addresses.iter().filter(|it| !it.starts_with(&FEATURES));
+        // All hosts may have the same address on a bridge, which no check dials.
+        addresses.any(|address| is_shared(address) && self.conns.is_checked_at(node, address))
     }
 }
 
