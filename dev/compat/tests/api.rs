@@ -21,6 +21,7 @@ mod fixtures {
     mod v0_6;
     mod v0_7;
     mod v0_8;
+    mod v0_9;
 }
 
 /// Compiles while a field has the type that is named.
