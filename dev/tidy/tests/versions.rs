@@ -40,7 +40,10 @@ fn each_release_has_its_api_and_its_mixed_clusters_tested() {
         let module =
             format!("v{}", version.strip_suffix(".0").unwrap_or(version).replace('.', "_"));
         for file in ["dev/compat/tests/api.rs", "dev/compat/tests/mixed_versions/main.rs"] {
-            assert!(tree::text(file).contains(&module), "{file} lacks the module {module}");
+            // As a whole name, since `v0_10` begins with `v0_1`.
+            let text = tree::text(file);
+            let mut names = text.split([' ', '(', ',', ';']);
+            assert!(names.any(|name| name == module), "{file} lacks the module {module}");
         }
     }
 }

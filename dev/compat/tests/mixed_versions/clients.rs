@@ -8,14 +8,15 @@ use super::{
     DEADLINE, Outcome,
     long_messages::check_nothing_is_malformed,
     node::Node,
-    programs::{Programs, Version},
+    programs::{Programs, Version, is_older},
 };
 
 pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
     let folder = tempdir()?;
     let folder = folder.path().join("released");
     let released = Node::create(programs, Version::Released, &folder, "tcp://127.0.0.1:0", None)?;
-    let has_protocols = release >= "0.3";
+    let has_protocols = !is_older(release, "0.3");
+    let serves_clients = !is_older(release, "0.4");
     let builder = || {
         rumormill::Node::builder("mixed", Admission::Open)
             .preset(Preset::Local)
@@ -23,7 +24,7 @@ pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
     };
     let follow = async {
         let id = released.id.parse()?;
-        if release >= "0.4" {
+        if serves_clients {
             let client = builder().start_client().await?;
             client.wait_for(|view| view.ready().get(id).is_some()).await;
         } else {

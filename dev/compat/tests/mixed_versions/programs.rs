@@ -55,3 +55,9 @@ impl Version {
         }
     }
 }
+
+/// Whether `release` came before `other`. Compared as text, 0.10 would come before 0.2.
+pub(crate) fn is_older(release: &str, other: &str) -> bool {
+    let number = |text: &str| text.parse::<u32>().expect("a version consists of numbers");
+    release.split('.').map(number).lt(other.split('.').map(number))
+}

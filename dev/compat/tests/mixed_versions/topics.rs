@@ -18,6 +18,7 @@ use super::{
     programs::{
         Programs,
         Version::{Current, Released},
+        is_older,
     },
 };
 
@@ -114,7 +115,7 @@ pub(crate) fn check_quota(programs: &Programs, release: &str) -> Outcome {
             topic.publish("load").await?;
         }
         // The burst and a full queue pass at once.
-        if release < "0.5" {
+        if is_older(release, "0.5") {
             assert!(begin.elapsed() > Duration::from_millis(1500), "{:?}", begin.elapsed());
         }
         origin.topic("news")?.publish("last").await
