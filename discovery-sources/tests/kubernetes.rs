@@ -65,6 +65,19 @@ async fn all_pages_of_pods_that_are_not_ending_keep_the_contract() {
 }
 
 #[tokio::test]
+async fn a_named_port_is_found_in_a_native_sidecar() {
+    let options = serve(|_| {
+        let ports = |number: u16| json!([{ "name": "gossip", "containerPort": number }]);
+        let init = json!([{ "ports": ports(8) }, { "restartPolicy": "Always", "ports": ports(9) }]);
+        let spec = json!({ "containers": [{}], "initContainers": init });
+        let pod = json!({ "spec": spec, "status": { "podIP": "10.0.0.1", "phase": "Running" } });
+        (200, json!({ "metadata": {}, "items": [pod] }).to_string())
+    });
+    let source = format!("kubernetes://app=orders?{}&port=gossip", options.await);
+    check(&source, &["tcp://10.0.0.1:9"]).await;
+}
+
+#[tokio::test]
 async fn the_slices_of_a_service_are_merged() {
     let options = serve(|request| {
         assert!(request.contains("/endpointslices?labelSelector=kubernetes%2Eio%2Fservice%2Dname"));

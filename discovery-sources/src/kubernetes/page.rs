@@ -36,13 +36,16 @@ struct Metadata {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 struct PodSpec {
     containers: Vec<Container>,
+    init_containers: Option<Vec<Container>>,
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Container {
+    restart_policy: Option<String>,
     ports: Option<Vec<Port>>,
 }
 
@@ -123,7 +126,12 @@ impl Item {
     }
 
     fn port(&self, name: &str) -> Result<u16, Error> {
-        let of_containers = self.spec.containers.iter().map(|container| &container.ports);
+        // Any other init container has ended before the pod runs.
+        let is_sidecar =
+            |container: &&Container| container.restart_policy.as_deref() == Some("Always");
+        let sidecars = self.spec.init_containers.iter().flatten().filter(is_sidecar);
+        let of_containers =
+            self.spec.containers.iter().chain(sidecars).map(|container| &container.ports);
         let mut ports = of_containers.chain([&self.ports]).flatten().flatten();
         let named = ports.find(|port| port.name.as_deref() == Some(name));
         named.and_then(|port| port.port).ok_or_else(|| {
