@@ -5,6 +5,8 @@
 
 mod workers;
 
+mod contact;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::replace,
@@ -25,7 +27,7 @@ use self::workers::{QueuedCall, Workers};
 use super::limit::MAX_STREAMS;
 use crate::{
     Node,
-    admin::tcp_table::{SocketId, cut_off_sockets},
+    admin::tcp_table::{SocketId, unacked_sockets},
     json::{IncomingCall, Payload},
     node::{VACANCY_TIMEOUT, WeakNode},
 };
@@ -90,6 +92,8 @@ struct Table {
     vacant: BTreeMap<String, JoinSet<()>>,
     /// Runs [`follow_sockets`] from the first worker over TCP on.
     socket_task: JoinSet<()>,
+    /// When the table of sockets was last read. It is locked during a read, whose result then serves all that wait.
+    last_socket_check: Arc<tokio::sync::Mutex<Option<Instant>>>,
     reporter: Reporter,
     /// Whether a second reporter was logged.
     has_warned: bool,
@@ -106,6 +110,14 @@ impl Served {
     pub(super) fn new() -> Self {
         let next_id = rand::random_range(0..MAX_FIRST_ID);
         Self(Arc::new(Mutex::new(Table { next_id, ..Table::default() })))
+    }
+
+    /// Finds out whether the workers that keep an offer out are cut off, so that it can replace them.
+    pub(super) async fn check_rivals(&self, offer: &Offer) {
+        let workers = self.0.lock().workers(&offer.protocol);
+        if workers.is_some_and(|workers| workers.has_rival_over_tcp(offer)) {
+            self.check_sockets("another worker asks for the place").await;
+        }
     }
 
     pub(super) fn serve(&self, node: &Node, offer: Offer) -> Result<Server, OfferError> {
@@ -177,6 +189,25 @@ impl Served {
     #[cfg(test)]
     pub(super) fn open_calls(&self) -> usize {
         self.0.lock().calls.len()
+    }
+
+    /// Notes which workers are cut off. Their conns stay open, so they serve again when their network is back.
+    async fn check_sockets(&self, reason: &str) {
+        let last_check = self.0.lock().last_socket_check.clone();
+        let mut last_check = last_check.lock().await;
+        // A worker on standby may ask many times a second.
+        if last_check.is_some_and(|last| last.elapsed() < SOCKET_CHECK_INTERVAL) {
+            return;
+        }
+        *last_check = Some(Instant::now());
+        debug!(reason, "the node reads the table of TCP sockets");
+        if let Ok(sockets) = spawn_blocking(unacked_sockets).await {
+            self.all_workers().iter().for_each(|workers| workers.set_acks(&sockets));
+        }
+    }
+
+    fn all_workers(&self) -> Vec<Arc<Workers>> {
+        self.0.lock().protocols.values().filter_map(Weak::upgrade).collect()
     }
 
     /// Removes a worker. The last one still gets the calls that the node has accepted.
@@ -286,13 +317,14 @@ impl Table {
     }
 }
 
-/// Notes which workers are cut off. Their conns stay open, so they serve again when their network is back.
+/// Checks the sockets while a worker does not answer.
 async fn follow_sockets(table: Weak<Mutex<Table>>) {
-    while let Ok(sockets) = spawn_blocking(cut_off_sockets).await {
-        let Some(table) = table.upgrade() else { return };
-        let all = Vec::from_iter(table.lock().protocols.values().filter_map(Weak::upgrade));
-        drop(table);
-        all.into_iter().for_each(|workers| workers.set_cut_off(&sockets));
+    loop {
+        let Some(served) = table.upgrade().map(Served) else { return };
+        if served.all_workers().iter().any(|workers| workers.needs_socket_check()) {
+            served.check_sockets("a worker does not answer").await;
+        }
+        drop(served);
         sleep_until(Instant::now() + SOCKET_CHECK_INTERVAL).await;
     }
 }

@@ -29,6 +29,7 @@ pub(super) async fn serve(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
     let permit = request.acquire(|limits| &limits.subscriptions).await?;
     let offer = Offer { protocol, worker, callers, concurrency, socket: request.conn.socket };
+    request.handler.served.check_rivals(&offer).await;
     let server = request.handler.served.serve(&node, offer).map_err(serve_error)?;
     Ok(StreamState::new(&request, Feed::Calls(server), permit).into_response())
 }

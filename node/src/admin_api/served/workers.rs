@@ -1,18 +1,25 @@
 //! The clients that serve one protocol, and the handler that spreads its calls over them.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
 use bytes::Bytes;
 use rumormill_protocol::{Caller, Forwarded, Protocol};
 use rumormill_transport_api::{NodeId, sync::Mutex};
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 use tracing::{debug, warn};
 
-use super::{Offer, OfferError};
-use crate::{Node, admin::tcp_table::SocketId, node::WeakNode};
+use super::{Offer, OfferError, contact::Contact};
+use crate::{
+    Node,
+    admin::tcp_table::{Acks, SocketId},
+    node::WeakNode,
+};
 
 /// The clients that serve one protocol.
 pub(super) struct Workers {
@@ -37,8 +44,7 @@ pub(super) struct QueuedCall {
 struct Worker {
     id: u64,
     offer: Offer,
-    /// Whether its host acks nothing. It gets no calls meanwhile, and a new worker may replace it.
-    is_cut_off: bool,
+    contact: Contact,
     /// Whether it has not replied since it was last chosen. Deadlines end the calls of a hung worker, so it looks idle.
     is_silent: bool,
     /// Each of its calls holds a clone until it has its reply, which keeps the stream of a stopped worker open.
@@ -85,24 +91,37 @@ impl Workers {
         }
         let (calls, receiver) = mpsc::channel(1);
         let offer = offer.clone();
-        all.push_front(Worker { id, offer, is_cut_off: false, is_silent: false, calls });
+        let contact = Contact::new(Instant::now());
+        all.push_front(Worker { id, offer, contact, is_silent: false, calls });
         Ok(receiver)
     }
 
     /// Returns the workers that keep an offer out, if all of them are cut off.
     pub(super) fn replaced_by(&self, offer: &Offer) -> Option<Vec<u64>> {
         let all = self.all.lock();
-        let rivals = all.iter().filter(|old| old.excludes(offer) || offer.callers != self.callers);
-        rivals.map(|old| old.is_cut_off.then_some(old.id)).collect()
+        let rivals = all.iter().filter(|old| self.is_rival(old, offer));
+        rivals.map(|old| old.contact.is_cut_off().then_some(old.id)).collect()
     }
 
-    pub(super) fn set_cut_off(&self, sockets: &BTreeSet<SocketId>) {
+    /// Whether a worker that may be cut off keeps an offer out.
+    pub(super) fn has_rival_over_tcp(&self, offer: &Offer) -> bool {
+        self.all.lock().iter().any(|old| old.offer.socket.is_some() && self.is_rival(old, offer))
+    }
+
+    pub(super) fn needs_socket_check(&self) -> bool {
+        let now = Instant::now();
+        let all = self.all.lock();
+        all.iter().any(|worker| worker.offer.socket.is_some() && worker.contact.needs_check(now))
+    }
+
+    pub(super) fn set_acks(&self, sockets: &BTreeMap<SocketId, Acks>) {
         for worker in self.all.lock().iter_mut() {
-            let is_cut_off = worker.offer.socket.is_some_and(|socket| sockets.contains(&socket));
-            if is_cut_off && !worker.is_cut_off {
+            let Some(socket) = worker.offer.socket else { continue };
+            let acks = sockets.get(&socket).copied().unwrap_or_default();
+            if acks == Acks::CutOff && !worker.contact.is_cut_off() {
                 warn!(protocol = self.protocol, "a worker gets no calls until its host acks again");
             }
-            worker.is_cut_off = is_cut_off;
+            worker.contact.on_check(acks, worker.open_calls(), Instant::now());
         }
         self.update_concurrency();
     }
@@ -137,9 +156,14 @@ impl Workers {
         Some(self.all.lock().iter().find(|worker| worker.offer.worker.as_deref() == name)?.id)
     }
 
+    fn is_rival(&self, old: &Worker, offer: &Offer) -> bool {
+        old.excludes(offer) || offer.callers != self.callers
+    }
+
     fn concurrency(&self) -> usize {
         let all = self.all.lock();
-        let (cut_off, others): (Vec<_>, Vec<_>) = all.iter().partition(|worker| worker.is_cut_off);
+        let (cut_off, others): (Vec<_>, Vec<_>) =
+            all.iter().partition(|worker| worker.contact.is_cut_off());
         let offered: usize = others.iter().map(|worker| worker.offer.concurrency).sum();
         // Even without a worker, a handler has to run that refuses the calls.
         offered.max(1) + cut_off.into_iter().map(Worker::open_calls).sum::<usize>()
@@ -156,6 +180,8 @@ impl Workers {
                 let mut all = self.all.lock();
                 if let Some(worker) = all.iter_mut().find(|it| it.calls.same_channel(&worker)) {
                     worker.is_silent = false;
+                    // This call still counts as open.
+                    worker.contact.on_reply(worker.open_calls() - 1, Instant::now());
                 }
                 return reply;
             }
@@ -172,13 +198,15 @@ impl Workers {
     /// Returns the worker that uses the least part of its concurrency. Equal ones take turns.
     fn choose(&self) -> Option<mpsc::Sender<QueuedCall>> {
         let mut all = self.all.lock();
-        let is_connected = |worker: &Worker| !worker.calls.is_closed() && !worker.is_cut_off;
+        let is_connected =
+            |worker: &Worker| !worker.calls.is_closed() && !worker.contact.is_cut_off();
         let connected = all.iter().enumerate().filter(|(_, worker)| is_connected(worker));
         let (index, _) = connected.min_by_key(|(_, worker)| {
             (worker.open_calls() * 1024 / worker.offer.concurrency, worker.is_silent)
         })?;
         let mut worker = all.remove(index)?;
         worker.is_silent = true;
+        worker.contact.on_call(Instant::now());
         let calls = worker.calls.clone();
         all.push_back(worker);
         Some(calls)

@@ -26,6 +26,18 @@ fn a_worker_that_is_cut_off_gets_no_calls_and_stays_unless_another_takes_over() 
     in_namespaces(SET_UP, || Runtime::new().unwrap().block_on(run_outage()));
 }
 
+#[test]
+fn an_unanswered_call_shows_that_a_worker_without_a_rival_is_cut_off() {
+    in_namespaces(SET_UP, || {
+        Runtime::new().unwrap().block_on(async {
+            let node = TokenFiles::new().builder().start().await.unwrap();
+            let _worker = Worker::start(&node, FAR, "a/1").await.unwrap();
+            nft(&format!("add rule inet test input ip daddr {FAR} drop"));
+            retry(async || is_refused(&node, "a/1").await.then_some(())).await;
+        });
+    });
+}
+
 async fn run_outage() {
     let node = TokenFiles::new().builder().start().await.unwrap();
     let mut sharing = Worker::start(&node, FAR, "shared/1&worker=old").await.unwrap();
