@@ -18,6 +18,7 @@ pub(crate) mod error;
 mod flows;
 pub(crate) mod inner;
 mod local_ips;
+mod member_conns;
 pub(crate) mod members;
 mod peer_features;
 mod peer_table;

@@ -2,19 +2,24 @@
 
 pub(crate) mod advertise;
 mod conflicts;
+mod evidence;
 pub(crate) mod interfaces;
+mod internal;
 pub(crate) mod ipv6;
 mod lost;
 mod own;
 mod profile;
+mod relayed;
 mod steady;
 mod undiallable;
 
 pub(crate) use self::{
     conflicts::AddressConflicts,
+    evidence::Evidence,
     lost::LostAddresses,
     own::{OwnAddressReader, OwnAddresses},
-    profile::{Bound, OwnProfile, packed_addresses},
+    profile::{Bound, MachineIps, OwnProfile, packed_addresses},
+    relayed::warn_while_relayed,
     steady::SteadyInterfaces,
     undiallable::warn_of_undiallable,
 };

@@ -13,6 +13,7 @@ mod dependencies;
 mod event_loops;
 mod failures;
 mod features;
+mod host_layouts;
 mod identity;
 mod incidents;
 mod key_watches;

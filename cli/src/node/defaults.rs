@@ -11,7 +11,7 @@ use std::{
 use rumormill_endpoint::MAX_NAME;
 use rumormill_identity::SecretKey;
 use rumormill_node::{
-    Preset, Setup, SetupError, has_only_ipv6,
+    Preset, Setup, SetupError, has_only_ipv6, has_only_ipv6_uplinks,
     tickets::{ParseError, StateDir},
 };
 use rumormill_registry::Registry;
@@ -21,7 +21,11 @@ use crate::error::CommandError;
 
 /// The addresses that one value of an option stands for.
 #[derive(Clone, Debug)]
-pub(crate) struct Addrs(Vec<Addr>);
+pub(crate) struct Addrs {
+    given: Vec<Addr>,
+    /// The same listeners in IPv6, if the value names no host and only containers reach this machine over IPv4.
+    added: Vec<Addr>,
+}
 
 /// One value of `--advertise`.
 #[derive(Clone, Debug)]
@@ -82,22 +86,32 @@ impl CommandError for Error {
 }
 
 /// Parses where to listen. Without a scheme that is tcp and udp, and without a host all IPv4 addresses of the
-/// machine, or those of IPv6 if it has no others.
+/// machine, or those of IPv6 if it has no others. If it has IPv4 only for its containers, that is both.
 pub(crate) fn listen(text: &str) -> Result<Addrs, String> {
     let is_word = !text.contains(['.', ':']) && text != "localhost" && text.parse::<u16>().is_err();
     if text.contains("://") || is_word {
-        return text.parse().map(|addr| Addrs(vec![addr])).map_err(|error| format!("{error}"));
+        let addr = text.parse::<Addr>().map_err(|error| error.to_string())?;
+        return Ok(Addrs { given: vec![addr], added: Vec::new() });
     }
-    let registry = Registry::linked().map_err(|error| error.to_string())?;
-    let rest = match text.strip_prefix(':').unwrap_or(text) {
-        port if port.parse::<u16>().is_ok() && has_only_ipv6() => format!("[::]:{port}"),
+    let mut added = Vec::new();
+    let rest = match text.strip_prefix(':').unwrap_or(text).parse::<u16>() {
+        Ok(port) if has_only_ipv6() => format!("[::]:{port}"),
+        Ok(port) if has_only_ipv6_uplinks() => {
+            added = over_tcp_and_udp(&format!("[::]:{port}"))?;
+            format!("0.0.0.0:{port}")
+        }
         _ if text.starts_with(':') && !text.starts_with("::") => format!("0.0.0.0{text}"),
         _ => with_port(text),
     };
+    Ok(Addrs { given: over_tcp_and_udp(&rest)?, added })
+}
+
+fn over_tcp_and_udp(rest: &str) -> Result<Vec<Addr>, String> {
+    let registry = Registry::linked().map_err(|error| error.to_string())?;
     // A build without tcp reports that it has none.
     let schemes = ["tcp", "udp"].into_iter().filter(|it| *it == "tcp" || registry.contains(it));
     let addrs = schemes.map(|scheme| format!("{scheme}://{rest}").parse::<Addr>());
-    addrs.collect::<Result<_, _>>().map(Addrs).map_err(|error| error.to_string())
+    addrs.collect::<Result<_, _>>().map_err(|error| error.to_string())
 }
 
 /// Parses what to advertise.
@@ -115,7 +129,7 @@ pub(crate) fn advertised(values: &[Advertised], listen: &[Addrs]) -> Vec<Addr> {
     for value in values {
         let listeners = listeners.iter().filter(|_| !value.text.contains("://"));
         let found: Vec<_> = listeners.filter_map(|listener| value.of(listener, is_plain)).collect();
-        for addr in if found.is_empty() { &value.addrs.0 } else { &found } {
+        for addr in if found.is_empty() { &value.addrs.given } else { &found } {
             if !all.contains(addr) {
                 all.push(addr.clone());
             }
@@ -128,7 +142,7 @@ impl Advertised {
     /// Returns the address at which `listener` is reached by this host.
     fn of(&self, listener: &Addr, has_default_port: bool) -> Option<Addr> {
         let own_port = HostPort::parse(listener).ok()?.port();
-        let given = self.addrs.0.first()?.rest();
+        let given = self.addrs.given.first()?.rest();
         let has_port = given == self.text;
         let keeps_given = has_port || has_default_port || own_port == 0;
         let (host, _) = given.rsplit_once(':')?;
@@ -143,7 +157,13 @@ pub(crate) fn with_scheme(text: &str) -> String {
 }
 
 pub(crate) fn flatten(values: &[Addrs]) -> Vec<Addr> {
-    values.iter().flat_map(|addrs| addrs.0.clone()).collect()
+    let given = || values.iter().flat_map(|addrs| &addrs.given);
+    let is_ipv6 = |addr: &Addr| matches!(HostPort::parse(addr), Ok(HostPort::Socket(socket)) if socket.is_ipv6());
+    // An operator who names an IPv6 listener has chosen what to open, and an added one could take its port.
+    if given().any(is_ipv6) {
+        return given().cloned().collect();
+    }
+    values.iter().flat_map(|addrs| addrs.added.iter().chain(&addrs.given)).cloned().collect()
 }
 
 /// Returns the setup of a new node with these options.
@@ -207,7 +227,7 @@ pub(crate) fn host_name() -> Box<str> {
 /// have only one of them.
 fn default_listen() -> Vec<Addr> {
     let ipv6 = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok().then_some("::");
-    ["0.0.0.0"].into_iter().chain(ipv6).flat_map(listen).flat_map(|addrs| addrs.0).collect()
+    ["0.0.0.0"].into_iter().chain(ipv6).flat_map(listen).flat_map(|addrs| addrs.given).collect()
 }
 
 fn parse_preset(text: &str) -> Result<Preset, Error> {
@@ -269,7 +289,7 @@ mod tests {
         }
         let any = if has_only_ipv6() { "[::]:9" } else { "0.0.0.0:9" };
         for (text, expected) in [(":9", any), ("9", any), ("::", "[::]:7946")] {
-            let addrs: Vec<_> = listen(text).unwrap().0.iter().map(Addr::to_string).collect();
+            let addrs: Vec<_> = listen(text).unwrap().given.iter().map(Addr::to_string).collect();
             assert_eq!(addrs, ["tcp", "udp"].map(|scheme| format!("{scheme}://{expected}")));
         }
     }

@@ -1,11 +1,11 @@
 //! The addresses that a node advertises.
 //!
-//! For an unspecified address it advertises all addresses of that family, the default route's
-//! first: on a machine with two networks, the default route often leads to neither of the other
-//! nodes. A record has room for eight, so the listeners take turns.
+//! For an unspecified address it advertises all addresses of that family: on a machine with two networks, the
+//! default route often leads to neither of the other nodes. A record has room for seven, so the listeners take
+//! turns. This module orders the addresses by what the machine shows, and `evidence` by what members use.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
@@ -22,6 +22,18 @@ use super::interfaces::InterfaceAddress;
 /// not have room for all. So each bound address has its turn: the best address of each comes
 /// first, then the second of each.
 pub(crate) fn advertised(bound: &[Addr], usable: &[IpAddr]) -> Vec<Addr> {
+    let mut chosen = Vec::new();
+    for addr in candidates(bound, usable) {
+        chosen.push(addr);
+        if !fits(&chosen) {
+            chosen.pop();
+        }
+    }
+    chosen
+}
+
+/// Returns what [`advertised`] would return if a record had room for all.
+pub(crate) fn candidates(bound: &[Addr], usable: &[IpAddr]) -> Vec<Addr> {
     let is_reached = bound
         .iter()
         .filter_map(unspecified)
@@ -31,22 +43,35 @@ pub(crate) fn advertised(bound: &[Addr], usable: &[IpAddr]) -> Vec<Addr> {
     let dialled = bound.iter().filter(|addr| !addr.rest().is_empty());
     let expanded: Vec<_> = dialled.map(|addr| expand(addr, ips)).collect();
     let longest = expanded.iter().map(Vec::len).max().unwrap_or_default();
-    let mut chosen = Vec::new();
-    for addr in (0..longest).flat_map(|turn| expanded.iter().filter_map(move |it| it.get(turn))) {
-        chosen.push(addr.clone());
-        if !fits(&chosen) {
-            chosen.pop();
-        }
-    }
-    chosen
+    let of_turn = |turn| expanded.iter().filter_map(move |addrs| addrs.get(turn));
+    (0..longest).flat_map(of_turn).cloned().collect()
 }
 
-/// Returns the addresses at which other machines may reach this one, the best first: those of the
-/// default route's interface, then the others in the order of their interfaces.
+/// Returns the addresses at which other machines may reach this one, the best first. The interfaces take turns,
+/// beginning with that of the default route, so that one with dozens of addresses crowds out no other.
+/// Internal interfaces come last.
+pub(crate) fn usable(addresses: &[InterfaceAddress]) -> Vec<IpAddr> {
+    let external = external(addresses);
+    let mut ips: Vec<_> = in_turns(addresses).iter().map(|address| address.ip).collect();
+    ips.sort_by_key(|ip| !external.contains(ip));
+    ips
+}
+
+/// Returns the usable addresses without those of internal interfaces. Such an interface has no default route,
+/// and all its addresses look internal.
+pub(crate) fn external(addresses: &[InterfaceAddress]) -> Vec<IpAddr> {
+    let mut usable = in_turns(addresses);
+    let leading_out = usable.iter().filter(|address| address.is_default || !address.looks_internal);
+    let interfaces: BTreeSet<_> = leading_out.map(|address| address.interface).collect();
+    usable.retain(|address| interfaces.contains(&address.interface));
+    usable.iter().map(|address| address.ip).collect()
+}
+
+/// Returns the first address of each interface, then the second of each, and so on.
 ///
 /// Left out are addresses that members do not dial by default, temporary ones beside a permanent
 /// one, and those of the loopback interface, which may be the same on many machines.
-pub(crate) fn usable(addresses: &[InterfaceAddress]) -> Vec<IpAddr> {
+fn in_turns(addresses: &[InterfaceAddress]) -> Vec<&InterfaceAddress> {
     let of_family = |address: &InterfaceAddress| (address.interface, address.ip.is_ipv6());
     let of_prefix = |address: &InterfaceAddress| (address.interface, ipv6_prefix(address.ip));
     let all = || addresses.iter();
@@ -61,15 +86,37 @@ pub(crate) fn usable(addresses: &[InterfaceAddress]) -> Vec<IpAddr> {
     };
     let mut usable: Vec<_> = all().filter(is_usable).collect();
     usable.sort_by_key(|address| {
-        (!defaults.contains(&of_family(address)), !address.is_default, address.interface)
+        (
+            !defaults.contains(&of_family(address)),
+            !address.is_default,
+            address.interface,
+            address.ip,
+        )
     });
-    usable.iter().map(|address| address.ip).collect()
+    let mut counts = BTreeMap::new();
+    let mut turns = BTreeMap::<usize, Vec<_>>::new();
+    for address in usable {
+        let count = counts.entry(of_family(address)).or_default();
+        turns.entry(*count).or_default().push(address);
+        *count += 1;
+    }
+    turns.into_values().flatten().collect()
 }
 
-/// Whether other machines can reach this one over IPv6, and not over IPv4.
+/// Whether this machine has usable addresses in IPv6, and none in IPv4.
 #[doc(hidden)] // For the program, whose `--listen :PORT` means IPv4 on other machines.
 pub fn has_only_ipv6() -> bool {
-    let ips = usable(&super::interfaces::read().unwrap_or_default());
+    are_ipv6(&usable(&super::interfaces::read().unwrap_or_default()))
+}
+
+/// Whether other machines reach this one only over IPv6. Its containers may use IPv4.
+#[doc(hidden)] // For the program, as above.
+pub fn has_only_ipv6_uplinks() -> bool {
+    are_ipv6(&external(&super::interfaces::read().unwrap_or_default()))
+}
+
+/// Whether there are addresses, and all are IPv6.
+pub(crate) fn are_ipv6(ips: &[IpAddr]) -> bool {
     !ips.is_empty() && ips.iter().all(IpAddr::is_ipv6)
 }
 
@@ -121,11 +168,11 @@ fn ipv6_prefix(ip: IpAddr) -> u64 {
 const LOOPBACKS: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// Parses `INTERFACE IP FLAGS`, separated by commas.
-    fn machine(text: &str) -> Vec<InterfaceAddress> {
+    pub(crate) fn machine(text: &str) -> Vec<InterfaceAddress> {
         let parse = |text: &str| {
             let columns: Vec<_> = text.split_whitespace().collect();
             InterfaceAddress {
@@ -133,6 +180,7 @@ mod tests {
                 ip: columns[1].parse().unwrap(),
                 is_default: columns.contains(&"default"),
                 is_temporary: columns.contains(&"temporary"),
+                looks_internal: columns.contains(&"internal"),
             }
         };
         text.split(',').map(parse).collect()
@@ -163,6 +211,28 @@ mod tests {
             "1 127.0.0.1, 1 10.0.0.100 default, 2 10.9.0.7",
             "tcp://10.0.0.100:1 tcp://10.9.0.7:1",
         );
+    }
+
+    #[test]
+    fn interfaces_take_turns_and_internal_ones_come_last() {
+        let check = |addresses, expected| check(addresses, "tcp://0.0.0.0:1", expected);
+        let expected = "tcp://10.0.0.1:1 tcp://10.0.0.3:1 tcp://10.0.0.2:1";
+        check("2 10.0.0.1 default, 2 10.0.0.2, 3 10.0.0.3", expected);
+        check("2 10.0.0.2 internal, 3 10.0.0.1, 3 10.0.0.3", expected);
+        check("2 10.0.0.2 internal, 3 10.0.0.3, 4 10.0.0.1 internal default", expected);
+    }
+
+    #[test]
+    fn ipv4_on_any_uplink_makes_a_machine_dual_stack() {
+        for (addresses, expected) in [
+            ("2 fd00::7, 3 172.17.0.1 internal, 3 fe80::7", true),
+            ("2 fd00::7 default, 3 10.0.0.7", false),
+            ("2 fd00::7, 3 10.0.0.1 internal default", false),
+            ("2 fd00::7, 2 10.0.0.1 internal", false),
+            ("2 fd00::1 internal, 2 10.0.0.1 internal", false),
+        ] {
+            assert_eq!(are_ipv6(&external(&machine(addresses))), expected, "{addresses}");
+        }
     }
 
     #[test]

@@ -5,6 +5,8 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket},
 };
 
+use super::internal::looks_internal;
+
 /// An IP address of this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct InterfaceAddress {
@@ -16,6 +18,8 @@ pub(crate) struct InterfaceAddress {
     /// Whether the system replaces it before long: a temporary address (RFC 8981), or one that is
     /// deprecated.
     pub(crate) is_temporary: bool,
+    /// Whether it seems to lead only to containers or virtual machines of this machine.
+    pub(crate) looks_internal: bool,
 }
 
 /// Returns the addresses of all interfaces that are up and connected. Where a sandbox forbids to
@@ -24,6 +28,12 @@ pub(crate) struct InterfaceAddress {
 /// # Errors
 /// Any that the system reports, if there is no default route either.
 pub(crate) fn read() -> io::Result<Vec<InterfaceAddress>> {
+    read_again(&[])
+}
+
+/// Like [`read`], but does not examine the interfaces of `known` addresses again, which takes long for a bridge
+/// with many ports.
+pub(crate) fn read_again(known: &[InterfaceAddress]) -> io::Result<Vec<InterfaceAddress>> {
     let defaults = default_sources();
     let interfaces = match if_addrs::get_if_addrs() {
         Ok(interfaces) => interfaces,
@@ -42,6 +52,12 @@ pub(crate) fn read() -> io::Result<Vec<InterfaceAddress>> {
             interface: interface.index.unwrap_or(u32::MAX),
             is_default: defaults.contains(&interface.ip()),
             is_temporary: temporary.contains(&interface.ip()),
+            looks_internal: known
+                .iter()
+                .find(|known| {
+                    known.ip == interface.ip() && Some(known.interface) == interface.index
+                })
+                .map_or_else(|| looks_internal(interface), |known| known.looks_internal),
         })
         .collect())
 }
@@ -55,7 +71,13 @@ pub(crate) fn local_ips() -> Vec<IpAddr> {
 }
 
 fn default_address(ip: IpAddr) -> InterfaceAddress {
-    InterfaceAddress { ip, interface: 0, is_default: true, is_temporary: false }
+    InterfaceAddress {
+        ip,
+        interface: 0,
+        is_default: true,
+        is_temporary: false,
+        looks_internal: false,
+    }
 }
 
 /// The source addresses that the system chooses for the default routes. Sends no packet.

@@ -9,7 +9,7 @@ use rumormill_gossip::{
 };
 use rumormill_transport_api::{Addr, HostPort};
 
-use super::advertise::{advertised, unspecified};
+use super::advertise::{advertised, candidates, unspecified};
 use crate::config::Config;
 
 /// The addresses at which a node and its broker listen, as bound.
@@ -24,9 +24,43 @@ pub(crate) struct Bound<'a> {
 pub(crate) struct OwnProfile {
     /// As gossip has it.
     pub(crate) profile: Profile,
-    /// The IP addresses at which this machine is reached, the best first. Not known if the node
-    /// listens at no unspecified address.
-    pub(crate) usable_ips: Vec<IpAddr>,
+    pub(crate) ips: MachineIps,
+    has_logged_omitted: bool,
+}
+
+/// The IP addresses at which this machine is reached. Not known if the node listens at no unspecified address.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MachineIps {
+    /// All of them, the most promising first.
+    pub(crate) usable: Vec<IpAddr>,
+    /// Those that come first for members. The clients of a broker may be in another network.
+    pub(crate) preferred: Vec<IpAddr>,
+}
+
+impl MachineIps {
+    /// Prefers none of them.
+    pub(crate) fn new(usable: Vec<IpAddr>) -> Self {
+        Self { usable, preferred: Vec::new() }
+    }
+
+    /// Of a transport that listens in both IP versions, puts the version last that members do not prefer. Other
+    /// listeners keep their order, which is the operator's preference among transports.
+    fn sort_listeners(&self, bound: &[Addr]) -> Vec<Addr> {
+        let is_preferred =
+            |addr: &Addr| Some(unspecified(addr)?.is_ipv4() == self.preferred.first()?.is_ipv4());
+        let mut sorted = bound.to_vec();
+        sorted.sort_by_key(|addr| {
+            let mut twins = bound.iter().filter(|other| other.scheme() == addr.scheme());
+            is_preferred(addr) == Some(false) && twins.any(|twin| is_preferred(twin) == Some(true))
+        });
+        sorted
+    }
+
+    fn for_members(&self) -> Vec<IpAddr> {
+        debug_assert!(self.preferred.iter().all(|ip| self.usable.contains(ip)));
+        let others = self.usable.iter().filter(|ip| !self.preferred.contains(ip));
+        self.preferred.iter().chain(others).copied().collect()
+    }
 }
 
 impl OwnProfile {
@@ -34,10 +68,10 @@ impl OwnProfile {
     pub(crate) fn new(
         config: &Config,
         bound: Bound<'_>,
-        usable_ips: Vec<IpAddr>,
+        ips: MachineIps,
         metadata: Bytes,
     ) -> Result<Self, ProfileError> {
-        let addresses = packed_addresses(config, bound, &usable_ips);
+        let addresses = packed_addresses(config, bound, &ips);
         let profile = Profile { name: config.node.name.clone(), addresses, metadata };
         profile.check()?;
         if unpack_features(&profile.addresses) == Features::NONE {
@@ -46,7 +80,25 @@ impl OwnProfile {
                  when they connect to it; advertise fewer addresses"
             );
         }
-        Ok(Self { profile, usable_ips })
+        Ok(Self { profile, ips, has_logged_omitted: false })
+    }
+
+    /// Logs once that the record has no room for all addresses of the listeners.
+    pub(crate) fn log_omitted(&mut self, config: &Config, bound: &[Addr]) {
+        if self.has_logged_omitted || !config.advertise.is_empty() {
+            return;
+        }
+        let mut omitted = candidates(bound, &self.ips.for_members());
+        omitted
+            .retain(|addr| pack(addr).is_some_and(|addr| !self.profile.addresses.contains(&addr)));
+        if let Some(first) = omitted.first() {
+            self.has_logged_omitted = true;
+            tracing::info!(
+                omitted = omitted.len(),
+                %first,
+                "the addresses of this node do not all fit its record, so it prefers those that members use; to choose them, set advertise"
+            );
+        }
     }
 
     /// The addresses that the node advertises.
@@ -69,14 +121,11 @@ impl Bound<'_> {
 
 /// Returns the addresses for a node's record: the configured ones, or else where it listens, and then
 /// those of its broker and the entry with its features, as far as there is room.
-pub(crate) fn packed_addresses(
-    config: &Config,
-    bound: Bound<'_>,
-    usable_ips: &[IpAddr],
-) -> Vec<Bytes> {
+pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineIps) -> Vec<Bytes> {
     let (mut own, needed): (Vec<_>, _) = match &*config.advertise {
         [] => {
-            (advertised(bound.node, usable_ips).iter().filter_map(pack).collect(), bound.node.len())
+            let addrs = advertised(&ips.sort_listeners(bound.node), &ips.for_members());
+            (addrs.iter().filter_map(pack).collect(), bound.node.len())
         }
         configured => (
             configured.iter().filter_map(|addr| pack(&addr.for_peers())).collect(),
@@ -84,7 +133,7 @@ pub(crate) fn packed_addresses(
         ),
     };
     let announced =
-        bound.broker.iter().filter_map(|addr| announced(addr, &config.advertise, usable_ips));
+        bound.broker.iter().filter_map(|addr| announced(addr, &config.advertise, &ips.usable));
     let mut entries: Vec<_> = announced.filter_map(|addr| pack_broker(&addr)).collect();
     // Last, since a broker that had room in earlier versions keeps it.
     entries.push(pack_features(Features::SUPPORTED));
@@ -113,7 +162,7 @@ fn without_path(config: &Config, packed: &Bytes) -> Option<Bytes> {
 }
 
 /// Returns where clients reach a broker that listens at `bound`, unless that has no host and port. An
-/// unspecified IP stands for the host that the node advertises first.
+/// unspecified IP stands for the first host of `advertise`, or else for the first usable one.
 fn announced(bound: &Addr, advertise: &[Addr], usable_ips: &[IpAddr]) -> Option<Addr> {
     // No client finds the listeners for WebSocket and for monitoring through gossip.
     let port = HostPort::parse(bound).ok().filter(|_| !bound.scheme().starts_with("nats+"))?.port();
@@ -155,7 +204,21 @@ mod tests {
         };
         let ips = (1..=9).map(|last| IpAddr::from([10, 0, 0, last])).collect();
         let bound = Bound { node: &parse(node), broker: &parse(broker) };
-        OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap()
+        OwnProfile::new(&config, bound, MachineIps::new(ips), Bytes::new()).unwrap()
+    }
+
+    #[test]
+    fn the_preferred_address_comes_first_for_members_and_not_for_the_broker() {
+        let config = Config::preset("c", Admission::Open, Preset::Lan);
+        let node = ["tcp://0.0.0.0:1", "tcp://[::]:1"].map(|addr| addr.parse().unwrap());
+        let bound = Bound { node: &node, broker: &["tcp://0.0.0.0:2".parse().unwrap()] };
+        let usable = ["10.0.0.1", "10.0.0.2", "fd00::1"].map(|ip| ip.parse().unwrap());
+        for ip in usable {
+            let ips = MachineIps { usable: usable.into(), preferred: vec![ip] };
+            let own = OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap();
+            assert_eq!(own.addresses()[0].rest(), SocketAddr::new(ip, 1).to_string());
+            assert_eq!(own.broker_addresses()[0].rest(), "10.0.0.1:2");
+        }
     }
 
     #[test]
@@ -192,8 +255,12 @@ mod tests {
         let mut config = Config::preset("c", Admission::Open, Preset::Lan);
         config.transports.entry("ws".into()).or_default().insert("path", "/gossip");
         let node = ["ws://10.0.0.1:1?path=/gossip".parse().unwrap()];
-        let own =
-            OwnProfile::new(&config, Bound { node: &node, broker: &[] }, vec![], Bytes::new());
+        let own = OwnProfile::new(
+            &config,
+            Bound { node: &node, broker: &[] },
+            MachineIps::default(),
+            Bytes::new(),
+        );
         let texts: Vec<_> = own.unwrap().addresses().iter().map(Addr::to_string).collect();
         assert_eq!(texts, ["ws://10.0.0.1:1/gossip", "ws://10.0.0.1:1"]);
     }

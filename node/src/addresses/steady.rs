@@ -122,7 +122,13 @@ mod tests {
 
     fn address(ip: &str) -> InterfaceAddress {
         let ip = ip.parse().unwrap();
-        InterfaceAddress { ip, interface: 2, is_default: false, is_temporary: false }
+        InterfaceAddress {
+            ip,
+            interface: 2,
+            is_default: false,
+            is_temporary: false,
+            looks_internal: false,
+        }
     }
 
     /// Returns how many of `polls` change the steady addresses, if each sees what `seen` returns.

@@ -20,7 +20,9 @@ impl Reason {
     /// Returns what was observed, for the log. The address is shown beside it.
     pub(super) fn observed(&self, addr: &Addr) -> String {
         match self {
-            Self::Join(JoinError::Endpoint(error)) if is_other_protocol(error) => {
+            Self::Join(JoinError::Endpoint(error))
+                if is_other_protocol(error) || refused_ipv6_port(addr, error).is_some() =>
+            {
                 without_address(addr, error) + &hint(addr, error)
             }
             Self::Join(JoinError::Endpoint(error)) => without_address(addr, error),
@@ -103,14 +105,31 @@ fn is_other_protocol(error: &Error) -> bool {
     matches!(transport_error(error), Some(TransportError::Protocol { .. }))
 }
 
-/// Returns a clause that names the transport, or nothing if that cannot be the cause.
+/// Returns a clause that names the transport and the IP version, or nothing if they cannot be the cause.
 fn hint(addr: &Addr, error: &Error) -> String {
     // Transports are confused only where they share the form of their addresses.
     if HostPort::parse(addr).is_err() || !(is_other_protocol(error) || is_unanswered(error)) {
         return String::new();
     }
     let condition = if is_other_protocol(error) { "" } else { " if a node runs there," };
-    format!(";{condition} it may not listen with the transport {}", addr.scheme())
+    let scheme = addr.scheme();
+    let hint = format!(";{condition} it may not listen with the transport {scheme}");
+    match refused_ipv6_port(addr, error) {
+        Some(port) => format!(
+            "{hint}, or only on IPv4; to listen on IPv6 as well, it needs --listen 0.0.0.0:{port} --listen [::]:{port}"
+        ),
+        None => hint,
+    }
+}
+
+/// Returns the port of an IPv6 address at which nothing listens.
+fn refused_ipv6_port(addr: &Addr, error: &Error) -> Option<u16> {
+    match HostPort::parse(addr) {
+        Ok(HostPort::Socket(socket)) if socket.is_ipv6() && error.is_no_listener() => {
+            Some(socket.port())
+        }
+        _ => None,
+    }
 }
 
 /// Describes an error, and names its address only if that is not the `dialled` one.

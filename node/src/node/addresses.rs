@@ -3,22 +3,23 @@
 //! A change counts only after some seconds, so a short outage is not announced to the whole
 //! cluster. An address that comes and goes has to stay longer each time.
 
-use std::{mem, net::IpAddr, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{future::pending, mem, sync::atomic::Ordering::Relaxed, time::Duration};
 
-use rumormill_gossip::{Profile, ProfileError};
+use rumormill_gossip::{Event, Profile, ProfileError};
 use rumormill_transport_api::{Addr, task::boxed};
 use tokio::{
+    sync::broadcast::{self, error::RecvError},
     task::spawn_blocking,
-    time::{MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval},
 };
 use tracing::{debug, info, warn};
 
 use super::{Node, WeakNode};
 use crate::addresses::{
-    AddressConflicts, Bound, LostAddresses, OwnAddressReader, OwnProfile, SteadyInterfaces,
-    advertise,
+    AddressConflicts, Bound, Evidence, LostAddresses, MachineIps, OwnAddressReader, OwnProfile,
+    SteadyInterfaces, advertise,
     interfaces::{self, InterfaceAddress},
-    packed_addresses,
+    packed_addresses, warn_while_relayed,
 };
 
 impl Node {
@@ -51,12 +52,11 @@ impl Node {
         let mut tasks = self.0.address_tasks.lock();
         if !bound.is_empty() {
             tasks.spawn(boxed(conflicts.run()));
+            tasks.spawn(boxed(warn_while_relayed(self.0.endpoint.clone())));
         }
         if self.bound().has_unspecified() {
-            tasks.spawn(boxed(follow_addresses(
-                self.downgrade(),
-                SteadyInterfaces::new(interfaces),
-            )));
+            let events = self.0.gossip.events();
+            tasks.spawn(boxed(follow_addresses(self.downgrade(), interfaces.to_vec(), events)));
         }
         #[cfg(feature = "nats")]
         if self.broker().is_some() {
@@ -73,66 +73,108 @@ impl Node {
         self.0.address_tasks.lock().abort_all();
     }
 
+    /// Returns the advertised addresses, and then those of uplinks for which the record has no room. A node that
+    /// invites the first member cannot know yet which of them that member reaches.
+    pub(super) fn addresses_for_joiners(&self) -> Vec<Addr> {
+        let mut addrs = self.0.advertised.borrow().clone();
+        if !self.bound().has_unspecified() || !self.0.settings().config.advertise.is_empty() {
+            return addrs;
+        }
+        let external = advertise::external(&interfaces::read().unwrap_or_default());
+        let mut omitted = advertise::candidates(&self.0.addresses, &external);
+        omitted.retain(|addr| !addrs.contains(addr) && !advertise::is_loopback(addr));
+        addrs.extend(omitted.into_iter().take(MAX_OMITTED_FOR_JOINERS));
+        addrs
+    }
+
     /// Whether this machine had a network when its addresses were last taken.
     async fn has_usable_ips(&self) -> bool {
-        !self.0.profile.lock().await.usable_ips.is_empty()
+        !self.0.profile.lock().await.ips.usable.is_empty()
     }
 
     /// Takes the IP addresses at which this machine is reached now, and advertises them unless the
     /// configuration says what to advertise.
-    async fn use_ips(&self, usable_ips: Vec<IpAddr>) {
+    async fn use_ips(&self, ips: MachineIps) {
         let mut current = self.0.profile.lock().await;
-        if current.usable_ips == usable_ips {
+        if current.ips == ips {
             return;
         }
-        let addresses = packed_addresses(&self.0.settings().config, self.bound(), &usable_ips);
-        let before = mem::replace(&mut current.usable_ips, usable_ips);
+        let addresses = packed_addresses(&self.0.settings().config, self.bound(), &ips);
+        let before = mem::replace(&mut current.ips, ips).usable;
+        let change = if before == current.ips.usable {
+            "the node now prefers the addresses at which members are connected"
+        } else {
+            "the addresses of this machine have changed"
+        };
         let lost: Vec<_> =
-            before.into_iter().filter(|ip| !current.usable_ips.contains(ip)).collect();
+            before.into_iter().filter(|ip| !current.ips.usable.contains(ip)).collect();
         self.0.endpoint.close_conns_at(&lost);
-        if addresses == current.profile.addresses {
-            return;
-        }
-        let from = current.addresses();
-        let profile = Profile { addresses, ..current.profile.clone() };
-        match self.change_profile(&mut current, profile).await {
-            Ok(()) => {
-                let from = list(&from);
-                let to = list(&current.addresses());
-                info!(%from, %to, "the addresses of this machine have changed");
+        if addresses != current.profile.addresses {
+            let from = list(&current.addresses());
+            let profile = Profile { addresses, ..current.profile.clone() };
+            match self.change_profile(&mut current, profile).await {
+                Ok(()) => info!(%from, to = %list(&current.addresses()), "{change}"),
+                Err(error) => {
+                    warn!(%error, "the new addresses of this machine cannot be advertised")
+                }
             }
-            Err(error) => warn!(%error, "the new addresses of this machine cannot be advertised"),
         }
+        current.log_omitted(&self.0.settings().config, &self.0.addresses);
     }
 }
 
-/// Polls the interfaces of this machine, and has the node advertise their addresses. Ends with the
-/// node.
-async fn follow_addresses(node: WeakNode, mut steady: SteadyInterfaces) {
+/// Polls the interfaces of this machine, which has these `addresses` now, and has the node advertise the best
+/// ones. Ends with the node.
+async fn follow_addresses(
+    node: WeakNode,
+    mut addresses: Vec<InterfaceAddress>,
+    mut events: broadcast::Receiver<Event>,
+) {
+    let mut steady = SteadyInterfaces::new(&addresses);
+    let mut evidence = Evidence::default();
     let mut polls = interval(POLL_INTERVAL);
     let mut is_offline = false;
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        polls.tick().await;
-        // While interfaces are added, the system may take long to answer.
-        let read = spawn_blocking(interfaces::read).await;
-        let local_ips = spawn_blocking(interfaces::local_ips).await.unwrap_or_default();
-        let node = node.upgrade().filter(|node| !node.0.is_leaving.load(Relaxed));
-        let (Some(node), Ok(read)) = (node, read) else { return };
-        node.0.endpoint.set_local_ips(local_ips);
-        match read {
-            Ok(addresses) => {
-                let usable_ips = advertise::usable(&steady.update(&addresses));
-                let was_offline = is_offline;
-                // The loopback would mean another machine to each member that learns of it later.
-                is_offline = usable_ips.is_empty() && node.has_usable_ips().await;
-                match is_offline {
-                    true if was_offline => (),
-                    true => warn!("this machine has lost its network"),
-                    false => node.use_ips(usable_ips).await,
+        tokio::select! {
+            biased;
+            _ = polls.tick() => {
+                let known = addresses.clone();
+                // While interfaces are added, the system may take long to answer.
+                match spawn_blocking(move || interfaces::read_again(&known)).await {
+                    Ok(Ok(read)) => addresses = steady.update(&read),
+                    Ok(Err(error)) => debug!(%error, "the interfaces of this machine cannot be read"),
+                    Err(_) => return,
                 }
+                let local_ips = spawn_blocking(interfaces::local_ips).await.unwrap_or_default();
+                let Some(node) = node.upgrade() else { return };
+                node.0.endpoint.set_local_ips(local_ips);
             }
-            Err(error) => debug!(%error, "the interfaces of this machine cannot be read"),
+            // The first conn counts at once, since the node may depend on its seed until then.
+            () = next_join(&mut events), if evidence.is_empty() => (),
+        }
+        let node = node.upgrade().filter(|node| !node.0.is_leaving.load(Relaxed));
+        let Some(node) = node else { return };
+        let usable = advertise::usable(&addresses);
+        let was_offline = is_offline;
+        // The loopback would mean another machine to each member that learns of it later.
+        is_offline = usable.is_empty() && node.has_usable_ips().await;
+        if !is_offline {
+            evidence.update(&usable, &node.0.endpoint.ips_with_members(&usable), Instant::now());
+            node.use_ips(MachineIps { usable, preferred: evidence.preferred(&addresses) }).await;
+        } else if !was_offline {
+            warn!("this machine has lost its network");
+        }
+    }
+}
+
+/// Waits until a member may have joined. Cancel-safe.
+async fn next_join(events: &mut broadcast::Receiver<Event>) {
+    loop {
+        match events.recv().await {
+            Ok(Event::Joined(_)) | Err(RecvError::Lagged(_)) => return,
+            Ok(_) => (),
+            Err(RecvError::Closed) => pending().await,
         }
     }
 }
@@ -151,5 +193,7 @@ fn list(addrs: &[Addr]) -> String {
     addrs.iter().map(Addr::to_string).collect::<Vec<_>>().join(", ")
 }
 
+/// Further addresses are left out of an invitation, since each that does not answer costs the joiner a timeout.
+const MAX_OMITTED_FOR_JOINERS: usize = 8;
 /// How often the interfaces are read. That takes a fraction of a millisecond.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -321,13 +321,14 @@ impl<'a> Operator<'a> {
             && !self.inner().gossip.read_members(|all| all.iter().any(|it| it.status().is_live()))
     }
 
-    /// Returns the advertised addresses of streams, if there are any, since a closed port shows at once there.
+    /// Returns the addresses of streams, if there are any, since a closed port shows at once there.
     fn addresses_to_invite(self) -> Vec<Addr> {
         let is_stream = |addr: &Addr| {
             let transport = self.registry().transport(addr.scheme());
             transport.is_ok_and(|transport| transport.caps().delivery != Delivery::Datagram)
         };
-        let (streams, others): (Vec<_>, _) = self.advertised().into_iter().partition(is_stream);
+        let (streams, others): (Vec<_>, _) =
+            self.0.addresses_for_joiners().into_iter().partition(is_stream);
         if streams.is_empty() { others } else { streams }
     }
 }

@@ -43,7 +43,7 @@ impl Node {
         } else {
             Bytes::copy_from_slice(metadata(config))
         };
-        let ips = current.usable_ips.clone();
+        let ips = current.ips.clone();
         let OwnProfile { profile, .. } = OwnProfile::new(config, self.bound(), ips, metadata)?;
         #[cfg(feature = "broker")]
         if let Some(hosted) = &self.0.broker {
@@ -69,6 +69,7 @@ impl Node {
         }
         if old.advertise != config.advertise {
             warn_of_undiallable(&self.0.registry, config, &self.0.addresses, &current.addresses());
+            current.log_omitted(config, &self.0.addresses);
         }
         self.0.gossip.recheck_admission().await;
         Ok(change)

@@ -26,7 +26,7 @@ use super::{Inner, Node, StartError, operator::ReloadStatus, state};
 use crate::broker::hosted::HostedBroker;
 use crate::{
     addresses::{
-        Bound, OwnAddressReader, OwnProfile,
+        Bound, MachineIps, OwnAddressReader, OwnProfile,
         advertise::{self, is_loopback},
         interfaces::{self, InterfaceAddress},
         ipv6, warn_of_undiallable,
@@ -248,7 +248,10 @@ fn first_profile(
 ) -> Result<(OwnProfile, Vec<InterfaceAddress>), StartError> {
     let interfaces = read_interfaces(bound);
     let metadata = Bytes::copy_from_slice(metadata(config));
-    let own = OwnProfile::new(config, bound, advertise::usable(&interfaces), metadata)?;
+    let ips = MachineIps::new(advertise::usable(&interfaces));
+    let mut own = OwnProfile::new(config, bound, ips, metadata)?;
+    own.log_omitted(config, bound.node);
+    warn_of_internal_ipv4(config, bound.node, &interfaces);
     warn_of_loopback(config, bound.node, &own);
     warn_of_undiallable(registry, config, bound.node, &own.addresses());
     warn_if_open(registry, config, bound.node);
@@ -287,12 +290,26 @@ fn warn_of_loopback(config: &Config, bound: &[Addr], own: &OwnProfile) {
     }
     if let Some(addr) = loopback(bound) {
         warn!(%addr, "members are not dialled on the loopback; for a cluster on one machine set reach.loopback, or the preset local");
-    } else if let (Some(addr), Some(ip)) = (loopback(&own.addresses()), own.usable_ips.first()) {
+    } else if let (Some(addr), Some(ip)) = (loopback(&own.addresses()), own.ips.usable.first()) {
         let (has, lacks, also) =
             if ip.is_ipv4() { ("IPv4", "IPv6", "0.0.0.0") } else { ("IPv6", "IPv4", "[::]") };
         warn!(%addr, "this machine has only {has} addresses that others reach, and the node accepts only {lacks}; listen at {also} as well");
     } else if let Some(addr) = loopback(&own.addresses()) {
         warn!(%addr, "this machine has no network yet, and the node advertises the loopback until it has; for a cluster on one machine set reach.loopback, or the preset local");
+    }
+}
+
+/// Warns if the node accepts only IPv4, which this machine has only for its containers.
+fn warn_of_internal_ipv4(config: &Config, bound: &[Addr], interfaces: &[InterfaceAddress]) {
+    let is_ipv4 = |addr| advertise::unspecified(addr).is_some_and(|socket| socket.is_ipv4());
+    if bound.is_empty() || !bound.iter().all(is_ipv4) || !config.advertise.is_empty() {
+        return;
+    }
+    // Without any IPv4 address, the node advertises the loopback, which has its own warning.
+    if advertise::are_ipv6(&advertise::external(interfaces))
+        && let Some(ip) = advertise::usable(interfaces).iter().find(|ip| ip.is_ipv4())
+    {
+        warn!(%ip, "the node accepts only IPv4, which this machine seems to have only for its containers; for other machines, listen at [::] as well");
     }
 }
 

@@ -1,0 +1,51 @@
+//! What the conns with live members show about how this node is reached.
+
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
+
+use rumormill_transport_api::HostPort;
+
+use crate::{
+    conn::link::{Link, Scope},
+    endpoint::Endpoint,
+    peer::Peer,
+};
+
+/// For the addresses that a node advertises.
+#[doc(hidden)]
+impl Endpoint {
+    /// Returns those of this machine's IP addresses that have a conn with a live member on another machine.
+    pub fn ips_with_members(&self, own_ips: &[IpAddr]) -> BTreeSet<IpAddr> {
+        // A member on this machine reaches each of its addresses, which proves nothing.
+        let is_remote = |link: &Arc<Link>| match HostPort::parse(link.remote()) {
+            Ok(HostPort::Socket(remote)) => !own_ips.contains(&remote.ip()),
+            _ => true,
+        };
+        let links = self.live_members().flat_map(|peer| links(&peer)).filter(is_remote);
+        links.filter_map(|link| own_ips.iter().copied().find(|ip| link.is_at(&[*ip]))).collect()
+    }
+
+    /// Returns how many live members have only relayed conns, and how many are reached directly. A member that
+    /// this node has not needed yet is in neither number.
+    pub fn count_relayed_and_direct(&self) -> (usize, usize) {
+        let mut relayed = 0;
+        let mut direct = 0;
+        for peer in self.live_members() {
+            match links(&peer).iter().map(|link| link.scope()).min() {
+                Some(Scope::Relayed) => relayed += 1,
+                Some(Scope::Machine | Scope::Network) => direct += 1,
+                // Its conns were closed because they were idle.
+                None if peer.with_routes(|routes| routes.has_working()) => direct += 1,
+                None => (),
+            }
+        }
+        (relayed, direct)
+    }
+
+    fn live_members(&self) -> impl Iterator<Item = Arc<Peer>> {
+        self.inner.peers().into_iter().filter(|peer| peer.is_live_member())
+    }
+}
+
+fn links(peer: &Peer) -> Vec<Arc<Link>> {
+    peer.with_conns(|conns| conns.links().cloned().collect())
+}
