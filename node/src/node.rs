@@ -7,6 +7,7 @@ pub(crate) mod builder;
 mod deprecated;
 mod error;
 mod health;
+mod keepalive;
 mod leave;
 mod metrics;
 mod not_ready;

@@ -16,6 +16,7 @@ mod features;
 mod host_layouts;
 mod identity;
 mod incidents;
+mod keepalive;
 mod key_watches;
 mod leave;
 mod loopback;

@@ -21,7 +21,7 @@ use rumormill_transport_api::{Addr, sync::Mutex, task::boxed};
 use tokio::sync::{Notify, OnceCell, watch};
 use tracing::warn;
 
-use super::{Inner, Node, StartError, operator::ReloadStatus, state};
+use super::{Inner, Node, StartError, keepalive, operator::ReloadStatus, state};
 #[cfg(feature = "broker")]
 use crate::broker::hosted::HostedBroker;
 use crate::{
@@ -201,6 +201,7 @@ fn start_endpoint(
     let (Settings { config, .. }, files) = (loaded.to_settings(), &loaded.files);
     loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
     config.configure(&registry)?;
+    keepalive::set_default(&registry)?;
     create_state_dir(loaded)?;
     let registry = Arc::new(registry.with_credentials(files.key.credentials().into()));
     let mut of_endpoint = config.endpoint(files);
