@@ -22,29 +22,41 @@ pub(crate) struct InterfaceAddress {
     pub(crate) looks_internal: bool,
 }
 
+/// What one listing of the interfaces shows.
+#[derive(Debug)]
+pub(crate) struct Listing {
+    /// The addresses of the interfaces that are up and connected.
+    pub(crate) connected: Vec<InterfaceAddress>,
+    /// The addresses of all interfaces. A dial of one stays on this machine even if its interface is down.
+    pub(crate) local_ips: Vec<IpAddr>,
+}
+
 /// Returns the addresses of all interfaces that are up and connected. Where a sandbox forbids to
 /// list them, returns those of the default routes.
 ///
 /// # Errors
 /// Any that the system reports, if there is no default route either.
 pub(crate) fn read() -> io::Result<Vec<InterfaceAddress>> {
-    read_again(&[])
+    Ok(list(&[])?.connected)
 }
 
-/// Like [`read`], but does not examine the interfaces of `known` addresses again, which takes long for a bridge
-/// with many ports.
-pub(crate) fn read_again(known: &[InterfaceAddress]) -> io::Result<Vec<InterfaceAddress>> {
+/// Lists the interfaces, and fails as [`read`] does. Those of `known` addresses are not examined again, which takes
+/// long for a bridge with many ports.
+pub(crate) fn list(known: &[InterfaceAddress]) -> io::Result<Listing> {
     let defaults = default_sources();
     let interfaces = match if_addrs::get_if_addrs() {
         Ok(interfaces) => interfaces,
         Err(error) if defaults.is_empty() => return Err(error),
-        Err(_) => return Ok(defaults.into_iter().map(default_address).collect()),
+        Err(_) => {
+            let connected = defaults.iter().copied().map(default_address).collect();
+            return Ok(Listing { connected, local_ips: defaults });
+        }
     };
     // Only Linux has this file.
     let flags = fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
     let unusable = ips_with(&flags, TENTATIVE | DUPLICATE);
     let temporary = ips_with(&flags, TEMPORARY | DEPRECATED);
-    Ok(interfaces
+    let connected = interfaces
         .iter()
         .filter(|interface| interface.is_oper_up() && !unusable.contains(&interface.ip()))
         .map(|interface| InterfaceAddress {
@@ -59,15 +71,9 @@ pub(crate) fn read_again(known: &[InterfaceAddress]) -> io::Result<Vec<Interface
                 })
                 .map_or_else(|| looks_internal(interface), |known| known.looks_internal),
         })
-        .collect())
-}
-
-/// Returns the addresses of all interfaces. A dial of one stays on this machine even if its interface is down.
-pub(crate) fn local_ips() -> Vec<IpAddr> {
-    match if_addrs::get_if_addrs() {
-        Ok(interfaces) => interfaces.iter().map(|interface| interface.ip()).collect(),
-        Err(_) => default_sources(),
-    }
+        .collect();
+    let local_ips = interfaces.iter().map(|interface| interface.ip()).collect();
+    Ok(Listing { connected, local_ips })
 }
 
 fn default_address(ip: IpAddr) -> InterfaceAddress {

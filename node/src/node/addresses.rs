@@ -141,14 +141,15 @@ async fn follow_addresses(
             _ = polls.tick() => {
                 let known = addresses.clone();
                 // While interfaces are added, the system may take long to answer.
-                match spawn_blocking(move || interfaces::read_again(&known)).await {
-                    Ok(Ok(read)) => addresses = steady.update(&read),
+                match spawn_blocking(move || interfaces::list(&known)).await {
+                    Ok(Ok(listing)) => {
+                        addresses = steady.update(&listing.connected);
+                        let Some(node) = node.upgrade() else { return };
+                        node.0.endpoint.set_local_ips(listing.local_ips);
+                    }
                     Ok(Err(error)) => debug!(%error, "the interfaces of this machine cannot be read"),
                     Err(_) => return,
                 }
-                let local_ips = spawn_blocking(interfaces::local_ips).await.unwrap_or_default();
-                let Some(node) = node.upgrade() else { return };
-                node.0.endpoint.set_local_ips(local_ips);
             }
             // The first conn counts at once, since the node may depend on its seed until then.
             () = next_join(&mut events), if evidence.is_empty() => (),
