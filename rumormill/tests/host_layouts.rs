@@ -44,10 +44,21 @@ fn a_dual_stack_host_stays_ipv4_and_a_refused_joiner_names_the_remedy() {
     Hosts::with(2, "shared eth0 fd00::$i/64; bridged br-c 10.0.0.$i/24 eth1; docker", |hosts| {
         let seed = hosts.start(1, "");
         let joiner = hosts.start(2, "--join [fd00::1]");
-        let remedy = "--listen 0.0.0.0:7946 --listen [::]:7946";
+        let remedy = "--listen tcp://[::]:7946";
         joiner.wait_for_stderr(|line| line.contains(remedy));
         seed.kill();
-        let _seed = hosts.spawn(1, &format!("node --cluster c --open {remedy}"));
+        let _seed = hosts.start(1, remedy);
+        joiner.wait_for_line("ready");
+    });
+}
+
+#[test]
+fn the_remedy_for_a_refusal_over_ipv6_has_the_transport_of_the_joiner() {
+    Hosts::with(2, "lan; address eth0 fd00::$i/64", |hosts| {
+        let joiner = hosts.start(2, "--join tls://[fd00::1]:7946");
+        let remedy = "--listen tls://[::]:7946";
+        joiner.wait_for_stderr(|line| line.contains(remedy));
+        let _seed = hosts.start(1, remedy);
         joiner.wait_for_line("ready");
     });
 }

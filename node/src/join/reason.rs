@@ -116,7 +116,7 @@ fn hint(addr: &Addr, error: &Error) -> String {
     let hint = format!(";{condition} it may not listen with the transport {scheme}");
     match refused_ipv6_port(addr, error) {
         Some(port) => format!(
-            "{hint}, or only on IPv4; to listen on IPv6 as well, it needs --listen 0.0.0.0:{port} --listen [::]:{port}"
+            "{hint}, or only on IPv4; to listen on IPv6 as well, repeat each of its listeners with [::], as in --listen {scheme}://[::]:{port}"
         ),
         None => hint,
     }
