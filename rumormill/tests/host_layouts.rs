@@ -39,6 +39,17 @@ fn vpn_that_comes_up_later() {
 }
 
 #[test]
+fn a_join_over_a_vpn_changes_no_record_if_members_also_share_a_lan() {
+    Hosts::with(3, "lan; shared wg0 100.64.0.$i/24", |hosts| {
+        let [_seed, _second, third] = start_all(hosts, "100.64.0.#");
+        for (host, other) in [(2, 3), (3, 2)] {
+            hosts.wait_for_member(host, other, |member| member["reachable"] == true);
+        }
+        assert_eq!(stop_and_count(third, [REORDERED, OMITTED]), [0, 0]);
+    });
+}
+
+#[test]
 fn a_dual_stack_host_stays_ipv4_and_a_refused_joiner_names_the_remedy() {
     // The IPv4 address has no default route, and is the first one of a bridge, like that of Docker.
     Hosts::with(2, "shared eth0 fd00::$i/64; bridged br-c 10.0.0.$i/24 eth1; docker", |hosts| {
@@ -118,7 +129,7 @@ fn check_cluster(hosts: &Hosts, [seed, second, _third]: [Daemon; 3], ip: &str) {
     second.wait_for_stdout(|line| line.starts_with("failed ") && line.contains("\"n1\""));
     hosts.run(3, "send n2 hello");
     second.wait_for_stdout(|line| line.contains("hello"));
-    let counts = stop_and_count(second, ["now prefers the addresses", OMITTED]);
+    let counts = stop_and_count(second, [REORDERED, OMITTED]);
     assert!(counts.iter().all(|count| *count <= 1), "{counts:?}");
 }
 
@@ -131,3 +142,4 @@ fn stop_and_count(node: Daemon, texts: [&str; 2]) -> [usize; 2] {
 
 const OMITTED: &str = "do not all fit its record";
 const RELAYED: &str = "most members reach this node only through a relay";
+const REORDERED: &str = "now prefers the addresses";

@@ -151,7 +151,7 @@ async fn follow_addresses(
                     Err(_) => return,
                 }
             }
-            // The first conn counts at once, since the node may depend on its seed until then.
+            // If the record lacks the address of the first conn, the node depends on its seed until that changes.
             () = next_join(&mut events), if evidence.is_empty() => (),
         }
         let node = node.upgrade().filter(|node| !node.0.is_leaving.load(Relaxed));
@@ -161,7 +161,8 @@ async fn follow_addresses(
         // The loopback would mean another machine to each member that learns of it later.
         is_offline = usable.is_empty() && node.has_usable_ips().await;
         if !is_offline {
-            evidence.update(&usable, &node.0.endpoint.ips_with_members(&usable), Instant::now());
+            let in_use = node.0.endpoint.ips_with_members(&usable);
+            evidence.update(&usable, &in_use, &node.0.advertised.borrow(), Instant::now());
             node.use_ips(MachineIps { usable, preferred: evidence.preferred(&addresses) }).await;
         } else if !was_offline {
             warn!("this machine has lost its network");
