@@ -59,6 +59,7 @@ use crate::{
     handshake::Established,
     peer::{
         conns::{ConnRole, Declined},
+        route::health::Failure,
         watch::StreamEnd,
     },
     stats::{
@@ -278,15 +279,17 @@ impl Conn<'_> {
     /// Counts the failure of this conn, and of its route unless a new conn uses that.
     fn on_broken(&self, why: ConnFailure) {
         let endpoint = self.endpoint;
-        let ConnContext { peer, link, info, .. } = &**self.context;
+        let ConnContext { peer, link, .. } = &**self.context;
         self.context.counters.broke(why);
         // Over datagrams, a peer dials from the address at which it can be dialled.
-        let addr = link.route().unwrap_or(&info.remote);
+        let addr = link.addr();
         let is_successor = |other: &Arc<Link>| other.route() == Some(addr) && other.is_after(link);
         if !(link.is_replaced() && peer.with_conns(|conns| conns.links().any(is_successor))) {
             let mut rng = endpoint.rng();
             let problem = broken(why).into();
-            peer.with_routes(|routes| routes.on_failure(addr, problem, Instant::now(), &mut *rng));
+            peer.with_routes(|routes| {
+                routes.on_failure(addr, Failure::Conn, problem, Instant::now(), &mut *rng)
+            });
         }
     }
 

@@ -28,7 +28,12 @@ use crate::{
     endpoint::{error::Error, inner::EndpointInner},
     frame::Lane,
     handshake::{self, Established},
-    peer::{Peer, conns::ConnRole, route::Stranger, status::dial_problem},
+    peer::{
+        Peer,
+        conns::ConnRole,
+        route::{Stranger, health::Failure},
+        status::dial_problem,
+    },
     stats::transport::Latency,
 };
 
@@ -212,7 +217,7 @@ impl EndpointInner {
             for (slow, after) in race.running().filter(|(_, after)| *after >= ATTEMPT_DELAY) {
                 let after = Duration::from_millis(after.as_millis() as u64);
                 let problem = format!("no answer within {after:?}, and {addr} was quicker");
-                routes.on_failure(slow, problem.into(), Instant::now(), &mut *rng);
+                routes.on_failure(slow, Failure::Dial, problem.into(), Instant::now(), &mut *rng);
             }
         });
         established.peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
@@ -237,16 +242,14 @@ impl EndpointInner {
                 self.report_lost(peer);
             }
             let stranger = Stranger::of(error);
+            let failure = if error.is_not_admitted() { Failure::Refusal } else { Failure::Dial };
             let peers = self.peer_count();
             let mut rng = self.rng();
             peer.with_routes(|routes| {
-                routes.on_failure(addr, problem, Instant::now(), &mut *rng);
+                routes.on_failure(addr, failure, problem, Instant::now(), &mut *rng);
                 routes.set_stranger(addr, stranger, peers, Instant::now(), &mut *rng);
                 if error.is_other_node() {
                     routes.on_other_node(addr);
-                }
-                if error.is_not_admitted() {
-                    routes.on_refusal(addr);
                 }
             });
         }

@@ -6,7 +6,6 @@ mod doubt;
 mod features;
 mod flow_status;
 pub(crate) mod id;
-pub(crate) mod long_losses;
 pub(crate) mod lost_replies;
 mod only_datagrams;
 pub(crate) mod outbox;
@@ -61,7 +60,7 @@ use crate::{
         pause::Pause,
         requests::{RefusedReplies, Requests},
         retransmits::{Retransmit, Retransmits},
-        route::{Route, Routes},
+        route::{Route, Routes, health::RouteHealth},
         session::Session,
         status::PeerStatus,
         watch::Watch,
@@ -108,7 +107,8 @@ pub(crate) struct Peer {
     pub(crate) backlog: Backlog,
     /// Held while a conn delivers bulk messages, so that those of its successor do not overtake them.
     pub(crate) inbox_turn: Arc<tokio::sync::Mutex<()>>,
-    pub(crate) long_losses: long_losses::LongLosses,
+    /// False only if no ack could change the health of a route, which spares each ack that lock.
+    awaits_long_ack: AtomicBool,
     state: Mutex<PeerState>,
     retransmits: Mutex<Retransmits>,
     /// False only if there are none, which spares each frame that lock.
@@ -149,8 +149,6 @@ struct PeerState {
     accepted_at: Option<Instant>,
     /// When a handshake over datagrams last got a reply, and so more time.
     dial_extended_at: Option<Instant>,
-    /// When a conn was closed last because it had stalled.
-    last_stall: Option<Instant>,
     /// When a conn was closed last because it had no usable key.
     key_lost_at: Option<Instant>,
     /// The session in which the peer was authenticated.
@@ -246,7 +244,7 @@ impl Peer {
             has_missed_dial: AtomicBool::new(false),
             is_reported_left: AtomicBool::new(false),
             connected_features: AtomicU64::new(0),
-            long_losses: long_losses::LongLosses::default(),
+            awaits_long_ack: AtomicBool::new(false),
             routes_changed: Notify::new(),
             changed: Notify::new(),
             exchange: tokio::sync::Mutex::default(),
@@ -327,6 +325,7 @@ impl Peer {
             state.conns.link(role).is_none() && routes.has(delivery) && !routes.may_work(delivery)
         });
         let failures = state.routes.problems().chain(state.excluded.iter().cloned()).collect();
+        let drops_long_packets = state.routes.any(RouteHealth::loses_long_frames);
         let earlier = state.last_heard;
         drop(state);
         let health: Vec<_> = links.iter().map(|link| link.health()).collect();
@@ -341,17 +340,8 @@ impl Peer {
             is_refused,
             is_stalled: links.iter().any(|link| link.is_stalled()),
             lacks_streams,
-            drops_long_packets: self.long_losses.are_systematic(),
+            drops_long_packets,
         }
-    }
-
-    /// Returns when a conn was closed last because it had stalled.
-    pub(crate) fn last_stall(&self) -> Option<Instant> {
-        self.lock().last_stall
-    }
-
-    pub(crate) fn set_last_stall(&self, now: Instant) {
-        self.lock().last_stall = Some(now);
     }
 
     pub(crate) fn key_lost_at(&self) -> Option<Instant> {
@@ -381,7 +371,19 @@ impl Peer {
         let routes = &mut self.lock().routes;
         let result = f(routes);
         self.update_max_message(routes);
+        self.awaits_long_ack.store(routes.any(RouteHealth::awaits_long_ack), Relaxed);
         result
+    }
+
+    /// Reads or changes the health of the route to which an address belongs.
+    pub(crate) fn with_health<R>(&self, addr: &Addr, f: impl FnOnce(&mut RouteHealth) -> R) -> R {
+        self.with_routes(|routes| f(routes.health(addr)))
+    }
+
+    /// Notes that a conn has delivered a frame. Returns whether its route had lost long ones until now.
+    pub(crate) fn on_delivered(&self, link: &Link, len: usize) -> bool {
+        self.awaits_long_ack.load(Relaxed)
+            && self.with_routes(|routes| routes.on_delivered(link.addr(), len))
     }
 
     /// Returns the length of the longest message that any known route can carry.

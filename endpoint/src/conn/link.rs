@@ -143,6 +143,11 @@ impl Link {
         self.route.as_ref()
     }
 
+    /// The address that this node has dialled, or else that of the peer.
+    pub(crate) fn addr(&self) -> &Addr {
+        self.route().unwrap_or(&self.remote)
+    }
+
     pub(crate) fn scope(&self) -> Scope {
         self.scope
     }

@@ -24,7 +24,7 @@ use crate::{
         piece::SentPiece,
     },
     handshake::message,
-    peer::{long_losses::Stuck, outbox::receipt::Receipt},
+    peer::{outbox::receipt::Receipt, route::long_losses::Stuck},
     session::{EncryptedHead, Position, Sequence, SessionKey},
 };
 

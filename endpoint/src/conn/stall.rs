@@ -26,11 +26,14 @@ impl ConnContext {
         loop {
             self.overdue(read * OVERDUE_PERCENT / 100).await;
             // If a new conn has not helped, the link is slow. Only the timeout ends this one.
-            if self.peer.last_stall().is_some_and(|last| last.elapsed() < read) {
+            let now = Instant::now();
+            if self.peer.with_routes(|routes| routes.any(|it| it.was_bypassed_within(read, now))) {
                 sleep_until(Instant::now() + read).await;
             } else if self.is_bypassed(role, read * GRACE_PERCENT / 100).await {
                 tracing::debug!("the conn has stalled, and the peer answers on another one");
-                return self.peer.set_last_stall(Instant::now());
+                return self
+                    .peer
+                    .with_health(self.link.addr(), |health| health.on_bypassed(Instant::now()));
             }
         }
     }

@@ -19,7 +19,7 @@ use crate::{
     },
     frame::Lane,
     handshake::Established,
-    peer::{Peer, conns::ConnRole, outbox::QueuePositions, route},
+    peer::{Peer, conns::ConnRole, outbox::QueuePositions, route::health::search_delay},
     stats::Dropped,
 };
 
@@ -289,7 +289,7 @@ impl EndpointInner {
         loop {
             attempt += 1;
             let has_worked = peer.with_routes(|routes| routes.has_worked(role.delivery()));
-            let delay = route::search_delay(attempt, has_worked, &mut *self.rng());
+            let delay = search_delay(attempt, has_worked, &mut *self.rng());
             // New addresses are tried soon.
             if timeout(delay, peer.routes_changed()).await.is_ok() {
                 attempt = 0;

@@ -3,23 +3,24 @@
 //! Advertised addresses are added to the configured ones, and replace only earlier advertised ones.
 //! Otherwise a record with an address that is not allowed would remove a trusted one.
 
+pub(crate) mod health;
+pub(crate) mod long_losses;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use rand::{Rng, RngExt};
 use rumormill_transport_api::{Addr, Caps, Delivery};
 use tokio::time::Instant;
 
-use crate::{
-    dial::retry::Retry,
-    endpoint::error::{Error, OWN_NODE},
-};
+use self::health::{Failure, RouteHealth};
+use crate::endpoint::error::{Error, OWN_NODE};
 
 /// A route to a peer: an address, and what is known of it.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     pub(crate) addr: Addr,
-    /// The capabilities of its transport; `None` if this node cannot use it.
-    caps: Option<Caps>,
+    /// The capabilities of its transport, or why this node cannot use it.
+    caps: Result<Caps, Box<str>>,
     locality: Locality,
     /// Whether the address was only advertised.
     is_advertised: bool,
@@ -27,10 +28,7 @@ pub(crate) struct Route {
     is_found: bool,
     /// Whether the peer advertises the address, which may be configured as well.
     is_own: bool,
-    /// Whether the last dial has led to the peer, and no conn has broken since.
-    is_working: bool,
-    /// Whether any dial has led to the peer.
-    has_worked: bool,
+    health: RouteHealth,
     /// Whether the peer has answered there, and no check was refused since.
     has_answered: bool,
     /// Whether another node has ever answered there.
@@ -39,12 +37,6 @@ pub(crate) struct Route {
     is_shared: bool,
     /// When a check last found its port closed.
     closed_at: Option<Instant>,
-    failures: u32,
-    down: Option<Instant>,
-    /// Why it does not lead to the peer; `None` if it does, or was not tried.
-    problem: Option<Box<str>>,
-    /// Whether the peer did not admit this node in the last dial.
-    is_refused: bool,
     /// Set while a node of another cluster answers there.
     taken: Option<Taken>,
 }
@@ -77,16 +69,16 @@ struct Taken {
 
 /// The routes to a peer, the best first.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Routes(Vec<Route>);
+pub(crate) struct Routes {
+    list: Vec<Route>,
+    /// The health of conns that belong to no route, such as those from behind a NAT.
+    unlisted: RouteHealth,
+}
 
 impl Route {
     /// Creates a route. `caps` are the capabilities of its transport, or why this node cannot use
     /// it.
     pub(crate) fn new(addr: Addr, caps: Result<Caps, Box<str>>) -> Self {
-        let (caps, problem) = match caps {
-            Ok(caps) => (Some(caps), None),
-            Err(problem) => (None, Some(problem)),
-        };
         Self {
             addr,
             caps,
@@ -94,16 +86,11 @@ impl Route {
             is_advertised: false,
             is_found: false,
             is_own: false,
-            is_working: false,
-            has_worked: false,
+            health: RouteHealth::default(),
             has_answered: false,
             has_led_elsewhere: false,
             is_shared: false,
             closed_at: None,
-            failures: 0,
-            down: None,
-            problem,
-            is_refused: false,
             taken: None,
         }
     }
@@ -113,7 +100,7 @@ impl Route {
     }
 
     fn is(&self, delivery: Delivery) -> bool {
-        self.caps.is_some_and(|caps| caps.delivery == delivery)
+        self.caps.as_ref().is_ok_and(|caps| caps.delivery == delivery)
     }
 
     /// Whether neither route is better than the other while both work.
@@ -122,11 +109,12 @@ impl Route {
     }
 
     fn is_local(&self) -> bool {
-        self.caps.is_some_and(|caps| caps.local_only)
+        self.caps.as_ref().is_ok_and(|caps| caps.local_only)
     }
 
-    fn is_up(&self, now: Instant) -> bool {
-        self.down.is_none_or(|until| until <= now)
+    /// Returns why it does not lead to the peer; `None` if it does, or was not tried.
+    fn problem(&self) -> Option<&str> {
+        self.caps.as_ref().map_or_else(|unusable| Some(&**unusable), |_| self.health.problem())
     }
 }
 
@@ -146,32 +134,27 @@ impl Routes {
     /// were known before keep their state.
     pub(crate) fn replaced_by(&self, mut routes: Vec<Route>) -> Self {
         for route in &mut routes {
-            if let Some(known) = self.0.iter().find(|known| known.addr == route.addr) {
-                route.failures = known.failures;
-                route.down = known.down;
+            if let Some(known) = self.list.iter().find(|known| known.addr == route.addr) {
+                route.health = known.health.clone();
                 route.taken = known.taken;
-                route.is_working = known.is_working;
-                route.has_worked = known.has_worked;
                 route.has_answered = known.has_answered;
                 route.has_led_elsewhere = known.has_led_elsewhere;
                 route.is_shared = known.is_shared;
-                if route.caps.is_some() && known.caps.is_some() {
-                    route.caps = known.caps;
-                    route.problem = known.problem.clone();
-                    route.is_refused = known.is_refused;
+                if route.caps.is_ok() && known.caps.is_ok() {
+                    route.caps = known.caps.clone();
                 }
             }
         }
         let mut known = BTreeSet::new();
         routes.retain(|route| known.insert(route.addr.clone()));
         routes.sort_by_key(|route| !route.is_local());
-        Self(routes)
+        Self { list: routes, unlisted: self.unlisted.clone() }
     }
 
     /// Replaces the advertised routes. They come after the configured ones.
     pub(crate) fn with_advertised(&self, advertised: Vec<Route>) -> Self {
         let mut routes: Vec<Route> =
-            self.0.iter().filter(|route| !route.is_advertised).cloned().collect();
+            self.list.iter().filter(|route| !route.is_advertised).cloned().collect();
         for route in &mut routes {
             route.is_own = advertised.iter().any(|own| own.addr == route.addr);
         }
@@ -186,7 +169,7 @@ impl Routes {
     /// Adds a route on which the peer was found. It replaces the last such route of its transport, since the
     /// peer may have moved. A peer that advertises its addresses needs none.
     pub(crate) fn with_found(&self, found: Route) -> Self {
-        let mut routes = self.0.clone();
+        let mut routes = self.list.clone();
         if !routes.iter().any(|known| known.is_own || known.addr == found.addr) {
             routes.retain(|known| !known.is_found || known.addr.scheme() != found.addr.scheme());
             routes.push(Route { is_found: true, ..found });
@@ -195,26 +178,26 @@ impl Routes {
     }
 
     pub(crate) fn retain(&mut self, is_kept: impl Fn(&Addr) -> bool) {
-        self.0.retain(|route| is_kept(&route.addr));
+        self.list.retain(|route| is_kept(&route.addr));
     }
 
     /// Gives the routes another address of the same transport.
     pub(crate) fn redirect(&mut self, to: &Addr) {
-        self.0.iter_mut().for_each(|route| route.addr = to.clone());
+        self.list.iter_mut().for_each(|route| route.addr = to.clone());
     }
 
     pub(crate) fn set_locality(&mut self, addr: &Addr, locality: Locality) {
-        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
+        if let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) {
             route.locality = locality;
         }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.list.len()
     }
 
     pub(crate) fn addrs(&self) -> Vec<Addr> {
-        self.0.iter().map(|route| route.addr.clone()).collect()
+        self.list.iter().map(|route| route.addr.clone()).collect()
     }
 
     /// Returns the addresses with this delivery, the best first; only those that are up, if there
@@ -227,15 +210,17 @@ impl Routes {
     /// Returns the addresses with this delivery that are up, the best first. Routes whose last
     /// attempt has failed come last, so that only a search for better routes waits for them.
     pub(crate) fn up(&self, delivery: Delivery, now: Instant) -> Vec<Addr> {
-        let mut up: Vec<&Route> = self.of(delivery).filter(|route| route.is_up(now)).collect();
-        up.sort_by_key(|route| route.failures > 0);
+        let mut up: Vec<&Route> =
+            self.of(delivery).filter(|route| route.health.is_up(now)).collect();
+        up.sort_by_key(|route| route.health.rank());
         up.into_iter().map(|route| route.addr.clone()).collect()
     }
 
     /// Returns the addresses with this delivery that are better than `current`, or all if that is
     /// `None`. Advertised addresses of one transport are equally good.
     pub(crate) fn better_than(&self, current: Option<&Addr>, delivery: Delivery) -> Vec<Addr> {
-        let current = current.map(|addr| (addr, self.0.iter().find(|route| route.addr == *addr)));
+        let current =
+            current.map(|addr| (addr, self.list.iter().find(|route| route.addr == *addr)));
         let is_current = |route: &Route| current.is_some_and(|(addr, _)| route.addr == *addr);
         let is_equal = |route: &Route| {
             current.and_then(|(_, current)| current).is_some_and(|current| current.equals(route))
@@ -246,7 +231,7 @@ impl Routes {
 
     /// Returns the addresses with this delivery that were never dialled.
     pub(crate) fn untried(&self, delivery: Delivery) -> Vec<Addr> {
-        let untried = |route: &&Route| route.problem.is_none() && !route.has_worked;
+        let untried = |route: &&Route| route.problem().is_none() && !route.health.has_worked();
         self.of(delivery).filter(untried).map(|route| route.addr.clone()).collect()
     }
 
@@ -263,27 +248,27 @@ impl Routes {
     /// Whether a dial with this delivery may succeed: a route has never failed, or not since it
     /// worked.
     pub(crate) fn may_work(&self, delivery: Delivery) -> bool {
-        self.of(delivery).any(|route| route.problem.is_none())
+        self.of(delivery).any(|route| route.problem().is_none())
     }
 
     /// Whether there are routes, and none has failed since it worked.
     pub(crate) fn may_all_work(&self) -> bool {
-        !self.0.is_empty() && self.0.iter().all(|route| route.problem.is_none())
+        !self.list.is_empty() && self.list.iter().all(|route| route.problem().is_none())
     }
 
     /// Whether any route with this delivery has ever led to the peer.
     pub(crate) fn has_worked(&self, delivery: Delivery) -> bool {
-        self.of(delivery).any(|route| route.has_worked)
+        self.of(delivery).any(|route| route.health.has_worked())
     }
 
     /// Whether any route with this delivery is known to lead to the peer.
     pub(crate) fn is_working(&self, delivery: Delivery) -> bool {
-        self.of(delivery).any(|route| route.is_working)
+        self.of(delivery).any(|route| route.health.is_working())
     }
 
     /// Whether the route with this address is known to lead to the peer.
     pub(crate) fn works(&self, addr: &Addr) -> bool {
-        self.0.iter().any(|route| route.addr == *addr && route.is_working)
+        self.list.iter().any(|route| route.addr == *addr && route.health.is_working())
     }
 
     /// Returns the addresses with this delivery, each with whether it speaks for the peer. A configured
@@ -292,7 +277,9 @@ impl Routes {
         let has_own = self.of(delivery).any(|route| route.is_own);
         // Another node on this host may have the same port as the peer has on its own.
         let is_beside = |route: &Route| {
-            route.locality == Locality::ThisHost && !route.has_worked && self.is_on_other_host()
+            route.locality == Locality::ThisHost
+                && !route.health.has_worked()
+                && self.is_on_other_host()
         };
         let checked = self.of(delivery).filter(|route| !is_beside(route));
         checked.map(|route| (route.addr.clone(), route.is_own || !has_own)).collect()
@@ -305,60 +292,59 @@ impl Routes {
 
     /// Whether the peer has answered at this address, since a check was last refused there.
     pub(crate) fn has_answered_at(&self, addr: &Addr) -> bool {
-        self.0.iter().any(|route| route.addr == *addr && route.has_answered)
+        self.list.iter().any(|route| route.addr == *addr && route.has_answered)
     }
 
     pub(crate) fn set_answered(&mut self, addr: &Addr, has_answered: bool) {
-        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
+        if let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) {
             route.has_answered = has_answered;
         }
     }
 
     /// Notes that a node with another key has answered at this address.
     pub(crate) fn on_other_node(&mut self, addr: &Addr) {
-        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
+        if let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) {
             route.has_led_elsewhere = true;
         }
     }
 
     /// Whether this address leads to the peer and to other nodes in turns.
     pub(crate) fn is_shared(&self, addr: &Addr) -> bool {
-        self.0.iter().any(|route| route.addr == *addr && route.is_shared)
+        self.list.iter().any(|route| route.addr == *addr && route.is_shared)
     }
 
     /// When a check last found the port of this address closed.
     pub(crate) fn closed_at(&self, addr: &Addr) -> Option<Instant> {
-        self.0.iter().find(|route| route.addr == *addr)?.closed_at
+        self.list.iter().find(|route| route.addr == *addr)?.closed_at
     }
 
     pub(crate) fn on_closed_port(&mut self, addr: &Addr, now: Instant) {
-        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
+        if let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) {
             route.closed_at = Some(now);
         }
     }
 
     /// Whether any route is known to lead to the peer.
     pub(crate) fn has_working(&self) -> bool {
-        self.0.iter().any(|route| route.is_working)
+        self.list.iter().any(|route| route.health.is_working())
     }
 
     /// Returns the length of the longest frame that any route carries; `None` if none is usable.
     pub(crate) fn max_frame(&self) -> Option<usize> {
-        self.0.iter().filter_map(|route| route.caps).map(|caps| caps.max_message).max()
+        self.list
+            .iter()
+            .filter_map(|route| route.caps.as_ref().ok())
+            .map(|caps| caps.max_message)
+            .max()
     }
 
     /// Notes that a route leads to the peer, over a conn with these capabilities.
     pub(crate) fn on_success(&mut self, addr: &Addr, caps: Caps) {
-        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
-            route.failures = 0;
-            route.down = None;
+        if let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) {
+            route.health.on_dialled();
             route.taken = None;
-            route.caps = Some(caps);
-            route.is_working = true;
-            route.has_worked = true;
+            route.caps = Ok(caps);
             route.is_shared |= route.has_led_elsewhere;
-            route.problem = None;
-            route.is_refused = false;
         }
     }
 
@@ -366,24 +352,43 @@ impl Routes {
     pub(crate) fn on_failure(
         &mut self,
         addr: &Addr,
+        failure: Failure,
         problem: Box<str>,
         now: Instant,
         rng: &mut impl Rng,
     ) {
-        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
-            route.failures = route.failures.saturating_add(1);
-            route.down = Some(now + retry_delay(route.failures, rng));
-            route.is_working = false;
-            route.problem = Some(problem);
-            route.is_refused = false;
+        if let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) {
+            route.health.on_failed(failure, problem, now, rng);
         }
     }
 
-    /// Notes that the peer has failed the last dial of a route because it does not admit this node.
-    pub(crate) fn on_refusal(&mut self, addr: &Addr) {
-        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
-            route.is_refused = true;
+    /// Returns the health of the route to which an address belongs. If the peer has dialled from there, that is
+    /// the route with the same transport and host.
+    pub(crate) fn health(&mut self, addr: &Addr) -> &mut RouteHealth {
+        let has_host =
+            |route: &Route| route.addr.scheme() == addr.scheme() && host(&route.addr) == host(addr);
+        let exact = self.list.iter().position(|route| route.addr == *addr);
+        match exact.or_else(|| self.list.iter().position(has_host)) {
+            Some(index) => &mut self.list[index].health,
+            None => &mut self.unlisted,
         }
+    }
+
+    /// Whether the health of any route meets a condition.
+    pub(crate) fn any(&self, condition: impl Fn(&RouteHealth) -> bool) -> bool {
+        self.list.iter().map(|route| &route.health).chain([&self.unlisted]).any(condition)
+    }
+
+    /// Notes that a conn with this address has delivered a frame. Returns whether it had lost long ones.
+    pub(crate) fn on_delivered(&mut self, addr: &Addr, len: usize) -> bool {
+        self.for_each(|health| health.on_delivered_elsewhere(len));
+        self.health(addr).on_delivered(len)
+    }
+
+    /// Reports an event to all routes.
+    pub(crate) fn for_each(&mut self, event: impl FnMut(&mut RouteHealth)) {
+        let listed = self.list.iter_mut().map(|route| &mut route.health);
+        listed.chain([&mut self.unlisted]).for_each(event);
     }
 
     /// Notes whether a failed dial has met a stranger. The pause grows with the number of `peers`, each
@@ -396,7 +401,7 @@ impl Routes {
         now: Instant,
         rng: &mut impl Rng,
     ) {
-        let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) else { return };
+        let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) else { return };
         let since = route.taken.map_or(now, |taken| taken.since);
         route.taken = stranger.map(|stranger| {
             let is_sure = stranger == Stranger::OtherCluster || now - since >= OTHER_ISSUER_TIMEOUT;
@@ -412,39 +417,37 @@ impl Routes {
         let is_paused = |route: &&Route| route.taken.is_some_and(|taken| taken.paused_until > now);
         let mut addrs = self.to_try(delivery, now);
         addrs.retain(|addr| {
-            self.0.iter().filter(is_paused).all(|route| route.addr.rest() != addr.rest())
+            self.list.iter().filter(is_paused).all(|route| route.addr.rest() != addr.rest())
         });
         addrs
     }
 
     /// Whether the peer did not admit this node in the last dial of any route.
     pub(crate) fn is_refused(&self) -> bool {
-        self.0.iter().any(|route| route.is_refused)
+        self.list.iter().any(|route| route.health.is_refused())
     }
 
     /// Returns the addresses that do not lead to the peer, each with the reason.
     pub(crate) fn problems(&self) -> impl Iterator<Item = (Addr, Box<str>)> {
-        self.0.iter().filter_map(|route| {
+        self.list.iter().filter_map(|route| {
             let problem =
-                if self.leads_back(route) { OWN_NODE.into() } else { route.problem.clone()? };
+                if self.leads_back(route) { OWN_NODE.into() } else { route.problem()?.into() };
             Some((route.addr.clone(), problem))
         })
     }
 
     /// Marks all routes as up.
     pub(crate) fn reset_backoff(&mut self) {
-        self.0.iter_mut().for_each(|route| route.down = None);
+        self.for_each(RouteHealth::reset_backoff);
     }
 
     /// Takes the usable routes for untested, since the peer was away when they failed.
     pub(crate) fn forget_problems(&mut self) {
-        for route in self.0.iter_mut().filter(|route| route.caps.is_some() && !route.is_refused) {
-            route.problem = None;
-        }
+        self.for_each(RouteHealth::on_peer_returned);
     }
 
     fn of(&self, delivery: Delivery) -> impl Iterator<Item = &Route> {
-        self.0.iter().filter(move |route| route.is(delivery) && !self.leads_back(route))
+        self.list.iter().filter(move |route| route.is(delivery) && !self.leads_back(route))
     }
 
     /// Whether an address is no route, since it leads to this node. If the peer has no other host, the address
@@ -455,28 +458,14 @@ impl Routes {
 
     /// Whether the peer advertises an IP address that this host does not have.
     fn is_on_other_host(&self) -> bool {
-        self.0.iter().any(|route| route.is_own && route.locality == Locality::OtherHost)
+        self.list.iter().any(|route| route.is_own && route.locality == Locality::OtherHost)
     }
 }
 
-/// Returns the delay before the `attempt`th search for a better route. A route that has worked
-/// before is found soon after it is restored; others may never work, and are tried less and less.
-pub(crate) fn search_delay(attempt: u32, has_worked: bool, rng: &mut impl Rng) -> Duration {
-    let slower = attempt.saturating_sub(MAX_QUICK_SEARCHES).min(4);
-    retry_delay(attempt, rng) * if has_worked { 1 } else { 1 << slower }
+fn host(addr: &Addr) -> &str {
+    addr.rest().rsplit_once(':').map_or_else(|| addr.rest(), |(host, _)| host)
 }
 
-/// Returns the delay before a route is tried again that has failed so many times.
-fn retry_delay(attempt: u32, rng: &mut impl Rng) -> Duration {
-    let retry = Retry { base: MIN_RETRY_DELAY, cap: MAX_RETRY_DELAY, ..Retry::default() };
-    retry.wait(attempt.max(1), rng)
-}
-
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(500);
-/// Together with the timeout of an unanswered dial, a restored route is found within 5 s.
-const MAX_RETRY_DELAY: Duration = Duration::from_millis(2400);
-/// The number of searches before the delay grows, up to 38 s.
-const MAX_QUICK_SEARCHES: u32 = 12;
 /// The shortest pause for an address that a [`Stranger`] has taken.
 const MIN_PAUSE: Duration = Duration::from_secs(60);
 /// What each known peer adds to that pause, at most.
@@ -488,7 +477,7 @@ const OTHER_ISSUER_TIMEOUT: Duration = Duration::from_secs(60);
 mod tests {
     use rand::{SeedableRng, rngs::StdRng};
 
-    use super::*;
+    use super::{health::MAX_RETRY_DELAY, *};
 
     fn routes() -> Routes {
         let route = |addr: &str, caps| Route::new(addr.parse().unwrap(), Ok(caps));
@@ -502,7 +491,7 @@ mod tests {
     }
 
     fn fail(routes: &mut Routes, addr: &str, now: Instant, rng: &mut StdRng) {
-        routes.on_failure(&addr.parse().unwrap(), "it is away".into(), now, rng);
+        routes.on_failure(&addr.parse().unwrap(), Failure::Dial, "it is away".into(), now, rng);
     }
 
     fn texts(addrs: Vec<Addr>) -> Vec<String> {
@@ -536,7 +525,7 @@ mod tests {
         assert_eq!(texts(routes.up(Delivery::Stream, now + MAX_RETRY_DELAY)), all, "it is over");
         routes.on_success(&"quic://1".parse().unwrap(), Caps::STREAM);
         assert_eq!(texts(routes.to_try(Delivery::Stream, now)), ["quic://1"]);
-        let kept = routes.replaced_by(routes.0.clone());
+        let kept = routes.replaced_by(routes.list.clone());
         assert_eq!(texts(kept.to_try(Delivery::Stream, now)), ["quic://1"], "it is kept");
     }
 
@@ -614,23 +603,5 @@ mod tests {
         assert_eq!(better("tcp://2"), ["quic://1"]);
         assert_eq!(better("quic://1"), ["tcp://0"]);
         assert_eq!(better("tcp://gone").len(), 4, "it may not lead to the peer for long");
-    }
-
-    #[test]
-    fn searches_slow_down_unless_a_route_has_worked() {
-        let mut rng = StdRng::seed_from_u64(7);
-        let mut search = |attempt, has_worked| search_delay(attempt, has_worked, &mut rng);
-        assert!(search(u32::MAX, true) <= MAX_RETRY_DELAY);
-        assert!(search(MAX_QUICK_SEARCHES, false) <= MAX_RETRY_DELAY);
-        assert!((20..40).contains(&search(u32::MAX, false).as_secs()));
-    }
-
-    #[test]
-    fn retry_delays_are_bounded() {
-        let mut rng = StdRng::seed_from_u64(7);
-        for attempt in [0, 1, 2, 3, 9, 1000, u32::MAX] {
-            let wait = retry_delay(attempt, &mut rng);
-            assert!((MIN_RETRY_DELAY..=MAX_RETRY_DELAY).contains(&wait), "{attempt}: {wait:?}");
-        }
     }
 }

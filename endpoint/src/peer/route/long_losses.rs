@@ -3,23 +3,20 @@
 //! Handshakes and probes are short, so such a peer looks healthy. A stream stalls at its first long frame,
 //! and so does the one that replaces it. A long datagram is lost however often it is sent.
 
-use std::{
-    sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed},
-    time::Duration,
-};
+use std::time::Duration;
 
-use rumormill_transport_api::{Delivery, Rate, sync::Mutex};
+use rumormill_transport_api::{Delivery, Rate};
 use tokio::time::Instant;
 
-/// The long frames that a peer has not acked, since it last acked one.
-#[derive(Debug, Default)]
+/// The long frames that a route has not delivered, since it last delivered one.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct LongLosses {
     /// The sum of their weights.
-    weight: AtomicU32,
+    weight: u32,
     /// The length of a frame whose ack shows that long packets pass; 0 without a loss.
-    proving_len: AtomicUsize,
+    proving_len: usize,
     /// When the ack of the last stream that was counted became overdue.
-    last_overdue: Mutex<Option<Instant>>,
+    last_overdue: Option<Instant>,
 }
 
 /// A stream that ends while its ack is overdue.
@@ -36,43 +33,45 @@ pub(crate) struct Stuck {
 pub(crate) const MAX_WARNINGS: Rate = Rate::new(1, Duration::from_secs(60), 8);
 
 impl LongLosses {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.weight == 0
+    }
+
     /// Whether the losses are too many for chance.
     pub(crate) fn are_systematic(&self) -> bool {
-        self.weight.load(Relaxed) >= SYSTEMATIC_WEIGHT
+        self.weight >= SYSTEMATIC_WEIGHT
     }
 
     /// Whether a stream has carried short packets after the last one got stuck. An outage or a pause stops all
     /// streams to a peer at once, and must count as one loss.
-    pub(crate) fn is_new_evidence(&self, stuck: Stuck) -> bool {
-        let mut last_overdue = self.last_overdue.lock();
-        let is_new = stuck.len > MAX_SHORT_LEN && *last_overdue <= Some(stuck.worked_at);
+    pub(crate) fn is_new_evidence(&mut self, stuck: Stuck) -> bool {
+        let is_new = stuck.len > MAX_SHORT_LEN && self.last_overdue <= Some(stuck.worked_at);
         if is_new {
-            *last_overdue = Some(stuck.overdue_at);
+            self.last_overdue = Some(stuck.overdue_at);
         }
         is_new
     }
 
     /// Notes that a conn has failed to carry a frame. Returns whether that makes the losses systematic.
-    pub(crate) fn on_lost(&self, len: usize, delivery: Delivery) -> bool {
+    pub(crate) fn on_lost(&mut self, len: usize, delivery: Delivery) -> bool {
         if len <= MAX_SHORT_LEN || self.are_systematic() {
             return false;
         }
-        self.proving_len.fetch_max(len.min(ETHERNET_MTU), Relaxed);
-        let weight = match delivery {
+        self.proving_len = self.proving_len.max(len.min(ETHERNET_MTU));
+        self.weight += match delivery {
             Delivery::Stream => SYSTEMATIC_WEIGHT / 2,
             Delivery::Datagram => 1,
         };
-        self.weight.fetch_add(weight, Relaxed);
         self.are_systematic()
     }
 
     /// Notes an acked frame. Returns whether that ends systematic losses.
-    pub(crate) fn on_acked(&self, len: usize) -> bool {
-        if !(1..=len).contains(&self.proving_len.load(Relaxed)) {
+    pub(crate) fn on_acked(&mut self, len: usize) -> bool {
+        if !(1..=len).contains(&self.proving_len) {
             return false;
         }
-        self.proving_len.store(0, Relaxed);
-        self.weight.swap(0, Relaxed) >= SYSTEMATIC_WEIGHT
+        self.proving_len = 0;
+        std::mem::take(&mut self.weight) >= SYSTEMATIC_WEIGHT
     }
 }
 
@@ -90,7 +89,7 @@ mod tests {
 
     #[test]
     fn only_losses_of_long_frames_in_a_row_are_systematic() {
-        let losses = LongLosses::default();
+        let mut losses = LongLosses::default();
         assert!((0..9).all(|_| !losses.on_lost(MAX_SHORT_LEN, Delivery::Stream)));
         assert!(!losses.on_lost(4000, Delivery::Stream));
         assert!(!losses.on_acked(ETHERNET_MTU), "that was an outage");
