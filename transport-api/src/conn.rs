@@ -49,6 +49,18 @@ impl Info {
     }
 }
 
+/// What seems to be wrong with the network path to an address that is [dialled again](crate::Transport::redial).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PathFault {
+    /// Small packets arrive and large ones do not, as in a tunnel with a wrong MTU. Packets with up to
+    /// 1,200 bytes of payload should pass.
+    DropsLargePackets,
+    /// An earlier conn or dial got no replies. Routers, firewalls and NATs treat each pair of ports as a flow of
+    /// its own, so a new source port may help.
+    Stalled,
+}
+
 /// The peer to dial, and the conditions of the dial.
 #[derive(Clone, Debug)]
 pub struct Target {

@@ -16,8 +16,8 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 
 use crate::{
-    Addr, AddrInfo, AddrUse, Batch, Caps, Conn, Idempotent, Listener, Reader, ReceivedBatch,
-    Result, Target, Transport, Writer,
+    Addr, AddrInfo, AddrUse, Batch, Caps, Conn, Idempotent, Listener, PathFault, Reader,
+    ReceivedBatch, Result, Target, Transport, Writer,
 };
 
 /// Any [`Transport`]. Clones share one instance.
@@ -58,6 +58,10 @@ impl Transport for AnyTransport {
 
     async fn dial_with_request(&self, target: &Target, request: Idempotent) -> Result<AnyConn> {
         self.0.dial_with_request(target, request).await
+    }
+
+    async fn redial(&self, target: &Target, fault: PathFault) -> Result<AnyConn> {
+        self.0.redial(target, fault).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<AnyListener> {
@@ -166,6 +170,7 @@ trait ErasedTransport: Send + Sync {
         target: &'a Target,
         request: Idempotent,
     ) -> BoxFuture<'a, AnyConn>;
+    fn redial<'a>(&'a self, target: &'a Target, fault: PathFault) -> BoxFuture<'a, AnyConn>;
     fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, AnyListener>;
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo>;
     fn prefers_resolved_addrs(&self) -> bool;
@@ -188,6 +193,10 @@ impl<T: Transport> ErasedTransport for T {
         request: Idempotent,
     ) -> BoxFuture<'a, AnyConn> {
         Box::pin(async { Transport::dial_with_request(self, target, request).await.map(erase) })
+    }
+
+    fn redial<'a>(&'a self, target: &'a Target, fault: PathFault) -> BoxFuture<'a, AnyConn> {
+        Box::pin(async move { Transport::redial(self, target, fault).await.map(erase) })
     }
 
     fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, AnyListener> {

@@ -230,7 +230,7 @@ pub use addr::{Addr, AddrUse};
 pub use addr_info::{AddrInfo, IpProtocol, NameLookup};
 pub use batch::{Batch, Message};
 pub use caps::{Caps, Delivery, End};
-pub use conn::{Conn, Expect, Info, PeerIdentity, Target};
+pub use conn::{Conn, Expect, Info, PathFault, PeerIdentity, Target};
 pub use erased::{AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter};
 pub use error::{Error, Result, excerpt, with_causes};
 pub use factory::{Context, Counter, Counters, Credentials, Extensions, Factory};

@@ -5,7 +5,9 @@ use std::future::Future;
 use bytes::Bytes;
 use tokio::runtime::Handle;
 
-use crate::{Addr, AddrInfo, AddrUse, Batch, Caps, Conn, HostPort, ReceivedBatch, Result, Target};
+use crate::{
+    Addr, AddrInfo, AddrUse, Batch, Caps, Conn, HostPort, PathFault, ReceivedBatch, Result, Target,
+};
 
 /// A transport of messages, which dials peers and listens for them.
 ///
@@ -87,6 +89,28 @@ pub trait Transport: Send + Sync + 'static {
             conn.writer.send(&mut Batch::from_iter([request.into_bytes()])).await?;
             Ok(conn)
         }
+    }
+
+    /// Opens a conn to an address whose network path has shown a fault.
+    ///
+    /// An endpoint calls this in place of [`dial`](Self::dial) for as long as it suspects the path, so the
+    /// transport has nothing to remember. Implement it if a dial can avoid one of the [faults](PathFault).
+    /// Other conns must not be affected.
+    ///
+    /// The default calls `dial`. A transport that wraps another one forwards the call.
+    ///
+    /// # Errors
+    /// As for [`dial`](Self::dial).
+    ///
+    /// # Cancel safety
+    /// As for [`dial`](Self::dial).
+    fn redial(
+        &self,
+        target: &Target,
+        fault: PathFault,
+    ) -> impl Future<Output = Result<Conn<Self::Reader, Self::Writer>>> + Send {
+        let _ = fault;
+        self.dial(target)
     }
 
     /// Binds `addr` and starts to listen.

@@ -26,7 +26,7 @@ use std::{
 };
 
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, Caps, Conn, Info, Listener, Result, Target, Transport,
+    Addr, AddrInfo, AddrUse, Caps, Conn, Info, Listener, PathFault, Result, Target, Transport,
 };
 
 use fault_injector::FaultInjector;
@@ -113,6 +113,15 @@ impl<T: Transport> Transport for Faulty<T> {
     async fn dial(&self, target: &Target) -> Result<Conn<Self::Reader, Self::Writer>> {
         self.shared.traffic.dial(target, self.inner.caps().delivery).await?;
         Ok(wrap(&self.shared, self.inner.dial(target).await?))
+    }
+
+    async fn redial(
+        &self,
+        target: &Target,
+        fault: PathFault,
+    ) -> Result<Conn<Self::Reader, Self::Writer>> {
+        self.shared.traffic.dial(target, self.inner.caps().delivery).await?;
+        Ok(wrap(&self.shared, self.inner.redial(target, fault).await?))
     }
 
     async fn listen(&self, addr: &Addr) -> Result<Self::Listener> {

@@ -3,7 +3,8 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use rumormill_transport_api::{
-    Addr, Batch, Error, HostPort, Idempotent, Result, Target, Writer, interface_error, race::race,
+    Addr, Batch, Error, HostPort, Idempotent, PathFault, Result, Target, Writer, interface_error,
+    race::race,
 };
 
 use crate::{
@@ -13,12 +14,17 @@ use crate::{
     failure,
     shared_connection::SharedConnection,
     socket::{Socket, addr, source_towards},
+    sockets::any_port_towards,
     streams::conn,
 };
 
 /// Dials `target`. Cancel-safe: connections that were opened for this dial alone are closed.
-pub(crate) async fn dial(inner: &Arc<Inner>, target: &Target) -> Result<QuicConn> {
-    open(inner, target, None).await.map(|(conn, _)| conn)
+pub(crate) async fn dial(
+    inner: &Arc<Inner>,
+    target: &Target,
+    fault: Option<PathFault>,
+) -> Result<QuicConn> {
+    open(inner, target, None, fault).await.map(|(conn, _)| conn)
 }
 
 /// Dials `target` and sends `request`, with the first packets if possible. Cancel-safe, as `dial`.
@@ -29,7 +35,7 @@ pub(crate) async fn dial_with_request(
 ) -> Result<QuicConn> {
     let max_message = inner.settings.with_dialled(target.addr.options())?.framing.max_message;
     let early = if target.early { EarlyRequest::new(&request, max_message) } else { None };
-    let (mut conn, progress) = open(inner, target, early).await?;
+    let (mut conn, progress) = open(inner, target, early, None).await?;
     if progress == Progress::Open {
         conn.writer.send(&mut Batch::from_iter([request.into_bytes()])).await?;
     }
@@ -48,6 +54,7 @@ async fn open(
     inner: &Arc<Inner>,
     target: &Target,
     early: Option<Arc<EarlyRequest>>,
+    fault: Option<PathFault>,
 ) -> Result<(QuicConn, Progress)> {
     let settings = inner.settings.with_dialled(target.addr.options())?;
     let host_port = HostPort::parse_named(&target.addr)?;
@@ -56,6 +63,8 @@ async fn open(
     let context = Arc::new(DialContext {
         inner: inner.clone(),
         target: target.clone(),
+        // QUIC finds the MTU by itself, so a new flow is the only remedy for any fault.
+        needs_new_port: fault.is_some() && socket.is_none(),
         socket,
         host_port,
         early: early.clone(),
@@ -80,6 +89,7 @@ struct DialContext {
     inner: Arc<Inner>,
     target: Target,
     socket: Option<Arc<Socket>>,
+    needs_new_port: bool,
     host_port: HostPort,
     early: Option<Arc<EarlyRequest>>,
 }
@@ -104,6 +114,9 @@ async fn connect(
             return Err(Error::no_listener(&target.addr, source));
         }
     };
+    if context.needs_new_port && outcome.is_ok() {
+        context.inner.sockets.replace_dial_socket(socket);
+    }
     match outcome {
         Ok(connection) => Ok((connection, key.server_name)),
         Err(error) => Err(failure::of_dial(&target.addr, &error)),
@@ -138,8 +151,14 @@ impl DialContext {
             Some(socket) => Ok(socket.clone()),
             None => {
                 let Inner { settings, resets, sockets, .. } = &*self.inner;
-                let open = |at| Socket::open(at, settings, settings.mtu, resets, None);
-                sockets.dial_socket(remote, open).map_err(|source| self.socket_error(source))
+                let open =
+                    || Socket::open(any_port_towards(remote), settings, settings.mtu, resets, None);
+                let socket = if self.needs_new_port {
+                    open().map(Arc::new)
+                } else {
+                    sockets.dial_socket(remote, open)
+                };
+                socket.map_err(|source| self.socket_error(source))
             }
         }
     }

@@ -151,7 +151,7 @@ use std::{fmt, sync::Arc};
 use rumormill_identity::tls::{Sessions, Tls};
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory, FrameReader,
-    FrameWriter, HostPort, Idempotent, IpProtocol, Result, Target, Transport, inventory,
+    FrameWriter, HostPort, Idempotent, IpProtocol, PathFault, Result, Target, Transport, inventory,
 };
 
 use crate::{
@@ -272,11 +272,15 @@ impl Transport for Quic {
     }
 
     async fn dial(&self, target: &Target) -> Result<QuicConn> {
-        dial::dial(&self.inner, target).await
+        dial::dial(&self.inner, target, None).await
     }
 
     async fn dial_with_request(&self, target: &Target, request: Idempotent) -> Result<QuicConn> {
         dial::dial_with_request(&self.inner, target, request).await
+    }
+
+    async fn redial(&self, target: &Target, fault: PathFault) -> Result<QuicConn> {
+        dial::dial(&self.inner, target, Some(fault)).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<QuicListener> {

@@ -50,27 +50,27 @@ impl Sockets {
         if remotes.is_empty() { Err(target.family_mismatch(from)) } else { Ok(Some(socket)) }
     }
 
-    /// Returns the socket for dials to addresses of the family of `remote`. `open` opens one that
-    /// is bound to an address.
+    /// Returns the socket for dials to addresses of the family of `remote`. `open` opens one.
     pub(crate) fn dial_socket(
         &self,
         remote: SocketAddr,
-        open: impl FnOnce(SocketAddr) -> io::Result<Socket>,
+        open: impl FnOnce() -> io::Result<Socket>,
     ) -> io::Result<Arc<Socket>> {
         let mut dial_sockets = lock(&self.dial_sockets);
-        let (slot, unspecified) = match remote {
-            SocketAddr::V4(_) => {
-                (&mut dial_sockets.v4, SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)))
-            }
-            SocketAddr::V6(_) => {
-                (&mut dial_sockets.v6, SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)))
-            }
-        };
+        let slot = dial_sockets.slot(remote);
         // A socket whose runtime was shut down does not work in the next one.
         if let Some(socket) = slot.as_ref().filter(|socket| socket.is_driven()) {
             return Ok(socket.clone());
         }
-        Ok(slot.insert(Arc::new(open(unspecified)?)).clone())
+        Ok(slot.insert(Arc::new(open()?)).clone())
+    }
+
+    /// Lets later dials use a socket that has reached a peer which the former one may not reach. The connections of
+    /// the former socket go on, and it is closed with the last of them.
+    pub(crate) fn replace_dial_socket(&self, socket: Arc<Socket>) {
+        let local = socket.local();
+        tracing::debug!(%local, "dials use a new port from now on");
+        *lock(&self.dial_sockets).slot(local) = Some(socket);
     }
 
     fn listener(&self, from: &Addr) -> Result<Arc<Socket>> {
@@ -79,6 +79,20 @@ impl Sockets {
         };
         let socket = lock(&self.listening).get(&canonical(local)).and_then(Weak::upgrade);
         socket.ok_or_else(|| Target::unknown_from(from))
+    }
+}
+
+impl DialSockets {
+    fn slot(&mut self, family: SocketAddr) -> &mut Option<Arc<Socket>> {
+        if family.is_ipv4() { &mut self.v4 } else { &mut self.v6 }
+    }
+}
+
+/// Returns the address to which a socket for dials of `remote` is bound.
+pub(crate) fn any_port_towards(remote: SocketAddr) -> SocketAddr {
+    match remote {
+        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     }
 }
 

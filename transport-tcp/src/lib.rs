@@ -37,7 +37,7 @@ use std::{num::NonZeroUsize, sync::Arc};
 use rumormill_tcp_socket::{Connected, ListeningSocket};
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoops, Factory, FrameReader,
-    FrameWriter, HostPort, IpProtocol, Listener, Result, Target, Transport, inventory,
+    FrameWriter, HostPort, IpProtocol, Listener, PathFault, Result, Target, Transport, inventory,
 };
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -93,6 +93,13 @@ impl Tcp {
     pub fn with_proxy_protocol(self, proxies: ProxyProtocol) -> Self {
         Self { proxies, ..self }
     }
+
+    async fn open(&self, target: &Target, fault: Option<PathFault>) -> Result<TcpConn> {
+        target.refuse_expectation()?;
+        target.refuse_from()?;
+        let settings = self.settings.with(target.addr.options())?;
+        conn(rumormill_tcp_socket::dial_around(&target.addr, settings, fault).await?, &settings)
+    }
 }
 
 impl Transport for Tcp {
@@ -105,10 +112,11 @@ impl Transport for Tcp {
     }
 
     async fn dial(&self, target: &Target) -> Result<TcpConn> {
-        target.refuse_expectation()?;
-        target.refuse_from()?;
-        let settings = self.settings.with(target.addr.options())?;
-        conn(rumormill_tcp_socket::dial(&target.addr, settings).await?, &settings)
+        self.open(target, None).await
+    }
+
+    async fn redial(&self, target: &Target, fault: PathFault) -> Result<TcpConn> {
+        self.open(target, Some(fault)).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<TcpListener> {

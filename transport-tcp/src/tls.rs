@@ -50,8 +50,8 @@ use rumormill_identity::tls::Sessions;
 use rumormill_tcp_socket::ProxyProtocol;
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, EventLoop,
-    EventLoops, Factory, FrameReader, FrameWriter, HostPort, Info, IpProtocol, Result, Target,
-    Transport, inventory,
+    EventLoops, Factory, FrameReader, FrameWriter, HostPort, Info, IpProtocol, PathFault, Result,
+    Target, Transport, inventory,
 };
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
@@ -126,6 +126,12 @@ impl Tls {
         let [with_resumption, without_resumption] = &self.configs;
         if settings.resumption { with_resumption.clone() } else { without_resumption.clone() }
     }
+
+    async fn open(&self, target: &Target, fault: Option<PathFault>) -> Result<TlsConn> {
+        target.refuse_from()?;
+        let settings = self.settings.with(target.addr.options())?;
+        dial::dial(target, &self.config(&settings), settings, fault).await
+    }
 }
 
 /// Returns the conn over a TLS stream.
@@ -153,9 +159,11 @@ impl Transport for Tls {
     }
 
     async fn dial(&self, target: &Target) -> Result<TlsConn> {
-        target.refuse_from()?;
-        let settings = self.settings.with(target.addr.options())?;
-        dial::dial(target, &self.config(&settings), settings).await
+        self.open(target, None).await
+    }
+
+    async fn redial(&self, target: &Target, fault: PathFault) -> Result<TlsConn> {
+        self.open(target, Some(fault)).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<TlsListener> {

@@ -7,7 +7,9 @@ use std::{
 };
 
 use quinn::{ConnectError, Connection, ConnectionError, TransportErrorCode};
-use rumormill_transport_api::{Addr, AddrUse, Error, HostPort, Result, Target, race::race};
+use rumormill_transport_api::{
+    Addr, AddrUse, Error, HostPort, PathFault, Result, Target, race::race,
+};
 use tokio::time::timeout;
 use web_transport_proto::{ConnectRequest, ConnectResponse};
 
@@ -18,11 +20,16 @@ use crate::{
     http3::{ControlStreams, cut, open_stream},
     request::{refused, url},
     session::Session,
+    sockets::open_towards,
     verifier::Verifier,
 };
 
 /// Dials `target`. Cancel-safe: dropping the future closes what it has opened.
-pub(crate) async fn dial(inner: &Arc<Inner>, target: &Target) -> Result<WtConn> {
+pub(crate) async fn dial(
+    inner: &Arc<Inner>,
+    target: &Target,
+    fault: Option<PathFault>,
+) -> Result<WtConn> {
     target.refuse_expectation()?;
     target.refuse_from()?;
     let addr = &target.addr;
@@ -32,7 +39,7 @@ pub(crate) async fn dial(inner: &Arc<Inner>, target: &Target) -> Result<WtConn> 
     let request = ConnectRequest::new(url(addr, &host_port, &settings)?);
     let unreachable = |source| Error::Unreachable { addr: addr.clone(), source };
     let attempt = async {
-        let connection = connect(inner, addr, &host_port, &settings).await?;
+        let connection = connect(inner, addr, &host_port, &settings, fault).await?;
         let local = local_addr(&connection)?;
         let opened = open_session(connection, &request, &settings).await;
         // A connection that ends during the handshake leaves nothing to cut.
@@ -61,6 +68,7 @@ async fn connect(
     addr: &Addr,
     host_port: &HostPort,
     settings: &Settings,
+    fault: Option<PathFault>,
 ) -> Result<Connection> {
     let verifier = Arc::new(Verifier::new(addr, settings)?);
     let config = config::client(verifier.clone().config()?, settings)?;
@@ -76,12 +84,18 @@ async fn connect(
         let verifier = verifier.clone();
         async move {
             let failed = |source| Error::io(format!("dialling {addr}"), source);
-            let socket = inner.sockets.towards(remote).map_err(failed)?;
+            let socket =
+                if fault.is_some() { open_towards(remote) } else { inner.sockets.towards(remote) };
+            let socket = socket.map_err(failed)?;
             let connecting = socket.connect_with(config, remote, &name);
             let connecting = connecting.map_err(|error| invalid(&addr, error))?;
-            connecting.await.map_err(|error| {
+            let connection = connecting.await.map_err(|error| {
                 verifier.error(&addr).unwrap_or_else(|| handshake_failed(&addr, error))
-            })
+            })?;
+            if fault.is_some() {
+                inner.sockets.replace(remote, socket);
+            }
+            Ok(connection)
         }
     })
     .await

@@ -74,7 +74,7 @@ use std::{fmt, sync::Arc};
 
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, HostPort, IpProtocol,
-    Result, Target, Transport, inventory,
+    PathFault, Result, Target, Transport, inventory,
 };
 use rumormill_web_listener::WebCertificate;
 
@@ -158,7 +158,11 @@ impl Transport for WebTransport {
     }
 
     async fn dial(&self, target: &Target) -> Result<WtConn> {
-        dial::dial(&self.inner, target).await
+        dial::dial(&self.inner, target, None).await
+    }
+
+    async fn redial(&self, target: &Target, fault: PathFault) -> Result<WtConn> {
+        dial::dial(&self.inner, target, Some(fault)).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WtListener> {

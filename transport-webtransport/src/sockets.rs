@@ -23,16 +23,29 @@ pub(crate) struct DialSockets {
 impl DialSockets {
     /// Returns the socket for dials to `remote`.
     pub(crate) fn towards(&self, remote: SocketAddr) -> io::Result<Endpoint> {
-        let (socket, local) = match remote {
-            SocketAddr::V4(_) => (&self.v4, SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))),
-            SocketAddr::V6(_) => (&self.v6, SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0))),
-        };
-        let mut socket = socket.lock();
+        let mut socket = self.slot(remote).lock();
         // A socket whose runtime was shut down does not work in the next one.
         if let Some(endpoint) = socket.as_ref().filter(|endpoint| is_driven(endpoint)) {
             return Ok(endpoint.clone());
         }
-        Ok(socket.insert(open(local, None)?).clone())
+        Ok(socket.insert(open_towards(remote)?).clone())
+    }
+
+    /// Lets later dials use a socket that has reached `remote`. The former one is closed with its last connection.
+    pub(crate) fn replace(&self, remote: SocketAddr, socket: Endpoint) {
+        *self.slot(remote).lock() = Some(socket);
+    }
+
+    fn slot(&self, remote: SocketAddr) -> &Mutex<Option<Endpoint>> {
+        if remote.is_ipv4() { &self.v4 } else { &self.v6 }
+    }
+}
+
+/// Binds a socket with a new port, for dials to `remote`.
+pub(crate) fn open_towards(remote: SocketAddr) -> io::Result<Endpoint> {
+    match remote {
+        SocketAddr::V4(_) => open((Ipv4Addr::UNSPECIFIED, 0).into(), None),
+        SocketAddr::V6(_) => open((Ipv6Addr::UNSPECIFIED, 0).into(), None),
     }
 }
 

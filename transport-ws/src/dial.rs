@@ -4,7 +4,7 @@ use std::io;
 
 use rumormill_tcp_socket::{self as tcp, Connected};
 use rumormill_transport_api::{
-    Addr, Caps, Error, HostPort, Info, Result, Target,
+    Addr, Caps, Error, HostPort, Info, PathFault, Result, Target,
     bytes::{Buf, BytesMut},
 };
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -24,10 +24,14 @@ use crate::{
     with_path,
 };
 
-pub(crate) async fn dial(target: &Target, settings: &Settings) -> Result<WsConn> {
+pub(crate) async fn dial(
+    target: &Target,
+    settings: &Settings,
+    fault: Option<PathFault>,
+) -> Result<WsConn> {
     let host = authority(&HostPort::parse_named(&target.addr)?, Some(80));
     let (connected, info) =
-        connect(&target.addr, FACTORY.scheme, settings.caps(), settings).await?;
+        connect(&target.addr, FACTORY.scheme, settings.caps(), settings, fault).await?;
     let mut stream = connected.stream;
     let rest = request(&mut stream, &target.addr, &host, &settings.path).await?;
     Ok(conn(stream.into_split(), info, Role::Client, settings, rest))
@@ -39,11 +43,12 @@ pub(crate) async fn connect(
     scheme: &str,
     caps: Caps,
     settings: &Settings,
+    fault: Option<PathFault>,
 ) -> Result<(Connected, Info)> {
     let proxy = settings.proxy.towards(addr)?;
     let connected = match &proxy {
-        Some(proxy) => proxy.tunnel(addr, settings.tcp).await?,
-        None => tcp::dial(addr, settings.tcp).await?,
+        Some(proxy) => proxy.tunnel(addr, settings.tcp, fault).await?,
+        None => tcp::dial_around(addr, settings.tcp, fault).await?,
     };
     let mut info = connected.info(scheme, caps)?;
     if proxy.is_some() {

@@ -5,7 +5,9 @@ use std::{env, fmt, io, net::IpAddr, str::FromStr};
 use data_encoding::BASE64;
 use percent_encoding::percent_decode_str;
 use rumormill_tcp_socket::{self as tcp, Connected};
-use rumormill_transport_api::{Addr, AddrUse, Error, HostPort, IpNetwork, Result, bytes::BytesMut};
+use rumormill_transport_api::{
+    Addr, AddrUse, Error, HostPort, IpNetwork, PathFault, Result, bytes::BytesMut,
+};
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use crate::head::{HeadError, authority, is_response_start, read_head};
@@ -103,20 +105,26 @@ impl Proxy {
     }
 
     /// Opens a tunnel to `to`, whose name the proxy resolves.
-    pub(crate) async fn tunnel(&self, to: &Addr, settings: tcp::Settings) -> Result<Connected> {
+    pub(crate) async fn tunnel(
+        &self,
+        to: &Addr,
+        settings: tcp::Settings,
+        fault: Option<PathFault>,
+    ) -> Result<Connected> {
         let proxy = &self.addr;
         let host = authority(&HostPort::parse_named(to)?, None);
         let unreachable = |kind, problem: String| Error::Unreachable {
             addr: to.clone(),
             source: io::Error::new(kind, format!("the proxy at {proxy} {problem}")),
         };
-        let mut connected = tcp::dial(proxy, settings).await.map_err(|error| match error {
-            // The kind of a refusal would say that nothing listens at `to`.
-            Error::Unreachable { source, .. } => {
-                unreachable(io::ErrorKind::Other, format!("is not reached: {source}"))
-            }
-            error => error,
-        })?;
+        let mut connected =
+            tcp::dial_around(proxy, settings, fault).await.map_err(|error| match error {
+                // The kind of a refusal would say that nothing listens at `to`.
+                Error::Unreachable { source, .. } => {
+                    unreachable(io::ErrorKind::Other, format!("is not reached: {source}"))
+                }
+                error => error,
+            })?;
         let refused = |status, cure| Error::Refused {
             problem: format!("the proxy at {proxy} answers {status}; {cure}").into(),
         };

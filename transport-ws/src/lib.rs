@@ -63,7 +63,7 @@ use std::sync::Arc;
 
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoop, Factory, HostPort,
-    Info, IpProtocol, Result, Target, Transport, bytes::BytesMut, inventory,
+    Info, IpProtocol, PathFault, Result, Target, Transport, bytes::BytesMut, inventory,
 };
 use tokio::{
     io::AsyncRead,
@@ -101,6 +101,12 @@ impl Ws {
     pub fn new(settings: Settings) -> Self {
         Self { settings, counters: Arc::default() }
     }
+
+    async fn open(&self, target: &Target, fault: Option<PathFault>) -> Result<WsConn> {
+        target.refuse_expectation()?;
+        target.refuse_from()?;
+        dial::dial(target, &self.settings.for_addr(&target.addr)?, fault).await
+    }
 }
 
 impl Transport for Ws {
@@ -113,9 +119,11 @@ impl Transport for Ws {
     }
 
     async fn dial(&self, target: &Target) -> Result<WsConn> {
-        target.refuse_expectation()?;
-        target.refuse_from()?;
-        dial::dial(target, &self.settings.for_addr(&target.addr)?).await
+        self.open(target, None).await
+    }
+
+    async fn redial(&self, target: &Target, fault: PathFault) -> Result<WsConn> {
+        self.open(target, Some(fault)).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WsListener> {

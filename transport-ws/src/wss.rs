@@ -32,7 +32,7 @@ use rumormill_identity::{
 use rumormill_tcp_socket::tls::{ReadHalf, WriteHalf};
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, Error,
-    Factory, HostPort, IpProtocol, Result, Target, Transport, inventory, with_causes,
+    Factory, HostPort, IpProtocol, PathFault, Result, Target, Transport, inventory, with_causes,
 };
 use rumormill_web_listener::WebCertificate;
 use rustls::{ClientConfig, ServerConfig};
@@ -79,6 +79,12 @@ impl Wss {
         let config = TlsConfig::new(context)?.into();
         Ok(Self { settings, config, counters: context.counters.clone() })
     }
+
+    async fn open(&self, target: &Target, fault: Option<PathFault>) -> Result<WssConn> {
+        target.refuse_from()?;
+        let settings = self.settings.for_addr(&target.addr)?;
+        dial::dial(target, &self.config, &settings, fault).await
+    }
 }
 
 impl Transport for Wss {
@@ -91,9 +97,11 @@ impl Transport for Wss {
     }
 
     async fn dial(&self, target: &Target) -> Result<WssConn> {
-        target.refuse_from()?;
-        let settings = self.settings.for_addr(&target.addr)?;
-        dial::dial(target, &self.config, &settings).await
+        self.open(target, None).await
+    }
+
+    async fn redial(&self, target: &Target, fault: PathFault) -> Result<WssConn> {
+        self.open(target, Some(fault)).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WssListener> {

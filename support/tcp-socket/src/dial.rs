@@ -5,8 +5,10 @@
 
 use std::{io, net::SocketAddr, pin::Pin};
 
-use rumormill_transport_api::{Addr, Error, HostPort, Result, interface_error, race::race};
-use tokio::net::TcpStream;
+use rumormill_transport_api::{
+    Addr, Error, HostPort, PathFault, Result, interface_error, race::race, request_option,
+};
+use tokio::net::{TcpSocket, TcpStream};
 
 use crate::{
     Settings,
@@ -19,28 +21,53 @@ use crate::{
 /// [`Error::Address`] if `to` has no host and port, [`Error::Unreachable`] if no peer answers,
 /// [`Error::Io`] for an error of this side.
 pub async fn dial(to: &Addr, settings: Settings) -> Result<Connected> {
-    dial_boxed(to, settings).await
+    dial_around(to, settings, None).await
 }
 
-/// Not `async`, so that the dial is compiled once for all transports. The public future has to stay `Sync`.
-fn dial_boxed(
+/// Like [`dial`], and avoids a fault of the path if it can.
+// Not `async`, so that the dial is compiled once for all transports. The public future has to stay `Sync`.
+#[doc(hidden)]
+pub fn dial_around(
     to: &Addr,
     settings: Settings,
+    fault: Option<PathFault>,
 ) -> Pin<Box<dyn Future<Output = Result<Connected>> + Send + Sync + '_>> {
     Box::pin(async move {
         let addrs = HostPort::resolve_to_dial(to).await?;
-        race(addrs, move |addr| connect(addr, settings)).await.map_err(|source| failure(to, source))
+        race(addrs, move |addr| connect(addr, settings, fault))
+            .await
+            .map_err(|source| failure(to, source))
     })
 }
 
-async fn connect(to: SocketAddr, settings: Settings) -> io::Result<Connected> {
+async fn connect(
+    to: SocketAddr,
+    settings: Settings,
+    fault: Option<PathFault>,
+) -> io::Result<Connected> {
     let socket = settings.socket(to)?;
     // The kernel chooses a local port. Without this option no listener could use that port until a
     // minute after the conn has ended. On Windows the option would let two sockets share the port.
     #[cfg(unix)]
     socket.set_reuseaddr(true)?;
+    // A stalled flow needs nothing more, since each socket gets a new port.
+    if fault == Some(PathFault::DropsLargePackets) {
+        request_option("mss", limit_segments(&socket));
+    }
     let stream = socket.connect(to).await.map_err(|source| interface_error(to, source))?;
     set_up(stream, &settings)
+}
+
+/// Makes the segments fit the smallest MTU of IPv6. The SYN announces the limit, so it holds in both directions.
+#[cfg(unix)]
+fn limit_segments(socket: &TcpSocket) -> io::Result<()> {
+    const MAX_SEGMENT: u32 = 1200;
+    socket2::SockRef::from(socket).set_tcp_mss(MAX_SEGMENT)
+}
+
+#[cfg(not(unix))]
+fn limit_segments(_: &TcpSocket) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 fn set_up(stream: TcpStream, settings: &Settings) -> io::Result<Connected> {
@@ -77,9 +104,22 @@ pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpSocket;
-
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn only_a_path_that_drops_large_packets_gets_small_segments() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = Addr::new("tcp", &listener.local_addr().unwrap().to_string()).unwrap();
+        for fault in [Some(PathFault::DropsLargePackets), Some(PathFault::Stalled), None] {
+            let dialled = dial_around(&addr, Settings::default(), fault).await.unwrap();
+            let (accepted, _) = listener.accept().await.unwrap();
+            for stream in [&dialled.stream, &accepted] {
+                let segment = socket2::SockRef::from(stream).tcp_mss().unwrap();
+                assert_eq!(segment <= 1200, fault == Some(PathFault::DropsLargePackets));
+            }
+        }
+    }
 
     #[tokio::test]
     async fn a_conn_to_itself_leaves_its_port_free() {

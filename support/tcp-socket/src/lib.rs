@@ -20,6 +20,8 @@ pub mod tls;
 
 pub use connected::Connected;
 pub use dial::dial;
+#[doc(hidden)]
+pub use dial::dial_around;
 pub use listen::ListeningSocket;
 pub use proxy_protocol::ProxyProtocol;
 pub use settings::Settings;

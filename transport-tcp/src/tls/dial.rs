@@ -8,7 +8,7 @@ use std::{io, net::Ipv4Addr};
 
 use rumormill_identity::tls::handshake_error;
 use rumormill_tcp_socket::Connected;
-use rumormill_transport_api::{Addr, Error, HostPort, Result, Target};
+use rumormill_transport_api::{Addr, Error, HostPort, PathFault, Result, Target};
 use rustls::pki_types::ServerName;
 
 use super::{FACTORY, PROTOCOL, Settings, TlsConfig, TlsConn, conn};
@@ -17,11 +17,12 @@ pub(super) async fn dial(
     target: &Target,
     config: &TlsConfig,
     settings: Settings,
+    fault: Option<PathFault>,
 ) -> Result<TlsConn> {
     let host = HostPort::parse_named(&target.addr)?.certificate_name();
     // An expectation that TLS cannot check is refused before anything is opened.
     server_name(config.tls.server_name(target, &host, (Ipv4Addr::UNSPECIFIED, 0).into())?)?;
-    let connected = rumormill_tcp_socket::dial(&target.addr, settings.tcp).await?;
+    let connected = rumormill_tcp_socket::dial_around(&target.addr, settings.tcp, fault).await?;
     handshake(target, &host, config, connected, &settings).await
 }
 

@@ -7,7 +7,9 @@ use rumormill_identity::{
     tls::{handshake_error, node_of},
 };
 use rumormill_tcp_socket::tls::split;
-use rumormill_transport_api::{Addr, Error, Expect, HostPort, PeerIdentity, Result, Target};
+use rumormill_transport_api::{
+    Addr, Error, Expect, HostPort, PathFault, PeerIdentity, Result, Target,
+};
 use rustls::pki_types::ServerName;
 
 use super::{FACTORY, Settings, TlsConfig, WssConn};
@@ -22,6 +24,7 @@ pub(super) async fn dial(
     target: &Target,
     config: &TlsConfig,
     settings: &Settings,
+    fault: Option<PathFault>,
 ) -> Result<WssConn> {
     let addr = &target.addr;
     let host_port = HostPort::parse_named(&target.addr)?;
@@ -34,7 +37,7 @@ pub(super) async fn dial(
     let either = config.nodes_and_web.as_ref().filter(|_| web_servers.is_none());
     let name = server_name(if either.is_some() { host.clone() } else { expected.clone() })?;
     let (connected, mut info) =
-        connect(addr, FACTORY.scheme, settings.caps(), &settings.ws).await?;
+        connect(addr, FACTORY.scheme, settings.caps(), &settings.ws, fault).await?;
     let tls = either.unwrap_or(&dialing.connector).connect(name, connected.stream).await;
     let mut tls = tls.map_err(|error| failure(addr, error))?;
     let certificates = tls.get_ref().1.peer_certificates().unwrap_or_default();
