@@ -185,8 +185,9 @@ impl Conn<'_> {
     /// Makes this the conn of its role, unless another one has precedence.
     fn begin(&self, role: ConnRole) {
         let endpoint = self.endpoint;
-        let ConnContext { peer, link, session, offer, is_dialled, .. } = &**self.context;
+        let ConnContext { peer, link, session, offer, key, is_dialled, .. } = &**self.context;
         peer.on_features_stated(session.theirs.session, offer.features);
+        peer.set_answers_probes(key.is_some() && offer.features.contains(Features::PATH_PROBES));
         if let Some(addr) = link.route() {
             peer.with_routes(|routes| routes.set_answered(addr, true));
         }
@@ -327,6 +328,7 @@ impl Conn<'_> {
             tracing::debug!("the conn of an older receiver has ended while its inbox was full");
             peer.transfers.fail(|| TransferError::Lost);
         }
+        self.context.note_stall(link);
         self.context.note_stuck_frames(link);
         let Unacked { retransmits, lost } =
             link.lock().sent_frames.take_unacked(ack_timeouts, Instant::now());

@@ -1,5 +1,6 @@
 //! Dials the addresses of a peer, several at once if the first ones are slow.
 
+pub(crate) mod attempt;
 pub(crate) mod budget;
 pub(crate) mod check;
 pub(crate) mod connector;
@@ -20,6 +21,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::{
     conn::limit::LimitReached,
     dial::{
+        attempt::Goal,
         open::open_conn,
         policy::DialDenied,
         race::{ATTEMPT_DELAY, Race},
@@ -27,11 +29,14 @@ use crate::{
     },
     endpoint::{error::Error, inner::EndpointInner},
     frame::Lane,
-    handshake::{self, Established},
+    handshake::{self, Established, conn::HandshakeConn},
     peer::{
         Peer,
         conns::ConnRole,
-        route::{Stranger, health::Failure},
+        route::{
+            Stranger,
+            health::{DialPlan, Failure},
+        },
         status::dial_problem,
     },
     stats::transport::Latency,
@@ -64,8 +69,18 @@ impl EndpointInner {
         expected: Option<&'a Arc<Peer>>,
         lane: Lane,
     ) -> BoxFuture<'a, Result<Established, Error>> {
+        self.connect_as_planned(addr, expected, lane, DialPlan::default())
+    }
+
+    fn connect_as_planned<'a>(
+        &'a self,
+        addr: &'a Addr,
+        expected: Option<&'a Arc<Peer>>,
+        lane: Lane,
+        plan: DialPlan,
+    ) -> BoxFuture<'a, Result<Established, Error>> {
         let deadline = Instant::now() + self.dial_timeout();
-        Box::pin(self.dial_and_authenticate(addr, expected, lane, deadline))
+        Box::pin(self.dial_and_authenticate(addr, expected, lane, plan, deadline))
     }
 
     fn dial_timeout(&self) -> Duration {
@@ -80,7 +95,8 @@ impl EndpointInner {
     ) -> BoxFuture<'a, Result<Established, Error>> {
         let deadline = Instant::now() + self.config.timeouts.dial;
         let dial = move |addr: Addr| async move {
-            self.dial_and_authenticate(&addr, None, Lane::Urgent, deadline).await
+            self.dial_and_authenticate(&addr, None, Lane::Urgent, DialPlan::default(), deadline)
+                .await
         };
         let attempt = move || async move {
             let dialled = dial(addr.clone()).await;
@@ -115,6 +131,7 @@ impl EndpointInner {
         addr: &Addr,
         expected: Option<&Arc<Peer>>,
         lane: Lane,
+        plan: DialPlan,
         deadline: Instant,
     ) -> Result<Established, Error> {
         let transport = self.transport(addr)?;
@@ -134,13 +151,13 @@ impl EndpointInner {
         let busy = |LimitReached { limit }| Error::Busy { limit };
         let permit = self.conn_limiter.acquire(deadline).await.map_err(busy)?;
         let dialling = async {
-            match open_conn(&transport, &target).await {
+            match open_conn(&transport, &target, plan.fault).await {
                 // The transport knows no node ids, or a proxy decrypts. The handshake then proves the node,
                 // and frames are encrypted unless the conn has a proof of that very node.
                 Err(TransportError::Unsupported { .. }) if target.expect != Expect::Any => {
                     tracing::debug!(%addr, "the transport cannot prove the node; the handshake will");
                     target.expect = Expect::Any;
-                    open_conn(&transport, &target).await
+                    open_conn(&transport, &target, plan.fault).await
                 }
                 dialled => dialled,
             }
@@ -148,8 +165,11 @@ impl EndpointInner {
         let conn = timeout_at(deadline, dialling).await.map_err(|_| timed_out())??;
         let dialled = Instant::now();
         counters.record_latency(Latency::Dial, dialled - since);
+        let mut conn = HandshakeConn::new(self, conn);
+        conn.probed_dial = plan.needs_probe.then_some(since);
         let mut established =
-            handshake::initiate(self, conn, permit, addr, expected, lane, deadline).await?;
+            handshake::initiate(conn, permit, addr, expected, lane, deadline).await?;
+        established.has_small_packets = plan.has_small_packets();
         established.instead_of =
             expected.filter(|peer| !Arc::ptr_eq(peer, &established.peer)).cloned();
         counters.record_latency(Latency::Handshake, dialled.elapsed());
@@ -163,13 +183,13 @@ impl EndpointInner {
         addrs: &[Addr],
         peer: &Arc<Peer>,
         role: ConnRole,
-        until: Option<Instant>,
+        goal: Goal,
     ) -> Option<(Established, Addr)> {
         let mut race = Race::new();
         let mut waiting = addrs.iter();
         loop {
             match waiting.next() {
-                Some(addr) => race.start(addr, self.attempt(addr, peer, role, until)),
+                Some(addr) => race.start(addr, self.attempt(addr, peer, role, goal)),
                 None if race.is_empty() => return None,
                 None => (),
             }
@@ -185,22 +205,6 @@ impl EndpointInner {
                 None => (),
             }
         }
-    }
-
-    /// Dials a single address, until this time if it is given.
-    async fn attempt(
-        &self,
-        addr: &Addr,
-        peer: &Arc<Peer>,
-        role: ConnRole,
-        until: Option<Instant>,
-    ) -> Result<Established, Error> {
-        tracing::debug!(%addr, ?role, "dialling");
-        let since = Instant::now();
-        let dialling = self.connect(addr, Some(peer), role.handshake_lane());
-        let until = until.unwrap_or_else(|| since + 2 * self.dial_timeout());
-        let timed_out = |_| Error::Timeout { addr: addr.clone(), after: since.elapsed() };
-        timeout_at(until, dialling).await.unwrap_or_else(|elapsed| Err(timed_out(elapsed)))
     }
 
     /// Notes that `addr` leads to the peer, and that the addresses that were dialled before and
@@ -233,8 +237,8 @@ impl EndpointInner {
     fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &Error) {
         self.count_failed_dial(addr, error);
         let problem = dial_problem(error);
-        // A reached limit of conns says nothing about the route.
-        if !matches!(error, Error::Busy { .. }) {
+        // A reached limit of conns says nothing about the route, and a lost probe is noted already.
+        if !matches!(error, Error::Busy { .. }) && !error.is_probe_lost() {
             if peer.id.is_main()
                 && peer.with_routes(|routes| routes.works(addr))
                 && self.is_refusal(addr, error)

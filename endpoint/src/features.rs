@@ -61,6 +61,8 @@ impl Features {
     pub const CHECKS: Self = Self(1 << 9);
     /// Requests of named protocols carry metadata.
     pub const METADATA: Self = Self(1 << 10);
+    /// A listener answers a path probe during the handshake of a stream.
+    pub const PATH_PROBES: Self = Self(1 << 11);
     /// The peer is a client, which only calls the members. This is a role, so it is not among
     /// [`SUPPORTED`](Self::SUPPORTED).
     pub const IS_CLIENT: Self = Self(1 << 12);
@@ -168,6 +170,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::CRASHES, "crashes"),
     (Features::CHECKS, "checks"),
     (Features::METADATA, "metadata"),
+    (Features::PATH_PROBES, "path-probes"),
     (Features::IS_CLIENT, "is-client"),
     (Features::CLIENTS, "clients"),
     (Features::LARGE_STATE, "large-state"),

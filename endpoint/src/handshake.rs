@@ -18,6 +18,7 @@ pub(crate) mod conn;
 mod initiator;
 pub mod message;
 pub(crate) mod offer;
+pub(crate) mod path_probe;
 pub mod refusal_message;
 mod responder;
 
@@ -63,6 +64,8 @@ pub(crate) struct Established {
     pub(crate) peer: Arc<Peer>,
     /// The peer that was dialled, if another one has answered.
     pub(crate) instead_of: Option<Arc<Peer>>,
+    /// Whether the conn was dialled for a path that drops large packets.
+    pub(crate) has_small_packets: bool,
     pub(crate) session: Arc<Session>,
     /// The session key; `None` if either side can agree on none.
     pub(crate) key: Option<Arc<SessionKey>>,
@@ -275,6 +278,7 @@ impl HandshakeConn<'_> {
         Established {
             peer: data.peer,
             instead_of: None,
+            has_small_packets: false,
             session: data.session,
             key: data.key,
             offer: self.peer_offer,

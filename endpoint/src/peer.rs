@@ -149,6 +149,8 @@ struct PeerState {
     accepted_at: Option<Instant>,
     /// When a handshake over datagrams last got a reply, and so more time.
     dial_extended_at: Option<Instant>,
+    /// Until when a handshake that is under way may bring a new stream.
+    stream_expected_until: Option<Instant>,
     /// When a conn was closed last because it had no usable key.
     key_lost_at: Option<Instant>,
     /// The session in which the peer was authenticated.
@@ -162,6 +164,7 @@ struct PeerState {
     conns: PeerConns,
     /// Whether a stream has led to the peer, which may then come again in the same way.
     has_had_stream: bool,
+    answers_probes: bool,
     /// The features that the peer advertises, and for which of its sessions.
     advertised_features: Option<(u64, Features)>,
     /// All its conns, including those that are closing.
@@ -635,6 +638,9 @@ impl Peer {
         if state.is_forgotten {
             return Err(Declined);
         }
+        if role.delivery() == Delivery::Stream {
+            state.stream_expected_until = None;
+        }
         state.conns.offer(role, link).inspect(|_| self.on_conns_changed(&mut state))
     }
 
@@ -671,6 +677,7 @@ impl Peer {
     /// Returns the routes that are better for `role` than the one of its conn; none if no conn
     /// carries its lane.
     pub(crate) fn better_routes(&self, role: ConnRole) -> Vec<Addr> {
+        let answers_probes = self.answers_probes();
         let state = self.lock();
         if state.is_forgotten || !self.id.is_main() || !state.conns.carries(role.lane()) {
             return Vec::new();
@@ -680,13 +687,26 @@ impl Peer {
         match state.conns.link(role).map(|link| (link.route(), link.scope())) {
             // Any direct route is better than a relayed conn, whichever side has dialled that.
             None | Some((_, Scope::Relayed)) => routes.better_than(None, delivery),
-            Some((Some(route), _)) => routes.better_than(Some(route), delivery),
+            Some((Some(route), _)) => {
+                let mut better = routes.better_than(Some(route), delivery);
+                // Its own path may carry full packets again.
+                if answers_probes && state.conns.link(role).is_some_and(|it| it.has_small_packets())
+                {
+                    better.push(route.clone());
+                }
+                better
+            }
             // The peer has chosen the route, in its own order of preference. If each side insisted
             // on its order, they would replace each other's conns for ever; only routes within the
             // machine come first for both.
             Some((None, Scope::Network)) => routes.local(delivery),
             Some((None, Scope::Machine)) => Vec::new(),
         }
+    }
+
+    /// Whether `role` has a conn of its own that is not relayed.
+    pub(crate) fn has_direct_conn(&self, role: ConnRole) -> bool {
+        self.lock().conns.link(role).is_some_and(|link| link.scope() != Scope::Relayed)
     }
 
     /// Whether the peer may become unreachable when `link` is closed: the peer has dialled it, and

@@ -38,6 +38,8 @@ pub(crate) struct Link {
     max_packet: usize,
     state: AtomicU8,
     is_replaced: AtomicBool,
+    /// Whether this node has dialled it for a path that drops large packets.
+    has_small_packets: AtomicBool,
     /// Whether an ack is overdue, and no other conn to the peer answers.
     is_stalled: AtomicBool,
     /// The lanes that it carries now. The peer sets them when its conns change.
@@ -108,6 +110,7 @@ impl Link {
             max_packet: info.caps.packet,
             state: AtomicU8::new(OPEN),
             is_replaced: AtomicBool::new(false),
+            has_small_packets: AtomicBool::new(false),
             is_stalled: AtomicBool::new(false),
             lanes: AtomicLanes::default(),
             ack_awaited: Notify::new(),
@@ -197,6 +200,14 @@ impl Link {
 
     pub(crate) fn is_replaced(&self) -> bool {
         self.is_replaced.load(SeqCst)
+    }
+
+    pub(crate) fn set_small_packets(&self, has_small_packets: bool) {
+        self.has_small_packets.store(has_small_packets, SeqCst);
+    }
+
+    pub(crate) fn has_small_packets(&self) -> bool {
+        self.has_small_packets.load(SeqCst)
     }
 
     /// Whether this conn was opened later than `other`.

@@ -13,7 +13,7 @@ impl ConnContext {
     pub(crate) fn note_stuck_frames(&self, link: &Link) {
         let stuck = link.lock().sent_frames.stuck(Instant::now());
         if let Some(stuck) = stuck.filter(|_| !self.is_lossy())
-            && self.peer.with_health(link.addr(), |health| health.on_stuck(stuck))
+            && self.peer.with_health(link.addr(), |health| health.on_stuck(stuck, Instant::now()))
         {
             self.shared.warn_of_mtu(&self.peer, link.addr(), stuck.len);
         }

@@ -9,9 +9,13 @@ use std::{future::pending, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    conn::{context::ConnContext, link::Link},
+    conn::{
+        context::ConnContext,
+        link::{Link, Scope},
+    },
     dial::requests::DialReason,
     features::Features,
+    flow::PROGRESS_TIMEOUT,
     peer::conns::ConnRole,
 };
 
@@ -25,9 +29,7 @@ impl ConnContext {
         let read = self.shared.config.timeouts.read;
         loop {
             self.overdue(read * OVERDUE_PERCENT / 100).await;
-            // If a new conn has not helped, the link is slow. Only the timeout ends this one.
-            let now = Instant::now();
-            if self.peer.with_routes(|routes| routes.any(|it| it.was_bypassed_within(read, now))) {
+            if self.is_only_slow() {
                 sleep_until(Instant::now() + read).await;
             } else if self.is_bypassed(role, read * GRACE_PERCENT / 100).await {
                 tracing::debug!("the conn has stalled, and the peer answers on another one");
@@ -36,6 +38,49 @@ impl ConnContext {
                     .with_health(self.link.addr(), |health| health.on_bypassed(Instant::now()));
             }
         }
+    }
+
+    /// Blames the route of a stream that ends or is replaced by this one, if it was silent while the peer answered.
+    pub(super) fn note_stall(&self, link: &Link) {
+        let peer = &self.peer;
+        let now = Instant::now();
+        let overdue_at = {
+            let state = link.lock();
+            // A peer that waits for its inbox only repeats its acks, and seldom.
+            let is_read = !state.sent_frames.is_bulk_ack_repeated();
+            let Some(expected) = state.sent_frames.next_ack_at().filter(|_| is_read) else {
+                return;
+            };
+            expected.max(state.pending_acks.last_busy()) + PROGRESS_TIMEOUT
+        };
+        let is_direct_stream = !self.is_lossy() && link.scope() != Scope::Relayed;
+        let is_same_session = peer.live_session() == Some(self.session.theirs.session);
+        if overdue_at > now || !is_direct_stream || !is_same_session {
+            return;
+        }
+        let links: Vec<_> = peer.with_conns(|conns| conns.links().cloned().collect());
+        let has_answered = |other: &&Arc<Link>| other.lock().sent_frames.worked_at() >= overdue_at;
+        let Some(other) = links.iter().filter(has_answered).max_by_key(|it| it.since()) else {
+            return;
+        };
+        if peer.with_health(link.addr(), |health| health.on_stalled(link.since(), now)) {
+            tracing::info!(
+                node = %peer.node(),
+                stalled = %link.addr(),
+                answers_at = %other.addr(),
+                "traffic leaves a connection that has stalled, since the peer answers on another"
+            );
+        }
+    }
+
+    /// Whether a new conn has just failed to help, so that the link is slow. Only the timeout ends this one then.
+    fn is_only_slow(&self) -> bool {
+        let read = self.shared.config.timeouts.read;
+        let now = Instant::now();
+        self.peer.with_routes(|routes| {
+            !routes.health(self.link.addr()).explains_stall(self.link.since())
+                && routes.any(|health| health.was_bypassed_within(read, now))
+        })
     }
 
     /// Waits until a frame has had no ack for `patience`, and the ack cannot be queued behind other frames.
@@ -74,6 +119,8 @@ impl ConnContext {
             links
         };
         others().iter().chain([link]).for_each(|link| link.probe());
+        // The routes to a peer often share their path.
+        peer.with_routes(|routes| routes.for_each(|health| health.on_overdue(since)));
         shared.dials.request_dial(peer, role, DialReason::Doubt);
         if self.may_dial_too(role) {
             shared.dials.request_dial(peer, role.substitute(), DialReason::Doubt);
@@ -84,6 +131,8 @@ impl ConnContext {
                 answered_elsewhere = Some(Instant::now());
             }
             match answered_elsewhere {
+                // The frames would stall another conn on the same path, just before the right one is there.
+                Some(_) if peer.expects_stream() && !link.is_replaced() => (),
                 Some(answered) if answered.elapsed() >= grace => {
                     let is_dead = |link: &&Arc<Link>| !has_answered(link) && !is_busy(link);
                     others().iter().filter(is_dead).for_each(|dead| dead.abort());
@@ -99,6 +148,9 @@ impl ConnContext {
             }
             sleep_until(Instant::now() + grace / CHECKS_PER_GRACE).await;
         }
+        peer.with_routes(|routes| {
+            routes.for_each(|health| health.on_late_ack(since, Instant::now()))
+        });
         link.set_stalled(false);
         false
     }

@@ -9,6 +9,7 @@ use rumormill_transport_api::Addr;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
+    dial::attempt::Goal,
     endpoint::inner::EndpointInner,
     handshake::Established,
     peer::{Peer, conns::ConnRole},
@@ -24,11 +25,12 @@ impl EndpointInner {
         addrs: &[Addr],
         peer: &Arc<Peer>,
         role: ConnRole,
-        until: Option<Instant>,
+        goal: Goal,
     ) -> Option<(Established, Addr)> {
         let mut _turn = None;
         if peer.is_in_doubt() && !peer.has_bulk_work() && !addrs.is_empty() {
-            let deadline = until.unwrap_or_else(|| Instant::now() + self.config.timeouts.dial);
+            let deadline =
+                goal.deadline().unwrap_or_else(|| Instant::now() + self.config.timeouts.dial);
             tokio::select! {
                 biased;
                 () = peer.until(|peer| !peer.is_in_doubt()) => (),
@@ -42,6 +44,6 @@ impl EndpointInner {
                 }
             }
         }
-        self.dial_fastest(addrs, peer, role, until).await
+        self.dial_fastest(addrs, peer, role, goal).await
     }
 }

@@ -12,14 +12,22 @@ use tracing::Instrument;
 
 use crate::{
     conn::run_connection,
-    dial::requests::{DialReason, DialRequest},
+    dial::{
+        attempt::Goal,
+        requests::{DialReason, DialRequest},
+    },
     endpoint::{
         error::TransferError,
         inner::{EndpointInner, Event},
     },
     frame::Lane,
     handshake::Established,
-    peer::{Peer, conns::ConnRole, outbox::QueuePositions, route::health::search_delay},
+    peer::{
+        Peer,
+        conns::ConnRole,
+        outbox::QueuePositions,
+        route::health::{RouteHealth, search_delay},
+    },
     stats::Dropped,
 };
 
@@ -134,6 +142,7 @@ async fn restore(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRole) 
     };
     peer.with_conns(|conns| conns.end_restoring(role));
     if let Some((established, addr)) = found {
+        peer.with_health(&addr, RouteHealth::on_restored);
         endpoint.run_dialled(*established, addr, role).await;
     }
 }
@@ -145,7 +154,7 @@ async fn try_routes(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRol
     let found = tokio::select! {
         biased;
         () = endpoint.tasks.closed() => None,
-        found = endpoint.dial_in_turn(&addrs, &peer, role, None) => found,
+        found = endpoint.dial_in_turn(&addrs, &peer, role, Goal::AnyRoute) => found,
     };
     peer.with_conns(|conns| conns.end_restoring(role));
     if let Some((established, addr)) = found {
@@ -168,7 +177,9 @@ async fn dial_again(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRol
     let link = peer.with_conns(|conns| conns.link(role).cloned());
     let current = link.as_ref().and_then(|link| link.route());
     let mut addrs = peer.with_routes(|routes| routes.to_try(role.delivery(), Instant::now()));
-    addrs.sort_by_key(|addr| Some(addr) == current);
+    // The peer may have dialled the current conn, and must not be drawn back to a route that keeps stalling.
+    let has_stalled = |addr: &Addr| peer.with_health(addr, |it| it.has_stalled(Instant::now()));
+    addrs.sort_by_cached_key(|addr| (Some(addr) == current, has_stalled(addr)));
     replace_conn(&endpoint, &peer, role, &addrs).await;
 }
 
@@ -178,7 +189,7 @@ async fn dial_watched(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnR
     let dialled = tokio::select! {
         biased;
         () = endpoint.tasks.closed() => None,
-        dialled = endpoint.dial_in_turn(&addrs, &peer, role, None) => dialled,
+        dialled = endpoint.dial_in_turn(&addrs, &peer, role, Goal::AnyRoute) => dialled,
     };
     peer.end_watch_dial();
     if let Some((established, addr)) = dialled {
@@ -196,7 +207,7 @@ async fn replace_conn(
     let dialled = tokio::select! {
         biased;
         () = endpoint.tasks.closed() => None,
-        dialled = endpoint.dial_in_turn(addrs, peer, role, None) => dialled,
+        dialled = endpoint.dial_in_turn(addrs, peer, role, Goal::AnyRoute) => dialled,
     };
     if let Some((established, addr)) = dialled {
         endpoint.run_dialled(established, addr, role).await;
@@ -266,7 +277,9 @@ impl EndpointInner {
         }
         let routes =
             if up.is_empty() { peer.with_routes(|routes| routes.to_try(own, now)) } else { up };
-        if let Some((established, addr)) = self.dial_in_turn(&routes, peer, role, None).await {
+        if let Some((established, addr)) =
+            self.dial_in_turn(&routes, peer, role, Goal::AnyRoute).await
+        {
             return DialOutcome::Connected(Box::new(established), addr);
         }
         // A route that was down may be up again, which only a dial can tell.
@@ -295,17 +308,26 @@ impl EndpointInner {
                 attempt = 0;
                 continue;
             }
-            let better = peer.better_routes(role);
+            let mut better = peer.better_routes(role);
             if better.is_empty() {
                 break;
+            }
+            let has_conn = peer.has_direct_conn(role);
+            let now = Instant::now();
+            better.retain(|addr| {
+                // Any stream that delivers is better than none.
+                !peer.with_health(addr, |it| it.is_avoided(now) && (has_conn || it.is_unfit()))
+            });
+            if better.is_empty() {
+                continue;
             }
             // A better route is not worth evicting the conn of another peer.
             if !self.conn_limiter.has_room() || peer.with_conns(|conns| conns.is_dialling(role)) {
                 continue;
             }
             // All together get the time of one dial.
-            let until = Some(Instant::now() + self.config.timeouts.dial);
-            if let Some((established, addr)) = self.dial_in_turn(&better, peer, role, until).await {
+            let goal = Goal::BetterRoute { until: Instant::now() + self.config.timeouts.dial };
+            if let Some((established, addr)) = self.dial_in_turn(&better, peer, role, goal).await {
                 return Some((Box::new(established), addr));
             }
         }
@@ -353,6 +375,7 @@ impl EndpointInner {
     ) {
         let peer = established.peer.clone();
         let link = established.link(Some(addr));
+        link.set_small_packets(established.has_small_packets);
         // A transport may have conns of both kinds.
         if ConnRole::of_conn(established.info.caps.delivery, role.handshake_lane()) != role {
             peer.with_conns(|conns| conns.set_substituted(role));

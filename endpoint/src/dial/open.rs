@@ -1,19 +1,28 @@
 //! Opens a conn of a transport whose listener or socket may be busy.
 
 use rumormill_transport_api::{
-    Addr, AnyConn, AnyTransport, Delivery, End, Error, Listener, Target, Transport, backoff_delay,
+    Addr, AnyConn, AnyTransport, Delivery, End, Error, Listener, PathFault, Target, Transport,
+    backoff_delay,
 };
 use tokio::time::{Instant, sleep_until};
 
 use crate::dial::race::ATTEMPT_DELAY;
 
 /// Dials `target`. The caller sets the deadline.
-pub(crate) async fn open_conn(transport: &AnyTransport, target: &Target) -> Result<AnyConn, Error> {
+pub(crate) async fn open_conn(
+    transport: &AnyTransport,
+    target: &Target,
+    fault: Option<PathFault>,
+) -> Result<AnyConn, Error> {
     let caps = transport.caps();
     let mut target = target.clone();
     let mut failures = 0;
     loop {
-        match transport.dial(&target).await {
+        let dialled = match fault {
+            Some(fault) => transport.redial(&target, fault).await,
+            None => transport.dial(&target).await,
+        };
+        match dialled {
             // There is a conn from that listener to the peer already, or another task is dialling one. Or a name
             // has turned out to be of another family than the listener. Or the listener has ended, as in a close.
             Err(Error::Busy { .. } | Error::Unsupported { .. } | Error::Address { .. })

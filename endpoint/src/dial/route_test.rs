@@ -15,7 +15,11 @@ use crate::{
         link::{Link, MAX_NETWORK_DELAY},
         run_connection,
     },
-    endpoint::{Endpoint, error::Error, inner::EndpointInner},
+    endpoint::{
+        Endpoint,
+        error::{DROPS_LONG, Error},
+        inner::EndpointInner,
+    },
     frame::{HEAD, Lane, PAYLOAD_HEAD},
     peer::{Peer, conns::ConnRole, status::dial_problem},
 };
@@ -208,5 +212,3 @@ const MAX_PROBE: usize = 16 << 10;
 /// The parts of the read timeout. Over datagrams, each has a probe of its own. The first one ends before a conn
 /// counts as stalled.
 const ROUNDS: u32 = 4;
-const DROPS_LONG: &str = "short messages pass and long ones do not, so the path seems to drop full packets; \
-    check the MTU of tunnels, and that firewalls pass ICMP";

@@ -9,7 +9,7 @@ use crate::{
     conn::{limit::LimitReached, link::Scope, run_connection},
     endpoint::{Endpoint, clock::saturating_add, error::Error, inner::EndpointInner},
     frame::Lane,
-    handshake::{self, Established},
+    handshake::{self, Established, conn::HandshakeConn},
     peer::conns::ConnRole,
 };
 
@@ -55,8 +55,15 @@ impl Endpoint {
         let busy = |LimitReached { limit }| Error::Busy { limit };
         let permit = inner.conn_limiter.acquire(deadline).await.map_err(busy)?;
         let lane = Lane::Urgent;
-        let established =
-            handshake::initiate(inner, conn, permit, &addr, Some(&peer), lane, deadline).await?;
+        let established = handshake::initiate(
+            HandshakeConn::new(inner, conn),
+            permit,
+            &addr,
+            Some(&peer),
+            lane,
+            deadline,
+        )
+        .await?;
         inner.counters.links.dialled.add(1);
         let cloned = inner.clone();
         inner.tasks.spawn(async move { run_relayed(&cloned, Some(addr), lane, established).await });

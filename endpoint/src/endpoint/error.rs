@@ -95,6 +95,9 @@ pub(crate) const OTHER_CLUSTER: &str =
 /// The [`NoPeer`](Error::NoPeer) problem of a node that knows another process with this node's key.
 pub(crate) const SAME_KEY: &str =
     "another process uses the key of this node; give each node its own";
+/// The [`NoPeer`](Error::NoPeer) problem of a path that has lost a long probe.
+pub(crate) const DROPS_LONG: &str = "short messages pass and long ones do not, so the path seems to drop full packets; \
+    check the MTU of tunnels, and that firewalls pass ICMP";
 
 impl Error {
     /// Whether the address that was dialled leads to this node itself.
@@ -125,6 +128,11 @@ impl Error {
     #[must_use]
     pub fn is_other_cluster(&self) -> bool {
         matches!(self, Self::NoPeer { problem, .. } if *problem == OTHER_CLUSTER)
+    }
+
+    /// Whether the peer has answered a dial, but not its path probe.
+    pub(crate) fn is_probe_lost(&self) -> bool {
+        matches!(self, Self::NoPeer { problem, .. } if *problem == DROPS_LONG)
     }
 
     /// Whether the node at the address has another key than the expected one.

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     conn::{in_use::InUse, link::Scope},
-    dial::requests::DialReason,
+    dial::{attempt::Goal, requests::DialReason},
     endpoint::{Endpoint, PeerInfo, error::RequestFailure, inner::EndpointInner},
     peer::{Membership, Peer, Presence, conns::ConnRole},
     restraint::Restraint,
@@ -143,7 +143,7 @@ impl EndpointInner {
             }
             let addrs =
                 peer.with_routes(|routes| routes.to_search(role.delivery(), Instant::now()));
-            let dialling = pin!(self.dial_fastest(&addrs, peer, role, None));
+            let dialling = pin!(self.dial_fastest(&addrs, peer, role, Goal::AnyRoute));
             if let Some((established, addr)) = self.tasks.in_runtime(dialling).await {
                 let inner = self.clone();
                 let (notice, in_use) = InUse::new();

@@ -60,6 +60,8 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) turn: Option<Arc<Turn>>,
     /// Resolves if the conn has to make way for a newer one before its dialer has shown a cookie.
     pub(crate) eviction: Option<oneshot::Receiver<()>>,
+    /// If the path has to pass a probe, when the dial has begun.
+    pub(crate) probed_dial: Option<Instant>,
     pub(crate) began: Instant,
     /// The bytes received so far.
     received_bytes: usize,
@@ -75,6 +77,8 @@ pub(crate) enum HandshakeError {
     Tls,
     /// The peer did not reply in time, or it was sent a challenge and the conn is not kept.
     Silent,
+    /// The peer has answered, but not to a path probe.
+    ProbeLost,
     /// The peer has sent an invalid or unexpected message.
     Rejected(Rejected),
     /// This node does not admit the peer.
@@ -133,14 +137,14 @@ impl From<ExchangeError> for HandshakeError {
 pub(crate) type HandshakeResult<T> = Result<T, HandshakeError>;
 
 impl<'a> HandshakeConn<'a> {
-    pub(crate) fn new(endpoint: &'a EndpointInner, conn: AnyConn, dialled: Option<Addr>) -> Self {
+    pub(crate) fn new(endpoint: &'a EndpointInner, conn: AnyConn) -> Self {
         let Conn { info, reader, writer } = conn;
         Self {
             endpoint,
             info,
             reader,
             writer,
-            dialled,
+            dialled: None,
             arrived: Vec::new(),
             early: Vec::new(),
             nonce: Nonce::default(),
@@ -151,6 +155,7 @@ impl<'a> HandshakeConn<'a> {
             rules: endpoint.rules_version(),
             turn: None,
             eviction: None,
+            probed_dial: None,
             began: Instant::now(),
             received_bytes: 0,
         }

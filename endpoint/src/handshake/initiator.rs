@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_transport_api::{Addr, AnyConn};
+use rumormill_transport_api::Addr;
 use tokio::{
     sync::MutexGuard,
     time::{Instant, timeout_at},
@@ -24,7 +24,7 @@ use crate::{
     conn::limit::Permit,
     dial::race::begin_confirming,
     endpoint::{
-        error::{Error, NO_LISTENER, OTHER_CLUSTER, OTHER_NODE, OWN_NODE, SAME_KEY},
+        error::{DROPS_LONG, Error, NO_LISTENER, OTHER_CLUSTER, OTHER_NODE, OWN_NODE, SAME_KEY},
         inner::EndpointInner,
     },
     features::Features,
@@ -42,16 +42,16 @@ use crate::{
 ///
 /// Not cancel-safe: dropping the future drops the conn.
 pub(crate) async fn initiate(
-    endpoint: &EndpointInner,
-    conn: AnyConn,
+    mut conn: HandshakeConn<'_>,
     permit: Permit,
     addr: &Addr,
     expected: Option<&Arc<Peer>>,
     lane: Lane,
     deadline: Instant,
 ) -> Result<Established, Error> {
+    let endpoint = conn.endpoint;
     let after = endpoint.config.timeouts.dial;
-    let mut conn = HandshakeConn::new(endpoint, conn, Some(addr.clone().without_options()));
+    conn.dialled = Some(addr.clone().without_options());
     let span = debug_span!("handshake", %addr, ?lane);
     let error = match conn.run_initiator(expected, lane, deadline).instrument(span).await {
         Ok(data) => {
@@ -81,6 +81,7 @@ fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> Error {
         HandshakeError::NoRoom(error) => return error,
         HandshakeError::Ended => HUNG_UP,
         HandshakeError::NoListener => NO_LISTENER,
+        HandshakeError::ProbeLost => DROPS_LONG,
         HandshakeError::Tls => SPEAKS_TLS,
         HandshakeError::Forgotten => "it was forgotten meanwhile",
         HandshakeError::Unencrypted => UNENCRYPTED,
@@ -200,6 +201,9 @@ impl HandshakeConn<'_> {
         // From here on the listener expects a confirmation.
         self.claimed = None;
         check_expected(expected, theirs.node)?;
+        if let Some(peer) = expected {
+            self.probe_path(peer, answer, deadline).await?;
+        }
         begin_confirming();
         let has_channels = answer.offer().features.contains(Features::CHANNELS);
         let channel = expected.and_then(|peer| peer.id.channel()).filter(|_| has_channels);

@@ -14,6 +14,7 @@ use super::{
     },
     message::{HandshakeMessage, Hello, HelloReply, Nonce, StatelessReset, reset_token},
     offer_in,
+    path_probe::is_probe,
 };
 use crate::{
     accept::limit::source_of,
@@ -87,7 +88,7 @@ async fn authenticate_dialer(
         crowded("max_conns are open");
         return None;
     };
-    let mut conn = HandshakeConn::new(endpoint, conn, None);
+    let mut conn = HandshakeConn::new(endpoint, conn);
     let span = debug_span!("handshake", from = %conn.info.remote);
     let deadline = Instant::now() + HANDSHAKE_TIMEOUT * endpoint.shared.restraint().slowdown;
     let error = match conn.run_responder(None, deadline).instrument(span).await {
@@ -104,6 +105,7 @@ async fn authenticate_dialer(
         HandshakeError::Silent
         | HandshakeError::Ended
         | HandshakeError::NoListener
+        | HandshakeError::ProbeLost
         | HandshakeError::Tls
         | HandshakeError::Forgotten => {
             trace!(from = %conn.info.remote, "the dialer did not complete the handshake");
@@ -187,6 +189,10 @@ impl HandshakeConn<'_> {
         challenge: &Nonce,
         deadline: Instant,
     ) -> HandshakeResult<Option<DialerProof>> {
+        // The limit on the bytes of a handshake also bounds these replies.
+        if pending.is_some() && !self.is_lossy() && is_probe(&whole) {
+            return self.send(whole, deadline).await.map(|()| None);
+        }
         if let Some(message) = parse_message(&whole)? {
             let HandshakeMessage::Hello(hello) = message else {
                 return rejected(Rejected::Unexpected);
@@ -265,6 +271,7 @@ impl HandshakeConn<'_> {
         let expires = self.check(&hello.claim)?;
         let session = self.endpoint.peek_session(hello.claim.party);
         let session = session.ok_or(HandshakeError::Rejected(Rejected::Forged))?;
+        self.expect_stream_of(hello.claim.party.node);
         let (exchange, reply) = self.answer(&hello, &session, *challenge)?;
         self.send(reply.clone(), deadline).await?;
         let is_repeated = self.is_lossy() && !self.endpoint.answered_hellos.insert(hello.nonce);

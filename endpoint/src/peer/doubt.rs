@@ -34,6 +34,16 @@ impl Peer {
         self.lock().accepted_at >= Some(since)
     }
 
+    /// Notes that the peer takes part in the handshake of a stream, which should be in use by this time.
+    pub(crate) fn expect_stream_until(&self, until: Instant) {
+        let mut state = self.lock();
+        state.stream_expected_until = state.stream_expected_until.max(Some(until));
+    }
+
+    pub(crate) fn expects_stream(&self) -> bool {
+        self.lock().stream_expected_until > Some(Instant::now())
+    }
+
     /// Waits for a condition on the conns of the peer, or for the end of a doubt. Cancel-safe.
     pub(crate) async fn until(&self, condition: impl Fn(&Self) -> bool) {
         loop {

@@ -30,6 +30,15 @@ impl Peer {
         stated.or_else(|| state.advertised_features.map(|(_, features)| features))
     }
 
+    /// Whether its last handshake has shown that it answers path probes. Those need a key exchange.
+    pub(crate) fn answers_probes(&self) -> bool {
+        self.lock().answers_probes
+    }
+
+    pub(crate) fn set_answers_probes(&self, answers_probes: bool) {
+        self.lock().answers_probes = answers_probes;
+    }
+
     /// Whether it is connected and has any feature. That takes no lock.
     pub(crate) fn has_connected_features(&self) -> bool {
         self.connected_features.load(Relaxed) != 0

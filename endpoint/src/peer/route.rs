@@ -212,7 +212,7 @@ impl Routes {
     pub(crate) fn up(&self, delivery: Delivery, now: Instant) -> Vec<Addr> {
         let mut up: Vec<&Route> =
             self.of(delivery).filter(|route| route.health.is_up(now)).collect();
-        up.sort_by_key(|route| route.health.rank());
+        up.sort_by_key(|route| route.health.rank(now));
         up.into_iter().map(|route| route.addr.clone()).collect()
     }
 
@@ -249,6 +249,12 @@ impl Routes {
     /// worked.
     pub(crate) fn may_work(&self, delivery: Delivery) -> bool {
         self.of(delivery).any(|route| route.problem().is_none())
+    }
+
+    /// Whether a dial of another address may succeed.
+    pub(crate) fn may_work_besides(&self, addr: &Addr) -> bool {
+        let mut routes = self.of(Delivery::Stream).chain(self.of(Delivery::Datagram));
+        routes.any(|route| route.addr != *addr && route.problem().is_none())
     }
 
     /// Whether there are routes, and none has failed since it worked.

@@ -95,7 +95,7 @@ impl Dialer {
         if let Some(request) = early {
             return open_with_request(&transport, target, request, after).await;
         }
-        match timeout(after, open_conn(&transport, target)).await {
+        match timeout(after, open_conn(&transport, target, None)).await {
             Ok(Ok(conn)) if conn.info.caps.delivery == Delivery::Datagram => {
                 Err(Error::Datagram { addr: addr() })
             }

@@ -1,9 +1,18 @@
 //! Decides the health of a route from what happens on it. Pure.
+//!
+//! A handshake passes a path that only half works, so a route is also judged by what it delivers:
+//!
+//! | event | consequence |
+//! |---|---|
+//! | a dial fails, or a conn breaks | Other routes are dialled first. |
+//! | an ack is overdue | The next dial asks for a new flow, and [probes the path](crate::handshake::path_probe). |
+//! | that probe is lost | Other routes are preferred, and dials ask for small packets, until a probe passes. |
+//! | conns stall repeatedly while the peer answers | The route is avoided, for longer each time. |
 
 use std::time::Duration;
 
 use rand::Rng;
-use rumormill_transport_api::Delivery;
+use rumormill_transport_api::{Delivery, PathFault, backoff_delay};
 use tokio::time::Instant;
 
 use super::long_losses::{LongLosses, Stuck};
@@ -20,7 +29,45 @@ pub(crate) struct RouteHealth {
     down_until: Option<Instant>,
     /// When a conn was last closed because it had stalled.
     bypassed_at: Option<Instant>,
+    /// When an ack has become overdue, unless it has come or a dial has tested the route since.
+    overdue_at: Option<Instant>,
+    late_ack_at: Option<Instant>,
+    stalls: Option<Series>,
+    /// The path probes that were lost since one has passed.
+    lost_probes: Option<Series>,
+    /// Until when traffic does not return to the route.
+    avoided_until: Option<Instant>,
     long_losses: LongLosses,
+}
+
+/// How a route is dialled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DialPlan {
+    /// What the transport is asked to avoid.
+    pub(crate) fault: Option<PathFault>,
+    /// Whether the path has to pass a probe.
+    pub(crate) needs_probe: bool,
+}
+
+/// What a new conn has to show, which depends on the alternatives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// It would replace a conn that works, so it has to deliver full packets.
+    FullPackets,
+    /// It has to deliver large messages, in small packets if necessary.
+    Delivery,
+    /// There is no other route, so a conn that delivers only small messages is better than none.
+    LastResort,
+    /// The path cannot be probed.
+    Unprobed,
+}
+
+/// Events of one kind that have followed each other.
+#[derive(Clone, Copy, Debug)]
+struct Series {
+    count: u32,
+    first: Instant,
+    last: Instant,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -39,6 +86,8 @@ pub(crate) enum Failure {
     Conn,
     /// A dial has not led to the peer.
     Dial,
+    /// Even a dial with small packets has lost its path probe.
+    Probe,
     /// The peer did not admit this node.
     Refusal,
 }
@@ -61,6 +110,10 @@ impl RouteHealth {
         now: Instant,
         rng: &mut impl Rng,
     ) {
+        // The route was blocked altogether, so a dial that succeeds will show its repair.
+        if failure == Failure::Dial && !self.is_avoided(now) {
+            self.stalls = None;
+        }
         self.state = State::Failed(failure, problem);
         self.failures = self.failures.saturating_add(1);
         self.down_until = Some(now + retry_delay(self.failures, rng));
@@ -72,9 +125,75 @@ impl RouteHealth {
     }
 
     /// Notes a stream that ends with overdue frames. Returns whether that reveals a loss of long packets.
-    pub(crate) fn on_stuck(&mut self, stuck: Stuck) -> bool {
+    pub(crate) fn on_stuck(&mut self, stuck: Stuck, now: Instant) -> bool {
         self.long_losses.is_new_evidence(stuck)
             && self.long_losses.on_lost(stuck.len, Delivery::Stream)
+            && self.on_probe_lost(now)
+    }
+
+    /// Notes that the peer has answered a dial, but not its path probe. Returns whether that is news.
+    pub(crate) fn on_probe_lost(&mut self, now: Instant) -> bool {
+        let known = self.small_mtu(now);
+        let mut found = known.unwrap_or_else(|| Series::new(now));
+        // Both streams to a peer may be dialled at once.
+        if known.is_none() || !self.is_avoided(now) {
+            self.avoid(MIN_PROBE_INTERVAL, found.count, now);
+            found.add(now);
+        }
+        self.lost_probes = Some(found);
+        if known.is_none() {
+            self.long_losses.on_probe_lost();
+        }
+        known.is_none()
+    }
+
+    /// Notes that a dial with this plan has succeeded. Returns whether that shows a repaired MTU.
+    pub(crate) fn on_plan_passed(&mut self, plan: DialPlan) -> bool {
+        if plan.fault.is_some() {
+            self.overdue_at = None;
+        }
+        if !plan.needs_probe || plan.has_small_packets() || self.lost_probes.is_none() {
+            return false;
+        }
+        self.lost_probes = None;
+        self.long_losses = LongLosses::default();
+        self.avoided_until = None;
+        true
+    }
+
+    /// Notes that the ack of a stream to the peer is overdue. The peer may only be paused.
+    pub(crate) fn on_overdue(&mut self, now: Instant) {
+        self.overdue_at.get_or_insert(now);
+    }
+
+    /// Notes that an ack has come after all, which was overdue at that time.
+    pub(crate) fn on_late_ack(&mut self, overdue_at: Instant, now: Instant) {
+        self.late_ack_at = Some(now);
+        self.overdue_at.take_if(|at| *at == overdue_at);
+    }
+
+    /// Notes that a conn which was opened at this time has stalled, while the peer answered on another one. Returns
+    /// whether that is the first stall in a while.
+    pub(crate) fn on_stalled(&mut self, opened: Instant, now: Instant) -> bool {
+        self.overdue_at = Some(now);
+        let known = self.stalls.filter(|_| self.has_stalled(now));
+        let mut stalls = known.unwrap_or_else(|| Series::new(now));
+        // One outage stops all conns that are open.
+        if known.is_some() && opened < stalls.last {
+            return false;
+        }
+        // A single stall may be that of one flow, which a NAT has forgotten.
+        if let Some(earlier) = stalls.count.checked_sub(1) {
+            self.avoid(MIN_AVOIDANCE, earlier, now);
+        }
+        stalls.add(now);
+        self.stalls = Some(stalls);
+        known.is_none()
+    }
+
+    /// Notes that traffic returns from a worse route. If it stalls again, that is no sign of a slow link.
+    pub(crate) fn on_restored(&mut self) {
+        self.bypassed_at = None;
     }
 
     /// Notes a datagram that was given up. Returns whether that reveals a loss of long packets.
@@ -96,6 +215,7 @@ impl RouteHealth {
 
     /// Notes that the peer is back. It was away when the route failed.
     pub(super) fn on_peer_returned(&mut self) {
+        self.overdue_at = None;
         if matches!(self.state, State::Failed(Failure::Conn | Failure::Dial, _)) {
             self.state = State::Untested;
         }
@@ -103,6 +223,11 @@ impl RouteHealth {
 
     pub(super) fn reset_backoff(&mut self) {
         self.down_until = None;
+    }
+
+    fn avoid(&mut self, least: Duration, earlier: u32, now: Instant) {
+        let until = now + backoff_delay(least, MAX_AVOIDANCE, earlier);
+        self.avoided_until = self.avoided_until.max(Some(until));
     }
 }
 
@@ -134,8 +259,48 @@ impl RouteHealth {
     }
 
     /// Returns the key by which routes are ordered for a dial.
-    pub(super) fn rank(&self) -> impl Ord + use<> {
-        self.failures > 0
+    pub(super) fn rank(&self, now: Instant) -> impl Ord + use<> {
+        (self.failures > 0, self.is_avoided(now) || self.small_mtu(now).is_some())
+    }
+
+    /// Returns how to dial the route.
+    pub(crate) fn plan(&self, need: Need, now: Instant) -> DialPlan {
+        if self.small_mtu(now).is_some() && need != Need::FullPackets {
+            let needs_probe = need == Need::Delivery;
+            return DialPlan { fault: Some(PathFault::DropsLargePackets), needs_probe };
+        }
+        let is_doubted = self.overdue_at.is_some() || self.lost_probes.is_some();
+        // The flow of an idle conn can die without an overdue ack.
+        let has_failed = self.has_worked && self.problem().is_some();
+        DialPlan {
+            fault: (self.overdue_at.is_some() || has_failed).then_some(PathFault::Stalled),
+            needs_probe: is_doubted && need != Need::Unprobed,
+        }
+    }
+
+    /// Whether an overdue ack has come since this time, so that the peer is slow and not its route.
+    pub(crate) fn has_late_ack(&self, since: Instant) -> bool {
+        self.late_ack_at >= Some(since)
+    }
+
+    /// Whether traffic should stay on a worse route, even if a dial of this one would succeed.
+    pub(crate) fn is_avoided(&self, now: Instant) -> bool {
+        self.avoided_until > Some(now)
+    }
+
+    /// Whether no dial makes it deliver large messages.
+    pub(crate) fn is_unfit(&self) -> bool {
+        matches!(self.state, State::Failed(Failure::Probe, _))
+    }
+
+    /// Whether one of its conns has stalled lately, while the peer answered.
+    pub(crate) fn has_stalled(&self, now: Instant) -> bool {
+        self.stalls.is_some_and(|stalls| now - stalls.last < STALL_TIMEOUT)
+    }
+
+    /// Whether a conn that was opened at this time has packets which have since proved too large.
+    pub(crate) fn explains_stall(&self, opened: Instant) -> bool {
+        self.lost_probes.is_some_and(|lost| opened < lost.first)
     }
 
     /// Whether a stalled conn was closed within this time.
@@ -151,6 +316,28 @@ impl RouteHealth {
     /// Whether long frames are lost again and again, while short ones arrive.
     pub(crate) fn loses_long_frames(&self) -> bool {
         self.long_losses.are_systematic()
+    }
+
+    /// Returns the evidence that the path drops large packets, unless it is too old.
+    fn small_mtu(&self, now: Instant) -> Option<Series> {
+        self.lost_probes.filter(|lost| now - lost.last < SMALL_MTU_TIMEOUT)
+    }
+}
+
+impl DialPlan {
+    pub(crate) fn has_small_packets(self) -> bool {
+        self.fault == Some(PathFault::DropsLargePackets)
+    }
+}
+
+impl Series {
+    fn new(now: Instant) -> Self {
+        Self { count: 0, first: now, last: now }
+    }
+
+    fn add(&mut self, now: Instant) {
+        self.count = self.count.saturating_add(1);
+        self.last = now;
     }
 }
 
@@ -172,6 +359,16 @@ const MIN_RETRY_DELAY: Duration = Duration::from_millis(500);
 pub(super) const MAX_RETRY_DELAY: Duration = Duration::from_millis(2400);
 /// The number of searches before the delay grows, up to 38 s.
 const MAX_QUICK_SEARCHES: u32 = 12;
+/// How long a route is avoided after its first lost probe. Another probe delays no message.
+const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// The same after its second stall. Only traffic can test it then, and may stall again.
+const MIN_AVOIDANCE: Duration = Duration::from_secs(60);
+/// Both times double up to this one.
+const MAX_AVOIDANCE: Duration = Duration::from_secs(120);
+/// How long a stall counts against a route. It has to outlast the avoidance.
+const STALL_TIMEOUT: Duration = Duration::from_secs(180);
+/// How long dials ask for small packets without new evidence. That outlasts the renewal of a session key.
+const SMALL_MTU_TIMEOUT: Duration = Duration::from_secs(3600);
 
 #[cfg(test)]
 mod tests;

@@ -65,6 +65,12 @@ impl LongLosses {
         self.are_systematic()
     }
 
+    /// Notes that a path probe was lost, which is evidence enough.
+    pub(crate) fn on_probe_lost(&mut self) {
+        self.weight = SYSTEMATIC_WEIGHT;
+        self.proving_len = ETHERNET_MTU;
+    }
+
     /// Notes an acked frame. Returns whether that ends systematic losses.
     pub(crate) fn on_acked(&mut self, len: usize) -> bool {
         if !(1..=len).contains(&self.proving_len) {

@@ -1,0 +1,116 @@
+//! Dials one route in the way that its [health](crate::peer::route::health) calls for.
+
+use std::sync::Arc;
+
+use rumormill_transport_api::{Addr, Delivery};
+use tokio::time::{Instant, timeout_at};
+
+use crate::{
+    endpoint::{
+        error::{DROPS_LONG, Error},
+        inner::EndpointInner,
+    },
+    handshake::{Established, path_probe::PROBE_LEN},
+    peer::{
+        Peer,
+        conns::ConnRole,
+        route::health::{DialPlan, Failure, Need},
+    },
+};
+
+/// What a dial is for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Goal {
+    AnyRoute,
+    /// Another conn carries the messages, so the dial is given up at this time.
+    BetterRoute {
+        until: Instant,
+    },
+}
+
+impl Goal {
+    pub(super) fn deadline(self) -> Option<Instant> {
+        match self {
+            Self::AnyRoute => None,
+            Self::BetterRoute { until } => Some(until),
+        }
+    }
+}
+
+impl EndpointInner {
+    /// Dials a single address. If its path turns out to drop large packets, dials it again with small ones.
+    pub(super) async fn attempt(
+        &self,
+        addr: &Addr,
+        peer: &Arc<Peer>,
+        role: ConnRole,
+        goal: Goal,
+    ) -> Result<Established, Error> {
+        let dialling = async {
+            let first = plan(addr, peer, role, goal);
+            match self.follow_plan(addr, peer, role, first).await {
+                Err(error) if error.is_probe_lost() && !first.has_small_packets() => {
+                    let second = plan(addr, peer, role, goal);
+                    if !second.has_small_packets() {
+                        return Err(error);
+                    }
+                    self.count_failed_dial(addr, &error);
+                    self.follow_plan(addr, peer, role, second).await
+                }
+                dialled => dialled,
+            }
+        };
+        let since = Instant::now();
+        let until = goal.deadline().unwrap_or_else(|| since + 2 * self.dial_timeout());
+        let timed_out = |_| Error::Timeout { addr: addr.clone(), after: since.elapsed() };
+        timeout_at(until, dialling).await.unwrap_or_else(|elapsed| Err(timed_out(elapsed)))
+    }
+
+    async fn follow_plan(
+        &self,
+        addr: &Addr,
+        peer: &Arc<Peer>,
+        role: ConnRole,
+        plan: DialPlan,
+    ) -> Result<Established, Error> {
+        tracing::debug!(%addr, ?role, ?plan, "dialling");
+        let dialled = self.connect_as_planned(addr, Some(peer), role.handshake_lane(), plan).await;
+        if dialled.as_ref().is_err_and(Error::is_probe_lost) {
+            self.on_probe_lost(addr, peer, plan);
+        } else if dialled.is_ok() && peer.with_health(addr, |health| health.on_plan_passed(plan)) {
+            let node = peer.id.node().map(tracing::field::display);
+            tracing::info!(node, %addr, "large packets pass again, so the route is used as before");
+        }
+        dialled
+    }
+
+    fn on_probe_lost(&self, addr: &Addr, peer: &Peer, plan: DialPlan) {
+        let now = Instant::now();
+        let mut rng = self.rng();
+        let is_new = peer.with_health(addr, |health| {
+            // Otherwise, the route may still work with small packets.
+            if plan.has_small_packets() {
+                health.on_failed(Failure::Probe, DROPS_LONG.into(), now, &mut *rng);
+            }
+            health.on_probe_lost(now)
+        });
+        drop(rng);
+        if is_new {
+            self.shared.warn_of_mtu(peer, addr, PROBE_LEN);
+        }
+    }
+}
+
+fn plan(addr: &Addr, peer: &Peer, role: ConnRole, goal: Goal) -> DialPlan {
+    let has_packets = peer.with_conns(|conns| conns.link(ConnRole::Packets).is_some());
+    let need = if !peer.answers_probes() || role.delivery() == Delivery::Datagram {
+        Need::Unprobed
+    } else if matches!(goal, Goal::BetterRoute { .. }) && peer.has_direct_conn(role) {
+        Need::FullPackets
+    } else if has_packets || peer.with_routes(|routes| routes.may_work_besides(addr)) {
+        Need::Delivery
+    } else {
+        Need::LastResort
+    };
+    peer.with_health(addr, |health| health.plan(need, Instant::now()))
+}

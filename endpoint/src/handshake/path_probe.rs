@@ -1,0 +1,85 @@
+//! Tests whether a new stream carries large packets in both directions, before either side uses it.
+//!
+//! A handshake has only small packets, so it passes a path with a wrong MTU. A dialer that doubts the path sends a
+//! probe between the listener's answer and its own confirmation, and the listener sends one back. The answer has just
+//! shown that the peer is awake and that small packets pass.
+//!
+//! The probe is a constant, and no part of the key exchange.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rumormill_transport_api::NodeId;
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected};
+use crate::{
+    features::Features, frame::VERSION, peer::Peer, session::exchange::KeyAnswer, stats::Rejected,
+};
+
+impl HandshakeConn<'_> {
+    /// Sends a probe and waits for the reply, if the dial needs one and the listener can answer it.
+    pub(super) async fn probe_path(
+        &mut self,
+        peer: &Peer,
+        answer: &KeyAnswer,
+        deadline: Instant,
+    ) -> HandshakeResult<()> {
+        let Some(dialled) = self.probed_dial else { return Ok(()) };
+        let max_frame = self.info.caps.max_message.min(answer.claim.max_frame as usize);
+        let is_possible = !self.is_lossy()
+            && max_frame >= PROBE.len()
+            && answer.offer().features.contains(Features::PATH_PROBES);
+        let Some(addr) = self.dialled.clone().filter(|_| is_possible) else { return Ok(()) };
+        // A peer that acks late on the old conn is busy, and may be just as late here.
+        let is_still_doubted = || peer.with_health(&addr, |health| !health.has_late_ack(dialled));
+        let timeout = self.min_probe_timeout() + self.began.elapsed() * ROUND_TRIPS;
+        let due = Instant::now() + timeout;
+        // If the probe is lost, a dial with small packets follows.
+        peer.expect_stream_until(due + timeout);
+        self.send(Bytes::from_static(&PROBE), deadline).await?;
+        let reply = match self.next(due.min(deadline)).await {
+            Err(HandshakeError::Silent) if due < deadline && is_still_doubted() => {
+                debug!(?timeout, "a path probe got no reply");
+                return Err(HandshakeError::ProbeLost);
+            }
+            Err(HandshakeError::Silent) => self.next(deadline).await?,
+            reply => reply?,
+        };
+        if !is_probe(&reply) {
+            return rejected(Rejected::Unexpected);
+        }
+        debug!("a path probe has passed");
+        Ok(())
+    }
+
+    /// Notes that a node has begun the handshake of a stream, in which it may probe the path.
+    pub(super) fn expect_stream_of(&self, node: NodeId) {
+        if let Some(peer) = self.endpoint.peer(node).filter(|_| !self.is_lossy()) {
+            peer.expect_stream_until(Instant::now() + 2 * self.min_probe_timeout());
+        }
+    }
+
+    fn min_probe_timeout(&self) -> Duration {
+        let slowdown = self.endpoint.shared.restraint().slowdown;
+        self.endpoint.config.timeouts.read * TIMEOUT_PERCENT / 100 * slowdown
+    }
+}
+
+pub(super) fn is_probe(message: &[u8]) -> bool {
+    message == PROBE
+}
+
+/// It fills a jumbo frame, and fits the first congestion window of TCP.
+pub(crate) const PROBE_LEN: usize = 9000;
+const KIND: u8 = 10;
+static PROBE: [u8; PROBE_LEN] = {
+    let mut probe = [0; PROBE_LEN];
+    probe[0] = VERSION;
+    probe[1] = KIND;
+    probe
+};
+/// The reply may take so much of the read timeout, and so many round trips. That allows for a retransmission.
+const TIMEOUT_PERCENT: u32 = 10;
+const ROUND_TRIPS: u32 = 4;
