@@ -15,6 +15,7 @@ use crate::{
     dial::{
         attempt::Goal,
         requests::{DialReason, DialRequest},
+        retry::RetryBudget,
     },
     endpoint::{
         error::TransferError,
@@ -446,7 +447,14 @@ impl EndpointInner {
         // Other dials share a budget, since many members can fail at once.
         let has_own_budget = is_channel || peer.transfers.is_active();
         let mut retry_budget =
-            if has_own_budget { &peer.retry_budget } else { &self.retry_budget }.lock();
+            if has_own_budget { &peer.retry_budget } else { &self.dial_retries }.lock();
+        if !has_own_budget && attempt > 0 {
+            // Conns that work need no dials, so a healthy cluster would never earn its retries back.
+            let last = self.dial_failed_at.lock().replace(Instant::now());
+            if last.is_some_and(|last| last.elapsed() >= RETRY_REFILL_TIMEOUT) {
+                *retry_budget = RetryBudget::default();
+            }
+        }
         if attempt == 0 {
             retry_budget.earn();
         } else if retry_budget.spend() {
@@ -490,6 +498,8 @@ impl EndpointInner {
     }
 }
 
+/// After this time without a failed dial, the shared budget of retries is full again.
+const RETRY_REFILL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often to check whether another conn can carry the messages that wait for a dial.
 const DIAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a dial may take before the peer is reported as stuck: this time, and so many times what

@@ -101,7 +101,11 @@ pub(crate) struct EndpointInner {
     /// The turns to dial a member that is suspected or gone.
     pub(crate) doubtful_dials: Semaphore,
     pub(crate) answered_hellos: AnsweredHellos,
-    pub(crate) retry_budget: Mutex<RetryBudget>,
+    pub(crate) dial_retries: Mutex<RetryBudget>,
+    /// When a dial last needed one of those retries.
+    pub(crate) dial_failed_at: Mutex<Option<Instant>>,
+    /// The retries of idempotent requests, which the dials of dead peers must not use up.
+    pub(super) request_retries: Mutex<RetryBudget>,
     rng: Mutex<StdRng>,
 }
 
@@ -182,7 +186,9 @@ impl EndpointInner {
             handshake_round_trip: Mutex::default(),
             doubtful_dials: Semaphore::new(MAX_DOUBTFUL_DIALS),
             answered_hellos: AnsweredHellos::default(),
-            retry_budget: Mutex::default(),
+            dial_retries: Mutex::default(),
+            dial_failed_at: Mutex::default(),
+            request_retries: Mutex::default(),
             rng: Mutex::new(rng),
         }
     }

@@ -122,6 +122,9 @@ impl Endpoint {
         let guard = CancelOnDrop { endpoint, peer: &peer, id: endpoint.shared.next_request_id() };
         // By then it is known whether a frame was lost over datagrams, be it the request or the reply.
         let reply_timeout = AckTimeouts::of(Delivery::Datagram, endpoint.config.timeouts).silence();
+        if attempts > 1 {
+            endpoint.request_retries.lock().earn();
+        }
         let mut attempt = 1;
         loop {
             let kind = if attempt == 1 { Attempt::First } else { Attempt::Repeated };
@@ -204,7 +207,7 @@ async fn report_refused_replies(endpoint: Arc<EndpointInner>, peer: Arc<Peer>) {
 
 /// Takes a retry from the budget of the endpoint, if there is one left.
 fn may_retry(endpoint: &EndpointInner) -> bool {
-    endpoint.retry_budget.lock().spend()
+    endpoint.request_retries.lock().spend()
 }
 
 /// Cancels a pending request when it is dropped.
