@@ -23,6 +23,7 @@ use crate::{
         state::{ConnState, Write},
         unflushed::MAX_FLUSHED_BYTES,
     },
+    dial::requests::DialReason,
     endpoint::error::TransferError,
     frame::{
         Class, HEAD, Kind, Lane, MAX_ACK_BYTES, MESSAGE_HEAD,
@@ -349,7 +350,7 @@ impl<'a> FrameSender<'a> {
 
     /// Whether the transfers to the peer let this conn send bulk messages now.
     fn claim_bulk_lane(&self) -> bool {
-        let ConnContext { peer, link, session, .. } = self.context;
+        let ConnContext { shared, peer, link, session, .. } = self.context;
         if !peer.transfers.is_active() {
             return true;
         }
@@ -358,6 +359,14 @@ impl<'a> FrameSender<'a> {
         }
         // Datagrams keep no order. The end of the dial wakes this conn.
         if peer.with_conns(|conns| conns.is_dialling(ConnRole::Bulk)) {
+            return false;
+        }
+        // A stream that was reset says nothing about the next one.
+        if !shared.tasks.is_closed() && peer.with_routes(|routes| routes.may_accept_stream()) {
+            if peer.with_conns(|conns| conns.begin_dialling_role(ConnRole::Bulk)) {
+                tracing::debug!("a transfer waits for a new stream");
+                shared.dials.request_dial(peer, ConnRole::Bulk, DialReason::Transfer);
+            }
             return false;
         }
         peer.transfers.fail(|| TransferError::NoStream);

@@ -57,6 +57,7 @@ async fn handle_request(
         DialReason::UntriedRoutes => try_routes(endpoint, peer, role).await,
         DialReason::NewKey => renew_key(endpoint, peer, role).await,
         DialReason::Doubt => dial_again(endpoint, peer, role).await,
+        DialReason::Transfer => dial_for_transfers(endpoint, peer, role).await,
         DialReason::Watch => dial_watched(endpoint, peer, role).await,
     }
 }
@@ -195,6 +196,29 @@ async fn dial_watched(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnR
     peer.end_watch_dial();
     if let Some((established, addr)) = dialled {
         endpoint.run_dialled(established, addr, role).await;
+    }
+}
+
+/// Dials a stream for the transfers that wait while datagrams carry their lane. They fail without one.
+async fn dial_for_transfers(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRole) {
+    let dialling = async {
+        endpoint.wait_for_cool_down(&peer).await;
+        let addrs = peer.with_routes(|routes| routes.to_try(role.delivery(), Instant::now()));
+        endpoint.dial_in_turn(&addrs, &peer, role, Goal::AnyRoute).await
+    };
+    let dialled = tokio::select! {
+        biased;
+        () = endpoint.tasks.closed() => None,
+        dialled = dialling => dialled,
+    };
+    let carrier = peer.with_conns(|conns| conns.role_for(role.lane()));
+    if dialled.is_none() && carrier == Some(ConnRole::Packets) {
+        peer.transfers.fail(|| TransferError::NoStream);
+    }
+    peer.with_conns(|conns| conns.end_dialling(role));
+    match dialled {
+        Some((established, addr)) => endpoint.run_dialled(established, addr, role).await,
+        None => endpoint.shared.dials.dial_for_all(&peer),
     }
 }
 

@@ -42,6 +42,8 @@ pub(crate) enum DialReason {
     Doubt,
     /// The peer is watched, and this node has dialled no stream to it.
     Watch,
+    /// Datagrams have replaced a stream, but cannot carry a transfer.
+    Transfer,
 }
 
 impl DialRequests {
@@ -119,7 +121,7 @@ impl DialRequests {
                 peer.end_watch_dial();
             }
             peer.with_conns(|conns| match reason {
-                DialReason::NoConn => conns.end_dialling(role),
+                DialReason::NoConn | DialReason::Transfer => conns.end_dialling(role),
                 DialReason::BetterRoute | DialReason::UntriedRoutes => conns.end_restoring(role),
                 DialReason::NewKey | DialReason::Doubt | DialReason::Watch => (),
             });

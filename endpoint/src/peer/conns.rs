@@ -248,10 +248,15 @@ impl PeerConns {
             return None;
         }
         let role = self.dialled_for(lane);
+        self.begin_dialling_role(role).then_some(role)
+    }
+
+    /// Marks a role as being dialled. Returns false if it has a conn or is being dialled already.
+    pub(crate) fn begin_dialling_role(&mut self, role: ConnRole) -> bool {
         let slot = &mut self.0[role as usize];
         let must_dial = slot.current.is_none() && !slot.is_dialling;
         slot.is_dialling |= must_dial;
-        must_dial.then_some(role)
+        must_dial
     }
 
     pub(crate) fn end_dialling(&mut self, role: ConnRole) {

@@ -251,6 +251,11 @@ impl Routes {
         self.of(delivery).any(|route| route.problem().is_none())
     }
 
+    /// Whether any route for streams has not failed its last dial, even if a conn has broken there.
+    pub(crate) fn may_accept_stream(&self) -> bool {
+        self.of(Delivery::Stream).any(|route| route.health.may_accept())
+    }
+
     /// Whether a dial of another address may succeed.
     pub(crate) fn may_work_besides(&self, addr: &Addr) -> bool {
         let mut routes = self.of(Delivery::Stream).chain(self.of(Delivery::Datagram));

@@ -245,6 +245,11 @@ impl RouteHealth {
         matches!(self.state, State::Failed(Failure::Refusal, _))
     }
 
+    /// Whether its last dial has not failed.
+    pub(super) fn may_accept(&self) -> bool {
+        matches!(self.state, State::Untested | State::Working | State::Failed(Failure::Conn, _))
+    }
+
     /// Returns why the route does not lead to the peer; `None` if it does, or was not tried.
     pub(super) fn problem(&self) -> Option<&str> {
         match &self.state {
