@@ -44,6 +44,7 @@ pub(crate) struct Shared {
     pub(crate) gossip_flows: GossipFlows,
     pub(crate) stalled_peers: broadcast::Sender<NodeId>,
     pub(crate) mtu_warnings: Mutex<EventLimiter>,
+    pub(crate) route_warnings: Mutex<EventLimiter>,
     pub(crate) is_starved: AtomicBool,
 }
 

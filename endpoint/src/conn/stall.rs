@@ -63,11 +63,14 @@ impl ConnContext {
         let Some(other) = links.iter().filter(has_answered).max_by_key(|it| it.since()) else {
             return;
         };
-        if peer.with_health(link.addr(), |health| health.on_stalled(link.since(), now)) {
-            tracing::info!(
+        if peer.with_health(link.addr(), |health| health.on_stalled(link.since(), now))
+            && let Some(unreported) = self.shared.route_warnings.lock().admit(now)
+        {
+            tracing::warn!(
                 node = %peer.node(),
                 stalled = %link.addr(),
                 answers_at = %other.addr(),
+                unreported = (unreported > 0).then_some(unreported),
                 "traffic leaves a connection that has stalled, since the peer answers on another"
             );
         }
