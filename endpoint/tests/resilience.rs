@@ -106,6 +106,41 @@ async fn frames_unopened_after_a_restart_are_sent_again_in_order() {
     assert_eq!((gossip.carried, gossip.uncertain, gossip.in_flight()), (4, 0, 0));
 }
 
+#[tokio::test(start_paused = true)]
+async fn good_requests_refill_the_retry_budget() {
+    let network = a_slow_network();
+    let (a, _arriving) = start(&network, 1, config(1));
+    let (b, mut inboxes) = start(&network, 2, config(2));
+    let at = b.listen(&addr("mem://b")).await.expect("listening");
+    let node = a.connect(&at).await.expect("it answers");
+    tokio::spawn(async move {
+        for number in 1.. {
+            let request = inboxes.bulk.recv().await.expect("it is open");
+            if number % 20 != 0 {
+                b.reply(&request, "!").expect("room");
+            }
+        }
+    });
+    for _ in 0..400 {
+        a.request_idempotent(node, "?", 10 * SECOND).await.expect("it is sent again");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_time_without_failures_refills_the_retries_of_dials() {
+    let (a, _arriving) = start(&a_slow_network(), 1, config(1));
+    let node = SecretKey::from_bytes(&[2; 32]).node();
+    a.set_peer_addrs(node, vec![addr("mem://b")]).expect("room");
+    let retries_of_request = async || {
+        let before = a.snapshot().links.retries;
+        a.request(node, "?", 10 * SECOND).await.expect_err("nothing listens");
+        a.snapshot().links.retries - before
+    };
+    while retries_of_request().await > 0 {}
+    sleep(60 * SECOND).await;
+    assert_eq!(retries_of_request().await, 2);
+}
+
 /// The retry budget suffices for ten of thirty requests. The others wait until their deadline.
 #[tokio::test(start_paused = true)]
 async fn a_request_without_retry_budget_waits_for_a_late_reply() {

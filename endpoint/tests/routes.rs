@@ -7,6 +7,7 @@ mod transports;
 mod blocked;
 mod closed;
 mod failover;
+mod half_broken;
 mod inbound_peers;
 mod long_messages;
 mod namespaces;

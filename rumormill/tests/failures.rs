@@ -358,6 +358,25 @@ async fn a_member_that_no_other_can_replace_serves_on_after_two_stalls() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_transfer_outlasts_a_reset_beside_datagrams() {
+    let mut cluster = Cluster::new(1).with_transports(Transports::Both);
+    let bandwidth = std::num::NonZeroU64::new(12_500_000);
+    cluster.network().set_default_link(Link { latency: MS, bandwidth, ..Link::default() });
+    let mut nodes = Vec::new();
+    for host in ["10.0.0.1", "10.0.0.2", "10.0.0.3"] {
+        nodes.push(cluster.start_with(host, |node| node.preset(Preset::Lan)).await.unwrap());
+    }
+    pass(8 * SECOND).await;
+    let chunks = vec![vec![0; 60_000]; 40];
+    let transfer = nodes[1].endpoint().transfer(nodes[2].id(), None, chunks, 60 * SECOND);
+    let reset = async {
+        pass(100 * MS).await;
+        nodes[2].endpoint().close_conns_at(&["10.0.0.3".parse().unwrap()]);
+    };
+    tokio::join!(transfer, reset).0.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_path_that_drops_long_packets_is_found() {
     let hosts = Hosts::start(2, Transports::Stream).await;
     let caller = hosts.node(1);

@@ -3,7 +3,7 @@
 use std::{future::Future, sync::Arc, task::Poll, time::Duration};
 
 use rumormill_transport_api::{
-    Addr, Error, Expect, Listener, NodeId, PeerIdentity, Reader, Target, Transport,
+    Addr, Error, Expect, Listener, NodeId, PathFault, PeerIdentity, Reader, Target, Transport,
 };
 use rumormill_transport_quic::{Quic, Settings};
 use tokio::{task::JoinSet, time::timeout};
@@ -53,6 +53,22 @@ async fn conns_to_one_peer_share_a_connection_and_others_have_their_own() {
     let target = Target { from: Some(from.addr().clone()), ..expecting_node };
     let error = error(WAIT.soon(dialer.dial(&target)).await);
     assert!(matches!(error, Error::Busy { .. }), "{error:?}");
+}
+
+#[tokio::test]
+async fn a_redial_takes_a_new_port_and_the_old_one_ends_with_its_conns() {
+    let server = echo_server(&quic(), "").await;
+    let dialer = quic();
+    let mut old = dial(&dialer, server.addr()).await;
+    let target = Target::new(server.addr().clone());
+    let mut new = WAIT.soon(dialer.redial(&target, PathFault::Stalled)).await.unwrap();
+    assert_ne!(new.info.local, old.info.local);
+    assert_eq!(dial(&dialer, server.addr()).await.info.local, new.info.local);
+    echo(&mut old, "old").await;
+    echo(&mut new, "new").await;
+    let local = old.info.local.clone();
+    drop(old);
+    WAIT.until(|| std::net::UdpSocket::bind(local.rest()).is_ok()).await;
 }
 
 #[tokio::test]

@@ -21,3 +21,63 @@ fn retry_delays_are_bounded() {
         assert!((MIN_RETRY_DELAY..=MAX_RETRY_DELAY).contains(&wait), "{attempt}: {wait:?}");
     }
 }
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns for how many seconds a condition holds from `now` on.
+fn seconds(now: Instant, condition: impl Fn(Instant) -> bool) -> u32 {
+    (0..10_000).find(|seconds| !condition(now + SECOND * *seconds)).expect("it ends")
+}
+
+#[test]
+fn a_late_ack_leaves_no_trace() {
+    let mut health = RouteHealth::default();
+    let now = Instant::now();
+    health.on_overdue(now);
+    let doubting = DialPlan { fault: Some(PathFault::Stalled), needs_probe: true };
+    assert_eq!(health.plan(Need::Delivery, now), doubting);
+    assert!(!health.is_avoided(now));
+    health.on_late_ack(now, now + SECOND);
+    assert_eq!(health.plan(Need::Delivery, now + SECOND), DialPlan::default());
+}
+
+#[test]
+fn small_packets_last_until_a_probe_passes_or_the_evidence_is_old() {
+    let mut health = RouteHealth::default();
+    let now = Instant::now();
+    assert!(health.on_probe_lost(now));
+    assert!(!health.on_plan_passed(health.plan(Need::Delivery, now)));
+    assert!(!health.plan(Need::LastResort, now).needs_probe);
+    assert_eq!(seconds(now, |now| health.plan(Need::Delivery, now).has_small_packets()), 3600);
+    assert!(health.on_plan_passed(health.plan(Need::FullPackets, now)));
+    assert_eq!(health.plan(Need::Delivery, now), DialPlan::default());
+}
+
+#[test]
+fn probes_and_redials_back_off() {
+    let mut health = RouteHealth::default();
+    let mut now = Instant::now();
+    for expected in [5, 10, 20, 40, 80, 120, 120] {
+        assert_eq!(health.on_probe_lost(now), expected == 5);
+        assert_eq!(seconds(now, |now| health.is_avoided(now)), expected);
+        now += SECOND * expected;
+    }
+    for expected in [2, 8, 32, 120, 120] {
+        assert_eq!(health.on_heavy_loss(now), expected == 2);
+        assert_eq!(seconds(now, |now| health.defers_redials(now)), expected);
+        now += SECOND * expected;
+    }
+}
+
+#[test]
+fn a_route_is_avoided_once_a_new_conn_has_stalled_too() {
+    let mut health = RouteHealth::default();
+    let start = Instant::now();
+    let at = |seconds: u32| start + SECOND * seconds;
+    assert!(health.on_stalled(at(0), at(2)));
+    assert!(!health.on_stalled(at(1), at(3)));
+    assert!(!health.is_avoided(at(3)), "one outage has stopped both");
+    health.on_stalled(at(4), at(6));
+    assert_eq!(seconds(at(6), |now| health.is_avoided(now)), 60);
+    assert!(health.on_stalled(at(300), at(302)) && !health.is_avoided(at(302)));
+}
