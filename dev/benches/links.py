@@ -1,26 +1,30 @@
-"""Loads two nodes beyond their link or their handlers, beside plain TCP, and prints Markdown tables.
+"""Runs two nodes beside plain TCP over links that are full or half broken, and prints Markdown tables.
 
-    python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link
+    python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link           loads them beyond their link or their handlers
+    python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link --paths   breaks their path; fails if a call does
 
 Each node has a network namespace of its own with a tun device, and this script carries the packets between the two: at
 a rate, with a delay, and behind a queue of 100 ms or one round trip that drops its tail. It needs Linux, iproute2 and
-util-linux, changes nothing outside of its namespaces, and takes about three minutes.
+util-linux, changes nothing outside of its namespaces, and takes three or four minutes.
 """
 
 import ctypes
 import fcntl
 import os
 import select
+import statistics
 import struct
 import subprocess
 import sys
 import threading
 import time
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 
+from path_faults import TCP, UDP, Fault, FaultyPath
 from report import two_digits
 
 INSIDE = "RUMORMILL_LINKS_INSIDE"
@@ -29,6 +33,8 @@ TUNSETIFF = 0x4004_54CA
 TUN_WITHOUT_HEADER = 0x1001
 # Seconds after the beginning of the load.
 OUTAGE = (3, 6)
+FAULT_BEGINS = 3
+RUNS = 3
 TIMEOUT = 90
 
 
@@ -40,9 +46,10 @@ class Cell:
     schemes: str
     mbit: int
     round_trip_ms: int
+    fault: Fault | None = None
 
     def plain(self) -> "Cell":
-        return replace(self, work="plain", schemes="tcp")
+        return replace(self, work=f"plain-{self.work}" if self.fault else "plain", schemes="tcp")
 
     def __str__(self) -> str:
         return f"{self.schemes} | {self.mbit} | {self.round_trip_ms}"
@@ -64,6 +71,22 @@ DELAYS = [
     ("a small call beside 64 callers of 60 kB", Cell("small", "tcp+udp", 10, 30)),
     ("a topic at half of the link catches up after an outage of 3 s", Cell("outage", "tcp+udp", 10, 30)),
 ]
+PATHS = [
+    ("none", Cell("large-requests", "udp+tcp", 100, 1, Fault())),
+    ("MTU of 1,400", Cell("large-requests", "udp+tcp", 100, 1, Fault(mtu=1400))),
+    ("MTU of 1,400", Cell("large-requests", "udp+tcp+quic", 100, 1, Fault(mtu=1400))),
+    ("MTU of 1,400, large replies", Cell("large-replies", "tls", 100, 1, Fault(mtu=1400))),
+    ("MTU of 1,400, large replies", Cell("large-replies", "ws", 100, 1, Fault(mtu=1400))),
+    ("MTU of 1,400, large replies", Cell("large-replies", "wss", 100, 1, Fault(mtu=1400))),
+    ("open flows die", Cell("large-requests", "quic", 100, 1, Fault(loss=1, spares_new_flows=True))),
+    ("all TCP is dropped", Cell("large-requests", "udp+tcp", 100, 1, Fault(loss=1, protocol=TCP))),
+    (
+        "open TCP flows lose 10 %",
+        Cell("large-requests", "udp+tcp", 100, 1, Fault(loss=0.1, protocol=TCP, spares_new_flows=True)),
+    ),
+]
+# If all streams share one QUIC connection, its losses look like a busy peer. So calls may fail here.
+UNPROMISED_PATHS = [("UDP loses 30 %", Cell("large-requests", "quic+tcp", 100, 1, Fault(loss=0.3, protocol=UDP)))]
 
 
 def enter_new_host(address: str) -> int:
@@ -82,7 +105,7 @@ def enter_new_host(address: str) -> int:
     return device
 
 
-def carry(devices: list[int], cell: Cell, is_cut: threading.Event) -> None:
+def carry(devices: list[int], cell: Cell, drops: Callable[[bytes], bool]) -> None:
     """Carries the packets of both directions."""
     max_queue = max(0.1, cell.round_trip_ms / 1000)
     free_at = dict.fromkeys(devices, 0.0)
@@ -93,7 +116,7 @@ def carry(devices: list[int], cell: Cell, is_cut: threading.Event) -> None:
         now = time.monotonic()
         for device in readable:
             packet = os.read(device, 2048)
-            if free_at[device] <= now + max_queue and not is_cut.is_set():
+            if free_at[device] <= now + max_queue and not drops(packet):
                 free_at[device] = max(free_at[device], now) + len(packet) / (cell.mbit * 125_000)
                 under_way[device].append((free_at[device] + cell.round_trip_ms / 2000, packet))
         for packets, to in zip(under_way.values(), reversed(devices), strict=True):
@@ -101,8 +124,8 @@ def carry(devices: list[int], cell: Cell, is_cut: threading.Event) -> None:
                 os.write(to, packets.popleft()[1])
 
 
-def measure(cell: Cell) -> float:
-    """Returns the figure of a cell. It needs a process of its own."""
+def measure(cell: Cell) -> list[float]:
+    """Returns the figures of a cell. It needs a process of its own."""
     with ExitStack() as stack:
 
         def start(work: str) -> subprocess.Popen[bytes]:
@@ -115,28 +138,46 @@ def measure(cell: Cell) -> float:
         devices = [enter_new_host("10.78.0.1")]
         start("serve")
         devices.append(enter_new_host("10.78.0.2"))
-        is_cut = threading.Event()
-        threading.Thread(target=carry, args=(devices, cell, is_cut), daemon=True).start()
+        path = FaultyPath(cell.fault or Fault(loss=1))
+        threading.Thread(target=carry, args=(devices, cell, path.drops), daemon=True).start()
         client = start(cell.work)
+        if cell.fault:
+            threading.Timer(FAULT_BEGINS, path.is_broken.set).start()
         if cell.work != "outage":
-            return float(client.communicate()[0])
-        threading.Timer(OUTAGE[0], is_cut.set).start()
-        threading.Timer(OUTAGE[1], is_cut.clear).start()
-        return float(client.communicate()[0]) - OUTAGE[1]
+            return [float(figure) for figure in client.communicate()[0].split()]
+        threading.Timer(OUTAGE[0], path.is_broken.set).start()
+        threading.Timer(OUTAGE[1], path.is_broken.clear).start()
+        return [float(client.communicate()[0]) - OUTAGE[1]]
 
 
-def main() -> None:
-    if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
-        sys.exit(__doc__)
-    if INSIDE not in os.environ:
-        os.execvpe("unshare", ["unshare", "-rn", sys.executable, *sys.argv], {**os.environ, INSIDE: "1"})
+def print_paths() -> None:
+    """Prints the most failed calls of any run, and the medians of the other figures."""
+    rows = PATHS + UNPROMISED_PATHS
+    cells = dict.fromkeys(each for _, cell in rows for each in (cell, cell.plain()))
+    with ProcessPoolExecutor(4, max_tasks_per_child=1) as pool:
+        runs = {cell: [pool.submit(measure, cell) for _ in range(RUNS)] for cell in cells}
+
+    def columns(cell: Cell) -> str:
+        failed, *times = zip(*(run.result() for run in runs[cell]), strict=True)
+        medians = [statistics.median(each) for each in times]
+        return " | ".join([f"{max(failed):.0f}", *("-" if it == float("inf") else two_digits(it) for it in medians)])
+
+    heads = "failed calls | slowest, ms | median at the end, ms"
+    print(f"| fault | transports | {heads} | plain TCP: {heads} |\n{'|---' * 8}|")
+    for name, cell in rows:
+        print(f"| {name} | {cell.schemes} | {columns(cell)} | {columns(cell.plain())} |")
+    if any(run.result()[0] for _, cell in PATHS for run in runs[cell]):
+        sys.exit("calls have failed although a route was left")
+
+
+def print_loads() -> None:
     cells = dict.fromkeys([cell for _, cell in SHARES + DELAYS] + [HANDLERS] + [cell.plain() for _, cell in SHARES])
     figures: dict[Cell, float] = {}
     # The packets of a quick link need a processor of their own.
     for jobs, is_quick in [(3, False), (1, True)]:
         some = [cell for cell in cells if (cell.mbit > 10) == is_quick]
         with ProcessPoolExecutor(jobs, max_tasks_per_child=1) as pool:
-            figures.update(zip(some, pool.map(measure, some), strict=True))
+            figures.update(zip(some, (figure for (figure,) in pool.map(measure, some)), strict=True))
     print("| useful bytes | transports | Mbit/s | round trip, ms | ÷ link | ÷ plain TCP |\n|---|---|---|---|---|---|")
     for name, cell in SHARES:
         print(f"| {name} | {cell} | {figures[cell]:.2f} | {figures[cell] / figures[cell.plain()]:.2f} |")
@@ -145,6 +186,17 @@ def main() -> None:
         print(f"| {name} | {cell} | {two_digits(figures[cell])} |")
     print("\n| busy handlers | transports | Mbit/s | round trip, ms | calls ÷ capacity |\n|---|---|---|---|---|")
     print(f"| each holds its thread for 10 ms, 10 times too many calls | {HANDLERS} | {figures[HANDLERS]:.2f} |")
+
+
+def main() -> None:
+    if len(sys.argv) < 2 or sys.argv[1].startswith("-") or sys.argv[2:] not in ([], ["--paths"]):
+        sys.exit(__doc__)
+    if INSIDE not in os.environ:
+        os.execvpe("unshare", ["unshare", "-rn", sys.executable, *sys.argv], {**os.environ, INSIDE: "1"})
+    if "--paths" in sys.argv:
+        print_paths()
+    else:
+        print_loads()
 
 
 if __name__ == "__main__":

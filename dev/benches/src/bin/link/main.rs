@@ -1,8 +1,10 @@
 //! One end of a link that `links.py` has made, with the defaults for a LAN and tokio's default runtime.
 //!
 //! `link serve SCHEMES BYTES_PER_SECOND` runs until it is killed. `link WORK SCHEMES BYTES_PER_SECOND` loads
-//! that server. It prints an empty line when it begins, and then one figure.
+//! that server. It prints an empty line when it begins, and then its figures.
 #![expect(clippy::print_stdout, reason = "it prints its results")]
+
+mod steady_calls;
 
 use std::{
     error::Error,
@@ -17,6 +19,7 @@ use std::{
 use bytes::Bytes;
 use rumormill::{Admission, Event, Node, NodeId, Preset, Protocol, Stream, TopicEvent};
 use rumormill_transport_quic as _;
+use rumormill_transport_ws as _;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -36,10 +39,10 @@ async fn main() -> Result<()> {
     let step = Duration::from_secs_f64(LEN as f64 / rate.parse::<f64>()?);
     let host = if work == "serve" { SERVER } else { CLIENT };
     let mut builder = Node::builder("links", Admission::Open).preset(Preset::Lan);
-    for scheme in schemes.split('+') {
-        builder = builder.listen(format!("{scheme}://{host}:7946"));
+    for (scheme, port) in schemes.split('+').zip(7946..) {
+        builder = builder.listen(format!("{scheme}://{host}:{port}"));
         if host == CLIENT {
-            builder = builder.join(format!("{scheme}://{SERVER}:7946"));
+            builder = builder.join(format!("{scheme}://{SERVER}:{port}"));
         }
     }
     let node = builder.start().await?;
@@ -50,6 +53,10 @@ async fn main() -> Result<()> {
     let server = node.gossip().live_members().first().ok_or("no server")?.node;
     let mut events = node.gossip().events();
     println!();
+    if work.contains("large-") {
+        println!("{}", steady_calls::measure(&node, server, work).await?);
+        return Ok(());
+    }
     let figure = match work.as_str() {
         "outage" => last_late_message(&node, server, step).await?,
         "small" => small_call(&node, server).await?,
@@ -91,6 +98,7 @@ async fn serve(node: &Node, step: Duration) -> Result<()> {
             async { Ok(Bytes::new()) }
         }))?;
     }
+    steady_calls::serve(node).await?;
     let listener = TcpListener::bind((SERVER, PLAIN_PORT)).await?;
     println!();
     loop {
