@@ -80,13 +80,15 @@ PATHS = [
     ("MTU of 1,400, large replies", Cell("large-replies", "wss", 100, 1, Fault(mtu=1400))),
     ("open flows die", Cell("large-requests", "quic", 100, 1, Fault(loss=1, spares_new_flows=True))),
     ("all TCP is dropped", Cell("large-requests", "udp+tcp", 100, 1, Fault(loss=1, protocol=TCP))),
+]
+# Nodes do not leave a route for its losses, so calls may fail here.
+LOSSY_PATHS = [
     (
         "open TCP flows lose 10 %",
         Cell("large-requests", "udp+tcp", 100, 1, Fault(loss=0.1, protocol=TCP, spares_new_flows=True)),
     ),
+    ("UDP loses 30 %", Cell("large-requests", "quic+tcp", 100, 1, Fault(loss=0.3, protocol=UDP))),
 ]
-# If all streams share one QUIC connection, its losses look like a busy peer. So calls may fail here.
-UNPROMISED_PATHS = [("UDP loses 30 %", Cell("large-requests", "quic+tcp", 100, 1, Fault(loss=0.3, protocol=UDP)))]
 
 
 def enter_new_host(address: str) -> int:
@@ -152,7 +154,7 @@ def measure(cell: Cell) -> list[float]:
 
 def print_paths() -> None:
     """Prints the most failed calls of any run, and the medians of the other figures."""
-    rows = PATHS + UNPROMISED_PATHS
+    rows = PATHS + LOSSY_PATHS
     cells = dict.fromkeys(each for _, cell in rows for each in (cell, cell.plain()))
     with ProcessPoolExecutor(4, max_tasks_per_child=1) as pool:
         runs = {cell: [pool.submit(measure, cell) for _ in range(RUNS)] for cell in cells}
@@ -167,7 +169,7 @@ def print_paths() -> None:
     for name, cell in rows:
         print(f"| {name} | {cell.schemes} | {columns(cell)} | {columns(cell.plain())} |")
     if any(run.result()[0] for _, cell in PATHS for run in runs[cell]):
-        sys.exit("calls have failed although a route was left")
+        sys.exit("calls have failed on a path that nodes should get around")
 
 
 def print_loads() -> None:

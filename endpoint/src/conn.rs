@@ -7,7 +7,6 @@ pub(crate) mod context;
 pub(crate) mod coop;
 mod delivery;
 pub(crate) mod headroom;
-mod heavy_loss;
 pub(crate) mod in_use;
 pub(crate) mod input_limiter;
 pub(crate) mod lanes;
@@ -144,13 +143,7 @@ async fn run_established(
                 never = conn.hold_permit(&mut permit, accept_permit.as_ref()) => match never {},
             }
         });
-        let stalled = pin!(async {
-            tokio::select! {
-                biased;
-                () = context.stalled(role) => (),
-                never = context.watch_losses(role) => match never {},
-            }
-        });
+        let stalled = pin!(context.stalled(role));
         tokio::select! {
             biased;
             () = link.wakeups().part(Part::Close, closed) => CloseReason::LocallyClosed,

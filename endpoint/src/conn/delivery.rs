@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes};
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    conn::{context::ConnContext, heavy_loss::MIN_SILENCE},
+    conn::context::ConnContext,
     endpoint::error::RequestFailure,
     features::Features,
     frame::{
@@ -165,9 +165,7 @@ impl ConnContext {
         let interval = self.shared.config.timeouts.read.min(self.shared.config.timeouts.write) / 4;
         self.link.lock().sent_frames.set_read_paused(true, Instant::now());
         self.link.wake();
-        // The second ack has nothing new, which shows the peer in time that its frames are not lost.
-        let mut first_intervals = [interval.min(MIN_SILENCE / 2); 2].into_iter();
-        while timeout(first_intervals.next().unwrap_or(interval), &mut delivery).await.is_err() {
+        while timeout(interval, &mut delivery).await.is_err() {
             self.link.lock().sent_frames.set_read_paused(true, Instant::now());
             self.link.lock().pending_acks.repeat_all(Instant::now());
             self.link.wake();

@@ -45,7 +45,6 @@ pub(crate) struct Link {
     /// The lanes that it carries now. The peer sets them when its conns change.
     lanes: AtomicLanes,
     ack_awaited: Notify,
-    prompt_ack_awaited: Notify,
     aborted: Notify,
     wakeups: Arc<Wakeups>,
     /// Set once a stream runs.
@@ -115,7 +114,6 @@ impl Link {
             is_stalled: AtomicBool::new(false),
             lanes: AtomicLanes::default(),
             ack_awaited: Notify::new(),
-            prompt_ack_awaited: Notify::new(),
             aborted: Notify::new(),
             wakeups: Arc::default(),
             flusher: OnceLock::new(),
@@ -243,16 +241,6 @@ impl Link {
     /// Waits until a frame was sent. Only one task may wait. Cancel-safe.
     pub(crate) async fn ack_awaited(&self) {
         self.ack_awaited.notified().await;
-    }
-
-    /// Notes that a frame is sent which the peer acks at once.
-    pub(crate) fn expect_prompt_ack(&self) {
-        self.prompt_ack_awaited.notify_one();
-    }
-
-    /// Waits until such a frame was sent. Only one task may wait. Cancel-safe.
-    pub(crate) async fn prompt_ack_awaited(&self) {
-        self.prompt_ack_awaited.notified().await;
     }
 
     /// Has a probe sent, which the peer acks at once.

@@ -257,9 +257,6 @@ impl<'a> FrameSender<'a> {
             self.state.sent_frames.on_sent(sent_frame);
             self.state.last_frame = now;
             link.expect_ack();
-            if is_prompt {
-                link.expect_prompt_ack();
-            }
         }
         self.state.batch.push(frame);
     }

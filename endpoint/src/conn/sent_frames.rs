@@ -40,8 +40,6 @@ pub(crate) struct SentFrames {
     sent: u64,
     /// The number of the latest acked frame.
     largest_acked: u64,
-    /// The acked bytes of all frames that the window counts.
-    delivered: u64,
     /// When the last ack arrived.
     last_ack: Option<Instant>,
     /// When the latest acked frame was sent, or the conn was opened.
@@ -305,7 +303,6 @@ impl SentFrames {
             fresh: 0,
             sent: 0,
             largest_acked: 0,
-            delivered: 0,
             last_ack: None,
             worked_at: now,
             probed: None,
@@ -470,7 +467,6 @@ impl SentFrames {
         self.probed = None;
         self.probes = 0;
         if acked > 0 {
-            self.delivered += acked as u64;
             self.window.on_acked(acked, now);
             self.backlog_acked_at = had_backlog.then_some(now).or(self.backlog_acked_at);
         }
@@ -597,16 +593,6 @@ impl SentFrames {
     pub(crate) fn ack_expected_at(&self) -> Option<Instant> {
         let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame))?;
         self.next_ack_at().filter(|_| oldest.bytes.is_some() || oldest.piece.is_some())
-    }
-
-    /// Returns since when an ack has been awaited that the peer does not delay.
-    pub(crate) fn prompt_ack_due(&self) -> Option<Instant> {
-        let oldest = self.frames.iter().find(|frame| frame.is_prompt && self.awaits_ack(frame))?;
-        self.last_ack.max(Some(oldest.sent))
-    }
-
-    pub(crate) fn delivered(&self) -> u64 {
-        self.delivered
     }
 
     /// Describes the unacked frames if the next ack is overdue. Otherwise they are only in flight.

@@ -5,7 +5,6 @@
 
 pub(crate) mod health;
 pub(crate) mod long_losses;
-pub(crate) mod silences;
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -55,27 +55,6 @@ fn a_route_that_passes_its_probe_and_stalls_again_is_avoided() {
 }
 
 #[test]
-fn a_flow_with_heavy_loss_is_replaced() {
-    for_seeds(&["tcp"], async |pair| {
-        let flows = pair.dials();
-        pair.path.lock().fault = Fault::Loss(flows);
-        pair.expect_calls(LARGE_REQUESTS, 4, 100, FAILOVER).await;
-        pair.expect_calls(LARGE_REQUESTS, 1, 100, NORMAL).await;
-        assert_eq!(pair.dials(), flows + 1);
-    });
-}
-
-#[test]
-fn redials_back_off_if_all_flows_lose_packets() {
-    for_seeds(&["tcp"], async |pair| {
-        let before = pair.dials();
-        pair.path.lock().fault = Fault::Loss(usize::MAX);
-        pair.send_for(60).await;
-        assert_eq!(pair.dials() - before, 4);
-    });
-}
-
-#[test]
 fn a_paused_peer_is_not_blamed_on_its_route() {
     // After a long pause, one stream is dialled again.
     for (length, pauses, max_dials) in [(300, 20, 0), (1500, 4, 0), (2500, 1, 1)] {

@@ -113,7 +113,7 @@ impl RttEstimator {
         self.recent_min.map(|(round_trip, _)| round_trip)
     }
 
-    pub(crate) fn min(&self) -> Duration {
+    pub(super) fn min(&self) -> Duration {
         self.min
     }
 

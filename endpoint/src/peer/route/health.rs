@@ -8,7 +8,6 @@
 //! | an ack is overdue | The next dial asks for a new flow, and [probes the path](crate::handshake::path_probe). |
 //! | that probe is lost | Other routes are preferred, and dials ask for small packets, until a probe passes. |
 //! | conns stall repeatedly while the peer answers | The route is avoided, for longer each time. |
-//! | a stream [loses many packets](super::silences) | It is replaced, with a back-off, and the route is avoided. |
 
 use std::time::Duration;
 
@@ -34,8 +33,6 @@ pub(crate) struct RouteHealth {
     overdue_at: Option<Instant>,
     late_ack_at: Option<Instant>,
     stalls: Option<Series>,
-    /// The streams that were replaced because they lost many packets.
-    heavy_losses: Option<Series>,
     /// The path probes that were lost since one has passed.
     lost_probes: Option<Series>,
     /// Until when traffic does not return to the route.
@@ -179,7 +176,7 @@ impl RouteHealth {
     /// whether that is the first stall in a while.
     pub(crate) fn on_stalled(&mut self, opened: Instant, now: Instant) -> bool {
         self.overdue_at = Some(now);
-        let known = self.stalls.filter(|stalls| stalls.is_recent(now));
+        let known = self.stalls.filter(|_| self.has_stalled(now));
         let mut stalls = known.unwrap_or_else(|| Series::new(now));
         // One outage stops all conns that are open.
         if known.is_some() && opened < stalls.last {
@@ -191,17 +188,6 @@ impl RouteHealth {
         }
         stalls.add(now);
         self.stalls = Some(stalls);
-        known.is_none()
-    }
-
-    /// Notes that a stream is replaced because it loses many packets. Returns whether it is the first in a while.
-    pub(crate) fn on_heavy_loss(&mut self, now: Instant) -> bool {
-        let known = self.heavy_losses.filter(|losses| losses.is_recent(now));
-        let mut losses = known.unwrap_or_else(|| Series::new(now));
-        // A dial and its probe may well pass such a path.
-        self.avoid(MIN_AVOIDANCE, losses.count, now);
-        losses.add(now);
-        self.heavy_losses = Some(losses);
         known.is_none()
     }
 
@@ -291,10 +277,8 @@ impl RouteHealth {
         let is_doubted = self.overdue_at.is_some() || self.lost_probes.is_some();
         // The flow of an idle conn can die without an overdue ack.
         let has_failed = self.has_worked && self.problem().is_some();
-        let is_lossy = self.heavy_losses.is_some_and(|losses| losses.is_recent(now));
         DialPlan {
-            fault: (self.overdue_at.is_some() || has_failed || is_lossy)
-                .then_some(PathFault::Stalled),
+            fault: (self.overdue_at.is_some() || has_failed).then_some(PathFault::Stalled),
             needs_probe: is_doubted && need != Need::Unprobed,
         }
     }
@@ -314,17 +298,9 @@ impl RouteHealth {
         matches!(self.state, State::Failed(Failure::Probe, _))
     }
 
-    /// Whether one of its conns has stalled or lost many packets lately, while the peer answered.
+    /// Whether one of its conns has stalled lately, while the peer answered.
     pub(crate) fn has_stalled(&self, now: Instant) -> bool {
-        [self.stalls, self.heavy_losses].iter().flatten().any(|series| series.is_recent(now))
-    }
-
-    /// Whether it is too soon to replace another stream to the peer for its losses. All its paths may be that bad.
-    pub(crate) fn defers_redials(&self, now: Instant) -> bool {
-        self.heavy_losses.is_some_and(|losses| {
-            let doublings = (losses.count - 1).saturating_mul(2);
-            now < losses.last + backoff_delay(MIN_REDIAL_INTERVAL, MAX_AVOIDANCE, doublings)
-        })
+        self.stalls.is_some_and(|stalls| now - stalls.last < STALL_TIMEOUT)
     }
 
     /// Whether a conn that was opened at this time has packets which have since proved too large.
@@ -364,10 +340,6 @@ impl Series {
         Self { count: 0, first: now, last: now }
     }
 
-    fn is_recent(&self, now: Instant) -> bool {
-        now - self.last < STALL_TIMEOUT
-    }
-
     fn add(&mut self, now: Instant) {
         self.count = self.count.saturating_add(1);
         self.last = now;
@@ -396,9 +368,7 @@ const MAX_QUICK_SEARCHES: u32 = 12;
 const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// The same after its second stall. Only traffic can test it then, and may stall again.
 const MIN_AVOIDANCE: Duration = Duration::from_secs(60);
-/// The time between the first two streams that are replaced for their losses.
-const MIN_REDIAL_INTERVAL: Duration = Duration::from_secs(2);
-/// These times grow up to this one.
+/// Both times double up to this one.
 const MAX_AVOIDANCE: Duration = Duration::from_secs(120);
 /// How long a stall counts against a route. It has to outlast the avoidance.
 const STALL_TIMEOUT: Duration = Duration::from_secs(180);

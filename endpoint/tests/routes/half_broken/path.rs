@@ -1,13 +1,13 @@
 //! An in-memory transport of streams over a path that can half work. The dialer's end applies the faults.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Batch, Caps, Conn, Listener,
     PathFault, Reader, Result, Target, Transport, Writer, sync::Mutex,
 };
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 /// What is wrong with a path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,8 +20,6 @@ pub(super) enum Fault {
     DeadPort,
     /// A conn passes its handshake and a path probe, and stops soon after.
     Filter,
-    /// The conns that carry much, and were among the first so many, often wait for a retransmission.
-    Loss(usize),
 }
 
 /// The path of one transport, which both nodes share.
@@ -56,11 +54,9 @@ pub(super) struct Half<T> {
 #[derive(Clone, Default)]
 struct Flow {
     path: Arc<Mutex<Path>>,
-    number: usize,
     avoids: Option<PathFault>,
     bytes: usize,
     is_stuck: bool,
-    resumes_at: Option<Instant>,
 }
 
 type PathConn = Conn<Half<AnyReader>, Half<AnyWriter>>;
@@ -71,7 +67,7 @@ impl OverPath {
             let mut path = self.path.lock();
             path.dials.push(fault);
             let avoids = fault.filter(|_| !path.ignores_faults);
-            Flow { path: self.path.clone(), number: path.dials.len(), avoids, ..Flow::default() }
+            Flow { path: self.path.clone(), avoids, ..Flow::default() }
         };
         let conn = self.inner.dial(&Addr::new("mem", target.addr.rest())?.into()).await?;
         wrap(conn, self.scheme, flow)
@@ -116,7 +112,6 @@ impl Listener for PathListener {
 
 impl Reader for Half<AnyReader> {
     async fn recv(&mut self, into: &mut Vec<Bytes>) -> Result<()> {
-        self.flow.retransmitted().await;
         let mut arrived = Vec::new();
         let result = self.inner.recv(&mut arrived).await;
         if !self.flow.passes(arrived.iter().map(Bytes::len).sum()) {
@@ -129,7 +124,6 @@ impl Reader for Half<AnyReader> {
 
 impl Writer for Half<AnyWriter> {
     async fn send(&mut self, batch: &mut Batch) -> Result<()> {
-        self.flow.retransmitted().await;
         if !self.flow.passes(batch.bytes()) {
             batch.clear();
         }
@@ -145,27 +139,17 @@ impl Flow {
     fn passes(&mut self, len: usize) -> bool {
         let mut path = self.path.lock();
         let has_full_packets = self.avoids != Some(PathFault::DropsLargePackets);
-        let is_lost = self.bytes % BYTES_PER_LOSS + len >= BYTES_PER_LOSS;
         self.bytes += len;
         match path.fault {
             Fault::SmallMtu => self.is_stuck |= has_full_packets && len > 1400,
             Fault::DeadPort => self.is_stuck |= self.avoids.is_none(),
             Fault::Filter => self.is_stuck |= self.bytes > 12_000,
-            Fault::Loss(flows) if is_lost && self.number <= flows => {
-                self.resumes_at = Some(Instant::now() + Duration::from_millis(300));
-            }
-            Fault::Loss(_) | Fault::None => (),
+            Fault::None => (),
         }
         if has_full_packets && !self.is_stuck && len > 1400 {
             path.used_at = Some(Instant::now());
         }
         !self.is_stuck
-    }
-
-    async fn retransmitted(&self) {
-        if let Some(at) = self.resumes_at.filter(|at| *at > Instant::now()) {
-            sleep_until(at).await;
-        }
     }
 }
 
@@ -175,5 +159,3 @@ fn wrap(Conn { mut info, reader, writer }: AnyConn, scheme: &str, flow: Flow) ->
     let reader = Half { inner: reader, flow: flow.clone() };
     Ok(Conn { info, reader, writer: Half { inner: writer, flow } })
 }
-
-const BYTES_PER_LOSS: usize = 30_000;

@@ -39,9 +39,12 @@ async fn main() -> Result<()> {
     let step = Duration::from_secs_f64(LEN as f64 / rate.parse::<f64>()?);
     let host = if work == "serve" { SERVER } else { CLIENT };
     let mut builder = Node::builder("links", Admission::Open).preset(Preset::Lan);
+    let mut has_stream = false;
     for (scheme, port) in schemes.split('+').zip(7946..) {
         builder = builder.listen(format!("{scheme}://{host}:{port}"));
-        if host == CLIENT {
+        // The address that a node joins at becomes its preferred route.
+        let is_second_stream = scheme != "udp" && std::mem::replace(&mut has_stream, true);
+        if host == CLIENT && !is_second_stream {
             builder = builder.join(format!("{scheme}://{SERVER}:{port}"));
         }
     }

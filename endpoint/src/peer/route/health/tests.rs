@@ -54,17 +54,12 @@ fn small_packets_last_until_a_probe_passes_or_the_evidence_is_old() {
 }
 
 #[test]
-fn probes_and_redials_back_off() {
+fn probes_back_off() {
     let mut health = RouteHealth::default();
     let mut now = Instant::now();
     for expected in [5, 10, 20, 40, 80, 120, 120] {
         assert_eq!(health.on_probe_lost(now), expected == 5);
         assert_eq!(seconds(now, |now| health.is_avoided(now)), expected);
-        now += SECOND * expected;
-    }
-    for expected in [2, 8, 32, 120, 120] {
-        assert_eq!(health.on_heavy_loss(now), expected == 2);
-        assert_eq!(seconds(now, |now| health.defers_redials(now)), expected);
         now += SECOND * expected;
     }
 }
