@@ -56,8 +56,8 @@ pub enum PathFault {
     /// Small packets arrive and large ones do not, as in a tunnel with a wrong MTU. Packets with up to
     /// 1,200 bytes of payload should pass.
     DropsLargePackets,
-    /// An earlier conn or dial got no replies. Routers, firewalls and NATs treat each pair of ports as a flow of
-    /// its own, so a new source port may help.
+    /// A conn has stalled, or a dial has failed where earlier ones worked. Routers, firewalls and NATs treat each
+    /// pair of ports as a flow of its own, so a new source port may help.
     Stalled,
 }
 

@@ -154,7 +154,7 @@ impl DialContext {
                 let open =
                     || Socket::open(any_port_towards(remote), settings, settings.mtu, resets, None);
                 let socket = if self.needs_new_port {
-                    open().map(Arc::new)
+                    sockets.fresh_socket(remote, open)
                 } else {
                     sockets.dial_socket(remote, open)
                 };

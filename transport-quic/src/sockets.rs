@@ -5,12 +5,14 @@ use std::{
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{Arc, Weak},
+    time::Duration,
 };
 
 use rumormill_transport_api::{
     Addr, HostPort, Result, Target, canonical,
     sync::{Mutex, MutexGuard},
 };
+use tokio::time::Instant;
 
 use crate::socket::Socket;
 
@@ -18,6 +20,8 @@ use crate::socket::Socket;
 #[derive(Default)]
 pub(crate) struct Sockets {
     dial_sockets: Mutex<DialSockets>,
+    /// The sockets of the latest redials, and when the first of them was needed.
+    fresh: Mutex<Option<(Instant, DialSockets)>>,
     /// The sockets of listeners, by the address that they are bound to. Adding one removes all that
     /// are closed.
     listening: Mutex<HashMap<SocketAddr, Weak<Socket>>>,
@@ -56,13 +60,20 @@ impl Sockets {
         remote: SocketAddr,
         open: impl FnOnce() -> io::Result<Socket>,
     ) -> io::Result<Arc<Socket>> {
-        let mut dial_sockets = lock(&self.dial_sockets);
-        let slot = dial_sockets.slot(remote);
-        // A socket whose runtime was shut down does not work in the next one.
-        if let Some(socket) = slot.as_ref().filter(|socket| socket.is_driven()) {
-            return Ok(socket.clone());
-        }
-        Ok(slot.insert(Arc::new(open()?)).clone())
+        lock(&self.dial_sockets).get_or_open(remote, open)
+    }
+
+    /// Like [`dial_socket`](Self::dial_socket), but with a port that was not in use a moment ago. One fault often
+    /// stalls the connections to many peers, whose redials then share it.
+    pub(crate) fn fresh_socket(
+        &self,
+        remote: SocketAddr,
+        open: impl FnOnce() -> io::Result<Socket>,
+    ) -> io::Result<Arc<Socket>> {
+        let mut fresh = lock(&self.fresh);
+        fresh.take_if(|(since, _)| since.elapsed() >= MAX_FRESH_AGE);
+        let (_, sockets) = fresh.get_or_insert_with(|| (Instant::now(), DialSockets::default()));
+        sockets.get_or_open(remote, open)
     }
 
     /// Lets later dials use a socket that has reached a peer which the former one may not reach. The connections of
@@ -83,6 +94,19 @@ impl Sockets {
 }
 
 impl DialSockets {
+    fn get_or_open(
+        &mut self,
+        remote: SocketAddr,
+        open: impl FnOnce() -> io::Result<Socket>,
+    ) -> io::Result<Arc<Socket>> {
+        let slot = self.slot(remote);
+        // A socket whose runtime was shut down does not work in the next one.
+        if let Some(socket) = slot.as_ref().filter(|socket| socket.is_driven()) {
+            return Ok(socket.clone());
+        }
+        Ok(slot.insert(Arc::new(open()?)).clone())
+    }
+
     fn slot(&mut self, family: SocketAddr) -> &mut Option<Arc<Socket>> {
         if family.is_ipv4() { &mut self.v4 } else { &mut self.v6 }
     }
@@ -99,3 +123,6 @@ pub(crate) fn any_port_towards(remote: SocketAddr) -> SocketAddr {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
 }
+
+/// How long redials share a new socket. By default, an endpoint takes longer to notice that this one stalls, too.
+const MAX_FRESH_AGE: Duration = Duration::from_millis(1500);

@@ -20,7 +20,6 @@ use crate::{
     http3::{ControlStreams, cut, open_stream},
     request::{refused, url},
     session::Session,
-    sockets::open_towards,
     verifier::Verifier,
 };
 
@@ -84,8 +83,11 @@ async fn connect(
         let verifier = verifier.clone();
         async move {
             let failed = |source| Error::io(format!("dialling {addr}"), source);
-            let socket =
-                if fault.is_some() { open_towards(remote) } else { inner.sockets.towards(remote) };
+            let socket = if fault.is_some() {
+                inner.fresh_sockets.towards(remote)
+            } else {
+                inner.sockets.towards(remote)
+            };
             let socket = socket.map_err(failed)?;
             let connecting = socket.connect_with(config, remote, &name);
             let connecting = connecting.map_err(|error| invalid(&addr, error))?;

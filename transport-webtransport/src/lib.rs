@@ -78,7 +78,11 @@ use rumormill_transport_api::{
 };
 use rumormill_web_listener::WebCertificate;
 
-use crate::{own_certificates::OwnCertificates, sockets::DialSockets, verifier::Verifier};
+use crate::{
+    own_certificates::OwnCertificates,
+    sockets::{DialSockets, FreshSockets},
+    verifier::Verifier,
+};
 
 /// A conn over WebTransport.
 pub type WtConn = Conn<WtReader, WtWriter>;
@@ -129,6 +133,7 @@ struct Inner {
     counters: Arc<Counters>,
     certificates: OwnCertificates,
     sockets: DialSockets,
+    fresh_sockets: FreshSockets,
 }
 
 impl WebTransport {

@@ -7,17 +7,33 @@ use std::{
     pin::pin,
     sync::Arc,
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use quinn::{Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
 use rumormill_transport_api::{request_buffer_size, sync::Mutex};
 use socket2::{Domain, Protocol, Socket, Type};
+use tokio::time::Instant;
 
 /// The sockets that only dial, one for each family of addresses. The first dial that needs one opens it.
 #[derive(Debug, Default)]
 pub(crate) struct DialSockets {
     v4: Mutex<Option<Endpoint>>,
     v6: Mutex<Option<Endpoint>>,
+}
+
+/// The sockets of the latest redials. One fault often stalls the connections to many peers, which then share them.
+#[derive(Debug, Default)]
+pub(crate) struct FreshSockets(Mutex<Option<(Instant, DialSockets)>>);
+
+impl FreshSockets {
+    /// Returns a socket for dials to `remote`, whose port was not in use a moment ago.
+    pub(crate) fn towards(&self, remote: SocketAddr) -> io::Result<Endpoint> {
+        let mut fresh = self.0.lock();
+        fresh.take_if(|(since, _)| since.elapsed() >= MAX_FRESH_AGE);
+        let (_, sockets) = fresh.get_or_insert_with(|| (Instant::now(), DialSockets::default()));
+        sockets.towards(remote)
+    }
 }
 
 impl DialSockets {
@@ -42,7 +58,7 @@ impl DialSockets {
 }
 
 /// Binds a socket with a new port, for dials to `remote`.
-pub(crate) fn open_towards(remote: SocketAddr) -> io::Result<Endpoint> {
+fn open_towards(remote: SocketAddr) -> io::Result<Endpoint> {
     match remote {
         SocketAddr::V4(_) => open((Ipv4Addr::UNSPECIFIED, 0).into(), None),
         SocketAddr::V6(_) => open((Ipv6Addr::UNSPECIFIED, 0).into(), None),
@@ -71,3 +87,6 @@ pub(crate) fn open(at: SocketAddr, server: Option<ServerConfig>) -> io::Result<E
 
 /// The size of both buffers of the kernel, in bytes. A system with a lower limit gets less.
 const KERNEL_BUFFER: usize = 2 << 20;
+
+/// How long redials share a new socket. By default, an endpoint takes longer to notice that this one stalls, too.
+const MAX_FRESH_AGE: Duration = Duration::from_millis(1500);

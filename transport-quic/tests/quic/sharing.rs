@@ -61,7 +61,9 @@ async fn a_redial_takes_a_new_port_and_the_old_one_ends_with_its_conns() {
     let dialer = quic();
     let mut old = dial(&dialer, server.addr()).await;
     let target = Target::new(server.addr().clone());
-    let mut new = WAIT.soon(dialer.redial(&target, PathFault::Stalled)).await.unwrap();
+    let redial = async || WAIT.soon(dialer.redial(&target, PathFault::Stalled)).await.unwrap();
+    let (mut new, beside) = tokio::join!(redial(), redial());
+    assert_eq!(beside.info.local, new.info.local);
     assert_ne!(new.info.local, old.info.local);
     assert_eq!(dial(&dialer, server.addr()).await.info.local, new.info.local);
     echo(&mut old, "old").await;
