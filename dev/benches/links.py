@@ -79,6 +79,7 @@ PATHS = [
     ("MTU of 1,400, large replies", Cell("large-replies", "ws", 100, 1, Fault(mtu=1400))),
     ("MTU of 1,400, large replies", Cell("large-replies", "wss", 100, 1, Fault(mtu=1400))),
     ("open flows die", Cell("large-requests", "quic", 100, 1, Fault(loss=1, spares_new_flows=True))),
+    ("open flows die", Cell("large-requests", "wt", 100, 1, Fault(loss=1, spares_new_flows=True))),
     ("all TCP is dropped", Cell("large-requests", "udp+tcp", 100, 1, Fault(loss=1, protocol=TCP))),
 ]
 # Nodes do not leave a route for its losses, so calls may fail here.

@@ -166,7 +166,7 @@ impl EndpointInner {
         let dialled = Instant::now();
         counters.record_latency(Latency::Dial, dialled - since);
         let mut conn = HandshakeConn::new(self, conn);
-        conn.probed_dial = plan.needs_probe.then_some(since);
+        conn.probe = plan.probe;
         let mut established =
             handshake::initiate(conn, permit, addr, expected, lane, deadline).await?;
         established.has_small_packets = plan.has_small_packets();
@@ -183,7 +183,7 @@ impl EndpointInner {
         addrs: &[Addr],
         peer: &Arc<Peer>,
         role: ConnRole,
-        goal: Goal,
+        goal: Goal<'_>,
     ) -> Option<(Established, Addr)> {
         let mut race = Race::new();
         let mut waiting = addrs.iter();
@@ -196,7 +196,11 @@ impl EndpointInner {
             // Conns of other peers are not evicted for more than one attempt.
             let may_start = waiting.len() > 0 && self.conn_limiter.has_room();
             let next_start = may_start.then(|| Instant::now() + ATTEMPT_DELAY);
-            match race.next_ended(next_start).await {
+            let Ok(ended) = race.next_ended_unless(next_start, || goal.is_obsolete()).await else {
+                tracing::debug!(?role, "the old conn has answered, so the dial is given up");
+                return None;
+            };
+            match ended {
                 Some((addr, Ok(established))) => {
                     self.dialled(peer, addr, &established, &race);
                     return Some((established, addr.clone()));
@@ -221,7 +225,7 @@ impl EndpointInner {
             for (slow, after) in race.running().filter(|(_, after)| *after >= ATTEMPT_DELAY) {
                 let after = Duration::from_millis(after.as_millis() as u64);
                 let problem = format!("no answer within {after:?}, and {addr} was quicker");
-                routes.on_failure(slow, Failure::Dial, problem.into(), Instant::now(), &mut *rng);
+                routes.on_failure(slow, Failure::Race, problem.into(), Instant::now(), &mut *rng);
             }
         });
         established.peer.with_routes(|routes| routes.on_success(addr, established.info.caps));

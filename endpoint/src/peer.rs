@@ -328,7 +328,8 @@ impl Peer {
             state.conns.link(role).is_none() && routes.has(delivery) && !routes.may_work(delivery)
         });
         let failures = state.routes.problems().chain(state.excluded.iter().cloned()).collect();
-        let drops_long_packets = state.routes.any(RouteHealth::loses_long_frames);
+        let drops_long_packets =
+            state.routes.any(|health| health.loses_long_frames(Instant::now()));
         let earlier = state.last_heard;
         drop(state);
         let health: Vec<_> = links.iter().map(|link| link.health()).collect();

@@ -63,7 +63,8 @@ impl ConnContext {
         let Some(other) = links.iter().filter(has_answered).max_by_key(|it| it.since()) else {
             return;
         };
-        if peer.with_health(link.addr(), |health| health.on_stalled(link.since(), now))
+        let unacked = link.lock().sent_frames.window().unacked();
+        if peer.with_health(link.addr(), |health| health.on_stalled(link.since(), unacked, now))
             && let Some(unreported) = self.shared.route_warnings.lock().admit(now)
         {
             tracing::warn!(
@@ -71,7 +72,7 @@ impl ConnContext {
                 stalled = %link.addr(),
                 answers_at = %other.addr(),
                 unreported = (unreported > 0).then_some(unreported),
-                "traffic leaves a connection that has stalled, since the peer answers on another"
+                "a connection has stalled while the peer answers on another one, so its traffic moves"
             );
         }
     }
@@ -124,7 +125,7 @@ impl ConnContext {
         others().iter().chain([link]).for_each(|link| link.probe());
         // The routes to a peer often share their path.
         peer.with_routes(|routes| routes.for_each(|health| health.on_overdue(since)));
-        shared.dials.request_dial(peer, role, DialReason::Doubt);
+        shared.dials.request_dial(peer, role, DialReason::Overdue(since));
         if self.may_dial_too(role) {
             shared.dials.request_dial(peer, role.substitute(), DialReason::Doubt);
         }
@@ -151,9 +152,7 @@ impl ConnContext {
             }
             sleep_until(Instant::now() + grace / CHECKS_PER_GRACE).await;
         }
-        peer.with_routes(|routes| {
-            routes.for_each(|health| health.on_late_ack(since, Instant::now()))
-        });
+        peer.with_routes(|routes| routes.for_each(|health| health.on_late_ack(since)));
         link.set_stalled(false);
         false
     }

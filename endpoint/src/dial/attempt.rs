@@ -6,32 +6,47 @@ use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
+    conn::link::Link,
     endpoint::{
         error::{DROPS_LONG, Error},
         inner::EndpointInner,
     },
-    handshake::{Established, path_probe::PROBE_LEN},
+    handshake::{
+        Established,
+        path_probe::{MAX_PROBE_TIMEOUT, PROBE_LEN},
+    },
     peer::{
         Peer,
         conns::ConnRole,
-        route::health::{DialPlan, Failure, Need},
+        route::health::{DialPlan, Failure, Need, Probe},
     },
 };
 
 /// What a dial is for.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Goal {
+pub(crate) enum Goal<'a> {
     AnyRoute,
+    /// The ack of this conn is overdue since that time. The dial is given up if it comes.
+    Replacement {
+        of: &'a Link,
+        since: Instant,
+    },
     /// Another conn carries the messages, so the dial is given up at this time.
     BetterRoute {
         until: Instant,
     },
 }
 
-impl Goal {
+impl Goal<'_> {
+    /// Whether no new conn is needed any more.
+    pub(super) fn is_obsolete(self) -> bool {
+        let Self::Replacement { of: link, since } = self else { return false };
+        !link.lanes().is_empty() && link.lock().sent_frames.last_ack() >= Some(since)
+    }
+
     pub(super) fn deadline(self) -> Option<Instant> {
         match self {
-            Self::AnyRoute => None,
+            Self::AnyRoute | Self::Replacement { .. } => None,
             Self::BetterRoute { until } => Some(until),
         }
     }
@@ -44,10 +59,10 @@ impl EndpointInner {
         addr: &Addr,
         peer: &Arc<Peer>,
         role: ConnRole,
-        goal: Goal,
+        goal: Goal<'_>,
     ) -> Result<Established, Error> {
+        let first = plan(addr, peer, role, goal);
         let dialling = async {
-            let first = plan(addr, peer, role, goal);
             match self.follow_plan(addr, peer, role, first).await {
                 Err(error) if error.is_probe_lost() && !first.has_small_packets() => {
                     let second = plan(addr, peer, role, goal);
@@ -61,7 +76,10 @@ impl EndpointInner {
             }
         };
         let since = Instant::now();
-        let until = goal.deadline().unwrap_or_else(|| since + 2 * self.dial_timeout());
+        let mut until = goal.deadline().unwrap_or_else(|| since + 2 * self.dial_timeout());
+        if first.probe != Probe::None {
+            until += MAX_PROBE_TIMEOUT;
+        }
         let timed_out = |_| Error::Timeout { addr: addr.clone(), after: since.elapsed() };
         timeout_at(until, dialling).await.unwrap_or_else(|elapsed| Err(timed_out(elapsed)))
     }
@@ -101,7 +119,7 @@ impl EndpointInner {
     }
 }
 
-fn plan(addr: &Addr, peer: &Peer, role: ConnRole, goal: Goal) -> DialPlan {
+fn plan(addr: &Addr, peer: &Peer, role: ConnRole, goal: Goal<'_>) -> DialPlan {
     let has_packets = peer.with_conns(|conns| conns.link(ConnRole::Packets).is_some());
     let need = if !peer.answers_probes() || role.delivery() == Delivery::Datagram {
         Need::Unprobed

@@ -25,7 +25,7 @@ impl EndpointInner {
         addrs: &[Addr],
         peer: &Arc<Peer>,
         role: ConnRole,
-        goal: Goal,
+        goal: Goal<'_>,
     ) -> Option<(Established, Addr)> {
         let mut _turn = None;
         if peer.is_in_doubt() && !peer.has_bulk_work() && !addrs.is_empty() {

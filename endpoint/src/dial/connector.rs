@@ -56,7 +56,8 @@ async fn handle_request(
         DialReason::BetterRoute => restore(endpoint, peer, role).await,
         DialReason::UntriedRoutes => try_routes(endpoint, peer, role).await,
         DialReason::NewKey => renew_key(endpoint, peer, role).await,
-        DialReason::Doubt => dial_again(endpoint, peer, role).await,
+        DialReason::Doubt => dial_again(endpoint, peer, role, None).await,
+        DialReason::Overdue(since) => dial_again(endpoint, peer, role, Some(since)).await,
         DialReason::Transfer => dial_for_transfers(endpoint, peer, role).await,
         DialReason::Watch => dial_watched(endpoint, peer, role).await,
     }
@@ -168,12 +169,17 @@ async fn try_routes(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRol
 async fn renew_key(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRole) {
     let link = peer.with_conns(|conns| conns.link(role).cloned());
     let Some(route) = link.as_ref().and_then(|link| link.route()) else { return };
-    replace_conn(&endpoint, &peer, role, std::slice::from_ref(route)).await;
+    replace_conn(&endpoint, &peer, role, std::slice::from_ref(route), Goal::AnyRoute).await;
 }
 
 /// Dials a peer whose conns are in doubt. The route of the current conn comes last: a new conn helps
 /// there if a NAT has forgotten the old one, but not if the route is blocked.
-async fn dial_again(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRole) {
+async fn dial_again(
+    endpoint: Arc<EndpointInner>,
+    peer: Arc<Peer>,
+    role: ConnRole,
+    overdue_at: Option<Instant>,
+) {
     let has_route = peer.with_routes(|routes| routes.has(role.delivery()));
     let role = if has_route { role } else { role.substitute() };
     let link = peer.with_conns(|conns| conns.link(role).cloned());
@@ -182,7 +188,11 @@ async fn dial_again(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRol
     // The peer may have dialled the current conn, and must not be drawn back to a route that keeps stalling.
     let has_stalled = |addr: &Addr| peer.with_health(addr, |it| it.has_stalled(Instant::now()));
     addrs.sort_by_cached_key(|addr| (Some(addr) == current, has_stalled(addr)));
-    replace_conn(&endpoint, &peer, role, &addrs).await;
+    let goal = match link.as_deref().zip(overdue_at) {
+        Some((of, since)) => Goal::Replacement { of, since },
+        None => Goal::AnyRoute,
+    };
+    replace_conn(&endpoint, &peer, role, &addrs, goal).await;
 }
 
 /// Dials the stream that is kept to a watched peer.
@@ -228,11 +238,12 @@ async fn replace_conn(
     peer: &Arc<Peer>,
     role: ConnRole,
     addrs: &[Addr],
+    goal: Goal<'_>,
 ) {
     let dialled = tokio::select! {
         biased;
         () = endpoint.tasks.closed() => None,
-        dialled = endpoint.dial_in_turn(addrs, peer, role, Goal::AnyRoute) => dialled,
+        dialled = endpoint.dial_in_turn(addrs, peer, role, goal) => dialled,
     };
     if let Some((established, addr)) = dialled {
         endpoint.run_dialled(established, addr, role).await;

@@ -25,6 +25,9 @@ tokio::task_local! {
 /// the conn that has won.
 pub(crate) struct Race<'a, K, T>(Vec<Attempt<'a, K, T>>);
 
+/// No attempt of a race is needed any more.
+pub(crate) struct Obsolete;
+
 struct Attempt<'a, K, T> {
     key: K,
     since: Instant,
@@ -59,10 +62,25 @@ impl<'a, K, T> Race<'a, K, T> {
     /// # Cancel safety
     /// Dropping the future changes nothing.
     pub(crate) async fn next_ended(&mut self, next_start: Option<Instant>) -> Option<(K, T)> {
-        let ended = poll_fn(|context| self.poll(context));
+        self.next_ended_unless(next_start, || false).await.unwrap_or_default()
+    }
+
+    /// Like [`next_ended`](Self::next_ended), but first checks at each wake-up whether the race is obsolete. One
+    /// with an attempt that confirms its handshake never is.
+    pub(crate) async fn next_ended_unless(
+        &mut self,
+        next_start: Option<Instant>,
+        is_obsolete: impl Fn() -> bool,
+    ) -> Result<Option<(K, T)>, Obsolete> {
+        let ended = poll_fn(|context| {
+            if is_obsolete() && self.0.iter().all(|attempt| !attempt.is_confirming.load(Relaxed)) {
+                return Poll::Ready(Err(Obsolete));
+            }
+            self.poll(context).map(Ok)
+        });
         match next_start {
-            Some(next_start) => timeout_at(next_start, ended).await.ok(),
-            None => Some(ended.await),
+            Some(next_start) => timeout_at(next_start, ended).await.ok().transpose(),
+            None => ended.await.map(Some),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rumormill_transport_api::sync::Mutex;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 
 use crate::{
     endpoint::tasks::Tasks,
@@ -40,6 +40,8 @@ pub(crate) enum DialReason {
     UntriedRoutes,
     /// The current conns may be dead, or lead to an earlier session of the peer.
     Doubt,
+    /// The ack of the current conn has been overdue since this time.
+    Overdue(Instant),
     /// The peer is watched, and this node has dialled no stream to it.
     Watch,
     /// Datagrams have replaced a stream, but cannot carry a transfer.
@@ -123,7 +125,10 @@ impl DialRequests {
             peer.with_conns(|conns| match reason {
                 DialReason::NoConn | DialReason::Transfer => conns.end_dialling(role),
                 DialReason::BetterRoute | DialReason::UntriedRoutes => conns.end_restoring(role),
-                DialReason::NewKey | DialReason::Doubt | DialReason::Watch => (),
+                DialReason::NewKey
+                | DialReason::Doubt
+                | DialReason::Overdue(_)
+                | DialReason::Watch => (),
             });
         }
     }

@@ -26,6 +26,7 @@ use crate::{
         offer::Offer,
         refusal_message::RefusalMessage,
     },
+    peer::route::health::Probe,
     seal::NodeSession,
     session::{
         EncryptedHead, Sequence,
@@ -60,8 +61,7 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) turn: Option<Arc<Turn>>,
     /// Resolves if the conn has to make way for a newer one before its dialer has shown a cookie.
     pub(crate) eviction: Option<oneshot::Receiver<()>>,
-    /// If the path has to pass a probe, when the dial has begun.
-    pub(crate) probed_dial: Option<Instant>,
+    pub(crate) probe: Probe,
     pub(crate) began: Instant,
     /// The bytes received so far.
     received_bytes: usize,
@@ -155,7 +155,7 @@ impl<'a> HandshakeConn<'a> {
             rules: endpoint.rules_version(),
             turn: None,
             eviction: None,
-            probed_dial: None,
+            probe: Probe::None,
             began: Instant::now(),
             received_bytes: 0,
         }

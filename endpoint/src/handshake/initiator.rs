@@ -190,7 +190,7 @@ impl HandshakeConn<'_> {
         lane: Lane,
         hello: &Hello,
         answer: &KeyAnswer,
-        deadline: Instant,
+        mut deadline: Instant,
     ) -> HandshakeResult<HandshakeData> {
         let claim = &answer.claim;
         let endpoint = self.endpoint;
@@ -202,7 +202,8 @@ impl HandshakeConn<'_> {
         self.claimed = None;
         check_expected(expected, theirs.node)?;
         if let Some(peer) = expected {
-            self.probe_path(peer, answer, deadline).await?;
+            // The timeout of a dial has no room for a further round trip on a long path.
+            deadline += self.probe_path(peer, answer).await?;
         }
         begin_confirming();
         let has_channels = answer.offer().features.contains(Features::CHANNELS);

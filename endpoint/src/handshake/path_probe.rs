@@ -15,43 +15,53 @@ use tracing::debug;
 
 use super::conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected};
 use crate::{
-    features::Features, frame::VERSION, peer::Peer, session::exchange::KeyAnswer, stats::Rejected,
+    features::Features,
+    frame::VERSION,
+    peer::{Peer, route::health::Probe},
+    session::exchange::KeyAnswer,
+    stats::Rejected,
 };
 
 impl HandshakeConn<'_> {
-    /// Sends a probe and waits for the reply, if the dial needs one and the listener can answer it.
+    /// Sends a probe and waits for the reply, if the dial needs one and the listener can answer it. Returns the time
+    /// that this has taken.
     pub(super) async fn probe_path(
         &mut self,
         peer: &Peer,
         answer: &KeyAnswer,
-        deadline: Instant,
-    ) -> HandshakeResult<()> {
-        let Some(dialled) = self.probed_dial else { return Ok(()) };
+    ) -> HandshakeResult<Duration> {
         let max_frame = self.info.caps.max_message.min(answer.claim.max_frame as usize);
         let is_possible = !self.is_lossy()
             && max_frame >= PROBE.len()
             && answer.offer().features.contains(Features::PATH_PROBES);
-        let Some(addr) = self.dialled.clone().filter(|_| is_possible) else { return Ok(()) };
-        // A peer that acks late on the old conn is busy, and may be just as late here.
-        let is_still_doubted = || peer.with_health(&addr, |health| !health.has_late_ack(dialled));
-        let timeout = self.min_probe_timeout() + self.began.elapsed() * ROUND_TRIPS;
-        let due = Instant::now() + timeout;
-        // If the probe is lost, a dial with small packets follows.
-        peer.expect_stream_until(due + timeout);
+        let round_trip = self.began.elapsed();
+        if self.probe == Probe::None || !is_possible || round_trip > MAX_ROUND_TRIP {
+            return Ok(Duration::ZERO);
+        }
+        let sent = Instant::now();
+        let deadline = sent + MAX_PROBE_TIMEOUT;
+        let mut due = deadline;
+        if self.probe == Probe::Urgent {
+            let timeout = self.min_probe_timeout() + round_trip * ROUND_TRIPS;
+            due = deadline.min(sent + timeout);
+            // If the probe is lost, a dial with small packets follows.
+            peer.expect_stream_until(due + timeout / 2);
+        }
         self.send(Bytes::from_static(&PROBE), deadline).await?;
-        let reply = match self.next(due.min(deadline)).await {
-            Err(HandshakeError::Silent) if due < deadline && is_still_doubted() => {
-                debug!(?timeout, "a path probe got no reply");
-                return Err(HandshakeError::ProbeLost);
-            }
-            Err(HandshakeError::Silent) => self.next(deadline).await?,
+        let mut reply = self.next(due).await;
+        if matches!(reply, Err(HandshakeError::Silent)) && peer.backlog_moved_at() >= Some(sent) {
+            debug!("a path probe is late, but may be queued behind other traffic");
+            reply = self.next(deadline).await;
+        }
+        let reply = match reply {
+            Err(HandshakeError::Silent) => return Err(HandshakeError::ProbeLost),
             reply => reply?,
         };
         if !is_probe(&reply) {
             return rejected(Rejected::Unexpected);
         }
         debug!("a path probe has passed");
-        Ok(())
+        Ok(sent.elapsed())
     }
 
     /// Notes that a node has begun the handshake of a stream, in which it may probe the path.
@@ -80,6 +90,9 @@ static PROBE: [u8; PROBE_LEN] = {
     probe[1] = KIND;
     probe
 };
-/// The reply may take so much of the read timeout, and so many round trips. That allows for a retransmission.
+/// The reply to an urgent probe may take so much of the read timeout, and so many round trips. That allows for a retransmission.
 const TIMEOUT_PERCENT: u32 = 10;
 const ROUND_TRIPS: u32 = 4;
+/// Any other reply may take this long. The listener gives up a handshake after 5 s, so a slower path is not probed.
+pub(crate) const MAX_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);

@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tokio::time::Instant;
+
 use crate::{
     flow::{Flow, FlowStatus},
     frame::Lane,
@@ -37,12 +39,7 @@ impl PeerReport {
     /// Returns how long ago a full conn to the peer has last made progress, in either direction. Short messages,
     /// such as probes, are late on such a conn, and not lost.
     pub fn since_backlog_moved(&self) -> Option<Duration> {
-        let links: Vec<_> = self.0.as_ref()?.with_conns(|conns| conns.links().cloned().collect());
-        let moved = links.iter().filter_map(|link| {
-            let state = link.lock();
-            state.pending_acks.last_backlog().max(state.sent_frames.backlog_acked_at())
-        });
-        moved.max().map(|moved| moved.elapsed())
+        self.0.as_ref()?.backlog_moved_at().map(|moved| moved.elapsed())
     }
 
     /// Whether the peer has lost its conns, and has a route left that has not failed.
@@ -54,5 +51,17 @@ impl PeerReport {
                 && status.last_heard.is_some()
                 && ConnRole::ALL.into_iter().any(may_work)
         })
+    }
+}
+
+impl Peer {
+    /// Returns when a full conn has last made progress, in either direction.
+    pub(crate) fn backlog_moved_at(&self) -> Option<Instant> {
+        let links: Vec<_> = self.with_conns(|conns| conns.links().cloned().collect());
+        let moved = links.iter().filter_map(|link| {
+            let state = link.lock();
+            state.pending_acks.last_backlog().max(state.sent_frames.backlog_acked_at())
+        });
+        moved.max()
     }
 }

@@ -392,8 +392,16 @@ impl Routes {
 
     /// Notes that a conn with this address has delivered a frame. Returns whether it had lost long ones.
     pub(crate) fn on_delivered(&mut self, addr: &Addr, len: usize) -> bool {
-        self.for_each(|health| health.on_delivered_elsewhere(len));
-        self.health(addr).on_delivered(len)
+        let mut had_lost = self.unlisted.on_delivered(len);
+        for route in &mut self.list {
+            // Behind a proxy or a NAT, a conn that the peer has dialled may be of any route of its transport.
+            if route.addr.scheme() == addr.scheme() {
+                had_lost |= route.health.on_delivered(len);
+            } else {
+                route.health.on_delivered_elsewhere(len);
+            }
+        }
+        had_lost
     }
 
     /// Reports an event to all routes.

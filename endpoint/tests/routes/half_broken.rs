@@ -45,6 +45,16 @@ fn a_dead_source_port_is_replaced() {
 }
 
 #[test]
+fn a_probe_takes_no_time_from_the_dial_of_a_long_path() {
+    for_seeds(&["quic"], async |pair| {
+        pair.network.set_default_link(Link { latency: millis(450), ..Link::default() });
+        pair.path.lock().fault = Fault::DeadPort;
+        pair.expect_calls(LARGE_REQUESTS, 5, 2, DEADLINE).await;
+        assert_eq!(pair.client.snapshot().links.failed_dials, 0);
+    });
+}
+
+#[test]
 fn a_route_that_passes_its_probe_and_stalls_again_is_avoided() {
     for_seeds(&["tcp", "quic"], async |pair| {
         pair.path.lock().fault = Fault::Filter;
@@ -56,11 +66,12 @@ fn a_route_that_passes_its_probe_and_stalls_again_is_avoided() {
 
 #[test]
 fn a_paused_peer_is_not_blamed_on_its_route() {
-    // After a long pause, one stream is dialled again.
+    // After a long pause, one dial begins.
     for (length, pauses, max_dials) in [(300, 20, 0), (1500, 4, 0), (2500, 1, 1)] {
         for_seeds(&["tcp"], async |pair| {
             let warnings = Warnings::begin();
             let before = pair.dials();
+            let conns = pair.client.snapshot().links.dialled;
             let pausing = async {
                 for _ in 0..pauses {
                     pair.server.pause_tasks();
@@ -72,6 +83,7 @@ fn a_paused_peer_is_not_blamed_on_its_route() {
             tokio::join!(pausing, pair.expect_calls(LARGE_REQUESTS, 7, 50, DEADLINE));
             assert!(pair.dials() - before <= max_dials, "{:?}", pair.path);
             assert!(!pair.has_asked_for_small_packets());
+            assert_eq!(pair.client.snapshot().links.dialled, conns, "a conn was replaced");
             assert_eq!(warnings.all(), [""; 0]);
         });
     }
@@ -93,6 +105,7 @@ struct Pair {
     server: Arc<Endpoint>,
     /// The path of the preferred transport.
     path: Arc<Mutex<Path>>,
+    network: Network,
     time_per_message: Arc<Mutex<Duration>>,
 }
 
@@ -157,7 +170,7 @@ impl Pair {
             from.send(to.node(), class, vec![0; 2]).expect("room");
         }
         pause(millis(10_000)).await;
-        Self { client, server, path, time_per_message }
+        Self { client, server, path, network, time_per_message }
     }
 
     /// Makes `rate` calls a second. All have to succeed within `limit`.

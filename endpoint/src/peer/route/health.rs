@@ -7,7 +7,7 @@
 //! | a dial fails, or a conn breaks | Other routes are dialled first. |
 //! | an ack is overdue | The next dial asks for a new flow, and [probes the path](crate::handshake::path_probe). |
 //! | that probe is lost | Other routes are preferred, and dials ask for small packets, until a probe passes. |
-//! | conns stall repeatedly while the peer answers | The route is avoided, for longer each time. |
+//! | conns stall repeatedly under load while the peer answers | The route is avoided, for longer each time. |
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use rand::Rng;
 use rumormill_transport_api::{Delivery, PathFault, backoff_delay};
 use tokio::time::Instant;
 
-use super::long_losses::{LongLosses, Stuck};
+use super::long_losses::{LongLosses, MAX_SHORT_LEN, Stuck};
 use crate::dial::retry::Retry;
 
 /// What the dials and conns of a route have shown.
@@ -31,7 +31,6 @@ pub(crate) struct RouteHealth {
     bypassed_at: Option<Instant>,
     /// When an ack has become overdue, unless it has come or a dial has tested the route since.
     overdue_at: Option<Instant>,
-    late_ack_at: Option<Instant>,
     stalls: Option<Series>,
     /// The path probes that were lost since one has passed.
     lost_probes: Option<Series>,
@@ -45,8 +44,18 @@ pub(crate) struct RouteHealth {
 pub(crate) struct DialPlan {
     /// What the transport is asked to avoid.
     pub(crate) fault: Option<PathFault>,
-    /// Whether the path has to pass a probe.
-    pub(crate) needs_probe: bool,
+    pub(crate) probe: Probe,
+}
+
+/// Whether the path of a new conn has to pass a probe.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Probe {
+    #[default]
+    None,
+    /// Messages wait, and a dial with small packets follows if the probe is late.
+    Urgent,
+    /// Nothing is gained by giving up early.
+    Patient,
 }
 
 /// What a new conn has to show, which depends on the alternatives.
@@ -88,6 +97,8 @@ pub(crate) enum Failure {
     Dial,
     /// Even a dial with small packets has lost its path probe.
     Probe,
+    /// The dial of another route was faster.
+    Race,
     /// The peer did not admit this node.
     Refusal,
 }
@@ -152,7 +163,7 @@ impl RouteHealth {
         if plan.fault.is_some() {
             self.overdue_at = None;
         }
-        if !plan.needs_probe || plan.has_small_packets() || self.lost_probes.is_none() {
+        if plan.probe == Probe::None || plan.has_small_packets() || self.lost_probes.is_none() {
             return false;
         }
         self.lost_probes = None;
@@ -167,19 +178,19 @@ impl RouteHealth {
     }
 
     /// Notes that an ack has come after all, which was overdue at that time.
-    pub(crate) fn on_late_ack(&mut self, overdue_at: Instant, now: Instant) {
-        self.late_ack_at = Some(now);
+    pub(crate) fn on_late_ack(&mut self, overdue_at: Instant) {
         self.overdue_at.take_if(|at| *at == overdue_at);
     }
 
-    /// Notes that a conn which was opened at this time has stalled, while the peer answered on another one. Returns
-    /// whether that is the first stall in a while.
-    pub(crate) fn on_stalled(&mut self, opened: Instant, now: Instant) -> bool {
+    /// Notes that a conn which was opened at this time has stalled with so many unacked bytes, while the peer
+    /// answered on another one. Returns whether that is the first stall in a while.
+    pub(crate) fn on_stalled(&mut self, opened: Instant, unacked: usize, now: Instant) -> bool {
         self.overdue_at = Some(now);
         let known = self.stalls.filter(|_| self.has_stalled(now));
         let mut stalls = known.unwrap_or_else(|| Series::new(now));
-        // One outage stops all conns that are open.
-        if known.is_some() && opened < stalls.last {
+        // One outage stops all conns that are open. And with so little to carry, the path has lost what a handshake
+        // would lose, too.
+        if known.is_some() && (opened < stalls.last || unacked <= MAX_SHORT_LEN) {
             return false;
         }
         // A single stall may be that of one flow, which a NAT has forgotten.
@@ -206,7 +217,7 @@ impl RouteHealth {
         self.long_losses.on_acked(len)
     }
 
-    /// Notes a frame that was acked on another route. Single losses would otherwise add up over days.
+    /// Notes a frame that was acked over another transport. Single losses would otherwise add up over days.
     pub(super) fn on_delivered_elsewhere(&mut self, len: usize) {
         if !self.long_losses.are_systematic() {
             self.long_losses.on_acked(len);
@@ -216,7 +227,7 @@ impl RouteHealth {
     /// Notes that the peer is back. It was away when the route failed.
     pub(super) fn on_peer_returned(&mut self) {
         self.overdue_at = None;
-        if matches!(self.state, State::Failed(Failure::Conn | Failure::Dial, _)) {
+        if matches!(self.state, State::Failed(Failure::Conn | Failure::Dial | Failure::Race, _)) {
             self.state = State::Untested;
         }
     }
@@ -271,21 +282,19 @@ impl RouteHealth {
     /// Returns how to dial the route.
     pub(crate) fn plan(&self, need: Need, now: Instant) -> DialPlan {
         if self.small_mtu(now).is_some() && need != Need::FullPackets {
-            let needs_probe = need == Need::Delivery;
-            return DialPlan { fault: Some(PathFault::DropsLargePackets), needs_probe };
+            let probe = if need == Need::Delivery { Probe::Patient } else { Probe::None };
+            return DialPlan { fault: Some(PathFault::DropsLargePackets), probe };
         }
         let is_doubted = self.overdue_at.is_some() || self.lost_probes.is_some();
+        let probe = match need {
+            Need::FullPackets if is_doubted => Probe::Patient,
+            Need::Delivery | Need::LastResort if is_doubted => Probe::Urgent,
+            _ => Probe::None,
+        };
         // The flow of an idle conn can die without an overdue ack.
-        let has_failed = self.has_worked && self.problem().is_some();
-        DialPlan {
-            fault: (self.overdue_at.is_some() || has_failed).then_some(PathFault::Stalled),
-            needs_probe: is_doubted && need != Need::Unprobed,
-        }
-    }
-
-    /// Whether an overdue ack has come since this time, so that the peer is slow and not its route.
-    pub(crate) fn has_late_ack(&self, since: Instant) -> bool {
-        self.late_ack_at >= Some(since)
+        let has_failed = self.has_worked && !self.may_accept();
+        let fault = (self.overdue_at.is_some() || has_failed).then_some(PathFault::Stalled);
+        DialPlan { fault, probe }
     }
 
     /// Whether traffic should stay on a worse route, even if a dial of this one would succeed.
@@ -319,8 +328,10 @@ impl RouteHealth {
     }
 
     /// Whether long frames are lost again and again, while short ones arrive.
-    pub(crate) fn loses_long_frames(&self) -> bool {
+    pub(crate) fn loses_long_frames(&self, now: Instant) -> bool {
+        // Only the side that has dialled the current conn repeats its probes.
         self.long_losses.are_systematic()
+            && self.lost_probes.is_none_or(|lost| now - lost.last < STALL_TIMEOUT)
     }
 
     /// Returns the evidence that the path drops large packets, unless it is too old.
@@ -370,7 +381,7 @@ const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const MIN_AVOIDANCE: Duration = Duration::from_secs(60);
 /// Both times double up to this one.
 const MAX_AVOIDANCE: Duration = Duration::from_secs(120);
-/// How long a stall counts against a route. It has to outlast the avoidance.
+/// How long a stall or a lost probe counts as recent. It has to outlast the avoidance.
 const STALL_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long dials ask for small packets without new evidence. That outlasts the renewal of a session key.
 const SMALL_MTU_TIMEOUT: Duration = Duration::from_secs(3600);

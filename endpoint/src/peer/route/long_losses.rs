@@ -82,7 +82,7 @@ impl LongLosses {
 }
 
 /// The longest frame that fits a packet on any path.
-const MAX_SHORT_LEN: usize = 1200;
+pub(super) const MAX_SHORT_LEN: usize = 1200;
 /// A frame of this length fills a packet on the usual paths.
 const ETHERNET_MTU: usize = 1500;
 /// Two streams in a row, of which the second has completed its handshake after the first had stalled; or six

@@ -19,6 +19,7 @@ use std::{
 use bytes::Bytes;
 use rumormill::{Admission, Event, Node, NodeId, Preset, Protocol, Stream, TopicEvent};
 use rumormill_transport_quic as _;
+use rumormill_transport_webtransport as _;
 use rumormill_transport_ws as _;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},

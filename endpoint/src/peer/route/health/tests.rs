@@ -34,10 +34,10 @@ fn a_late_ack_leaves_no_trace() {
     let mut health = RouteHealth::default();
     let now = Instant::now();
     health.on_overdue(now);
-    let doubting = DialPlan { fault: Some(PathFault::Stalled), needs_probe: true };
+    let doubting = DialPlan { fault: Some(PathFault::Stalled), probe: Probe::Urgent };
     assert_eq!(health.plan(Need::Delivery, now), doubting);
     assert!(!health.is_avoided(now));
-    health.on_late_ack(now, now + SECOND);
+    health.on_late_ack(now);
     assert_eq!(health.plan(Need::Delivery, now + SECOND), DialPlan::default());
 }
 
@@ -47,7 +47,8 @@ fn small_packets_last_until_a_probe_passes_or_the_evidence_is_old() {
     let now = Instant::now();
     assert!(health.on_probe_lost(now));
     assert!(!health.on_plan_passed(health.plan(Need::Delivery, now)));
-    assert!(!health.plan(Need::LastResort, now).needs_probe);
+    assert_eq!(health.plan(Need::LastResort, now).probe, Probe::None);
+    assert_eq!(seconds(now, |now| health.loses_long_frames(now)), 180);
     assert_eq!(seconds(now, |now| health.plan(Need::Delivery, now).has_small_packets()), 3600);
     assert!(health.on_plan_passed(health.plan(Need::FullPackets, now)));
     assert_eq!(health.plan(Need::Delivery, now), DialPlan::default());
@@ -69,10 +70,11 @@ fn a_route_is_avoided_once_a_new_conn_has_stalled_too() {
     let mut health = RouteHealth::default();
     let start = Instant::now();
     let at = |seconds: u32| start + SECOND * seconds;
-    assert!(health.on_stalled(at(0), at(2)));
-    assert!(!health.on_stalled(at(1), at(3)));
+    assert!(health.on_stalled(at(0), 5000, at(2)));
+    assert!(!health.on_stalled(at(1), 5000, at(3)));
     assert!(!health.is_avoided(at(3)), "one outage has stopped both");
-    health.on_stalled(at(4), at(6));
+    health.on_failed(Failure::Race, "slow".into(), at(3), &mut StdRng::seed_from_u64(7));
+    health.on_stalled(at(4), 5000, at(6));
     assert_eq!(seconds(at(6), |now| health.is_avoided(now)), 60);
-    assert!(health.on_stalled(at(300), at(302)) && !health.is_avoided(at(302)));
+    assert!(health.on_stalled(at(300), 5000, at(302)) && !health.is_avoided(at(302)));
 }
