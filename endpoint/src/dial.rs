@@ -69,7 +69,7 @@ impl EndpointInner {
         expected: Option<&'a Arc<Peer>>,
         lane: Lane,
     ) -> BoxFuture<'a, Result<Established, Error>> {
-        self.connect_as_planned(addr, expected, lane, DialPlan::default())
+        self.connect_as_planned(addr, expected, lane, DialPlan::default(), Goal::AnyRoute)
     }
 
     fn connect_as_planned<'a>(
@@ -78,9 +78,10 @@ impl EndpointInner {
         expected: Option<&'a Arc<Peer>>,
         lane: Lane,
         plan: DialPlan,
+        goal: Goal<'a>,
     ) -> BoxFuture<'a, Result<Established, Error>> {
         let deadline = Instant::now() + self.dial_timeout();
-        Box::pin(self.dial_and_authenticate(addr, expected, lane, plan, deadline))
+        Box::pin(self.dial_and_authenticate(addr, expected, lane, plan, goal, deadline))
     }
 
     fn dial_timeout(&self) -> Duration {
@@ -95,8 +96,15 @@ impl EndpointInner {
     ) -> BoxFuture<'a, Result<Established, Error>> {
         let deadline = Instant::now() + self.config.timeouts.dial;
         let dial = move |addr: Addr| async move {
-            self.dial_and_authenticate(&addr, None, Lane::Urgent, DialPlan::default(), deadline)
-                .await
+            self.dial_and_authenticate(
+                &addr,
+                None,
+                Lane::Urgent,
+                DialPlan::default(),
+                Goal::AnyRoute,
+                deadline,
+            )
+            .await
         };
         let attempt = move || async move {
             let dialled = dial(addr.clone()).await;
@@ -132,6 +140,7 @@ impl EndpointInner {
         expected: Option<&Arc<Peer>>,
         lane: Lane,
         plan: DialPlan,
+        goal: Goal<'_>,
         deadline: Instant,
     ) -> Result<Established, Error> {
         let transport = self.transport(addr)?;
@@ -167,6 +176,7 @@ impl EndpointInner {
         counters.record_latency(Latency::Dial, dialled - since);
         let mut conn = HandshakeConn::new(self, conn);
         conn.probe = plan.probe;
+        conn.goal = goal;
         let mut established =
             handshake::initiate(conn, permit, addr, expected, lane, deadline).await?;
         established.has_small_packets = plan.has_small_packets();
@@ -187,6 +197,8 @@ impl EndpointInner {
     ) -> Option<(Established, Addr)> {
         let mut race = Race::new();
         let mut waiting = addrs.iter();
+        // Traffic would move to another route, and need a further dial to return.
+        let is_harmful = || addrs.len() > 1 && goal.is_obsolete();
         loop {
             match waiting.next() {
                 Some(addr) => race.start(addr, self.attempt(addr, peer, role, goal)),
@@ -196,7 +208,7 @@ impl EndpointInner {
             // Conns of other peers are not evicted for more than one attempt.
             let may_start = waiting.len() > 0 && self.conn_limiter.has_room();
             let next_start = may_start.then(|| Instant::now() + ATTEMPT_DELAY);
-            let Ok(ended) = race.next_ended_unless(next_start, || goal.is_obsolete()).await else {
+            let Ok(ended) = race.next_ended_unless(next_start, is_harmful).await else {
                 tracing::debug!(?role, "the old conn has answered, so the dial is given up");
                 return None;
             };

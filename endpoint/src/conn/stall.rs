@@ -16,7 +16,7 @@ use crate::{
     dial::requests::DialReason,
     features::Features,
     flow::PROGRESS_TIMEOUT,
-    peer::conns::ConnRole,
+    peer::{conns::ConnRole, route::health::Stall},
 };
 
 impl ConnContext {
@@ -63,8 +63,15 @@ impl ConnContext {
         let Some(other) = links.iter().filter(has_answered).max_by_key(|it| it.since()) else {
             return;
         };
-        let unacked = link.lock().sent_frames.window().unacked();
-        if peer.with_health(link.addr(), |health| health.on_stalled(link.since(), unacked, now))
+        let stall = {
+            let sent = &link.lock().sent_frames;
+            Stall {
+                opened: link.since(),
+                worked_at: sent.worked_at(),
+                unacked: sent.window().unacked(),
+            }
+        };
+        if peer.with_health(link.addr(), |health| health.on_stalled(stall, now))
             && let Some(unreported) = self.shared.route_warnings.lock().admit(now)
         {
             tracing::warn!(

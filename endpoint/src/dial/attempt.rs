@@ -26,7 +26,7 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Goal<'a> {
     AnyRoute,
-    /// The ack of this conn is overdue since that time. The dial is given up if it comes.
+    /// The ack of this conn has been overdue since that time, and may still come.
     Replacement {
         of: &'a Link,
         since: Instant,
@@ -39,7 +39,7 @@ pub(crate) enum Goal<'a> {
 
 impl Goal<'_> {
     /// Whether no new conn is needed any more.
-    pub(super) fn is_obsolete(self) -> bool {
+    pub(crate) fn is_obsolete(self) -> bool {
         let Self::Replacement { of: link, since } = self else { return false };
         !link.lanes().is_empty() && link.lock().sent_frames.last_ack() >= Some(since)
     }
@@ -63,14 +63,14 @@ impl EndpointInner {
     ) -> Result<Established, Error> {
         let first = plan(addr, peer, role, goal);
         let dialling = async {
-            match self.follow_plan(addr, peer, role, first).await {
+            match self.follow_plan(addr, peer, role, first, goal).await {
                 Err(error) if error.is_probe_lost() && !first.has_small_packets() => {
                     let second = plan(addr, peer, role, goal);
                     if !second.has_small_packets() {
                         return Err(error);
                     }
                     self.count_failed_dial(addr, &error);
-                    self.follow_plan(addr, peer, role, second).await
+                    self.follow_plan(addr, peer, role, second, goal).await
                 }
                 dialled => dialled,
             }
@@ -90,9 +90,11 @@ impl EndpointInner {
         peer: &Arc<Peer>,
         role: ConnRole,
         plan: DialPlan,
+        goal: Goal<'_>,
     ) -> Result<Established, Error> {
         tracing::debug!(%addr, ?role, ?plan, "dialling");
-        let dialled = self.connect_as_planned(addr, Some(peer), role.handshake_lane(), plan).await;
+        let dialled =
+            self.connect_as_planned(addr, Some(peer), role.handshake_lane(), plan, goal).await;
         if dialled.as_ref().is_err_and(Error::is_probe_lost) {
             self.on_probe_lost(addr, peer, plan);
         } else if dialled.is_ok() && peer.with_health(addr, |health| health.on_plan_passed(plan)) {

@@ -19,6 +19,7 @@ use crate::{
         refusal::{Refusal, RefusalReason},
         turns::Turn,
     },
+    dial::attempt::Goal,
     endpoint::{error::Error, inner::EndpointInner},
     frame::Frame,
     handshake::{
@@ -62,6 +63,7 @@ pub(crate) struct HandshakeConn<'a> {
     /// Resolves if the conn has to make way for a newer one before its dialer has shown a cookie.
     pub(crate) eviction: Option<oneshot::Receiver<()>>,
     pub(crate) probe: Probe,
+    pub(crate) goal: Goal<'a>,
     pub(crate) began: Instant,
     /// The bytes received so far.
     received_bytes: usize,
@@ -156,6 +158,7 @@ impl<'a> HandshakeConn<'a> {
             turn: None,
             eviction: None,
             probe: Probe::None,
+            goal: Goal::AnyRoute,
             began: Instant::now(),
             received_bytes: 0,
         }

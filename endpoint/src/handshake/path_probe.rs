@@ -34,8 +34,15 @@ impl HandshakeConn<'_> {
         let is_possible = !self.is_lossy()
             && max_frame >= PROBE.len()
             && answer.offer().features.contains(Features::PATH_PROBES);
+        if self.probe == Probe::None || !is_possible || self.goal.is_obsolete() {
+            return Ok(Duration::ZERO);
+        }
         let round_trip = self.began.elapsed();
-        if self.probe == Probe::None || !is_possible || round_trip > MAX_ROUND_TRIP {
+        // The stalled conn would time out before its replacement is there.
+        if peer.status().round_trip.unwrap_or(round_trip)
+            > self.min_probe_timeout().min(MAX_ROUND_TRIP)
+        {
+            debug!("the path is too long for a probe");
             return Ok(Duration::ZERO);
         }
         let sent = Instant::now();
@@ -49,12 +56,16 @@ impl HandshakeConn<'_> {
         }
         self.send(Bytes::from_static(&PROBE), deadline).await?;
         let mut reply = self.next(due).await;
-        if matches!(reply, Err(HandshakeError::Silent)) && peer.backlog_moved_at() >= Some(sent) {
-            debug!("a path probe is late, but may be queued behind other traffic");
+        let is_busy = || peer.backlog_moved_at() >= Some(sent) || self.goal.is_obsolete();
+        if matches!(reply, Err(HandshakeError::Silent)) && is_busy() {
+            debug!("a path probe is late, but the link or the peer is busy");
             reply = self.next(deadline).await;
         }
         let reply = match reply {
-            Err(HandshakeError::Silent) => return Err(HandshakeError::ProbeLost),
+            // If the old conn has answered meanwhile, the peer is only busy.
+            Err(HandshakeError::Silent) if !self.goal.is_obsolete() => {
+                return Err(HandshakeError::ProbeLost);
+            }
             reply => reply?,
         };
         if !is_probe(&reply) {

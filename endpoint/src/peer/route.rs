@@ -496,7 +496,8 @@ const OTHER_ISSUER_TIMEOUT: Duration = Duration::from_secs(60);
 mod tests {
     use rand::{SeedableRng, rngs::StdRng};
 
-    use super::{health::MAX_RETRY_DELAY, *};
+    use super::*;
+    use crate::peer::route::health::MAX_RETRY_DELAY;
 
     fn routes() -> Routes {
         let route = |addr: &str, caps| Route::new(addr.parse().unwrap(), Ok(caps));

@@ -45,9 +45,11 @@ fn a_dead_source_port_is_replaced() {
 }
 
 #[test]
-fn a_probe_takes_no_time_from_the_dial_of_a_long_path() {
+fn a_long_path_is_dialled_again_in_time() {
     for_seeds(&["quic"], async |pair| {
         pair.network.set_default_link(Link { latency: millis(450), ..Link::default() });
+        // The shortest round trip is remembered for a minute.
+        pair.expect_calls(LARGE_REQUESTS, 120, 1, FAILOVER).await;
         pair.path.lock().fault = Fault::DeadPort;
         pair.expect_calls(LARGE_REQUESTS, 5, 2, DEADLINE).await;
         assert_eq!(pair.client.snapshot().links.failed_dials, 0);
@@ -66,9 +68,9 @@ fn a_route_that_passes_its_probe_and_stalls_again_is_avoided() {
 
 #[test]
 fn a_paused_peer_is_not_blamed_on_its_route() {
-    // After a long pause, one dial begins.
+    // After a long pause, one dial of each route begins.
     for (length, pauses, max_dials) in [(300, 20, 0), (1500, 4, 0), (2500, 1, 1)] {
-        for_seeds(&["tcp"], async |pair| {
+        for_seeds(&["tcp", "quic"], async |pair| {
             let warnings = Warnings::begin();
             let before = pair.dials();
             let conns = pair.client.snapshot().links.dialled;

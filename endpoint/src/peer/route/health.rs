@@ -7,7 +7,7 @@
 //! | a dial fails, or a conn breaks | Other routes are dialled first. |
 //! | an ack is overdue | The next dial asks for a new flow, and [probes the path](crate::handshake::path_probe). |
 //! | that probe is lost | Other routes are preferred, and dials ask for small packets, until a probe passes. |
-//! | conns stall repeatedly under load while the peer answers | The route is avoided, for longer each time. |
+//! | conns stall repeatedly while the peer answers | The route is avoided, for longer each time. |
 
 use std::time::Duration;
 
@@ -69,6 +69,15 @@ pub(crate) enum Need {
     LastResort,
     /// The path cannot be probed.
     Unprobed,
+}
+
+/// A stream that has stalled while its peer answered on another conn.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stall {
+    pub(crate) opened: Instant,
+    /// When its last acked frame was sent.
+    pub(crate) worked_at: Instant,
+    pub(crate) unacked: usize,
 }
 
 /// Events of one kind that have followed each other.
@@ -182,15 +191,17 @@ impl RouteHealth {
         self.overdue_at.take_if(|at| *at == overdue_at);
     }
 
-    /// Notes that a conn which was opened at this time has stalled with so many unacked bytes, while the peer
-    /// answered on another one. Returns whether that is the first stall in a while.
-    pub(crate) fn on_stalled(&mut self, opened: Instant, unacked: usize, now: Instant) -> bool {
+    /// Notes a stall. Returns whether it is the first in a while.
+    pub(crate) fn on_stalled(&mut self, stall: Stall, now: Instant) -> bool {
         self.overdue_at = Some(now);
         let known = self.stalls.filter(|_| self.has_stalled(now));
         let mut stalls = known.unwrap_or_else(|| Series::new(now));
-        // One outage stops all conns that are open. And with so little to carry, the path has lost what a handshake
-        // would lose, too.
-        if known.is_some() && (opened < stalls.last || unacked <= MAX_SHORT_LEN) {
+        // One outage stops all conns that are open.
+        let is_same_outage = stall.opened < stalls.last;
+        // Such a path would fail a handshake too, so a dial will show its repair.
+        let is_blocked =
+            stall.unacked <= MAX_SHORT_LEN && stall.worked_at >= stall.opened + MIN_WORKING_TIME;
+        if known.is_some() && (is_same_outage || is_blocked) {
             return false;
         }
         // A single stall may be that of one flow, which a NAT has forgotten.
@@ -383,6 +394,8 @@ const MIN_AVOIDANCE: Duration = Duration::from_secs(60);
 const MAX_AVOIDANCE: Duration = Duration::from_secs(120);
 /// How long a stall or a lost probe counts as recent. It has to outlast the avoidance.
 const STALL_TIMEOUT: Duration = Duration::from_secs(180);
+/// A conn that stalls sooner has passed little more than its handshake.
+const MIN_WORKING_TIME: Duration = Duration::from_secs(1);
 /// How long dials ask for small packets without new evidence. That outlasts the renewal of a session key.
 const SMALL_MTU_TIMEOUT: Duration = Duration::from_secs(3600);
 
