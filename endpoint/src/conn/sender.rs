@@ -339,6 +339,9 @@ impl<'a> FrameSender<'a> {
         match frame {
             Some(frame) => {
                 tracing::trace!(?lane, counter, "sending a frame of another conn again");
+                if self.is_lossy() && lane == Lane::Bulk {
+                    self.state.sent_frames.on_taken_over(now);
+                }
                 self.state.sent_frames.on_sent(sent_frame.again(now));
                 link.expect_ack();
                 self.state.batch.push(frame);

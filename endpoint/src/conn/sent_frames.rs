@@ -56,6 +56,8 @@ pub(crate) struct SentFrames {
     last_activity: Instant,
     /// When a frame was last acked while half of the window was used.
     backlog_acked_at: Option<Instant>,
+    /// Until when datagrams work off the backlog of a conn that has ended.
+    catching_up_until: Option<Instant>,
     window: SendWindow,
     /// `None` until a piece is sent as a datagram.
     datagram_pieces: Option<Box<DatagramPieces>>,
@@ -314,6 +316,7 @@ impl SentFrames {
             highest: [0; 3],
             last_activity: now,
             backlog_acked_at: None,
+            catching_up_until: None,
             window: SendWindow::new(delivery, handshake_time, now),
             datagram_pieces: None,
         }
@@ -734,6 +737,27 @@ mod tests {
         assert_eq!((outcome.carried, outcome.lost.len()), ([0, 1, 0], 0));
         assert_eq!(sent_frames.next_action(&timeouts, now), NextAction::Wait(None));
         assert!(sent_frames.take_unacked(&timeouts, now).retransmits.is_empty());
+    }
+
+    #[test]
+    fn a_backlog_that_builds_a_queue_stays_within_the_range_of_an_ack() {
+        let ms = Duration::from_millis(1);
+        for (has_taken_over, round_trip, expected) in
+            [(true, 5, true), (true, 1, false), (false, 5, false)]
+        {
+            let now = Instant::now();
+            let mut sent_frames = SentFrames::new(Delivery::Datagram, ms, now);
+            if has_taken_over {
+                sent_frames.on_taken_over(now);
+            }
+            for counter in 1..=66 {
+                let frame = frame(counter, now).with_prompt_ack(true);
+                sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame });
+            }
+            let ack = Ack { lane: Lane::Bulk, highest: 1, seen: 0 };
+            sent_frames.on_ack(&ack, None, &timeouts(Delivery::Datagram), now + round_trip * ms);
+            assert_eq!(sent_frames.is_window_full(), expected, "{has_taken_over} {round_trip}");
+        }
     }
 
     #[test]

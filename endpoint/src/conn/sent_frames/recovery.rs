@@ -95,15 +95,24 @@ impl SentFrames {
         !self.window.is_full() && self.overtaken().any(|frame| frame.is_lost)
     }
 
+    /// Notes that these datagrams take over from a conn that has ended, behind which messages have queued up.
+    pub(crate) fn on_taken_over(&mut self, now: Instant) {
+        self.catching_up_until = Some(now + CATCH_UP_TIMEOUT);
+    }
+
     /// Whether another frame would move the oldest one out of the range on which an ack reports.
     pub(super) fn is_ack_range_full(&self) -> bool {
-        let has_losses = self.window.has_losses();
+        // A backlog doubles the window until the link's queue overflows, and losses beyond the range are final.
+        let rtt = self.window.rtt();
+        let is_overshooting = Some(self.last_activity) < self.catching_up_until
+            && rtt.latest() >= rtt.base() * 3 / 2 + GRANULARITY;
+        let expects_losses = self.window.has_losses() || is_overshooting;
         let is_far_back = |frame: &SentFrame| {
             frame.lane != Lane::Urgent
-                && (has_losses || frame.piece.is_some())
+                && (expects_losses || frame.piece.is_some())
                 && self.highest[frame.lane as usize] - frame.counter >= ACK_RANGE
         };
-        (has_losses || self.datagram_pieces.is_some()) && self.frames.iter().any(is_far_back)
+        (expects_losses || self.datagram_pieces.is_some()) && self.frames.iter().any(is_far_back)
     }
 
     /// Whether the next frame has to ask for its ack, so that neither the window nor the range of an ack runs out.
@@ -153,6 +162,9 @@ fn backed_off(wait: Duration, attempts: u8) -> Duration {
 
 /// The frames below its highest one on which an ack reports.
 const ACK_RANGE: u64 = u64::BITS as u64;
+
+/// How long a conn is careful with the backlog that it has taken over.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a frame is sent again before it may be given up, however long that takes.
 const MIN_RETRANSMITS: u8 = 3;
