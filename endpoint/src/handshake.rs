@@ -66,6 +66,7 @@ pub(crate) struct Established {
     pub(crate) instead_of: Option<Arc<Peer>>,
     /// Whether the conn was dialled for a path that drops large packets.
     pub(crate) has_small_packets: bool,
+    pub(crate) has_passed_probe: bool,
     pub(crate) session: Arc<Session>,
     /// The session key; `None` if either side can agree on none.
     pub(crate) key: Option<Arc<SessionKey>>,
@@ -279,6 +280,7 @@ impl HandshakeConn<'_> {
             peer: data.peer,
             instead_of: None,
             has_small_packets: false,
+            has_passed_probe: self.has_passed_probe,
             session: data.session,
             key: data.key,
             offer: self.peer_offer,

@@ -79,7 +79,7 @@ impl ConnContext {
                 stalled = %link.addr(),
                 answers_at = %other.addr(),
                 unreported = (unreported > 0).then_some(unreported),
-                "a connection has stalled while the peer answers on another one, so its traffic moves"
+                "replaced a connection that has stalled, since the peer answers on another or a new one"
             );
         }
     }

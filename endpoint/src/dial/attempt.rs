@@ -97,7 +97,9 @@ impl EndpointInner {
             self.connect_as_planned(addr, Some(peer), role.handshake_lane(), plan, goal).await;
         if dialled.as_ref().is_err_and(Error::is_probe_lost) {
             self.on_probe_lost(addr, peer, plan);
-        } else if dialled.is_ok() && peer.with_health(addr, |health| health.on_plan_passed(plan)) {
+        } else if let Ok(Established { has_passed_probe, .. }) = &dialled
+            && peer.with_health(addr, |health| health.on_plan_passed(plan, *has_passed_probe))
+        {
             let node = peer.id.node().map(tracing::field::display);
             tracing::info!(node, %addr, "large packets pass again, so the route is used as before");
         }

@@ -63,6 +63,7 @@ pub(crate) struct HandshakeConn<'a> {
     /// Resolves if the conn has to make way for a newer one before its dialer has shown a cookie.
     pub(crate) eviction: Option<oneshot::Receiver<()>>,
     pub(crate) probe: Probe,
+    pub(crate) has_passed_probe: bool,
     pub(crate) goal: Goal<'a>,
     pub(crate) began: Instant,
     /// The bytes received so far.
@@ -158,6 +159,7 @@ impl<'a> HandshakeConn<'a> {
             turn: None,
             eviction: None,
             probe: Probe::None,
+            has_passed_probe: false,
             goal: Goal::AnyRoute,
             began: Instant::now(),
             received_bytes: 0,

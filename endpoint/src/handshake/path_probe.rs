@@ -15,6 +15,7 @@ use tracing::debug;
 
 use super::conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected};
 use crate::{
+    dial::attempt::Goal,
     features::Features,
     frame::VERSION,
     peer::{Peer, route::health::Probe},
@@ -38,10 +39,14 @@ impl HandshakeConn<'_> {
             return Ok(Duration::ZERO);
         }
         let round_trip = self.began.elapsed();
-        // The stalled conn would time out before its replacement is there.
-        if peer.status().round_trip.unwrap_or(round_trip)
-            > self.min_probe_timeout().min(MAX_ROUND_TRIP)
-        {
+        let max_round_trip = match self.goal {
+            Goal::BetterRoute { .. } => MAX_ROUND_TRIP,
+            // A stalled conn would time out before its replacement is there.
+            Goal::AnyRoute | Goal::Replacement { .. } => {
+                MAX_ROUND_TRIP.min(self.min_probe_timeout())
+            }
+        };
+        if peer.status().round_trip.unwrap_or(round_trip) > max_round_trip {
             debug!("the path is too long for a probe");
             return Ok(Duration::ZERO);
         }
@@ -72,6 +77,7 @@ impl HandshakeConn<'_> {
             return rejected(Rejected::Unexpected);
         }
         debug!("a path probe has passed");
+        self.has_passed_probe = true;
         Ok(sent.elapsed())
     }
 

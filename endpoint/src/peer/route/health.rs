@@ -167,12 +167,13 @@ impl RouteHealth {
         known.is_none()
     }
 
-    /// Notes that a dial with this plan has succeeded. Returns whether that shows a repaired MTU.
-    pub(crate) fn on_plan_passed(&mut self, plan: DialPlan) -> bool {
+    /// Notes that a dial with this plan has succeeded, though it may have skipped its probe. Returns whether that
+    /// shows a repaired MTU.
+    pub(crate) fn on_plan_passed(&mut self, plan: DialPlan, has_passed_probe: bool) -> bool {
         if plan.fault.is_some() {
             self.overdue_at = None;
         }
-        if plan.probe == Probe::None || plan.has_small_packets() || self.lost_probes.is_none() {
+        if !has_passed_probe || plan.has_small_packets() || self.lost_probes.is_none() {
             return false;
         }
         self.lost_probes = None;

@@ -46,11 +46,12 @@ fn small_packets_last_until_a_probe_passes_or_the_evidence_is_old() {
     let mut health = RouteHealth::default();
     let now = Instant::now();
     assert!(health.on_probe_lost(now));
-    assert!(!health.on_plan_passed(health.plan(Need::Delivery, now)));
+    assert!(!health.on_plan_passed(health.plan(Need::Delivery, now), true));
     assert_eq!(health.plan(Need::LastResort, now).probe, Probe::None);
     assert_eq!(seconds(now, |now| health.loses_long_frames(now)), 180);
     assert_eq!(seconds(now, |now| health.plan(Need::Delivery, now).has_small_packets()), 3600);
-    assert!(health.on_plan_passed(health.plan(Need::FullPackets, now)));
+    assert!(!health.on_plan_passed(health.plan(Need::FullPackets, now), false));
+    assert!(health.on_plan_passed(health.plan(Need::FullPackets, now), true));
     assert_eq!(health.plan(Need::Delivery, now), DialPlan::default());
 }
 
