@@ -326,8 +326,9 @@ impl Client {
         self.handle.inner().stats()
     }
 
-    /// Closes the client. It accepts no more messages and sends those that wait. Then it waits for
-    /// the receipts that are still missing, and until the broker has read everything else.
+    /// Closes the client. It accepts no new messages, and sends those that wait in its buffer or for
+    /// room in it. Then it waits for the receipts that are still missing, and until the broker has
+    /// read everything else.
     /// Subscriptions end; messages of fanout topics that they have received can still be taken.
     /// Prefetched messages of queues go to other consumers. So does the message that a subscription
     /// with automatic acks has returned last, since the program may still work on it. To ack it, call

@@ -609,6 +609,22 @@ impl Topic {
         fanout.evict_kept()
     }
 
+    /// Returns whether a publisher waits with more than its first window.
+    pub(crate) fn has_extra_blocks(&self) -> bool {
+        self.publishers.has_extra_blocks()
+    }
+
+    /// Refuses one block of such a publisher, or else evicts kept messages. Returns how many were evicted.
+    pub(crate) fn free_memory(&mut self, now: Instant, out: &mut Vec<Output>) -> u64 {
+        if !self.has_extra_blocks() {
+            return self.evict_kept();
+        }
+        self.publishers.refuse_last_extra(&mut self.context, out);
+        // It may have been the first one, and the next may be shorter.
+        self.admit_parked_if_room(now, out);
+        0
+    }
+
     /// Returns when the last kept message came, if such messages are all that the topic is there for.
     pub(crate) fn only_kept_since(&self) -> Option<Instant> {
         let Router::Fanout(fanout) = &self.router else { return None };

@@ -74,7 +74,7 @@ impl ClientHandle {
         for inbox in inner.subscriptions().inboxes() {
             inner.outbox().push_last_acks(inbox, Instant::now());
         }
-        inner.with_outbox(|outbox, outcomes| outbox.close(outcomes));
+        inner.with_outbox(|outbox, _| outbox.close());
         inner.wake.notify_one();
         inner.closing.notify_one();
         inner.room.notify_waiters();

@@ -130,19 +130,20 @@ impl ClientInner {
         self.with_outbox(|outbox, _| outbox.publish_named(&name, block))
     }
 
-    /// Calls `publish`, which uses [`WhenFull::Wait`], until it finds room.
+    /// Calls `publish` until it finds room, and its topic has fewer than `max_unsent` bytes.
     pub(super) async fn when_room<T>(
         &self,
-        mut publish: impl FnMut() -> Result<T, PublishError>,
+        max_unsent: u64,
+        mut publish: impl FnMut(WhenFull) -> Result<T, PublishError>,
     ) -> Result<T, PublishError> {
+        match publish(WhenFull::Wait { max_unsent, has_waited: false }) {
+            Err(PublishError::Full) => (),
+            done => return done,
+        }
         loop {
-            match publish() {
-                Err(PublishError::Full) => (),
-                done => return done,
-            }
             let mut room = std::pin::pin!(self.room.notified());
             room.as_mut().enable();
-            match publish() {
+            match publish(WhenFull::Wait { max_unsent, has_waited: true }) {
                 Err(PublishError::Full) => room.await,
                 done => return done,
             }

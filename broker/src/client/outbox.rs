@@ -73,7 +73,7 @@ struct BufferLimits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Open,
-    /// It accepts none. It sends those that wait, and waits for receipts.
+    /// It accepts only those whose publishers were waiting already. It sends all, and waits for receipts.
     Closing,
     Closed,
 }
@@ -117,6 +117,8 @@ pub(super) enum WhenFull {
     /// It waits, and does so also while its topic has this many unsent bytes.
     Wait {
         max_unsent: u64,
+        /// Whether it has found the buffer full before.
+        has_waited: bool,
     },
 }
 
@@ -191,7 +193,7 @@ impl Outbox {
         ack_mode: PublishAckMode,
         when_full: WhenFull,
     ) -> Result<Option<PublishAckFuture>, PublishError> {
-        self.check(message.len())?;
+        self.check(message.len(), when_full)?;
         if !self.fits(encoded_len(message.len())) || !self.has_room(index, when_full) {
             return Err(self.on_full(index, when_full));
         }
@@ -218,7 +220,7 @@ impl Outbox {
         batch: &mut PublishBatch,
         when_full: WhenFull,
     ) -> Result<(), PublishError> {
-        self.check(batch.largest())?;
+        self.check(batch.largest(), when_full)?;
         let queue = self.queues.get_mut(index).ok_or(PublishError::Closed)?;
         if let Some(why) = queue.refusal() {
             return Err(PublishError::Refused(why));
@@ -275,18 +277,25 @@ impl Outbox {
         if name.len() > TopicName::MAX_LEN {
             return Err(PublishError::Refused(RefusedWhy::BadName));
         }
-        self.check(block.bytes().len().saturating_sub(encoded_len(0)))
+        self.check(block.bytes().len().saturating_sub(encoded_len(0)), WhenFull::Fail)
     }
 
-    fn check(&self, len: usize) -> Result<(), PublishError> {
+    fn check(&self, len: usize, when_full: WhenFull) -> Result<(), PublishError> {
         let max = self.limits.max_message;
-        if self.state != State::Open {
+        let has_waited = matches!(when_full, WhenFull::Wait { has_waited: true, .. });
+        if !(self.is_open() || (has_waited && self.is_sending())) {
             Err(PublishError::Closed)
         } else if max < len {
             Err(PublishError::TooLarge { len, max })
         } else {
             Ok(())
         }
+    }
+
+    /// Returns whether a further message would still be sent before the client ends.
+    fn is_sending(&self) -> bool {
+        self.state != State::Closed
+            && self.conn.map_or_else(|| !self.is_done(), |conn| conn.final_ping == FinalPing::None)
     }
 
     /// Returns whether the buffer has room for a message of this encoded length.
@@ -302,14 +311,16 @@ impl Outbox {
 
     /// Returns whether a publisher may add to its queue, as far as its messages fit.
     fn has_room(&self, index: usize, when_full: WhenFull) -> bool {
-        let WhenFull::Wait { max_unsent } = when_full else { return true };
+        let WhenFull::Wait { max_unsent, .. } = when_full else { return true };
         let queue = &self.queues[index];
-        queue.unsent_bytes < max_unsent && !(self.is_half_full() && queue.is_blocked())
+        // A client that closes needs no room for later messages of other topics.
+        !self.is_open()
+            || (queue.unsent_bytes < max_unsent && !(self.is_half_full() && queue.is_blocked()))
     }
 
     /// Notes that a publisher has found no room, and returns its error.
     fn on_full(&mut self, index: usize, when_full: WhenFull) -> PublishError {
-        if let WhenFull::Wait { max_unsent } = when_full {
+        if let WhenFull::Wait { max_unsent, .. } = when_full {
             let wanted = self.wanted_room.entry(index).or_default();
             *wanted = max_unsent.max(*wanted);
         }
@@ -319,7 +330,8 @@ impl Outbox {
     /// Returns whether publishers that wait for room have to be notified. True only once.
     pub(super) fn take_room_waiter(&mut self) -> bool {
         let has_room = self.wanted_room.iter().any(|(&index, &max_unsent)| {
-            !self.is_open() || (self.fits(1) && self.has_room(index, WhenFull::Wait { max_unsent }))
+            let when_full = WhenFull::Wait { max_unsent, has_waited: true };
+            !self.is_sending() || (self.fits(1) && self.has_room(index, when_full))
         });
         if has_room {
             self.wanted_room.clear();
@@ -462,9 +474,8 @@ impl Outbox {
         self.queues.iter_mut().for_each(|queue| queue.lost(stats, out));
     }
 
-    /// Accepts no more messages.
-    pub(super) fn close(&mut self, out: &mut Outcomes) {
-        self.waiting.close(out);
+    /// Accepts no new messages. Publishers that wait for room go on.
+    pub(super) fn close(&mut self) {
         if self.state == State::Open {
             self.state = State::Closing;
         }
@@ -485,7 +496,7 @@ impl Outbox {
 
     /// Returns whether the client is closed, and no message is left for another conn.
     pub(super) fn is_done(&self) -> bool {
-        self.state != State::Open && self.stats.waiting == 0
+        self.state != State::Open && self.stats.waiting == 0 && self.waiting.is_empty()
     }
 
     /// Returns whether the client is closed, and the broker has read everything that it sent.

@@ -124,8 +124,8 @@ impl Publisher {
         batch: &mut PublishBatch,
     ) -> Result<(), PublishError> {
         let inner = self.handle.inner();
-        let when_full = WhenFull::Wait { max_unsent: MAX_UNSENT_BYTES };
-        inner.when_room(|| inner.publish_batch(self.queue_index, batch, when_full)).await
+        let publish = |when_full| inner.publish_batch(self.queue_index, batch, when_full);
+        inner.when_room(MAX_UNSENT_BYTES, publish).await
     }
 
     /// Publishes a message with a receipt. This never waits, so any number of messages may be in
@@ -201,8 +201,8 @@ impl Publisher {
         ack_mode: PublishAckMode,
     ) -> Result<Option<PublishAckFuture>, PublishError> {
         let inner = self.handle.inner();
-        let when_full = WhenFull::Wait { max_unsent: u64::MAX };
-        inner.when_room(|| inner.publish(self.queue_index, message, ack_mode, when_full)).await
+        let publish = |when_full| inner.publish(self.queue_index, message, ack_mode, when_full);
+        inner.when_room(u64::MAX, publish).await
     }
 }
 

@@ -79,7 +79,8 @@ impl Deferred {
         Some(result)
     }
 
-    /// Drops kept messages while memory is short for a block. The caller holds no lock.
+    /// Refuses waiting publishers, and then drops kept messages, while memory is short for a block. The caller
+    /// holds no lock.
     pub(crate) fn make_room(&mut self, block: &Block) {
         self.make_room_for(block.cost() + MAX_BLOCK_OVERHEAD);
     }
@@ -88,10 +89,11 @@ impl Deferred {
     pub(crate) fn make_room_for(&mut self, bytes: usize) {
         while self.inner.memory.is_short_after(bytes)
             && let Some(topic) = self.inner.kept.largest()
-            && let Some(evicted) = self.with(&topic, |state, _, _| state.topic.evict_kept())
+            && let Some(evicted) =
+                self.with(&topic, |state, now, out| state.topic.free_memory(now, out))
         {
             self.inner.counters.evicted.add(evicted);
-            self.troubles.push((topic.name.clone(), Trouble::Evicted));
+            self.troubles.extend((evicted > 0).then(|| (topic.name.clone(), Trouble::Evicted)));
         }
     }
 

@@ -147,6 +147,9 @@ impl TopicState {
 
 /// The topics that keep messages, by how much they keep. Messages that are only kept for later
 /// subscribers give way to new ones.
+///
+/// A topic at which publishers wait with more than their first window ranks above all others. They learn of a
+/// refusal and can publish again, while an evicted message is gone.
 #[derive(Default)]
 pub(crate) struct KeptTopics(Mutex<BTreeMap<(u32, u64), Arc<SharedTopic>>>);
 
@@ -154,7 +157,9 @@ impl KeptTopics {
     /// Notes what a topic keeps now. The caller holds its lock.
     pub(crate) fn update(&self, topic: &Arc<SharedTopic>, state: &mut TopicState) {
         // Only the order of magnitude counts, so that few messages take the lock of all topics.
-        let rank = state.topic.kept_len().checked_ilog2().filter(|_| topic.is_live());
+        let magnitude = state.topic.kept_len().checked_ilog2();
+        let rank = if state.topic.has_extra_blocks() { Some(u32::MAX) } else { magnitude };
+        let rank = rank.filter(|_| topic.is_live());
         if rank == state.kept_rank {
             return;
         }
@@ -168,7 +173,7 @@ impl KeptTopics {
         state.kept_rank = rank;
     }
 
-    /// Returns a topic that keeps at least half as much as any other.
+    /// Returns the topic that has to free memory first.
     pub(crate) fn largest(&self) -> Option<Arc<SharedTopic>> {
         self.0.lock().last_key_value().map(|(_, topic)| topic.clone())
     }

@@ -16,6 +16,8 @@ pub(super) struct Publishers {
     credits: HashMap<ConnId, Credit>,
     parked: VecDeque<Parked>,
     parked_size: Traffic,
+    /// How many of the parked blocks are [extra](Parked::is_extra).
+    extra_blocks: usize,
 }
 
 /// The credit of a conn. Refused blocks count as accepted, since the client has counted them too.
@@ -36,6 +38,8 @@ struct Parked {
     first: Option<u64>,
     count: u32,
     rest: Block,
+    /// Whether it was parked beyond the first window of its conn. It is refused if memory becomes short.
+    is_extra: bool,
 }
 
 /// Parked messages of one publisher that were accepted.
@@ -55,11 +59,16 @@ impl Publishers {
             credits: HashMap::new(),
             parked: VecDeque::new(),
             parked_size: Traffic::default(),
+            extra_blocks: 0,
         }
     }
 
     pub(super) fn has_parked(&self) -> bool {
         !self.parked.is_empty()
+    }
+
+    pub(super) fn has_extra_blocks(&self) -> bool {
+        self.extra_blocks > 0
     }
 
     pub(super) fn parked_size(&self) -> Traffic {
@@ -128,8 +137,11 @@ impl Publishers {
     /// Parks a block behind the others.
     pub(super) fn park(&mut self, from: ConnId, receipt: Option<u64>, rest: Block) {
         self.parked_size.add(rest.count(), rest.payload());
+        let is_extra = from != ConnId::BROKER && self.credit(from).parked >= self.window;
+        self.extra_blocks += usize::from(is_extra);
         self.credit(from).parked += rest.cost() as u64;
-        self.parked.push_back(Parked { from, receipt, first: None, count: rest.count(), rest });
+        let count = rest.count();
+        self.parked.push_back(Parked { from, receipt, first: None, count, rest, is_extra });
     }
 
     /// Returns the first parked block.
@@ -143,6 +155,8 @@ impl Publishers {
         let parked = self.parked.front_mut()?;
         let block = parked.rest.split_front(count);
         let first = *parked.first.get_or_insert(next);
+        // Refusing the rest would leave the accepted messages without a receipt.
+        self.extra_blocks -= usize::from(std::mem::take(&mut parked.is_extra));
         let from = parked.from;
         let is_whole = parked.rest.count() == 0;
         let receipt = parked.receipt.filter(|_| is_whole);
@@ -186,13 +200,22 @@ impl Publishers {
         }
     }
 
+    /// Refuses the latest [extra](Parked::is_extra) block.
+    pub(super) fn refuse_last_extra(&mut self, context: &mut TopicContext, out: &mut Vec<Output>) {
+        let index = self.parked.iter().rposition(|parked| parked.is_extra);
+        let parked = index.and_then(|index| self.parked.remove(index));
+        let parked = parked.expect("invariant: extra blocks are counted");
+        self.refuse_one(context, RefusedWhy::Memory, parked, out);
+    }
+
     fn refuse_one(
         &mut self,
         context: &mut TopicContext,
         why: RefusedWhy,
-        Parked { from, receipt, rest, .. }: Parked,
+        Parked { from, receipt, rest, is_extra, .. }: Parked,
         out: &mut Vec<Output>,
     ) {
+        self.extra_blocks -= usize::from(is_extra);
         self.uncount_parked(from, &rest);
         self.on_accepted(context, from, rest.cost(), out);
         context.count_refused(why, rest.count());
@@ -208,7 +231,8 @@ impl Publishers {
         let all = std::mem::take(&mut self.parked);
         let (gone, stay): (Vec<_>, _) = all.into_iter().partition(|parked| parked.from == conn);
         self.parked = stay.into();
-        for Parked { rest, .. } in gone {
+        for Parked { rest, is_extra, .. } in gone {
+            self.extra_blocks -= usize::from(is_extra);
             self.parked_size.sub(rest.count(), rest.payload());
             context.stats.dropped.abandoned += u64::from(rest.count());
         }
@@ -222,5 +246,5 @@ impl Publishers {
     }
 }
 
-/// Further windows end this part of the memory before it is short, which would evict kept messages.
+/// Further windows end this part of the memory before it is short, so that a new block displaces no older one.
 const MEMORY_MARGIN_DIVISOR: usize = 32;

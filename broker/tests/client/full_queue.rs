@@ -94,8 +94,14 @@ async fn too_many_clients_at_a_full_queue_evict_no_kept_message() {
     client.publish_to("fan", "kept").await.unwrap();
     let clients = join_all((0..30).map(|_| server.client())).await;
     let _tasks = join_all(clients.iter().map(|client| publish_jobs(client, 100))).await;
+    let mut backlog = client.subscribe_to("block").await.unwrap();
+    let published = publish_all(&client, "block", 150).await;
     let mut fan = client.subscribe_to("fan").start(StartAt::Last).await.unwrap();
     assert_eq!(message(&mut fan).await.payload, "kept");
+    for _ in 0..150 {
+        message(&mut backlog).await;
+    }
+    assert!(published.join_all().await.iter().all(Result::is_ok));
 }
 
 #[tokio::test(start_paused = true)]
@@ -124,8 +130,47 @@ async fn closing_the_client_ends_the_waits() {
     assert_eq!(outcomes.len() as u64, 500 - client.stats().published);
 }
 
+#[tokio::test(start_paused = true)]
+async fn closing_the_client_sends_the_messages_that_wait_for_room() {
+    for has_publisher in [false, true] {
+        let server = TestBroker::new("mem").await;
+        let client = server.client().await;
+        let mut tasks = JoinSet::new();
+        for _ in 0..500 {
+            let client = client.clone();
+            tasks.spawn(async move {
+                if has_publisher {
+                    client.publisher(name("queue")).publish_when_room(&JOB[..]).await.unwrap();
+                } else {
+                    client.publish_to("queue", &JOB[..]).await.unwrap();
+                }
+            });
+        }
+        pass(SECOND).await;
+        let read = async {
+            let late = client.publisher(name("queue")).publish_when_room("late").await;
+            assert_eq!(late, Err(PublishError::Closed));
+            let mut queue = server.subscribe("queue").await;
+            for _ in 0..500 {
+                message(&mut queue).await;
+            }
+        };
+        let (report, ()) = tokio::join!(biased; client.close(5 * SECOND), read);
+        assert_eq!((report.unsent, report.uncertain), (0, 0));
+        tasks.join_all().await;
+    }
+}
+
 async fn publish_jobs(client: &Client, count: usize) -> JoinSet<Result<Receipt, ClientError>> {
-    let tasks = (0..count).map(|_| client.publish_to("queue", &JOB[..]).into_future()).collect();
+    publish_all(client, "queue", count).await
+}
+
+async fn publish_all(
+    client: &Client,
+    topic: &str,
+    count: usize,
+) -> JoinSet<Result<Receipt, ClientError>> {
+    let tasks = (0..count).map(|_| client.publish_to(topic, &JOB[..]).into_future()).collect();
     pass(SECOND).await;
     tasks
 }

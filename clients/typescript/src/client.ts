@@ -65,7 +65,7 @@ export class Client {
 
   private constructor(dial: Dial, address: BrokerAddress, settings: Settings) {
     this.#settings = settings;
-    this.#outbox = new Outbox(settings.buffer);
+    this.#outbox = new Outbox(settings.buffer, () => this.#onProgress(false));
     this.#subscriptions = new Subscriptions(settings.maxFrame, (frame) => this.#established?.conn.send(frame));
     this.#connect = async () => connectAny(dial, await urlsOf(address), settings, this.#ended.signal);
   }

@@ -11,7 +11,6 @@ import type { Credit, Receipt, Refused } from "./wire/broker-frame.js";
 interface Publisher {
   readonly message: Outgoing;
   readonly accepted: () => void;
-  readonly refused: (error: Error) => void;
 }
 
 /** The publishers that wait for one topic, and the bytes of their messages. */
@@ -23,6 +22,7 @@ interface Waiting {
 /** The messages of all topics that wait to be sent, and that were sent. */
 export class Outbox {
   readonly #maxBytes: number;
+  readonly #onSent: () => void;
   readonly #queues = new Map<string, TopicQueue>();
   /** Queues with something to send, in turn. */
   readonly #ready = new Set<TopicQueue>();
@@ -43,8 +43,10 @@ export class Outbox {
   /** Messages that were never sent. */
   unsent = 0;
 
-  constructor(maxBytes: number) {
+  /** `onSent` is called whenever the outbox has sent what it could. */
+  constructor(maxBytes: number, onSent: () => void = () => {}) {
     this.#maxBytes = maxBytes;
+    this.#onSent = onSent;
   }
 
   /** Messages that were sent and may be lost. */
@@ -127,12 +129,13 @@ export class Outbox {
     }
   }
 
-  /** Accepts no more messages. */
+  /** Accepts the messages of waiting publishers, which take their memory already, and then no more. */
   close(): void {
     this.#isOpen = false;
-    for (const { publishers } of this.#waiting.values()) {
+    for (const [queue, { publishers }] of this.#waiting) {
       for (let next = publishers.shift(); next; next = publishers.shift()) {
-        next.refused(new PublishError("closed"));
+        this.#accept(queue, next.message);
+        next.accepted();
       }
     }
   }
@@ -160,6 +163,7 @@ export class Outbox {
       }
     }
     this.#admit();
+    this.#onSent();
   }
 
   /** Each reply has a topic of its own, so their queues must not stay. The broker grants credit to a new one, too. */
@@ -240,14 +244,11 @@ export class Outbox {
         leave();
         resolve();
       };
-      const refused = (error: Error) => {
-        leave();
-        reject(error);
-      };
-      const publisher = { message, accepted, refused };
+      const publisher = { message, accepted };
       const abort = () => {
         waiting.publishers.remove(publisher);
-        refused(signal?.reason);
+        leave();
+        reject(signal?.reason);
         // The next one may be shorter.
         this.#admit();
       };

@@ -133,3 +133,37 @@ test("a publisher that does not wait is refused when the buffer is full", { skip
     34,
   );
 });
+
+for (const [rows, isAwaited] of [
+  [10_000, false],
+  [2000, true],
+]) {
+  test(`close sends all of ${rows} rows, and ends when they have arrived`, { skip: noBroker }, async (t) => {
+    // No regular Ping can end the close in time.
+    const [, alice, bob] = await start(t, { set: ["server.connection_timeout_ms=600000"] });
+    const row = new Uint8Array(1000);
+    await alice.publishAcknowledged("q", row);
+    const published = [];
+    for (let count = 1; count < rows; count += 1) {
+      published.push(alice.publish("q", row));
+      if (isAwaited) {
+        await published.at(-1);
+      }
+    }
+    const [report] = await Promise.all([alice.close({ timeout: 30_000 }), ...published]);
+    assert.deepEqual(report, { unsent: 0, uncertain: 0 });
+    const jobs = bob.subscribe("q");
+    for (let seq = 1; seq <= rows; seq += 1) {
+      assert.equal((await jobs.next()).value.seq, seq);
+    }
+  });
+}
+
+test("close counts the messages of waiting publishers as unsent", { skip: noBroker }, async (t) => {
+  const [broker, alice] = await start(t, {}, { buffer: 10 * KIB });
+  await broker.kill();
+  await waitFor(() => !alice.isConnected);
+  const published = [1, 2].map(() => alice.publish("t", new Uint8Array(6 * KIB)));
+  const [report] = await Promise.all([alice.close({ timeout: 0 }), ...published]);
+  assert.deepEqual(report, { unsent: 2, uncertain: 0 });
+});
