@@ -133,7 +133,11 @@ impl Congestion {
             return;
         }
         let is_shared = self.others.1.is_some_and(|seen| now - seen < MAX_SHARED_INTERVAL);
-        let delay = if is_shared { self.base / 2 } else { self.base.max(UNSHARED_DELAY) };
+        let delay = if is_shared {
+            (self.base / 2).max(MIN_SHARED_DELAY)
+        } else {
+            self.base.max(UNSHARED_DELAY)
+        };
         // Acks wait in the queue of the peer's streams. If that counted as the queue of this side, it would give way
         // for good. A call waits in both queues, so only a side that has fallen behind allows for the other one.
         let is_behind = !is_shared && self.sent < self.received * 2 / 3;
@@ -163,6 +167,9 @@ const MAX_WINDOW: u64 = 64 << 20;
 const ROUND_TRIPS_PER_PERIOD: u32 = 4;
 /// The queue that streams may keep while nothing else is sent. It covers the pauses of busy threads.
 const UNSHARED_DELAY: Duration = Duration::from_millis(2);
+/// The queue that they may keep beside other messages, however short the path is. With less, a stream in a fast
+/// network spends most of its time waiting for threads to wake up.
+const MIN_SHARED_DELAY: Duration = Duration::from_micros(500);
 /// How long after another message more are expected.
 const MAX_SHARED_INTERVAL: Duration = Duration::from_millis(100);
 /// A clock may show the same time twice.
@@ -200,6 +207,22 @@ mod tests {
         assert_eq!(settle(congestion, now, 10 * MS, false), 200);
         assert_eq!(settle(congestion, now, 10 * MS, true), 150);
         assert_eq!(settle(congestion, now, 100 * MS, false), 2000, "a longer route");
+    }
+
+    #[test]
+    fn a_short_path_keeps_half_a_millisecond_queued_beside_other_messages() {
+        let mut now = Instant::now();
+        let mut congestion = Congestion::new(now);
+        congestion.begin(|| Some(MS / 20));
+        for others in 0..100 {
+            // The path carries 1 GB/s.
+            let in_flight = congestion.window;
+            let round_trip = Duration::from_nanos(in_flight).max(MS / 20);
+            now += round_trip;
+            congestion.observe(others, now);
+            congestion.on_sample(Sample::new(round_trip, in_flight), now);
+        }
+        assert_eq!((congestion.window + 500) / 1000, 550);
     }
 
     #[test]

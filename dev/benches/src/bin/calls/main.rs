@@ -92,6 +92,11 @@ async fn run(options: Options, servers: Servers) -> Outcome {
         ];
         compare(&options, name, &rivals).await?;
     }
+    let rivals = [
+        rival("alone", move || client.clone().stream(time)),
+        rival("beside 20 calls/s", move || client.stream_beside_calls(time)),
+    ];
+    compare(&options, "MB/s of a stream", &rivals).await?;
     let beside = move || async move {
         let stream = tokio::spawn(client.clone().stream(time));
         let p99 = call(0.99).await?;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rumormill::{Admission, Batch, Inbox, Message, Node, NodeId, Protocol, Secret, ServiceClient};
 use rumormill_benches::{Outcome, echo::Echo};
 use rumormill_transport_quic as _;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, interval, timeout};
 
 use crate::load::{sink, write_all};
 
@@ -73,6 +73,19 @@ impl Client {
     /// Returns the MB a second of a stream.
     pub(crate) async fn stream(self, time: Duration) -> Outcome<f64> {
         write_all(self.node.open(self.server, SINK).await?, time).await
+    }
+
+    /// Returns the same while the node also makes 20 empty calls a second.
+    pub(crate) async fn stream_beside_calls(&self, time: Duration) -> Outcome<f64> {
+        let mut stream = tokio::spawn(self.clone().stream(time));
+        let mut ticks = interval(Duration::from_millis(50));
+        loop {
+            tokio::select! {
+                biased;
+                throughput = &mut stream => return throughput?,
+                _ = ticks.tick() => self.clone().call(Bytes::new()).await?,
+            };
+        }
     }
 
     /// Returns the messages a second from `send` to `recv`.
