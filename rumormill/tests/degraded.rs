@@ -290,6 +290,9 @@ async fn a_degraded_member_gets_calls_only_while_the_others_fail_them() {
     let replies = burst.join_all().await;
     assert_eq!(replies.iter().flatten().filter(|reply| **reply == "ready").count(), 9);
     assert!(count_degraded("hangs").await >= 15);
+    // The ready member has had no chance to show that it works.
+    sleep_until(Instant::now() + 2 * SECOND).await;
+    assert_eq!(count_degraded("works").await, 0);
     assert_eq!(service.first().state().local().readiness(), Readiness::Degraded);
 }
 

@@ -224,7 +224,7 @@ impl Balancer {
             Some(sample) => self.other_zones.record(sample),
             None => (),
         }
-        let state = |health: &Health| (health.rank(now), health.keeps_failing());
+        let state = |health: &Health| (health.rank(now), health.failing_until(now).is_some());
         let before = state(&member.health);
         let left_out = member.health.record(outcome, now, &mut self.rng);
         if state(&member.health) != before || member.is_reserve {
@@ -278,10 +278,13 @@ impl Member {
 impl Choice {
     fn among(members: &[Member], tried: &[NodeId], moment: Moment) -> Self {
         let now = moment.now;
-        let expiry = members.iter().filter_map(|member| member.health.avoided_until(now)).min();
+        let changes =
+            |member: &Member| [member.health.avoided_until(now), member.health.failing_until(now)];
+        let expiry = members.iter().flat_map(changes).flatten().min();
         let mut choice = Self { expiry, ..Self::default() };
-        let needs_reserve =
-            members.iter().all(|member| member.is_reserve || member.health.keeps_failing());
+        let needs_reserve = members
+            .iter()
+            .all(|member| member.is_reserve || member.health.failing_until(now).is_some());
         let usable = members.iter().enumerate().filter(|(_, member)| {
             !member.is_reserve || (needs_reserve && member.has_earned_call(moment))
         });

@@ -15,6 +15,7 @@ use super::outcome::Outcome;
 pub(super) struct Health {
     /// The failures since the last reply.
     failures: u32,
+    last_failure: Option<Instant>,
     /// The replies since the last failure.
     replies: u32,
     /// The last back-off, until a reply shows that the member has recovered.
@@ -71,6 +72,7 @@ impl Health {
             }
             Outcome::Failed | Outcome::TimedOut => {
                 self.replies = 0;
+                self.last_failure = Some(now);
                 self.failures = self.failures.saturating_add(1);
                 if self.failures < MAX_FAILURES {
                     return None;
@@ -103,9 +105,12 @@ impl Health {
         self.back_off.map_or(Rank::Healthy, |back_off| back_off.rank)
     }
 
-    /// Whether the member has failed more than a single call, and no reply has shown a recovery since.
-    pub(super) fn keeps_failing(&self) -> bool {
-        self.failures > 1 || self.last_rank() == Rank::Failing
+    /// Returns until when the member counts as failing: during its back-off, or briefly after two failures in a row.
+    /// That must end without a reply, since the member may get no further call while a reserve takes them.
+    pub(super) fn failing_until(&self, now: Instant) -> Option<Instant> {
+        let back_off = self.avoided_until(now).filter(|_| self.last_rank() == Rank::Failing);
+        let repeated = self.last_failure.filter(|_| self.failures > 1).map(|at| at + FAILURE.base);
+        back_off.max(repeated).filter(|until| *until > now)
     }
 
     pub(super) fn replies(&self) -> u32 {
