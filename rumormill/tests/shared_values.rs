@@ -52,6 +52,30 @@ async fn a_long_change_crosses_slow_links_once_for_each_holder() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn long_changes_reach_a_holder_soon_after_its_pause() {
+    for (holders, changes, seconds) in [(2, 1, 3), (3, 1, 3), (5, 12, 3), (3, 1, 8)] {
+        let mut cluster = Cluster::new(shifted(1));
+        let (_nodes, values) =
+            start_with(&mut cluster, holders, |node| node.preset(Preset::Lan)).await;
+        pause(60 * SECOND).await;
+        cluster.pause("n0");
+        let end = Instant::now() + seconds * SECOND;
+        for (key, value) in (0..changes).zip(values[1..].iter().cycle()) {
+            value.merge(text(key, 20_000)).unwrap();
+            pause(SECOND / 20).await;
+        }
+        sleep_until(end).await;
+        cluster.resume("n0");
+        have(&values, changes as usize).await;
+        assert!(
+            end.elapsed() < 3 * SECOND,
+            "{:?} among {holders} after {seconds} s",
+            end.elapsed()
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_change_of_a_node_that_is_just_ready_is_pushed_to_all_holders() {
     let mut cluster = Cluster::new(shifted(1));
     let (nodes, values) = start(&mut cluster, 8).await;

@@ -100,7 +100,7 @@ impl<T: Merge> Holder<T> {
         });
         let weak = Arc::downgrade(&holder);
         holder.driver.register(weak.clone());
-        let handler = move |_, request| weak.upgrade()?.on_request(request);
+        let handler = move |from, request| weak.upgrade()?.on_request(from, request);
         holder.exchange.serve(&holder.driver.protocols, handler)?;
         let running = holder.clone();
         holder.driver.spawn(async move {
@@ -169,12 +169,12 @@ impl<T: Merge> Holder<T> {
         self.hand_over().await;
     }
 
-    fn on_request(&self, request: Bytes) -> Option<Bytes> {
+    fn on_request(&self, from: NodeId, request: Bytes) -> Option<Bytes> {
         let reply = match Message::decode(request) {
             Some(Message::Push { bound, change }) => self.on_push(bound, change),
             Some(Message::Compare(hash)) => return self.on_compare(hash).ok(),
             Some(Message::Whole(bytes)) => self.merge_whole(&bytes, None).map(|()| Message::Done),
-            Some(Message::Offer { bound, id }) => Ok(self.on_offer(bound, id)),
+            Some(Message::Offer { bound, id }) => Ok(self.on_offer(from, bound, id)),
             Some(Message::Probe(digest)) => Ok(Message::Status(self.status(digest))),
             Some(Message::Pull(theirs)) => {
                 let missing = self.value.lock().journal.missing(self.driver.now(), &theirs);

@@ -1,9 +1,11 @@
 //! The long changes that were offered to a holder, and have not arrived yet. Pure.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
+
+use rumormill_transport_api::NodeId;
 
 use super::journal::{ChangeId, MAX_SOURCES};
 
@@ -19,6 +21,7 @@ pub(super) struct Offers {
 }
 
 struct Offer {
+    from: NodeId,
     /// When the change was asked for, or else when it was last offered.
     at: Duration,
     is_wanted: bool,
@@ -26,13 +29,13 @@ struct Offer {
 
 impl Offers {
     /// Returns whether the change should be sent now. If not, its sender repeats the offer.
-    pub(super) fn accept(&mut self, now: Duration, id: ChangeId) -> bool {
+    pub(super) fn accept(&mut self, now: Duration, from: NodeId, id: ChangeId) -> bool {
         if self.open.get(&id).is_some_and(|offer| offer.is_wanted) {
             return false;
         }
         let is_wanted = self.wanted() < MAX_WANTED;
         if is_wanted || self.open.len() < MAX_OFFERS || self.open.contains_key(&id) {
-            self.open.insert(id, Offer { at: now, is_wanted });
+            self.open.insert(id, Offer { from, at: now, is_wanted });
         }
         is_wanted
     }
@@ -70,6 +73,17 @@ impl Offers {
         self.open.values().filter(|offer| offer.is_wanted).count()
     }
 
+    /// Returns the senders of the changes that were asked for before a time.
+    pub(super) fn senders_asked_before(&self, time: Duration) -> BTreeSet<NodeId> {
+        let asked = self.open.values().filter(|offer| offer.is_wanted && offer.at < time);
+        asked.map(|offer| offer.from).collect()
+    }
+
+    /// Drops the offers that a sender has made before a time.
+    pub(super) fn abandon(&mut self, from: NodeId, before: Duration) {
+        self.open.retain(|_, offer| offer.from != from || offer.at >= before);
+    }
+
     /// Notes that a change has arrived.
     pub(super) fn remove(&mut self, now: Duration, id: ChangeId) {
         let Some(offer) = self.open.remove(&id) else { return };
@@ -102,6 +116,7 @@ const MAX_ARRIVED: usize = 64;
 mod tests {
     use super::*;
 
+    const FROM: NodeId = NodeId([1; 32]);
     const START: Duration = Duration::ZERO;
     const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -112,18 +127,18 @@ mod tests {
     #[test]
     fn few_changes_are_wanted_at_a_time_and_each_of_them_once() {
         let mut offers = Offers::default();
-        assert!(offers.accept(START, id(1)) && !offers.accept(START, id(1)));
-        (2..2 * MAX_OFFERS).for_each(|number| _ = offers.accept(START, id(number)));
+        assert!(offers.accept(START, FROM, id(1)) && !offers.accept(START, FROM, id(1)));
+        (2..2 * MAX_OFFERS).for_each(|number| _ = offers.accept(START, FROM, id(number)));
         assert_eq!((offers.wanted(), offers.open.len()), (MAX_WANTED, MAX_OFFERS));
         offers.remove(START, id(1));
-        assert!(offers.accept(START, id(2 * MAX_OFFERS)));
+        assert!(offers.accept(START, FROM, id(2 * MAX_OFFERS)));
     }
 
     #[test]
     fn a_change_that_is_not_offered_is_lost_at_once_or_after_a_wait_behind_others() {
         let mut offers = Offers::default();
         assert!(!offers.is_on_its_way(START, id(1), TIMEOUT));
-        offers.accept(START, id(3));
+        offers.accept(START, FROM, id(3));
         assert!(offers.is_on_its_way(START, id(1), TIMEOUT));
         let later = [1, 2, 3].map(|number| offers.is_on_its_way(TIMEOUT, id(number), TIMEOUT));
         assert_eq!(later, [false, true, true]);
@@ -133,7 +148,7 @@ mod tests {
     fn a_change_between_two_that_have_just_arrived_is_awaited() {
         let mut offers = Offers::default();
         for number in [2, 4] {
-            offers.accept(START, id(number));
+            offers.accept(START, FROM, id(number));
             offers.remove(TIMEOUT / 10, id(number));
         }
         let soon = [1, 5, 3].map(|number| offers.is_on_its_way(TIMEOUT / 2, id(number), TIMEOUT));
@@ -144,7 +159,7 @@ mod tests {
     #[test]
     fn only_a_transfer_that_may_be_its_own_keeps_an_offer() {
         let mut offers = Offers::default();
-        (1..=MAX_WANTED + 1).for_each(|number| _ = offers.accept(START, id(number)));
+        (1..=MAX_WANTED + 1).for_each(|number| _ = offers.accept(START, FROM, id(number)));
         offers.expire(TIMEOUT * 10, TIMEOUT / 2, TIMEOUT);
         assert!(offers.open.keys().copied().eq((1..=MAX_WANTED).map(id)));
         offers.expire(TIMEOUT * 10, TIMEOUT * 2, TIMEOUT);

@@ -123,7 +123,7 @@ impl<T: Merge> Holder<T> {
         }
     }
 
-    pub(super) fn on_offer(&self, bound: NodeId, id: ChangeId) -> Message {
+    pub(super) fn on_offer(&self, from: NodeId, bound: NodeId, id: ChangeId) -> Message {
         let (kept, is_included) = {
             let journal = &self.value.lock().journal;
             (journal.get(id), journal.has(id))
@@ -136,11 +136,35 @@ impl<T: Merge> Holder<T> {
             return Message::Done;
         }
         let is_pulled = self.is_pulling() && self.pulled.lock().has(id);
-        if !is_pulled && self.offers(|offers| offers.accept(self.driver.now(), id)) {
+        if !is_pulled && self.offers(|offers| offers.accept(self.driver.now(), from, id)) {
+            // The next round finds out if the change does not follow.
+            self.has_changed.notify_one();
             Message::Wanted
         } else {
             Message::Busy
         }
+    }
+
+    /// Drops the offers whose senders have stopped waiting for the reply, as they do while this node is paused.
+    /// Returns such a sender, from which repair can get the changes.
+    pub(super) async fn drop_abandoned_offers(&self) -> Option<Peer> {
+        let before = self.driver.now().saturating_sub(MIN_INTERVAL / 2);
+        let overdue = || {
+            let senders = self.offers(|offers| offers.senders_asked_before(before));
+            // Any open transfer may be one of theirs.
+            Some(senders).filter(|_| self.exchange.arriving().0 == 0)
+        };
+        let mut sender = None;
+        for from in overdue()? {
+            // However slow the link is, a transfer that is still to come begins before this reply arrives.
+            let has_replied = self.probe(from, &self.summary()).await.is_ok();
+            if overdue()?.contains(&from) {
+                debug!(%from, value = self.key(), "an offered change has not followed");
+                self.offers(|offers| offers.abandon(from, before));
+                sender = self.holders().get(from).filter(|_| has_replied).or(sender);
+            }
+        }
+        sender
     }
 
     /// Sends a change to one holder, which passes it on to those before `bound`.

@@ -138,9 +138,13 @@ impl<T: Merge> Holder<T> {
         self.fetch(peer.node, theirs.unwrap_or_default()).await
     }
 
-    /// Repairs the value with a random child. Returns false if that should be repeated soon.
+    /// Repairs the value with a random child, or with a holder that has abandoned an offer. Returns false if that
+    /// should be repeated soon.
     async fn round(&self, back_offs: &mut BTreeMap<Peer, BackOff>) -> bool {
-        let mut children = self.holders().children(self.driver.node);
+        let mut children = match self.drop_abandoned_offers().await {
+            Some(sender) => vec![sender],
+            None => self.holders().children(self.driver.node),
+        };
         let all = children.len();
         let now = Instant::now();
         children.retain(|peer| back_offs.get(peer).is_none_or(|back_off| back_off.until <= now));
