@@ -123,6 +123,7 @@ async fn run_established(
         ack_timeouts: AckTimeouts::of(info.caps.delivery, endpoint.config.timeouts),
         warned_of_drop: Once::new(),
         acked: Default::default(),
+        reservation: Default::default(),
         info,
     });
     let info = &context.info;

@@ -26,6 +26,8 @@ pub struct FlowStatus {
     pub queued: usize,
     /// The part of them in long messages, which short ones pass.
     pub queued_long: usize,
+    /// The bytes that all flows of its queue may have together.
+    pub max_queued: usize,
     /// The bytes of all flows that are sent and not acked.
     pub in_flight: usize,
     /// The bytes that may be in flight.

@@ -394,6 +394,11 @@ impl PayloadHead {
         Ok(Self { class, kind, len })
     }
 
+    /// Whether the head that begins with this byte is that of a [`Kind::Reply`].
+    pub(crate) fn is_reply(first: u8) -> bool {
+        first >> 4 == 2
+    }
+
     /// Like [`read`](Self::read), for a payload of a frame in `lane`.
     #[inline]
     pub(crate) fn read_in(lane: Lane, rest: &mut &[u8]) -> Result<Self, Malformed> {

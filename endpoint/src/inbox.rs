@@ -1,6 +1,7 @@
 //! The inboxes: queues of received messages that the application has not taken yet.
 
 pub(crate) mod message_batch;
+pub(crate) mod overflow;
 pub(crate) mod reassembly;
 
 #[cfg(feature = "stream")]
@@ -27,7 +28,10 @@ use tokio::{
 use crate::{
     conn::limit::Place,
     frame::Class,
-    inbox::message_batch::{Message, MessageBatch, MessageRef},
+    inbox::{
+        message_batch::{Message, MessageBatch, MessageRef},
+        overflow::{Overflow, Reservation},
+    },
     peer::outbox::{OVERHEAD, QueueLimits},
     stats::EndpointCounters,
 };
@@ -58,6 +62,7 @@ pub(crate) struct InboxSender {
     limits: QueueLimits,
     /// The bytes that the [backlogs](Backlog) of all peers may still take.
     backlog_room: Arc<Semaphore>,
+    overflow: Overflow,
     counters: Arc<EndpointCounters>,
 }
 
@@ -105,7 +110,7 @@ pub(crate) enum Room {
     },
     /// Their conn has ended while the backlogs were full, and still counts as open.
     Conn {
-        _place: Box<Place>,
+        _place: Box<(Place, Option<Reservation>)>,
     },
 }
 
@@ -120,6 +125,7 @@ pub(crate) fn inbox(
         taken: Notify::new(),
         limits,
         backlog_room: Arc::new(Semaphore::new(limits.bytes.min(MAX_BACKLOG_BYTES))),
+        overflow: Overflow::new(),
         counters,
     });
     (sender.clone(), Inbox(sender))
@@ -244,6 +250,24 @@ impl InboxSender {
         self.backlog_room.clone().try_acquire_many_owned(self.backlog_cost(messages)).ok()
     }
 
+    /// Whether neither the inbox nor the backlogs have room for a message of `len` bytes.
+    pub(crate) fn overflows_with(&self, len: usize) -> bool {
+        self.backlog_room.available_permits() < len + size_of::<Waiting>() + OVERHEAD
+            && self.is_full_for(len)
+    }
+
+    /// Waits for room for such a message. Cancel-safe.
+    pub(crate) async fn reserve_overflow(&self, id: u64, len: usize) -> Reservation {
+        self.overflow.reserve(id, len, || self.is_full_for(len)).await
+    }
+
+    fn is_full_for(&self, len: usize) -> bool {
+        let queue = self.lock();
+        let is_over =
+            queue.len >= self.refill_mark() || queue.cost + len + OVERHEAD > self.limits.bytes;
+        is_over && queue.len > 0 && !queue.is_closed
+    }
+
     /// A batch keeps its whole frame alive, so that is what it costs.
     fn backlog_cost(&self, Undelivered { messages, .. }: &Undelivered) -> u32 {
         let cost = messages.buffer_len() + size_of::<Waiting>() + OVERHEAD;
@@ -269,9 +293,14 @@ impl InboxSender {
         }
     }
 
+    /// The number of messages at which waiting conns are woken. A conn that is woken for each single message would
+    /// cost more than the message.
+    fn refill_mark(&self) -> usize {
+        self.limits.messages - self.limits.messages / 16
+    }
+
     fn on_taken(&self, queue: &mut InboxQueue) {
-        // A conn that is woken for each single message would cost more than the message.
-        if queue.len <= self.limits.messages - self.limits.messages / 16 {
+        if queue.len <= self.refill_mark() {
             self.taken.notify_one();
         }
         if queue.skipped > 0 {

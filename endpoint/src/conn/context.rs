@@ -12,6 +12,7 @@ use crate::{
     },
     frame::Lane,
     handshake::offer::Offer,
+    inbox::overflow::Reservation,
     peer::{Peer, session::Session},
     seal::Require,
     session::{Sequence, SessionKey},
@@ -53,6 +54,8 @@ pub(crate) struct ConnContext {
     pub(crate) warned_of_drop: Once,
     /// The messages that were waiting for their inbox when the read loop ended.
     pub(crate) acked: Mutex<Option<Acked>>,
+    /// The room of the long message that is arriving beside a full inbox.
+    pub(crate) reservation: Mutex<Option<Reservation>>,
 }
 
 /// Why one side of a conn has ended.

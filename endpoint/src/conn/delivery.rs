@@ -2,7 +2,7 @@
 
 use std::{
     future::{Future, poll_fn},
-    pin::pin,
+    pin::{Pin, pin},
     task::Poll,
 };
 
@@ -79,7 +79,7 @@ impl ConnContext {
             if class == Class::Bulk && self.shared.inbox(class).is_closed() {
                 self.refuse_requests(&messages);
             }
-            self.deliver_messages(class, messages).await;
+            self.pause_reading(pin!(self.deliver_or_defer(class, messages))).await;
         }
     }
 
@@ -154,22 +154,25 @@ impl ConnContext {
         });
     }
 
-    /// Delivers messages of one class. If that takes long, the peer is told that this side is
-    /// alive. Its acks are not read meanwhile.
-    async fn deliver_messages(&self, class: Class, messages: MessageBatch) {
-        let mut delivery = pin!(self.deliver_or_defer(class, messages));
-        let delivered = poll_fn(|context| Poll::Ready(delivery.as_mut().poll(context)));
-        if delivered.await.is_ready() {
-            return;
+    /// Waits for room in the read loop. If that takes long, repeated acks show the peer that this side is
+    /// alive. The peer's acks are not read meanwhile.
+    pub(super) async fn pause_reading<F: Future>(&self, mut wait: Pin<&mut F>) -> F::Output {
+        if let Poll::Ready(output) =
+            poll_fn(|context| Poll::Ready(wait.as_mut().poll(context))).await
+        {
+            return output;
         }
         let interval = self.shared.config.timeouts.read.min(self.shared.config.timeouts.write) / 4;
         self.link.lock().sent_frames.set_read_paused(true, Instant::now());
-        self.link.wake();
-        while timeout(interval, &mut delivery).await.is_err() {
-            self.link.lock().sent_frames.set_read_paused(true, Instant::now());
-            self.link.lock().pending_acks.repeat_all(Instant::now());
+        loop {
             self.link.wake();
+            let output = timeout(interval, &mut wait).await;
+            let mut state = self.link.lock();
+            state.sent_frames.set_read_paused(output.is_err(), Instant::now());
+            match output {
+                Ok(output) => return output,
+                Err(_) => state.pending_acks.repeat_all(Instant::now()),
+            }
         }
-        self.link.lock().sent_frames.set_read_paused(false, Instant::now());
     }
 }

@@ -5,7 +5,7 @@
 //! to pause. A sender that does not pause fills the backlogs, and is then slowed by its conn again.
 //!
 //! Waiting messages are acked already, so they outlast their conn. If the backlogs are full, they hold the place
-//! of that conn until they are delivered.
+//! of that conn until they are delivered. Their bytes are bounded by the [overflow](crate::inbox::overflow).
 
 use std::{pin::pin, sync::Arc};
 
@@ -20,7 +20,7 @@ use tokio::{
 use crate::{
     conn::{context::ConnContext, limit::Place, shared::Shared},
     features::Features,
-    frame::{Class, INBOX_PAUSE, INBOX_RESUME},
+    frame::{Class, INBOX_PAUSE, INBOX_RESUME, Lane},
     inbox::{Room, SLOW_INTERVAL, Undelivered, message_batch::MessageBatch},
     peer::{Peer, pause::PAUSE_TIMEOUT},
 };
@@ -71,8 +71,29 @@ impl ConnContext {
         }
     }
 
+    /// Waits after a piece of a bulk message until there is room for its rest, or frees the room of a delivered one.
+    pub(super) async fn reserve_for_rest(&self, id: u64, len: usize) {
+        let is_awaited =
+            || self.session.reassembly.lock().awaits_for_inbox(Lane::Bulk as usize, id);
+        let held = self.reservation.lock().take().filter(|held| held.id == id && is_awaited());
+        let inbox = self.shared.inbox(Class::Bulk);
+        let reservation = if held.is_none() && inbox.overflows_with(len) && is_awaited() {
+            tracing::debug!(
+                len,
+                "a long message waits for room: the inbox and its backlog are full"
+            );
+            // Boxed, since the read loops of all conns would grow by this rare wait.
+            let mut reserving = Box::pin(inbox.reserve_overflow(id, len));
+            Some(self.pause_reading(reserving.as_mut()).await)
+        } else {
+            held
+        };
+        *self.reservation.lock() = reservation;
+    }
+
     /// Moves the messages that were waiting at the end of the conn to the backlog.
     pub(super) fn keep_acked(&self, place: Place) {
+        let reservation = self.reservation.lock().take();
         let Some(mut acked) = self.acked.lock().take() else { return };
         tracing::debug!("acked messages outlast their conn");
         let shared = self.shared.clone();
@@ -87,7 +108,7 @@ impl ConnContext {
             // A wait for permits would take those that are free from other peers.
             let room = match shared.inbox(Class::Bulk).try_reserve_backlog(&acked.messages) {
                 Some(permit) => Room::Bytes { _permit: permit },
-                None => Room::Conn { _place: Box::new(place) },
+                None => Room::Conn { _place: Box::new((place, reservation)) },
             };
             acked.defer(&shared, &peer, room);
         });

@@ -285,6 +285,7 @@ impl ConnContext {
             self.link.abort();
             return Ok(());
         }
+        let long_message = frame.piece.as_ref().map(|piece| (piece.id, piece.total));
         // A piece is stored first. A sender may flush the ack at once, and the peer go on over another conn.
         let complete = frame.piece.take().map(|piece| self.reassemble(lane, piece));
         self.abort_dead_conn(lane, counter);
@@ -293,6 +294,10 @@ impl ConnContext {
             self.deliver(message).await;
         }
         self.deliver(frame).await;
+        // Datagrams that are not read are lost, and would not slow their sender.
+        if let Some((id, len)) = long_message.filter(|_| lane == Lane::Bulk && !self.is_lossy()) {
+            self.reserve_for_rest(id, len).await;
+        }
         Ok(())
     }
 

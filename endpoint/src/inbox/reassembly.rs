@@ -11,7 +11,7 @@ use bytes::Bytes;
 use rumormill_transport_api::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::frame::{PAYLOAD_HEAD, piece::Piece};
+use crate::frame::{PAYLOAD_HEAD, PayloadHead, piece::Piece};
 
 /// The incomplete messages of one session of a peer: at most one in each lane, which all its conns
 /// continue. Memory grows with the bytes that have arrived, never with the length that is claimed.
@@ -141,6 +141,13 @@ impl Reassembly {
     /// Whether the latest message of a lane was delivered or dropped.
     pub(crate) fn is_done(&self, lane: usize) -> bool {
         self.lanes[lane].is_done
+    }
+
+    /// Whether the message with this id is incomplete, and will need room in an inbox.
+    pub(crate) fn awaits_for_inbox(&self, lane: usize, id: u64) -> bool {
+        let message = &self.lanes[lane];
+        message.id == id
+            && message.bytes.first().is_some_and(|first| !PayloadHead::is_reply(*first))
     }
 
     fn allocated(&self) -> usize {

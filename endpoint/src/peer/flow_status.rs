@@ -24,6 +24,7 @@ impl Peer {
         Some(FlowStatus {
             queued: backlog.bytes,
             queued_long: backlog.long_bytes,
+            max_queued: self.outbox.max_message(),
             in_flight: window.unacked(),
             window: window.size(),
             max_piece: window.max_frame(),

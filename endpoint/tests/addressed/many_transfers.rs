@@ -88,6 +88,36 @@ async fn a_stopped_reader_acks_no_more_than_it_can_keep() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn short_lived_senders_wait_for_a_stopped_or_slow_reader() {
+    let network = network(2, QUICK);
+    let (receiver, mut inbox) = host(&network, "receiver", 0, |config| {
+        config.max_message = 4_000_000;
+        config.inbox.bytes = 5_000_000;
+    })
+    .await;
+    let mut jobs = JoinSet::new();
+    for number in 1..=15 {
+        let (sender, _inbox) = host(&network, &format!("10.0.0.{number}"), number, |_| ()).await;
+        let receiver = receiver.clone();
+        jobs.spawn(async move {
+            push(&sender, &receiver, 1, &[4_000_000]).await.unwrap();
+            sender.close(SECOND).await;
+        });
+        pass(10 * SECOND).await;
+    }
+    for read in 0..15 {
+        while let Some(job) = jobs.try_join_next() {
+            job.unwrap();
+        }
+        // One fits the inbox, one the backlog, and four the 16 MiB beyond them.
+        let kept = 15 - jobs.len() - read;
+        assert!(kept <= 6, "{kept} messages are kept after {read} were read");
+        timeout(SECOND, inbox.recv()).await.unwrap().unwrap();
+        pass(5 * SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn replies_pass_the_chunks_that_ended_conns_have_left() {
     let network = network(2, QUICK);
     let (receiver, _inbox) = host(&network, "receiver", 0, small_inbox).await;
