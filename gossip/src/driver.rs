@@ -591,6 +591,7 @@ impl Driver {
         rng: &mut StdRng,
     ) -> Work {
         loop {
+            self.send_paced_rumors();
             self.send_topics().await;
             self.yield_to_subscribers().await;
             let deadline = self.swim.deadline();

@@ -10,6 +10,7 @@ mod cut_off;
 mod deep_values;
 mod degraded;
 mod dependencies;
+mod distant_members;
 mod event_loops;
 mod failures;
 mod features;

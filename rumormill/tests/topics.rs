@@ -4,11 +4,14 @@
 use std::{future::poll_fn, mem::replace, num::NonZeroU64, pin::pin, task::Poll, time::Duration};
 
 use rumormill::{
-    Admission, Codec, Node, NodeBuilder, RumorEvent, TopicEvent,
+    Admission, Codec, Node, NodeBuilder, Preset, RumorEvent, TopicEvent,
     gossip::{GapCause, Subscription, TopicError, TopicGap},
-    testing::{Cluster, Link},
+    testing::{Cluster, Link, Transports},
 };
-use tokio::time::{Instant, advance, sleep_until, timeout};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, advance, sleep_until, timeout},
+};
 
 use crate::seeds::shifted;
 
@@ -490,4 +493,29 @@ async fn a_longer_path_and_paused_members_are_not_taken_for_load() {
             assert_eq!(node.gossip().broadcast_counters().batches_paced, 0);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_short_outages_refuse_no_rumor() {
+    let mut cluster = Cluster::new(shifted(1)).with_transports(Transports::Both);
+    let mut nodes = Vec::new();
+    for name in ["a", "b", "c", "d", "e"] {
+        nodes.push(cluster.start_with(name, |node| node.preset(Preset::Lan)).await.unwrap());
+    }
+    sleep_until(Instant::now() + Duration::from_secs(5)).await;
+    let mut broadcasts = JoinSet::new();
+    for tenth in 0..80 {
+        match tenth {
+            20 | 35 => cluster.partition(&["a"]),
+            30 | 55 => cluster.heal(),
+            _ => (),
+        }
+        for node in &nodes {
+            for node in vec![node.clone(); 10] {
+                broadcasts.spawn(async move { node.broadcast(vec![0; 2000]).await });
+            }
+            sleep_until(Instant::now() + Duration::from_millis(20)).await;
+        }
+    }
+    assert_eq!(broadcasts.join_all().await.into_iter().find_map(Result::err), None);
 }

@@ -332,6 +332,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     pub(crate) fn on_timers(&mut self, now: Time, rng: &mut dyn Rng) {
         self.on_rumor_timer(now, rng);
         self.tree.pace.on_timer(now);
+        self.tree.lagging.on_timer(now);
         self.sign_due(now);
         self.on_forward_timer(now);
         self.tree.early.expire(now);

@@ -24,6 +24,7 @@ pub(crate) mod direct;
 pub(crate) mod early;
 pub(crate) mod forwards;
 pub(crate) mod joins;
+pub(crate) mod lagging;
 mod missing;
 pub(crate) mod pace;
 pub(crate) mod ring;
@@ -49,6 +50,7 @@ use crate::{
             early::EarlyForwards,
             forwards::Forwards,
             joins::Joins,
+            lagging::Lagging,
             missing::Missing,
             pace::Pace,
             ring::{Range, Ring},
@@ -69,6 +71,7 @@ pub(crate) struct Tree {
     pub(crate) zones: Zones,
     pub(crate) direct: Direct,
     pub(crate) pace: Pace,
+    pub(crate) lagging: Lagging,
     pub(crate) store: BatchStore,
     pub(crate) forwards: Forwards,
     pub(crate) early: EarlyForwards,
@@ -129,6 +132,7 @@ impl Tree {
             zones: Zones::new(own),
             direct: Direct::default(),
             pace: Pace::default(),
+            lagging: Lagging::new(&config.rumors),
             store: BatchStore::new(&config.rumors, own),
             forwards: Forwards::new(config),
             early: EarlyForwards::default(),
@@ -182,6 +186,7 @@ impl Tree {
             self.batch_due(Sequence::Rumors),
             self.batch_due(Sequence::Topics),
             self.pace.next_due(),
+            self.lagging.next_due(),
             self.forwards.next_due(),
             self.early.next_due(),
             self.joins.next_due(),

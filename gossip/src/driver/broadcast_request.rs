@@ -1,6 +1,6 @@
 //! Broadcasts and subscriptions of a running membership.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, mem::replace, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -13,6 +13,7 @@ use tokio::{
 
 use crate::{
     BroadcastCounters, BroadcastError, Dissemination, Gossip, Input, RumorId, Time,
+    broadcast::topics::Delivery,
     driver::{
         Command, Driver, now, publish_queue::PublishQueue, rumor_channel::RumorReceiver,
         topic_hub::TopicHub,
@@ -32,6 +33,8 @@ pub(super) struct Broadcasts {
     pub(super) hub: Arc<TopicHub>,
     /// Whether publishers wait for the uplink, or for the members.
     pub(super) is_uplink_full: bool,
+    /// The rumors that wait for the members, each with its deadline.
+    paced: VecDeque<(Time, BroadcastRequest)>,
     requests: u64,
     /// How many messages were delivered when the task last yielded to the subscribers.
     yielded_at: u64,
@@ -42,6 +45,10 @@ const MAX_REQUESTS_IN_A_ROW: u64 = 64;
 /// Messages that the driver delivers before it yields. Subscribers on its thread could not keep up
 /// otherwise.
 const MAX_DELIVERIES_IN_A_ROW: u64 = 1024;
+/// Rumors that wait for the members, at most. Further ones are refused.
+const MAX_PACED: usize = 1024;
+/// How long a rumor waits for the members before it is refused.
+const PACE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Gossip {
     /// Broadcasts a rumor to all members.
@@ -52,6 +59,9 @@ impl Gossip {
     ///
     /// That holds until this node starts again. A member that still lacks its last rumors then may get neither
     /// them nor a gap. A [topic](Self::topic) has no such exception.
+    ///
+    /// While the members are overloaded, it waits for a few seconds before it returns [`BroadcastError::Full`].
+    /// Beyond the quota of this node, it returns that error at once.
     ///
     /// # Errors
     /// [`BroadcastError`]; nothing was sent.
@@ -83,9 +93,33 @@ impl Gossip {
 }
 
 impl Driver {
-    /// Handles a request, and sends what follows from it at once.
-    pub(super) fn broadcast(&mut self, BroadcastRequest { bytes, reply }: BroadcastRequest) {
+    /// Handles a request. Late acks may be due to a short outage, so it waits for them before it is refused.
+    pub(super) fn broadcast(&mut self, request: BroadcastRequest) {
+        self.send_paced_rumors();
         let now = now(&self.clock);
+        let must_wait = !self.broadcasts.paced.is_empty()
+            || self.swim.as_dyn().broadcasting().is_full_for_rumors(now);
+        if must_wait && self.broadcasts.paced.len() < MAX_PACED {
+            self.broadcasts.paced.push_back((now + PACE_TIMEOUT, request));
+        } else {
+            self.send_rumor(request, now);
+        }
+    }
+
+    /// Sends the waiting rumors that the members take now, and refuses the overdue ones. They need no timer of
+    /// their own, since the batch ahead of them has one.
+    pub(super) fn send_paced_rumors(&mut self) {
+        while let Some((deadline, request)) = self.broadcasts.paced.pop_front() {
+            let now = now(&self.clock);
+            if now < deadline && self.swim.as_dyn().broadcasting().is_full_for_rumors(now) {
+                return self.broadcasts.paced.push_front((deadline, request));
+            }
+            self.send_rumor(request, now);
+        }
+    }
+
+    /// Sends a rumor at once, or refuses it.
+    fn send_rumor(&mut self, BroadcastRequest { bytes, reply }: BroadcastRequest, now: Time) {
         let result = self.swim.as_dyn().broadcast(now, bytes);
         self.handle_outputs(now);
         // An error means that the caller has stopped waiting.
@@ -139,9 +173,14 @@ impl Driver {
 
     /// Hands topic messages to their subscribers.
     pub(super) fn deliver_topics(&mut self, now: Time) {
+        let own = self.endpoint.node();
+        let mut is_first = true;
         while let Some(delivery) = self.swim.broadcaster.poll_topics() {
+            // The batches of others arrive one by one, so further ones have waited for the first, or for repair.
+            let is_held_back = !replace(&mut is_first, false)
+                && matches!(&delivery, Delivery::Batch { batch, .. } if batch.id.origin != own);
             let name_of = |node| self.swim.member(node).map(|member| &*member.record().name);
-            self.broadcasts.hub.deliver(delivery, now, name_of);
+            self.broadcasts.hub.deliver(delivery, is_held_back, now, name_of);
         }
         self.broadcasts.hub.set_awaits_watermarks(self.swim.broadcaster.awaits_watermarks());
         *self.broadcasts.hub.counters.lock() = self.swim.broadcast_counters();
@@ -160,7 +199,7 @@ impl Driver {
 impl Broadcasts {
     pub(super) fn new(config: &Dissemination, clock: Clock) -> Self {
         let hub = Arc::new(TopicHub::new(PublishQueue::new(config, clock), config.max_backlog()));
-        Self { hub, is_uplink_full: false, requests: 0, yielded_at: 0 }
+        Self { hub, is_uplink_full: false, paced: VecDeque::new(), requests: 0, yielded_at: 0 }
     }
 
     /// Counts a request. Returns whether the driver may go on without its other work.

@@ -25,6 +25,8 @@ pub(super) struct SubscriberQueue(Mutex<State>);
 pub(super) struct Burst {
     pub(super) end: Arrival,
     pub(super) max_bytes: u64,
+    /// Whether the node has held the last item back, behind missing messages.
+    pub(super) is_held_back: bool,
 }
 
 /// When an item has arrived.
@@ -65,6 +67,10 @@ struct State {
     missed: u64,
     /// Whether the subscriber has missed any, and has not caught up since. It gets no room for a burst then.
     is_slow: bool,
+    /// The part of `bytes` by which the subscriber lags because the node has held messages back.
+    excused: usize,
+    /// The offset of the first item, and since when it has been seen there.
+    front: Arrival,
     waker: Option<Waker>,
     is_closed: bool,
 }
@@ -82,6 +88,9 @@ impl SubscriberQueue {
     pub(super) fn push(&self, item: Item, burst: Burst) -> bool {
         let mut state = self.0.lock();
         state.bytes += item.cost();
+        if burst.is_held_back && !state.is_slow {
+            state.excused += item.cost();
+        }
         state.items.push_back((burst.end, item));
         let is_over_limit = state.trim(burst);
         let waker = state.waker.take();
@@ -128,7 +137,7 @@ impl SubscriberQueue {
 
 impl Burst {
     pub(super) fn new(max_bytes: usize) -> Self {
-        Self { end: Arrival::default(), max_bytes: max_bytes as u64 }
+        Self { end: Arrival::default(), max_bytes: max_bytes as u64, is_held_back: false }
     }
 
     /// Counts an item once, since the queues that get it share its bytes.
@@ -181,13 +190,19 @@ impl State {
     fn pop(&mut self) -> Option<Item> {
         let (_, item) = self.items.pop_front()?;
         self.bytes -= item.cost();
+        self.excused = self.excused.min(self.bytes);
         release_spare_room(&mut self.items);
         debug_assert_eq!(self.items.is_empty(), self.bytes == 0, "invariant: each item has a cost");
         Some(item)
     }
 
     fn trim(&mut self, burst: Burst) -> bool {
-        while self.bytes > MAX_QUEUED_BYTES
+        if self.excused > 0 && !self.is_catching_up(burst) {
+            self.excused = 0;
+        }
+        // The excused bytes take none of the room for a burst, either.
+        let burst = Burst { max_bytes: burst.max_bytes + self.excused as u64, ..burst };
+        while self.bytes - self.excused > MAX_QUEUED_BYTES
             && let Some((arrival, item)) = self.items.front()
             && (self.is_slow || !burst.contains(*arrival))
         {
@@ -196,6 +211,16 @@ impl State {
             self.pop();
         }
         self.bytes > MAX_QUEUED_BYTES
+    }
+
+    /// Whether the subscriber takes items, and lags by less than a full release and a burst together. That bounds
+    /// the excused bytes of all queues, and frees those of a subscriber that has stopped.
+    fn is_catching_up(&mut self, burst: Burst) -> bool {
+        let Some((first, _)) = self.items.front() else { return true };
+        if first.offset != self.front.offset {
+            self.front = Arrival { offset: first.offset, time: burst.end.time };
+        }
+        !self.is_slow && Burst { max_bytes: 2 * burst.max_bytes, ..burst }.contains(self.front)
     }
 }
 
@@ -256,6 +281,31 @@ mod tests {
         assert_eq!(take(&queue).err(), Some(100 * (19 - 15)));
         let mut rest = take(&queue).unwrap();
         assert!(std::iter::from_fn(|| rest.take()).map(|(_, payload)| payload[0]).eq(0..100));
+    }
+
+    #[test]
+    fn held_back_messages_count_only_against_a_subscriber_that_stops() {
+        let (queue, mut burst) = empty_queue();
+        burst.is_held_back = true;
+        push(&queue, &mut burst, 100, 1 << 20);
+        burst.is_held_back = false;
+        for _ in 0..10 {
+            push(&queue, &mut burst, 10, 1 << 20);
+            (0..15).for_each(|_| assert!(take(&queue).is_ok()));
+            burst.end.time = burst.end.time + BURST_TIMEOUT / 2;
+        }
+        queue.trim(burst);
+        burst.end.time = burst.end.time + BURST_TIMEOUT;
+        queue.trim(burst);
+        assert_eq!(take(&queue).err(), Some(100 * (50 - 15)));
+    }
+
+    #[test]
+    fn held_back_messages_are_bounded_too() {
+        let (queue, mut burst) = empty_queue();
+        burst.is_held_back = true;
+        push(&queue, &mut burst, 200, 1 << 20);
+        assert_eq!(take(&queue).err(), Some(100 * (200 - 15)));
     }
 
     #[test]

@@ -118,7 +118,8 @@ impl Topic {
 
     /// Publishes a message. Waits while the node has used up its quota, which all its topics share, and
     /// while its uplink is full: the links to all members that it sends to have a backlog. It never waits for
-    /// a subscriber, nor for a slow member beside a quick one.
+    /// a subscriber. For a single member that cannot keep up, it waits for up to 16 round trips, since that
+    /// member may only be far away.
     ///
     /// # Errors
     /// [`TopicError::Ended`] and [`TopicError::TooLong`].

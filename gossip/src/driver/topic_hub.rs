@@ -100,11 +100,13 @@ impl TopicHub {
     pub(super) fn deliver<'a>(
         &self,
         delivery: Delivery,
+        is_held_back: bool,
         now: Time,
         name_of: impl FnOnce(NodeId) -> Option<&'a str>,
     ) {
         let mut subscribers = self.subscribers.lock();
         subscribers.advance(now);
+        subscribers.burst.is_held_back = is_held_back;
         let (origin, missed, reason) = match delivery {
             Delivery::Batch { batch, after } => return subscribers.deliver(&batch, after),
             Delivery::Gap(gap, reason) => (Some(gap.origin), Some(gap.to - gap.from + 1), reason),

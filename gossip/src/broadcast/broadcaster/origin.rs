@@ -229,6 +229,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         self.refresh_ring();
         let len = batch.whole.len();
         self.tree.pace.begin_batch(len, self.tree.ring.members().len(), now);
+        self.tree.lagging.on_sent(len, now);
         let earlier = self.tree.counters.forwarded;
         self.send_copies(batch, now);
         self.tree.pace.end_batch(len * (self.tree.counters.forwarded - earlier) as usize);

@@ -1,7 +1,8 @@
 //! Tells a full uplink of this node from a slow member, by the queues to the members that get its batches.
 //!
 //! If all of them have a backlog, the uplink is the cause: publishers wait, and late acks mean nothing. If only
-//! some have, those are slow: they get no range, and delay no other. A conn without progress shows neither.
+//! some have, those are slow: they get no range, and delay the others [only briefly](crate::broadcast::tree::lagging).
+//! A conn without progress shows neither.
 
 use std::time::Duration;
 
@@ -24,11 +25,22 @@ use crate::{
 
 impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     /// Returns how many bytes of topic messages the uplink and the members take now.
-    pub(crate) fn uplink_room(&self, now: Time) -> usize {
-        if self.tree.full_for(Sequence::Topics, now).is_some() {
+    pub(crate) fn uplink_room(&mut self, now: Time) -> usize {
+        if self.tree.full_for(Sequence::Topics, now).is_some() || self.waits_for_member(now) {
             return 0;
         }
         self.room_of_conns(now).min(self.tree.pace.window())
+    }
+
+    /// Whether the members take no further rumor now.
+    pub(crate) fn is_full_for_rumors(&self, now: Time) -> bool {
+        self.tree.full_for(Sequence::Rumors, now).is_some()
+    }
+
+    fn waits_for_member(&mut self, now: Time) -> bool {
+        let conns = self.members.conns;
+        let tree = &mut *self.tree;
+        tree.lagging.must_wait(tree.copies.own_receivers(), |to| conns.forwards_to(to), now)
     }
 
     /// Returns how many bytes the uplink alone takes now.
