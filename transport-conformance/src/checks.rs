@@ -86,7 +86,7 @@ checks! {
     listening::addresses_are_as_bound "the listener's address is resolved and can be dialled; both ends know their addresses and limits";
     listening::addresses_are_checked_as_they_are_used "`check_addr`, if it is implemented, refuses the addresses that `dial` and `listen` refuse, and no others";
     listening::dial_to_nobody "a dial without a listener is a retryable error, or silence on datagrams";
-    listening::expectations_are_honoured_or_refused "a dial that expects another peer never succeeds";
+    listening::expectations_are_honoured_or_refused "a dial that expects another peer never succeeds, and a conn that proves a node id is `secure`";
     listening::options_are_known_or_refused "an unknown option in an address is an error";
     listening::silent_dialers_hold_up_nobody "with 1,000 dialers that say nothing, others are accepted and served" alone;
     listening::taken_addresses_are_refused "a second listener is `InUse`, the first is untouched, and the address is free afterwards";

@@ -55,6 +55,14 @@ fn a_transport_that_hides_refusals_passes_all_checks() {
 }
 
 #[test]
+fn a_node_proof_without_encryption_fails_its_check_and_no_other() {
+    let path =
+        concat!(module_path!(), "::a_node_proof_without_encryption_fails_its_check_and_no_other");
+    let check = "expectations_are_honoured_or_refused";
+    run_alone(path, || assert_eq!(failed_beside(Defect::ProofWithoutEncryption, check), [check]));
+}
+
+#[test]
 fn each_check_has_one_defect() {
     let mut covered: Vec<_> = DEFECTS.iter().map(|(_, check)| *check).collect();
     let mut checks: Vec<_> = CHECKS.iter().map(|check| check.name).collect();

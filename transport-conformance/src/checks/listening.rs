@@ -4,8 +4,8 @@ use std::{any::Any, future::ready, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyConn, AnyListener, Batch, Error, Expect, Limits, Listener, NodeId, Reader,
-    Result, Target, Transport, Writer, serve,
+    Addr, AddrUse, AnyConn, AnyListener, Batch, Error, Expect, Limits, Listener, NodeId,
+    PeerIdentity, Reader, Result, Target, Transport, Writer, serve,
 };
 use tokio::time::timeout;
 
@@ -144,8 +144,15 @@ async fn dial_silently(fixture: &Fixture, to: &Addr) -> Box<dyn Any> {
 }
 
 pub(crate) async fn expectations_are_honoured_or_refused(fixture: Fixture) -> Applicable {
-    let server =
-        serve(fixture.listen().await, Limits::default(), |_, message| ready(Some(message)));
+    let Pair { listener, dialer, accepted } = fixture.pair().await;
+    for (side, info) in [("dialled", &dialer.info), ("accepted", &accepted.info)] {
+        assert!(
+            info.caps.secure || !matches!(info.proof, Some(PeerIdentity::Node(_))),
+            "the {side} conn proves a node id, but is not secure; set `Caps::secure` if it is encrypted \
+             from end to end, or else leave `Info::proof` empty"
+        );
+    }
+    let server = serve(listener, Limits::default(), |_, message| ready(Some(message)));
     let unexpected = [
         Expect::Node(NodeId([7; 32])),
         Expect::Name("nobody.invalid".into()),

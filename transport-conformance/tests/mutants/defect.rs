@@ -9,6 +9,8 @@ macro_rules! defects {
             $($(#[$doc])* $defect,)*
             /// The error of a dial without a listener hides its cause. The kit only reports that.
             RefusalHidden,
+            /// A conn proves a node id, and is not secure. It fails the same check as `ExpectationIgnored`.
+            ProofWithoutEncryption,
         }
 
         /// Each defect with the name of the check that must detect it.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use rumormill_transport_api::{
-    Addr, AddrUse, Caps, Conn, Error, FrameReader, FrameWriter, Framing, Info, Listener,
+    Addr, AddrUse, Caps, Conn, Error, FrameReader, FrameWriter, Framing, Info, Listener, NodeId,
     OptionSpec, PeerIdentity, Result, Target, Transport,
 };
 use tokio::{
@@ -179,6 +179,9 @@ impl Transport for Pipe {
         let mut conn = self.conn(stream, Addr::new("pipe", "dialer")?, remote, Shared::default());
         let proven = |name| if self.has(Defect::NameLost) { "127.0.0.1" } else { name };
         conn.info.proof = target.addr.name().map(|name| PeerIdentity::Name(proven(name).into()));
+        if self.has(Defect::ProofWithoutEncryption) {
+            conn.info.proof = Some(PeerIdentity::Node(NodeId([1; 32])));
+        }
         Ok(conn)
     }
 
