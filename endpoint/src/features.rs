@@ -90,8 +90,12 @@ impl Features {
     pub const SUMMARIES: Self = Self(1 << 22);
     /// The node begins a long message again if its receiver refuses the rest.
     pub const REWINDS: Self = Self(1 << 23);
+    /// The node sends no plain frames on this connection, whose transport proves node ids but is not secure.
+    /// This describes one connection, so it is not among [`SUPPORTED`](Self::SUPPORTED).
+    pub(crate) const NO_PLAIN_FRAMES: Self = Self(1 << 24);
     /// All features of this version.
-    pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT.union(Self::IS_DEGRADED));
+    pub const SUPPORTED: Self = Self::KNOWN
+        .difference(Self::IS_CLIENT.union(Self::IS_DEGRADED).union(Self::NO_PLAIN_FRAMES));
     const KNOWN: Self = {
         let mut all = Self::NONE;
         let mut index = 0;
@@ -183,6 +187,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::JOINS, "joins"),
     (Features::SUMMARIES, "summaries"),
     (Features::REWINDS, "rewinds"),
+    (Features::NO_PLAIN_FRAMES, "no-plain-frames"),
 ];
 
 #[cfg(test)]

@@ -132,6 +132,15 @@ impl HandshakeConn<'_> {
         Ok(())
     }
 
+    /// Checks whether the frames of the peer with this offer are protected well enough.
+    fn check_offer(&self, offer: Offer) -> HandshakeResult<()> {
+        if !offer.sends_unprotected_frames(&self.info) {
+            return Ok(());
+        }
+        tracing::debug!(remote = %self.info.remote, "the peer takes this conn for secure, and will not encrypt");
+        self.check_unencrypted()
+    }
+
     /// Returns the session to seal for, for a node that was dialled and claims to be `theirs`. The
     /// dialer confirms the handshake next.
     fn session_for(&self, theirs: NodeSession) -> Option<Arc<Session>> {
@@ -245,11 +254,11 @@ impl HandshakeConn<'_> {
 
     fn offer(&self) -> Offer {
         let role = self.endpoint.role.get().copied().unwrap_or_default();
-        Offer {
-            features: Features::SUPPORTED.union(role),
-            max_message: self.endpoint.config.max_message,
-            channel: None,
+        let mut features = Features::SUPPORTED.union(role);
+        if offer::has_insecure_proof(&self.info) {
+            features = features.union(Features::NO_PLAIN_FRAMES);
         }
+        Offer { features, max_message: self.endpoint.config.max_message, channel: None }
     }
 
     /// Returns the frame that signs the nonce of the peer, and the offer of this node. Older nodes

@@ -4,6 +4,7 @@
 mod floods;
 mod frames;
 mod handshakes;
+mod insecure_proofs;
 mod older_peers;
 mod raw_peer;
 mod refusals;

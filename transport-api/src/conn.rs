@@ -30,8 +30,9 @@ pub struct Info {
     /// The identity of the peer, if the transport verified it. It never rests on the peer's own
     /// claim.
     ///
-    /// [`PeerIdentity::Node`] switches the encryption of an endpoint off. Report it only for the key of
-    /// the peer's node, on a conn that is encrypted from end to end, and on both of its sides.
+    /// On a [`secure`](Caps::secure) conn, [`PeerIdentity::Node`] switches the encryption of an endpoint off.
+    /// Report it only for the key of the peer's node, on a conn that is encrypted from end to end, and on
+    /// both of its sides.
     pub proof: Option<PeerIdentity>,
     /// The capabilities of this conn. They never exceed the transport's
     /// [`caps`](crate::Transport::caps).

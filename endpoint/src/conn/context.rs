@@ -82,13 +82,21 @@ impl ConnContext {
 
     /// Whether the transport has authenticated the peer, and encrypts.
     pub(crate) fn is_authenticated_by_transport(&self) -> bool {
-        !self.info.early && self.info.proof == Some(PeerIdentity::Node(self.peer.node()))
+        self.info.caps.secure
+            && !self.info.early
+            && self.info.proof == Some(PeerIdentity::Node(self.peer.node()))
+    }
+
+    /// Whether the peer leaves the protection of its frames to the transport. If it does so wrongly, a
+    /// confidential endpoint has refused it in the handshake.
+    pub(crate) fn peer_relies_on_transport(&self) -> bool {
+        self.is_authenticated_by_transport() || self.offer.sends_unprotected_frames(&self.info)
     }
 
     /// Whether frames of the peer that are not encrypted have to be signed; `None` if they are
     /// refused, because a genuine peer encrypts.
     pub(crate) fn unencrypted(&self) -> Option<Require> {
-        match (self.is_authenticated_by_transport(), &self.key) {
+        match (self.peer_relies_on_transport(), &self.key) {
             (true, Some(_)) => Some(Require::Nothing),
             (false, Some(_)) => None,
             (true, None) if self.shared.config.signing == Signing::UnlessSecure => {

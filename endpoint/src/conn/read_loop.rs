@@ -87,7 +87,7 @@ impl ConnContext {
             self.counters.moved(Direction::In, arrived.len(), bytes);
             budget.observe(self.peer.outbox.urgent_taken(), Instant::now());
             budget.consume(bytes).await;
-            if arrived.len() > 1 && !self.is_authenticated_by_transport() {
+            if arrived.len() > 1 && !self.peer_relies_on_transport() {
                 decryption.memory.reserve(bytes.min(MAX_MEMORY));
             }
             for whole in arrived.drain(..) {
@@ -361,7 +361,7 @@ impl ConnContext {
     /// Whether a frame that was opened before comes from the peer itself, which sends unacked frames
     /// again when one conn replaces another. That is no fault, so it is not counted as one.
     fn is_retransmit(&self, state: &ConnState, lane: Lane, counter: u64) -> bool {
-        if self.is_sequenced() || self.is_authenticated_by_transport() {
+        if self.is_sequenced() || self.peer_relies_on_transport() {
             return true;
         }
         // A third party can repeat datagrams, too, so only the first of each on a new conn passes.

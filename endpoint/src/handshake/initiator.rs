@@ -201,6 +201,7 @@ impl HandshakeConn<'_> {
         // From here on the listener expects a confirmation.
         self.claimed = None;
         check_expected(expected, theirs.node)?;
+        self.check_offer(answer.offer())?;
         if let Some(peer) = expected {
             // The timeout of a dial has no room for a further round trip on a long path.
             deadline += self.probe_path(peer, answer).await?;

@@ -1,6 +1,7 @@
 //! What a node states about its abilities in a handshake.
 
 use bytes::{Buf, Bytes};
+use rumormill_transport_api::{Info, PeerIdentity};
 
 use crate::{features::Features, frame::Malformed, handshake::message::Nonce, peer::id::ChannelId};
 
@@ -18,6 +19,12 @@ impl Offer {
     /// Stands for the offer of a node that makes none.
     pub(crate) const NONE: Self =
         Self { features: Features::NONE, max_message: usize::MAX, channel: None };
+
+    /// Whether the peer with this offer sends plain frames although the conn is not secure. Versions up to 0.9
+    /// take any proof of a node id for encryption.
+    pub(crate) fn sends_unprotected_frames(self, info: &Info) -> bool {
+        has_insecure_proof(info) && !self.features.contains(Features::NO_PLAIN_FRAMES)
+    }
 
     /// Encodes the offer, with a byte of length before it.
     pub(crate) fn encode(self) -> Bytes {
@@ -39,6 +46,11 @@ impl Offer {
             offer.get(FEATURES_LEN..).and_then(|mut rest| ChannelId::new(rest.try_get_u64().ok()?));
         Ok(Self { features: Features::from_bytes(offer), max_message, channel })
     }
+}
+
+/// Whether a transport proves the peer's node id, but does not protect the conn.
+pub(crate) fn has_insecure_proof(info: &Info) -> bool {
+    !info.caps.secure && !info.early && matches!(info.proof, Some(PeerIdentity::Node(_)))
 }
 
 /// Marks the nonce of a Hello whose sender can read an offer in a key exchange. The transcript covers

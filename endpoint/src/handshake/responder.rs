@@ -321,6 +321,7 @@ impl HandshakeConn<'_> {
             DialerProof::Frame(frame) => offer_in(frame),
             DialerProof::Exchange(confirmed, _) => confirmed.offer,
         };
+        self.check_offer(offer)?;
         // A new session would count as a restart of the member, and end the calls to it.
         if offer.features.contains(Features::IS_CLIENT)
             && self.endpoint.peer(session.theirs.node).is_some_and(|peer| peer.is_live_member())

@@ -1,0 +1,157 @@
+//! Tests of a plug-in that proves node ids, and does not encrypt.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rumormill_endpoint::{Class, Config, Endpoint, Inboxes, Rejected};
+use rumormill_registry::Registry;
+use rumormill_testkit::{soon, until};
+use rumormill_transport_api::{
+    Addr, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Caps, Conn, Context, Factory,
+    Listener, NodeId, PeerIdentity, Reader, Result, Target, Transport, sync::Mutex,
+};
+use rumormill_transport_mem::Network;
+
+use crate::hostile::{STREAM, addr, config, key, registry};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Confidential,
+    Default,
+    /// It takes the conn for secure, as version 0.9 does.
+    Older,
+}
+
+#[derive(Clone)]
+struct PlugIn {
+    inner: AnyTransport,
+    peer: NodeId,
+    kind: Kind,
+    wire: Wire,
+}
+
+type Wire = Arc<Mutex<Vec<u8>>>;
+struct Recorder(AnyReader, Wire);
+struct PlugInListener(AnyListener, PlugIn);
+
+impl PlugIn {
+    fn wrap(&self, conn: AnyConn) -> Conn<Recorder, AnyWriter> {
+        let Conn { mut info, reader, writer } = conn;
+        info.proof = Some(PeerIdentity::Node(self.peer));
+        info.caps.secure = self.kind == Kind::Older;
+        info.caps.local_only = false;
+        Conn { info, reader: Recorder(reader, self.wire.clone()), writer }
+    }
+}
+
+impl Transport for PlugIn {
+    type Reader = Recorder;
+    type Writer = AnyWriter;
+    type Listener = PlugInListener;
+
+    fn caps(&self) -> Caps {
+        self.inner.caps()
+    }
+
+    async fn dial(&self, target: &Target) -> Result<Conn<Recorder, AnyWriter>> {
+        Ok(self.wrap(self.inner.dial(target).await?))
+    }
+
+    async fn listen(&self, addr: &Addr) -> Result<PlugInListener> {
+        Ok(PlugInListener(self.inner.listen(addr).await?, self.clone()))
+    }
+}
+
+impl Listener for PlugInListener {
+    type Reader = Recorder;
+    type Writer = AnyWriter;
+
+    fn addr(&self) -> &Addr {
+        self.0.addr()
+    }
+
+    async fn accept(&mut self) -> Result<Conn<Recorder, AnyWriter>> {
+        Ok(self.1.wrap(self.0.accept().await?))
+    }
+}
+
+impl Reader for Recorder {
+    async fn recv(&mut self, into: &mut Vec<Bytes>) -> Result<()> {
+        let received = self.0.recv(into).await;
+        self.1.lock().extend(into.concat());
+        received
+    }
+}
+
+/// A dialer that has sent [`QUESTION`], and its listener.
+struct Pair {
+    dialer: (Endpoint, Inboxes),
+    listener: (Endpoint, Inboxes),
+    wire: Wire,
+}
+
+impl Pair {
+    async fn start(dialer: Kind, listener: Kind) -> Self {
+        let mem = registry(&Network::new(7)).transport("mem").expect("a transport");
+        let wire = Wire::default();
+        let start = |kind, own, peer| {
+            let mut context = Context::default();
+            let peer = key(peer).node();
+            context.extensions.insert(PlugIn {
+                inner: mem.clone(),
+                peer,
+                kind,
+                wire: wire.clone(),
+            });
+            let registry = Registry::of([FACTORY]).expect("one scheme");
+            registry.configure("mem", context).expect("it is not built");
+            let config = Config { confidential: kind == Kind::Confidential, ..config() };
+            Endpoint::start(registry.into(), key(own), config).expect("a good config")
+        };
+        let dialer = start(dialer, 1, 2);
+        let listener = start(listener, 2, 1);
+        listener.0.listen(&addr(STREAM)).await.expect("listening");
+        dialer.0.set_peer_addrs(listener.0.node(), vec![addr(STREAM)]).expect("room");
+        dialer.0.send(listener.0.node(), Class::Bulk, QUESTION).expect("room");
+        Self { dialer, listener, wire }
+    }
+
+    fn is_readable(&self, text: &str) -> bool {
+        self.wire.lock().windows(text.len()).any(|part| part == text.as_bytes())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn endpoints_encrypt_and_understand_older_peers_that_do_not() {
+    use Kind::{Confidential, Default, Older};
+    for kinds in [[Confidential; 2], [Default; 2], [Default, Older], [Older, Default]] {
+        let mut pair = Pair::start(kinds[0], kinds[1]).await;
+        assert_eq!(soon(pair.listener.1.bulk.recv()).await.expect("a message").bytes, QUESTION);
+        pair.listener.0.send(pair.dialer.0.node(), Class::Bulk, REPLY).expect("room");
+        assert_eq!(soon(pair.dialer.1.bulk.recv()).await.expect("a message").bytes, REPLY);
+        let readable = [QUESTION, REPLY].map(|text| pair.is_readable(text));
+        assert_eq!(readable, kinds.map(|kind| kind == Older), "{kinds:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_confidential_listener_refuses_an_older_peer_before_it_sends() {
+    let pair = Pair::start(Kind::Older, Kind::Confidential).await;
+    until(|| pair.listener.0.snapshot().rejected(Rejected::Unsigned) > 0).await;
+    assert!(!pair.is_readable(QUESTION));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_confidential_dialer_refuses_an_older_peer() {
+    let mut pair = Pair::start(Kind::Confidential, Kind::Older).await;
+    assert!(super::timeout(pair.listener.1.bulk.recv()).await.is_none());
+}
+
+const FACTORY: Factory = Factory {
+    build: |context| {
+        Ok(AnyTransport::new(context.extensions.get::<PlugIn>().expect("a plug-in").clone()))
+    },
+    ..rumormill_transport_mem::FACTORY
+};
+const QUESTION: &str = "a private question";
+const REPLY: &str = "a private reply";
