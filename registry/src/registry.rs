@@ -143,6 +143,21 @@ impl Registry {
         self.lazy_transport(scheme)?.configure(context)
     }
 
+    /// Changes the context of each transport that encrypts, and keeps the rest of it. A program passes
+    /// `LiveCredentials` this way: `registry.configure_secure(|context| credentials.add_to(context))`.
+    ///
+    /// # Errors
+    /// [`Error::AlreadyBuilt`] once one of them was used. Others may have been changed.
+    pub fn configure_secure(&self, mut change: impl FnMut(&mut Context)) -> Result<()> {
+        for transport in self.transports.values().filter(|transport| transport.factory.caps.secure)
+        {
+            let mut context = transport.context();
+            change(&mut context);
+            transport.configure(context)?;
+        }
+        Ok(())
+    }
+
     /// Returns the context that is set for the transport: [`Context::default`] if none is.
     ///
     /// With it, a caller can build a further instance by [`Factory::build`], for example to check
