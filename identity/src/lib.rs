@@ -38,14 +38,20 @@ mod key_file;
 mod private_file;
 
 mod certificate;
+mod certificate_files;
+mod expiry;
 mod pki;
 #[cfg(feature = "tls")]
 pub mod tls;
 
 mod deprecated;
 
+#[doc(hidden)]
+pub use certificate_files::CertificateFiles;
 pub use deprecated::*;
 pub use error::{Error, Result};
+#[doc(hidden)]
+pub use expiry::{Expiring, ExpiryMonitor, ExpiryWarning, Validity};
 #[doc(hidden)]
 pub use file_watch::{FileVersion, FileWatch};
 #[doc(hidden)]

@@ -8,22 +8,24 @@
 //!
 //! Both sides keep sessions in memory, so there is no ticket key to rotate or to leak.
 
+mod algorithms;
 mod authority_verifier;
 mod dates;
 mod dtls_credentials;
 mod ecdsa_certificate;
 mod error;
 mod live_credentials;
+mod live_dtls_credentials;
 mod named_server;
 mod node_verifier;
 mod server_name;
 mod session_certificate;
 mod web_verifier;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, path::Path, sync::Arc};
 
 use rumormill_transport_api::{
-    Context, Credentials, Error, Expect, NodeId, PeerIdentity, Result, Target, excerpt,
+    Context, Credentials, Error, Expect, NodeId, PeerIdentity, Result, Target, excerpt, with_causes,
 };
 use rustls::{
     CipherSuite, ClientConfig, NamedGroup, RootCertStore, ServerConfig,
@@ -38,11 +40,17 @@ use rustls::{
 };
 
 pub use crate::deprecated::tls::*;
+#[doc(hidden)]
+pub use algorithms::check_key_algorithm;
 pub use dates::check_dates;
+#[doc(hidden)]
+pub use dates::validity;
 pub use dtls_credentials::DtlsCredentials;
 pub use ecdsa_certificate::EcdsaCertificate;
 pub use error::{CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, alert_error, handshake_error};
 pub use live_credentials::LiveCredentials;
+#[doc(hidden)]
+pub use live_dtls_credentials::LiveDtlsCredentials;
 pub use named_server::NamedServer;
 pub use web_verifier::web_verifier;
 
@@ -50,6 +58,7 @@ use self::{
     authority_verifier::{AuthorityVerifier, NameVerifier},
     node_verifier::NodeVerifier,
 };
+use crate::{read_certificate_key, read_certificates};
 
 /// The cryptography provider: ring. docs/internals/decisions.md has the reasons for the choice.
 ///
@@ -124,6 +133,9 @@ impl Tls {
             Some(live) => server(Arc::new(live.clone()), Arc::new(live.clone()))?,
             None => server(client_verifier(credentials)?, Arc::new(certified(credentials)?))?,
         };
+        if let Some(live) = LiveCredentials::with_authorities(context) {
+            live.configure_client(&mut client);
+        }
         client.alpn_protocols = vec![protocol.to_vec()];
         server.alpn_protocols = vec![protocol.to_vec()];
         let trust = Trust::of(credentials);
@@ -272,6 +284,22 @@ pub fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     node_verifier::node(certificate)
 }
 
+/// Reads credentials from files. An error names the option of its file.
+fn read_credentials(
+    node: NodeId,
+    cert: &Path,
+    key: &Path,
+    ca: Option<&Path>,
+) -> Result<Credentials> {
+    let unreadable = |option| move |error| Error::option(option, with_causes(&error));
+    Ok(Credentials {
+        node,
+        chain: read_certificates(cert).map_err(unreadable("cert"))?,
+        key: read_certificate_key(key).map_err(unreadable("key"))?,
+        authorities: ca.map_or(Ok(Vec::new()), read_certificates).map_err(unreadable("ca"))?,
+    })
+}
+
 fn client(credentials: &Credentials) -> Result<ClientConfig> {
     let verifier: Arc<dyn ServerCertVerifier> = match Trust::of(credentials) {
         Trust::Nodes => Arc::new(NodeVerifier::new(provider())),
@@ -318,6 +346,7 @@ fn server(
 }
 
 fn certified(credentials: &Credentials) -> Result<SingleCertAndKey> {
+    check_key_algorithm(&credentials.key)?;
     let chain = credentials.chain.iter().map(|der| CertificateDer::from(der.clone())).collect();
     let key = PrivateKeyDer::try_from(credentials.key.as_slice());
     let key = key.map_err(|problem| Error::option("key", problem))?.clone_key();

@@ -89,9 +89,13 @@ impl Authority {
 
     /// Issues a certificate for a name, which is valid from now on for `lifetime`.
     pub fn issue_lasting(&self, name: &str, lifetime: Duration) -> Certificate {
+        self.issue_from(name, UNIX_EPOCH.elapsed().expect("a clock after 1970").as_secs(), lifetime)
+    }
+
+    /// Issues a certificate for a name, which is valid for `lifetime` from `start`, in seconds since 1970.
+    pub fn issue_from(&self, name: &str, start: u64, lifetime: Duration) -> Certificate {
         let mut params = params(&[name]);
-        let now = UNIX_EPOCH.elapsed().expect("a clock after 1970");
-        params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(now.as_secs());
+        params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(start);
         params.not_after = params.not_before + lifetime;
         let key = KeyType::P256.generate();
         Certificate::of(&params.signed_by(&key, &self.issuer).expect("a certificate"), &key)

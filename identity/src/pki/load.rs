@@ -10,7 +10,8 @@ use super::PkiFiles;
 use crate::{Result, SecretKey, key_file, private_file::Content};
 
 impl PkiFiles {
-    /// Reads the files, for the node with `key`.
+    /// Reads the files once, for the node with `key`. A program that outlives its certificate uses
+    /// [`LiveCredentials::from_files`](crate::tls::LiveCredentials::from_files) instead.
     ///
     /// A transport that is built with them checks whether key and certificate belong together.
     ///

@@ -13,6 +13,8 @@ use rustls::{
     server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 
+use super::algorithms::name_algorithm;
+
 /// Accepts what the inner verifier accepts, and says of all other authorities that they are unknown.
 #[derive(Debug)]
 pub(super) struct AuthorityVerifier(pub(super) Arc<WebPkiServerVerifier>);
@@ -28,7 +30,7 @@ impl ServerCertVerifier for AuthorityVerifier {
     ) -> Result<ServerCertVerified, Error> {
         let verified =
             self.0.verify_server_cert(end_entity, intermediates, name, ocsp_response, now);
-        verified.map_err(unknown_issuer)
+        verified.map_err(unknown_issuer).map_err(name_algorithm)
     }
 
     fn verify_tls12_signature(

@@ -18,6 +18,7 @@ use zeroize::Zeroizing;
 
 use super::{
     Trust,
+    algorithms::unsupported_signature,
     authority_verifier::{AuthorityVerifier, dns_name},
     client_verifier, expected_name, handshake_error, server_verifier, session_certificate,
     unusable,
@@ -73,7 +74,7 @@ impl DtlsCredentials {
         Ok(Self { certificate, key: key.as_ref().to_vec().into(), verifiers: None })
     }
 
-    fn of_authority(credentials: &Credentials) -> Result<Self> {
+    pub(super) fn of_authority(credentials: &Credentials) -> Result<Self> {
         let key = pkcs8(&credentials.key);
         let pair = key_pair(&key).ok_or_else(|| Error::option("key", NO_ECDSA_KEY))?;
         let certificate = credentials.chain.first().cloned().unwrap_or_default();
@@ -148,8 +149,10 @@ impl DtlsCredentials {
             None => session_certificate::node(certificate).map(PeerIdentity::Node),
             Some(Verifiers { dialer, .. }) => {
                 let verified = dialer.verify_client_cert(&der, &[], UnixTime::now());
-                verified
-                    .map_err(|e| Error::protocol(format!("its certificate is refused: {e}")))?;
+                verified.map_err(|error| match unsupported_signature(&error) {
+                    Some(unsupported) => Error::protocol(unsupported.to_string()),
+                    None => Error::protocol(format!("its certificate is refused: {error}")),
+                })?;
                 dns_name(&der).map(PeerIdentity::Name)
             }
         }

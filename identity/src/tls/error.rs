@@ -6,6 +6,7 @@
 use rumormill_transport_api::{Addr, Error};
 use rustls::{AlertDescription, CertificateError, PeerIncompatible};
 
+use super::algorithms::SIGNATURES;
 use crate::Timestamp;
 
 /// Converts the error of a handshake with the listener at `addr`.
@@ -64,7 +65,11 @@ pub fn alert_error(alert: AlertDescription) -> Error {
         )),
         Alert::CertificateRequired => refused("it wants a certificate, and got none"),
         Alert::CertificateRevoked => refused("our certificate was revoked"),
-        Alert::DecryptError => refused("it could not verify our signature"),
+        // TLS has the same alert for an algorithm that the peer lacks.
+        Alert::DecryptError => refused(&format!(
+            "it could not verify our signature, or that of our authority; if that uses ECDSA-SHA512 or \
+             P-521, which are not supported, use {SIGNATURES}"
+        )),
         Alert::UnsupportedCertificate => refused(
             "our certificate does not serve to dial; it needs a DNS name, and where it has a list \
              of purposes, clientAuth among them",

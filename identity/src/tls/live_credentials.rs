@@ -1,34 +1,51 @@
-//! Credentials of listeners that a program can replace while they listen.
+//! Credentials that are replaced while transports use them.
 
 use std::{fmt, sync::Arc};
 
-use rumormill_transport_api::{Credentials, Result, sync::RwLock};
+use rumormill_transport_api::{Context, Credentials, Result, sync::RwLock};
 use rustls::{
-    DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
-    client::danger::HandshakeSignatureValid,
-    pki_types::{CertificateDer, UnixTime},
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error,
+    SignatureScheme,
+    client::{
+        ResolvesClientCert,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    },
+    pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
         ClientHello, ResolvesServerCert,
         danger::{ClientCertVerified, ClientCertVerifier},
     },
-    sign::CertifiedKey,
+    sign::{CertifiedKey, SingleCertAndKey},
 };
 
-/// Credentials of listeners that a program can replace while they listen, since certificates expire
-/// sooner than a server stops. Clones share them.
+use super::{AuthorityVerifier, Trust, read_credentials, server_verifier, validity};
+use crate::{CertificateFiles, PkiFiles, SecretKey};
+
+/// Credentials that are replaced while transports use them, since certificates expire sooner than a program
+/// stops. Clones share them.
 ///
-/// A transport that encrypts listens with them if they are in the
-/// [`extensions`](rumormill_transport_api::Context::extensions) of its context. The
-/// [credentials](Self::credentials) that they have then belong into the context, too: the transport
-/// dials with those.
+/// A transport that encrypts listens with them once they are [added](Self::add_to) to its context. If they
+/// have authorities, it also dials with them. Otherwise it dials as the node that it was built for.
 #[derive(Clone)]
-pub struct LiveCredentials(Arc<RwLock<Arc<Current>>>);
+pub struct LiveCredentials(Arc<RwLock<Source>>);
+
+#[derive(Clone)]
+enum Source {
+    Files(Arc<CertificateFiles<Arc<Current>>>),
+    Memory(Arc<Current>),
+}
 
 struct Current {
     credentials: Arc<Credentials>,
-    resolver: Arc<dyn ResolvesServerCert>,
+    resolver: SingleCertAndKey,
     verifier: Arc<dyn ClientCertVerifier>,
+    /// `None` without authorities.
+    server_verifier: Option<AuthorityVerifier>,
 }
+
+/// The dialer's side. It is a type of its own, since the traits of both sides have methods of the same names.
+#[derive(Debug)]
+struct Dialer(LiveCredentials);
 
 impl LiveCredentials {
     /// Checks the credentials.
@@ -37,28 +54,102 @@ impl LiveCredentials {
     /// [`Error::Option`](rumormill_transport_api::Error::Option) if TLS cannot use them. Its key is
     /// `ca`, `cert` or `key`.
     pub fn new(credentials: Credentials) -> Result<Self> {
-        let current = Current {
-            resolver: Arc::new(super::certified(&credentials)?),
-            verifier: super::client_verifier(&credentials)?,
-            credentials: credentials.into(),
-        };
-        Ok(Self(Arc::new(RwLock::new(current.into()))))
+        Ok(Self(Arc::new(RwLock::new(Source::Memory(Current::new(credentials)?)))))
     }
 
-    /// Returns the credentials.
+    /// Reads the files for the node with `key`, and reads them again in a handshake if one has changed.
+    ///
+    /// While the new files are incomplete, do not belong together or are not valid yet, the earlier credentials
+    /// stay in use, with a warning. A handshake also warns if the certificate is about to expire.
+    ///
+    /// ```no_run
+    /// # mod rumormill { pub use rumormill_identity as identity; }
+    /// use rumormill::identity::{PkiFiles, SecretKey, tls::LiveCredentials};
+    ///
+    /// let files = PkiFiles { ca: "ca.pem".into(), cert: "cert.pem".into(), key: "key.pem".into() };
+    /// let credentials = LiveCredentials::from_files(&files, &SecretKey::generate())?;
+    /// # let mut context = rumormill_transport_api::Context::default();
+    /// credentials.add_to(&mut context);
+    /// # Ok::<_, rumormill_transport_api::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new), and if a file cannot be read.
+    pub fn from_files(files: &PkiFiles, key: &SecretKey) -> Result<Self> {
+        let node = key.node();
+        let PkiFiles { ca, cert, key } = files.clone();
+        let files = CertificateFiles::load([&files.cert, &files.key, &files.ca], move || {
+            let credentials = read_credentials(node, &cert, &key, Some(&ca))?;
+            let dates = validity(&credentials.chain);
+            Ok((Current::new(credentials)?, dates))
+        })?;
+        Ok(Self(Arc::new(RwLock::new(Source::Files(files)))))
+    }
+
+    /// Makes the transport that is built from `context` use these credentials. `Registry::configure_secure`
+    /// passes the context of each transport that encrypts.
+    pub fn add_to(&self, context: &mut Context) {
+        context.credentials = Some(self.current().credentials.clone());
+        context.extensions.insert(self.clone());
+    }
+
+    /// Returns the credentials for the next handshake.
     pub fn credentials(&self) -> Arc<Credentials> {
-        self.current().credentials.clone()
+        self.refreshed().credentials.clone()
     }
 
     /// Replaces the credentials by those of `other`. Further handshakes use them, and open conns
     /// are not affected.
     pub fn replace_by(&self, other: &Self) {
-        let new = other.current();
+        let new = other.source();
         *self.0.write() = new;
     }
 
+    /// Returns those of a transport, if it proves names. Dials between nodes resume sessions, which would
+    /// outlive a replacement.
+    #[doc(hidden)]
+    pub fn with_authorities(context: &Context) -> Option<&Self> {
+        let trust = Trust::of(context.credentials.as_ref()?);
+        context.extensions.get().filter(|_| trust == Trust::Names)
+    }
+
+    pub(super) fn configure_client(&self, client: &mut ClientConfig) {
+        let dialer = Arc::new(Dialer(self.clone()));
+        client.dangerous().set_certificate_verifier(dialer.clone());
+        client.client_auth_cert_resolver = dialer;
+    }
+
+    /// Returns the credentials after a look at their files.
+    fn refreshed(&self) -> Arc<Current> {
+        if let Source::Files(files) = self.source() {
+            files.refresh();
+        }
+        self.current()
+    }
+
     fn current(&self) -> Arc<Current> {
+        match self.source() {
+            Source::Files(files) => files.get(),
+            Source::Memory(current) => current,
+        }
+    }
+
+    fn source(&self) -> Source {
         self.0.read().clone()
+    }
+}
+
+impl Current {
+    fn new(credentials: Credentials) -> Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            resolver: super::certified(&credentials)?,
+            verifier: super::client_verifier(&credentials)?,
+            server_verifier: match Trust::of(&credentials) {
+                Trust::Names => Some(server_verifier(&credentials.authorities)?),
+                Trust::Nodes => None,
+            },
+            credentials: credentials.into(),
+        }))
     }
 }
 
@@ -70,7 +161,7 @@ impl fmt::Debug for LiveCredentials {
 
 impl ResolvesServerCert for LiveCredentials {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.current().resolver.resolve(hello)
+        ResolvesServerCert::resolve(&self.refreshed().resolver, hello)
     }
 }
 
@@ -110,5 +201,53 @@ impl ClientCertVerifier for LiveCredentials {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.current().verifier.supported_verify_schemes()
+    }
+}
+
+impl ResolvesClientCert for Dialer {
+    fn resolve(&self, hints: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        ResolvesClientCert::resolve(&self.0.refreshed().resolver, hints, schemes)
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+impl ServerCertVerifier for Dialer {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> std::result::Result<ServerCertVerified, Error> {
+        let current = self.0.refreshed();
+        // The dial reports the name as proven, so a replacement without authorities trusts no listener.
+        let verifier = current.server_verifier.as_ref().ok_or(CertificateError::UnknownIssuer)?;
+        verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> std::result::Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> std::result::Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
     }
 }

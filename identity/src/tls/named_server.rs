@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use rumormill_transport_api::{Credentials, Error, NodeId, PeerIdentity, Result, with_causes};
+use rumormill_transport_api::{NodeId, PeerIdentity, Result};
 use rustls::{
     ServerConfig, SupportedProtocolVersion,
     pki_types::CertificateDer,
@@ -11,21 +11,25 @@ use rustls::{
 };
 
 use super::{
-    NoSessionStorage, authority_verifier::dns_name, certified, check_dates, provider, roots,
-    unusable,
+    NoSessionStorage, authority_verifier::dns_name, certified, check_dates, provider,
+    read_credentials, roots, unusable, validity,
 };
-use crate::{Timestamp, read_certificate_key, read_certificates};
+use crate::{Timestamp, Validity};
 
 /// The TLS configuration of a server for clients of other protocols. It resumes no sessions.
 #[derive(Clone, Debug)]
-pub struct NamedServer(Arc<ServerConfig>);
+pub struct NamedServer {
+    config: Arc<ServerConfig>,
+    validity: Option<Validity>,
+}
 
 impl NamedServer {
     /// Reads the server's certificate and key, for TLS 1.3. With `ca`, clients have to show a certificate of one of
     /// the authorities in that file.
     ///
     /// # Errors
-    /// [`Error::Option`] for `cert`, `key` or `ca` if TLS cannot use that file.
+    /// [`Error::Option`](rumormill_transport_api::Error::Option) for `cert`, `key` or `ca` if TLS cannot
+    /// use that file.
     pub fn load(cert: &Path, key: &Path, ca: Option<&Path>) -> Result<Self> {
         Self::load_for(&[&TLS13], cert, key, ca)
     }
@@ -40,13 +44,7 @@ impl NamedServer {
         key: &Path,
         ca: Option<&Path>,
     ) -> Result<Self> {
-        let unreadable = |option| move |error| Error::option(option, with_causes(&error));
-        let credentials = Credentials {
-            node: NodeId([0; 32]),
-            chain: read_certificates(cert).map_err(unreadable("cert"))?,
-            key: read_certificate_key(key).map_err(unreadable("key"))?,
-            authorities: ca.map_or(Ok(Vec::new()), read_certificates).map_err(unreadable("ca"))?,
-        };
+        let credentials = read_credentials(NodeId([0; 32]), cert, key, ca)?;
         let verifier: Arc<dyn ClientCertVerifier> = match ca {
             None => Arc::new(NoClientAuth),
             Some(_) => WebPkiClientVerifier::builder_with_provider(
@@ -64,12 +62,18 @@ impl NamedServer {
         check_dates(&credentials, Timestamp::now())?;
         config.session_storage = Arc::new(NoSessionStorage);
         config.send_tls13_tickets = 0;
-        Ok(Self(config.into()))
+        Ok(Self { config: config.into(), validity: validity(&credentials.chain) })
     }
 
     /// The configuration for accepting.
     pub fn config(&self) -> &Arc<ServerConfig> {
-        &self.0
+        &self.config
+    }
+
+    /// The dates of the certificate.
+    #[doc(hidden)]
+    pub fn validity(&self) -> Option<Validity> {
+        self.validity
     }
 
     /// Returns the DNS name that a client has proven, if it has one. Call it after the handshake, with

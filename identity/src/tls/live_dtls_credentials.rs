@@ -1,0 +1,57 @@
+//! Keeps the credentials of DTLS up to date with [`LiveCredentials`].
+
+use std::sync::Arc;
+
+use rumormill_transport_api::{Context, Credentials, Result, sync::Mutex, with_causes};
+
+use super::{DtlsCredentials, LiveCredentials};
+
+/// The latest credentials of a transport that DTLS could use. It takes fewer kinds of keys than TLS.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct LiveDtlsCredentials {
+    live: Option<LiveCredentials>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The credentials that were tried last, so that each replacement is converted once.
+    tried: Option<Arc<Credentials>>,
+    usable: Arc<DtlsCredentials>,
+}
+
+impl LiveDtlsCredentials {
+    /// Takes over the credentials of `context`.
+    ///
+    /// # Errors
+    /// As for [`DtlsCredentials::new`].
+    pub fn new(context: &Context) -> Result<Self> {
+        let usable = DtlsCredentials::new(context)?.into();
+        let state = Mutex::new(State { tried: context.credentials.clone(), usable });
+        Ok(Self { live: LiveCredentials::with_authorities(context).cloned(), state })
+    }
+
+    /// Returns the credentials in use, without a look at any file.
+    pub fn get(&self) -> Arc<DtlsCredentials> {
+        self.state.lock().usable.clone()
+    }
+
+    /// Returns the credentials for the next handshake.
+    pub fn refreshed(&self) -> Arc<DtlsCredentials> {
+        let mut state = self.state.lock();
+        if let Some(latest) = self.live.as_ref().map(LiveCredentials::credentials)
+            && !state.tried.as_ref().is_some_and(|tried| Arc::ptr_eq(tried, &latest))
+        {
+            match DtlsCredentials::of_authority(&latest) {
+                Ok(renewed) => state.usable = renewed.into(),
+                Err(error) => {
+                    let problem = with_causes(&error);
+                    tracing::warn!(problem, "the earlier certificate stays in use for DTLS");
+                }
+            }
+            state.tried = Some(latest);
+        }
+        state.usable.clone()
+    }
+}
