@@ -69,7 +69,7 @@ impl Cookies {
     fn request(&self, from: SocketAddr, hello: &ClientHello<'_>) -> Result<Vec<u8>> {
         let cookie = self.cookie(from, hello, hello.layout(), self.period());
         let now = Instant::now().into_std();
-        Session::listen(&self.config.dtls, &self.config.credentials, now)
+        Session::listen(&self.config.dtls, &self.config.credentials.get(), now)
             .request_cookie(hello, cookie, now)
     }
 

@@ -23,12 +23,13 @@ pub(crate) async fn dial(
 ) -> Result<DtlsConn> {
     let host = HostPort::parse_named(&target.addr)?.certificate_name();
     let anywhere = (Ipv4Addr::UNSPECIFIED, 0).into();
+    let credentials = config.credentials.refreshed();
     // An expectation that cannot be checked is refused before anything is opened.
-    let name = config.credentials.server_name(target, &host, anywhere)?;
+    let name = credentials.server_name(target, &host, anywhere)?;
     let sockets = Sockets::new(FACTORY.scheme, settings.socket(), counters);
     let mut udp = sockets.dial(target, settings.socket()).await?;
     let now = Instant::now().into_std();
-    let mut session = Session::dial(&config.dtls, &config.credentials, settings.version, now);
+    let mut session = Session::dial(&config.dtls, &credentials, settings.version, now);
     let mut events = Events::default();
     session.on_time(now, &mut events)?;
     let established = match shake_hands(session, events, &mut udp).await {
@@ -40,7 +41,7 @@ pub(crate) async fn dial(
         Err(error) => return Err(error),
     };
     let certificate = &established.certificate;
-    match config.credentials.listener_identity(target, &name, certificate) {
+    match credentials.listener_identity(target, &name, certificate) {
         Ok(proof) => Ok(conn::open(udp, established, proof, &settings, None)),
         Err(error) => {
             conn::refuse(&udp, established);

@@ -20,7 +20,8 @@
 //! # Identity
 //!
 //! DTLS takes ECDSA keys only. A node makes one on the curve P-256 when it starts, and shows a certificate for
-//! it that the node's own key has signed: see [`DtlsCredentials`]. With authorities, a peer proves a name, as
+//! it that the node's own key has signed: see [`DtlsCredentials`](rumormill_identity::tls::DtlsCredentials).
+//! With authorities, a peer proves a name, as
 //! over `tls`. Its key must be an ECDSA key on the curve P-256 or P-384, and one of the listed authorities must
 //! have issued its certificate, since no others are sent.
 //!
@@ -60,7 +61,7 @@ pub use settings::{Settings, Version};
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use rumormill_identity::tls::DtlsCredentials;
+use rumormill_identity::tls::LiveDtlsCredentials;
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyTransport, Caps, Context, Counters, Error, Factory, HostPort,
     IpProtocol, Result, Target, Transport, inventory,
@@ -91,7 +92,7 @@ pub struct Dtls {
 #[derive(Clone)]
 struct Config {
     dtls: Arc<dimpl::Config>,
-    credentials: Arc<DtlsCredentials>,
+    credentials: Arc<LiveDtlsCredentials>,
 }
 
 impl Dtls {
@@ -101,7 +102,7 @@ impl Dtls {
     /// # Errors
     /// [`Error::Unsupported`] without credentials, [`Error::Option`] for credentials that DTLS cannot use.
     pub fn new(settings: Settings, context: &Context) -> Result<Self> {
-        let credentials = Arc::new(DtlsCredentials::new(context)?);
+        let credentials = Arc::new(LiveDtlsCredentials::new(context)?);
         let config = Config { dtls: Arc::new(library_config(MAX_RECORDS_PER_KEY)?), credentials };
         Ok(Self { settings: settings.in_range(), config, counters: context.counters.clone() })
     }

@@ -122,7 +122,8 @@ impl Acceptor {
         udp.reader.recv(&mut datagrams).await?;
         let mut events = Events::default();
         let now = Instant::now().into_std();
-        let mut session = Session::listen(&config.dtls, &config.credentials, now);
+        let credentials = config.credentials.refreshed();
+        let mut session = Session::listen(&config.dtls, &credentials, now);
         session.on_time(now, &mut events)?;
         let mut datagrams = datagrams.into_iter();
         let first = datagrams.next().unwrap_or_default();
@@ -135,7 +136,7 @@ impl Acceptor {
             session.receive(&datagram, &mut events)?;
         }
         let established = shake_hands(session, events, &mut udp).await?;
-        match config.credentials.dialer_identity(&established.certificate) {
+        match credentials.dialer_identity(&established.certificate) {
             Ok(proof) => {
                 let restarts = Restarts { from, cookies: cookies.clone(), random: hello.random };
                 Ok(conn::open(udp, established, proof, settings, Some(restarts)))

@@ -72,9 +72,10 @@ pub use settings::Settings;
 
 use std::{fmt, sync::Arc};
 
+use rumormill_identity::ExpiryMonitor;
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, HostPort, IpProtocol,
-    PathFault, Result, Target, Transport, inventory,
+    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory, HostPort,
+    IpProtocol, PathFault, Result, Target, Transport, inventory,
 };
 use rumormill_web_listener::WebCertificate;
 
@@ -95,7 +96,7 @@ pub const FACTORY: Factory = Factory {
     options: Settings::OPTIONS,
     build: |context| {
         let settings = Settings::default().with(&context.options)?;
-        Ok(AnyTransport::new(WebTransport::counted(settings, context.counters.clone())))
+        Ok(AnyTransport::new(WebTransport::build(settings, context)))
     },
 };
 
@@ -132,6 +133,7 @@ struct Inner {
     settings: Settings,
     counters: Arc<Counters>,
     certificates: OwnCertificates,
+    expiry: ExpiryMonitor,
     sockets: DialSockets,
     fresh_sockets: FreshSockets,
 }
@@ -139,11 +141,13 @@ struct Inner {
 impl WebTransport {
     /// Creates a transport with these settings. Options in an address override them.
     pub fn new(settings: Settings) -> Self {
-        Self::counted(settings, Arc::default())
+        Self::build(settings, &Context::default())
     }
 
-    fn counted(settings: Settings, counters: Arc<Counters>) -> Self {
-        Self { inner: Arc::new(Inner { settings, counters, ..Inner::default() }) }
+    fn build(settings: Settings, context: &Context) -> Self {
+        let counters = context.counters.clone();
+        let expiry = ExpiryMonitor::of(context);
+        Self { inner: Arc::new(Inner { settings, counters, expiry, ..Inner::default() }) }
     }
 }
 

@@ -40,11 +40,12 @@ impl WtListener {
     /// Binds the first address of the host that can be bound.
     pub(crate) async fn bind(at: &Addr, settings: Settings, inner: Arc<Inner>) -> Result<Self> {
         let web = settings.web.clone().map(|files| WebCertificate::load(files, config::HTTP3));
+        let web = web.transpose()?.map(|web| web.monitored_by(&inner.expiry));
         let mut context = ListenerContext {
             inner,
             local: SocketAddr::from(([0; 4], 0)),
             settings,
-            web: web.transpose()?,
+            web,
             refused_pages: RefusedPages::default(),
         };
         let server = context.server_config()?;

@@ -26,8 +26,8 @@ pub use settings::Settings;
 use std::{path::Path, sync::Arc};
 
 use rumormill_identity::{
-    read_authorities,
-    tls::{Sessions, Tls},
+    ExpiryMonitor, read_authorities,
+    tls::{LiveCredentials, Sessions, Tls},
 };
 use rumormill_tcp_socket::tls::{ReadHalf, WriteHalf};
 use rumormill_transport_api::{
@@ -144,6 +144,9 @@ struct TlsConfig {
     nodes_and_web: Option<TlsConnector>,
     server: Arc<ServerConfig>,
     credentials: Arc<Credentials>,
+    /// Takes the place of `credentials`, if they are renewed.
+    live: Option<LiveCredentials>,
+    expiry: ExpiryMonitor,
 }
 
 /// The configuration of a dial.
@@ -163,7 +166,9 @@ impl TlsConfig {
         let nodes_and_web =
             tls.proves_nodes().then(|| connector(tls.client_of_nodes_and_web(), &[NODES, HTTP]));
         let nodes = Dialing::new(tls, &[NODES, HTTP]);
-        Ok(Self { nodes, nodes_and_web, server: server.into(), credentials })
+        let live = LiveCredentials::with_authorities(context).cloned();
+        let expiry = ExpiryMonitor::of(context);
+        Ok(Self { nodes, nodes_and_web, server: server.into(), credentials, live, expiry })
     }
 
     /// Returns the configuration to dial web servers that one of the authorities in `ca` has
@@ -171,7 +176,8 @@ impl TlsConfig {
     fn web_servers(&self, ca: &Path) -> Result<Dialing> {
         let authorities = read_authorities(ca);
         let authorities = authorities.map_err(|error| Error::option("ca", with_causes(&error)))?;
-        let Credentials { node, chain, key, .. } = &*self.credentials;
+        let renewed = self.live.as_ref().map(LiveCredentials::credentials);
+        let Credentials { node, chain, key, .. } = renewed.as_deref().unwrap_or(&self.credentials);
         let credentials =
             Credentials { node: *node, chain: chain.clone(), key: key.clone(), authorities };
         let context = Context { credentials: Some(credentials.into()), ..Context::default() };

@@ -2,8 +2,8 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use rumormill_identity::{FileWatch, tls::NamedServer};
-use rumormill_transport_api::{Error, Options, Result, sync::Mutex, with_causes};
+use rumormill_identity::{CertificateFiles, ExpiryMonitor, Validity, tls::NamedServer};
+use rumormill_transport_api::{Error, Options, Result, sync::Mutex};
 use rustls::{ServerConfig, server::ServerSessionMemoryCache};
 use tokio::time::Instant;
 
@@ -39,16 +39,8 @@ impl WebFiles {
 /// A certificate for clients that show none, and its files.
 #[derive(Debug)]
 pub struct WebCertificate {
-    files: WebFiles,
-    protocol: Box<[u8]>,
-    current: Mutex<Current>,
-}
-
-#[derive(Debug)]
-struct Current {
-    server: Arc<ServerConfig>,
-    watch: FileWatch,
-    checked: Instant,
+    files: Arc<CertificateFiles<Arc<ServerConfig>>>,
+    checked: Mutex<Instant>,
 }
 
 impl WebCertificate {
@@ -57,43 +49,40 @@ impl WebCertificate {
     /// # Errors
     /// [`Error::Option`](rumormill_transport_api::Error::Option) if TLS cannot use them.
     pub fn load(files: WebFiles, protocol: &[u8]) -> Result<Self> {
-        let current = Current {
-            watch: FileWatch::new([&files.cert, &files.key]),
-            server: server(&files, protocol)?,
-            checked: Instant::now(),
-        };
-        Ok(Self { files, protocol: protocol.into(), current: Mutex::new(current) })
+        let paths = [files.cert.clone(), files.key.clone()];
+        let protocol = protocol.to_vec();
+        let files = CertificateFiles::load(paths, move || server(&files, &protocol))?;
+        Ok(Self { files, checked: Mutex::new(Instant::now()) })
+    }
+
+    /// Reports the expiry of the certificate to `monitor`, until this is dropped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn monitored_by(self, monitor: &ExpiryMonitor) -> Self {
+        monitor.add(&self.files);
+        self
     }
 
     /// Returns the configuration for the next handshake. Once a minute, the files are read again if one
     /// has changed. Until they can be used, the old certificate stays.
     pub fn server(&self) -> Arc<ServerConfig> {
-        let mut current = self.current.lock();
-        let now = Instant::now();
-        if current.checked + CHECK_INTERVAL < now {
-            current.checked = now;
-            match current.watch.reload(|| server(&self.files, &self.protocol)) {
-                Some(Ok(server)) => current.server = server,
-                Some(Err(error)) => {
-                    let path = self.files.cert.display();
-                    let problem = with_causes(&error);
-                    tracing::warn!(%path, problem, "the earlier certificate stays in use");
-                }
-                None => (),
-            }
+        let mut checked = self.checked.lock();
+        if checked.elapsed() > CHECK_INTERVAL {
+            *checked = Instant::now();
+            self.files.refresh();
         }
-        current.server.clone()
+        self.files.get()
     }
 }
 
-fn server(files: &WebFiles, protocol: &[u8]) -> Result<Arc<ServerConfig>> {
-    let mut server =
-        ServerConfig::clone(NamedServer::load(&files.cert, &files.key, None)?.config());
+fn server(files: &WebFiles, protocol: &[u8]) -> Result<(Arc<ServerConfig>, Option<Validity>)> {
+    let named = NamedServer::load(&files.cert, &files.key, None)?;
+    let mut server = ServerConfig::clone(named.config());
     server.alpn_protocols = vec![protocol.to_vec()];
     // Clients prove nothing, so a session cannot outlive a proof.
     server.session_storage = ServerSessionMemoryCache::new(MAX_SESSIONS);
     server.send_tls13_tickets = 2;
-    Ok(server.into())
+    Ok((server.into(), named.validity()))
 }
 
 /// How many sessions clients can resume. Beyond it, the oldest are dropped.

@@ -50,6 +50,7 @@ impl WssListener {
     ) -> Result<Self> {
         let web =
             settings.web.clone().map(|files| WebCertificate::load(files, HTTP)).transpose()?;
+        let web = web.map(|web| web.monitored_by(&config.expiry));
         let ws = settings.ws;
         let socket = ListeningSocket::bind(FACTORY.scheme, at, ws.tcp, counters.clone()).await?;
         let socket = socket.with_event_loops(ws.event_loops)?;
