@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use rumormill_identity::SecretKey;
+use rumormill_identity::{ExpiryMonitor, SecretKey};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, AnyConn};
 use tokio::time::Instant;
@@ -151,6 +151,12 @@ impl Broker {
     /// [`ServeError`]; the conn is closed then.
     pub fn serve(&self, conn: AnyConn) -> Result<(), ServeError> {
         self.inner().admit(conn)
+    }
+
+    /// The certificates of the listeners for NATS clients, and that of the uplink.
+    #[doc(hidden)]
+    pub fn expiry_monitor(&self) -> &ExpiryMonitor {
+        &self.inner().expiry
     }
 
     /// Returns the current configuration.

@@ -25,7 +25,7 @@ struct Listener {
     socket: ListeningSocket,
     context: Context,
     secrets: watch::Sender<Arc<Secrets>>,
-    files: FileWatch,
+    accounts_file: FileWatch,
 }
 
 /// Listens at an address and serves its conns. Cancel-safe: nothing is bound unless it returns.
@@ -53,19 +53,22 @@ impl Listener {
         addr: &Addr,
     ) -> Result<Self, Error> {
         let settings = Settings::of(addr)?;
-        let files = FileWatch::new(settings.files());
+        let accounts_file = FileWatch::new(&settings.auth);
         let secrets = watch::Sender::new(Arc::new(Secrets::load_first(&settings)?));
         let socket =
             ListeningSocket::bind(settings.protocol.scheme(), addr, settings.tcp, Arc::default())
                 .await?;
         let socket = socket.with_event_loops(settings.event_loops)?;
+        if let Some(tls) = &secrets.borrow().tls {
+            tls.report_to(&server.inner.expiry);
+        }
         let context = Context {
             server: server.clone(),
             clients: clients.clone(),
             settings: settings.into(),
             secrets: secrets.subscribe(),
         };
-        Ok(Self { socket, context, secrets, files })
+        Ok(Self { socket, context, secrets, accounts_file })
     }
 
     /// Admits conns until `state` says that the broker is about to stop, or until it stops.
@@ -74,7 +77,8 @@ impl Listener {
             let _guard = guard;
             let mut backoff = Backoff::default();
             let mut stopping = self.context.server.inner.stopping.subscribe();
-            let has_files = self.context.settings.files().next().is_some();
+            let settings = &self.context.settings;
+            let has_files = settings.auth.is_some() || settings.tls.is_some();
             let mut checks = interval(FILE_CHECK_INTERVAL);
             checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
@@ -128,7 +132,12 @@ impl Listener {
     }
 
     fn reload_changed_files(&mut self) {
-        let Some(loaded) = self.files.reload(|| Secrets::load(&self.context.settings)) else {
+        let secrets = self.secrets.borrow().clone();
+        if let Some(tls) = &secrets.tls {
+            tls.refresh();
+        }
+        let read = || secrets.reload_accounts(&self.context.settings);
+        let Some(loaded) = self.accounts_file.reload(read) else {
             return;
         };
         match loaded {
@@ -136,7 +145,7 @@ impl Listener {
             Err(error) => {
                 let addr = self.socket.addr();
                 let problem = with_causes(&error);
-                tracing::warn!(%addr, problem, "the earlier accounts and certificate stay in use");
+                tracing::warn!(%addr, problem, "the earlier accounts stay in use");
             }
         }
     }

@@ -26,18 +26,20 @@ pub(super) struct Secrets {
 impl Secrets {
     /// Reads the files for a new listener, which is of no use if it admits no client.
     pub(super) fn load_first(settings: &Settings) -> Result<Self> {
-        let secrets = Self::load(settings)?;
+        let secrets = Self {
+            accounts: settings.auth.as_deref().map(load_accounts).transpose()?,
+            tls: settings.tls.as_ref().map(TlsAcceptor::load).transpose()?,
+        };
         if secrets.accounts.as_ref().is_some_and(Accounts::is_empty) {
             return Err(Error::option("auth", "lists no client; add a line `token SECRET`"));
         }
         Ok(secrets)
     }
 
-    pub(super) fn load(settings: &Settings) -> Result<Self> {
-        Ok(Self {
-            accounts: settings.auth.as_deref().map(load_accounts).transpose()?,
-            tls: settings.tls.as_ref().map(TlsAcceptor::load).transpose()?,
-        })
+    /// Reads the accounts again. The acceptor follows its own files.
+    pub(super) fn reload_accounts(&self, settings: &Settings) -> Result<Self> {
+        let accounts = settings.auth.as_deref().map(load_accounts).transpose()?;
+        Ok(Self { accounts, tls: self.tls.clone() })
     }
 }
 

@@ -49,6 +49,7 @@ pub(super) struct Settings {
 }
 
 #[derive(Clone, Debug)]
+#[cfg_attr(not(feature = "nats-tls"), expect(dead_code, reason = "this build has no TLS"))]
 pub(super) struct TlsSettings {
     pub(super) cert: PathBuf,
     pub(super) key: PathBuf,
@@ -56,7 +57,6 @@ pub(super) struct TlsSettings {
     pub(super) start: TlsStart,
     /// Whether clients may do without it.
     pub(super) is_optional: bool,
-    #[cfg_attr(not(feature = "nats-tls"), expect(dead_code, reason = "this build has no TLS"))]
     pub(super) allows_tls12: bool,
 }
 
@@ -118,13 +118,6 @@ impl Settings {
     /// Returns whether clients may choose between TLS and none.
     pub(super) fn has_optional_tls(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.is_optional)
-    }
-
-    /// Returns all files that are named.
-    pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
-        let of_tls =
-            self.tls.iter().flat_map(|tls| [&tls.cert, &tls.key].into_iter().chain(&tls.ca));
-        self.auth.iter().chain(of_tls)
     }
 }
 

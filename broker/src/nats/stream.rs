@@ -51,9 +51,9 @@ impl From<TcpStream> for Stream {
 
 #[cfg(feature = "nats-tls")]
 mod tls {
-    use std::io;
+    use std::{io, sync::Arc};
 
-    use rumormill_identity::tls::NamedServer;
+    use rumormill_identity::{CertificateFiles, ExpiryMonitor, tls::NamedServer};
     use rumormill_transport_api::Result;
     use tokio::net::TcpStream;
     use tokio_rustls::rustls::{ALL_VERSIONS, version::TLS13};
@@ -61,17 +61,34 @@ mod tls {
     use super::{CertificateName, Stream};
     use crate::nats::settings::TlsSettings;
 
-    pub(in crate::nats) struct TlsAcceptor(NamedServer);
+    #[derive(Clone)]
+    pub(in crate::nats) struct TlsAcceptor(Arc<CertificateFiles<NamedServer>>);
 
     impl TlsAcceptor {
         pub(in crate::nats) fn load(files: &TlsSettings) -> Result<Self> {
-            let versions = if files.allows_tls12 { ALL_VERSIONS } else { &[&TLS13] };
-            NamedServer::load_for(versions, &files.cert, &files.key, files.ca.as_deref()).map(Self)
+            let TlsSettings { cert, key, ca, allows_tls12, .. } = files.clone();
+            let read = move || {
+                let versions = if allows_tls12 { ALL_VERSIONS } else { &[&TLS13] };
+                let server = NamedServer::load_for(versions, &cert, &key, ca.as_deref())?;
+                let dates = server.validity();
+                Ok((server, dates))
+            };
+            let paths = [&files.cert, &files.key].into_iter().chain(&files.ca);
+            CertificateFiles::load(paths, read).map(Self)
+        }
+
+        pub(in crate::nats) fn report_to(&self, monitor: &ExpiryMonitor) {
+            monitor.add(&self.0);
+        }
+
+        /// Reads the files again if they have changed.
+        pub(in crate::nats) fn refresh(&self) {
+            self.0.refresh();
         }
 
         pub(in crate::nats) async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
-            let tls =
-                tokio_rustls::TlsAcceptor::from(self.0.config().clone()).accept(stream).await?;
+            let config = self.0.get().config().clone();
+            let tls = tokio_rustls::TlsAcceptor::from(config).accept(stream).await?;
             let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
             let proof = NamedServer::client_identity(chain);
             let certificate =
@@ -86,6 +103,7 @@ mod tls {
 mod unavailable {
     use std::{future::Ready, io};
 
+    use rumormill_identity::ExpiryMonitor;
     use rumormill_transport_api::{Error, Result};
     use tokio::net::TcpStream;
 
@@ -93,6 +111,7 @@ mod unavailable {
     use crate::nats::settings::TlsSettings;
 
     /// There is none: this build has no TLS.
+    #[derive(Clone)]
     pub(in crate::nats) enum TlsAcceptor {}
 
     impl TlsAcceptor {
@@ -101,6 +120,14 @@ mod unavailable {
                 "cert",
                 "needs TLS, which this build lacks; enable the feature nats-tls",
             ))
+        }
+
+        pub(in crate::nats) fn report_to(&self, _: &ExpiryMonitor) {
+            match *self {}
+        }
+
+        pub(in crate::nats) fn refresh(&self) {
+            match *self {}
         }
 
         pub(in crate::nats) fn accept(&self, _: TcpStream) -> Ready<io::Result<Stream>> {

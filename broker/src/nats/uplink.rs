@@ -116,8 +116,10 @@ impl Uplink {
         server: &Arc<Server>,
         hubs: &[Addr],
     ) -> Result<(), AttachError> {
-        let settings = Settings::of(hubs)?;
-        settings.check_files()?;
+        let settings = Settings::load(hubs)?;
+        if let Some(connector) = &settings.connector {
+            connector.report_to(&server.inner.expiry);
+        }
         let uplink = Arc::new(Self {
             settings,
             identities: [PeerIdentity::Name(UPLINK_NAME.into())],

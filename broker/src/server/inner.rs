@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use rumormill_identity::SecretKey;
+use rumormill_identity::{ExpiryMonitor, SecretKey};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr, excerpt,
@@ -42,6 +42,8 @@ use crate::{
 /// The state that all tasks of a broker share.
 pub(crate) struct BrokerInner {
     pub(crate) registry: Arc<Registry>,
+    /// The certificates of the listeners for NATS clients, and that of the uplink.
+    pub(crate) expiry: ExpiryMonitor,
     pub(crate) key: Option<SecretKey>,
     /// The current configuration. It changes only while [`reloading`](Self::reloading) is locked.
     config: RwLock<CurrentConfig>,
@@ -83,6 +85,7 @@ impl BrokerInner {
         let topic_memory = MemoryLimiter::new(config.limits.topic_memory());
         let inner = Self {
             registry,
+            expiry: ExpiryMonitor::default(),
             key,
             config: RwLock::default(),
             reloading: Mutex::default(),

@@ -129,7 +129,8 @@ async fn open(
     hub: &Hub,
 ) -> Result<(Stream, HubInfo), HubError> {
     let secure = async |tcp| {
-        let connector = Connector::load(&settings.tls)?;
+        let connector =
+            settings.connector.clone().map_or_else(|| Connector::load(&settings.tls), Ok)?;
         connector.connect(&hub.host, tcp).await.map_err(HubError::Tls)
     };
     if settings.tls.is_first {

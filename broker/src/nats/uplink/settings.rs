@@ -19,7 +19,7 @@ use crate::nats::{reserved, settings::path, subscriptions::subject};
 /// # Errors
 /// [`Error::Address`] or [`Error::Option`].
 pub fn check_uplink(hubs: &[Addr]) -> Result<()> {
-    Settings::of(hubs)?.check_files()
+    Settings::load(hubs).map(drop)
 }
 
 #[derive(Clone, Debug)]
@@ -27,6 +27,8 @@ pub(super) struct Settings {
     pub(super) hubs: Vec<Hub>,
     pub(super) auth: Option<PathBuf>,
     pub(super) tls: TlsSettings,
+    /// `None` if the hub decides about TLS. The options name no files for it then.
+    pub(super) connector: Option<Connector>,
     pub(super) import: Filter,
     pub(super) export: Filter,
     /// A limit of the hub that is lower than the one that it announces.
@@ -54,6 +56,7 @@ impl Settings {
             hubs,
             auth: path(options, "auth")?,
             tls: TlsSettings::of(options, addrs.iter().any(|addr| addr.scheme() == "tls"))?,
+            connector: None,
             import: filter(options, "import", "deny_import")?,
             export: filter(options, "export", "deny_export")?,
             max_payload: options.size("max_payload", 1..=MAX_PAYLOAD)?,
@@ -62,12 +65,12 @@ impl Settings {
         })
     }
 
-    pub(super) fn check_files(&self) -> Result<()> {
-        Login::load(self.auth.as_deref())?;
-        if self.tls.is_required {
-            Connector::load(&self.tls)?;
-        }
-        Ok(())
+    /// Parses the addresses, and reads the files that they name.
+    pub(super) fn load(addrs: &[Addr]) -> Result<Self> {
+        let settings = Self::of(addrs)?;
+        Login::load(settings.auth.as_deref())?;
+        let connector = settings.tls.is_required.then(|| Connector::load(&settings.tls));
+        Ok(Self { connector: connector.transpose()?, ..settings })
     }
 
     /// Returns whether messages to a subject may go to the hub. A reply to another cluster or account may

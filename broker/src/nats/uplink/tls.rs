@@ -23,8 +23,9 @@ mod available {
     use std::{io, path::Path, sync::Arc};
 
     use rumormill_identity::{
-        SYSTEM_AUTHORITIES, read_authorities, read_certificate_key, read_certificates,
-        tls::{provider, web_verifier},
+        CertificateFiles, ExpiryMonitor, SYSTEM_AUTHORITIES, Validity, read_authorities,
+        read_certificate_key, read_certificates,
+        tls::{check_key_algorithm, provider, validity, web_verifier},
     };
     use rumormill_transport_api::{Error, Result, with_causes};
     use tokio::net::TcpStream;
@@ -39,10 +40,22 @@ mod available {
     use super::TlsSettings;
     use crate::nats::{stream::Stream, uplink::pinned::PinnedVerifier};
 
-    pub(in crate::nats::uplink) struct Connector(TlsConnector);
+    /// Connects with the latest usable contents of the files.
+    #[derive(Clone, Debug)]
+    pub(in crate::nats::uplink) struct Connector(Arc<CertificateFiles<Arc<ClientConfig>>>);
 
     impl Connector {
         pub(in crate::nats::uplink) fn load(files: &TlsSettings) -> Result<Self> {
+            let own = files.certificate.iter().flat_map(|(cert, key)| [cert, key]);
+            let settings = files.clone();
+            CertificateFiles::load(own.chain(&files.ca), move || Self::read(&settings)).map(Self)
+        }
+
+        pub(in crate::nats::uplink) fn report_to(&self, monitor: &ExpiryMonitor) {
+            monitor.add(&self.0);
+        }
+
+        fn read(files: &TlsSettings) -> Result<(Arc<ClientConfig>, Option<Validity>)> {
             let ca = files.ca.as_deref().unwrap_or_else(|| Path::new(SYSTEM_AUTHORITIES));
             let pinned = files.ca.as_deref().map(read_authorities).transpose();
             let pinned = pinned.map_err(|error| Error::option("ca", with_causes(&error)))?;
@@ -54,17 +67,19 @@ mod available {
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::new(verifier));
             let Some((cert, key)) = &files.certificate else {
-                return Ok(Self(Arc::new(builder.with_no_client_auth()).into()));
+                return Ok((builder.with_no_client_auth().into(), None));
             };
             let unreadable = |option| move |error| Error::option(option, with_causes(&error));
             let chain = read_certificates(cert).map_err(unreadable("cert"))?;
+            let dates = validity(&chain);
             let key = read_certificate_key(key).map_err(unreadable("key"))?;
+            check_key_algorithm(&key)?;
             let key =
                 PrivateKeyDer::try_from(key.to_vec()).map_err(|it| Error::option("key", it))?;
             let config = builder
                 .with_client_auth_cert(chain.into_iter().map(Into::into).collect(), key)
                 .map_err(|error| Error::option("key", error.to_string()))?;
-            Ok(Self(Arc::new(config).into()))
+            Ok((config.into(), dates))
         }
 
         pub(in crate::nats::uplink) async fn connect(
@@ -73,7 +88,8 @@ mod available {
             stream: TcpStream,
         ) -> io::Result<Stream> {
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-            let tls = self.0.connect(name, stream).await?;
+            self.0.refresh();
+            let tls = TlsConnector::from(self.0.get()).connect(name, stream).await?;
             let (reader, writer) = rumormill_tcp_socket::tls::split(tls, false);
             let reader = Box::pin(reader);
             let writer = Box::pin(writer);
@@ -86,6 +102,7 @@ mod available {
 mod unavailable {
     use std::{future::Ready, io};
 
+    use rumormill_identity::ExpiryMonitor;
     use rumormill_transport_api::{Error, Result};
     use tokio::net::TcpStream;
 
@@ -93,6 +110,7 @@ mod unavailable {
     use crate::nats::stream::Stream;
 
     /// There is none: this build has no TLS.
+    #[derive(Clone, Debug)]
     pub(in crate::nats::uplink) enum Connector {}
 
     impl Connector {
@@ -101,6 +119,10 @@ mod unavailable {
                 "ca",
                 "needs TLS, which this build lacks; enable the feature nats-tls",
             ))
+        }
+
+        pub(in crate::nats::uplink) fn report_to(&self, _: &ExpiryMonitor) {
+            match *self {}
         }
 
         pub(in crate::nats::uplink) fn connect(

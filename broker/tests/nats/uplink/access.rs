@@ -87,13 +87,24 @@ async fn a_certificate_admits_a_broker_and_a_missing_one_is_reported_with_its_cu
     let [ca, cert, key] = files.each_ref().map(|option| option.split_once('=').expect("a path").1);
     let paths = format!("ca_file: \"{ca}\", cert_file: \"{cert}\", key_file: \"{key}\"");
     let tls = format!("tls {{ {paths}, verify: true, timeout: 30 }}");
-    let Some(hub) = Hub::with("", &tls).await else { return };
+    let Some(mut hub) = Hub::with("", &tls).await else { return };
     let start = async |options: &[String]| {
         let options = format!("?{}", options.join("&"));
         Leaf::start(any_topic(Limits::default()), &hub.leaves, &options).await
     };
     start(&files[..1]).await.problem("in the options cert and key").await;
     start(&files).await.attached().await;
+
+    // A renewal that is half written does not keep the broker from connecting again.
+    let of_leaf = tempfile::TempDir::new().expect("a folder");
+    let write_cert = |text: &str| write_as(of_leaf.path(), "cert", text, 0o600);
+    let leaf =
+        start(&[files[0].clone(), write_cert(&own.pem), files[2].clone()]).await.attached().await;
+    write_cert(&own.pem[..200]);
+    hub.kill();
+    until(|| leaf.stats().hub.is_none()).await;
+    hub.restart().await;
+    leaf.attached().await;
 }
 
 #[cfg(feature = "nats-tls")]
