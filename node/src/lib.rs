@@ -11,6 +11,7 @@ mod admin_api;
 mod admission;
 #[cfg(feature = "broker")]
 mod broker;
+mod certificate_expiry;
 mod client;
 pub mod config;
 mod join;

@@ -38,6 +38,7 @@ use rumormill_gossip::{
     BroadcastError, Gossip, LeaveReport, MemberInfo, ProfileError, RumorId, RumorReceiver, Topic,
     TopicError,
 };
+use rumormill_identity::ExpiryMonitor;
 #[cfg(feature = "typed")]
 use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{
@@ -180,6 +181,8 @@ struct Inner {
     join_task: AbortHandle,
     /// The tasks that watch the addresses of this machine and of the members, and those of the admission and for clients.
     address_tasks: Mutex<JoinSet<()>>,
+    /// The certificates of its listeners and of its broker.
+    expiry: ExpiryMonitor,
     reload_status: ReloadStatus,
     /// Held until the node has ended.
     state_lock: Mutex<Option<StateLock>>,
@@ -846,10 +849,6 @@ impl Node {
 
     fn keep_admitted(&self) {
         self.0.address_tasks.lock().spawn(boxed(self.admission().keep_admitted()));
-        #[cfg(feature = "broker")]
-        if let Some(task) = self.0.broker.as_ref().and_then(|hosted| hosted.expiry_task()) {
-            self.0.address_tasks.lock().spawn(boxed(task));
-        }
     }
 }
 

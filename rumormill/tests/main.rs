@@ -4,6 +4,7 @@ mod addresses;
 mod admission;
 mod alerts;
 mod builder;
+mod certificates;
 mod change_transport;
 mod clients;
 mod cut_off;

@@ -118,8 +118,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The certificate of the broker at {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
-          description: "Then clients refuse it. Replace its files; the broker reads them again."
+          summary: "A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
+          description: "Then peers refuse it. The log says which one it is. Replace its files, which are read again."
 
       # A change that needs a restart is refused until a rolling restart has reached the node.
       - alert: RumormillReloadFailed

@@ -5,19 +5,21 @@ use std::sync::Arc;
 #[cfg(feature = "nats")]
 use rumormill_broker::nats::AttachError;
 use rumormill_broker::{Broker, Config, ConfigError, ListenError};
-use rumormill_identity::SecretKey;
+use rumormill_identity::{ExpiryMonitor, SecretKey};
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::Addr;
 
 use crate::{
+    certificate_expiry,
     config::{self, BrokerSettings, NeedsRestart, broker::carry_frames},
-    live_certificates::{LiveCertificates, Validity, validity, warn_of_expiry},
+    live_certificates::{BrokerCertificates, LiveCertificates},
 };
 
 /// A running broker, with the certificates with which it listens.
 pub(crate) struct HostedBroker {
     broker: Broker,
-    certificates: Option<LiveCertificates>,
+    certificates: Option<Arc<BrokerCertificates>>,
+    expiry: ExpiryMonitor,
 }
 
 /// What the configuration of a node or of a broker server says about its broker.
@@ -55,6 +57,7 @@ impl HostedBroker {
         addrs: &[Addr],
         setup: BrokerSetup,
     ) -> Result<(Self, Vec<Addr>), HostError> {
+        let expiry = certificate_expiry::monitor(&registry);
         let registry =
             prepare(registry, addrs, &setup).map_err(|error| HostError::Registry(error.into()))?;
         let broker = Broker::start(registry, setup.key, setup.config).map_err(HostError::Config)?;
@@ -65,7 +68,12 @@ impl HostedBroker {
             broker.attach(&setup.settings.uplink).await.map_err(HostError::Uplink)?;
         }
         let bound = listen(&broker, addrs).await.map_err(HostError::Listen)?;
-        Ok((Self { broker, certificates: setup.certificates }, bound))
+        expiry.include(broker.expiry_monitor());
+        let certificates = setup.certificates.map(BrokerCertificates::new).map(Arc::new);
+        if let Some(certificates) = &certificates {
+            expiry.add(certificates);
+        }
+        Ok((Self { broker, certificates, expiry }, bound))
     }
 
     pub(crate) fn broker(&self) -> &Broker {
@@ -97,19 +105,14 @@ impl HostedBroker {
     {
         configure(&self.broker, self.check(setup)?, &setup.settings)?;
         if let (Some(current), Some(new)) = (&self.certificates, &setup.certificates) {
-            current.replace_by(new);
+            current.live.replace_by(new);
         }
         Ok(())
     }
 
-    /// The dates of the certificate; `None` if there is none.
-    pub(crate) fn certificate(&self) -> Option<Validity> {
-        self.certificates.as_ref().map(validity)
-    }
-
-    /// Returns a task that warns before the certificate ends, if there is one.
-    pub(crate) fn expiry_task(&self) -> Option<impl Future<Output = ()> + use<>> {
-        self.certificates.clone().map(warn_of_expiry)
+    /// The certificates of all its listeners and of its uplink.
+    pub(crate) fn expiry(&self) -> &ExpiryMonitor {
+        &self.expiry
     }
 }
 
@@ -144,12 +147,7 @@ fn prepare(
     setup: &BrokerSetup,
 ) -> rumormill_registry::Result<Arc<Registry>> {
     if let Some(certificates) = &setup.certificates {
-        for factory in registry.factories().filter(|factory| factory.caps.secure) {
-            let mut context = registry.context(factory.scheme)?;
-            context.credentials = Some(certificates.credentials());
-            context.extensions.insert(certificates.clone());
-            registry.configure(factory.scheme, context)?;
-        }
+        registry.configure_secure(|context| certificates.add_to(context))?;
     }
     carry_frames(&registry, addrs, setup.config.limits.max_frame())?;
     // Transports that encrypt need a key, even if the configuration names none.

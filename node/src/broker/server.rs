@@ -26,6 +26,7 @@ pub use error::{NotListening, ReloadError, StartError};
 use crate::admin::server::AdminHandle;
 use crate::{
     broker::{hosted::HostedBroker, metrics::broker_page},
+    certificate_expiry::keep_checking,
     config::{
         AdminTokens, Difference, Token,
         broker::{Config, Loaded, Settings},
@@ -66,7 +67,7 @@ pub(crate) struct WeakBrokerServer(std::sync::Weak<Inner>);
 
 struct Inner {
     hosted: HostedBroker,
-    /// Warns before the certificate expires.
+    /// Warns before a certificate expires.
     _expiry_task: tokio::task::JoinSet<()>,
     settings: Mutex<Settings>,
     tokens: watch::Sender<AdminTokens>,
@@ -89,7 +90,7 @@ impl BrokerServer {
         let addrs = settings.config.addresses().map_err(StartError::Address)?;
         let (hosted, _) = HostedBroker::start(registry, &addrs, loaded.into()).await?;
         Ok(Self(Arc::new(Inner {
-            _expiry_task: hosted.expiry_task().into_iter().collect(),
+            _expiry_task: [keep_checking(hosted.expiry().clone())].into_iter().collect(),
             hosted,
             settings: Mutex::new(settings),
             tokens: watch::Sender::new(loaded.admin_tokens()),
@@ -133,7 +134,8 @@ impl BrokerServer {
 
     /// Returns all metrics in the text format of Prometheus, version 0.0.4.
     pub fn prometheus(&self) -> String {
-        let admission = AdmissionMetrics::default().with_certificate(self.0.hosted.certificate());
+        let admission =
+            AdmissionMetrics::default().with_certificate(self.0.hosted.expiry().check());
         build_page() + &admission.page() + &broker_page(self.broker())
     }
 

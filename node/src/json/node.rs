@@ -74,7 +74,7 @@ pub struct Status {
     /// When the ticket of the node ends, as in RFC 3339. The field is missing if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ticket_expires: Option<String>,
-    /// When the certificate of its broker ends. The field is missing if there is none.
+    /// When its next certificate, or that of its broker, ends. The field is missing if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<String>,
     /// The fingerprints of the node's secrets, of which it uses the first. The field is missing if it has none.

@@ -2,7 +2,7 @@
 
 use rumormill_endpoint::{ClassSnapshot, Endpoint, Snapshot, TransportSnapshot, pool};
 use rumormill_gossip::{BroadcastCounters, Counters, Gossip, MemberInfo, MemberStatus};
-use rumormill_identity::Timestamp;
+use rumormill_identity::{Timestamp, Validity};
 use rumormill_protocol::{CallStats, ProtocolStats};
 use rumormill_transport_api::NodeId;
 
@@ -225,7 +225,7 @@ pub(crate) const ADMISSION: &[Family<AdmissionMetrics>] = families! { |admission
     Gauge "rumormill_ticket_expiry_timestamp_seconds" => admission.ticket_expires.map(|end| end.0);
     /// The lifetime of that ticket. The node renews it when half of this is left.
     Gauge "rumormill_ticket_lifetime_seconds" => admission.ticket_lifetime;
-    /// When the certificate of the broker ends, or an earlier one of its chain; no sample if it has none.
+    /// When the next certificate of a listener or the uplink ends, overdue ones first; no sample without one.
     Gauge "rumormill_certificate_expiry_timestamp_seconds" => admission.certificate_expires.map(|end| end.0);
     /// The time from the start of that certificate to its end.
     Gauge "rumormill_certificate_lifetime_seconds" => admission.certificate_lifetime;
@@ -252,14 +252,10 @@ impl Metrics {
 }
 
 impl AdmissionMetrics {
-    #[cfg(feature = "broker")]
-    pub(crate) fn with_certificate(
-        self,
-        dates: Option<crate::live_certificates::Validity>,
-    ) -> Self {
+    pub(crate) fn with_certificate(self, dates: Option<Validity>) -> Self {
         Self {
             certificate_expires: dates.map(|dates| dates.end),
-            certificate_lifetime: dates.map(|dates| dates.lifetime),
+            certificate_lifetime: dates.map(Validity::lifetime),
             ..self
         }
     }

@@ -45,9 +45,7 @@ pub(super) fn node_page(node: &Node) -> String {
         revoked: Some(node.0.admitter.revoked_count()),
         ..AdmissionMetrics::default()
     };
-    #[cfg(feature = "broker")]
-    let admission =
-        admission.with_certificate(node.0.broker.as_ref().and_then(|broker| broker.certificate()));
+    let admission = admission.with_certificate(node.0.expiry.check());
     operator.metrics().prometheus()
         + &page(POOL, node.endpoint().pool())
         + &page(HEALTH, &Health::of(node))

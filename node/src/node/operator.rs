@@ -249,12 +249,10 @@ impl Operator<'_> {
         self.inner().admitter.own_ticket().map(|ticket| Timestamp(ticket.not_after))
     }
 
-    /// When the certificate of the hosted broker ends; `None` if there is none.
+    /// When the next certificate of this node or its broker ends; `None` if none was read from a file. One
+    /// whose renewal is overdue takes precedence.
     pub fn certificate_expires(self) -> Option<Timestamp> {
-        #[cfg(feature = "broker")]
-        return self.inner().broker.as_ref()?.certificate().map(|dates| dates.end);
-        #[cfg(not(feature = "broker"))]
-        None
+        self.inner().expiry.check().map(|dates| dates.end)
     }
 }
 

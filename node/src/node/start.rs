@@ -14,6 +14,7 @@ use bytes::Bytes;
 use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
+use rumormill_identity::ExpiryMonitor;
 use rumormill_protocol::{Interceptor, Propagator, Protocol, Protocols};
 use rumormill_registry::Registry;
 use rumormill_state::Edit;
@@ -32,6 +33,7 @@ use crate::{
         ipv6, warn_of_undiallable,
     },
     admission::Admitter,
+    certificate_expiry,
     client::{Client, Directory},
     config::{Admission, Config, Loaded, Settings, loopback::is_in_network},
     join::{JoinLoop, Seed},
@@ -69,9 +71,11 @@ impl Node {
         loaded: &Loaded,
         options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
+        let expiry = certificate_expiry::monitor(&registry);
         let (endpoint, inboxes, registry) = start_endpoint(registry, loaded, &options)?;
         let started =
-            Self::start_on_endpoint(endpoint.clone(), inboxes, registry, loaded, options).await;
+            Self::start_on_endpoint(endpoint.clone(), inboxes, registry, expiry, loaded, options)
+                .await;
         if started.is_err() {
             // Frees the addresses, so that the caller can try again at once.
             endpoint.close(Duration::ZERO).await;
@@ -84,6 +88,7 @@ impl Node {
         endpoint: Arc<Endpoint>,
         inboxes: Inboxes,
         registry: Arc<Registry>,
+        expiry: ExpiryMonitor,
         loaded: &Loaded,
         mut options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
@@ -102,7 +107,7 @@ impl Node {
         Box::pin(admitter.catch_up(&registry, loaded)).await;
         let addresses = listen(&endpoint, &config.listen).await?;
         #[cfg(feature = "broker")]
-        let (broker, broker_addresses) = start_hosted_broker(&registry, loaded).await?;
+        let (broker, broker_addresses) = start_hosted_broker(&registry, loaded, &expiry).await?;
         #[cfg(not(feature = "broker"))]
         let broker_addresses = Vec::new();
         let bound = Bound { node: &addresses, broker: &broker_addresses };
@@ -156,6 +161,7 @@ impl Node {
             discovery: join_loop.discovery.clone(),
             join_task: tokio::spawn(boxed(join_loop.run())).abort_handle(),
             address_tasks: Mutex::default(),
+            expiry: expiry.clone(),
             reload_status: ReloadStatus::default(),
             state_lock: Mutex::new(state_lock),
             is_leaving: AtomicBool::new(false),
@@ -169,6 +175,7 @@ impl Node {
         let node = Self(Arc::new(inner));
         node.watch_addresses(&interfaces);
         node.keep_admitted();
+        node.0.address_tasks.lock().spawn(boxed(certificate_expiry::keep_checking(expiry)));
         node.0.address_tasks.lock().spawn(boxed(serving_clients));
         node.0.address_tasks.lock().spawn(boxed(node.follow_drains()));
         Ok((node, bulk))
@@ -319,6 +326,7 @@ fn warn_of_internal_ipv4(config: &Config, bound: &[Addr], interfaces: &[Interfac
 async fn start_hosted_broker(
     registry: &Registry,
     loaded: &Loaded,
+    expiry: &ExpiryMonitor,
 ) -> Result<(Option<HostedBroker>, Vec<Addr>), StartError> {
     let addrs = &loaded.config.broker.listen;
     if addrs.is_empty() {
@@ -331,6 +339,7 @@ async fn start_hosted_broker(
         of_broker.configure(scheme, registry.context(scheme)?)?;
     }
     let (hosted, bound) = HostedBroker::start(of_broker, addrs, loaded.into()).await?;
+    expiry.include(hosted.expiry());
     Ok((Some(hosted), bound))
 }
 
