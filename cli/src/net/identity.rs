@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+#[cfg(feature = "identity")]
+use rumormill_identity::tls::LiveCredentials;
 use rumormill_identity::{PkiFiles, SecretKey};
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{self as api, Addr, Credentials};
@@ -79,7 +81,7 @@ impl Identity {
         let credentials = match &files {
             None => self.node_credentials(&key, print),
             #[cfg(feature = "identity")]
-            Some(files) => files.load(&key)?,
+            Some(files) => follow_files(&registry, files, &key)?,
             #[cfg(not(feature = "identity"))]
             Some(_) => return self.without_proof(registry, addrs),
         };
@@ -141,6 +143,16 @@ impl Identity {
             _ => Ok(registry),
         }
     }
+}
+
+/// Makes the transports that encrypt use the current contents of the files. Returns the first ones.
+#[cfg(feature = "identity")]
+fn follow_files(registry: &Registry, files: &PkiFiles, key: &SecretKey) -> Result<Credentials> {
+    let first = files.load(key)?;
+    let live = LiveCredentials::from_files(files, key)
+        .map_err(|error| name_files(error.into(), Some(files)))?;
+    registry.configure_secure(|context| live.add_to(context))?;
+    Ok(first)
 }
 
 /// Adds the names of the files to a transport's error about their content.

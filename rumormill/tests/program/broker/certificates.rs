@@ -1,8 +1,13 @@
 //! Brokers and clients that prove names by certificates.
 
-use std::fs;
+use std::{fs, process::Command, time::Duration};
 
-use super::{Folder, stop};
+use rumormill::{
+    admin::{AdminAddr, Client},
+    identity::Timestamp,
+};
+
+use super::{Folder, stop, subscriber};
 use crate::program::{
     authority::{Authority, CertifiedPeer},
     process::{ProcessOutput, run},
@@ -78,3 +83,133 @@ fn a_reload_reads_the_certificates_again() {
     assert_eq!((publish(&old, &addr).code, publish(&new, &addr).code), (Some(1), Some(0)));
     assert_eq!(stop(broker).code, Some(0));
 }
+
+#[test]
+fn a_subscriber_reconnects_with_its_renewed_files() {
+    let [first, second] = [Authority::new(), Authority::new()];
+    let folder = Folder::new();
+    let of_broker = first.admit("127.0.0.1");
+    let (broker, addr) =
+        folder.broker(&["--config", &folder.write("broker.toml", &config(&of_broker))]);
+    let client = first.admit("billing.example");
+    let [ca, cert, key] = FILES.map(|name| client.file(name));
+    let sub = subscriber(&addr, &["bills", "--ca", &ca, "--cert", &cert, "--key", &key]);
+
+    let renewed = second.admit("billing.example");
+    fs::copy(renewed.file("cert.pem"), &cert).expect("a copy");
+    stop(broker);
+    let of_broker = second.admit("127.0.0.1");
+    let config = config(&of_broker).replace("tls://127.0.0.1:0", &addr);
+    let (_broker, _) = folder.broker(&["--config", &folder.write("broker.toml", &config)]);
+    let warning = sub.wait_for_stderr(|line| line.contains("the earlier certificate stays in use"));
+    assert!(warning.contains("the certificate of another key"), "{warning}");
+    for name in FILES {
+        fs::copy(renewed.file(name), client.file(name)).expect("a copy");
+    }
+    sub.wait_for_stderr(|line| line.contains("connected to"));
+}
+
+/// Returns the metric of the end of a broker's certificate.
+async fn expiry(folder: &Folder) -> u64 {
+    let admin = Client::new(AdminAddr::Socket(folder.path("admin.sock").into()));
+    let page = admin.get("/metrics").await.expect("a page");
+    let mut lines = str::from_utf8(&page).expect("text").lines();
+    let sample =
+        lines.find_map(|line| line.strip_prefix("rumormill_certificate_expiry_timestamp_seconds "));
+    sample.expect("a sample").parse().expect("a number")
+}
+
+#[tokio::test]
+async fn each_certificate_from_a_file_has_the_metric_and_the_warning() {
+    let authority = rumormill_testkit::Authority::generate();
+    // This hub never replies, so the uplink never gets to a handshake.
+    let hub = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let uplink = format!("tls://{}", hub.local_addr().expect("an address"));
+    for (flag, addr) in [
+        ("--listen", "nats://127.0.0.1:0"),
+        ("--listen", "wss://127.0.0.1:0"),
+        ("--listen", "wt://127.0.0.1:0"),
+        ("--uplink", &uplink),
+    ] {
+        let folder = Folder::new();
+        let now = Timestamp::now().0;
+        let issue = |start| authority.issue_from("localhost", start, Duration::from_secs(90 * DAY));
+        authority.write(folder.0.path(), "localhost");
+        issue(now - 89 * DAY).write(folder.0.path());
+        let [ca, cert, key] = FILES.map(|name| folder.path(name));
+        let addr = format!("{addr}?ca={ca}&cert={cert}&key={key}");
+        let (broker, _) =
+            folder.broker(&["--topic", "a", "--listen", "tcp://127.0.0.1:0", flag, &addr]);
+        broker.wait_for_stderr(|line| {
+            line.contains("certificate expires at") && line.contains(&cert)
+        });
+        assert_eq!(expiry(&folder).await, now + DAY, "{addr}");
+
+        let renewed = issue(now);
+        folder.write("cert.pem", &renewed.pem);
+        assert_eq!(expiry(&folder).await, now + DAY, "{addr} has no key for the new certificate");
+        broker.wait_for_stderr(|line| line.contains("the earlier certificate stays in use"));
+        renewed.write(folder.0.path());
+        assert_eq!(expiry(&folder).await, now + 90 * DAY, "{addr}");
+    }
+}
+
+#[tokio::test]
+async fn a_renewed_certificate_is_used_once_it_is_valid() {
+    let authority = rumormill_testkit::Authority::generate();
+    let folder = Folder::new();
+    authority.write(folder.0.path(), "localhost");
+    let [ca, cert, key] = FILES.map(|name| folder.path(name));
+    let files = ["--ca", &ca, "--cert", &cert, "--key", &key];
+    let (broker, _) =
+        folder.broker(&[&["--topic", "a", "--listen", "tls://127.0.0.1:0"][..], &files].concat());
+    let start = Timestamp::now().0 + 5;
+    authority.issue_from("localhost", start, Duration::from_secs(DAY)).write(folder.0.path());
+    broker.wait_for_stderr(|line| line.contains("reloaded"));
+    assert_eq!(expiry(&folder).await, start + DAY);
+}
+
+/// Replaces the files of a peer by a self-signed certificate with algorithms that only OpenSSL has.
+fn sign_with_openssl(peer: &CertifiedPeer, curve: &str, hash: &str) {
+    let output = Command::new("openssl")
+        .args(["req", "-x509", "-nodes", "-subj", "/CN=localhost", hash])
+        .args(["-newkey", "ec", "-pkeyopt", &format!("ec_paramgen_curve:{curve}")])
+        .args(["-addext", "subjectAltName=DNS:localhost", "-addext", "basicConstraints=CA:FALSE"])
+        .args(["-keyout", &peer.file("key.pem"), "-out", &peer.file("cert.pem")])
+        .output();
+    assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
+}
+
+#[test]
+fn an_unsupported_algorithm_is_named_with_those_that_work() {
+    if let Err(error) = Command::new("openssl").arg("version").output() {
+        return rumormill_testkit::skip(format!("openssl cannot be run: {error}"));
+    }
+    let assert_names = |output: ProcessOutput, algorithm| {
+        let is_named =
+            [algorithm, "P-384", "Ed25519", "RSA"].iter().all(|name| output.stderr.contains(name));
+        assert!(is_named && output.code != Some(0), "{output:?}");
+    };
+    let authority = Authority::new();
+    let [usual, unusual] = ["localhost"; 2].map(|name| authority.admit(name));
+    let folder = Folder::new();
+    sign_with_openssl(&unusual, "P-521", "-sha256");
+    assert_names(
+        run(&["config", "check", &folder.write("broker.toml", &config(&unusual))]),
+        "P-521",
+    );
+
+    sign_with_openssl(&unusual, "P-256", "-sha512");
+    fs::copy(unusual.file("cert.pem"), usual.file("ca.pem")).expect("a copy");
+    for (server, client) in [(&unusual, &usual), (&usual, &unusual)] {
+        let (broker, tls) =
+            folder.broker(&["--config", &folder.write("broker.toml", &config(server))]);
+        for addr in [tls, broker.address()] {
+            assert_names(publish(client, &addr), "ECDSA-SHA512");
+        }
+        stop(broker);
+    }
+}
+
+const FILES: [&str; 3] = ["ca.pem", "cert.pem", "key.pem"];
+const DAY: u64 = 86_400;
