@@ -90,7 +90,7 @@ impl Features {
     pub const SUMMARIES: Self = Self(1 << 22);
     /// The node begins a long message again if its receiver refuses the rest.
     pub const REWINDS: Self = Self(1 << 23);
-    /// The node sends no plain frames on this connection, whose transport proves node ids but is not secure.
+    /// The node sends no plain frames on this connection, whose transport is not secure.
     /// This describes one connection, so it is not among [`SUPPORTED`](Self::SUPPORTED).
     pub(crate) const NO_PLAIN_FRAMES: Self = Self(1 << 24);
     /// All features of this version.

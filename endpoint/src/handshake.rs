@@ -255,7 +255,8 @@ impl HandshakeConn<'_> {
     fn offer(&self) -> Offer {
         let role = self.endpoint.role.get().copied().unwrap_or_default();
         let mut features = Features::SUPPORTED.union(role);
-        if offer::has_insecure_proof(&self.info) {
+        // The transport may report a proof to the peer, even if it reports none to this side.
+        if !self.info.caps.secure {
             features = features.union(Features::NO_PLAIN_FRAMES);
         }
         Offer { features, max_message: self.endpoint.config.max_message, channel: None }
@@ -271,8 +272,9 @@ impl HandshakeConn<'_> {
 
     /// Notes what the authenticated peer has offered. `transcript` is that of a key exchange.
     fn on_offer(&mut self, session: &Session, offer: Offer, transcript: Option<&[u8; 32]>) {
-        // All handshakes of a session have the same offer.
-        session.offer.get_or_init(|| offer);
+        // All handshakes of a session have the same offer, except for what describes their conn.
+        let features = offer.features.difference(Features::NO_PLAIN_FRAMES);
+        session.offer.get_or_init(|| Offer { features, ..offer });
         let transcript = transcript.filter(|_| offer.features.contains(Features::SEQUENCE));
         self.sequence = transcript.map(|it| Sequence::new(it, self.info.caps.delivery));
         self.peer_offer = offer;

@@ -49,7 +49,7 @@ impl Offer {
 }
 
 /// Whether a transport proves the peer's node id, but does not protect the conn.
-pub(crate) fn has_insecure_proof(info: &Info) -> bool {
+fn has_insecure_proof(info: &Info) -> bool {
     !info.caps.secure && !info.early && matches!(info.proof, Some(PeerIdentity::Node(_)))
 }
 

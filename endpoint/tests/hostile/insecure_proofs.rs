@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rumormill_endpoint::{Class, Config, Endpoint, Inboxes, Rejected};
+use rumormill_endpoint::{Class, Config, Endpoint, Features, Inboxes, Rejected};
 use rumormill_registry::Registry;
 use rumormill_testkit::{soon, until};
 use rumormill_transport_api::{
@@ -20,6 +20,8 @@ enum Kind {
     Default,
     /// It takes the conn for secure, as version 0.9 does.
     Older,
+    /// Its side of the plug-in reports no proof.
+    WithoutProof,
 }
 
 #[derive(Clone)]
@@ -37,7 +39,7 @@ struct PlugInListener(AnyListener, PlugIn);
 impl PlugIn {
     fn wrap(&self, conn: AnyConn) -> Conn<Recorder, AnyWriter> {
         let Conn { mut info, reader, writer } = conn;
-        info.proof = Some(PeerIdentity::Node(self.peer));
+        info.proof = (self.kind != Kind::WithoutProof).then_some(PeerIdentity::Node(self.peer));
         info.caps.secure = self.kind == Kind::Older;
         info.caps.local_only = false;
         Conn { info, reader: Recorder(reader, self.wire.clone()), writer }
@@ -145,6 +147,17 @@ async fn a_confidential_listener_refuses_an_older_peer_before_it_sends() {
 async fn a_confidential_dialer_refuses_an_older_peer() {
     let mut pair = Pair::start(Kind::Confidential, Kind::Older).await;
     assert!(super::timeout(pair.listener.1.bulk.recv()).await.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_sees_no_proof_is_not_taken_for_an_older_one() {
+    use Kind::{Confidential, WithoutProof};
+    for [dialer, listener] in [[Confidential, WithoutProof], [WithoutProof, Confidential]] {
+        let mut pair = Pair::start(dialer, listener).await;
+        assert_eq!(soon(pair.listener.1.bulk.recv()).await.expect("a message").bytes, QUESTION);
+        assert!(!pair.is_readable(QUESTION));
+        assert_eq!(pair.listener.0.peer_features(pair.dialer.0.node()), Some(Features::SUPPORTED));
+    }
 }
 
 const FACTORY: Factory = Factory {
