@@ -129,6 +129,9 @@ impl Tls {
         let credentials = credentials(context)?;
         let mut client = client(credentials)?;
         let live = context.extensions.get::<LiveCredentials>();
+        if let Some((live, monitor)) = live.zip(context.extensions.get()) {
+            live.report_to(monitor);
+        }
         let mut server = match live {
             Some(live) => server(Arc::new(live.clone()), Arc::new(live.clone()))?,
             None => server(client_verifier(credentials)?, Arc::new(certified(credentials)?))?,

@@ -19,7 +19,7 @@ use rustls::{
 };
 
 use super::{AuthorityVerifier, Trust, read_credentials, server_verifier, validity};
-use crate::{CertificateFiles, PkiFiles, SecretKey};
+use crate::{CertificateFiles, Expiring, ExpiryMonitor, PkiFiles, SecretKey, Validity};
 
 /// Credentials that are replaced while transports use them, since certificates expire sooner than a program
 /// stops. Clones share them.
@@ -113,6 +113,10 @@ impl LiveCredentials {
         context.extensions.get().filter(|_| trust == Trust::Names)
     }
 
+    pub(super) fn report_to(&self, monitor: &ExpiryMonitor) {
+        monitor.add(&self.0);
+    }
+
     pub(super) fn configure_client(&self, client: &mut ClientConfig) {
         let dialer = Arc::new(Dialer(self.clone()));
         client.dangerous().set_certificate_verifier(dialer.clone());
@@ -150,6 +154,17 @@ impl Current {
             },
             credentials: credentials.into(),
         }))
+    }
+}
+
+impl Expiring for RwLock<Source> {
+    fn check_expiry(&self) -> Option<Validity> {
+        // A check may read files, so the lock is released first.
+        let source = self.read().clone();
+        match source {
+            Source::Files(files) => files.check_expiry(),
+            Source::Memory(_) => None,
+        }
     }
 }
 
@@ -249,5 +264,31 @@ impl ServerCertVerifier for Dialer {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.0.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        key_file,
+        tls::{Sessions, Tls},
+    };
+
+    #[test]
+    fn a_transport_reports_the_expiry_of_its_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let key = SecretKey::generate();
+        let cert = folder.path().join("cert");
+        let files = PkiFiles { ca: cert.clone(), cert, key: folder.path().join("key") };
+        key_file::create(&files.cert, &key.certificate_pem()).unwrap();
+        key_file::create(&files.key, &key.to_pem()).unwrap();
+
+        let monitor = ExpiryMonitor::default();
+        let mut context = Context::default();
+        context.extensions.insert(monitor.clone());
+        LiveCredentials::from_files(&files, &key).unwrap().add_to(&mut context);
+        let _tls = Tls::new(&context, b"test", Sessions::Never).unwrap();
+        assert_eq!(monitor.check().unwrap(), validity(&key.credentials().chain).unwrap());
     }
 }
