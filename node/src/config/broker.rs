@@ -114,7 +114,9 @@ impl Config {
     pub fn configure(&self, registry: &Registry) -> rumormill_registry::Result<()> {
         let transports = self.transports.iter().filter(|(scheme, _)| is_transport(scheme));
         transports.into_iter().try_for_each(|(scheme, options)| {
-            registry.configure(scheme, Context { options: options.clone(), ..Context::default() })
+            // The rest may hold the certificates by which a program admits its clients.
+            let context = Context { options: options.clone(), ..registry.context(scheme)? };
+            registry.configure(scheme, context)
         })?;
         let addrs = self.addresses().unwrap_or_default();
         carry_frames(registry, &addrs, self.broker.limits.max_frame())

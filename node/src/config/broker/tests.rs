@@ -188,6 +188,20 @@ fn listeners_carry_the_longest_message_of_a_topic() {
 }
 
 #[test]
+fn options_of_a_transport_keep_the_credentials_that_a_program_has_set() {
+    if !has_all_transports() {
+        return;
+    }
+    let registry = registry();
+    let credentials = Some(SecretKey::generate().credentials().into());
+    registry.configure("tcp", Context { credentials, ..Context::default() }).unwrap();
+    let text = "server.listen = ['tcp://127.0.0.1:0']\n[[topics]]\nname = 'a'\n";
+    let config = loaded(&format!("{text}[transports.tcp]\nmax_message = '11MiB'")).config;
+    config.configure(&registry).unwrap();
+    assert!(registry.context("tcp").unwrap().credentials.is_some());
+}
+
+#[test]
 fn every_key_can_be_set_by_file_environment_and_flag() {
     if !has_all_transports() {
         return;
