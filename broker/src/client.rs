@@ -334,6 +334,8 @@ impl Client {
     /// with automatic acks has returned last, since the program may still work on it. To ack it, call
     /// [`Subscription::unsubscribe`] first.
     ///
+    /// A publisher that still waits for room when the client ends gets [`PublishError::Closed`].
+    ///
     /// A message that was published without a receipt can still be lost after this, if its topic
     /// blocks publishers and has no room for it within the broker's [`idle`](crate::Limits::idle)
     /// timeout.

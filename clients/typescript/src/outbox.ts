@@ -11,6 +11,7 @@ import type { Credit, Receipt, Refused } from "./wire/broker-frame.js";
 interface Publisher {
   readonly message: Outgoing;
   readonly accepted: () => void;
+  readonly refused: (error: Error) => void;
 }
 
 /** The publishers that wait for one topic, and the bytes of their messages. */
@@ -142,7 +143,12 @@ export class Outbox {
 
   /** Drops everything. */
   end(): void {
-    this.close();
+    this.#isOpen = false;
+    for (const { publishers } of this.#waiting.values()) {
+      for (let next = publishers.shift(); next; next = publishers.shift()) {
+        next.refused(new PublishError("closed"));
+      }
+    }
     this.onLost();
     for (const queue of this.#queues.values()) {
       this.unsent += queue.abandon();
@@ -244,11 +250,14 @@ export class Outbox {
         leave();
         resolve();
       };
-      const publisher = { message, accepted };
+      const refused = (error: Error) => {
+        leave();
+        reject(error);
+      };
+      const publisher = { message, accepted, refused };
       const abort = () => {
         waiting.publishers.remove(publisher);
-        leave();
-        reject(signal?.reason);
+        refused(signal?.reason);
         // The next one may be shorter.
         this.#admit();
       };

@@ -167,3 +167,11 @@ test("close counts the messages of waiting publishers as unsent", { skip: noBrok
   const [report] = await Promise.all([alice.close({ timeout: 0 }), ...published]);
   assert.deepEqual(report, { unsent: 2, uncertain: 0 });
 });
+
+test("aborting the client refuses the waiting publishers", { skip: noBroker }, async (t) => {
+  const abort = new AbortController();
+  const [, alice] = await start(t, {}, { buffer: 10 * KIB, signal: abort.signal });
+  const [, waiting] = [1, 2].map(() => alice.publish("t", new Uint8Array(6 * KIB)));
+  abort.abort();
+  await assert.rejects(waiting, { code: "closed" });
+});
