@@ -76,6 +76,23 @@ async fn long_changes_reach_a_holder_soon_after_its_pause() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_distant_holder_catches_up_after_its_pause_while_changes_go_on() {
+    let mut cluster = Cluster::new(shifted(1));
+    cluster.network().set_default_link(Link { latency: SECOND / 20, ..Link::default() });
+    let (_nodes, values) = start_with(&mut cluster, 3, |node| node.preset(Preset::Lan)).await;
+    for key in 0..45 {
+        match key {
+            10 => cluster.pause("n0"),
+            25 => cluster.resume("n0"),
+            _ => (),
+        }
+        values[1].merge(text(key, 20_000)).unwrap();
+        pause(SECOND / 5).await;
+    }
+    assert_eq!(values[0].subscribe().borrow().0.range(..25).count(), 25);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_change_of_a_node_that_is_just_ready_is_pushed_to_all_holders() {
     let mut cluster = Cluster::new(shifted(1));
     let (nodes, values) = start(&mut cluster, 8).await;

@@ -16,6 +16,8 @@ pub(super) struct Offers {
     open: BTreeMap<ChangeId, Offer>,
     /// For each source, the number of the first change that is missing, and since when that is known.
     gaps: BTreeMap<u64, (u64, Duration)>,
+    /// For each source, the highest number among the offers that were last abandoned.
+    abandoned: BTreeMap<u64, u64>,
     /// The last changes that have arrived, and until when they count as recent.
     arrived: VecDeque<(ChangeId, Duration)>,
 }
@@ -46,7 +48,8 @@ impl Offers {
         if self.open.contains_key(&id) {
             return true;
         }
-        if self.wanted() == 0 && !self.is_passed(now, id, timeout) {
+        let is_abandoned = self.abandoned.get(&id.source).is_some_and(|last| id.number <= *last);
+        if is_abandoned || (self.wanted() == 0 && !self.is_passed(now, id, timeout)) {
             return false;
         }
         if self.gaps.len() > MAX_SOURCES {
@@ -79,9 +82,13 @@ impl Offers {
         asked.map(|offer| offer.from).collect()
     }
 
-    /// Drops the offers that a sender has made before a time.
-    pub(super) fn abandon(&mut self, from: NodeId, before: Duration) {
-        self.open.retain(|_, offer| offer.from != from || offer.at >= before);
+    /// Drops the offers from before a time, and leaves their changes to repair. A sender that still waits repeats
+    /// its offer.
+    pub(super) fn abandon(&mut self, before: Duration) {
+        let old = self.open.iter().filter(|(_, offer)| offer.at < before);
+        // The ids are sorted, so the highest number of each source stays.
+        self.abandoned = old.map(|(id, _)| (id.source, id.number)).collect();
+        self.open.retain(|_, offer| offer.at >= before);
     }
 
     /// Notes that a change has arrived.

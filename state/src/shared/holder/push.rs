@@ -148,23 +148,31 @@ impl<T: Merge> Holder<T> {
     /// Drops the offers whose senders have stopped waiting for the reply, as they do while this node is paused.
     /// Returns such a sender, from which repair can get the changes.
     pub(super) async fn drop_abandoned_offers(&self) -> Option<Peer> {
+        if self.exchange.arriving().0 >= self.offers(|offers| offers.wanted()) {
+            return None;
+        }
         let before = self.driver.now().saturating_sub(MIN_INTERVAL / 2);
-        let overdue = || {
-            let senders = self.offers(|offers| offers.senders_asked_before(before));
-            // Any open transfer may be one of theirs.
-            Some(senders).filter(|_| self.exchange.arriving().0 == 0)
-        };
-        let mut sender = None;
-        for from in overdue()? {
+        let overdue = || self.offers(|offers| offers.senders_asked_before(before));
+        let mut reachable = None;
+        for from in overdue() {
             // However slow the link is, a transfer that is still to come begins before this reply arrives.
-            let has_replied = self.probe(from, &self.summary()).await.is_ok();
-            if overdue()?.contains(&from) {
-                debug!(%from, value = self.key(), "an offered change has not followed");
-                self.offers(|offers| offers.abandon(from, before));
-                sender = self.holders().get(from).filter(|_| has_replied).or(sender);
+            if self.probe(from, &self.summary()).await.is_ok() {
+                reachable = self.holders().get(from);
             }
         }
-        sender
+        let probed = Instant::now();
+        while !overdue().is_empty() && probed.elapsed() < self.driver.timeout {
+            // A transfer shows only at its end which change it has.
+            let (open, oldest) = self.exchange.arriving();
+            if open == 0 || oldest < probed.elapsed() {
+                debug!(value = self.key(), "offered changes have not followed");
+                // The other offers of that time were read together with them.
+                self.offers(|offers| offers.abandon(before));
+                return reachable;
+            }
+            sleep_until(Instant::now() + MIN_INTERVAL / 10).await;
+        }
+        None
     }
 
     /// Sends a change to one holder, which passes it on to those before `bound`.
