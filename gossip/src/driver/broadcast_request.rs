@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{
     BroadcastCounters, BroadcastError, Dissemination, Gossip, Input, RumorId, Time,
-    broadcast::topics::Delivery,
+    broadcast::{OVERHEAD, topics::Delivery},
     driver::{
         Command, Driver, now, publish_queue::PublishQueue, rumor_channel::RumorReceiver,
         topic_hub::TopicHub,
@@ -35,6 +35,7 @@ pub(super) struct Broadcasts {
     pub(super) is_uplink_full: bool,
     /// The rumors that wait for the members, each with its deadline.
     paced: VecDeque<(Time, BroadcastRequest)>,
+    paced_bytes: usize,
     requests: u64,
     /// How many messages were delivered when the task last yielded to the subscribers.
     yielded_at: u64,
@@ -45,8 +46,8 @@ const MAX_REQUESTS_IN_A_ROW: u64 = 64;
 /// Messages that the driver delivers before it yields. Subscribers on its thread could not keep up
 /// otherwise.
 const MAX_DELIVERIES_IN_A_ROW: u64 = 1024;
-/// Rumors that wait for the members, at most. Further ones are refused.
-const MAX_PACED: usize = 1024;
+/// The memory of the rumors that wait for the members, at most. Beyond it, the oldest ones are refused.
+const MAX_PACED_BYTES: usize = 4 << 20;
 /// How long a rumor waits for the members before it is refused.
 const PACE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -61,7 +62,7 @@ impl Gossip {
     /// them nor a gap. A [topic](Self::topic) has no such exception.
     ///
     /// While the members are overloaded, it waits for a few seconds before it returns [`BroadcastError::Full`].
-    /// Beyond the quota of this node, it returns that error at once.
+    /// It does not wait for the quota of this node.
     ///
     /// # Errors
     /// [`BroadcastError`]; nothing was sent.
@@ -97,13 +98,11 @@ impl Driver {
     pub(super) fn broadcast(&mut self, request: BroadcastRequest) {
         self.send_paced_rumors();
         let now = now(&self.clock);
-        let must_wait = !self.broadcasts.paced.is_empty()
-            || self.swim.as_dyn().broadcasting().is_full_for_rumors(now);
-        if must_wait && self.broadcasts.paced.len() < MAX_PACED {
-            self.broadcasts.paced.push_back((now + PACE_TIMEOUT, request));
-        } else {
-            self.send_rumor(request, now);
+        if !self.swim.as_dyn().broadcasting().is_rumor_paced(request.bytes.len(), now) {
+            return self.send_rumor(request, now);
         }
+        self.broadcasts.paced_bytes += request.cost();
+        self.broadcasts.paced.push_back((now + PACE_TIMEOUT, request));
     }
 
     /// Sends the waiting rumors that the members take now, and refuses the overdue ones. They need no timer of
@@ -111,9 +110,15 @@ impl Driver {
     pub(super) fn send_paced_rumors(&mut self) {
         while let Some((deadline, request)) = self.broadcasts.paced.pop_front() {
             let now = now(&self.clock);
-            if now < deadline && self.swim.as_dyn().broadcasting().is_full_for_rumors(now) {
+            let may_wait = now < deadline
+                && self.broadcasts.paced_bytes <= MAX_PACED_BYTES
+                && !request.reply.is_closed();
+            if may_wait
+                && self.swim.as_dyn().broadcasting().is_rumor_paced(request.bytes.len(), now)
+            {
                 return self.broadcasts.paced.push_front((deadline, request));
             }
+            self.broadcasts.paced_bytes -= request.cost();
             self.send_rumor(request, now);
         }
     }
@@ -196,10 +201,23 @@ impl Driver {
     }
 }
 
+impl BroadcastRequest {
+    fn cost(&self) -> usize {
+        self.bytes.len() + OVERHEAD
+    }
+}
+
 impl Broadcasts {
     pub(super) fn new(config: &Dissemination, clock: Clock) -> Self {
         let hub = Arc::new(TopicHub::new(PublishQueue::new(config, clock), config.max_backlog()));
-        Self { hub, is_uplink_full: false, paced: VecDeque::new(), requests: 0, yielded_at: 0 }
+        Self {
+            hub,
+            is_uplink_full: false,
+            paced: VecDeque::new(),
+            paced_bytes: 0,
+            requests: 0,
+            yielded_at: 0,
+        }
     }
 
     /// Counts a request. Returns whether the driver may go on without its other work.

@@ -32,9 +32,9 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         self.room_of_conns(now).min(self.tree.pace.window())
     }
 
-    /// Whether the members take no further rumor now.
-    pub(crate) fn is_full_for_rumors(&self, now: Time) -> bool {
-        self.tree.full_for(Sequence::Rumors, now).is_some()
+    /// Whether a rumor of `len` bytes is valid, but the members do not take it now.
+    pub(crate) fn is_rumor_paced(&self, len: usize, now: Time) -> bool {
+        self.tree.full_for(Sequence::Rumors, now).is_some() && self.rumors.check_len(len).is_ok()
     }
 
     fn waits_for_member(&mut self, now: Time) -> bool {
