@@ -250,18 +250,16 @@ impl InboxSender {
         self.backlog_room.clone().try_acquire_many_owned(self.backlog_cost(messages)).ok()
     }
 
-    /// Whether neither the inbox nor the backlogs have room for a message of `len` bytes.
-    pub(crate) fn overflows_with(&self, len: usize) -> bool {
-        self.backlog_room.available_permits() < len + size_of::<Waiting>() + OVERHEAD
-            && self.is_full_for(len)
+    pub(crate) fn has_backlog_room_for(&self, len: usize) -> bool {
+        self.backlog_room.available_permits() >= len + size_of::<Waiting>() + OVERHEAD
     }
 
-    /// Waits for room for such a message. Cancel-safe.
+    /// Waits for room for a message that begins to arrive while the inbox is full. Cancel-safe.
     pub(crate) async fn reserve_overflow(&self, id: u64, len: usize) -> Reservation {
         self.overflow.reserve(id, len, || self.is_full_for(len)).await
     }
 
-    fn is_full_for(&self, len: usize) -> bool {
+    pub(crate) fn is_full_for(&self, len: usize) -> bool {
         let queue = self.lock();
         let is_over =
             queue.len >= self.refill_mark() || queue.cost + len + OVERHEAD > self.limits.bytes;

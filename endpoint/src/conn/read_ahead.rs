@@ -21,7 +21,7 @@ use crate::{
     conn::{context::ConnContext, limit::Place, shared::Shared},
     features::Features,
     frame::{Class, INBOX_PAUSE, INBOX_RESUME, Lane},
-    inbox::{Room, SLOW_INTERVAL, Undelivered, message_batch::MessageBatch},
+    inbox::{Room, SLOW_INTERVAL, Undelivered, message_batch::MessageBatch, overflow::Reservation},
     peer::{Peer, pause::PAUSE_TIMEOUT},
 };
 
@@ -46,7 +46,7 @@ impl ConnContext {
         let mut waiting = KeepOnDrop { context: self, acked: Some(Acked { messages, turn }) };
         while let Some(Acked { messages, turn }) = &mut waiting.acked {
             turn.wait().await;
-            let must_read_on = self.expects_more() || self.link.is_replaced();
+            let must_read_on = self.must_read_on();
             let permit = if !backlog.is_active() {
                 if inbox.offer(messages) {
                     waiting.acked = None;
@@ -77,18 +77,41 @@ impl ConnContext {
             || self.session.reassembly.lock().awaits_for_inbox(Lane::Bulk as usize, id);
         let held = self.reservation.lock().take().filter(|held| held.id == id && is_awaited());
         let inbox = self.shared.inbox(Class::Bulk);
-        let reservation = if held.is_none() && inbox.overflows_with(len) && is_awaited() {
-            tracing::debug!(
-                len,
-                "a long message waits for room: the inbox and its backlog are full"
-            );
+        let needs_room = held.is_none()
+            && inbox.is_full_for(len)
+            && is_awaited()
+            && inbox.is_slow()
+            && !self.can_defer(len);
+        let reservation = if needs_room {
+            tracing::debug!(len, "a large message waits for room, since the inbox is full");
             // Boxed, since the read loops of all conns would grow by this rare wait.
-            let mut reserving = Box::pin(inbox.reserve_overflow(id, len));
-            Some(self.pause_reading(reserving.as_mut()).await)
+            self.pause_reading(Box::pin(self.wait_for_overflow(id, len)).as_mut()).await
         } else {
             held
         };
         *self.reservation.lock() = reservation;
+    }
+
+    /// Returns `None` if a reply is expected by now, which the backlog lets pass the message.
+    async fn wait_for_overflow(&self, id: u64, len: usize) -> Option<Reservation> {
+        // Otherwise it has found the backlog full. All such conns would go on together when one message fits.
+        let may_leave = !self.must_read_on();
+        let mut reserving = pin!(self.shared.inbox(Class::Bulk).reserve_overflow(id, len));
+        while !(may_leave && self.can_defer(len)) {
+            if let Ok(reservation) = timeout(SLOW_INTERVAL, &mut reserving).await {
+                return Some(reservation);
+            }
+        }
+        None
+    }
+
+    /// Whether a message of `len` bytes would go to the backlog.
+    fn can_defer(&self, len: usize) -> bool {
+        self.must_read_on() && self.shared.inbox(Class::Bulk).has_backlog_room_for(len)
+    }
+
+    fn must_read_on(&self) -> bool {
+        self.expects_more() || self.link.is_replaced()
     }
 
     /// Moves the messages that were waiting at the end of the conn to the backlog.

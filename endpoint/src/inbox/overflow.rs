@@ -1,4 +1,4 @@
-//! Bounds the long messages that arrive while an inbox and its backlogs are full.
+//! Bounds the long messages that arrive while an inbox is full, and that no backlog takes.
 //!
 //! An acked message has to be kept even if its sender goes away. So such a message needs room before its pieces
 //! are read. Until then it stays with its sender.

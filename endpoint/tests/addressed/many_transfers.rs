@@ -89,6 +89,15 @@ async fn a_stopped_reader_acks_no_more_than_it_can_keep() {
 
 #[tokio::test(start_paused = true)]
 async fn short_lived_senders_wait_for_a_stopped_or_slow_reader() {
+    assert_senders_wait(Duration::ZERO).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn senders_that_close_later_wait_too() {
+    assert_senders_wait(140 * SECOND).await;
+}
+
+async fn assert_senders_wait(linger: Duration) {
     let network = network(2, QUICK);
     let (receiver, mut inbox) = host(&network, "receiver", 0, |config| {
         config.max_message = 4_000_000;
@@ -100,19 +109,22 @@ async fn short_lived_senders_wait_for_a_stopped_or_slow_reader() {
         let (sender, _inbox) = host(&network, &format!("10.0.0.{number}"), number, |_| ()).await;
         let receiver = receiver.clone();
         jobs.spawn(async move {
-            push(&sender, &receiver, 1, &[4_000_000]).await.unwrap();
-            sender.close(SECOND).await;
+            push(&sender, &receiver, 1, &[4_000_000]).await.expect("it arrives");
+            tokio::spawn(async move {
+                pass(linger).await;
+                sender.close(SECOND).await;
+            });
         });
         pass(10 * SECOND).await;
     }
     for read in 0..15 {
         while let Some(job) = jobs.try_join_next() {
-            job.unwrap();
+            job.expect("no push fails");
         }
         // One fits the inbox, one the backlog, and four the 16 MiB beyond them.
         let kept = 15 - jobs.len() - read;
         assert!(kept <= 6, "{kept} messages are kept after {read} were read");
-        timeout(SECOND, inbox.recv()).await.unwrap().unwrap();
+        timeout(SECOND, inbox.recv()).await.ok().flatten().expect("a message waits");
         pass(5 * SECOND).await;
     }
 }
