@@ -30,7 +30,8 @@ use crate::{Error, Options, Result, excerpt};
 ///   encoded or not, because peers send addresses and they end up in logs.
 ///
 /// The schemes of the web (`ws`, `wss` and `wt`) are written as URLs are: they may have a
-/// [`path`](Self::path) and leave out the default port, as in `wss://example.com/events`.
+/// [`path`](Self::path) and leave out the default port, as in `wss://example.com/events`. The address of
+/// a plug-in may have a path behind its host, too.
 ///
 /// Two addresses are equal if their decoded parts and their [`name`](Self::name)s are equal.
 /// The order of options does not matter.
@@ -157,14 +158,40 @@ impl Addr {
         }
     }
 
-    /// Returns the path of a URL: what follows the host in `wss://example.com/events`, or else the
-    /// option `path`. Only the schemes of the web have paths: `ws`, `wss` and `wt`.
+    /// Returns the path: what follows the host in `wss://example.com/events`, or else the option `path`.
+    /// Of our own transports, only those of [URLs](Self::is_url) have paths.
     pub fn path(&self) -> Option<&str> {
-        self.default_port()?;
-        match (self.split_path().1, self.options().get("path")) {
+        let (host, path) = self.split_path();
+        // Beside a mere name, the option of a plug-in is more likely a file.
+        let is_remote = self.is_url() || (host.contains(':') && self.has_host_before(host.len()));
+        match (path, self.options().get("path").filter(|_| is_remote)) {
             ("", option) | ("/", option @ Some(_)) => option,
             (path, _) => Some(path),
         }
+    }
+
+    /// Returns this address with another scheme, for a transport that wraps another one.
+    ///
+    /// Unlike the text form, this keeps the [`name`](Self::name) of a resolved host, which the inner transport may
+    /// need for a certificate or a proxy.
+    ///
+    /// ```
+    /// # mod rumormill { pub use rumormill_transport_api::Addr; }
+    /// use rumormill::Addr;
+    ///
+    /// let addr: Addr = "logged+wss://example.com:443/events".parse()?;
+    /// let inner = addr.resolved_to(([192, 0, 2, 7], 443).into())?.with_scheme("wss")?;
+    /// assert_eq!(inner.to_string(), "wss://192.0.2.7:443/events");
+    /// assert_eq!(inner.name(), Some("example.com"));
+    /// # Ok::<(), rumormill_transport_api::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Addr::new`].
+    pub fn with_scheme(&self, scheme: &str) -> Result<Self> {
+        let addr = Self { scheme: scheme.into(), ..self.clone() };
+        addr.check().map_err(|problem| addr.malformed(problem))?;
+        Ok(addr)
     }
 
     /// Returns this address with another `host:port`, and the same path and options.
@@ -234,7 +261,9 @@ impl Addr {
     #[must_use]
     pub fn for_peers(&self) -> Self {
         let plain = self.clone().without_options();
-        let path = self.path().filter(|path| path.starts_with('/') && *path != "/");
+        // For a plug-in, even a final slash may have a meaning.
+        let path =
+            self.path().filter(|path| path.starts_with('/') && !(*path == "/" && self.is_url()));
         let rest = format!("{}{}", self.split_path().0, path.unwrap_or_default());
         Self::new(&self.scheme, &rest).unwrap_or(plain)
     }
@@ -245,8 +274,17 @@ impl Addr {
 
     /// Splits the rest into the host with its port, and the path, which may be empty.
     pub(crate) fn split_path(&self) -> (&str, &str) {
-        let slash = self.default_port().and_then(|_| self.rest.find('/')).filter(|at| *at > 0);
+        let slash = self.rest.find('/').filter(|at| *at > 0 && self.has_host_before(*at));
         self.rest.split_at(slash.unwrap_or(self.rest.len()))
+    }
+
+    fn has_host_before(&self, end: usize) -> bool {
+        let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-_.:[]%".contains(c);
+        let before = &self.rest[..end];
+        // In `KEY@host:port`, a slash belongs to the key.
+        let is_key = !before.contains(':') && self.rest.contains('@');
+        self.is_url()
+            || (!WITHOUT_PATH.contains(&self.scheme()) && !is_key && before.chars().all(is_of_host))
     }
 
     /// Returns the port of a URL that has none. `None` for a scheme that is not of the web.
@@ -449,6 +487,22 @@ pub(crate) fn lacks_port(host: &str) -> bool {
     !host.is_empty() && (host.ends_with(']') || !host.contains(':'))
 }
 
+/// Our own schemes that have no path. A slash behind their port is a mistake, which must not be ignored.
+const WITHOUT_PATH: [&str; 12] = [
+    "dtls",
+    "mem",
+    "nats",
+    "nats+http",
+    "nats+ws",
+    "pipe",
+    "quic",
+    "stdio",
+    "tcp",
+    "tls",
+    "udp",
+    "unix",
+];
+
 /// The characters that are percent-encoded in the text form.
 const RESERVED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'&').add(b'?');
 
@@ -538,11 +592,28 @@ mod tests {
     }
 
     #[test]
+    fn the_address_of_a_plug_in_keeps_its_path() {
+        let socket = "10.0.0.1:80".parse().unwrap();
+        for (text, path) in [("x+ws://a.example:80/b/c", "/b/c"), ("x+ws://a.example/", "/")] {
+            let resolved = addr(text).resolved_to(socket).unwrap();
+            assert_eq!((resolved.path(), resolved.name()), (Some(path), Some("a.example")));
+            assert_eq!(resolved.for_peers().to_string(), format!("x+ws://10.0.0.1:80{path}"));
+            assert_eq!(HostPort::parse(&resolved).unwrap(), HostPort::Socket(socket));
+        }
+        for text in ["own://a/b@host:1", "own:///run/a", "own://a?path=/b", "unix://run/a"] {
+            assert_eq!(addr(text).path(), None, "{text}");
+            assert_eq!(addr(text).with_host("h:2").unwrap().rest(), "h:2");
+        }
+        assert!(addr("ws://a").with_scheme("X").is_err());
+    }
+
+    #[test]
     fn peers_get_the_path_but_no_options() {
         for (bound, advertised) in [
             ("ws://10.0.0.1:80?path=/gossip&origins=*", "ws://10.0.0.1:80/gossip"),
             ("wss://a.example/events?ca=f", "wss://a.example/events"),
             ("ws://10.0.0.1:80/", "ws://10.0.0.1:80"),
+            ("x+ws://10.0.0.1:80?path=/gossip", "x+ws://10.0.0.1:80/gossip"),
             ("unix:///run/a?mode=0600", "unix:///run/a"),
         ] {
             assert_eq!(addr(bound).for_peers(), addr(advertised));

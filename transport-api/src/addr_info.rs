@@ -72,8 +72,8 @@ impl AddrInfo {
         Ok(Self::new([HostPort::parse(addr)?]).with_name_lookup(lookup))
     }
 
-    /// Sets whether a node looks the name up. Allow that only if the address is nothing but one host and
-    /// perhaps a port, since [`Addr::resolved_to`] replaces all of it.
+    /// Sets whether a node looks the name up. Allow that only if the address is nothing but one host, and
+    /// perhaps a port and a path, since [`Addr::resolved_to`] keeps only the path.
     #[must_use]
     pub fn with_name_lookup(self, name_lookup: NameLookup) -> Self {
         Self { name_lookup, ..self }

@@ -114,5 +114,8 @@ fn renamed<R, W>(mut conn: Conn<R, W>) -> Conn<R, W> {
 }
 
 fn with_scheme(scheme: &str, addr: &Addr) -> Addr {
-    Addr::new(scheme, addr.rest()).expect("invariant: the rest was valid before")
+    addr.clone()
+        .without_options()
+        .with_scheme(scheme)
+        .expect("invariant: the rest was valid before")
 }

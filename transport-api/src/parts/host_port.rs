@@ -33,7 +33,7 @@ pub enum HostPort {
 }
 
 impl HostPort {
-    /// Parses the rest of `addr`. The [path](Addr::path) of a URL is ignored, and a URL without a port
+    /// Parses the rest of `addr`. Its [path](Addr::path) is ignored, and a URL without a port
     /// has the default one of its scheme.
     ///
     /// # Errors
@@ -41,7 +41,7 @@ impl HostPort {
     pub fn parse(addr: &Addr) -> Result<Self> {
         match addr.default_port() {
             Some(port) => Self::parse_with_default_port(addr, port),
-            None => Self::parse_text(addr, addr.rest()),
+            None => Self::parse_text(addr, addr.split_path().0),
         }
     }
 
