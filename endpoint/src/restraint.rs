@@ -11,28 +11,22 @@
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Restraint {
-    /// What gossip passes on to its endpoint. Other code reads one of the rules below.
+    /// Whether the node is starved. Gossip passes that on to its endpoint, and follows these rules:
+    ///
+    /// - Local health stretches the interval of gossip. Where replies are late, further packets only make them later.
+    ///   Test: `from_18_members_on_a_starved_node_gossips_slowly_and_neither_dials_streams_nor_warns`.
+    /// - A probe without an ack is not repeated over a stream, which would be later still. It has the same test.
+    /// - Gossip skips its check of which members are reached, with the warnings, dials and probes that follow from it.
+    ///   This node may be why dials fail. It has the same test.
+    /// - An exchange follows each series of joins. Only acks would show a missed join, and probes are rare now.
+    ///   Test: `only_a_starved_node_exchanges_state_once_after_a_series_of_joins`.
+    /// - A sweep with few witnesses keeps to the neighbors, since this node would have to dial the other members.
+    ///   Test: `a_starved_node_with_few_witnesses_sweeps_only_its_neighbors`.
+    /// - A sweep goes on after a pause. Its pings may have caused the pause, and so would those of a new sweep.
+    ///   Test: `only_a_starved_node_resumes_its_sweep_after_a_pause`.
+    /// - Only a call, a bulk message or a broadcast causes a search for a relay, which costs further handshakes.
+    ///   Test: `a_starved_node_seeks_a_relay_only_if_a_message_waits`.
     pub is_starved: bool,
-    /// Local health stretches the interval of gossip. Where replies are late, further packets only make them later.
-    /// Test: `from_18_members_on_a_starved_node_gossips_slowly_and_neither_dials_streams_nor_warns`.
-    pub gossips_slowly: bool,
-    /// A probe without an ack is not repeated over a stream, which would be later still. It has the same test.
-    pub skips_stream_probes: bool,
-    /// Gossip skips its check of which members are reached, with the warnings, dials and probes that follow from it.
-    /// This node may be why dials fail. It has the same test.
-    pub ignores_failed_dials: bool,
-    /// An exchange follows each series of joins. Only acks would show a missed join, and probes are rare now.
-    /// Test: `only_a_starved_node_exchanges_state_once_after_a_series_of_joins`.
-    pub exchanges_after_joins: bool,
-    /// A sweep with few witnesses keeps to the neighbors, since this node would have to dial the other members.
-    /// Test: `a_starved_node_with_few_witnesses_sweeps_only_its_neighbors`.
-    pub narrows_sweeps: bool,
-    /// A sweep goes on after a pause. Its pings may have caused the pause, and so would those of a new sweep.
-    /// Test: `only_a_starved_node_resumes_its_sweep_after_a_pause`.
-    pub resumes_sweeps: bool,
-    /// Only a call, a bulk message or a broadcast causes a search for a relay, which costs further handshakes.
-    /// Test: `a_starved_node_seeks_a_relay_only_if_a_message_waits`.
-    pub spares_relays: bool,
     /// How many times as long as usual a peer may take to reply, since a new handshake would be slower still. Only
     /// the first rule below also holds while a call or a bulk message waits.
     ///
@@ -75,16 +69,6 @@ impl Restraint {
     }
 
     pub(crate) fn of(is_starved: bool) -> Self {
-        Self {
-            is_starved,
-            gossips_slowly: is_starved,
-            skips_stream_probes: is_starved,
-            ignores_failed_dials: is_starved,
-            exchanges_after_joins: is_starved,
-            narrows_sweeps: is_starved,
-            resumes_sweeps: is_starved,
-            spares_relays: is_starved,
-            slowdown: if is_starved { STARVED_SLOWDOWN } else { 1 },
-        }
+        Self { is_starved, slowdown: if is_starved { STARVED_SLOWDOWN } else { 1 } }
     }
 }

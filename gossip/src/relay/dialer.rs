@@ -124,7 +124,7 @@ impl RelayInner {
         let peer = self.endpoint.peer_report(node);
         // A member that has fallen silent is suspected before all its routes have failed, unless helpers reach it.
         let shows_life = self.is_alive(node) && !peer.is_newly_silent();
-        peer.has_waiting(FORWARDS) || (shows_life && !self.endpoint.restraint().spares_relays)
+        peer.has_waiting(FORWARDS) || (shows_life && !self.endpoint.restraint().is_starved)
     }
 
     fn is_alive(&self, node: NodeId) -> bool {

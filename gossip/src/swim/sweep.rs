@@ -42,7 +42,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         };
         sweep.excuse(|node| self.has_moving_backlog(node));
         let outcome = sweep.end_round(now + interval);
-        let is_narrow = self.restraint(now).narrows_sweeps;
+        let is_narrow = self.restraint(now).is_starved;
         match outcome {
             // So few witnesses are no narrow majority.
             RoundOutcome::Widen if is_narrow && sweep.witnesses().len() < MAX_WITNESSES => {
@@ -72,7 +72,7 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Makes up for a pause, in which the acks of the current sweep were not read.
     pub(super) fn on_sweep_paused(&mut self, now: Time) {
-        let resumes = self.restraint(now).resumes_sweeps;
+        let resumes = self.restraint(now).is_starved;
         match &mut self.sweeper.current {
             Some(sweep) if resumes => sweep.round_end = now + self.config.probe_interval,
             current => *current = None,
@@ -81,7 +81,7 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Whether most members are silent or this node is starved, so that a failed dial says little about its member.
     pub(crate) fn is_cut_off_or_slow(&self, now: Time) -> bool {
-        self.sweeper.is_outage() || self.restraint(now).ignores_failed_dials
+        self.sweeper.is_outage() || self.restraint(now).is_starved
     }
 
     /// Returns which members this node reaches, if that has changed since the last call.

@@ -148,13 +148,13 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn probes_over_streams(&self, now: Time) -> bool {
         self.config.stream_probe
             && !self.prober.late_acks.is_recent(now)
-            && !self.restraint(now).skips_stream_probes
+            && !self.restraint(now).is_starved
     }
 
     fn on_gossip_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         let Some(interval) = self.config.gossip_interval else { return };
         if self.has_updates() && self.timers.gossip <= now {
-            let is_slow = self.restraint(now).gossips_slowly;
+            let is_slow = self.restraint(now).is_starved;
             let interval = if is_slow { self.awareness.stretch(interval) } else { interval };
             self.timers.gossip = next_tick(self.timers.gossip, interval, now);
             self.gossip(now, rng);
@@ -256,7 +256,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn exchange_after_joins(&mut self, now: Time) {
         // The exchanges of a process whose key is contested must not be put off.
         let is_allowed = self.config.exchange_interval.is_some() && !self.process.is_unsettled(now);
-        if is_allowed && self.restraint(now).exchanges_after_joins {
+        if is_allowed && self.restraint(now).is_starved {
             self.timers.follow_up_exchange = Some(now + self.config.probe_interval);
         }
     }
