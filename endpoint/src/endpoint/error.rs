@@ -68,7 +68,9 @@ pub enum Error {
     #[error(transparent)]
     Registry(#[from] RegistryError),
     /// The peer did not reply in time.
-    #[error("{addr} did not answer within {after:?}")]
+    #[error(
+        "{addr} did not answer within {after:?}; if dials take longer, raise endpoint.timeouts.dial"
+    )]
     Timeout {
         /// The address.
         addr: Addr,

@@ -40,9 +40,19 @@ impl Reason {
     pub(super) fn explained(&self, addr: &Addr) -> String {
         match self {
             Self::Join(JoinError::Endpoint(error)) => {
-                without_address(addr, error) + &hint(addr, error)
+                without_address(addr, error) + &hint(addr, error) + self.setting()
             }
             _ => self.observed(addr),
+        }
+    }
+
+    /// Returns a clause that names the setting which has ended the dial, or nothing.
+    pub(super) fn setting(&self) -> &'static str {
+        match self {
+            Self::Join(JoinError::Endpoint(Error::Timeout { .. })) => {
+                "; if dials take longer, raise endpoint.timeouts.dial"
+            }
+            _ => "",
         }
     }
 
