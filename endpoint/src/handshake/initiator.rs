@@ -15,7 +15,7 @@ use super::{
         CanRead, Claimed, HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected,
     },
     is_confirmed,
-    message::{HandshakeMessage, Hello, Nonce},
+    message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce},
     offer::{Offer, ask_for_offer},
     offer_in,
 };
@@ -49,6 +49,9 @@ pub(crate) async fn initiate(
     lane: Lane,
     deadline: Instant,
 ) -> Result<Established, Error> {
+    if conn.is_lossy() && conn.info.caps.max_message < MAX_HANDSHAKE_MESSAGE {
+        return Err(Error::NoPeer { addr: addr.clone(), problem: SMALL_DATAGRAMS });
+    }
     let endpoint = conn.endpoint;
     let after = endpoint.config.timeouts.dial;
     conn.dialled = Some(addr.clone().without_options());
@@ -286,6 +289,7 @@ impl EndpointInner {
 
 /// The possible reasons why a listener has hung up without sending one.
 const HUNG_UP: &str = "it hung up: it may be of another cluster, not admit this node, be full, or use another transport; see its log";
+const SMALL_DATAGRAMS: &str = "its datagrams are too small for a handshake; raise the transport's max_message to 640, or use another transport";
 const SPEAKS_TLS: &str =
     "it speaks TLS; dial it by tls://, or give the source the option scheme=tls";
 const UNENCRYPTED: &str = "it does not encrypt its messages, and this endpoint is confidential; update it, or use tls or quic";

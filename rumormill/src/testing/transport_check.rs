@@ -3,22 +3,23 @@
 use std::{error::Error, fmt, time::Duration};
 
 use rumormill_endpoint::Secret;
-use rumormill_gossip::{MemberInfo, TopicEvent};
+use rumormill_gossip::{GapCause, MemberInfo, Subscription, Topic, TopicEvent};
 use rumormill_identity::SecretKey;
 use rumormill_node::{Node, NodeBuilder, StartError};
 use rumormill_protocol::Protocol;
-use rumormill_transport_api::{Addr, with_causes};
+use rumormill_transport_api::{Addr, NodeId, with_causes};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// Checks that a transport carries a cluster that outlives its seed.
 ///
 /// Three nodes with default settings join, and the seed is killed. The other two, which know each other only by
-/// gossip, call and publish in both directions. Then one of them restarts with its key, and they do it again.
+/// gossip, call and publish a burst in both directions. Then one of them restarts with its key, and they do it
+/// again.
 ///
 /// `configure` gets the builder and the name of each node: `seed`, `alice` or `bob`. It sets where the node listens,
 /// and what else the transport needs. The check takes up to about 15 seconds of tokio's clock.
 ///
-/// ```no_run
+/// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), rumormill::testing::TransportCheckError> {
 /// # #[cfg(feature = "tcp")]
@@ -183,10 +184,34 @@ async fn publish(from: &Node, to: &Node) -> Result<(), String> {
             && message.origin == from.id()
             && message.value == text
         {
-            return Ok(());
+            return publish_burst(&topic(from)?, from.id(), subscription).await;
         }
     }
-    Err("the subscription has ended".into())
+    Err(ENDED.into())
+}
+
+/// Publishes small messages so fast that they fill a whole batch. Pages of members are about as large.
+async fn publish_burst(
+    topic: &Topic,
+    origin: NodeId,
+    mut subscription: Subscription,
+) -> Result<(), String> {
+    for _ in 0..BURST_MESSAGES {
+        topic.publish(vec![0; BURST_MESSAGE_LEN]).await.map_err(|error| with_causes(&error))?;
+    }
+    let mut arrived = 0;
+    while arrived < BURST_MESSAGES {
+        match subscription.recv().await.ok_or(ENDED)? {
+            TopicEvent::Message(message) => arrived += usize::from(message.origin == origin),
+            TopicEvent::Gap(gap) if gap.origin == Some(origin) && gap.cause == GapCause::Lost => {
+                return Err(format!(
+                    "a burst has a gap after {arrived} messages; check that the transport carries what its caps promise"
+                ));
+            }
+            TopicEvent::Gap(_) => (),
+        }
+    }
+    Ok(())
 }
 
 /// Returns the failed joins of a node and its failed dials of the others, as clauses to append.
@@ -209,6 +234,9 @@ async fn pause() {
 const ECHO: &str = "transport-check/1";
 const TOPIC: &str = "transport-check";
 const MESSAGE: &str = "hello";
+const ENDED: &str = "the subscription has ended";
+const BURST_MESSAGES: usize = 400;
+const BURST_MESSAGE_LEN: usize = 200;
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a transport may take to release the address of a node that has ended.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -10,7 +10,7 @@ use crate::{
     frame::{
         HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
         encoded_payloads::EncodedPayloads,
-        piece::{DATAGRAM_PIECE_HEAD, MAX_SHORT_MESSAGE, PIECE_HEAD},
+        piece::{DATAGRAM_PIECE_HEAD, MAX_DATAGRAM_GOSSIP, MAX_SHORT_MESSAGE, PIECE_HEAD},
     },
     peer::{
         conns::ConnRole,
@@ -78,15 +78,15 @@ impl FrameSender<'_> {
         let least = if is_urgent && !self.is_lossy() { MIN_URGENT_FRAME } else { 0 };
         let bytes = bytes.max(least.min(self.max_message()));
         let room = Room { bytes, count: MAX_PAYLOADS - 4, max_len, passing: Passing::None };
-        let taken = &mut self.state.taken;
-        if peer.outbox.take(lane, room, taken) && taken.is_empty() {
+        if peer.outbox.take(lane, room, &mut self.state.taken) && self.state.taken.is_empty() {
             if is_urgent {
                 self.divert(max_len);
                 return true;
             }
             let new_id = || shared.next_request_id();
             let claim = |id| peer.requests.claim_long(id);
-            let (turn, given_up) = peer.outbox.next_turn(lane, caps, new_id, claim, now);
+            let caps = ConnCaps { max_short: caps.max_short.max(self.max_cut(lane)), ..*caps };
+            let (turn, given_up) = peer.outbox.next_turn(lane, &caps, new_id, claim, now);
             peer.count_given_up(&given_up, Dropped::TooLarge);
             match turn {
                 Turn::Piece(piece, sent) => {
@@ -95,7 +95,11 @@ impl FrameSender<'_> {
                     return true;
                 }
                 Turn::Whole(max_len, passing) => {
-                    peer.outbox.take(lane, Room { max_len, passing, ..room }, taken);
+                    peer.outbox.take(
+                        lane,
+                        Room { max_len, passing, ..room },
+                        &mut self.state.taken,
+                    );
                 }
                 Turn::Withdrawn(request) => {
                     peer.drop_payload(&request, Dropped::Displaced);
@@ -104,7 +108,7 @@ impl FrameSender<'_> {
                 Turn::Wait => (),
             }
         }
-        let has_taken = !taken.is_empty();
+        let has_taken = !self.state.taken.is_empty();
         self.add_taken();
         has_taken
     }
@@ -160,6 +164,17 @@ impl FrameSender<'_> {
         let room = frame.saturating_sub(HEAD + SIGNATURE_LEN + DATAGRAM_PIECE_HEAD);
         (room > 0 && offer.features.contains(Features::PIECES.union(Features::WINDOWS)))
             .then_some(room)
+    }
+
+    /// Returns the length of the longest message that a lane sends in pieces over datagrams.
+    ///
+    /// Gossip may exceed a datagram. Its batches are signed by an origin that does not know the routes of the members.
+    fn max_cut(&self, lane: Lane) -> usize {
+        if !self.is_lossy() || self.max_datagram_piece().is_none() {
+            return 0;
+        }
+        let least = if lane == Lane::Heavy { MAX_DATAGRAM_GOSSIP } else { 0 };
+        self.max_message().max(least).min(self.context.offer.max_message)
     }
 
     /// Returns the lanes that the conn carries now, except those whose next message or frame is too
@@ -272,8 +287,8 @@ impl FrameSender<'_> {
             peer.refuse_long_requests(self.max_message());
         }
         let lanes = link.lanes();
-        let max_cut = self.max_datagram_piece().map_or(0, |_| self.max_message());
         for lane in [Lane::Heavy, Lane::Bulk] {
+            let max_cut = self.max_cut(lane);
             let has_begun =
                 lanes.has(lane).then(|| peer.outbox.has_begun_long(lane, max_cut)).flatten();
             let has_frames = lanes.has(lane)

@@ -1,8 +1,8 @@
 //! Checks of a node: its cluster, admission, limits and addresses.
 
-use rumormill_endpoint::Signing;
+use rumormill_endpoint::{Signing, handshake::message::MAX_HANDSHAKE_MESSAGE};
 use rumormill_gossip::{Profile, ProfileError, pack};
-use rumormill_transport_api::{Addr, AddrUse, HostPort, excerpt};
+use rumormill_transport_api::{Addr, AddrUse, Delivery, HostPort, Transport, excerpt};
 
 use super::{Checks, ListenAddr};
 use crate::config::{
@@ -218,6 +218,7 @@ impl Checks<'_, Draft> {
 
     fn check_addresses(&mut self) {
         self.check_listen_addresses("listen", &self.addrs("listen"));
+        self.check_datagram_sizes();
         self.check_dialled();
         self.check_schemes();
         self.check_confidential();
@@ -281,6 +282,29 @@ impl Checks<'_, Draft> {
             .iter()
             .any(is_listen_only)
             .then(|| Fault::Contradiction { problem: problem.into() })
+    }
+
+    /// Refuses listeners whose datagrams cannot carry a handshake. Beside one that works, they get a warning.
+    fn check_datagram_sizes(&mut self) {
+        let addrs = self.addrs("listen");
+        let too_small = |(index, addr): (usize, &Addr)| {
+            let caps = self.trial(addr.scheme(), addr.options())?.caps();
+            let is_too_small =
+                caps.delivery == Delivery::Datagram && caps.max_message < MAX_HANDSHAKE_MESSAGE;
+            is_too_small.then_some((index, caps.max_message))
+        };
+        let found: Vec<_> = addrs.iter().enumerate().filter_map(too_small).collect();
+        let severity = if found.len() == addrs.len() { Severity::Error } else { Severity::Warning };
+        for (index, len) in found {
+            let problem = format!(
+                "but its datagrams have at most {len} bytes, and a node needs {MAX_HANDSHAKE_MESSAGE}; raise the \
+                 transport's max_message, or listen on another transport, such as tcp"
+            );
+            let location = self.item_location("listen", index);
+            let value = Some(format!("\"{}\"", excerpt(&addrs[index].to_string())).into());
+            let fault = Fault::Contradiction { problem: problem.into() };
+            self.diagnostics.report(severity, &location, "listen", value, fault);
+        }
     }
 
     fn check_confidential(&mut self) {
