@@ -80,7 +80,7 @@ use std::{
 use rumormill_endpoint::{self as endpoint, DialPolicy, QueueLimits, Retry, Signing, pool};
 use rumormill_gossip as gossip;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, NodeId, Options, Timeouts};
+use rumormill_transport_api::{Addr, Context, NodeId, Options, Timeouts};
 
 pub use change::{Change, Difference, NeedsRestart};
 pub use files::{Files, Identity, Token};
@@ -350,14 +350,30 @@ impl Config {
     /// # Errors
     /// As for [`Registry::configure`]. The transports before the one in the error are configured.
     pub fn configure(&self, registry: &Registry) -> rumormill_registry::Result<()> {
-        let transports = self.transports.iter().filter(|(scheme, _)| is_transport(scheme));
-        transports.into_iter().try_for_each(|(scheme, options)| {
-            // What the program has set stays, such as the network of `mem`.
-            let mut context = registry.context(scheme)?;
-            options.iter().for_each(|(name, value)| _ = context.options.insert(name, value));
-            registry.configure(scheme, context)
-        })
+        configure_transports(registry, &self.transports)
     }
+}
+
+fn configure_transports(
+    registry: &Registry,
+    transports: &BTreeMap<Box<str>, Options>,
+) -> rumormill_registry::Result<()> {
+    for (scheme, options) in transports.iter().filter(|(scheme, _)| is_transport(scheme)) {
+        registry.configure(scheme, context_with(registry, scheme, options)?)?;
+    }
+    Ok(())
+}
+
+/// Returns the context of a transport with these options. What the program has set stays, such as its
+/// extensions and credentials.
+fn context_with(
+    registry: &Registry,
+    scheme: &str,
+    options: &Options,
+) -> rumormill_registry::Result<Context> {
+    let mut context = registry.context(scheme)?;
+    options.iter().for_each(|(name, value)| _ = context.options.insert(name, value));
+    Ok(context)
 }
 
 impl Preset {

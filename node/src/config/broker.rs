@@ -27,14 +27,13 @@ use std::{
 use rumormill_broker::Limits;
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, Context, Factory, Options};
+use rumormill_transport_api::{Addr, Factory, Options};
 
 use super::{
     Admin, AdminTokens, BrokerSettings, Change, Log,
     certificates::Certificates,
     checks::Checks,
-    deprecated::is_transport,
-    draft,
+    configure_transports, draft,
     files::{FileLoader, Token, load_key},
     key::Key,
     kind::{self, Checked, ConfigKind},
@@ -112,12 +111,7 @@ impl Config {
     /// # Errors
     /// As for [`Registry::configure`]. The transports before the one in the error are configured.
     pub fn configure(&self, registry: &Registry) -> rumormill_registry::Result<()> {
-        let transports = self.transports.iter().filter(|(scheme, _)| is_transport(scheme));
-        transports.into_iter().try_for_each(|(scheme, options)| {
-            // The rest may hold the certificates by which a program admits its clients.
-            let context = Context { options: options.clone(), ..registry.context(scheme)? };
-            registry.configure(scheme, context)
-        })?;
+        configure_transports(registry, &self.transports)?;
         let addrs = self.addresses().unwrap_or_default();
         carry_frames(registry, &addrs, self.broker.limits.max_frame())
     }

@@ -5,6 +5,8 @@ use std::fs;
 use rumormill_broker::{Access, OverflowPolicy, Principal, Routing, TopicConfig, TopicName};
 use rumormill_transport_api::Transport;
 
+use rumormill_transport_api::Context;
+
 use super::*;
 use crate::config::{Change, Error, Setting, Sources, key, tests::write_certificates, topic};
 

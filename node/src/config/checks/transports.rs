@@ -12,6 +12,7 @@ use rumormill_transport_api::{Caps, Delivery};
 
 use super::Checks;
 use crate::config::{
+    context_with,
     key::{TRANSPORTS, option_path},
     kind::ConfigKind,
     origin::SourceLocation,
@@ -40,33 +41,50 @@ impl Trials {
 impl<K: ConfigKind> Checks<'_, K> {
     pub(super) fn check_transports(&mut self) {
         for (scheme, options) in self.draft.transports().clone() {
-            if let Some(problem) = self.scheme_problem(&scheme) {
-                let first = options.iter().next().map_or("", |(name, _)| name);
-                let location = self.location_of(&option_path(&scheme, first));
-                let fault = Fault::Transport { problem: problem.into() };
-                self.diagnostics.push(&location, format!("{TRANSPORTS}.{scheme}"), None, fault);
-                continue;
+            match self.scheme_problem(&scheme) {
+                Some(problem) => self.reject_transport(&scheme, &options, problem),
+                None => self.check_options(&scheme, &options),
             }
-            self.check_options(&scheme, &options);
         }
     }
 
-    /// Checks each option alone first, so that the problem names the right one.
+    /// Checks the options together, since one may need another. A transport names one wrong option at a time, so
+    /// that one is left out to find the next.
     fn check_options(&mut self, scheme: &str, options: &Options) {
-        let mut are_valid = true;
-        for (name, text) in options.iter() {
+        let mut rest = options.clone();
+        while !rest.is_empty()
+            && let Some(error) = self.options_error(scheme, &rest)
+        {
             if self.diagnostics.is_full() {
                 return self.diagnostics.count_omitted();
             }
-            let alone = [(name, text)].into_iter().collect();
-            let Some(problem) = self.options_problem(scheme, &alone) else { continue };
-            are_valid = false;
-            self.reject_option(&option_path(scheme, name), problem);
+            if let Some(name) = named_option(&error, &rest) {
+                self.reject_option(&option_path(scheme, name), error.to_string());
+                rest = without(&rest, name);
+                continue;
+            }
+            // Otherwise the error may be that an option is missing which was left out here.
+            if rest == *options {
+                self.reject_options(scheme, options, &error);
+            }
+            return;
         }
-        let Some((first, _)) = options.iter().next().filter(|_| are_valid) else { return };
-        if let Some(problem) = self.options_problem(scheme, options) {
-            self.reject_option(&option_path(scheme, first), problem);
+    }
+
+    /// Reports an error that names none of the options: at one without which it is gone, or else for all of them.
+    fn reject_options(&mut self, scheme: &str, options: &Options, error: &Error) {
+        let is_cause = |name: &&str| self.options_error(scheme, &without(options, name)).is_none();
+        match options.iter().map(|(name, _)| name).find(is_cause) {
+            Some(name) => self.reject_option(&option_path(scheme, name), error.to_string()),
+            None => self.reject_transport(scheme, options, error.to_string()),
         }
+    }
+
+    fn reject_transport(&mut self, scheme: &str, options: &Options, problem: String) {
+        let first = options.iter().next().map_or("", |(name, _)| name);
+        let location = self.location_of(&option_path(scheme, first));
+        let fault = Fault::Transport { problem: problem.into() };
+        self.diagnostics.push(&location, format!("{TRANSPORTS}.{scheme}"), None, fault);
     }
 
     fn reject_option(&mut self, path: &str, problem: String) {
@@ -87,17 +105,22 @@ impl<K: ConfigKind> Checks<'_, K> {
         }
     }
 
-    /// Returns why the registry has no such transport, or why the transport refuses these options.
-    fn options_problem(&self, scheme: &str, options: &Options) -> Option<String> {
-        let Some(factory) = self.factory(scheme) else { return self.scheme_problem(scheme) };
-        if options.is_empty() {
-            return None;
-        }
-        let extensions = self.registry.context(scheme).ok()?.extensions;
-        let context = Context { options: options.clone(), extensions, ..Context::default() };
-        let known = options.check(factory.options);
-        let built = known.and_then(|()| self.trials.build(&factory, context).map(drop));
-        built.err().map(|error| error.to_string())
+    /// Returns why a transport refuses these options.
+    fn options_error(&self, scheme: &str, options: &Options) -> Option<Error> {
+        self.build_trial(scheme, options)?.err()
+    }
+
+    /// Builds a transport as a start with these options would. `None` if there is no such transport.
+    fn build_trial(&self, scheme: &str, options: &Options) -> Option<Result<AnyTransport>> {
+        let factory = self.factory(scheme)?;
+        let context = context_with(self.registry, scheme, options).ok()?;
+        Some(options.check(factory.options).and_then(|()| self.trials.build(&factory, context)))
+    }
+
+    /// Returns the configured options of a transport, overridden by those of an address.
+    fn options_with(&mut self, scheme: &str, of_addr: &Options) -> Options {
+        let configured = self.draft.transports().get(scheme);
+        configured.into_iter().flat_map(Options::iter).chain(of_addr.iter()).collect()
     }
 
     /// Returns an instance of the transport with its configured options and these of an address, to
@@ -111,16 +134,8 @@ impl<K: ConfigKind> Checks<'_, K> {
         if let Some(transport) = self.trials.built.get(scheme).filter(|_| of_addr.is_empty()) {
             return transport.clone();
         }
-        let factory = self.factory(scheme)?;
-        let configured = self.draft.transports().get(scheme).cloned();
-        let mut context = self.registry.context(scheme).ok()?;
-        if let Some(options) = configured {
-            context = Context { options, extensions: context.extensions, ..Context::default() };
-        }
-        for (name, text) in of_addr.iter() {
-            context.options.insert(name, text);
-        }
-        let transport = self.trials.build(&factory, context).ok();
+        let options = self.options_with(scheme, of_addr);
+        let transport = self.build_trial(scheme, &options)?.ok();
         if of_addr.is_empty() {
             self.trials.built.insert(scheme.into(), transport.clone());
         }
@@ -158,13 +173,30 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     /// Returns why the registry has no such transport, or why the transport refuses the options of
     /// the address.
-    pub(super) fn options_fault(&self, addr: &Addr) -> Option<Fault> {
+    pub(super) fn options_fault(&mut self, addr: &Addr) -> Option<Fault> {
         if self.is_nats(addr) {
             let problem = "is for the clients of a broker; write it into broker.listen";
             return Some(Fault::Refused { problem: problem.into() });
         }
-        let problem = self.options_problem(addr.scheme(), addr.options())?;
+        let problem =
+            self.scheme_problem(addr.scheme()).or_else(|| self.addr_options_problem(addr))?;
         Some(Fault::Transport { problem: problem.into() })
+    }
+
+    fn addr_options_problem(&mut self, addr: &Addr) -> Option<String> {
+        if addr.options().is_empty() {
+            return None;
+        }
+        let scheme = addr.scheme();
+        let error = if self.trial(scheme, &Options::default()).is_some() {
+            let options = self.options_with(scheme, addr.options());
+            self.options_error(scheme, &options)
+        } else {
+            // The configured options are wrong, which is reported where they are.
+            let alone = self.options_error(scheme, addr.options());
+            alone.filter(|error| named_option(error, addr.options()).is_some())
+        };
+        error.map(|error| error.to_string())
     }
 
     /// Whether an address is that of a broker's listener for NATS clients, which is no transport.
@@ -214,6 +246,16 @@ impl<K: ConfigKind> Checks<'_, K> {
         let location = found.map(|found| found.items.get(index).unwrap_or(&found.location).clone());
         location.unwrap_or_else(SourceLocation::unset)
     }
+}
+
+/// Returns the one of `options` that an error is about.
+fn named_option<'a>(error: &Error, options: &'a Options) -> Option<&'a str> {
+    let Error::Option { key, .. } = error else { return None };
+    options.iter().map(|(name, _)| name).find(|name| *excerpt(name) == **key)
+}
+
+fn without(options: &Options, name: &str) -> Options {
+    options.iter().filter(|(other, _)| *other != name).collect()
 }
 
 /// Returns why a broker cannot listen for NATS clients at an address.
