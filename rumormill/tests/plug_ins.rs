@@ -4,8 +4,13 @@
 
 mod clusters;
 mod limits;
+mod options;
+mod paths;
 mod settings;
+mod slow_dials;
+mod small_datagrams;
 mod transport;
+mod wrapper;
 
 use rumormill::{
     Addr,
