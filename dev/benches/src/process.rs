@@ -20,7 +20,7 @@ use crate::Outcome;
 /// A child process with pipes to its input and from its output, killed on drop.
 pub struct Process {
     child: Child,
-    stdout: Option<BufReader<ChildStdout>>,
+    stdout: BufReader<ChildStdout>,
 }
 
 impl Process {
@@ -50,7 +50,7 @@ impl Process {
     /// Starts any command.
     pub fn of(command: &mut Command) -> Outcome<Self> {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let stdout = child.stdout.take().map(BufReader::new);
+        let stdout = BufReader::new(child.stdout.take().ok_or("its output is not piped")?);
         Ok(Self { child, stdout })
     }
 
@@ -68,13 +68,8 @@ impl Process {
     /// Reads the next line of its output; empty if it has ended.
     pub fn line(&mut self) -> Outcome<String> {
         let mut line = String::new();
-        self.stdout.as_mut().ok_or(TAKEN)?.read_line(&mut line)?;
+        self.stdout.read_line(&mut line)?;
         Ok(line.trim_end().into())
-    }
-
-    /// Takes its output, for another thread to read.
-    pub fn take_output(&mut self) -> Outcome<BufReader<ChildStdout>> {
-        Ok(self.stdout.take().ok_or(TAKEN)?)
     }
 
     /// Reads its errors to their end. The command has to pipe them.
@@ -129,5 +124,3 @@ fn only(cpu: usize) -> CpuSet {
     cpus.set(cpu);
     cpus
 }
-
-const TAKEN: &str = "another thread reads its output";
