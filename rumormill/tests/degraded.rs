@@ -176,7 +176,7 @@ async fn assert_taken_out(fault: Fault) {
     // The member needs a failed probe, a severe sample and three votes, and random loss decides when each comes. That
     // takes 14 s in the median, and over 20 s with 3 % of the seeds.
     let seconds = 1 + tables.iter().take_while(|count| **count > 0).count();
-    assert!(seconds <= 40 && tables[seconds..].iter().all(|count| *count == 0), "{tables:?}");
+    assert!(seconds <= 25 && tables[seconds..].iter().all(|count| *count == 0), "{tables:?}");
     assert!(events <= 4, "{events}");
     let (first, observer) = (service.first(), &service.nodes[1].0);
     assert_eq!(first.operator().why_not_ready(), Some(NotReady::Degraded));

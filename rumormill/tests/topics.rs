@@ -9,7 +9,7 @@ use rumormill::{
     testing::{Cluster, Link, Transports},
 };
 use tokio::{
-    task::JoinSet,
+    task::{JoinSet, yield_now},
     time::{Instant, advance, sleep_until, timeout},
 };
 
@@ -445,6 +445,30 @@ async fn a_saturated_runtime_makes_batches_larger_and_an_idle_one_holds_nothing(
         sleep_until(Instant::now() + Duration::from_millis(1)).await;
     }
     assert_eq!(signed() - before, 50);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_publisher_that_yields_to_many_short_tasks_builds_no_backlog() {
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    let topic = |node: &Node| node.topic("numbers").unwrap().typed::<u32>();
+    let numbers = topic(&alice);
+    let mut subscription = topic(&bob).subscribe();
+    // A yield lasts about 60 polls, and so 4 ms. The tasks of the nodes wait only for one poll.
+    let load = tokio::spawn(poll_fn(|context| {
+        _ = pin!(advance(Duration::from_micros(70))).poll(context);
+        context.waker().wake_by_ref();
+        Poll::<()>::Pending
+    }));
+    for number in 0..200 {
+        numbers.publish(&number).await.unwrap();
+        yield_now().await;
+    }
+    let published = Instant::now();
+    for number in 0..200 {
+        assert_eq!(value(&mut subscription).await, number);
+    }
+    load.abort();
+    assert!(published.elapsed() < Duration::from_millis(20), "{:?}", published.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

@@ -66,22 +66,23 @@ fn counted() -> (Quic, Context) {
 /// 5,000 dialers at 500 ports send a hello and nothing more. Honest dialers are served in between.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn half_open_handshakes_do_not_block_honest_dialers() {
-    let _guard = HEAVY.lock().await;
+    let guard = HEAVY.lock().await;
     let packets = first_packets(5_000).await;
     let (server, context) = counted();
-    // A stalled handshake ends or may be replaced after 30 seconds. Dialers give up after five.
-    let server = echo_server(&server, "?handshake=1m").await;
+    // A stalled handshake may be replaced after six seconds. Dialers give up after five.
+    let server = echo_server(&server, "?handshake=12s").await;
     let mut before = dial(&quic(), server.addr()).await;
-    let further = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     // The packets are not sent all at once, because the kernel's queue is not what is tested.
     for chunk in packets.chunks(100) {
         send_all(chunk, server.addr()).await;
         echo(&mut dial(&quic(), server.addr()).await, "served").await;
         echo(&mut before, "not affected").await;
     }
-    // The flood has begun handshakes. Only on a busy machine have some of them ended by now.
-    let are_pending = gets_retry(&further, &first_packets(1).await[0], server.addr()).await;
-    assert!(are_pending || context.counters.conns_vanished.get() > 0);
+    drop(guard);
+    // The handshakes that started without address validation expire, and nothing else is counted.
+    let vanished = || context.counters.conns_vanished.get();
+    WAIT.until(|| vanished() >= 64).await;
+    assert!(vanished() <= 5_000);
     assert_eq!(context.counters.conns_evicted.get(), 0);
     assert_eq!(context.counters.conns_refused.get(), 0);
 }
