@@ -284,7 +284,7 @@ async def half_working(cluster: Cluster, fault: str) -> list[str]:
 
 
 def rest_table(results: Results) -> str:
-    header = ["a node at rest", "nodes", "bytes/s", "processor, ms/s", "resident MB", "proportional MB", "descriptors"]
+    header = ["a node at rest", "nodes", "bytes/s", "CPU, ms/s", "resident MB", "proportional MB", "descriptors"]
     rows = ([system.name, str(size), *map(two_digits, figures)] for (system, size), figures in results.rest.items())
     return table(header, rows)
 

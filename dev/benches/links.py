@@ -1,7 +1,8 @@
 """Runs two nodes beside plain TCP over links that are full or half broken, and prints Markdown tables.
 
-    python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link           loads them beyond their link or their handlers
-    python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link --paths   breaks their path; fails if a call does
+    python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link             loads them beyond their link or their handlers
+    python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link --paths     breaks their path; fails if a call does
+    python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link --streams   adds reordering, loss or a rival; needs BBR
 
 Each node has a network namespace of its own with a tun device, and this script carries the packets between the two: at
 a rate, with a delay, and behind a queue of 100 ms or one round trip that drops its tail. It needs Linux, iproute2 and
@@ -10,7 +11,9 @@ util-linux, changes nothing outside of its namespaces, and takes three or four m
 
 import ctypes
 import fcntl
+import heapq
 import os
+import random
 import select
 import statistics
 import struct
@@ -18,7 +21,6 @@ import subprocess
 import sys
 import threading
 import time
-from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
@@ -34,6 +36,8 @@ TUN_WITHOUT_HEADER = 0x1001
 # Seconds after the beginning of the load.
 OUTAGE = (3, 6)
 FAULT_BEGINS = 3
+# Seconds by which a reordered packet is late.
+REORDER_DELAY = 0.003
 RUNS = 3
 TIMEOUT = 90
 
@@ -47,6 +51,10 @@ class Cell:
     mbit: int
     round_trip_ms: int
     fault: Fault | None = None
+    # The shares of all packets that are reordered and lost, from the start.
+    reordering: float = 0
+    loss: float = 0
+    congestion_control: str = "cubic"
 
     def plain(self) -> "Cell":
         return replace(self, work=f"plain-{self.work}" if self.fault else "plain", schemes="tcp")
@@ -90,9 +98,18 @@ LOSSY_PATHS = [
     ),
     ("UDP loses 30 %", Cell("large-requests", "quic+tcp", 100, 1, Fault(loss=0.3, protocol=UDP))),
 ]
+STREAMS = [
+    (name, replace(cell, schemes=schemes))
+    for name, cell in [
+        ("a stream, 2 % reordered", Cell("stream", "tcp", 50, 10, reordering=0.02)),
+        ("a stream, 0.5 % lost, TCP uses BBR", Cell("stream", "tcp", 50, 40, loss=0.005, congestion_control="bbr")),
+        ("plain TCP beside a stream", Cell("rival", "tcp", 50, 20)),
+    ]
+    for schemes in ("tcp", "quic")
+]
 
 
-def enter_new_host(address: str) -> int:
+def enter_new_host(address: str, congestion_control: str) -> int:
     """Moves this thread and its later children to a new namespace, and returns the device there."""
     if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
         raise OSError(ctypes.get_errno(), "no network namespace")
@@ -102,7 +119,7 @@ def enter_new_host(address: str) -> int:
         "link set lo up",
         "link set wire up txqueuelen 20000",
         f"address add {address}/32 dev wire",
-        "route add 10.78.0.0/24 dev wire congctl cubic",
+        f"route add 10.78.0.0/24 dev wire congctl {congestion_control}",
     ]
     subprocess.run(["ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
     return device
@@ -112,19 +129,20 @@ def carry(devices: list[int], cell: Cell, drops: Callable[[bytes], bool]) -> Non
     """Carries the packets of both directions."""
     max_queue = max(0.1, cell.round_trip_ms / 1000)
     free_at = dict.fromkeys(devices, 0.0)
-    under_way: dict[int, deque[tuple[float, bytes]]] = {device: deque() for device in devices}
+    under_way: dict[int, list[tuple[float, bytes]]] = {device: [] for device in devices}
     while True:
         due = min((packets[0][0] for packets in under_way.values() if packets), default=time.monotonic() + 1)
         readable, _, _ = select.select(devices, [], [], max(due - time.monotonic(), 0.0005))
         now = time.monotonic()
         for device in readable:
             packet = os.read(device, 2048)
-            if free_at[device] <= now + max_queue and not drops(packet):
+            if free_at[device] <= now + max_queue and not drops(packet) and random.random() >= cell.loss:
                 free_at[device] = max(free_at[device], now) + len(packet) / (cell.mbit * 125_000)
-                under_way[device].append((free_at[device] + cell.round_trip_ms / 2000, packet))
+                delay = cell.round_trip_ms / 2000 + (REORDER_DELAY if random.random() < cell.reordering else 0)
+                heapq.heappush(under_way[device], (free_at[device] + delay, packet))
         for packets, to in zip(under_way.values(), reversed(devices), strict=True):
             while packets and packets[0][0] <= now:
-                os.write(to, packets.popleft()[1])
+                os.write(to, heapq.heappop(packets)[1])
 
 
 def measure(cell: Cell) -> list[float]:
@@ -138,9 +156,9 @@ def measure(cell: Cell) -> list[float]:
             assert process.stdout and process.stdout.readline(), f"{work} has not started"
             return process
 
-        devices = [enter_new_host("10.78.0.1")]
+        devices = [enter_new_host("10.78.0.1", cell.congestion_control)]
         start("serve")
-        devices.append(enter_new_host("10.78.0.2"))
+        devices.append(enter_new_host("10.78.0.2", cell.congestion_control))
         path = FaultyPath(cell.fault or Fault(loss=1))
         threading.Thread(target=carry, args=(devices, cell, path.drops), daemon=True).start()
         client = start(cell.work)
@@ -173,6 +191,20 @@ def print_paths() -> None:
         sys.exit("calls have failed on a path that nodes should get around")
 
 
+def print_shares(rows: list[tuple[str, Cell]], figures: dict[Cell, float]) -> None:
+    print("| throughput | transports | Mbit/s | round trip, ms | ÷ link | ÷ plain TCP |\n|---|---|---|---|---|---|")
+    for name, cell in rows:
+        print(f"| {name} | {cell} | {figures[cell]:.2f} | {figures[cell] / figures[cell.plain()]:.2f} |")
+
+
+def print_streams() -> None:
+    """Prints the medians of the runs."""
+    cells = dict.fromkeys(each for _, cell in STREAMS for each in (cell, cell.plain()))
+    with ProcessPoolExecutor(3, max_tasks_per_child=1) as pool:
+        runs = {cell: [pool.submit(measure, cell) for _ in range(RUNS)] for cell in cells}
+    print_shares(STREAMS, {cell: statistics.median(run.result()[0] for run in runs[cell]) for cell in cells})
+
+
 def print_loads() -> None:
     cells = dict.fromkeys([cell for _, cell in SHARES + DELAYS] + [HANDLERS] + [cell.plain() for _, cell in SHARES])
     figures: dict[Cell, float] = {}
@@ -181,10 +213,8 @@ def print_loads() -> None:
         some = [cell for cell in cells if (cell.mbit > 10) == is_quick]
         with ProcessPoolExecutor(jobs, max_tasks_per_child=1) as pool:
             figures.update(zip(some, (figure for (figure,) in pool.map(measure, some)), strict=True))
-    print("| useful bytes | transports | Mbit/s | round trip, ms | ÷ link | ÷ plain TCP |\n|---|---|---|---|---|---|")
-    for name, cell in SHARES:
-        print(f"| {name} | {cell} | {figures[cell]:.2f} | {figures[cell] / figures[cell.plain()]:.2f} |")
-    print("\n| a delay | transports | Mbit/s | round trip, ms | seconds |\n|---|---|---|---|---|")
+    print_shares(SHARES, figures)
+    print("\n| latency | transports | Mbit/s | round trip, ms | seconds |\n|---|---|---|---|---|")
     for name, cell in DELAYS:
         print(f"| {name} | {cell} | {two_digits(figures[cell])} |")
     print("\n| busy handlers | transports | Mbit/s | round trip, ms | calls ÷ capacity |\n|---|---|---|---|---|")
@@ -192,12 +222,14 @@ def print_loads() -> None:
 
 
 def main() -> None:
-    if len(sys.argv) < 2 or sys.argv[1].startswith("-") or sys.argv[2:] not in ([], ["--paths"]):
+    if len(sys.argv) < 2 or sys.argv[1].startswith("-") or sys.argv[2:] not in ([], ["--paths"], ["--streams"]):
         sys.exit(__doc__)
     if INSIDE not in os.environ:
         os.execvpe("unshare", ["unshare", "-rn", sys.executable, *sys.argv], {**os.environ, INSIDE: "1"})
     if "--paths" in sys.argv:
         print_paths()
+    elif "--streams" in sys.argv:
+        print_streams()
     else:
         print_loads()
 

@@ -185,7 +185,7 @@ def size_table(fleets: list[Fleet]) -> str:
         ]
 
     title = f"{len(fleets[0].hosts)} nodes"
-    header = [title, "program", "runs", "timed out", "seconds", "processor seconds", "false failures"]
+    header = [title, "program", "runs", "timed out", "seconds", "CPU seconds", "false failures"]
     if SERF in systems:
         header.append("seconds ÷ serf")
     names = dict.fromkeys(name for fleet in fleets for name in fleet.steps)
