@@ -158,13 +158,13 @@ impl Addr {
         }
     }
 
-    /// Returns the path: what follows the host in `wss://example.com/events`, or else the option `path`.
-    /// Of our own transports, only those of [URLs](Self::is_url) have paths.
+    /// Returns the path: what follows the host in `wss://example.com/events`. A [URL](Self::is_url), or
+    /// a wrapper of one such as `x+ws`, may have it in the option `path` instead. Our other transports have none.
     pub fn path(&self) -> Option<&str> {
-        let (host, path) = self.split_path();
-        // Beside a mere name, the option of a plug-in is more likely a file.
-        let is_remote = self.is_url() || (host.contains(':') && self.has_host_before(host.len()));
-        match (path, self.options().get("path").filter(|_| is_remote)) {
+        // A wrapper such as `x+ws` has the options of its inner transport. For others, `path` may be a local file.
+        let has_option = self.scheme.split('+').any(|part| web_port(part).is_some())
+            && !WITHOUT_PATH.contains(&self.scheme());
+        match (self.split_path().1, self.options().get("path").filter(|_| has_option)) {
             ("", option) | ("/", option @ Some(_)) => option,
             (path, _) => Some(path),
         }
@@ -189,7 +189,11 @@ impl Addr {
     /// # Errors
     /// As [`Addr::new`].
     pub fn with_scheme(&self, scheme: &str) -> Result<Self> {
-        let addr = Self { scheme: scheme.into(), ..self.clone() };
+        let mut addr = Self { scheme: scheme.into(), ..self.clone() };
+        if self.path().is_some() && addr.path().is_none() {
+            // It was in the option `path`, which means nothing for the new scheme.
+            addr.rest = self.for_peers().rest;
+        }
         addr.check().map_err(|problem| addr.malformed(problem))?;
         Ok(addr)
     }
@@ -282,18 +286,15 @@ impl Addr {
         let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-_.:[]%".contains(c);
         let before = &self.rest[..end];
         // In `KEY@host:port`, a slash belongs to the key.
-        let is_key = !before.contains(':') && self.rest.contains('@');
+        let is_key = !before.contains(':')
+            && self.rest.split_once('@').is_some_and(|(_, host)| host.contains(':'));
         self.is_url()
             || (!WITHOUT_PATH.contains(&self.scheme()) && !is_key && before.chars().all(is_of_host))
     }
 
     /// Returns the port of a URL that has none. `None` for a scheme that is not of the web.
     pub(crate) fn default_port(&self) -> Option<u16> {
-        match &*self.scheme {
-            "ws" => Some(80),
-            "wss" | "wt" => Some(443),
-            _ => None,
-        }
+        web_port(&self.scheme)
     }
 }
 
@@ -326,6 +327,15 @@ impl fmt::Display for Addr {
 impl fmt::Debug for Addr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Addr({self})")
+    }
+}
+
+/// Returns the default port of a scheme of the web.
+fn web_port(scheme: &str) -> Option<u16> {
+    match scheme {
+        "ws" => Some(80),
+        "wss" | "wt" => Some(443),
+        _ => None,
     }
 }
 
@@ -488,10 +498,11 @@ pub(crate) fn lacks_port(host: &str) -> bool {
 }
 
 /// Our own schemes that have no path. A slash behind their port is a mistake, which must not be ignored.
+/// `nats` is not among them, since a plug-in may have that name.
 const WITHOUT_PATH: [&str; 12] = [
     "dtls",
     "mem",
-    "nats",
+    "nats-leaf",
     "nats+http",
     "nats+ws",
     "pipe",
@@ -600,10 +611,13 @@ mod tests {
             assert_eq!(resolved.for_peers().to_string(), format!("x+ws://10.0.0.1:80{path}"));
             assert_eq!(HostPort::parse(&resolved).unwrap(), HostPort::Socket(socket));
         }
-        for text in ["own://a/b@host:1", "own:///run/a", "own://a?path=/b", "unix://run/a"] {
+        for text in ["own://a/b@host:1", "own:///run/a", "own://a:1?path=/b", "unix://run/a"] {
             assert_eq!(addr(text).path(), None, "{text}");
             assert_eq!(addr(text).with_host("h:2").unwrap().rest(), "h:2");
         }
+        assert_eq!(addr("ws://a:1?path=/b").with_scheme("own").unwrap().path(), Some("/b"));
+        assert!(crate::AddrInfo::from_host_port(&addr("own://a:1/gossip")).is_ok());
+        assert!(crate::AddrInfo::from_host_port(&addr("via://proxy:1/10.0.0.1:22")).is_err());
         assert!(addr("ws://a").with_scheme("X").is_err());
     }
 

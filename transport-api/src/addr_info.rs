@@ -66,8 +66,14 @@ impl AddrInfo {
     /// [URL](Addr::is_url), the look-up is [optional](NameLookup::Optional).
     ///
     /// # Errors
-    /// As [`HostPort::parse`].
+    /// As [`HostPort::parse`], and if the path of a plug-in has a `.`, `:` or `@`. It may then name a further host,
+    /// which no dial policy would see.
     pub fn from_host_port(addr: &Addr) -> Result<Self> {
+        if !addr.is_url() && addr.split_path().1.contains(['.', ':', '@']) {
+            return Err(addr.malformed(
+                "may have a further host in its path; its transport has to implement describe_addr",
+            ));
+        }
         let lookup = if addr.is_url() { NameLookup::Optional } else { NameLookup::Required };
         Ok(Self::new([HostPort::parse(addr)?]).with_name_lookup(lookup))
     }

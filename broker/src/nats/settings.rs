@@ -95,6 +95,9 @@ impl Protocol {
 
 impl Settings {
     pub(super) fn of(addr: &Addr) -> Result<Self> {
+        if addr.path().is_some() {
+            return Err(addr.malformed("has a '/' behind its host; write only HOST:PORT"));
+        }
         let protocol = Protocol::of(addr).unwrap_or(Protocol::Tcp);
         let options = addr.options();
         options.check(protocol.options())?;
