@@ -211,10 +211,14 @@ impl Driver {
         let name = self.swim.member(node).map(|member| excerpt(&member.record().name));
         let name = name.unwrap_or_default();
         let why = |(addr, why): &(Addr, Box<str>)| format!("{addr}: {why}");
-        let why = match failures {
+        let mut why = match failures {
             [] => "it advertises no address".into(),
             _ => failures.iter().map(why).collect::<Vec<_>>().join("; "),
         };
+        if loss == Loss::All && failures.iter().any(|(_, why)| why.starts_with("no answer within"))
+        {
+            why += "; if dials take longer, raise endpoint.timeouts.dial";
+        }
         match (change, loss) {
             (Change::Lost, Loss::All) => warn!(
                 %node, name, why, unreported,

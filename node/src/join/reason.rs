@@ -40,7 +40,7 @@ impl Reason {
     pub(super) fn explained(&self, addr: &Addr) -> String {
         match self {
             Self::Join(JoinError::Endpoint(error)) => {
-                without_address(addr, error) + &hint(addr, error) + self.setting()
+                without_address(addr, error) + self.setting() + &hint(addr, error)
             }
             _ => self.observed(addr),
         }

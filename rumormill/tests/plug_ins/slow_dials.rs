@@ -21,7 +21,7 @@ async fn a_dial_that_times_out_names_its_setting() {
     assert!(error.ends_with("raise endpoint.timeouts.dial"), "{error}");
     timeout(DEADLINE, node.ready()).await.unwrap_err();
     let reason = node.operator().join_attempts().remove(0).outcome.unwrap_err();
-    assert!(reason.ends_with("raise endpoint.timeouts.dial"), "{reason}");
+    assert!(reason.contains("raise endpoint.timeouts.dial"), "{reason}");
 }
 
 const DEADLINE: Duration = Duration::from_secs(60);

@@ -26,7 +26,9 @@ async fn nodes_join_and_publish_over_small_datagrams_that_get_lost() {
 async fn the_check_fails_only_below_the_smallest_size() {
     let check = |len| {
         check_transport(move |node, name| {
-            with_datagrams(node, len).listen(format!("mem://small-{name}:0"))
+            with_datagrams(node, len)
+                .set("reach.local", true)
+                .listen(format!("mem://small-{name}:0"))
         })
     };
     check(640).await.unwrap();
