@@ -17,7 +17,7 @@ use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Once,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
 };
@@ -58,6 +58,8 @@ pub(crate) struct Admitter {
     revoked_changed: Notify,
     /// Whether `revoked` has lists that its file lacks.
     is_unsaved: AtomicBool,
+    /// Logs the first revocation list that does not fit into a call.
+    warned_of_large_list: Once,
     /// The removals whose nodes are known. A list has only serials.
     removed: Mutex<BTreeMap<NodeId, Record>>,
     /// The ledger as it was read last.
@@ -103,6 +105,7 @@ impl Admitter {
             revoked: Mutex::default(),
             revoked_changed: Notify::new(),
             is_unsaved: AtomicBool::new(false),
+            warned_of_large_list: Once::new(),
             removed: Mutex::default(),
             issued: Mutex::default(),
             other_issuers: Mutex::default(),

@@ -148,6 +148,16 @@ impl Admitter {
         let max = self.endpoint.named_sender(to).map_or(0, |sender| sender.max_message());
         let revoked = self.revoked.lock();
         let mut lists: Vec<_> = revoked.lists().filter(|list| is_wanted(list)).collect();
+        // Each list follows its length, and an unknown node has no limit yet.
+        if let Some(list) = lists.iter().find(|list| max > 0 && 2 + list.len() + OVERHEAD > max) {
+            self.warned_of_large_list.call_once(|| {
+                warn!(
+                    %to, len = list.len(),
+                    "a revocation list is too large for the datagrams to a member, which may admit revoked nodes; \
+                     add a transport such as tcp, or set admission.revocations on that member"
+                );
+            });
+        }
         let first = (self.endpoint.clock().micros() as usize).checked_rem(lists.len());
         lists.rotate_left(first.unwrap_or(0));
         [&revoked.digest()[..], &encode(lists.into_iter(), max.saturating_sub(OVERHEAD))].concat()
