@@ -45,7 +45,7 @@ pub(crate) type Figure = (&'static str, fn(&Figures) -> f64);
 
 pub(crate) const P50: Figure = ("median latency, ms", |figures| figures.p50);
 pub(crate) const P99: Figure = ("p99 of the latency, ms", |figures| figures.p99);
-pub(crate) const PROCESSOR: Figure = ("processor time for a delivery, µs", |figures| figures.cpu);
+pub(crate) const PROCESSOR: Figure = ("CPU time for a delivery, µs", |figures| figures.cpu);
 
 impl Cluster {
     /// Starts the nodes of a load. Each origin then publishes, so that conns that open on demand are open.

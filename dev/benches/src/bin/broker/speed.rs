@@ -27,7 +27,7 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
         let nats = if has_nats { " | ÷ nats-server" } else { "" };
         let relay = if has_relay { " | ÷ bare relay" } else { "" };
         print_head(&format!(
-            "load | server | deliveries/s{nats}{relay} | server's processor time for a delivery, ns"
+            "load | server | deliveries/s{nats}{relay} | server's CPU time for a delivery, ns"
         ))?;
     }
     let mut all = Vec::new();

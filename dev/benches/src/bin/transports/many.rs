@@ -153,7 +153,7 @@ impl Sample {
     }
 }
 
-const COLUMNS: &str = "connections | server and client | processor time for a round trip, µs | client's part \
+const COLUMNS: &str = "connections | server and client | CPU time for a round trip, µs | client's part \
     | server's part | both ÷ bare | server ÷ bare | server's bytes for a connection";
 const BARE: &str = "bare tokio";
 const OURS: &str = "rumormill";

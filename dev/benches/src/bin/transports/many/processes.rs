@@ -25,7 +25,7 @@ pub(crate) fn hold(conns: usize, max_conns: usize) -> Outcome {
         passes: 1,
     })?;
     print_head(
-        "connections | pairs of processes | server's processor time for a round trip, µs | \
+        "connections | pairs of processes | server's CPU time for a round trip, µs | \
          round trips/s of all | server's bytes for a connection",
     )?;
     let [rate, memory] = [total.rate, total.memory].map(two_digits);
