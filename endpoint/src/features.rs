@@ -92,7 +92,8 @@ impl Features {
     pub const REWINDS: Self = Self(1 << 23);
     /// The node sends no plain frames on this connection, whose transport is not secure.
     /// This describes one connection, so it is not among [`SUPPORTED`](Self::SUPPORTED).
-    pub(crate) const NO_PLAIN_FRAMES: Self = Self(1 << 24);
+    #[doc(hidden)]
+    pub const NO_PLAIN_FRAMES: Self = Self(1 << 24);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN
         .difference(Self::IS_CLIENT.union(Self::IS_DEGRADED).union(Self::NO_PLAIN_FRAMES));

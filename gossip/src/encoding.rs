@@ -81,7 +81,8 @@ pub fn pack_features(features: Features) -> Bytes {
 #[doc(hidden)]
 pub fn unpack_features(addresses: &[Bytes]) -> Features {
     let entry = addresses.iter().find_map(|address| address.strip_prefix(&FEATURES));
-    entry.map_or(Features::NONE, Features::from_bytes)
+    // That bit describes one conn, and means nothing in a record.
+    entry.map_or(Features::NONE, Features::from_bytes).difference(Features::NO_PLAIN_FRAMES)
 }
 
 /// Removes features from the addresses of a record that has no zone yet.
