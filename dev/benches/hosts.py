@@ -102,7 +102,7 @@ def main() -> None:
     false_failures = sum(cluster.false_failures for cluster in clusters if cluster.system != SERF)
     # The table of `many` has a column for them.
     if arguments.parts != ["many"]:
-        print("\n| in all clusters of rumormill | times |\n|---|---|")
+        print("\n| in all rumormill clusters of this command | times |\n|---|---|")
         print(f"| a live member was reported as failed | {false_failures} |")
     if false_failures or any(cluster.is_broken for cluster in clusters):
         sys.exit(EXIT_FAULT)
@@ -309,7 +309,13 @@ def times_table(title: str, results: dict[tuple[System, int], list[float]]) -> s
 
 
 def half_table(results: Results) -> str:
-    header = [f"one of {FEW}", "program", "without work from", "back after healing", "most events in the minute"]
+    header = [
+        f"a fault of one member in {FEW}",
+        "program",
+        "until it gets no work",
+        "until it gets work again",
+        "most events in the minute",
+    ]
     keys = sorted(results.half, key=lambda key: (list(FAULTS).index(key[1]), key[0] == SERF))
     rows = ([FAULTS[fault], "serf" if it == SERF else "rumormill", *results.half[it, fault]] for it, fault in keys)
     return table(header, rows)

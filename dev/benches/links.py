@@ -64,10 +64,10 @@ class Cell:
 
 
 SHARES = [
-    ("requests of 16 kB, 10 times the link", Cell("requests", "tcp+udp", 10, 30)),
-    ("replies of 16 kB, 10 times the link", Cell("replies", "tcp+udp", 10, 30)),
-    ("a topic, twice the link", Cell("topic", "tcp+udp", 10, 30)),
-    ("a topic, twice the link", Cell("topic", "quic", 1, 100)),
+    ("requests of 16 kB, offered at 10 times the bandwidth", Cell("requests", "tcp+udp", 10, 30)),
+    ("replies of 16 kB, offered at 10 times the bandwidth", Cell("replies", "tcp+udp", 10, 30)),
+    ("a topic, offered at twice the bandwidth", Cell("topic", "tcp+udp", 10, 30)),
+    ("a topic, offered at twice the bandwidth", Cell("topic", "quic", 1, 100)),
     ("a stream", Cell("stream", "tcp+udp", 10, 30)),
     ("a stream", Cell("stream", "tcp+udp", 100, 250)),
     ("a stream", Cell("stream", "quic", 100, 250)),
@@ -76,8 +76,8 @@ SHARES = [
 ]
 HANDLERS = Cell("handlers", "tcp+udp", 10, 30)
 DELAYS = [
-    ("a small call beside 64 callers of 60 kB", Cell("small", "tcp+udp", 10, 30)),
-    ("a topic at half of the link catches up after an outage of 3 s", Cell("outage", "tcp+udp", 10, 30)),
+    ("a small call while 64 callers send 60 kB each", Cell("small", "tcp+udp", 10, 30)),
+    ("a topic that uses half of the bandwidth catches up after an outage of 3 s", Cell("outage", "tcp+udp", 10, 30)),
 ]
 PATHS = [
     ("none", Cell("large-requests", "udp+tcp", 100, 1, Fault())),
@@ -86,14 +86,14 @@ PATHS = [
     ("MTU of 1,400, large replies", Cell("large-replies", "tls", 100, 1, Fault(mtu=1400))),
     ("MTU of 1,400, large replies", Cell("large-replies", "ws", 100, 1, Fault(mtu=1400))),
     ("MTU of 1,400, large replies", Cell("large-replies", "wss", 100, 1, Fault(mtu=1400))),
-    ("open flows die", Cell("large-requests", "quic", 100, 1, Fault(loss=1, spares_new_flows=True))),
-    ("open flows die", Cell("large-requests", "wt", 100, 1, Fault(loss=1, spares_new_flows=True))),
+    ("open connections are blocked", Cell("large-requests", "quic", 100, 1, Fault(loss=1, spares_new_flows=True))),
+    ("open connections are blocked", Cell("large-requests", "wt", 100, 1, Fault(loss=1, spares_new_flows=True))),
     ("all TCP is dropped", Cell("large-requests", "udp+tcp", 100, 1, Fault(loss=1, protocol=TCP))),
 ]
 # Nodes do not leave a route for its losses, so calls may fail here.
 LOSSY_PATHS = [
     (
-        "open TCP flows lose 10 %",
+        "open TCP connections lose 10 %",
         Cell("large-requests", "udp+tcp", 100, 1, Fault(loss=0.1, protocol=TCP, spares_new_flows=True)),
     ),
     ("UDP loses 30 %", Cell("large-requests", "quic+tcp", 100, 1, Fault(loss=0.3, protocol=UDP))),

@@ -84,7 +84,7 @@ class Fleet(Cluster):
         rest = await self.load()
         await self.partition()
         await self.end_zone("a third leaves", signal.SIGINT)
-        with self.step("it is replaced"):
+        with self.step("new nodes replace that third"):
             for index in self.zone:
                 self.start_node(index)
                 await asyncio.sleep(START_INTERVAL)
@@ -145,7 +145,7 @@ class Fleet(Cluster):
         await asyncio.sleep(FAULT_TIME)
         for loop in loops:
             loop.kill()
-        with self.step("at rest after starving"):
+        with self.step("recovery from CPU overload"):
             async with asyncio.timeout(self.timeout):
                 while await self.load() > 2 * rest or not all(map(self.is_complete, self.nodes.values())):
                     pass

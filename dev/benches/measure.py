@@ -63,7 +63,7 @@ def beside_serf(label: str, table: str, row: str, column: str) -> Headline:
 
 SUMMARY = [
     beside_serf("seconds for a broadcast among 100 nodes, p99", SPREAD, "at rest | {}", "p99, s"),
-    beside_serf("deliveries missing when 30 replaced nodes broadcast", SPREAD, "in an update | {}", "missing"),
+    beside_serf("deliveries missed in a rolling update of 30 of 100 nodes", SPREAD, "in an update | {}", "missing"),
     beside_serf("seconds until 10 nodes drop a killed process on a live host", KILL, "{} | 10", "mean, s"),
     beside_serf("seconds until 67 nodes have dropped a lost zone of 33", MANY, "a third is cut off | {}", "seconds"),
     beside_serf("seconds until 100 starting nodes know each other", MANY, "all start | {}", "seconds"),
