@@ -57,7 +57,7 @@ fn main() -> ExitCode {
 
 async fn run(options: Options, servers: Servers) -> Outcome {
     let client = &Client::join(&servers.tcp, &servers.secret).await?;
-    print_head("figure | way | median | ÷ the first way")?;
+    print_head("figure | variant | median | ÷ the first variant")?;
     let time = options.time;
     let echo = &servers.echo;
     #[cfg(feature = "tonic")]

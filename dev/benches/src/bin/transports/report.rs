@@ -14,7 +14,7 @@ use crate::{
 
 pub(crate) fn print_head() -> Outcome {
     report::print_head(
-        "case | sender and receiver | per second | lost, % | ÷ bare | ÷ our transport",
+        "case | sender and receiver | per second | lost, % | ÷ bare | ÷ our transport | CPU time, µs",
     )
 }
 
@@ -32,7 +32,8 @@ fn as_row(case: Case, rival: Rival, rounds: &Rounds<Rival, Sample>) -> String {
     let relative = |baseline| rounds.ratio_cell(rival, baseline, |sample| sample.rate);
     let to_bare = relative(case.first());
     let to_ours = if rival.is_endpoint() { relative(Rival::Ours) } else { "-".into() };
-    format!("| {case} | {name} | {rate} | {lost} | {to_bare} | {to_ours} |")
+    let cpu = two_digits(rounds.median(rival, |sample| sample.cpu) / 1000.0);
+    format!("| {case} | {name} | {rate} | {lost} | {to_bare} | {to_ours} | {cpu} |")
 }
 
 fn as_json(case: Case, rival: Rival, rounds: &Rounds<Rival, Sample>) -> String {
