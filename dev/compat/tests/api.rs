@@ -14,6 +14,7 @@ mod features;
 /// Stands for the code of all dependants, and is written by the program `record`.
 mod fixtures {
     mod v0_1;
+    mod v0_10;
     mod v0_2;
     mod v0_3;
     mod v0_4;
