@@ -11,6 +11,8 @@ use crate::{Link, rng::LinkRng};
 pub(crate) struct LinkModel {
     pub(crate) link: Link,
     pub(crate) is_partitioned: bool,
+    /// Whether stalled streams resume only at their next retransmission.
+    pub(crate) has_backoff: bool,
     rng: LinkRng,
     /// When the last byte has left, if the bandwidth is limited.
     free_at: Option<Instant>,
@@ -44,7 +46,7 @@ pub(crate) struct DatagramTransit {
 
 impl LinkModel {
     pub(crate) fn new(link: Link, rng: LinkRng) -> Self {
-        Self { link, is_partitioned: false, rng, free_at: None }
+        Self { link, is_partitioned: false, has_backoff: false, rng, free_at: None }
     }
 
     /// Whether the link lets no message pass.
@@ -63,6 +65,32 @@ impl LinkModel {
         StreamTransit { arrival: Arrival::At(arrival), delay }
     }
 
+    /// Sends `len` bytes of a stream that the link has blocked since `stalled_at`, if at all. Updates that time.
+    pub(crate) fn resume_stream(
+        &mut self,
+        stalled_at: &mut Option<Instant>,
+        now: Instant,
+        len: usize,
+    ) -> StreamTransit {
+        let transit = self.send_stream(now, len);
+        let Arrival::At(at) = transit.arrival else {
+            stalled_at.get_or_insert(now);
+            return transit;
+        };
+        let Some(since) = stalled_at.take() else { return transit };
+        let timeout = self.link.latency.saturating_mul(2).saturating_add(MIN_RETRANSMIT_TIMEOUT);
+        let wait = self.next_retransmission(since, timeout, now) - now;
+        StreamTransit {
+            arrival: Arrival::At(later(at, wait)),
+            delay: transit.delay.saturating_add(wait),
+        }
+    }
+
+    /// Returns when a dial that the link has blocked since `since` tries again.
+    pub(crate) fn next_dial(&self, since: Instant, now: Instant) -> Instant {
+        self.next_retransmission(since, DIAL_RETRANSMIT_TIMEOUT, now)
+    }
+
     /// Sends a datagram of `len` bytes. Returns `None` if it is lost.
     pub(crate) fn send_datagram(&mut self, now: Instant, len: usize) -> Option<DatagramTransit> {
         if self.is_partitioned || MAX_QUEUEING_DELAY < self.queueing_delay(now) {
@@ -77,6 +105,20 @@ impl LinkModel {
         let arrival = later(self.propagate(left), delay);
         let is_doubled = self.rng.chance(self.link.duplicate);
         Some(DatagramTransit { arrival, delay, copy: is_doubled.then(|| self.propagate(left)) })
+    }
+
+    fn next_retransmission(&self, since: Instant, mut timeout: Duration, now: Instant) -> Instant {
+        if !self.has_backoff {
+            return now;
+        }
+        let mut at = since;
+        loop {
+            at += timeout.min(MAX_RETRANSMIT_TIMEOUT);
+            if at >= now {
+                return at;
+            }
+            timeout = timeout.saturating_mul(2);
+        }
     }
 
     fn retransmissions(&mut self) -> Duration {
@@ -137,6 +179,10 @@ const MAX_RETRANSMISSIONS: u32 = 64;
 const MIN_REORDER_DELAY: Duration = Duration::from_millis(10);
 /// The minimum retransmission timeout of Linux.
 const MIN_RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
+/// The maximum retransmission timeout of Linux.
+const MAX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(120);
+/// The retransmission timeout of TCP before it knows the round-trip time.
+const DIAL_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 #[cfg(test)]

@@ -61,6 +61,7 @@ struct Inner {
 #[derive(Default)]
 struct Links {
     default: Link,
+    has_backoff: bool,
     /// The links by sender, then by receiver.
     by_sender: BTreeMap<Arc<str>, BTreeMap<Arc<str>, LinkEntry>>,
 }
@@ -165,6 +166,21 @@ impl Network {
         self.heal(other, one);
     }
 
+    /// Sets whether streams and their dials resume after a partition as TCP does: each at its own next
+    /// retransmission. By default, all resume as soon as the partition heals.
+    ///
+    /// The timeout of a stream begins with its first blocked message, at 200 ms plus twice the latency. That of a
+    /// dial begins at 1 s. Both double with each retransmission, up to 120 s. So a new stream can overtake an old one.
+    ///
+    /// Blocked messages count as in flight once the partition heals, so a second partition does not hold them again.
+    pub fn set_retransmission_backoff(&self, is_enabled: bool) {
+        let mut links = self.links();
+        links.has_backoff = is_enabled;
+        for entry in links.by_sender.values().flat_map(BTreeMap::values) {
+            entry.link.lock().model.has_backoff = is_enabled;
+        }
+    }
+
     /// Records events from now on, at most `capacity` at a time. 0 stops the recording.
     ///
     /// Recorded events that were not taken are discarded. While the record is full, further events
@@ -219,15 +235,16 @@ impl Network {
         let is_known =
             links.by_sender.get(from).is_some_and(|by_receiver| by_receiver.contains_key(to));
         if !is_known {
-            let entry = self.new_link_entry(links.default, from.into(), to.into());
+            let entry = self.new_link_entry(links, from.into(), to.into());
             links.by_sender.entry(from.into()).or_default().insert(to.into(), entry);
         }
         let by_receiver = links.by_sender.get_mut(from).expect("invariant: the row was made above");
         by_receiver.get_mut(to).expect("invariant: the cabling was made above")
     }
 
-    fn new_link_entry(&self, link: Link, from: Arc<str>, to: Arc<str>) -> LinkEntry {
-        let model = LinkModel::new(link, LinkRng::new(self.0.seed, &from, &to));
+    fn new_link_entry(&self, links: &Links, from: Arc<str>, to: Arc<str>) -> LinkEntry {
+        let mut model = LinkModel::new(links.default, LinkRng::new(self.0.seed, &from, &to));
+        model.has_backoff = links.has_backoff;
         let shared_link = Arc::new(SharedLink::new(from, to, self.0.log.clone(), model));
         shared_link.shape(&self.0.shaper);
         LinkEntry { link: shared_link, is_default: true }

@@ -49,6 +49,10 @@ struct PipeState {
     is_ended: bool,
     /// Once the reader is dropped: when the writer learns of it.
     reader_gone: Option<Arrival>,
+    /// Since when the link blocks the messages.
+    stalled_at: Option<Instant>,
+    /// Since when the link back blocks the notice that the reader is dropped.
+    notice_stalled_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -174,7 +178,7 @@ impl Pipe {
         if state.is_ended {
             return;
         }
-        let notice = link_state.model.send_stream(now, 0).arrival;
+        let notice = link_state.model.resume_stream(&mut state.notice_stalled_at, now, 0).arrival;
         if notice == Arrival::Held {
             let pipe: Weak<Self> = Arc::downgrade(self);
             link_state.stall(Stalled::Notice(pipe));
@@ -232,7 +236,8 @@ impl Pipe {
             return;
         }
         let before = state.arrival_before(state.queue.len(), now);
-        let arrival = self.schedule(&mut link_state.model, payload.len(), now).max(before);
+        let model = &mut link_state.model;
+        let arrival = self.schedule(model, &mut state.stalled_at, payload.len(), now).max(before);
         if arrival == Arrival::Held && before != Arrival::Held {
             self.note(now, EventKind::Held);
             let pipe: Weak<Self> = Arc::downgrade(self);
@@ -243,8 +248,14 @@ impl Pipe {
         }
     }
 
-    fn schedule(&self, model: &mut LinkModel, len: usize, now: Instant) -> Arrival {
-        let transit = model.send_stream(now, len);
+    fn schedule(
+        &self,
+        model: &mut LinkModel,
+        stalled_at: &mut Option<Instant>,
+        len: usize,
+        now: Instant,
+    ) -> Arrival {
+        let transit = model.resume_stream(stalled_at, now, len);
         if !transit.delay.is_zero() {
             self.note(now, EventKind::Delayed { by: transit.delay });
         }
@@ -258,18 +269,20 @@ impl Pipe {
 
 impl Stallable for Pipe {
     fn release_queue(&self, model: &mut LinkModel, now: Instant) {
-        let mut state = self.lock();
+        let state = &mut *self.lock();
         let first = state.queue.partition_point(|entry| entry.arrival < Arrival::Held);
         let mut before = state.arrival_before(first, now);
         for entry in state.queue.range_mut(first..) {
-            entry.arrival = self.schedule(model, entry.payload.len(), now).max(before);
+            entry.arrival =
+                self.schedule(model, &mut state.stalled_at, entry.payload.len(), now).max(before);
             before = entry.arrival;
         }
         self.readable.notify_one();
     }
 
     fn release_notice(&self, model: &mut LinkModel, now: Instant) {
-        self.lock().reader_gone = Some(model.send_stream(now, 0).arrival);
+        let mut state = self.lock();
+        state.reader_gone = Some(model.resume_stream(&mut state.notice_stalled_at, now, 0).arrival);
         self.writable.notify_one();
     }
 }
@@ -283,8 +296,12 @@ impl SendBuffer for Pipe {
         state.unsent.front().map(Payload::len)
     }
 
-    fn is_blocked(&self) -> bool {
-        self.link.lock().model.is_blocked()
+    fn stall_if_blocked(&self) -> bool {
+        let is_blocked = self.link.lock().model.is_blocked();
+        if is_blocked {
+            self.lock().stalled_at.get_or_insert_with(Instant::now);
+        }
+        is_blocked
     }
 
     fn wake(&self) {

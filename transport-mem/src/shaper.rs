@@ -34,8 +34,8 @@ pub(crate) struct Ports {
 pub(crate) trait SendBuffer: Send + Sync {
     /// Sends the first message over its link. Returns the length of the next one.
     fn send_first(self: Arc<Self>, at: Instant) -> Option<usize>;
-    /// Whether its link lets no message pass.
-    fn is_blocked(&self) -> bool;
+    /// Returns whether its link lets no message pass, and notes since when.
+    fn stall_if_blocked(&self) -> bool;
     /// Makes the reader compute its wait again.
     fn wake(&self);
 }
@@ -88,7 +88,7 @@ impl Shaper {
     /// Takes note that a limit or a link has changed.
     pub(crate) fn refresh(&mut self) {
         for flow in &mut self.flows {
-            flow.rate = (!flow.buffer.is_blocked()).then_some(0.0);
+            flow.rate = (!flow.buffer.stall_if_blocked()).then_some(0.0);
             flow.buffer.wake();
         }
         self.assign_rates();
@@ -96,7 +96,7 @@ impl Shaper {
 
     /// Adds a stream whose buffer was empty, and now begins with a message of `len` bytes.
     pub(crate) fn add(&mut self, buffer: Arc<dyn SendBuffer>, ports: Ports, len: usize) {
-        let rate = (!buffer.is_blocked()).then_some(0.0);
+        let rate = (!buffer.stall_if_blocked()).then_some(0.0);
         buffer.wake();
         self.flows.push(Flow { buffer, ports, remaining: len as f64, rate });
         self.assign_rates();

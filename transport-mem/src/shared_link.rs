@@ -110,6 +110,7 @@ impl SharedLink {
 
     /// Waits while an empty message crosses the link.
     pub(crate) async fn transit(&self) {
+        let since = Instant::now();
         loop {
             // Created before the check of the model, so that no change in between is missed.
             let opened = self.opened.notified();
@@ -118,6 +119,10 @@ impl SharedLink {
                 Arrival::At(at) if at <= Instant::now() => return,
                 Arrival::At(at) => return sleep_until(at).await,
                 Arrival::Held => opened.await,
+            }
+            let retry_at = self.lock().model.next_dial(since, Instant::now());
+            if retry_at > Instant::now() {
+                sleep_until(retry_at).await;
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Tests of partitions.
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
 use rumormill_transport_api::{Delivery, Listener, Reader, Target, Transport};
 use rumormill_transport_mem::{Link, Network};
@@ -162,4 +162,47 @@ async fn a_partition_of_a_host_from_itself_heals() {
     assert_eq!(recv(&mut dialed).await.unwrap(), ["back"]);
     assert_cut(recv(&mut dialed).await);
     assert_cut(send(&mut dialed, ["more"]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_backoff_each_stream_resumes_at_its_own_retransmission() {
+    for uplink in [None, Some(NonZeroU64::MAX)] {
+        let network = Network::new(1);
+        network.set_uplink("a", uplink);
+        let (mut early, mut from_early) = streams(&network).await;
+        let (mut late, mut from_late) = streams(&network).await;
+        let (mut idle, mut from_idle) = streams(&network).await;
+        network.set_retransmission_backoff(true);
+        let start = Instant::now();
+        network.partition("a", "b");
+        send(&mut early, ["one"]).await.unwrap();
+        sleep_until(start + 1500 * MS).await;
+        send(&mut late, ["late"]).await.unwrap();
+        sleep_until(start + 2000 * MS).await;
+        network.heal("a", "b");
+        send(&mut early, ["two"]).await.unwrap();
+        send(&mut idle, ["idle"]).await.unwrap();
+
+        assert_eq!(recv_timed(&mut from_idle, 1, start).await, [(2000 * MS, "idle".into())]);
+        assert_eq!(recv_timed(&mut from_late, 1, start).await, [(2100 * MS, "late".into())]);
+        let expected = [(3000 * MS, "one".into()), (3000 * MS, "two".into())];
+        assert_eq!(recv_timed(&mut from_early, 2, start).await, expected);
+        send(&mut late, ["again"]).await.unwrap();
+        assert_eq!(recv_timed(&mut from_late, 1, start).await, [(3000 * MS, "again".into())]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_backoff_a_dial_resumes_at_its_retransmission() {
+    for (from, to) in [("a", "b"), ("b", "a")] {
+        let network = Network::new(1);
+        network.set_retransmission_backoff(true);
+        network.partition(from, to);
+        let start = Instant::now();
+        tokio::join!(streams(&network), async {
+            sleep_until(start + 1100 * MS).await;
+            network.heal(from, to);
+        });
+        assert_eq!(start.elapsed(), 3000 * MS);
+    }
 }
