@@ -256,7 +256,7 @@ pub use parts::{
     tuning::{request_buffer_size, request_option},
 };
 #[doc(hidden)]
-pub use parts::{frame::poll_write_each, option_table};
+pub use parts::{dial_ports, frame::poll_write_each, option_table};
 
 // Tools that all crates share.
 #[doc(hidden)]

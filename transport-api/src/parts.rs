@@ -1,5 +1,7 @@
 //! Parts that transports are built from. The contract requires none of them.
 
+#[doc(hidden)]
+pub mod dial_ports;
 pub(crate) mod host_port;
 pub(crate) mod ip;
 pub(crate) mod ip_network;
