@@ -14,7 +14,7 @@ use crate::{
     failure,
     shared_connection::SharedConnection,
     socket::{Socket, addr, source_towards},
-    sockets::any_port_towards,
+    sockets::{SocketLease, any_port_towards},
     streams::conn,
 };
 
@@ -63,8 +63,7 @@ async fn open(
     let context = Arc::new(DialContext {
         inner: inner.clone(),
         target: target.clone(),
-        // QUIC finds the MTU by itself, so a new flow is the only remedy for any fault.
-        needs_new_port: fault.is_some() && socket.is_none(),
+        fault,
         socket,
         host_port,
         early: early.clone(),
@@ -89,7 +88,7 @@ struct DialContext {
     inner: Arc<Inner>,
     target: Target,
     socket: Option<Arc<Socket>>,
-    needs_new_port: bool,
+    fault: Option<PathFault>,
     host_port: HostPort,
     early: Option<Arc<EarlyRequest>>,
 }
@@ -102,28 +101,30 @@ async fn connect(
     let target = &context.target;
     let host = context.host_port.certificate_name();
     let server_name = context.inner.tls.server_name(target, &host, remote)?;
-    let socket = context.socket_for(remote)?;
+    let (socket, lease) = context.socket_for(remote)?;
     let expect = target.expect.clone();
     let key = ConnKey { remote, expect, server_name: server_name.into() };
     let outcome = tokio::select! {
         biased;
-        outcome = socket.conn_cache().get(&key, || begin(&context, &socket, &key)) => outcome?,
+        outcome = socket.conn_cache().get(&key, || begin(&context, &socket, lease, &key)) => outcome?,
         // An endpoint checks a silent peer from its listener's socket. Other dials send no probes,
         // which would take the few errors that the peer's machine sends.
         source = closed_port::refusal(remote), if context.socket.is_some() => {
             return Err(Error::no_listener(&target.addr, source));
         }
     };
-    if context.needs_new_port && outcome.is_ok() {
-        context.inner.sockets.replace_dial_socket(socket);
-    }
     match outcome {
         Ok(connection) => Ok((connection, key.server_name)),
         Err(error) => Err(failure::of_dial(&target.addr, &error)),
     }
 }
 
-fn begin(context: &DialContext, socket: &Socket, key: &ConnKey) -> Result<Arc<Attempt>> {
+fn begin(
+    context: &DialContext,
+    socket: &Socket,
+    lease: Option<SocketLease>,
+    key: &ConnKey,
+) -> Result<Arc<Attempt>> {
     let local = source_towards(socket.local(), key.remote).map_err(|source| {
         let source = interface_error(key.remote, source);
         Error::Unreachable { addr: context.target.addr.clone(), source }
@@ -138,7 +139,8 @@ fn begin(context: &DialContext, socket: &Socket, key: &ConnKey) -> Result<Arc<At
     let local = addr(local)?;
     let full_mtu_hosts = full_mtu_hosts.clone();
     let mtu = settings.mtu;
-    let share = move |connection| SharedConnection::dialled(connection, local, full_mtu_hosts, mtu);
+    let share =
+        move |connection| SharedConnection::dialled(connection, local, lease, full_mtu_hosts, mtu);
     Ok(match context.early.clone() {
         Some(early) => Attempt::begin(early.connect(connecting), settings.handshake, share),
         None => Attempt::begin(connecting, settings.handshake, share),
@@ -146,21 +148,15 @@ fn begin(context: &DialContext, socket: &Socket, key: &ConnKey) -> Result<Arc<At
 }
 
 impl DialContext {
-    fn socket_for(&self, remote: SocketAddr) -> Result<Arc<Socket>> {
-        match &self.socket {
-            Some(socket) => Ok(socket.clone()),
-            None => {
-                let Inner { settings, resets, sockets, .. } = &*self.inner;
-                let open =
-                    || Socket::open(any_port_towards(remote), settings, settings.mtu, resets, None);
-                let socket = if self.needs_new_port {
-                    sockets.fresh_socket(remote, open)
-                } else {
-                    sockets.dial_socket(remote, open)
-                };
-                socket.map_err(|source| self.socket_error(source))
-            }
+    fn socket_for(&self, remote: SocketAddr) -> Result<(Arc<Socket>, Option<SocketLease>)> {
+        if let Some(socket) = &self.socket {
+            return Ok((socket.clone(), None));
         }
+        let Inner { settings, resets, sockets, .. } = &*self.inner;
+        let open = || Socket::open(any_port_towards(remote), settings, settings.mtu, resets, None);
+        let lease = sockets.dial_socket(remote, self.fault, open);
+        let lease = lease.map_err(|source| self.socket_error(source))?;
+        Ok((lease.socket().clone(), Some(lease)))
     }
 
     fn socket_error(&self, source: io::Error) -> Error {

@@ -18,7 +18,8 @@
 //!   of the old one go on.
 //! - **The dialer sends first**: the listener does not see a conn before its first message.
 //! - **Sockets**: a listener has one. [`Target::from`] names a listener to dial from. All other
-//!   dials of an instance share one socket per address family, which the first dial opens.
+//!   dials of an instance share one socket per address family, which the first dial opens. A redial
+//!   opens another one only if its address has used all that are open within the last three minutes.
 //! - **Closing**: each direction ends by itself ([`End::Half`](rumormill_transport_api::End)), and
 //!   the reader returns `Cut` if the writer was dropped without `close`. `close` waits until the
 //!   peer's QUIC stack has acknowledged everything, whatever the peer's program does. A dialled

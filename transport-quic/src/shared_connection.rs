@@ -19,6 +19,7 @@ use tokio::{sync::Notify, time::timeout};
 
 use crate::{
     failure::GONE, full_mtu_hosts::FullMtuHosts, initial_conns::INITIAL_CONNS, silence::Silence,
+    sockets::SocketLease,
 };
 
 /// A QUIC connection. The halves of its conns share it in an `Arc`. [`Origin`] says what happens
@@ -44,7 +45,7 @@ enum Origin {
     /// Its driver is notified, which may accept further conns on it.
     Accepted(Arc<Notify>),
     /// It is closed. `maximum` is its [`Settings::mtu`](crate::Settings::mtu).
-    Dialled { full_mtu_hosts: Arc<FullMtuHosts>, maximum: u16 },
+    Dialled { full_mtu_hosts: Arc<FullMtuHosts>, maximum: u16, _lease: Option<SocketLease> },
 }
 
 impl SharedConnection {
@@ -55,10 +56,11 @@ impl SharedConnection {
     pub(crate) fn dialled(
         connection: Connection,
         local: Addr,
+        lease: Option<SocketLease>,
         full_mtu_hosts: Arc<FullMtuHosts>,
         maximum: u16,
     ) -> Self {
-        Self::new(connection, local, Origin::Dialled { full_mtu_hosts, maximum })
+        Self::new(connection, local, Origin::Dialled { full_mtu_hosts, maximum, _lease: lease })
     }
 
     fn new(connection: Connection, local: Addr, origin: Origin) -> Self {
@@ -170,7 +172,7 @@ impl Drop for SharedConnection {
             Origin::Accepted(idle) => idle.notify_one(),
             // This loses nothing: a closed writer has waited for the peer's acknowledgement, and
             // any other is cut.
-            Origin::Dialled { full_mtu_hosts, maximum } => {
+            Origin::Dialled { full_mtu_hosts, maximum, .. } => {
                 full_mtu_hosts.learn(&self.connection, *maximum);
                 self.connection.close(GONE, b"");
             }

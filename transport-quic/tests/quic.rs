@@ -12,5 +12,6 @@ mod many_peers;
 mod names;
 mod network_faults;
 mod peer_identity;
+mod redials;
 mod sharing;
 mod turns;

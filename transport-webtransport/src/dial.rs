@@ -20,6 +20,7 @@ use crate::{
     http3::{ControlStreams, cut, open_stream},
     request::{refused, url},
     session::Session,
+    sockets::SocketLease,
     verifier::Verifier,
 };
 
@@ -38,7 +39,7 @@ pub(crate) async fn dial(
     let request = ConnectRequest::new(url(addr, &host_port, &settings)?);
     let unreachable = |source| Error::Unreachable { addr: addr.clone(), source };
     let attempt = async {
-        let connection = connect(inner, addr, &host_port, &settings, fault).await?;
+        let (connection, lease) = connect(inner, addr, &host_port, &settings, fault).await?;
         let local = local_addr(&connection)?;
         let opened = open_session(connection, &request, &settings).await;
         // A connection that ends during the handshake leaves nothing to cut.
@@ -47,7 +48,7 @@ pub(crate) async fn dial(
             error => error,
         })?;
         Ok(conn(
-            session,
+            session.with_lease(lease),
             stream,
             local,
             addr.clone(),
@@ -68,7 +69,7 @@ async fn connect(
     host_port: &HostPort,
     settings: &Settings,
     fault: Option<PathFault>,
-) -> Result<Connection> {
+) -> Result<(Connection, SocketLease)> {
     let verifier = Arc::new(Verifier::new(addr, settings)?);
     let config = config::client(verifier.clone().config()?, settings)?;
     let remotes = HostPort::resolve_to_dial(addr).await?;
@@ -83,21 +84,13 @@ async fn connect(
         let verifier = verifier.clone();
         async move {
             let failed = |source| Error::io(format!("dialling {addr}"), source);
-            let socket = if fault.is_some() {
-                inner.fresh_sockets.towards(remote)
-            } else {
-                inner.sockets.towards(remote)
-            };
-            let socket = socket.map_err(failed)?;
-            let connecting = socket.connect_with(config, remote, &name);
+            let lease = inner.sockets.towards(remote, fault).map_err(failed)?;
+            let connecting = lease.socket().connect_with(config, remote, &name);
             let connecting = connecting.map_err(|error| invalid(&addr, error))?;
             let connection = connecting.await.map_err(|error| {
                 verifier.error(&addr).unwrap_or_else(|| handshake_failed(&addr, error))
             })?;
-            if fault.is_some() {
-                inner.sockets.replace(remote, socket);
-            }
-            Ok(connection)
+            Ok((connection, lease))
         }
     })
     .await

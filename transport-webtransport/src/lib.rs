@@ -43,6 +43,9 @@
 //! dialers first validate their address. Headers of HTTP have at most 16 KiB. A peer can make this side
 //! hold at most 2 MiB that no reader has taken, 4 MiB that it does not acknowledge, 1 MiB of datagrams in
 //! each direction, and the buffers of the framing. The number of conns is limited by the caller.
+//!
+//! Dials share one socket per address family. A redial opens another one only if its address has used all
+//! that are open within the last three minutes.
 
 mod dial;
 mod incoming;
@@ -79,11 +82,7 @@ use rumormill_transport_api::{
 };
 use rumormill_web_listener::WebCertificate;
 
-use crate::{
-    own_certificates::OwnCertificates,
-    sockets::{DialSockets, FreshSockets},
-    verifier::Verifier,
-};
+use crate::{own_certificates::OwnCertificates, sockets::DialSockets, verifier::Verifier};
 
 /// A conn over WebTransport.
 pub type WtConn = Conn<WtReader, WtWriter>;
@@ -135,7 +134,6 @@ struct Inner {
     certificates: OwnCertificates,
     expiry: ExpiryMonitor,
     sockets: DialSockets,
-    fresh_sockets: FreshSockets,
 }
 
 impl WebTransport {

@@ -10,7 +10,7 @@ use std::{
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, StoppedError, VarInt};
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
-use crate::http3::ControlStreams;
+use crate::{http3::ControlStreams, sockets::SocketLease};
 
 /// The only session of its connection, which is closed when the last half of the conn is dropped.
 pub(crate) struct Session {
@@ -21,6 +21,8 @@ pub(crate) struct Session {
     response: Mutex<RecvStream>,
     /// How the peer has ended the session, as far as [`poll_end`](Self::poll_end) has seen.
     end: OnceLock<SessionEnd>,
+    /// `None` if the session was accepted.
+    _lease: Option<SocketLease>,
 }
 
 /// How a peer has ended the session.
@@ -43,7 +45,13 @@ impl Session {
             request: Mutex::new(request),
             response: Mutex::new(response),
             end: OnceLock::new(),
+            _lease: None,
         }
+    }
+
+    pub(crate) fn with_lease(mut self, lease: SocketLease) -> Self {
+        self._lease = Some(lease);
+        self
     }
 
     pub(crate) fn connection(&self) -> &Connection {

@@ -7,53 +7,32 @@ use std::{
     pin::pin,
     sync::Arc,
     task::{Context, Poll, Waker},
-    time::Duration,
 };
 
 use quinn::{Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
-use rumormill_transport_api::{request_buffer_size, sync::Mutex};
+use rumormill_transport_api::{
+    PathFault,
+    dial_ports::{DialPorts, Lease},
+    request_buffer_size,
+};
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::time::Instant;
 
-/// The sockets that only dial, one for each family of addresses. The first dial that needs one opens it.
+/// The sockets that only dial.
 #[derive(Debug, Default)]
-pub(crate) struct DialSockets {
-    v4: Mutex<Option<Endpoint>>,
-    v6: Mutex<Option<Endpoint>>,
-}
+pub(crate) struct DialSockets(DialPorts<Endpoint>);
 
-/// The sockets of the latest redials. One fault often stalls the connections to many peers, which then share them.
-#[derive(Debug, Default)]
-pub(crate) struct FreshSockets(Mutex<Option<(Instant, DialSockets)>>);
-
-impl FreshSockets {
-    /// Returns a socket for dials to `remote`, whose port was not in use a moment ago.
-    pub(crate) fn towards(&self, remote: SocketAddr) -> io::Result<Endpoint> {
-        let mut fresh = self.0.lock();
-        fresh.take_if(|(since, _)| since.elapsed() >= MAX_FRESH_AGE);
-        let (_, sockets) = fresh.get_or_insert_with(|| (Instant::now(), DialSockets::default()));
-        sockets.towards(remote)
-    }
-}
+/// Keeps a socket that only dials available for further dials.
+pub(crate) type SocketLease = Lease<Endpoint>;
 
 impl DialSockets {
-    /// Returns the socket for dials to `remote`.
-    pub(crate) fn towards(&self, remote: SocketAddr) -> io::Result<Endpoint> {
-        let mut socket = self.slot(remote).lock();
+    /// Returns the socket for a dial of `remote`, which has a new flow after a `fault`.
+    pub(crate) fn towards(
+        &self,
+        remote: SocketAddr,
+        fault: Option<PathFault>,
+    ) -> io::Result<SocketLease> {
         // A socket whose runtime was shut down does not work in the next one.
-        if let Some(endpoint) = socket.as_ref().filter(|endpoint| is_driven(endpoint)) {
-            return Ok(endpoint.clone());
-        }
-        Ok(socket.insert(open_towards(remote)?).clone())
-    }
-
-    /// Lets later dials use a socket that has reached `remote`. The former one is closed with its last connection.
-    pub(crate) fn replace(&self, remote: SocketAddr, socket: Endpoint) {
-        *self.slot(remote).lock() = Some(socket);
-    }
-
-    fn slot(&self, remote: SocketAddr) -> &Mutex<Option<Endpoint>> {
-        if remote.is_ipv4() { &self.v4 } else { &self.v6 }
+        self.0.lease(remote, fault, is_driven, || open_towards(remote))
     }
 }
 
@@ -87,6 +66,3 @@ pub(crate) fn open(at: SocketAddr, server: Option<ServerConfig>) -> io::Result<E
 
 /// The size of both buffers of the kernel, in bytes. A system with a lower limit gets less.
 const KERNEL_BUFFER: usize = 2 << 20;
-
-/// How long redials share a new socket. By default, an endpoint takes longer to notice that this one stalls, too.
-const MAX_FRESH_AGE: Duration = Duration::from_millis(1500);

@@ -6,3 +6,4 @@ mod certificates;
 mod conformance;
 mod datagram_conformance;
 mod http3;
+mod redials;
