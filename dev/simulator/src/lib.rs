@@ -16,6 +16,7 @@ pub mod services;
 pub mod soak;
 
 mod counts;
+mod fault_log;
 mod sweep;
 mod transition;
 

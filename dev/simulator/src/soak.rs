@@ -16,7 +16,10 @@ use rumormill::{
 };
 use tokio::time::{Instant, sleep_until};
 
-use crate::soak::host::{Host, key, pass};
+use crate::{
+    fault_log::MAX_OUTAGE,
+    soak::host::{Host, key, pass},
+};
 
 pub use report::{Report, Stage};
 
@@ -78,6 +81,7 @@ struct Run {
 impl Run {
     async fn start(soak: Soak) -> Self {
         let cluster = Cluster::new(soak.seed).with_transports(Transports::Both);
+        cluster.network().set_retransmission_backoff(true);
         let (stayers, report, began) = (Vec::new(), Report::default(), Instant::now());
         let mut run = Self { soak, cluster, began, issuer: 0, stayers, report };
         for number in 0..STAYERS {
@@ -149,13 +153,24 @@ impl Run {
         let paused = &names[(stage % STAYERS) as usize];
         let others = || names.iter().filter(|name| *name != paused);
         others().for_each(|other| self.cluster.network().partition_both(paused, other));
-        for _ in 0..if stage.is_multiple_of(2) { 30 } else { 3 } {
+        let missing_before = self.missing_messages();
+        let seconds = if stage.is_multiple_of(2) { 30 } else { MAX_OUTAGE.as_secs() };
+        for _ in 0..seconds {
             self.send_between_stayers();
             pass(Duration::from_secs(1)).await;
         }
         others().for_each(|other| self.cluster.network().heal_both(paused, other));
         pass(4 * SETTLE_TIME).await;
         self.check_requests("after a pause").await;
+        if seconds > MAX_OUTAGE.as_secs() {
+            let lost = self.missing_messages().saturating_sub(missing_before);
+            // In each second, one message is from that node, and one is for it.
+            self.report.allowed_losses += lost.min(2 * seconds);
+        }
+    }
+
+    fn missing_messages(&self) -> u64 {
+        self.report.sent.saturating_sub(self.stayers.iter().map(Host::received).sum())
     }
 
     /// Has a node join, exchange messages, and leave or crash. Returns the bytes that it has received

@@ -70,6 +70,7 @@ pub fn checks() -> Vec<Box<dyn Check>> {
         Box::new(conflicts::Conflicts::default()),
         Box::new(Stateless("convergence after calm", membership::all_agree)),
         Box::new(messages::AtMostOnce::default()),
+        Box::new(messages::Losses::default()),
         Box::new(detection::Detection::default()),
         Box::new(Stateless("no false failure in calm", membership::running_is_not_failed)),
         Box::new(Stateless("never dead in its own eyes", membership::none_reports_itself)),

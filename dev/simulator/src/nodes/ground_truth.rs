@@ -10,9 +10,12 @@ use rumormill_gossip::{Config, Event, MemberStatus, Version};
 use rumormill_transport_api::NodeId;
 use rumormill_transport_mem::Link;
 
-use crate::nodes::{
-    log::{Cluster, ExitReason, LogEntry, LogEvent, MemberView, ProcessId, START_MILLIS},
-    scenario::{NodeIndex, Scenario, Step},
+use crate::{
+    fault_log::FaultLog,
+    nodes::{
+        log::{Cluster, ExitReason, LogEntry, LogEvent, MemberView, ProcessId, START_MILLIS},
+        scenario::{NodeIndex, Scenario, Step},
+    },
 };
 
 /// The real state at one moment of a run.
@@ -25,6 +28,7 @@ pub struct GroundTruth {
     /// When a process first listed a member with this epoch.
     epochs: BTreeMap<(NodeId, u64), Duration>,
     network: NetworkState,
+    faults: FaultLog,
     /// Whether at some time no more processes ran than had crashed.
     had_crashed_majority: bool,
     is_over: bool,
@@ -72,6 +76,7 @@ impl GroundTruth {
                 link: scenario.link,
                 calm_since: None,
             },
+            faults: FaultLog::new(scenario.link),
             had_crashed_majority: false,
             is_over: false,
         };
@@ -126,6 +131,7 @@ impl GroundTruth {
     }
 
     fn step(&mut self, step: &Step) {
+        self.faults.add(self.now, step);
         let network = &mut self.network;
         match step {
             Step::Partition(_) | Step::PartitionOneWay { .. } => network.partitions += 1,
@@ -153,6 +159,10 @@ impl GroundTruth {
         let is_calm = is_clear && is_reliable(link, &self.config);
         let since = is_calm.then(|| self.network.calm_since.unwrap_or(self.now));
         self.network.calm_since = since;
+    }
+
+    pub(crate) fn faults(&self) -> &FaultLog {
+        &self.faults
     }
 
     /// Returns the time of the last entry.

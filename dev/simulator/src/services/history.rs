@@ -10,6 +10,7 @@ use rumormill::{protocol::ErrorKind, state::Removal};
 
 use crate::{
     Counts,
+    fault_log::FaultLog,
     nodes::{Bandwidth, Flood, NodeIndex, ProcessId},
 };
 
@@ -17,6 +18,7 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
     pub(super) is_orderly: bool,
+    pub(super) faults: FaultLog,
     /// `None` unless the scenario is loaded.
     pub(super) load: Option<Load>,
     /// The traffic of the running nodes up to the last operations.
@@ -306,6 +308,17 @@ impl History {
         let last = self.processes[&process].changes.iter().rfind(|change| change.node == node);
         let leave = last.filter(|change| change.removal == Some(Removal::Left));
         leave.and_then(|change| change.old?.version).is_some_and(|(left, _)| Some(&left) == newest)
+    }
+
+    /// Whether this is a `Lost` that no fault between the two nodes explains.
+    pub(super) fn is_needless_loss(
+        &self,
+        from: ProcessId,
+        to: NodeIndex,
+        at: Duration,
+        error: Option<ErrorKind>,
+    ) -> bool {
+        error == Some(ErrorKind::Lost) && !self.faults.allows_loss([from.node_index, to], at..at)
     }
 
     /// Whether a process had crashed or begun to leave at that time.

@@ -20,6 +20,7 @@ use tokio::{
 };
 
 use crate::{
+    fault_log::FaultLog,
     nodes::{
         Bandwidth, CrashKind, NodeIndex, ProcessId, RestartAddr, Scenario, Step,
         clocks::Clocks,
@@ -133,12 +134,14 @@ impl<'a> Runner<'a> {
     }
 
     async fn run_steps(&mut self) {
+        self.run.history().faults = FaultLog::new(self.scenario.link);
         for index in 0..self.scenario.nodes {
             self.start(index, name(index)).await;
         }
         for (at, step) in &self.scenario.steps {
             sleep_until(self.began + *at).await;
             self.run_step(step).await;
+            self.run.history().faults.add(self.run.now(), step);
         }
     }
 

@@ -15,6 +15,8 @@ pub struct Report {
     pub received: u64,
     /// The messages that their senders have counted as dropped or uncertain.
     pub counted_losses: u64,
+    /// The messages that were lost while their sender or recipient was cut off for long.
+    pub allowed_losses: u64,
     /// The joins and requests that have failed, with their reasons.
     pub failures: Vec<String>,
 }
@@ -39,13 +41,17 @@ pub struct Stage {
 }
 
 impl Report {
-    /// Returns what went wrong: failed joins and requests, messages that were lost without being
+    /// Returns what went wrong: failed joins and requests, messages that were lost without a long outage or without being
     /// counted, former members that accumulate, and joins that grow although the members do not.
     pub fn violations(&self) -> Vec<String> {
         let mut violations = self.failures.clone();
         let Self { sent, received, counted_losses, .. } = *self;
         if received > sent || sent - received > counted_losses {
             violations.push(format!("{sent} sent, {received} received, {counted_losses} counted"));
+        }
+        let needless = sent.saturating_sub(received + self.allowed_losses);
+        if needless > 0 {
+            violations.push(format!("{needless} messages were lost without a long outage"));
         }
         let is_large = |stage: &&Stage| {
             stage.failed.max(stage.left) > MAX_FORMER

@@ -97,6 +97,13 @@ fn two_steps_that_do_not_follow() {
 }
 
 #[test]
+fn a_message_that_is_lost_without_a_fault() {
+    check_detects("losses have a cause", &CALM, |log| {
+        log.remove(last(log, |event| matches!(event, LogEvent::Received { .. })));
+    });
+}
+
+#[test]
 fn a_failure_without_suspicion() {
     let is_suspicion = |event: &LogEvent| {
         matches!(event, LogEvent::MemberEvent { event: Event::Suspected { .. }, .. })

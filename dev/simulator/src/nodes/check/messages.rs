@@ -1,6 +1,9 @@
-//! Checks that messages arrive at most once, and that endpoints count them rightly.
+//! Checks that messages arrive at most once, that losses have a cause, and that endpoints count them rightly.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use rumormill_endpoint::{Class, Snapshot};
 
@@ -41,6 +44,51 @@ impl Check for AtMostOnce {
             }
             _ => Ok(()),
         }
+    }
+}
+
+/// A message to a live member arrives, unless a process ends or a fault lasts long.
+#[derive(Debug, Default)]
+pub(crate) struct Losses {
+    /// The messages that have not arrived, with the process that they are for, and when they were sent.
+    missing: BTreeMap<MessageId, (ProcessId, Duration)>,
+}
+
+impl Check for Losses {
+    fn name(&self) -> &'static str {
+        "losses have a cause"
+    }
+
+    fn on_entry(&mut self, entry: &LogEntry, truth: &GroundTruth) -> Result<(), String> {
+        match &entry.event {
+            LogEvent::Sent(label) => {
+                let is_live =
+                    truth.view(label.from, label.to).is_some_and(|view| view.standing.is_live());
+                if let Some((to, _)) = truth.latest(label.to).filter(|_| is_live) {
+                    self.missing.insert(*label, (to, entry.at));
+                }
+            }
+            LogEvent::Received { label, .. } => _ = self.missing.remove(label),
+            _ => (),
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, truth: &GroundTruth) -> Result<(), String> {
+        let has_copied_key = |process: ProcessId| {
+            let node = truth.process(process).map(|state| state.node);
+            let mut others =
+                truth.processes().filter(|(other, _)| other.node_index != process.node_index);
+            others.any(|(_, state)| Some(state.node) == node)
+        };
+        for (label, (to, at)) in &self.missing {
+            let pair = [label.from.node_index, to.node_index];
+            let has_cause = truth.faults().allows_loss(pair, *at..*at + DELIVERY_TIMEOUT);
+            if !has_cause && !has_copied_key(label.from) && !has_copied_key(*to) {
+                return Err(format!("{label:?}, sent at {at:?}, has not reached {to:?}"));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -112,3 +160,6 @@ impl MessageCounters {
         }
     }
 }
+
+/// How long a message may be in flight after a short outage, so that a later fault can still hit it.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(7);

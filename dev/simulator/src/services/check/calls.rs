@@ -46,6 +46,15 @@ pub(super) fn succeed_in_calm(history: &History) -> Verdict {
     })
 }
 
+pub(super) fn lost_have_a_cause(history: &History) -> Verdict {
+    history.calls.iter().try_for_each(|((number, to), call)| {
+        call.results.iter().try_for_each(|(at, result)| {
+            let is_needless = history.is_needless_loss(call.from, *to, *at, result.err());
+            ensure(!is_needless, *at, || format!("call {number} to n{to}: {call:?}"))
+        })
+    })
+}
+
 /// A call has one result by its deadline, and a query has one for each target.
 pub(super) fn end_in_time(history: &History) -> Verdict {
     all(history, |call| matches!(call.results[..], [(at, _)] if at <= call.deadline + TIMER_ERROR))

@@ -20,6 +20,15 @@ pub(super) fn succeed_in_calm(history: &History) -> Verdict {
     })
 }
 
+/// Any node may have been the target of the last attempt.
+pub(super) fn lost_have_a_cause(history: &History) -> Verdict {
+    all(history, |call| {
+        let Some((at, result)) = call.result else { return true };
+        let mut targets = history.processes.keys();
+        targets.any(|to| !history.is_needless_loss(call.from, to.node_index, at, result.err()))
+    })
+}
+
 /// All attempts share one deadline.
 pub(super) fn end_in_time(history: &History) -> Verdict {
     all(history, |call| call.result.is_some_and(|(at, _)| at <= call.deadline + TIMER_ERROR))

@@ -14,6 +14,13 @@ pub(super) fn open_at_most_once(history: &History) -> Verdict {
     })
 }
 
+pub(super) fn lost_opens_have_a_cause(history: &History) -> Verdict {
+    all_opens(history, |open| {
+        open.ended_at
+            .is_none_or(|at| !history.is_needless_loss(open.from, open.lane.to, at, open.error))
+    })
+}
+
 pub(super) fn are_intact(history: &History) -> Verdict {
     all_reads(history, |read, flow| {
         read.flow.is_none() || (!read.is_garbled && flow.is_some_and(|flow| read.len <= flow.len))

@@ -6,6 +6,7 @@ use rumormill::{protocol::ErrorKind, state::Removal};
 
 use super::{checks, topics, violations};
 use crate::{
+    fault_log::FaultLog,
     nodes::{ProcessId, RestartAddr, Step},
     services::{
         history::{
@@ -73,6 +74,18 @@ const OF_PROTOCOLS: &[Defect] = &[
     ("calls to leavers are refused", |history| {
         call(history).is_to_leaver = true;
         call(history).results[0].1 = Err(ErrorKind::Lost);
+    }),
+    ("lost calls have a cause", |history| {
+        history.faults = FaultLog::default();
+        call(history).results[0].1 = Err(ErrorKind::Lost);
+    }),
+    ("lost service calls have a cause", |history| {
+        history.faults = FaultLog::default();
+        fail_service_call(history, ErrorKind::Lost);
+    }),
+    ("lost opens have a cause", |history| {
+        history.faults = FaultLog::default();
+        history.opens[0].error = Some(ErrorKind::Lost);
     }),
     ("calls are intact", |history| call(history).is_garbled = true),
     ("calls succeed in calm", |history| call(history).results[0].1 = Err(ErrorKind::Timeout)),
