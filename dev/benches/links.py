@@ -3,6 +3,9 @@
     python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link             loads them beyond their link or their handlers
     python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link --paths     breaks their path; fails if a call does
     python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link --streams   adds reordering, loss or a rival; needs BBR
+    python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link --only "stream udp 100 30"
+
+`--only` runs those rows once whose work, transports, Mbit/s and round trip begin with these words.
 
 Each node has a network namespace of its own with a tun device, and this script carries the packets between the two: at
 a rate, with a delay, and behind a queue of 100 ms or one round trip that drops its tail. It needs Linux, iproute2 and
@@ -36,6 +39,7 @@ TUN_WITHOUT_HEADER = 0x1001
 # Seconds after the beginning of the load.
 OUTAGE = (3, 6)
 FAULT_BEGINS = 3
+SHORT_OUTAGES = Fault(loss=1, outages=((1, 3), (8, 10.5)))
 # Seconds by which a reordered packet is late.
 REORDER_DELAY = 0.003
 RUNS = 3
@@ -71,6 +75,7 @@ SHARES = [
     ("a stream", Cell("stream", "tcp+udp", 10, 30)),
     ("a stream", Cell("stream", "tcp+udp", 100, 250)),
     ("a stream", Cell("stream", "quic", 100, 250)),
+    ("a stream", Cell("stream", "udp", 100, 30)),
     ("a stream", Cell("stream", "udp", 1, 100)),
     ("plain TCP beside a stream", Cell("rival", "udp", 1, 100)),
 ]
@@ -89,6 +94,13 @@ PATHS = [
     ("open connections are blocked", Cell("large-requests", "quic", 100, 1, Fault(loss=1, spares_new_flows=True))),
     ("open connections are blocked", Cell("large-requests", "wt", 100, 1, Fault(loss=1, spares_new_flows=True))),
     ("all TCP is dropped", Cell("large-requests", "udp+tcp", 100, 1, Fault(loss=1, protocol=TCP))),
+    ("short outages, both call", Cell("two-way", "udp+tcp", 100, 1, SHORT_OUTAGES)),
+    ("short outages, both call", Cell("two-way", "quic", 100, 1, SHORT_OUTAGES)),
+    ("short outages of TCP, both call", Cell("two-way", "udp+tcp", 100, 1, replace(SHORT_OUTAGES, protocol=TCP))),
+    (
+        "short outages of one direction, both call",
+        Cell("two-way", "tcp", 100, 1, replace(SHORT_OUTAGES, spares_client_packets=True)),
+    ),
 ]
 # Nodes do not leave a route for its losses, so calls may fail here.
 LOSSY_PATHS = [
@@ -147,6 +159,9 @@ def carry(devices: list[int], cell: Cell, drops: Callable[[bytes], bool]) -> Non
 
 def measure(cell: Cell) -> list[float]:
     """Returns the figures of a cell. It needs a process of its own."""
+    if cell.work == "two-way":
+        # A change of connections races with senders on other threads, however few cores there are.
+        os.environ["TOKIO_WORKER_THREADS"] = "4"
     with ExitStack() as stack:
 
         def start(work: str) -> subprocess.Popen[bytes]:
@@ -162,7 +177,11 @@ def measure(cell: Cell) -> list[float]:
         path = FaultyPath(cell.fault or Fault(loss=1))
         threading.Thread(target=carry, args=(devices, cell, path.drops), daemon=True).start()
         client = start(cell.work)
-        if cell.fault:
+        if cell.fault and cell.fault.outages:
+            for begins, ends in cell.fault.outages:
+                threading.Timer(begins, path.is_broken.set).start()
+                threading.Timer(ends, path.is_broken.clear).start()
+        elif cell.fault:
             threading.Timer(FAULT_BEGINS, path.is_broken.set).start()
         if cell.work != "outage":
             return [float(figure) for figure in client.communicate()[0].split()]
@@ -221,13 +240,30 @@ def print_loads() -> None:
     print(f"| each holds its thread for 10 ms, 10 times too many calls | {HANDLERS} | {figures[HANDLERS]:.2f} |")
 
 
+def print_only(words: list[str]) -> None:
+    """Prints the raw figures of one run of each row that matches."""
+    rows = [
+        (name, cell)
+        for name, cell in SHARES + DELAYS + PATHS + LOSSY_PATHS + STREAMS
+        if [cell.work, cell.schemes, str(cell.mbit), str(cell.round_trip_ms)][: len(words)] == words
+    ]
+    if not rows:
+        sys.exit("no row matches")
+    with ProcessPoolExecutor(1, max_tasks_per_child=1) as pool:
+        for name, cell in rows:
+            print(f"{name} | {cell} |", *(f"{figure:.2f}" for figure in pool.submit(measure, cell).result()))
+
+
 def main() -> None:
-    if len(sys.argv) < 2 or sys.argv[1].startswith("-") or sys.argv[2:] not in ([], ["--paths"], ["--streams"]):
+    are_options_valid = sys.argv[2:] in ([], ["--paths"], ["--streams"]) or sys.argv[2:-1] == ["--only"]
+    if len(sys.argv) < 2 or sys.argv[1].startswith("-") or not are_options_valid:
         sys.exit(__doc__)
     if INSIDE not in os.environ:
         os.execvpe("unshare", ["unshare", "-rn", sys.executable, *sys.argv], {**os.environ, INSIDE: "1"})
     if "--paths" in sys.argv:
         print_paths()
+    elif "--only" in sys.argv:
+        print_only(sys.argv[3].split())
     elif "--streams" in sys.argv:
         print_streams()
     else:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 TCP = 6
 UDP = 17
+CLIENT = bytes([10, 78, 0, 2])
 
 
 @dataclass(frozen=True)
@@ -17,6 +18,9 @@ class Fault:
     # None stands for all protocols.
     protocol: int | None = None
     spares_new_flows: bool = False
+    spares_client_packets: bool = False
+    # The seconds after the beginning of the load at which it begins and ends. Without any, it lasts.
+    outages: tuple[tuple[float, float], ...] = ()
 
 
 class FaultyPath:
@@ -36,5 +40,7 @@ class FaultyPath:
         if len(packet) > self.fault.mtu:
             return True
         if self.fault.spares_new_flows and flow not in self.old_flows:
+            return False
+        if self.fault.spares_client_packets and packet[12:16] == CLIENT:
             return False
         return self.fault.protocol in (None, protocol) and random.random() < self.fault.loss

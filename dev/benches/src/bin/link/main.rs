@@ -57,7 +57,7 @@ async fn main() -> Result<()> {
     let server = node.gossip().live_members().first().ok_or("no server")?.node;
     let mut events = node.gossip().events();
     println!();
-    if work.contains("large-") {
+    if work.contains("large-") || work.ends_with("two-way") {
         println!("{}", steady_calls::measure(&node, server, work).await?);
         return Ok(());
     }

@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use bytes::{Buf, Bytes};
-use rumormill::{Node, NodeId, Protocol};
+use rumormill::{Caller, Node, NodeId, Protocol};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -14,9 +14,8 @@ use crate::{Result, SERVER};
 
 /// Serves both kinds of calls. A request begins with its own length, and that of its reply.
 pub(crate) async fn serve(node: &Node) -> Result<()> {
-    node.protocols().serve(Protocol::bytes(NAME, (), async |(), _, request: Bytes| {
-        Ok(vec![0; request.slice(2..).get_u16().into()].into())
-    }))?;
+    node.protocols().serve(protocol())?;
+    node.protocols().serve(Protocol::bytes(CALL_BACK, node.clone(), call_back))?;
     tokio::spawn(serve_plain(TcpListener::bind((SERVER, PLAIN_PORT)).await?));
     Ok(())
 }
@@ -29,21 +28,54 @@ pub(crate) async fn measure(node: &Node, server: NodeId, work: &str) -> Result<S
     request.resize(len.into(), 0);
     let mut times = if work.starts_with("plain") {
         call_plain(request, reply_len).await?
+    } else if work == "two-way" {
+        call_both_ways(node, server, request).await?
     } else {
         call_node(node, server, request).await?
     };
     let failed = times.iter().filter(|time| time.is_infinite()).count();
     let slowest = times.iter().copied().fold(0.0, f64::max);
-    let last = &mut times[CALLS - 200..];
+    let last = &mut times[CALLS - 200..CALLS];
     last.sort_by(f64::total_cmp);
     Ok(format!("{failed} {slowest} {}", last[100]))
 }
 
-async fn call_node(node: &Node, server: NodeId, request: Vec<u8>) -> Result<Vec<f64>> {
+fn protocol() -> Protocol {
+    Protocol::bytes(NAME, (), async |(), _, request: Bytes| {
+        Ok(vec![0; request.slice(2..).get_u16().into()].into())
+    })
+}
+
+/// Returns the times of this node's calls, and then those of the calls that the server makes meanwhile.
+async fn call_both_ways(node: &Node, server: NodeId, request: Vec<u8>) -> Result<Vec<f64>> {
+    node.protocols().serve(protocol())?;
+    let back =
+        node.call_bytes(server, CALL_BACK, &request).timeout(STEP * CALLS as u32 + 2 * DEADLINE);
+    let (times, back) = tokio::join!(call_node(node, server, request), back);
+    let mut times = times?;
+    match back {
+        Ok(reply) => times.extend(reply.chunks(8).map(|mut time| time.get_f64())),
+        Err(_) => times.push(f64::INFINITY),
+    }
+    Ok(times)
+}
+
+/// Makes all calls of a run to the caller, and replies with their times.
+async fn call_back(
+    node: Node,
+    caller: Caller,
+    request: Bytes,
+) -> std::result::Result<Bytes, Bytes> {
+    let times =
+        call_node(&node, caller.node(), request.into()).await.map_err(|error| error.to_string())?;
+    Ok(times.into_iter().flat_map(f64::to_be_bytes).collect())
+}
+
+async fn call_node(node: &Node, to: NodeId, request: Vec<u8>) -> Result<Vec<f64>> {
     let mut calls = Vec::new();
     for due in schedule(Instant::now()) {
         sleep_until(due).await;
-        let call = node.call_bytes(server, NAME, &request);
+        let call = node.call_bytes(to, NAME, &request);
         calls.push(tokio::spawn(async move { call.await.map(|_| millis_since(due)) }));
     }
     let mut times = Vec::new();
@@ -96,6 +128,7 @@ fn millis_since(due: Instant) -> f64 {
 }
 
 const NAME: &str = "steady";
+const CALL_BACK: &str = "call-back";
 const PLAIN_PORT: u16 = 7;
 const SMALL: u16 = 8;
 const LARGE: u16 = 5000;
