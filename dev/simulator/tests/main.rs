@@ -3,6 +3,7 @@
 mod delays;
 mod network;
 mod nodes;
+mod outages;
 mod peers;
 mod services;
 mod slow_links;
