@@ -6,6 +6,7 @@
 pub(crate) mod context;
 pub(crate) mod coop;
 mod delivery;
+mod handover;
 pub(crate) mod headroom;
 pub(crate) mod in_use;
 pub(crate) mod input_limiter;
@@ -49,17 +50,18 @@ use crate::{
         input_limiter::InputLimiter,
         limit::{Permit, Place},
         link::{Link, OPEN, Scope},
-        sent_frames::{AckTimeouts, Unacked},
+        sent_frames::AckTimeouts,
         wakeups::Part,
         write_loop::WriteLoop,
     },
-    endpoint::{error::TransferError, inner::EndpointInner},
+    endpoint::inner::EndpointInner,
     features::Features,
     frame::Lane,
     handshake::Established,
     peer::{
         conns::{ConnRole, Declined},
         route::health::Failure,
+        unsent::GiveUp,
         watch::StreamEnd,
     },
     stats::{
@@ -106,7 +108,6 @@ async fn run_established(
         shared: endpoint.shared.clone(),
         peer: peer.clone(),
         session,
-        id: endpoint.shared.next_request_id(),
         lane: role.lane(),
         max_frame: established.max_frame,
         // A conn must not keep a key longer than others may open its frames.
@@ -133,7 +134,7 @@ async fn run_established(
     let since = Instant::now();
     let _active =
         counters.open(if context.is_dialled { Opened::Dialled } else { Opened::Accepted });
-    let requeue = RequeueOnDrop(&conn);
+    let handover = HandOverOnDrop(&context);
     let input_limiter = InputLimiter::new(info, established.last_flight);
     let reason = {
         let closed = pin!(async {
@@ -157,7 +158,7 @@ async fn run_established(
     if endpoint.tasks.is_closed() && reason == CloseReason::Clean && info.caps.end == End::None {
         // No ack can arrive any more, but the transport has accepted the frames.
         let missing = link.lock().sent_frames.take_missing();
-        missing.iter().for_each(|frame| peer.give_up_frame(frame));
+        peer.give_up_frames(&missing, GiveUp::Closed);
     }
     // A peer that completes the handshake and hangs up, again and again, must not be dialled
     // without a pause. Nor may an attacker that sees the frames cause that with stateless resets.
@@ -172,7 +173,7 @@ async fn run_established(
     if reason == CloseReason::Broken(ConnFailure::Cut) {
         conn.on_cut();
     }
-    drop(requeue);
+    drop(handover);
     endpoint.ended(peer);
 }
 
@@ -206,14 +207,10 @@ impl Conn<'_> {
                     link.lock().sent_frames.inherit_window(size);
                 }
                 endpoint.connected(peer);
-                let relayed = peer.take_bypassed_relay().inspect(|relayed| {
+                if let Some(relayed) = peer.take_bypassed_relay() {
                     tracing::debug!(relay = %relayed.remote(), "datagrams replace a relayed conn");
-                });
+                }
                 peer.substitute_unroutable();
-                // The replaced conn may be dead: its unacked frames are sent again before newer
-                // ones.
-                before.iter().chain(&relayed).for_each(|before| self.requeue_unacked(before));
-                self.take_over_transfers();
                 // Another conn may carry the lane that this one was dialled for.
                 endpoint.shared.dials.dial_for_all(peer);
             }
@@ -226,22 +223,6 @@ impl Conn<'_> {
         ConnRole::ALL.iter().for_each(|role| endpoint.shared.dials.restore_if_worse(peer, *role));
         if endpoint.tasks.is_closed() {
             peer.drain_conn(link);
-        }
-    }
-
-    /// Replaces the stream that has carried transfers in place of this one. Its unacked frames have to be the
-    /// first here: behind a probe or an ack, whose counters are higher, they could not be sent again.
-    fn take_over_transfers(&self) {
-        let ConnContext { peer, link, .. } = &**self.context;
-        if link.lanes().has(Lane::Bulk)
-            && let Some(former) = peer.transfers.conn()
-            // The conns of a peer that has restarted are not among them, and their frames are for another session.
-            && peer.with_conns(|conns| conns.links().any(|other| Arc::ptr_eq(other, &former)))
-        {
-            tracing::debug!(former = %former.remote(), "taking over the transfers");
-            former.mark_replaced();
-            peer.withdraw(&former);
-            self.requeue_unacked(&former);
         }
     }
 
@@ -318,35 +299,6 @@ impl Conn<'_> {
         }
     }
 
-    /// Hands the unacked frames of `link` over to the next conn of the peer.
-    fn requeue_unacked(&self, link: &Link) {
-        let ConnContext { peer, session, ack_timeouts, offer, .. } = &**self.context;
-        // Before 0.8, which has brought this feature, a receiver drops the acked frame that waits for its inbox.
-        if !offer.features.contains(Features::JOINS)
-            && peer.transfers.conn().is_some_and(|conn| std::ptr::eq(&*conn, link))
-            && link.lock().sent_frames.is_bulk_ack_repeated()
-        {
-            tracing::debug!("the conn of an older receiver has ended while its inbox was full");
-            peer.transfers.fail(|| TransferError::Lost);
-        }
-        self.context.note_stall(link);
-        self.context.note_stuck_frames(link);
-        let Unacked { retransmits, lost } =
-            link.lock().sent_frames.take_unacked(ack_timeouts, Instant::now());
-        lost.iter().for_each(|frame| peer.give_up_frame(frame));
-        for frame in retransmits.iter().filter(|frame| frame.is_unopened) {
-            frame
-                .piece
-                .into_iter()
-                .for_each(|piece| peer.outbox.on_piece_unopened(frame.lane, piece));
-        }
-        let displaced = peer.add_retransmits(session, retransmits);
-        displaced.iter().for_each(|retransmit| peer.give_up_frame(&retransmit.sent_frame));
-        peer.transfers.release(link);
-        // The conn that carries these lanes may have checked before the frames were there.
-        peer.with_conns(|conns| conns.wake_all());
-    }
-
     /// Runs both loops until both sides have closed the conn, or one has failed.
     async fn run(
         &self,
@@ -373,7 +325,7 @@ impl Conn<'_> {
                 }
                 // The peer sends no more, but it receives until this side closes, too.
                 peer.withdraw(link);
-                self.requeue_unacked(link);
+                self.context.hand_over_all();
                 endpoint.shared.dials.dial_for_all(peer);
                 self.on_peer_ended(StreamEnd::Closed);
                 link.drain();
@@ -407,14 +359,14 @@ fn broken(why: ConnFailure) -> &'static str {
 }
 
 /// Hands the unacked frames of a conn over to the next one, however it ends.
-struct RequeueOnDrop<'a>(&'a Conn<'a>);
+struct HandOverOnDrop<'a>(&'a ConnContext);
 
-impl Drop for RequeueOnDrop<'_> {
+impl Drop for HandOverOnDrop<'_> {
     fn drop(&mut self) {
-        let ConnContext { peer, link, .. } = &**self.0.context;
-        self.0.requeue_unacked(link);
+        let peer = &self.0.peer;
+        self.0.hand_over_all();
         if peer.is_forgotten() {
-            Lane::ALL.iter().for_each(|lane| peer.give_up_retransmits(*lane));
+            Lane::ALL.iter().for_each(|lane| peer.give_up_retransmits(*lane, GiveUp::PeerRemoved));
         }
     }
 }

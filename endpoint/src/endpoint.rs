@@ -62,6 +62,7 @@ use crate::{
         MAX_EXCLUDED, Peer,
         conns::ConnRole,
         status::{PeerStatus, problem},
+        unsent::GiveUp,
     },
     pool::Pool,
     stats::{Dropped, EndpointCounters, Snapshot},
@@ -180,7 +181,7 @@ impl Endpoint {
         // A dial may have found further peers meanwhile.
         for peer in self.inner.all_peers() {
             for lane in Lane::ALL {
-                peer.drop_waiting(lane, Dropped::Closed);
+                peer.drop_waiting(lane, GiveUp::Closed);
             }
         }
         let snapshot = self.inner.counters.snapshot();

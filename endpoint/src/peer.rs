@@ -59,7 +59,7 @@ use crate::{
         outbox::{Outbox, QueueLimits},
         pause::Pause,
         requests::{RefusedReplies, Requests},
-        retransmits::{Retransmit, Retransmits},
+        retransmits::Retransmits,
         route::{Route, Routes, health::RouteHealth},
         session::Session,
         status::PeerStatus,
@@ -88,7 +88,7 @@ pub enum Presence {
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) id: PeerId,
-    /// Pays for the retries of a channel or a transfer, so that a dead address takes none from others.
+    /// Pays for the retries of a channel or of bulk messages, so that a dead address takes none from others.
     pub(crate) retry_budget: Mutex<RetryBudget>,
     pub(crate) outbox: Outbox,
     pub(crate) counters: Arc<EndpointCounters>,
@@ -422,15 +422,16 @@ impl Peer {
         self.retransmits.lock()
     }
 
-    /// Adds the unacked frames of a conn. Returns the oldest ones if there is no room for all.
-    pub(crate) fn add_retransmits(
+    /// Frees a lane, and keeps the unacked frames of its holder for the next one.
+    pub(crate) fn release_lane(
         &self,
+        lane: Lane,
         session: &Arc<Session>,
         frames: VecDeque<SentFrame>,
-    ) -> VecDeque<Retransmit> {
+    ) {
         let mut retransmits = self.retransmits();
         self.may_have_retransmits.store(true, SeqCst);
-        retransmits.add_unacked(session, frames)
+        retransmits.release(lane, session, frames);
     }
 
     /// Whether any frame of a closed conn waits.

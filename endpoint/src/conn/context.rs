@@ -24,8 +24,6 @@ pub(crate) struct ConnContext {
     pub(crate) shared: Arc<Shared>,
     pub(crate) peer: Arc<Peer>,
     pub(crate) session: Arc<Session>,
-    /// Identifies the conn among those of the endpoint.
-    pub(crate) id: u64,
     /// The lane of frames without messages, such as probes.
     pub(crate) lane: Lane,
     /// The length of the longest frame that both sides accept.

@@ -16,11 +16,14 @@ use rumormill_transport_api::{
 };
 use tokio::{sync::Notify, time::Instant};
 
-use crate::conn::{
-    lanes::{AtomicLanes, Lanes},
-    limit::Evictable,
-    state::ConnState,
-    wakeups::Wakeups,
+use crate::{
+    conn::{
+        lanes::{AtomicLanes, Lanes},
+        limit::Evictable,
+        state::ConnState,
+        wakeups::Wakeups,
+    },
+    frame::Lane,
 };
 
 /// The shared handle of a conn to a peer: what is known of it from the start, its flags, and its state.
@@ -44,6 +47,8 @@ pub(crate) struct Link {
     is_stalled: AtomicBool,
     /// The lanes that it carries now. The peer sets them when its conns change.
     lanes: AtomicLanes,
+    /// The lanes that it has [taken over](super::handover). They change only under its lock.
+    held: AtomicLanes,
     ack_awaited: Notify,
     aborted: Notify,
     wakeups: Arc<Wakeups>,
@@ -113,6 +118,7 @@ impl Link {
             has_small_packets: AtomicBool::new(false),
             is_stalled: AtomicBool::new(false),
             lanes: AtomicLanes::default(),
+            held: AtomicLanes::default(),
             ack_awaited: Notify::new(),
             aborted: Notify::new(),
             wakeups: Arc::default(),
@@ -231,6 +237,19 @@ impl Link {
 
     pub(crate) fn set_lanes(&self, lanes: Lanes) {
         self.lanes.set(lanes);
+    }
+
+    /// The lanes in which no other conn may send messages.
+    pub(super) fn held(&self) -> Lanes {
+        self.held.get()
+    }
+
+    pub(super) fn hold(&self, lane: Lane) {
+        self.held.insert(lane);
+    }
+
+    pub(super) fn release(&self, lane: Lane) {
+        self.held.remove(lane);
     }
 
     /// Notes that a frame is sent whose ack may become overdue.

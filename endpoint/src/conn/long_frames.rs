@@ -4,13 +4,14 @@ use rumormill_transport_api::Addr;
 use tokio::time::Instant;
 
 use crate::{
-    conn::{context::ConnContext, link::Link, shared::Shared},
+    conn::{context::ConnContext, shared::Shared},
     peer::Peer,
 };
 
 impl ConnContext {
-    /// Notes the frames that have held up a stream, which ends or is replaced by this one.
-    pub(crate) fn note_stuck_frames(&self, link: &Link) {
+    /// Notes the frames that have held up a stream that hands a lane over.
+    pub(crate) fn note_stuck_frames(&self) {
+        let link = &self.link;
         let stuck = link.lock().sent_frames.stuck(Instant::now());
         if let Some(stuck) = stuck.filter(|_| !self.is_lossy())
             && self.peer.with_health(link.addr(), |health| health.on_stuck(stuck, Instant::now()))

@@ -22,7 +22,7 @@ use crate::{
     },
     frame::{Frame, Lane, opened_frame::OpenedFrame},
     handshake::message::{HandshakeMessage, StatelessReset},
-    peer::conns::ConnRole,
+    peer::{conns::ConnRole, unsent::GiveUp},
     seal::OpenError,
     session::{CachedKey, EncryptedHead, Sequence, exchange},
     stats::{
@@ -389,7 +389,8 @@ impl ConnContext {
 
     fn on_ack(&self, state: &mut ConnState, ack: &Ack, arrival: Option<u32>, now: Instant) {
         let sent_frames = &mut state.sent_frames;
-        let was_full = sent_frames.is_full() || sent_frames.is_window_full();
+        let was_full =
+            sent_frames.is_full() || sent_frames.is_window_full() || sent_frames.is_held_back();
         let round_trip = sent_frames.window().rtt().latest();
         let outcome = sent_frames.on_ack(ack, arrival, &self.ack_timeouts, now);
         // Timeouts grow with the latest round trip. If a pause has held this ack up, they would stay long for as long
@@ -408,7 +409,7 @@ impl ConnContext {
         }
         self.shared.counters.carried(outcome.carried);
         self.note_acked_frame(outcome.longest);
-        outcome.lost.iter().for_each(|frame| self.peer.give_up_frame(frame));
+        self.peer.give_up_frames(&outcome.lost, GiveUp::Unreported);
         for piece in &outcome.pieces {
             if let Some(message) = self.peer.outbox.on_piece_acked(ack.lane, *piece) {
                 self.shared.counters.carried(message.class.one_message());

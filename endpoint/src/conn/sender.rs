@@ -3,6 +3,7 @@
 //! The write loop does that, and so does a sender that [flushes](super::unflushed) its messages.
 
 mod fill;
+mod retransmit;
 
 use std::{
     pin::pin,
@@ -15,7 +16,6 @@ use rumormill_transport_api::{Delivery, Writer};
 use tokio::time::Instant;
 
 use crate::{
-    conn::lanes::Lanes,
     conn::{
         context::ConnContext,
         link::{ABORTED, DRAINING, Flush, FlushIf, OPEN, Scope},
@@ -26,11 +26,10 @@ use crate::{
     dial::requests::DialReason,
     endpoint::error::TransferError,
     frame::{
-        Class, HEAD, Kind, Lane, MAX_ACK_BYTES, MESSAGE_HEAD,
-        encoded_payloads::EncodedPayloads,
-        piece::{MAX_SHORT_MESSAGE, SentPiece},
+        Class, HEAD, Kind, Lane, MAX_ACK_BYTES, MESSAGE_HEAD, encoded_payloads::EncodedPayloads,
+        piece::SentPiece,
     },
-    peer::{conns::ConnRole, outbox::receipt::Receipt, retransmits::Retransmit},
+    peer::{conns::ConnRole, outbox::receipt::Receipt},
     session::{Sequence, SessionKey},
     stats::transport::Direction,
 };
@@ -175,6 +174,10 @@ impl<'a> FrameSender<'a> {
         if self.is_lossy() {
             self.watch_too_long(now);
         }
+        // An ack or a probe has a counter, too. The peer's ack of it would cover the older frames that still wait.
+        if !self.is_lossy() && self.is_taking_over(self.context.lane) {
+            return;
+        }
         let pending_acks = &mut self.state.pending_acks;
         let is_due = pending_acks.is_due() || (link.state() == DRAINING && pending_acks.make_due());
         let is_probe = matches!(next, NextAction::Probe | NextAction::Retransmit);
@@ -216,6 +219,7 @@ impl<'a> FrameSender<'a> {
 
     fn seal(&mut self, lane: Lane, is_ack_eliciting: bool, now: Instant) {
         let ConnContext { shared, peer, session, link, .. } = self.context;
+        debug_assert!(link.held().has(lane) || self.payloads.messages() == [0; 3]);
         let sealer = &session.sealer;
         let is_prompt = self.ask_for_ack(lane);
         let payloads = std::mem::take(&mut self.payloads);
@@ -261,104 +265,15 @@ impl<'a> FrameSender<'a> {
         self.state.batch.push(frame);
     }
 
-    /// Sends the unacked frames of closed conns.
-    fn send_retransmits(&mut self, now: Instant) {
-        let ConnContext { shared, peer, link, .. } = self.context;
-        if !peer.has_retransmits() {
-            return;
-        }
-        let mut unopened = Vec::new();
-        let mut count = 0;
-        // The write loop is woken when there is room for more.
-        while count < MAX_RETRANSMITS && !self.is_full() {
-            let mut lanes = self.fitting_lanes();
-            // The burst that has ended a conn of datagrams would end the next one, too. A stream cannot wait for its
-            // window: the probes in the meantime would have higher counters than the remaining frames.
-            if self.is_lossy() && link.state() == OPEN && self.state.sent_frames.is_window_full() {
-                lanes = Lanes::matching(|lane| lane == Lane::Urgent && lanes.has(lane));
-            }
-            if lanes.has(Lane::Bulk) && !self.claim_bulk_lane() {
-                lanes = Lanes::matching(|lane| lane != Lane::Bulk && lanes.has(lane));
-            }
-            let Some(retransmit) = peer.retransmits().next(lanes, self.max_retransmit()) else {
-                break;
-            };
-            match self.retransmit(retransmit, now) {
-                Some(retransmit) => unopened.push(retransmit),
-                None => count += 1,
-            }
-        }
-        if !unopened.is_empty() {
-            peer.requeue_unopened(&unopened);
-            shared.dials.dial_for_all(peer);
-        }
-        if count == MAX_RETRANSMITS {
-            link.wake();
-        } else if count > 0
-            && self.state.sent_frames.is_window_full()
-            && (self.is_lossy() || !peer.has_retransmits())
-        {
-            // These frames were sealed for a larger window, and may not ask for their ack.
-            self.state.sent_frames.request_probe();
-            link.wake();
-        }
-    }
-
-    /// Sends a frame of a closed conn, or gives it up. Returns it if the peer could not open it:
-    /// its messages are then sent in a new frame.
-    fn retransmit(&mut self, retransmit: Retransmit, now: Instant) -> Option<Retransmit> {
-        let ConnContext { peer, session, link, .. } = self.context;
-        let lane = retransmit.sent_frame.lane;
-        let counter = retransmit.sent_frame.counter;
-        if !Arc::ptr_eq(&retransmit.session, session) {
-            if retransmit.is_unopened() {
-                return Some(retransmit);
-            }
-            peer.give_up_frame(&retransmit.sent_frame);
-            return None;
-        }
-        // On a stream, an older frame after newer ones would break their order.
-        let in_order = self.is_lossy() || self.state.sent_frames.is_before(lane, counter);
-        let mut sent_frame = retransmit.sent_frame;
-        let len = sent_frame.len();
-        let is_hopeless =
-            len > MAX_SHORT_MESSAGE && sent_frame.failed_conns >= MAX_LONG_RETRANSMITS;
-        if is_hopeless {
-            tracing::warn!(node = %peer.node(), len, "gave up a long frame: no connection has carried it");
-        }
-        let frame = match &self.sealing {
-            _ if !in_order || len > self.context.max_frame || is_hopeless => None,
-            // The transport of its first conn may have encrypted the frame, or a key that the peer lacks.
-            Some(key)
-                if !(self.context.is_authenticated_by_transport() && sent_frame.is_plain()) =>
-            {
-                sent_frame.encrypt(key, self.state.sequence.as_mut())
-            }
-            _ => sent_frame.bytes.clone(),
-        };
-        match frame {
-            Some(frame) => {
-                tracing::trace!(?lane, counter, "sending a frame of another conn again");
-                if self.is_lossy() && lane == Lane::Bulk {
-                    self.state.sent_frames.on_taken_over(now);
-                }
-                self.state.sent_frames.on_sent(sent_frame.again(now));
-                link.expect_ack();
-                self.state.batch.push(frame);
-            }
-            None => peer.give_up_frame(&sent_frame),
-        }
-        None
-    }
-
     /// Whether the transfers to the peer let this conn send bulk messages now.
     fn claim_bulk_lane(&self) -> bool {
-        let ConnContext { shared, peer, link, session, .. } = self.context;
+        let ConnContext { shared, peer, session, .. } = self.context;
         if !peer.transfers.is_active() {
             return true;
         }
         if !self.is_lossy() {
-            return peer.transfers.claim(link, session.theirs.session);
+            peer.transfers.bind_to(session.theirs.session);
+            return true;
         }
         // Datagrams keep no order. The end of the dial wakes this conn.
         if peer.with_conns(|conns| conns.is_dialling(ConnRole::Bulk)) {
@@ -397,8 +312,3 @@ impl<'a> FrameSender<'a> {
         self.context.is_lossy()
     }
 }
-
-/// The maximum number of frames of closed conns in a batch.
-const MAX_RETRANSMITS: usize = 256;
-/// How often a long frame is sent again. It begins again each time, and holds up all frames behind it.
-const MAX_LONG_RETRANSMITS: u8 = 4;

@@ -25,6 +25,7 @@ use crate::{
     },
     handshake::message,
     peer::{outbox::receipt::Receipt, route::long_losses::Stuck},
+    seal::replay_window,
     session::{EncryptedHead, Position, Sequence, SessionKey},
 };
 
@@ -52,6 +53,8 @@ pub(crate) struct SentFrames {
     /// Whether frames of the peer, and so its acks, are not read at the moment.
     is_read_paused: bool,
     is_bulk_ack_repeated: bool,
+    /// Whether a frame waits until older ones are acked.
+    is_held_back: bool,
     highest: [u64; 3],
     last_activity: Instant,
     /// When a frame was last acked while half of the window was used.
@@ -107,8 +110,8 @@ pub(crate) struct SentFrame {
     /// Its length as it was sent.
     pub(crate) wire_len: usize,
     receipts: Vec<Receipt>,
-    /// The number of conns that have ended before it was acked.
-    pub(crate) failed_conns: u8,
+    /// The number of conns that have had time to carry it, and got no ack.
+    pub(crate) stalled_conns: u8,
 }
 
 /// The result of an ack.
@@ -125,7 +128,7 @@ pub(crate) struct AckOutcome {
     pub(crate) longest: usize,
 }
 
-/// The unacked frames of a closed conn.
+/// The unacked frames of a lane that is handed over.
 #[derive(Debug)]
 pub(crate) struct Unacked {
     /// Frames that may not have arrived, to be sent again.
@@ -203,7 +206,7 @@ impl SentFrame {
             position: None,
             piece: None,
             flight: Flight::default(),
-            failed_conns: 0,
+            stalled_conns: 0,
         }
     }
 
@@ -278,7 +281,6 @@ impl SentFrame {
     /// Returns the frame as it is sent now over another conn.
     pub(crate) fn again(self, now: Instant) -> Self {
         let is_unopened = false;
-        let is_reported_missing = false;
         let sent = now;
         let last_sent = now;
         Self {
@@ -288,9 +290,7 @@ impl SentFrame {
             is_retransmit: true,
             is_lost: false,
             retransmits: 0,
-            failed_conns: self.failed_conns.saturating_add(1),
             is_unopened,
-            is_reported_missing,
             is_out_of_range: false,
             ..self
         }
@@ -313,6 +313,7 @@ impl SentFrames {
             probes: 0,
             is_read_paused: false,
             is_bulk_ack_repeated: false,
+            is_held_back: false,
             highest: [0; 3],
             last_activity: now,
             backlog_acked_at: None,
@@ -388,9 +389,22 @@ impl SentFrames {
         self.window.transfer_time(oldest.map_or(0, |oldest| oldest.wire_len))
     }
 
-    /// Whether all frames sent in `lane` have lower counters.
-    pub(crate) fn is_before(&self, lane: Lane, counter: u64) -> bool {
-        self.highest[lane as usize] < counter
+    /// Returns the lowest unacked counter of a lane.
+    pub(crate) fn oldest(&self, lane: Lane) -> Option<u64> {
+        self.frames.iter().find(|frame| frame.lane == lane).map(|frame| frame.counter)
+    }
+
+    /// Whether a counter is within [`MAX_SPAN`] of all unacked ones, and of one that is `waiting` for another conn.
+    pub(crate) fn admits(&mut self, lane: Lane, counter: u64, waiting: Option<u64>) -> bool {
+        let is_near =
+            self.oldest(lane).into_iter().chain(waiting).all(|oldest| counter < oldest + MAX_SPAN);
+        self.is_held_back |= !is_near;
+        is_near
+    }
+
+    /// Whether a frame was not [admitted](Self::admits) since the last ack.
+    pub(crate) fn is_held_back(&self) -> bool {
+        self.is_held_back
     }
 
     /// Notes that the transport has accepted all frames. Returns the number of messages in each
@@ -414,14 +428,15 @@ impl SentFrames {
         timeouts: &AckTimeouts,
         now: Instant,
     ) -> AckOutcome {
+        let is_lossy = timeouts.probe.is_some();
         let has_arrived = |frame: &SentFrame| {
             let is_acked = frame.lane == ack.lane && ack.acks(frame.counter);
             // A frame that was reported missing has not arrived, even if it is below the range of
             // the ack by now.
-            let is_doubtful = frame.is_reported_missing || frame.has_datagram_piece();
+            let is_doubtful = is_lossy && (frame.is_reported_missing || frame.has_datagram_piece());
             is_acked && (ack.spans(frame.counter) || !is_doubtful)
         };
-        let is_lossy = timeouts.probe.is_some();
+        self.is_held_back = false;
         self.end_measurement(ack, is_lossy, now);
         let is_far_back = |frame: &SentFrame| frame.lane == ack.lane && ack.acks(frame.counter);
         let latest = self.frames.iter().rfind(|frame| has_arrived(frame)).map(|frame| frame.number);
@@ -647,22 +662,33 @@ impl SentFrames {
             .collect()
     }
 
-    /// Removes all frames of a conn that has ended. Where an ack may get lost or was not requested,
-    /// old frames count as arrived, unless the peer has reported them missing.
-    pub(crate) fn take_unacked(&mut self, timeouts: &AckTimeouts, now: Instant) -> Unacked {
-        self.bytes = 0;
-        self.fresh = 0;
-        self.abandon_pieces();
+    /// Removes all frames of a lane. The ack of an urgent datagram may get lost or was not requested, so an
+    /// old one counts as arrived, unless the peer has reported it missing.
+    pub(crate) fn take_unacked(
+        &mut self,
+        lane: Lane,
+        timeouts: &AckTimeouts,
+        now: Instant,
+    ) -> Unacked {
+        self.fresh = self.frames.iter().rev().take(self.fresh).filter(|it| it.lane != lane).count();
+        self.forget_pieces(lane);
+        let (taken, kept) =
+            std::mem::take(&mut self.frames).into_iter().partition(|frame| frame.lane == lane);
+        self.frames = kept;
+        let may_expire = timeouts.probe.is_some() && lane == Lane::Urgent;
         let mut retransmits = VecDeque::new();
         let mut lost = Vec::new();
-        for frame in std::mem::take(&mut self.frames) {
-            self.window.on_removed(frame.flight);
-            let is_open = frame.is_ack_eliciting && self.largest_acked < frame.number;
+        for mut frame in taken {
+            self.on_removed(&frame);
+            // A lane can move several times within a moment, as when both sides dial.
+            if now - frame.sent >= PROGRESS_TIMEOUT {
+                frame.stalled_conns = frame.stalled_conns.saturating_add(1);
+            }
             let is_recent = now - frame.last_sent <= timeouts.silence;
-            match timeouts.probe.is_none() || !frame.is_carried || is_open || is_recent {
-                true => retransmits.push_back(frame),
-                false if frame.is_reported_missing => lost.push(frame),
-                false => (),
+            if !may_expire || !frame.is_carried || self.awaits_ack(&frame) || is_recent {
+                retransmits.push_back(frame);
+            } else if frame.is_reported_missing {
+                lost.push(frame);
             }
         }
         Unacked { retransmits, lost }
@@ -693,6 +719,9 @@ fn add(messages: &mut [u32; 3], frame: &SentFrame) {
     messages.iter_mut().zip(frame.messages).for_each(|(sum, more)| *sum += more);
 }
 
+/// The counters that the unacked frames of a lane may span. Further messages wait, since the peer does not open a frame
+/// below its replay window. The rest of that window is for frames that only have acks.
+pub(crate) const MAX_SPAN: u64 = replay_window::WIDTH - 64;
 /// The maximum number of frames that are kept for a conn. The oldest ones beyond it count as
 /// arrived.
 const MAX_FRAMES: usize = 1024;
@@ -703,7 +732,7 @@ const MAX_WINDOW_FRAMES: usize = 8192;
 const MAX_BATCH: usize = 4;
 /// The maximum number of bytes that are kept for a conn: the largest window, and the frame that exceeds it. Only a
 /// conn that closes or does not read sends more. Its oldest frames then lose their bytes, and cannot be sent again.
-pub(crate) const MAX_BYTES: usize = MAX_WINDOW + (16 << 20);
+const MAX_BYTES: usize = MAX_WINDOW + (16 << 20);
 
 #[cfg(test)]
 mod tests {
@@ -736,7 +765,7 @@ mod tests {
         let outcome = sent_frames.on_ack(&ack(4, 0b111), None, &timeouts, now);
         assert_eq!((outcome.carried, outcome.lost.len()), ([0, 1, 0], 0));
         assert_eq!(sent_frames.next_action(&timeouts, now), NextAction::Wait(None));
-        assert!(sent_frames.take_unacked(&timeouts, now).retransmits.is_empty());
+        assert!(sent_frames.take_unacked(LANE, &timeouts, now).retransmits.is_empty());
     }
 
     #[test]
@@ -801,7 +830,7 @@ mod tests {
             "it lives, and twice its round trip of 5 s is added to the timeout"
         );
         assert_eq!(sent_frames.next_action(&timeouts, at(21)), NextAction::Silent);
-        assert_eq!(sent_frames.take_unacked(&timeouts, start).retransmits.len(), 1);
+        assert_eq!(sent_frames.take_unacked(LANE, &timeouts, start).retransmits.len(), 1);
     }
 
     #[tokio::test(start_paused = true)]
@@ -858,7 +887,7 @@ mod tests {
         assert!(sent_frames.take_retransmits(half).is_empty(), "no later frame is acked");
         assert!(!sent_frames.on_stateless_reset(&[9; 16]));
         sent_frames.on_stateless_reset(&[2; 16]);
-        let retransmits = sent_frames.take_unacked(&timeouts, half).retransmits;
+        let retransmits = sent_frames.take_unacked(Lane::Bulk, &timeouts, half).retransmits;
         assert!(
             retransmits.iter().all(|frame| !frame.is_unopened),
             "the first may have been opened"
@@ -888,7 +917,7 @@ mod tests {
             sent_frames.carried();
             sent_frames.on_ack(&ack(2, 0), None, &timeouts, start);
             let lost = match follow_up {
-                FollowUp::Nothing => sent_frames.take_unacked(&timeouts, later).lost,
+                FollowUp::Nothing => sent_frames.take_unacked(LANE, &timeouts, later).lost,
                 FollowUp::FarBack => {
                     sent_frames.on_ack(&ack(99, u64::MAX), None, &timeouts, start).lost
                 }
@@ -929,7 +958,8 @@ mod tests {
         for counter in 0..=MAX_WINDOW / bytes.len() {
             sent_frames.on_sent(SentFrame::new(Lane::Bulk, counter as u64, bytes.clone(), now));
         }
-        let retransmits = sent_frames.take_unacked(&timeouts(Delivery::Stream), now).retransmits;
+        let retransmits =
+            sent_frames.take_unacked(Lane::Bulk, &timeouts(Delivery::Stream), now).retransmits;
         assert!(retransmits.iter().map(SentFrame::len).sum::<usize>() > MAX_WINDOW);
     }
 
@@ -942,7 +972,8 @@ mod tests {
             sent_frames.on_sent(SentFrame::new(LANE, counter, bytes.clone(), now));
             sent_frames.carried();
         }
-        let retransmits = sent_frames.take_unacked(&timeouts(Delivery::Stream), now).retransmits;
+        let retransmits =
+            sent_frames.take_unacked(LANE, &timeouts(Delivery::Stream), now).retransmits;
         let whole = retransmits.iter().filter(|frame| frame.bytes.is_some()).count();
         assert_eq!((retransmits.len(), whole), (MAX_FRAMES, MAX_BYTES / bytes.len()));
         assert!(retransmits.back().is_some_and(|youngest| youngest.bytes.is_some()));
@@ -958,7 +989,7 @@ mod tests {
         assert!(!sent_frames.on_stateless_reset(&[9; 16]));
         assert!(sent_frames.on_stateless_reset(&[2; 16]));
         let unopened: Vec<bool> = sent_frames
-            .take_unacked(&timeouts(Delivery::Datagram), now)
+            .take_unacked(LANE, &timeouts(Delivery::Datagram), now)
             .retransmits
             .iter()
             .map(|frame| frame.is_unopened)

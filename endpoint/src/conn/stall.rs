@@ -40,9 +40,9 @@ impl ConnContext {
         }
     }
 
-    /// Blames the route of a stream that ends or is replaced by this one, if it was silent while the peer answered.
-    pub(super) fn note_stall(&self, link: &Link) {
-        let peer = &self.peer;
+    /// Blames the route of a stream that hands a lane over, if it was silent while the peer answered.
+    pub(super) fn note_stall(&self) {
+        let Self { peer, link, .. } = self;
         let now = Instant::now();
         let overdue_at = {
             let state = link.lock();

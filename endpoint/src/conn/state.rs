@@ -41,6 +41,8 @@ pub(crate) struct ConnState {
     /// The position of the next frame, if the handshake has agreed on a sequence.
     pub(super) sequence: Option<Sequence>,
 
+    /// For each lane, an id that is new whenever the conn takes it over. Pieces then resume at their last ack.
+    pub(super) holder_ids: [u64; 3],
     /// The lanes that share the window, the one whose turn it is first.
     pub(super) turns: [Lane; 2],
     /// Memory for the messages that are taken out of the outbox. It is empty between frames.
@@ -80,6 +82,7 @@ impl ConnState {
             last_write: Write::Accepted,
             key: CachedKey::default(),
             sequence: None,
+            holder_ids: [0; 3],
             turns: [Lane::Heavy, Lane::Bulk],
             taken: Vec::new(),
             has_coalesced: false,

@@ -28,13 +28,13 @@ use crate::{
         state::{ConnState, Write},
     },
     frame::Lane,
-    peer::conns::ConnRole,
+    peer::{conns::ConnRole, unsent::GiveUp},
     stats::{Dropped, transport::ConnFailure},
 };
 
 /// The write loop of a conn. Dropping it drops the writer, so no sender flushes the conn afterwards.
 pub(crate) struct WriteLoop<'a> {
-    context: &'a ConnContext,
+    context: &'a Arc<ConnContext>,
     budget: CoopBudget,
     /// Ends the wait for something to do.
     timer: Pin<Box<Sleep>>,
@@ -114,8 +114,13 @@ impl<'a> WriteLoop<'a> {
     /// Does all that needs no waiting, up to one batch.
     fn step(&mut self, has_yielded: bool) -> Next {
         let context = self.context;
-        let ConnContext { peer, link, .. } = context;
+        let ConnContext { peer, link, .. } = &**context;
         link.wakeups().begin_step();
+        context.take_over_lanes();
+        if context.may_outrun_holder() {
+            tracing::debug!("closing without the last acks, which could overtake too many frames");
+            return Next::End(CloseReason::LocallyClosed);
+        }
         let state = &mut *link.lock();
         if state.last_write != Write::Accepted {
             return Next::Finish(0);
@@ -159,7 +164,7 @@ impl<'a> WriteLoop<'a> {
 
     /// Drains the conn of a closed endpoint when the peer has all messages of `send_to`.
     fn drain_once_acked(&mut self, state: &mut ConnState) {
-        let ConnContext { peer, link, .. } = self.context;
+        let ConnContext { peer, link, .. } = &**self.context;
         let sent_frames = &mut state.sent_frames;
         if link.lanes().has(Lane::Heavy) && peer.has_work(Lane::Heavy) {
             return;
@@ -176,13 +181,13 @@ impl<'a> WriteLoop<'a> {
     /// Whether other tasks that are ready may add to the next frame. tokio runs a woken task next, so
     /// without a yield each of their messages would cost a system call.
     fn expects_more(&self, state: &ConnState) -> bool {
-        let ConnContext { peer, lane, .. } = self.context;
+        let ConnContext { peer, lane, .. } = &**self.context;
         *lane == Lane::Bulk && !state.has_single_sender() && peer.outbox.has_little_bulk()
     }
 
     /// Handles the frames that are lost, and returns what the others need.
     fn next_action(&self, state: &mut ConnState, now: Instant) -> Result<NextAction, CloseReason> {
-        let ConnContext { shared, peer, link, lane, ack_timeouts, .. } = self.context;
+        let ConnContext { shared, peer, link, lane, ack_timeouts, .. } = &**self.context;
         self.give_up_lost(state, now);
         if link.state() == OPEN {
             shared.report_lost_replies(peer);
@@ -220,20 +225,26 @@ impl<'a> WriteLoop<'a> {
 
     /// Gives up the datagrams that are lost and not sent again.
     fn give_up_lost(&self, state: &mut ConnState, now: Instant) {
-        let ConnContext { peer, link, ack_timeouts, .. } = self.context;
+        let ConnContext { peer, link, ack_timeouts, .. } = &**self.context;
         let lost = state.sent_frames.take_lost(ack_timeouts, now);
         if lost.is_empty() {
             return;
         }
-        tracing::trace!(frames = lost.len(), "lost");
-        lost.iter().for_each(|frame| peer.give_up_frame(frame));
-        lost.iter().for_each(|frame| self.context.note_lost_frame(frame.wire_len));
+        for frame in &lost {
+            let is_urgent = frame.lane == Lane::Urgent;
+            peer.give_up_frame(
+                frame,
+                if is_urgent { GiveUp::Outdated } else { GiveUp::Undeliverable },
+            );
+            self.context.note_lost_frame(frame.wire_len);
+        }
         // A piece never arrives although the conn works.
         if let Some(frame) = lost.iter().find(|frame| frame.piece.is_some())
             && link.lanes().has(frame.lane)
         {
             tracing::warn!(node = %peer.node(), "dropped long messages: a piece was lost each time that it was sent");
-            peer.count_given_up(&peer.outbox.take_long(frame.lane, 0), Dropped::TooLarge);
+            let long = peer.outbox.take_long(frame.lane, 0);
+            peer.count_given_up(&long, Dropped::TooLarge, GiveUp::Undeliverable);
         }
     }
 
@@ -257,7 +268,7 @@ impl<'a> WriteLoop<'a> {
 
     /// Writes what the writer has kept, and the batch. A peer that does not read, but sends acks, is waited for.
     async fn write(&self, writer: &mut AnyWriter, batch: &mut Batch) -> Result<(), ConnFailure> {
-        let ConnContext { shared, link, .. } = self.context;
+        let ConnContext { shared, link, .. } = &**self.context;
         let mut sending = pin!(writer.send(batch));
         let since = Instant::now();
         let mut until = since + shared.config.timeouts.write;
@@ -276,7 +287,7 @@ impl<'a> WriteLoop<'a> {
     }
 
     async fn close(&mut self) -> CloseReason {
-        let ConnContext { shared, link, .. } = self.context;
+        let ConnContext { shared, link, .. } = &**self.context;
         let mut writer = take_writer(&mut link.lock());
         let closed = timeout(shared.config.timeouts.write, writer.close()).await;
         // The writer is dropped with the reader, which may still receive the peer's last frames.
@@ -313,7 +324,7 @@ impl<'a> WriteLoop<'a> {
 
     /// Waits until there is something to do. Begins to close a conn that was idle for too long.
     async fn wait(&mut self) {
-        let ConnContext { shared, link, .. } = self.context;
+        let ConnContext { shared, link, .. } = &**self.context;
         let is_timer_over = poll_fn(|context| match link.wakeups().poll_change() {
             Poll::Ready(()) => Poll::Ready(false),
             Poll::Pending => self.timer.as_mut().poll(context).map(|()| true),
@@ -331,7 +342,7 @@ impl<'a> WriteLoop<'a> {
     /// Returns when to send a probe so that neither side nor a NAT between them takes the conn for
     /// idle; `None` if the conn may be closed then.
     fn keep_alive_at(&self, state: &ConnState) -> Option<Instant> {
-        let ConnContext { shared, peer, link, .. } = self.context;
+        let ConnContext { shared, peer, link, .. } = &**self.context;
         let interval = if peer.depends_on(link) {
             self.keep_alive_interval()
         } else {
@@ -345,7 +356,7 @@ impl<'a> WriteLoop<'a> {
     /// Whether `send_to` is likely to need the conn again. Gossip visits its peers in turn, so the pauses of
     /// each conn grow with their number.
     fn awaits_turn(&self, state: &ConnState) -> bool {
-        let ConnContext { shared, peer, is_dialled, .. } = self.context;
+        let ConnContext { shared, peer, is_dialled, .. } = &**self.context;
         let periods = (shared.conn_limiter.link_count() / CONNS_PER_IDLE_PERIOD) as u32;
         *is_dialled
             && peer.outbox.is_addressed()

@@ -28,6 +28,7 @@ use crate::{
         conns::ConnRole,
         outbox::QueuePositions,
         route::health::{RouteHealth, search_delay},
+        unsent::GiveUp,
     },
     stats::Dropped,
 };
@@ -479,25 +480,29 @@ impl EndpointInner {
         if is_channel && attempt > 0 && peer.with_routes(|routes| routes.is_refused()) {
             return None;
         }
-        // Other dials share a budget, since many members can fail at once.
-        let has_own_budget = is_channel || peer.transfers.is_active();
-        let mut retry_budget =
-            if has_own_budget { &peer.retry_budget } else { &self.dial_retries }.lock();
-        if !has_own_budget && attempt > 0 {
-            // Conns that work need no dials, so a healthy cluster would never earn its retries back.
-            let last = self.dial_failed_at.lock().replace(Instant::now());
-            if last.is_some_and(|last| last.elapsed() >= RETRY_REFILL_TIMEOUT) {
-                *retry_budget = RetryBudget::default();
-            }
-        }
+        // Many members can fail at once, so their dials share a budget. But one reset of all conns uses that up,
+        // and must not cost the program its messages.
+        let has_own_budget = is_channel || peer.transfers.is_active() || peer.has_bulk_work();
         if attempt == 0 {
-            retry_budget.earn();
-        } else if retry_budget.spend() {
-            self.counters.links.retries.add(1);
-        } else {
+            if has_own_budget { &peer.retry_budget } else { &self.dial_retries }.lock().earn();
+            return Some(delay);
+        }
+        let is_paid = has_own_budget && peer.retry_budget.lock().spend();
+        if !is_paid && (is_channel || !self.spend_shared_retry()) {
             return None;
         }
+        self.counters.links.retries.add(1);
         Some(delay)
+    }
+
+    fn spend_shared_retry(&self) -> bool {
+        let mut budget = self.dial_retries.lock();
+        // Conns that work need no dials, so a healthy cluster would never earn its retries back.
+        let last = self.dial_failed_at.lock().replace(Instant::now());
+        if last.is_some_and(|last| last.elapsed() >= RETRY_REFILL_TIMEOUT) {
+            *budget = RetryBudget::default();
+        }
+        budget.spend()
     }
 
     /// Drops the messages that were queued when the last attempt began. Later ones had no attempt
@@ -522,7 +527,7 @@ impl EndpointInner {
             let mut waiting = Vec::new();
             peer.outbox.take_until(lane, until, &mut waiting);
             peer.drop_all(&waiting, Dropped::Unreachable);
-            peer.give_up_retransmits(lane);
+            peer.give_up_retransmits(lane, GiveUp::Unreachable);
         }
         // One address says nothing about a node that has other routes.
         let is_carrier =

@@ -15,8 +15,7 @@ use crate::{
         inner::EndpointInner,
     },
     frame::Lane,
-    peer::{Peer, id::PeerId, session::Session},
-    stats::Dropped,
+    peer::{Peer, id::PeerId, session::Session, unsent::GiveUp},
 };
 
 type Peers = BTreeMap<PeerId, Arc<Peer>>;
@@ -171,7 +170,7 @@ impl EndpointInner {
             self.pool.evict(node);
         }
         for lane in Lane::ALL {
-            peer.drop_waiting(lane, Dropped::Forgotten);
+            peer.drop_waiting(lane, GiveUp::PeerRemoved);
         }
     }
 

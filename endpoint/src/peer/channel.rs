@@ -9,7 +9,7 @@ use std::{cmp::Reverse, sync::Arc, time::Duration};
 use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::Instant;
 
-use super::{Peer, conns::ConnRole, route::Route};
+use super::{Peer, conns::ConnRole, route::Route, unsent::GiveUp};
 use crate::{
     conn::link::Link,
     endpoint::error::TransferError,
@@ -136,12 +136,12 @@ impl Peer {
                 self.counters.recalled(frame.sent_frame.messages);
                 messages.extend(frame.messages());
             } else {
-                self.give_up_frame(&frame.sent_frame);
+                self.give_up_frame(&frame.sent_frame, GiveUp::PeerRestarted);
             }
         }
         let mut long = self.outbox.take_long(lane, 0);
         messages.append(&mut long.dropped);
-        self.count_given_up(&long, Dropped::Unreachable);
+        self.count_given_up(&long, Dropped::Unreachable, GiveUp::PeerRestarted);
         messages
     }
 

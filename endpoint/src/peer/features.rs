@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use rumormill_transport_api::Delivery;
 
-use super::{Peer, PeerState};
-use crate::{features::Features, frame::Lane, stats::Dropped};
+use super::{Peer, PeerState, unsent::GiveUp};
+use crate::{features::Features, frame::Lane};
 
 impl Peer {
     pub(crate) fn set_advertised_features(&self, session: u64, features: Features) {
@@ -61,8 +61,8 @@ impl Peer {
         };
         let lost = self.lock().advertised_features.take_if(is_lost);
         if lost.is_some() {
-            self.drop_waiting(Lane::Urgent, Dropped::Forgotten);
-            self.drop_waiting(Lane::Heavy, Dropped::Forgotten);
+            self.drop_waiting(Lane::Urgent, GiveUp::PeerRestarted);
+            self.drop_waiting(Lane::Heavy, GiveUp::PeerRestarted);
         }
     }
 

@@ -1,27 +1,28 @@
-//! The unacked frames of closed conns to a peer, to be sent again.
+//! Which conn holds each lane of a peer, and the unacked frames that earlier holders have left.
 
-use std::{collections::VecDeque, sync::Arc};
-
-use bytes::Bytes;
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Weak},
+};
 
 use crate::{
-    conn::{
-        lanes::Lanes,
-        sent_frames::{self, SentFrame},
-    },
+    conn::{context::ConnContext, sent_frames::SentFrame},
     frame::{Lane, Payload},
     peer::session::Session,
 };
 
-/// The unacked frames of closed conns, in order. They are sent again unchanged, so that a peer that
-/// has received them recognizes them.
+/// The frames that conns have handed over. They keep their counters, so that a peer that has received them
+/// recognizes them.
+///
+/// A holder sends them before it seals new ones, so the limits of one conn bound them, too.
 #[derive(Debug, Default)]
 pub(crate) struct Retransmits {
-    waiting: VecDeque<Retransmit>,
-    bytes: usize,
+    /// For each lane, in the order of their counters.
+    waiting: [VecDeque<Retransmit>; 3],
+    holders: [Weak<ConnContext>; 3],
 }
 
-/// An unacked frame of a closed conn.
+/// An unacked frame that a conn has handed over.
 #[derive(Debug)]
 pub(crate) struct Retransmit {
     /// The session for which it is sealed.
@@ -42,98 +43,105 @@ impl Retransmit {
     }
 
     fn len(&self) -> usize {
-        self.sent_frame.bytes.as_ref().map_or(0, Bytes::len)
+        self.sent_frame.len()
     }
 }
 
 impl Retransmits {
-    /// Adds the unacked frames of a conn. Returns the oldest ones if there is no room for all.
-    pub(crate) fn add_unacked(
+    pub(crate) fn holder(&self, lane: Lane) -> Option<Arc<ConnContext>> {
+        self.holders[lane as usize].upgrade()
+    }
+
+    /// Makes `conn` the holder of a lane.
+    ///
+    /// # Errors
+    /// The conn that has to hand the lane over first.
+    pub(crate) fn claim(
         &mut self,
+        lane: Lane,
+        conn: &Arc<ConnContext>,
+    ) -> Result<(), Arc<ConnContext>> {
+        if let Some(former) = self.holder(lane) {
+            debug_assert!(!Arc::ptr_eq(&former, conn), "a conn claims a lane that it holds");
+            return Err(former);
+        }
+        self.holders[lane as usize] = Arc::downgrade(conn);
+        Ok(())
+    }
+
+    /// Frees a lane, and adds the unacked frames of its holder.
+    pub(super) fn release(
+        &mut self,
+        lane: Lane,
         session: &Arc<Session>,
         frames: VecDeque<SentFrame>,
-    ) -> VecDeque<Retransmit> {
-        // A probe only concerns its conn.
-        for sent_frame in frames.into_iter().filter(|sent_frame| sent_frame.messages != [0; 3]) {
-            let retransmit = Retransmit { session: session.clone(), sent_frame };
-            self.bytes += retransmit.len();
-            self.waiting.push_back(retransmit);
+    ) {
+        self.holders[lane as usize] = Weak::new();
+        let waiting = &mut self.waiting[lane as usize];
+        // A probe only concerns its conn, and the next holder cuts pieces again.
+        for sent_frame in frames.into_iter().filter(|frame| frame.messages != [0; 3]) {
+            waiting.push_back(Retransmit { session: session.clone(), sent_frame });
         }
-        let mut displaced = VecDeque::new();
-        while self.waiting.len() > MAX_RETRANSMITS || self.bytes > MAX_BYTES {
-            displaced.extend(self.pop(|_| true));
-        }
-        displaced
+        // The holder may have sent only some of the frames that it had taken over.
+        waiting.make_contiguous().sort_by_key(|retransmit| retransmit.sent_frame.counter);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.waiting.iter().all(VecDeque::is_empty)
     }
 
     pub(crate) fn has(&self, lane: Lane) -> bool {
-        self.has_up_to(lane, usize::MAX)
+        !self.waiting[lane as usize].is_empty()
     }
 
     pub(crate) fn has_unopened(&self) -> bool {
-        self.waiting.iter().any(Retransmit::is_unopened)
+        self.waiting.iter().flatten().any(Retransmit::is_unopened)
     }
 
-    /// Whether a lane has a frame of at most `max_len` bytes.
-    pub(crate) fn has_up_to(&self, lane: Lane, max_len: usize) -> bool {
-        self.waiting.iter().any(|it| it.sent_frame.lane == lane && it.len() <= max_len)
+    /// Returns the lowest counter in a lane.
+    pub(crate) fn oldest(&self, lane: Lane) -> Option<u64> {
+        self.oldest_up_to(lane, usize::MAX)
+    }
+
+    /// Returns the lowest counter among the frames of at most `max_len` bytes.
+    pub(crate) fn oldest_up_to(&self, lane: Lane, max_len: usize) -> Option<u64> {
+        let first = self.waiting[lane as usize].iter().find(|it| it.len() <= max_len)?;
+        Some(first.sent_frame.counter)
     }
 
     /// Whether a lane has a frame of more than `len` bytes.
     pub(crate) fn has_longer(&self, lane: Lane, len: usize) -> bool {
-        self.waiting.iter().any(|it| it.sent_frame.lane == lane && it.len() > len)
+        self.waiting[lane as usize].iter().any(|retransmit| retransmit.len() > len)
     }
 
-    /// Removes and returns such frames, if their counters are below this one.
-    pub(crate) fn take_longer(&mut self, lane: Lane, len: usize, below: u64) -> Vec<Retransmit> {
-        let is_match = |it: &Retransmit| {
-            it.sent_frame.lane == lane && it.len() > len && it.sent_frame.counter < below
-        };
-        std::iter::from_fn(|| self.pop(is_match)).collect()
+    /// Removes and returns such frames.
+    pub(crate) fn take_longer(&mut self, lane: Lane, len: usize) -> Vec<SentFrame> {
+        let (longer, rest) = self.take(lane).into_iter().partition(|it| it.len() > len);
+        self.waiting[lane as usize] = rest;
+        longer.into_iter().map(|retransmit| retransmit.sent_frame).collect()
     }
 
     /// Returns the ids of the requests that the peer is known not to have opened.
     pub(crate) fn unopened_requests(&self) -> Vec<u64> {
-        let unopened = self.waiting.iter().filter(|retransmit| retransmit.is_unopened());
+        let unopened = self.waiting.iter().flatten().filter(|retransmit| retransmit.is_unopened());
         unopened
             .flat_map(Retransmit::messages)
             .filter_map(|it| it.kind.request_id(&it.bytes))
             .collect()
     }
 
-    /// Returns the length of the oldest frame of a lane; 0 if there is none or it was not kept.
-    pub(crate) fn next_len(&self, lane: Lane) -> usize {
-        let is_match = |retransmit: &&Retransmit| retransmit.sent_frame.lane == lane;
-        self.waiting.iter().find(is_match).map_or(0, Retransmit::len)
-    }
-
-    /// Removes and returns the oldest frame of these lanes. Frames of more than `max_len` bytes wait
-    /// for a stream, unless they are urgent.
-    pub(crate) fn next(&mut self, lanes: Lanes, max_len: usize) -> Option<Retransmit> {
-        self.pop(|it| {
-            let lane = it.sent_frame.lane;
-            lanes.has(lane) && (it.len() <= max_len || lane == Lane::Urgent)
-        })
+    /// Removes and returns the oldest frame of at most `max_len` bytes.
+    pub(crate) fn pop(&mut self, lane: Lane, max_len: usize) -> Option<Retransmit> {
+        let waiting = &mut self.waiting[lane as usize];
+        let first = waiting.remove(waiting.iter().position(|it| it.len() <= max_len)?);
+        if waiting.is_empty() {
+            waiting.shrink_to_fit();
+        }
+        first
     }
 
     /// Removes and returns all frames of a lane.
-    pub(crate) fn take(&mut self, lane: Lane) -> Vec<Retransmit> {
-        std::iter::from_fn(|| self.pop(|retransmit| retransmit.sent_frame.lane == lane)).collect()
-    }
-
-    fn pop(&mut self, is_match: impl Fn(&Retransmit) -> bool) -> Option<Retransmit> {
-        let index = self.waiting.iter().position(is_match)?;
-        let retransmit = self.waiting.remove(index)?;
-        self.bytes -= retransmit.len();
-        Some(retransmit)
+    pub(crate) fn take(&mut self, lane: Lane) -> VecDeque<Retransmit> {
+        std::mem::take(&mut self.waiting[lane as usize])
     }
 }
-
-/// The maximum number of frames of a peer that wait to be sent again, and of their bytes. The
-/// oldest ones beyond it are given up as uncertain.
-const MAX_RETRANSMITS: usize = 2048;
-const MAX_BYTES: usize = 2 * sent_frames::MAX_BYTES;

@@ -1,34 +1,24 @@
 //! The [transfers](crate::Endpoint::transfer) that are under way to a peer, and what interrupts them.
 
-use std::sync::{
-    Arc, Weak,
-    atomic::{AtomicBool, Ordering::SeqCst},
-};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use rumormill_transport_api::sync::Mutex;
 use tokio::sync::oneshot;
 
-use crate::{conn::link::Link, endpoint::error::TransferError};
+use crate::endpoint::error::TransferError;
 
 /// The transfers to one peer. Each belongs to a pending call of the program.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     /// Saves the lock while there is none.
     is_active: AtomicBool,
-    state: Mutex<State>,
+    pending: Mutex<Vec<Transfer>>,
 }
 
 /// Ends a transfer when it is dropped.
 pub(crate) struct TransferGuard<'a> {
     transfers: &'a Transfers,
     pub(crate) failure: oneshot::Receiver<TransferError>,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    pending: Vec<Transfer>,
-    /// The conn that may have unacked frames of them.
-    conn: Weak<Link>,
 }
 
 #[derive(Debug)]
@@ -41,8 +31,8 @@ struct Transfer {
 impl Transfers {
     pub(crate) fn begin(&self) -> TransferGuard<'_> {
         let (sender, failure) = oneshot::channel();
-        let mut state = self.state.lock();
-        state.pending.push(Transfer { session: None, failure: sender });
+        let mut pending = self.pending.lock();
+        pending.push(Transfer { session: None, failure: sender });
         self.is_active.store(true, SeqCst);
         TransferGuard { transfers: self, failure }
     }
@@ -54,41 +44,18 @@ impl Transfers {
     /// Fails all transfers.
     pub(crate) fn fail(&self, error: impl Fn() -> TransferError) {
         if self.is_active() {
-            for transfer in self.state.lock().pending.drain(..) {
+            for transfer in self.pending.lock().drain(..) {
                 transfer.failure.send(error()).ok();
             }
         }
     }
 
-    /// Whether a conn to this session may send bulk messages now. They must not overtake those of another conn,
-    /// so that one is drained first.
-    pub(crate) fn claim(&self, link: &Arc<Link>, session: u64) -> bool {
-        let mut state = self.state.lock();
+    /// Notes that bulk messages leave for this session. Transfers that began with another one fail.
+    pub(crate) fn bind_to(&self, session: u64) {
         let has_restarted =
             |transfer: &mut Transfer| *transfer.session.get_or_insert(session) != session;
-        for transfer in state.pending.extract_if(.., has_restarted) {
+        for transfer in self.pending.lock().extract_if(.., has_restarted) {
             transfer.failure.send(TransferError::PeerRestarted).ok();
-        }
-        if let Some(former) = state.conn.upgrade().filter(|former| !Arc::ptr_eq(former, link)) {
-            former.mark_replaced();
-            return false;
-        }
-        if !state.pending.is_empty() {
-            state.conn = Arc::downgrade(link);
-        }
-        true
-    }
-
-    /// Returns the conn that may have unacked frames of transfers.
-    pub(crate) fn conn(&self) -> Option<Arc<Link>> {
-        self.state.lock().conn.upgrade()
-    }
-
-    /// Notes that a conn has handed its unacked frames over.
-    pub(crate) fn release(&self, link: &Link) {
-        let mut state = self.state.lock();
-        if std::ptr::eq(state.conn.as_ptr(), link) {
-            state.conn = Weak::new();
         }
     }
 }
@@ -96,10 +63,9 @@ impl Transfers {
 impl Drop for TransferGuard<'_> {
     fn drop(&mut self) {
         self.failure.close();
-        let mut state = self.transfers.state.lock();
-        state.pending.retain(|transfer| !transfer.failure.is_closed());
-        if state.pending.is_empty() {
-            *state = State::default();
+        let mut pending = self.transfers.pending.lock();
+        pending.retain(|transfer| !transfer.failure.is_closed());
+        if pending.is_empty() {
             self.transfers.is_active.store(false, SeqCst);
         }
     }

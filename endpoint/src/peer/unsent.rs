@@ -11,12 +11,36 @@ use crate::{
     stats::Dropped,
 };
 
+/// Why a frame is not sent again, although it may not have arrived. docs/internals/routes.md lists these reasons.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GiveUp {
+    /// The endpoint is closed.
+    Closed,
+    /// Its conn had no room for a copy.
+    NotKept,
+    /// It is a lost datagram with probes or gossip, which would be worthless by now.
+    Outdated,
+    /// The peer was removed.
+    PeerRemoved,
+    /// It was sealed for an earlier process of the peer.
+    PeerRestarted,
+    /// It is too large for the conn, and no other one has come in time.
+    TooLarge,
+    /// It was sent many times without an ack, although the peer responds.
+    Undeliverable,
+    /// All dials have failed.
+    Unreachable,
+    /// It is too far back for the peer's acks to report on it.
+    Unreported,
+}
+
 impl Peer {
     /// Drops the messages that are queued in a lane.
-    pub(crate) fn drop_waiting(&self, lane: Lane, why: Dropped) {
-        self.count_given_up(&self.outbox.take_long(lane, 0), why);
+    pub(crate) fn drop_waiting(&self, lane: Lane, reason: GiveUp) {
+        let why = if reason == GiveUp::Closed { Dropped::Closed } else { Dropped::Forgotten };
+        self.count_given_up(&self.outbox.take_long(lane, 0), why, reason);
         self.drop_all(&self.outbox.take_all(lane), why);
-        self.give_up_retransmits(lane);
+        self.give_up_retransmits(lane, reason);
     }
 
     pub(crate) fn drop_all(&self, waiting: &[Payload], why: Dropped) {
@@ -25,7 +49,10 @@ impl Peer {
 
     pub(crate) fn drop_payload(&self, payload: &Payload, why: Dropped) {
         self.counters.dropped(payload.class, why, 1);
-        self.report_loss(payload, Some(why));
+        if self.on_loss(payload) {
+            let node = self.id.node().map(tracing::field::display);
+            tracing::warn!(node, ?why, "dropped bulk messages");
+        }
         if let Some(id) = payload.kind.request_id(&payload.bytes) {
             self.complete_request(id, RequestOutcome::Unreachable);
         } else if why == Dropped::TooLarge {
@@ -49,11 +76,11 @@ impl Peer {
     }
 
     /// Counts long messages that were given up.
-    pub(crate) fn count_given_up(&self, given_up: &GivenUp, why: Dropped) {
+    pub(crate) fn count_given_up(&self, given_up: &GivenUp, why: Dropped, reason: GiveUp) {
         self.drop_all(&given_up.dropped, why);
         for payload in &given_up.uncertain {
             self.counters.uncertain(payload.class.one_message());
-            self.on_uncertain(payload);
+            self.on_uncertain(payload, reason);
         }
     }
 
@@ -65,13 +92,18 @@ impl Peer {
         self.outbox.put_back(unopened.iter().flat_map(Retransmit::messages).collect());
         for lane in Lane::ALL {
             if self.is_forgotten() {
-                self.drop_waiting(lane, Dropped::Forgotten);
+                self.drop_waiting(lane, GiveUp::PeerRemoved);
             }
         }
     }
 
+    pub(crate) fn give_up_frames(&self, frames: &[SentFrame], reason: GiveUp) {
+        frames.iter().for_each(|frame| self.give_up_frame(frame, reason));
+    }
+
     /// Gives up a frame that may or may not have arrived.
-    pub(crate) fn give_up_frame(&self, frame: &SentFrame) {
+    pub(crate) fn give_up_frame(&self, frame: &SentFrame, reason: GiveUp) {
+        tracing::debug!(?reason, lane = ?frame.lane, len = frame.wire_len, "gave up a frame");
         // Its payloads may not have been kept.
         if frame.messages[Class::Bulk as usize] > 0 {
             self.transfers.fail(|| TransferError::Lost);
@@ -81,39 +113,36 @@ impl Peer {
         } else {
             self.counters.uncertain(frame.messages)
         }
-        frame.payloads().iter().for_each(|payload| self.on_uncertain(payload));
+        frame.payloads().iter().for_each(|payload| self.on_uncertain(payload, reason));
     }
 
     /// Notifies the caller whose request or reply may or may not have arrived.
-    fn on_uncertain(&self, payload: &Payload) {
-        self.report_loss(payload, None);
+    fn on_uncertain(&self, payload: &Payload, reason: GiveUp) {
+        if self.on_loss(payload) {
+            let node = self.id.node().map(tracing::field::display);
+            tracing::warn!(node, ?reason, "gave up bulk messages that the peer has not acked");
+        }
         match payload.kind.request_id(&payload.bytes) {
             Some(id) => _ = self.complete_request(id, RequestOutcome::Lost),
             None => self.on_reply_lost(payload),
         }
     }
 
-    /// Reports a bulk message that was dropped for a reason, or has left without an ack. Its sender has got `Ok`.
-    fn report_loss(&self, payload: &Payload, dropped: Option<Dropped>) {
+    /// Notes a payload that was dropped or given up. Returns whether to warn of it, since its sender has got `Ok`.
+    fn on_loss(&self, payload: &Payload) -> bool {
         if payload.class != Class::Bulk || payload.kind != Kind::Message {
-            return;
+            return false;
         }
         self.transfers.fail(|| TransferError::Lost);
-        if self.has_logged_loss.swap(true, Relaxed) {
-            return;
-        }
-        let node = self.id.node().map(tracing::field::display);
-        if let Some(why) = dropped {
-            tracing::warn!(node, ?why, "dropped bulk messages");
-        } else {
-            tracing::warn!(node, "gave up bulk messages that the peer has not acked");
-        }
+        !self.has_logged_loss.swap(true, Relaxed)
     }
 
     /// Gives up what a conn has begun to send in a lane, since no other one goes on with it.
-    pub(crate) fn give_up_retransmits(&self, lane: Lane) {
-        self.count_given_up(&self.outbox.take_long(lane, 0), Dropped::Unreachable);
+    pub(crate) fn give_up_retransmits(&self, lane: Lane, reason: GiveUp) {
+        self.count_given_up(&self.outbox.take_long(lane, 0), Dropped::Unreachable, reason);
         let retransmits = self.retransmits().take(lane);
-        retransmits.iter().for_each(|retransmit| self.give_up_frame(&retransmit.sent_frame));
+        retransmits
+            .iter()
+            .for_each(|retransmit| self.give_up_frame(&retransmit.sent_frame, reason));
     }
 }

@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use super::FrameSender;
 use crate::{
-    conn::{context::ConnContext, lanes::Lanes, link::OPEN},
+    conn::{context::ConnContext, lanes::Lanes, link::OPEN, sent_frames::MAX_SPAN},
     features::Features,
     frame::{
         HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
@@ -19,15 +19,15 @@ use crate::{
             long::{ConnCaps, Pieces, Turn},
             queued::Queued,
         },
+        unsent::GiveUp,
     },
-    seal::replay_window,
     stats::Dropped,
 };
 
 impl FrameSender<'_> {
     /// Takes messages for one frame out of the outbox, or a piece of one. Returns their lane.
     pub(super) fn fill(&mut self, now: Instant) -> Option<Lane> {
-        let ConnContext { shared, peer, .. } = self.context;
+        let ConnContext { shared, peer, session, .. } = self.context;
         if self.is_full() {
             return None;
         }
@@ -41,9 +41,12 @@ impl FrameSender<'_> {
                 continue;
             }
             // Newer messages must not overtake those that are sent again.
-            if peer.has_retransmits() && peer.retransmits().has_up_to(lane, self.max_retransmit()) {
+            if self.is_taking_over(lane)
+                || !self.is_in_range(lane, session.sealer.last_counter(lane) + 1)
+            {
                 continue;
             }
+            let caps = ConnCaps { conn: self.state.holder_ids[lane as usize], ..caps };
             while self.payloads.is_empty() {
                 if lane == Lane::Urgent && self.is_lossy() && !lanes.has(Lane::Heavy) {
                     self.divert(bytes.saturating_sub(PAYLOAD_HEAD));
@@ -87,7 +90,7 @@ impl FrameSender<'_> {
             let claim = |id| peer.requests.claim_long(id);
             let caps = ConnCaps { max_short: caps.max_short.max(self.max_cut(lane)), ..*caps };
             let (turn, given_up) = peer.outbox.next_turn(lane, &caps, new_id, claim, now);
-            peer.count_given_up(&given_up, Dropped::TooLarge);
+            peer.count_given_up(&given_up, Dropped::TooLarge, GiveUp::PeerRestarted);
             match turn {
                 Turn::Piece(piece, sent) => {
                     piece.put(&mut self.payloads);
@@ -116,12 +119,12 @@ impl FrameSender<'_> {
     /// Returns what the conn carries now, the room for payloads in the next frame, and whether the window
     /// is open.
     fn capacity(&mut self, now: Instant) -> (ConnCaps, usize, bool) {
-        let ConnContext { session, link, info, offer, id, max_frame, .. } = self.context;
+        let ConnContext { session, link, info, offer, max_frame, .. } = self.context;
         let room = |frame: usize| frame.min(*max_frame).saturating_sub(HEAD + SIGNATURE_LEN);
         let round_trip = self.state.sent_frames.window().rtt().base();
         let caps = |max_short, max_whole, pieces| ConnCaps {
             session: session.theirs.session,
-            conn: *id,
+            conn: 0,
             max_short,
             max_whole,
             max_message: offer.max_message,
@@ -177,22 +180,18 @@ impl FrameSender<'_> {
         self.max_message().max(least).min(self.context.offer.max_message)
     }
 
-    /// Returns the lanes that the conn carries now, except those whose next message or frame is too
+    /// Returns the lanes that the conn carries now, except those whose next message is too
     /// long for packets while a stream for it is being dialled.
     pub(super) fn fitting_lanes(&self) -> Lanes {
         let ConnContext { peer, link, .. } = self.context;
-        let lanes = link.lanes();
+        let lanes = link.lanes().intersection(link.held());
         if !self.is_lossy() {
             return lanes;
         }
         let awaited = peer.with_conns(|conns| conns.awaited());
         let max_len = self.max_message();
         Lanes::matching(|lane| {
-            let is_too_long = || {
-                self.context.max_frame < peer.retransmits().next_len(lane)
-                    || max_len < peer.outbox.next_len(lane)
-            };
-            lanes.has(lane) && !(awaited.has(lane) && is_too_long())
+            lanes.has(lane) && !(awaited.has(lane) && peer.outbox.next_len(lane) > max_len)
         })
     }
 
@@ -200,12 +199,6 @@ impl FrameSender<'_> {
     fn max_message(&self) -> usize {
         let fitting = self.context.max_frame.saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
         fitting.min(self.context.offer.max_message)
-    }
-
-    /// Returns the length of the longest frame of a closed conn that this one takes over. Over datagrams,
-    /// longer ones wait for a stream.
-    pub(super) fn max_retransmit(&self) -> usize {
-        if self.is_lossy() { self.context.max_frame } else { usize::MAX }
     }
 
     /// Adds the taken messages to the next frame, except those that are too long for it and withdrawn requests.
@@ -304,20 +297,25 @@ impl FrameSender<'_> {
                 let wait = shared.config.timeouts.dial + shared.config.timeouts.read;
                 now + if has_begun == Some(true) { BEGUN_WAIT_FACTOR * wait } else { wait }
             });
-            // The peer would ack a frame below its replay window without opening it.
-            let mut below = session.sealer.last_counter(lane).saturating_sub(MAX_COUNTERS_BEHIND);
+            // Newer frames must not move the peer's replay window past those that wait, so the lane stops.
+            let next = session.sealer.last_counter(lane) + 1;
+            let is_stopped = has_frames
+                && peer.retransmits().oldest(lane).is_some_and(|oldest| next >= oldest + MAX_SPAN);
+            if is_stopped {
+                *deadline = Some(until.min(now + shared.config.timeouts.read / 2));
+            }
             if until <= now {
                 tracing::warn!(
                     node = %peer.node(),
                     "dropped messages that are too long for datagrams: no stream leads to the peer"
                 );
-                peer.count_given_up(&peer.outbox.take_long(lane, max_cut), Dropped::TooLarge);
+                let long = peer.outbox.take_long(lane, max_cut);
+                peer.count_given_up(&long, Dropped::TooLarge, GiveUp::TooLarge);
+                let frames = peer.retransmits().take_longer(lane, self.context.max_frame);
+                peer.give_up_frames(&frames, GiveUp::TooLarge);
                 *deadline = None;
-                below = u64::MAX;
                 link.wake();
             }
-            let frames = peer.retransmits().take_longer(lane, self.context.max_frame, below);
-            frames.iter().for_each(|retransmit| peer.give_up_frame(&retransmit.sent_frame));
         }
     }
 }
@@ -335,5 +333,3 @@ const MAX_PIECE_FRAME: usize = 1500;
 
 /// How much longer messages wait for a stream if a part of them was sent already.
 const BEGUN_WAIT_FACTOR: u32 = 8;
-/// How many newer frames may pass one that waits for a stream.
-const MAX_COUNTERS_BEHIND: u64 = replay_window::WIDTH - 64;

@@ -37,8 +37,13 @@ impl SentFrames {
         }
     }
 
+    /// Forgets the acked pieces of a lane that is handed over.
+    pub(super) fn forget_pieces(&mut self, lane: Lane) {
+        self.datagram_pieces.iter_mut().for_each(|pieces| pieces.acked[lane as usize].clear());
+    }
+
     /// Lets no further ack of a piece count.
-    pub(super) fn abandon_pieces(&mut self) {
+    fn abandon_pieces(&mut self) {
         self.datagram_pieces.iter_mut().for_each(|pieces| pieces.is_incomplete = true);
     }
 

@@ -1,0 +1,99 @@
+//! Moves a lane and its unacked frames from one conn to another.
+//!
+//! The peer's [conns](crate::peer::conns) decide which conn should carry a lane. That conn may send in the lane only
+//! once it *holds* it, and the former holder has then handed over all unacked frames. So those frames are never on two
+//! conns, and the new holder sends them before any newer one.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use crate::{
+    conn::{context::ConnContext, sent_frames::Unacked},
+    endpoint::error::TransferError,
+    features::Features,
+    frame::Lane,
+    peer::unsent::GiveUp,
+    seal::replay_window,
+};
+
+impl ConnContext {
+    /// Makes this conn the holder of the lanes that it should carry. The caller must hold no lock of a conn.
+    pub(super) fn take_over_lanes(self: &Arc<Self>) {
+        let Self { shared, peer, link, .. } = &**self;
+        for lane in Lane::ALL {
+            while link.lanes().has(lane) && !link.held().has(lane) {
+                let mut state = link.lock();
+                let claimed = peer.retransmits().claim(lane, self);
+                if let Err(former) = claimed {
+                    drop(state);
+                    former.hand_over(lane);
+                } else {
+                    state.holder_ids[lane as usize] = shared.next_request_id();
+                    link.hold(lane);
+                }
+            }
+        }
+    }
+
+    /// Hands over the lanes of a conn on which no ack can arrive any more.
+    pub(super) fn hand_over_all(&self) {
+        Lane::ALL.into_iter().for_each(|lane| self.hand_over(lane));
+    }
+
+    /// Leaves a lane and its unacked frames to the next conn, if this one holds it.
+    fn hand_over(&self, lane: Lane) {
+        let Self { peer, session, link, offer, ack_timeouts, .. } = self;
+        if !link.held().has(lane) {
+            return;
+        }
+        self.note_stall();
+        self.note_stuck_frames();
+        // Frames are sealed under this lock, so none can get between the last one and the release.
+        let mut state = link.lock();
+        if !link.held().has(lane) {
+            return;
+        }
+        // Before 0.8, which has brought this feature, a receiver drops the acked frame that waits for its inbox.
+        if lane == Lane::Bulk
+            && !offer.features.contains(Features::JOINS)
+            && state.sent_frames.is_bulk_ack_repeated()
+        {
+            tracing::debug!("the conn of an older receiver has ended while its inbox was full");
+            peer.transfers.fail(|| TransferError::Lost);
+        }
+        let Unacked { retransmits, lost } =
+            state.sent_frames.take_unacked(lane, ack_timeouts, Instant::now());
+        peer.give_up_frames(&lost, GiveUp::Outdated);
+        for piece in retransmits.iter().filter(|it| it.is_unopened).filter_map(|it| it.piece) {
+            peer.outbox.on_piece_unopened(lane, piece);
+        }
+        tracing::debug!(?lane, from = %link.remote(), frames = retransmits.len(), "handing a lane over");
+        peer.release_lane(lane, session, retransmits);
+        link.release(lane);
+        drop(state);
+        peer.with_conns(|conns| conns.wake_all());
+    }
+
+    /// Whether the last acks of a replaced stream could move the peer's replay window past a frame that is still
+    /// under way on another conn. The peer would ack that frame without opening it.
+    ///
+    /// The caller must hold no lock of a conn.
+    pub(super) fn may_outrun_holder(&self) -> bool {
+        let Self { peer, session, link, lane, .. } = self;
+        if self.is_lossy() || link.lanes().has(*lane) {
+            return false;
+        }
+        let (waiting, holder) = {
+            let retransmits = peer.retransmits();
+            (retransmits.oldest(*lane), retransmits.holder(*lane))
+        };
+        let holder = holder.filter(|holder| !Arc::ptr_eq(&holder.link, link));
+        let in_flight = holder.and_then(|holder| holder.link.lock().sent_frames.oldest(*lane));
+        let last = session.sealer.last_counter(*lane);
+        waiting.into_iter().chain(in_flight).any(|oldest| last >= oldest + MAX_LEAD)
+    }
+}
+
+/// By how many counters those acks may be ahead. Another thread may use a few more before they are sealed.
+const MAX_LEAD: u64 = replay_window::WIDTH - 32;
