@@ -6,17 +6,19 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
+use rumormill_transport_api::Addr;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
     conn::{
         context::ConnContext,
         link::{Link, Scope},
+        shared::Shared,
     },
     dial::requests::DialReason,
     features::Features,
     flow::PROGRESS_TIMEOUT,
-    peer::{conns::ConnRole, route::health::Stall},
+    peer::{Peer, conns::ConnRole, route::health::Stall},
 };
 
 impl ConnContext {
@@ -71,16 +73,17 @@ impl ConnContext {
                 unacked: sent.window().unacked(),
             }
         };
-        if peer.with_health(link.addr(), |health| health.on_stalled(stall, now))
-            && let Some(unreported) = self.shared.route_warnings.lock().admit(now)
-        {
-            tracing::warn!(
-                node = %peer.node(),
-                stalled = %link.addr(),
-                answers_at = %other.addr(),
-                unreported = (unreported > 0).then_some(unreported),
-                "replaced a connection that has stalled, since the peer answers on another or a new one"
-            );
+        if peer.with_health(link.addr(), |health| health.on_stalled(stall, now)) {
+            tracing::debug!(stalled = %link.addr(), answers_at = %other.addr(), "replacing a stalled conn");
+        }
+        // During an outage, the search for another conn gets no prompt answer either.
+        let silence = now - overdue_at + PROGRESS_TIMEOUT;
+        let has_searched = silence >= self.shared.config.timeouts.read * OVERDUE_PERCENT / 100;
+        let is_isolated = has_searched && !link.is_stalled();
+        if peer.with_health(link.addr(), |health| {
+            health.stall_warning.on_stalled(link.since(), is_isolated, now)
+        }) {
+            self.shared.warn_of_stall(peer, link.addr(), "has done that before");
         }
     }
 
@@ -169,6 +172,20 @@ impl ConnContext {
         let other = role.substitute();
         self.peer.with_routes(|routes| routes.has(role.delivery()) && routes.has(other.delivery()))
             && self.peer.with_conns(|conns| conns.link(other).is_none())
+    }
+}
+
+impl Shared {
+    pub(crate) fn warn_of_stall(&self, peer: &Peer, addr: &Addr, evidence: &str) {
+        if let Some(unreported) = self.route_warnings.lock().admit(Instant::now()) {
+            tracing::warn!(
+                node = peer.id.node().map(tracing::field::display),
+                stalled = %addr,
+                unreported = (unreported > 0).then_some(unreported),
+                "replaced a connection that has stalled while the peer answered on another, and its route \
+                 {evidence}; check the firewalls, NATs and tunnels on that route"
+            );
+        }
     }
 }
 

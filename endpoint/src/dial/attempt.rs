@@ -81,7 +81,17 @@ impl EndpointInner {
             until += MAX_PROBE_TIMEOUT;
         }
         let timed_out = |_| Error::Timeout { addr: addr.clone(), after: since.elapsed() };
-        timeout_at(until, dialling).await.unwrap_or_else(|elapsed| Err(timed_out(elapsed)))
+        let dialled =
+            timeout_at(until, dialling).await.unwrap_or_else(|elapsed| Err(timed_out(elapsed)));
+        if dialled.is_err()
+            && matches!(goal, Goal::BetterRoute { .. })
+            && peer.is_connected()
+            && peer
+                .with_health(addr, |health| health.stall_warning.on_still_failing(Instant::now()))
+        {
+            self.shared.warn_of_stall(peer, addr, "still fails");
+        }
+        dialled
     }
 
     async fn follow_plan(
@@ -93,10 +103,11 @@ impl EndpointInner {
         goal: Goal<'_>,
     ) -> Result<Established, Error> {
         tracing::debug!(%addr, ?role, ?plan, "dialling");
+        let began = Instant::now();
         let dialled =
             self.connect_as_planned(addr, Some(peer), role.handshake_lane(), plan, goal).await;
         if dialled.as_ref().is_err_and(Error::is_probe_lost) {
-            self.on_probe_lost(addr, peer, plan);
+            self.on_probe_lost(addr, peer, plan, began);
         } else if let Ok(Established { has_passed_probe, .. }) = &dialled
             && peer.with_health(addr, |health| health.on_plan_passed(plan, *has_passed_probe))
         {
@@ -106,18 +117,19 @@ impl EndpointInner {
         dialled
     }
 
-    fn on_probe_lost(&self, addr: &Addr, peer: &Peer, plan: DialPlan) {
+    fn on_probe_lost(&self, addr: &Addr, peer: &Peer, plan: DialPlan, began: Instant) {
         let now = Instant::now();
         let mut rng = self.rng();
-        let is_new = peer.with_health(addr, |health| {
+        let is_confirmed = peer.with_health(addr, |health| {
             // Otherwise, the route may still work with small packets.
             if plan.has_small_packets() {
                 health.on_failed(Failure::Probe, DROPS_LONG.into(), now, &mut *rng);
             }
-            health.on_probe_lost(now)
+            health.on_probe_lost(now);
+            health.confirms_small_mtu(began)
         });
         drop(rng);
-        if is_new {
+        if is_confirmed {
             self.shared.warn_of_mtu(peer, addr, PROBE_LEN);
         }
     }

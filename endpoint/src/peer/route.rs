@@ -5,6 +5,7 @@
 
 pub(crate) mod health;
 pub(crate) mod long_losses;
+mod stall_warning;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -392,10 +393,20 @@ impl Routes {
 
     /// Notes that a conn with this address has delivered a frame. Returns whether it had lost long ones.
     pub(crate) fn on_delivered(&mut self, addr: &Addr, len: usize) -> bool {
+        let is_exact = |route: &Route| route.addr == *addr;
+        let has_scheme = |route: &Route| route.addr.scheme() == addr.scheme();
+        let has_host = |route: &Route| has_scheme(route) && host(&route.addr) == host(addr);
         let mut had_lost = self.unlisted.on_delivered(len);
-        for route in &mut self.list {
+        let is_used: &dyn Fn(&Route) -> bool = if self.list.iter().any(is_exact) {
+            &is_exact
+        } else if self.list.iter().any(has_host) {
+            &has_host
+        } else {
             // Behind a proxy or a NAT, a conn that the peer has dialled may be of any route of its transport.
-            if route.addr.scheme() == addr.scheme() {
+            &has_scheme
+        };
+        for route in &mut self.list {
+            if is_used(route) {
                 had_lost |= route.health.on_delivered(len);
             } else {
                 route.health.on_delivered_elsewhere(len);
@@ -547,6 +558,29 @@ mod tests {
         assert_eq!(texts(routes.to_try(Delivery::Stream, now)), ["quic://1"]);
         let kept = routes.replaced_by(routes.list.clone());
         assert_eq!(texts(kept.to_try(Delivery::Stream, now)), ["quic://1"], "it is kept");
+    }
+
+    #[test]
+    fn a_large_ack_clears_only_the_losses_of_its_own_route() {
+        let addr = |rest| Addr::new("tcp", rest).expect("an address");
+        let now = Instant::now();
+        let list =
+            ["10.0.0.1:1", "10.0.1.1:1"].map(|rest| Route::new(addr(rest), Ok(Caps::STREAM)));
+        for (acked_at, is_cleared) in [
+            ("10.0.1.1:1", false),
+            ("10.0.1.1:9", false),
+            ("10.0.0.1:1", true),
+            ("10.9.9.9:9", true),
+        ] {
+            let mut routes = Routes::default().replaced_by(list.to_vec());
+            routes.health(&list[0].addr).on_probe_lost(now);
+            routes.on_delivered(&addr(acked_at), 5000);
+            assert_eq!(
+                routes.any(|health| health.loses_long_frames(now)),
+                !is_cleared,
+                "{acked_at}"
+            );
+        }
     }
 
     #[test]

@@ -15,7 +15,10 @@ use rand::Rng;
 use rumormill_transport_api::{Delivery, PathFault, backoff_delay};
 use tokio::time::Instant;
 
-use super::long_losses::{LongLosses, MAX_SHORT_LEN, Stuck};
+use super::{
+    long_losses::{LongLosses, MAX_SHORT_LEN, Stuck},
+    stall_warning::StallWarning,
+};
 use crate::dial::retry::Retry;
 
 /// What the dials and conns of a route have shown.
@@ -37,6 +40,8 @@ pub(crate) struct RouteHealth {
     /// Until when traffic does not return to the route.
     avoided_until: Option<Instant>,
     long_losses: LongLosses,
+    has_warned_of_mtu: bool,
+    pub(crate) stall_warning: StallWarning,
 }
 
 /// How a route is dialled.
@@ -163,8 +168,16 @@ impl RouteHealth {
         self.lost_probes = Some(found);
         if known.is_none() {
             self.long_losses.on_probe_lost();
+            self.has_warned_of_mtu = false;
         }
         known.is_none()
+    }
+
+    /// Whether to warn that a dial which began at this time has lost its probe. A peer that pauses during a
+    /// handshake loses one, too, so only a later dial confirms the fault.
+    pub(crate) fn confirms_small_mtu(&mut self, began: Instant) -> bool {
+        self.lost_probes.is_some_and(|lost| lost.first <= began)
+            && !std::mem::replace(&mut self.has_warned_of_mtu, true)
     }
 
     /// Notes that a dial with this plan has succeeded, though it may have skipped its probe. Returns whether that
@@ -173,11 +186,13 @@ impl RouteHealth {
         if plan.fault.is_some() {
             self.overdue_at = None;
         }
-        if !has_passed_probe || plan.has_small_packets() || self.lost_probes.is_none() {
+        if !has_passed_probe || plan.has_small_packets() {
             return false;
         }
-        self.lost_probes = None;
         self.long_losses = LongLosses::default();
+        if self.lost_probes.take().is_none() {
+            return false;
+        }
         self.avoided_until = None;
         true
     }
@@ -229,7 +244,7 @@ impl RouteHealth {
         self.long_losses.on_acked(len)
     }
 
-    /// Notes a frame that was acked over another transport. Single losses would otherwise add up over days.
+    /// Notes a frame that was acked over another route. Single losses would otherwise add up over days.
     pub(super) fn on_delivered_elsewhere(&mut self, len: usize) {
         if !self.long_losses.are_systematic() {
             self.long_losses.on_acked(len);
@@ -394,7 +409,7 @@ const MIN_AVOIDANCE: Duration = Duration::from_secs(60);
 /// Both times double up to this one.
 const MAX_AVOIDANCE: Duration = Duration::from_secs(120);
 /// How long a stall or a lost probe counts as recent. It has to outlast the avoidance.
-const STALL_TIMEOUT: Duration = Duration::from_secs(180);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(180);
 /// A conn that stalls sooner has passed little more than its handshake.
 const MIN_WORKING_TIME: Duration = Duration::from_secs(1);
 /// How long dials ask for small packets without new evidence. That outlasts the renewal of a session key.

@@ -1,0 +1,72 @@
+//! Decides when the stalls of a route deserve a warning. Pure.
+//!
+//! A short outage of the whole network replaces conns, too, and leaves nothing for an operator to fix.
+
+use std::{mem::replace, ops::Range, time::Duration};
+
+use tokio::time::Instant;
+
+use super::health::STALL_TIMEOUT;
+
+/// Allows one warning for each series of stalls.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StallWarning {
+    last: Option<Instant>,
+    /// The last stall during which the peer answered at once on another conn.
+    last_isolated: Option<Instant>,
+    has_warned: bool,
+}
+
+impl StallWarning {
+    /// Notes the stall of a conn that was opened at this time. Returns whether to warn, since the fault repeats.
+    pub(crate) fn on_stalled(&mut self, opened: Instant, is_isolated: bool, now: Instant) -> bool {
+        if self.last.is_some_and(|last| now - last >= STALL_TIMEOUT) {
+            *self = Self::default();
+        }
+        self.last = Some(now);
+        if !is_isolated {
+            return false;
+        }
+        // One fault stops all conns that are open. A replacement opens just before the stall is noted.
+        let is_repeated = self
+            .last_isolated
+            .replace(now)
+            .is_some_and(|last| opened + HANDOVER_TIME > last && now > last + HANDOVER_TIME);
+        is_repeated && !replace(&mut self.has_warned, true)
+    }
+
+    /// Notes that traffic could not return to the route. Returns whether to warn, since the fault lasts.
+    pub(crate) fn on_still_failing(&mut self, now: Instant) -> bool {
+        self.last.is_some_and(|last| LASTING.contains(&(now - last)))
+            && !replace(&mut self.has_warned, true)
+    }
+}
+
+const HANDOVER_TIME: Duration = Duration::from_secs(1);
+/// When a failure after a stall shows that its fault lasts. A later one has another cause.
+const LASTING: Range<Duration> = Duration::from_secs(4)..Duration::from_secs(20);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_fault_of_the_route_that_lasts_or_repeats_is_reported() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut warning = StallWarning::default();
+        assert!((0..5).all(|round| !warning.on_stalled(
+            at(round * 10),
+            false,
+            at(round * 10 + 10)
+        )));
+        assert_eq!(
+            [51, 56, 58].map(|time| warning.on_still_failing(at(time))),
+            [false, true, false]
+        );
+
+        let stalls = [(50, 300), (50, 302), (302, 310), (310, 320)];
+        let warnings = stalls.map(|(opened, now)| warning.on_stalled(at(opened), true, at(now)));
+        assert_eq!(warnings, [false, false, true, false]);
+    }
+}
