@@ -6,12 +6,18 @@
 //! notice, and UDP never does. A node that cannot take more messages still sends acks, so
 //! backpressure is not mistaken for silence.
 
+mod any;
+mod ranges;
+
 use bytes::{Buf, Bytes};
 use tokio::time::{Duration, Instant};
 
+pub(crate) use self::any::AnyAck;
+#[doc(hidden)]
+pub use self::ranges::RangeAck;
 use crate::{
     features::Features,
-    frame::{ACK_LEN, Class, Kind, Lane, Malformed, encoded_payloads::EncodedPayloads},
+    frame::{ACK_LEN, Class, Lane, Malformed, PAYLOAD_HEAD, encoded_payloads::EncodedPayloads},
 };
 
 /// Which frames of one lane have arrived over a conn.
@@ -26,7 +32,7 @@ pub struct Ack {
 }
 
 impl Ack {
-    /// Returns the contents of a payload of kind [`Kind::Echo`].
+    /// Returns the contents of a payload of kind [`Kind::Echo`](crate::frame::Kind::Echo).
     pub fn encode(&self) -> Bytes {
         Bytes::copy_from_slice(&self.to_bytes())
     }
@@ -73,16 +79,6 @@ impl Ack {
         }
     }
 
-    /// Whether the frame with this counter has not arrived, although a later one has.
-    pub(crate) fn reports_missing(&self, counter: u64) -> bool {
-        self.spans(counter) && !self.acks(counter)
-    }
-
-    /// Whether the ack reports on the frame with this counter.
-    pub(crate) fn spans(&self, counter: u64) -> bool {
-        self.highest.checked_sub(counter).is_some_and(|below| below <= 64)
-    }
-
     fn mark(&mut self, counter: u64) {
         match counter.checked_sub(self.highest) {
             Some(0) => (),
@@ -119,7 +115,8 @@ pub(crate) enum AckUrgency {
 /// The frames that have arrived over a conn, and the acks that were not sent yet.
 #[derive(Debug)]
 pub(crate) struct PendingAcks {
-    lanes: [Option<Ack>; 3],
+    lanes: [Option<AnyAck>; 3],
+    has_ranges: bool,
     /// When the conn was opened, and when the highest frame of each lane has arrived.
     opened: Instant,
     arrived: [Instant; 3],
@@ -141,7 +138,8 @@ pub(crate) struct PendingAcks {
 impl PendingAcks {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
-            lanes: [None; 3],
+            lanes: Default::default(),
+            has_ranges: false,
             opened: now,
             arrived: [now; 3],
             is_pending: [false; 3],
@@ -157,6 +155,11 @@ impl PendingAcks {
         }
     }
 
+    /// Has all acks name ranges.
+    pub(crate) fn use_ranges(&mut self) {
+        self.has_ranges = true;
+    }
+
     /// Notes a received frame. Returns whether an ack has become due now.
     pub(crate) fn on_received(
         &mut self,
@@ -166,9 +169,15 @@ impl PendingAcks {
         urgency: AckUrgency,
         now: Instant,
     ) -> bool {
-        let ack = self.lanes[lane as usize].get_or_insert(Ack { lane, highest: counter, seen: 0 });
+        let ack = self.lanes[lane as usize].get_or_insert_with(|| {
+            if self.has_ranges {
+                AnyAck::Ranges(RangeAck::new(lane, counter))
+            } else {
+                AnyAck::Bitmap(Ack { lane, highest: counter, seen: 0 })
+            }
+        });
         ack.mark(counter);
-        if ack.highest == counter {
+        if ack.highest() == counter {
             self.arrived[lane as usize] = now;
         }
         if urgency != AckUrgency::Again {
@@ -200,12 +209,12 @@ impl PendingAcks {
 
     /// Whether the frame with this counter has arrived over the conn.
     pub(crate) fn has(&self, lane: Lane, counter: u64) -> bool {
-        self.lanes[lane as usize].is_some_and(|ack| ack.acks(counter))
+        self.lanes[lane as usize].as_ref().is_some_and(|ack| ack.acks(counter))
     }
 
     /// Whether a frame with a higher counter has arrived over the conn.
     pub(crate) fn has_later(&self, lane: Lane, counter: u64) -> bool {
-        self.lanes[lane as usize].is_some_and(|ack| ack.highest > counter)
+        self.lanes[lane as usize].as_ref().is_some_and(|ack| ack.highest() > counter)
     }
 
     /// Returns when an ack becomes due, unless one is due already.
@@ -222,10 +231,10 @@ impl PendingAcks {
     /// Repeats all acks, to show that this side is alive: received messages were not taken yet, or a
     /// long frame is arriving, so the conn is not idle.
     pub(crate) fn repeat_all(&mut self, now: Instant) {
-        if self.lanes == [None; 3] {
+        if self.lanes.iter().all(Option::is_none) {
             // No frame has this counter.
             self.lanes[Lane::Urgent as usize] =
-                Some(Ack { lane: Lane::Urgent, highest: 0, seen: 0 });
+                Some(AnyAck::Bitmap(Ack { lane: Lane::Urgent, highest: 0, seen: 0 }));
         }
         self.last_activity = now;
         for (lane, is_pending) in self.lanes.iter().zip(&mut self.is_pending) {
@@ -278,6 +287,13 @@ impl PendingAcks {
         self.last_backlog.map_or(self.last_busy, |backlog| backlog.max(self.last_busy))
     }
 
+    /// Returns the room that the pending acks need in a frame.
+    pub(crate) fn max_len(&self) -> usize {
+        let pending =
+            self.lanes.iter().flatten().filter(|ack| self.is_pending[ack.lane() as usize]);
+        pending.map(|ack| PAYLOAD_HEAD + ack.max_len()).sum()
+    }
+
     /// Appends the pending acks to a frame with payloads of `class`. Returns whether there were
     /// any.
     pub(crate) fn take(
@@ -287,18 +303,11 @@ impl PendingAcks {
         into: &mut EncodedPayloads,
     ) -> bool {
         let before = into.count();
-        for (lane, is_pending) in self.lanes.iter().zip(&mut self.is_pending) {
-            if let Some(ack) = lane.filter(|_| std::mem::take(is_pending)) {
-                let millis = ((self.arrived[ack.lane as usize] - self.opened).as_millis() as u32)
-                    .to_be_bytes();
-                let is_timed = ack.lane != Lane::Urgent && features.contains(Features::WINDOWS);
-                let time = if is_timed { &millis[..] } else { &[] };
-                into.push_slices(
-                    class,
-                    Kind::Echo,
-                    ACK_LEN + time.len(),
-                    [&ack.to_bytes()[..], time],
-                );
+        for ack in self.lanes.iter_mut().flatten() {
+            let lane = ack.lane() as usize;
+            if std::mem::take(&mut self.is_pending[lane]) {
+                let arrival = (self.arrived[lane] - self.opened).as_millis() as u32;
+                ack.put(arrival, class, features, into);
             }
         }
         self.since = None;

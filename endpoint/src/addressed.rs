@@ -118,7 +118,12 @@ impl EndpointInner {
         lane: Lane,
         message: Bytes,
     ) -> Result<(), SendToError> {
-        Ok(self.shared.queue(peer, lane, CLASS, message.len(), |outbox| {
+        let len = message.len();
+        if len > peer.max_message() && !peer.with_routes(|routes| routes.has(Delivery::Stream)) {
+            let max = peer.max_message().min(self.shared.max_message_to(peer, len));
+            return Err(SendError::TooLarge { len, max }.into());
+        }
+        Ok(self.shared.queue(peer, lane, CLASS, len, |outbox| {
             outbox.push_addressed(lane, message, self.config.timeouts.read)
         })?)
     }

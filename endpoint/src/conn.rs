@@ -129,6 +129,9 @@ async fn run_established(
     });
     let info = &context.info;
     let conn = Conn { endpoint, context: &context };
+    if context.has_ack_ranges() {
+        link.lock().use_ack_ranges(context.max_packet());
+    }
     conn.begin(role);
     endpoint.stalled.lock().on_conn_opened(&context.session.reassembly);
     let since = Instant::now();

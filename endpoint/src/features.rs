@@ -94,6 +94,8 @@ impl Features {
     /// This describes one connection, so it is not among [`SUPPORTED`](Self::SUPPORTED).
     #[doc(hidden)]
     pub const NO_PLAIN_FRAMES: Self = Self(1 << 24);
+    /// Acks of datagrams name ranges of frames, so thousands of single packets can be in flight.
+    pub const ACK_RANGES: Self = Self(1 << 25);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN
         .difference(Self::IS_CLIENT.union(Self::IS_DEGRADED).union(Self::NO_PLAIN_FRAMES));
@@ -189,6 +191,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::SUMMARIES, "summaries"),
     (Features::REWINDS, "rewinds"),
     (Features::NO_PLAIN_FRAMES, "no-plain-frames"),
+    (Features::ACK_RANGES, "ack-ranges"),
 ];
 
 #[cfg(test)]

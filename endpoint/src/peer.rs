@@ -759,9 +759,10 @@ impl Peer {
     }
 
     /// Has a conn of a closed endpoint end. One that drains ignores its window and waits for no ack, so after
-    /// `send_to` that is left to its write loop.
+    /// `send_to` and for datagrams that is left to its write loop.
     pub(crate) fn drain_conn(&self, link: &Link) {
-        if self.outbox.is_addressed() { link.wake() } else { link.drain() }
+        let needs_acks = self.outbox.is_addressed() || link.delivery() == Delivery::Datagram;
+        if needs_acks { link.wake() } else { link.drain() }
     }
 
     /// Returns how long to wait after the peer could not be reached, so that frequent sends do not

@@ -260,6 +260,11 @@ impl Opener {
         Ok(self.window(lane, |window| window.advance(counter))?)
     }
 
+    /// Has the replay window of a lane cover all datagrams that may be in flight.
+    pub(crate) fn widen(&self, lane: Lane) {
+        self.window(lane, ReplayWindow::widen);
+    }
+
     fn check_parties(&self, frame: &Frame, require: Require) -> Result<(), OpenError> {
         if frame.tag != self.tag || frame.from != self.peer.node() {
             return Err(OpenError::Elsewhere);

@@ -1,4 +1,4 @@
-//! Tests of messages that leave in pieces although they would fit a datagram.
+//! Tests of messages that leave in pieces over datagrams.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -95,24 +95,10 @@ async fn a_path_that_drops_full_packets_still_carries_short_messages() {
     let (a, _inboxes) = start(&network, 1);
     let (b, inboxes) = start(&network, 2);
     let bound = b.listen(&"udp://127.0.0.1:0".parse().unwrap()).await.unwrap();
-    let server: SocketAddr = bound.rest().parse().unwrap();
-    let proxy = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let to = b.node();
-    a.set_peer_addrs(to, vec![format!("udp://{}", proxy.local_addr().unwrap()).parse().unwrap()])
-        .unwrap();
     let mut tasks = JoinSet::new();
+    a.set_peer_addrs(to, vec![narrow_path(&bound, 999, &mut tasks).await]).unwrap();
     tasks.spawn(echo(b, inboxes.bulk));
-    tasks.spawn(async move {
-        let mut packet = vec![0; 1 << 16];
-        let mut client = server;
-        loop {
-            let Ok((len @ ..1000, from)) = proxy.recv_from(&mut packet).await else { continue };
-            if from != server {
-                client = from;
-            }
-            _ = proxy.send_to(&packet[..len], if from == server { client } else { server }).await;
-        }
-    });
     a.request(to, "before", LONG).await.unwrap();
     let start = Instant::now();
     a.request(to, vec![0; 30_000], 2 * LONG).await.unwrap_err();
@@ -140,4 +126,92 @@ async fn replies_do_not_wait_behind_a_backlog_that_has_room() {
         tokio::join!(a.request(b.node(), "request", LONG), reply).0.unwrap();
     }
     assert!(since.elapsed() < Duration::from_millis(500), "{:?}", since.elapsed());
+}
+
+#[tokio::test]
+async fn no_message_needs_more_than_a_packet() {
+    let network = Network::new(7);
+    let (a, _inboxes) = start(&network, 1);
+    let (b, mut inboxes) = start(&network, 2);
+    let at = "udp://127.0.0.1:0?packet=900".parse().unwrap();
+    a.listen(&at).await.unwrap();
+    let bound = b.listen(&at).await.unwrap();
+    let to = b.node();
+    let mut tasks = JoinSet::new();
+    a.set_peer_addrs(to, vec![narrow_path(&bound, 900, &mut tasks).await]).unwrap();
+    tasks.spawn(echo(b, inboxes.bulk));
+    for len in (750..910).chain([4000, 60_000, 300_000]) {
+        assert_eq!(a.request(to, vec![7; len], LONG).await.unwrap().len(), len);
+        a.send(to, Class::Control, vec![7; len]).unwrap();
+        assert_eq!(timeout(LONG, inboxes.control.recv()).await.unwrap().unwrap().bytes.len(), len);
+    }
+}
+
+#[tokio::test]
+async fn the_frames_of_a_dead_stream_hold_nothing_up_on_a_path_without_fragments() {
+    let network = Network::new(7);
+    let (a, _inboxes) = start(&network, 1);
+    let (b, inboxes) = start(&network, 2);
+    let at = "udp://127.0.0.1:0?packet=1200".parse().unwrap();
+    a.listen(&at).await.unwrap();
+    let mut tasks = JoinSet::new();
+    let datagrams = narrow_path(&b.listen(&at).await.unwrap(), 1200, &mut tasks).await;
+    let stream = b.listen(&"mem://b".parse().unwrap()).await.unwrap();
+    let to = b.node();
+    tasks.spawn(echo(b, inboxes.bulk));
+    a.set_peer_addrs(to, vec![stream, datagrams]).unwrap();
+    a.request(to, vec![7; 1_000_000], LONG).await.unwrap();
+    network.partition_both(&rumormill_transport_mem::Settings::default().host, "b");
+    for _ in 0..100 {
+        a.send(to, Class::Bulk, vec![7; 3000]).unwrap();
+        pause(2).await;
+    }
+    rumormill_testkit::until(|| a.snapshot().class(Class::Bulk).uncertain > 0).await;
+    // One by one, the frames would take minutes to be given up.
+    a.request(to, vec![7; 100_000], LONG).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn senders_of_large_messages_wait_for_a_stalled_reader() {
+    const LEN: usize = 8 << 20;
+    let network = Network::new(7);
+    let (receiver, mut inboxes) = start(&network, 0);
+    let at = receiver.listen(&DATAGRAMS.parse().unwrap()).await.unwrap();
+    let mut senders = Vec::new();
+    for key in 1..=10 {
+        let (sender, _inboxes) = start(&network, key);
+        sender.set_peer_addrs(receiver.node(), vec![at.clone()]).unwrap();
+        sender.send(receiver.node(), Class::Bulk, vec![key; LEN]).unwrap();
+        senders.push(sender);
+        pause(5000).await;
+    }
+    let acked: u64 = senders.iter().map(|it| it.snapshot().class(Class::Bulk).carried).sum();
+    let inbox = Config::new("pieces", Admission::Open).inbox.bytes;
+    assert!(acked as usize * LEN <= inbox + (16 << 20), "{acked}");
+    for _ in &senders {
+        assert_eq!(timeout(LONG, inboxes.bulk.recv()).await.unwrap().unwrap().bytes.len(), LEN);
+    }
+}
+
+/// Returns an address that leads one client to `server`, and drops datagrams of over `max_len` bytes.
+async fn narrow_path(server: &Addr, max_len: usize, tasks: &mut JoinSet<()>) -> Addr {
+    let server: SocketAddr = server.rest().parse().unwrap();
+    let proxy = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let addr = format!("udp://{}", proxy.local_addr().unwrap()).parse().unwrap();
+    tasks.spawn(async move {
+        let mut packet = vec![0; 1 << 16];
+        let mut client = server;
+        loop {
+            let Ok((len, from)) = proxy.recv_from(&mut packet).await else { continue };
+            if from != server {
+                client = from;
+            }
+            if len <= max_len {
+                _ = proxy
+                    .send_to(&packet[..len], if from == server { client } else { server })
+                    .await;
+            }
+        }
+    });
+    addr
 }

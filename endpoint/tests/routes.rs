@@ -6,6 +6,7 @@ mod transports;
 
 mod blocked;
 mod closed;
+mod datagrams;
 mod failover;
 mod half_broken;
 mod inbound_peers;

@@ -114,7 +114,7 @@ pub(crate) enum Update {
 #[doc(hidden)]
 pub const MAX_MESSAGE: usize = 64 << 10;
 /// Bytes of a message that several records or rumors share, at most. Sealed, it fits into a
-/// datagram: if there is only UDP, a longer one never arrives, however often it is requested.
+/// datagram: a member before 0.11 passes no longer one on over UDP.
 pub(crate) const MAX_PAGE: usize = 60 << 10;
 /// Fingerprints in a message, at most.
 pub(crate) const MAX_FINGERPRINTS: usize = 4096;

@@ -43,6 +43,9 @@
 //! can have. The MTU is read when the connection is opened, and later changes of the path are not
 //! noticed.
 //!
+//! The option `packet` of the transport or of a listener sets that size for all peers, up to the MTU of the
+//! first link. Use `packet=8972` for a routed IPv4 network with jumbo frames.
+//!
 //! # Batches
 //!
 //! Messages of one `send` that have the same length and fit into a packet, and a shorter one behind
@@ -95,19 +98,21 @@ use std::{fmt, sync::Arc};
 
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, HostPort, IpProtocol,
-    Result, Target, Transport, inventory,
+    OptionSpec, Options, Result, Target, Transport, inventory, option_table::concat,
 };
-use rumormill_udp_socket::{MAX_MESSAGE, Sockets, check_dialled};
+use rumormill_udp_socket::{MAX_MESSAGE, PACKET, Sockets, check_dialled, packet_size};
 
 /// Registers this crate under the scheme `udp`.
 pub const FACTORY: Factory = Factory {
     scheme: "udp",
     provider: concat!(env!("CARGO_PKG_NAME"), " ", env!("CARGO_PKG_VERSION")),
     caps: Caps { packet: MAX_MESSAGE, ..Caps::DATAGRAM },
-    options: Settings::OPTIONS,
+    options: &OPTIONS,
     build: |context| {
-        let settings = Settings::default().with(&context.options)?;
-        Ok(AnyTransport::new(Udp::counted(settings, context.counters.clone())))
+        let settings = overridden(Settings::default(), &context.options)?;
+        let mut udp = Udp::counted(settings, context.counters.clone());
+        udp.sockets = udp.sockets.with_packet_of(&context.options)?;
+        Ok(AnyTransport::new(udp))
     },
 };
 
@@ -173,7 +178,7 @@ impl Transport for Udp {
     }
 
     async fn listen(&self, addr: &Addr) -> Result<UdpListener> {
-        self.sockets.listen(addr, self.settings.with(addr.options())?, None).await
+        self.sockets.listen(addr, overridden(self.settings, addr.options())?, None).await
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
@@ -188,7 +193,7 @@ impl Transport for Udp {
         if purpose != AddrUse::Listen {
             check_dialled(addr.options())?;
         }
-        self.settings.with(addr.options())?;
+        overridden(self.settings, addr.options())?;
         HostPort::parse_for(addr, purpose).map(drop)
     }
 }
@@ -198,3 +203,11 @@ impl fmt::Debug for Udp {
         f.debug_struct("Udp").field("settings", &self.settings).finish_non_exhaustive()
     }
 }
+
+fn overridden(settings: Settings, options: &Options) -> Result<Settings> {
+    options.check(&OPTIONS)?;
+    packet_size(options, None)?;
+    settings.overridden(options)
+}
+
+const OPTIONS: [OptionSpec; Settings::OPTIONS.len() + 1] = concat(&[Settings::OPTIONS, &[PACKET]]);

@@ -12,8 +12,8 @@ use std::{
 use crate::support::{UdpConn, addr, counted, dial, is_cut, poll_once, recv, send};
 use bytes::Bytes;
 use rumormill_testkit::{in_namespaces, soon, until};
-use rumormill_transport_api::{Addr, Batch, Conn, Listener, Reader, Transport, Writer};
-use rumormill_transport_udp::{Settings, Udp, UdpListener};
+use rumormill_transport_api::{Addr, Batch, Conn, Context, Listener, Reader, Transport, Writer};
+use rumormill_transport_udp::{FACTORY, Settings, Udp, UdpListener};
 use tokio::{runtime::Runtime, task::JoinSet};
 
 /// Starts this program again inside of the namespaces, once on each side of the link.
@@ -47,6 +47,7 @@ async fn near() {
             check_batches(&mut conn).await;
         }
     }
+    check_configured_packet().await;
     check_unreachable(&far.v4).await;
     check_mtu_changes(&far).await;
 }
@@ -56,6 +57,17 @@ async fn check_packet(conn: &mut UdpConn, packet: usize) {
     assert_eq!(conn.info.caps.packet, packet);
     send(&mut conn.writer, b"packet?").await;
     assert_eq!(recv(&mut conn.reader).await, packet.to_string());
+}
+
+/// Checks that the option raises the packet size beyond a router, up to the MTU of the link.
+async fn check_configured_packet() {
+    for (option, expected) in [("auto", 1200), ("1400", 1400), ("8972", 1472)] {
+        let mut context = Context::default();
+        context.options.insert("packet", option);
+        let udp = (FACTORY.build)(&context).expect("a valid option");
+        let conn = udp.dial(&addr("udp://10.8.0.1:9").into()).await.expect("there is a route");
+        assert_eq!(conn.info.caps.packet, expected);
+    }
 }
 
 async fn check_lengths(conn: &mut UdpConn, packet: usize) {

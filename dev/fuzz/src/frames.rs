@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use rumormill_endpoint::{
-    ack::Ack,
+    ack::{Ack, RangeAck},
     frame::{Frame, Head, Kind, Lane, piece::Piece, put_payload_head},
 };
 
@@ -13,6 +13,7 @@ use rumormill_endpoint::{
 pub fn frames(input: &[u8]) {
     let whole = Bytes::copy_from_slice(input);
     piece(whole.clone());
+    range_ack(input);
     let Ok(frame) = Frame::parse(whole.clone()) else { return };
     let Frame { lane, tag, from, counter, signature, .. } = frame;
     let mut again = BytesMut::new();
@@ -28,6 +29,13 @@ pub fn frames(input: &[u8]) {
     }
     again.extend_from_slice(signature.as_ref().map_or(&[], |signature| &signature[..]));
     assert_eq!(again, whole, "{frame:?}");
+}
+
+fn range_ack(input: &[u8]) {
+    let Ok((ack, arrival)) = RangeAck::parse(input) else { return };
+    let mut again = Vec::new();
+    ack.encode(arrival, &mut again);
+    assert_eq!(again, input, "{ack:?}");
 }
 
 /// Decodes payloads that may begin with a piece, which has to lie within its message.

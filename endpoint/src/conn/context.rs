@@ -10,8 +10,9 @@ use crate::{
     conn::{
         coop::FrameCost, link::Link, read_ahead::Acked, sent_frames::AckTimeouts, shared::Shared,
     },
+    features::Features,
     frame::Lane,
-    handshake::offer::Offer,
+    handshake::{message::MAX_HANDSHAKE_MESSAGE, offer::Offer},
     inbox::overflow::Reservation,
     peer::{Peer, session::Session},
     seal::Require,
@@ -71,6 +72,16 @@ impl ConnContext {
     /// Whether frames may get lost, be duplicated, or be forged by a third party.
     pub(crate) fn is_lossy(&self) -> bool {
         self.info.caps.delivery == Delivery::Datagram
+    }
+
+    /// Whether these are datagrams whose acks name ranges. No new frame exceeds a packet then.
+    pub(crate) fn has_ack_ranges(&self) -> bool {
+        self.is_lossy() && self.offer.features.contains(Features::ACK_RANGES)
+    }
+
+    /// Returns the length of the longest datagram that needs no IP fragments. The path has carried a handshake.
+    pub(crate) fn max_packet(&self) -> usize {
+        self.info.caps.packet.max(MAX_HANDSHAKE_MESSAGE).min(self.max_frame)
     }
 
     /// Whether frames open only in the order in which they were sent, and without a gap.

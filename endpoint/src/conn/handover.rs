@@ -36,7 +36,7 @@ impl ConnContext {
         }
     }
 
-    /// Hands over the lanes of a conn on which no ack can arrive any more.
+    /// Hands over all lanes. The caller must hold no lock of a conn.
     pub(super) fn hand_over_all(&self) {
         Lane::ALL.into_iter().for_each(|lane| self.hand_over(lane));
     }

@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_transport_api::{
-    Addr, Caps, HostPort, Info, NodeId,
+    Addr, Caps, Delivery, HostPort, Info, NodeId,
     sync::{Mutex, MutexGuard},
 };
 use tokio::{sync::Notify, time::Instant};
@@ -38,6 +38,7 @@ pub(crate) struct Link {
     /// The address that this node has dialled; `None` if the peer did.
     route: Option<Addr>,
     scope: Scope,
+    delivery: Delivery,
     max_packet: usize,
     state: AtomicU8,
     is_replaced: AtomicBool,
@@ -112,6 +113,7 @@ impl Link {
             remote: info.remote.clone(),
             route,
             scope,
+            delivery: info.caps.delivery,
             max_packet: info.caps.packet,
             state: AtomicU8::new(OPEN),
             is_replaced: AtomicBool::new(false),
@@ -159,6 +161,10 @@ impl Link {
 
     pub(crate) fn scope(&self) -> Scope {
         self.scope
+    }
+
+    pub(crate) fn delivery(&self) -> Delivery {
+        self.delivery
     }
 
     /// The longest frame that the transport does not fragment.

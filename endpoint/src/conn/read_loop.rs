@@ -12,7 +12,7 @@ use rumormill_transport_api::{AnyReader, Error as TransportError, Reader, long_b
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    ack::{Ack, AckUrgency},
+    ack::{AckUrgency, AnyAck},
     conn::{
         context::{CloseReason, ConnContext},
         coop::CoopBudget,
@@ -20,7 +20,7 @@ use crate::{
         link::ABORTED,
         state::ConnState,
     },
-    frame::{Frame, Lane, opened_frame::OpenedFrame},
+    frame::{Frame, Lane, opened_frame::OpenedFrame, piece::MAX_SHORT_MESSAGE},
     handshake::message::{HandshakeMessage, StatelessReset},
     peer::{conns::ConnRole, unsent::GiveUp},
     seal::OpenError,
@@ -81,6 +81,8 @@ impl ConnContext {
         };
         let mut arrivals = Arrivals::default();
         let mut had_due = false;
+        let mut narrow_lanes =
+            [Lane::Heavy, Lane::Bulk].map(|lane| self.has_ack_ranges().then_some(lane));
         let mut timer = pin!(sleep_until(Instant::now() + IDLE_GRACE_PERIOD));
         loop {
             let bytes = arrived.iter().map(Bytes::len).sum();
@@ -93,6 +95,14 @@ impl ConnContext {
             for whole in arrived.drain(..) {
                 let len = whole.len();
                 let is_bulk = whole.get(LANE_OFFSET) == Some(&Lane::Bulk.byte());
+                // Most datagrams only carry probes, so a replay window grows with the first frame of its lane.
+                for lane in &mut narrow_lanes {
+                    if let Some(lane) =
+                        lane.take_if(|it| whole.get(LANE_OFFSET) == Some(&it.byte()))
+                    {
+                        self.session.opener.widen(lane);
+                    }
+                }
                 let handled = {
                     let mut handling =
                         pin!(self.handle(whole, &mut input_limiter, &mut decryption));
@@ -293,9 +303,12 @@ impl ConnContext {
         for message in complete.into_iter().flatten() {
             self.deliver(message).await;
         }
-        self.deliver(frame).await;
-        // Datagrams that are not read are lost, and would not slow their sender.
-        if let Some((id, len)) = long_message.filter(|_| lane == Lane::Bulk && !self.is_lossy()) {
+        if frame.has_messages() {
+            self.deliver(frame).await;
+        }
+        // Probes share a conn of datagrams, so that is not paused for a message which is soon over.
+        let needs_room = |len| lane == Lane::Bulk && (!self.is_lossy() || len > MAX_SHORT_MESSAGE);
+        if let Some((id, len)) = long_message.filter(|(_, len)| needs_room(*len)) {
             self.reserve_for_rest(id, len).await;
         }
         Ok(())
@@ -320,7 +333,7 @@ impl ConnContext {
             self.link.wake();
         }
         for ack in frame.acks() {
-            self.on_ack(&mut state, ack, frame.arrivals[ack.lane as usize], now);
+            self.on_ack(&mut state, ack, frame.arrivals[ack.lane() as usize], now);
         }
     }
 
@@ -387,7 +400,7 @@ impl ConnContext {
         }
     }
 
-    fn on_ack(&self, state: &mut ConnState, ack: &Ack, arrival: Option<u32>, now: Instant) {
+    fn on_ack(&self, state: &mut ConnState, ack: &AnyAck, arrival: Option<u32>, now: Instant) {
         let sent_frames = &mut state.sent_frames;
         let was_full =
             sent_frames.is_full() || sent_frames.is_window_full() || sent_frames.is_held_back();
@@ -402,7 +415,7 @@ impl ConnContext {
             sent_frames.request_probe();
             self.link.wake();
         }
-        match ack.lane {
+        match ack.lane() {
             Lane::Bulk => self.peer.outbox.follow(Some(sent_frames.window())),
             Lane::Heavy => self.peer.outbox.set_addressed_window(sent_frames.window().size()),
             Lane::Urgent => (),
@@ -411,7 +424,7 @@ impl ConnContext {
         self.note_acked_frame(outcome.longest);
         self.peer.give_up_frames(&outcome.lost, GiveUp::Unreported);
         for piece in &outcome.pieces {
-            if let Some(message) = self.peer.outbox.on_piece_acked(ack.lane, *piece) {
+            if let Some(message) = self.peer.outbox.on_piece_acked(ack.lane(), *piece) {
                 self.shared.counters.carried(message.class.one_message());
                 self.peer
                     .requests

@@ -4,6 +4,7 @@
 
 mod fill;
 mod retransmit;
+mod too_large;
 
 use std::{
     pin::pin,
@@ -12,7 +13,7 @@ use std::{
 };
 
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{Delivery, Writer};
+use rumormill_transport_api::{Caps, Delivery, Writer};
 use tokio::time::Instant;
 
 use crate::{
@@ -26,8 +27,7 @@ use crate::{
     dial::requests::DialReason,
     endpoint::error::TransferError,
     frame::{
-        Class, HEAD, Kind, Lane, MAX_ACK_BYTES, MESSAGE_HEAD, encoded_payloads::EncodedPayloads,
-        piece::SentPiece,
+        Class, HEAD, Kind, Lane, MESSAGE_HEAD, encoded_payloads::EncodedPayloads, piece::SentPiece,
     },
     peer::{conns::ConnRole, outbox::receipt::Receipt},
     session::{Sequence, SessionKey},
@@ -155,7 +155,7 @@ impl<'a> FrameSender<'a> {
         Some(bytes)
     }
 
-    /// Fills the batch: handshake messages, unacked frames of other conns, a frame of messages, and
+    /// Fills the batch: handshake messages, unacked frames of other conns, frames of messages, and
     /// acks or a probe if they are due.
     fn gather(&mut self, next: NextAction, now: Instant) {
         let ConnContext { link, .. } = self.context;
@@ -165,11 +165,14 @@ impl<'a> FrameSender<'a> {
             batch.extend(sent_frames.take_retransmits(now));
         }
         self.send_retransmits(now);
-        if let Some(lane) = self.fill(now) {
+        while let Some(lane) = self.fill(now) {
             self.state.last_message = now;
             let has_acks = self.has_room() && self.add_acks(lane);
             let is_ack_eliciting = !(has_acks && lane == Lane::Urgent);
             self.seal(lane, is_ack_eliciting, now);
+            if !self.has_room_in_batch() {
+                break;
+            }
         }
         if self.is_lossy() {
             self.watch_too_long(now);
@@ -302,10 +305,26 @@ impl<'a> FrameSender<'a> {
     fn has_room(&self) -> bool {
         let max_len = match self.context.info.caps.delivery {
             Delivery::Stream => self.context.max_frame,
-            Delivery::Datagram => self.context.info.caps.packet.min(self.context.max_frame),
+            Delivery::Datagram => self.context.max_packet(),
         };
         self.payloads.is_empty()
-            || HEAD + self.payloads.len() + MAX_ACK_BYTES + SIGNATURE_LEN <= max_len
+            || HEAD + self.payloads.len() + self.state.pending_acks.max_len() + SIGNATURE_LEN
+                <= max_len
+    }
+
+    /// Whether another datagram joins the batch, which its transport can send in one system call. Signatures
+    /// would take too long under the lock.
+    fn has_room_in_batch(&self) -> bool {
+        self.is_lossy()
+            && self.sealing.is_some()
+            && self.context.link.state() != ABORTED
+            && self.state.batch.bytes() + self.context.max_packet() <= Caps::DATAGRAM.max_message
+    }
+
+    /// Whether the conn sends all that it has at once, since it closes. Datagrams would overflow the link, so they
+    /// do that only to an older peer.
+    fn ignores_window(&self) -> bool {
+        self.context.link.state() != OPEN && !self.context.has_ack_ranges()
     }
 
     fn is_lossy(&self) -> bool {

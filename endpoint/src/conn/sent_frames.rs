@@ -4,6 +4,7 @@
 //! arrived. Over datagrams, urgent messages are not retransmitted: a late probe is worthless, and
 //! gossip repeats itself.
 
+mod bitmap_acks;
 mod measurement;
 mod pieces;
 mod recovery;
@@ -16,7 +17,7 @@ use tokio::time::{Duration, Instant};
 
 use self::{measurement::Measurement, pieces::DatagramPieces};
 use crate::{
-    ack::Ack,
+    ack::AnyAck,
     conn::window::{AckTiming, Flight, MAX_WINDOW, SendWindow},
     flow::PROGRESS_TIMEOUT,
     frame::{
@@ -62,8 +63,13 @@ pub(crate) struct SentFrames {
     /// Until when datagrams work off the backlog of a conn that has ended.
     catching_up_until: Option<Instant>,
     window: SendWindow,
-    /// `None` until a piece is sent as a datagram.
-    datagram_pieces: Option<Box<DatagramPieces>>,
+    /// For each lane; `None` until a piece is sent as a datagram.
+    datagram_pieces: [Option<Box<DatagramPieces>>; 3],
+    /// The length of a packet, if these are datagrams whose acks name ranges.
+    max_packet: Option<usize>,
+    /// When a longer frame was last acked, and whether such frames are only lost.
+    fragments_acked_at: Option<Instant>,
+    loses_fragments: bool,
 }
 
 /// A sent frame, which may have to be sent again over another conn. Its receiver opens it only
@@ -319,8 +325,19 @@ impl SentFrames {
             backlog_acked_at: None,
             catching_up_until: None,
             window: SendWindow::new(delivery, handshake_time, now),
-            datagram_pieces: None,
+            datagram_pieces: Default::default(),
+            max_packet: None,
+            fragments_acked_at: None,
+            loses_fragments: false,
         }
+    }
+
+    pub(crate) fn use_ack_ranges(&mut self, max_packet: usize) {
+        self.max_packet = Some(max_packet);
+    }
+
+    fn has_ack_ranges(&self) -> bool {
+        self.max_packet.is_some()
     }
 
     /// Notes that a frame is about to be sent.
@@ -336,8 +353,8 @@ impl SentFrames {
             }
         };
         let is_datagram_piece = frame.has_datagram_piece();
-        if is_datagram_piece {
-            self.datagram_pieces.get_or_insert_default();
+        if let Some(piece) = frame.piece.filter(|_| is_datagram_piece) {
+            self.pieces_of(frame.lane).on_sent(frame.counter, frame.wire_len, piece);
         }
         let bytes = frame.bytes.filter(|_| frame.piece.is_none() || is_datagram_piece);
         let frame = SentFrame { number: self.sent, last_number: self.sent, flight, bytes, ..frame };
@@ -350,7 +367,8 @@ impl SentFrames {
         // A frame that is not kept any more counts as arrived. So those of the window stay, or it would never fill.
         while self.frames.len() > MAX_FRAMES
             && (self.frames[0].lane == Lane::Urgent || self.frames.len() > MAX_WINDOW_FRAMES)
-            && let Some(first) = self.frames.pop_front()
+            && let urgent = self.frames.iter().position(|frame| frame.lane == Lane::Urgent)
+            && let Some(first) = self.frames.remove(urgent.unwrap_or(0))
         {
             self.on_given_up(&first);
         }
@@ -394,10 +412,16 @@ impl SentFrames {
         self.frames.iter().find(|frame| frame.lane == lane).map(|frame| frame.counter)
     }
 
-    /// Whether a counter is within [`MAX_SPAN`] of all unacked ones, and of one that is `waiting` for another conn.
+    /// Whether a counter is near enough to all unacked ones, and to one that is `waiting` for another conn. The peer
+    /// does not open a frame below its replay window.
     pub(crate) fn admits(&mut self, lane: Lane, counter: u64, waiting: Option<u64>) -> bool {
-        let is_near =
-            self.oldest(lane).into_iter().chain(waiting).all(|oldest| counter < oldest + MAX_SPAN);
+        let width =
+            if self.has_ack_ranges() { replay_window::MAX_WIDTH } else { replay_window::WIDTH };
+        let is_near = self
+            .oldest(lane)
+            .into_iter()
+            .chain(waiting)
+            .all(|oldest| counter < oldest + width - SPARE_COUNTERS);
         self.is_held_back |= !is_near;
         is_near
     }
@@ -423,29 +447,41 @@ impl SentFrames {
     /// Handles an ack, with the time at which the peer got its highest frame.
     pub(crate) fn on_ack(
         &mut self,
-        ack: &Ack,
+        ack: &AnyAck,
         arrival: Option<u32>,
         timeouts: &AckTimeouts,
         now: Instant,
     ) -> AckOutcome {
         let is_lossy = timeouts.probe.is_some();
+        let lane = ack.lane();
+        let is_far_back =
+            |frame: &SentFrame| is_lossy && frame.lane == lane && ack.is_far_back(frame.counter);
         let has_arrived = |frame: &SentFrame| {
-            let is_acked = frame.lane == ack.lane && ack.acks(frame.counter);
             // A frame that was reported missing has not arrived, even if it is below the range of
             // the ack by now.
-            let is_doubtful = is_lossy && (frame.is_reported_missing || frame.has_datagram_piece());
-            is_acked && (ack.spans(frame.counter) || !is_doubtful)
+            let is_doubtful = frame.is_reported_missing || frame.has_datagram_piece();
+            frame.lane == lane && ack.acks(frame.counter) && !(is_doubtful && is_far_back(frame))
         };
         self.is_held_back = false;
         self.end_measurement(ack, is_lossy, now);
-        let is_far_back = |frame: &SentFrame| frame.lane == ack.lane && ack.acks(frame.counter);
-        let latest = self.frames.iter().rfind(|frame| has_arrived(frame)).map(|frame| frame.number);
-        if ack.lane == Lane::Bulk {
+        // Thousands of later frames may be in flight, which this ack does not concern.
+        let of_lane = self.frames.iter().zip(1..).filter(|(frame, _)| frame.lane == lane);
+        let covered = of_lane
+            .take_while(|(frame, _)| frame.counter <= ack.highest())
+            .last()
+            .map_or(0, |(_, end)| end);
+        let latest = self
+            .frames
+            .range(..covered)
+            .rfind(|frame| has_arrived(frame))
+            .map(|frame| frame.number);
+        if lane == Lane::Bulk {
             self.is_bulk_ack_repeated = latest.is_none();
         }
         let had_backlog = self.window.unacked() >= self.window.size() / 2;
         if self.largest_acked < latest.unwrap_or_default() {
-            let is_prompt = self.frames.iter().any(|frame| frame.is_prompt && has_arrived(frame));
+            let is_prompt =
+                self.frames.range(..covered).any(|frame| frame.is_prompt && has_arrived(frame));
             self.measure_round_trip(latest, is_prompt, arrival, now);
         }
         self.largest_acked = self.largest_acked.max(latest.unwrap_or_default());
@@ -454,14 +490,16 @@ impl SentFrames {
         let mut pieces = Vec::new();
         let mut acked = 0;
         let mut longest = 0;
-        for _ in 0..self.frames.len() {
+        let later = self.frames.len() - covered;
+        for _ in 0..covered {
             let Some(mut frame) = self.frames.pop_front() else { break };
             if has_arrived(&frame) {
                 self.on_removed(&frame);
                 self.worked_at = self.worked_at.max(frame.sent);
-                match (&mut self.datagram_pieces, frame.piece) {
-                    (Some(held), Some(piece)) => held.on_acked(frame.lane, frame.counter, piece),
-                    (_, piece) => pieces.extend(piece),
+                if frame.has_datagram_piece() {
+                    self.pieces_of(lane).on_acked(frame.counter, &mut pieces);
+                } else {
+                    pieces.extend(frame.piece);
                 }
                 acked += frame.flight.len;
                 longest = longest.max(frame.wire_len);
@@ -472,15 +510,17 @@ impl SentFrames {
                 }
                 frame.receipts.into_iter().for_each(Receipt::on_acked);
                 frame.bytes.into_iter().for_each(long_buffers::keep);
-            } else if frame.is_out_of_range || (is_lossy && is_far_back(&frame)) {
+            } else if frame.is_out_of_range || is_far_back(&frame) {
                 lost.extend(self.on_out_of_range(frame, now));
             } else {
-                frame.is_reported_missing |=
-                    frame.lane == ack.lane && ack.reports_missing(frame.counter);
+                frame.is_reported_missing |= frame.lane == lane;
                 self.frames.push_back(frame);
             }
         }
-        self.release_pieces(ack.lane, &mut pieces);
+        self.frames.rotate_left(later);
+        if self.max_packet.is_some_and(|max| longest > max) {
+            self.fragments_acked_at = Some(now);
+        }
         self.last_ack = Some(now);
         self.probed = None;
         self.probes = 0;
@@ -505,7 +545,7 @@ impl SentFrames {
     ) {
         // After a retransmit, it is unknown which of the frames was acked (Karn's algorithm).
         let is_sample = |frame: &&SentFrame| Some(frame.number) == number && !frame.is_retransmit;
-        let Some(frame) = self.frames.iter().rfind(is_sample) else { return };
+        let Some(frame) = self.frames.iter().find(is_sample) else { return };
         let timing = if !frame.is_ack_eliciting {
             AckTiming::Unbounded
         } else if is_prompt {
@@ -576,6 +616,12 @@ impl SentFrames {
     /// Whether only urgent frames may be sent until an ack arrives.
     pub(crate) fn is_window_full(&self) -> bool {
         let has_max_frames = self.frames.len() + MAX_FRAMES >= MAX_WINDOW_FRAMES;
+        let has_max_pieces = self.datagram_pieces.iter().flatten().any(|pieces| pieces.is_full());
+        // Beyond these bounds, a lost datagram could not be repaired.
+        if has_max_pieces || (self.has_ack_ranges() && (has_max_frames || self.bytes >= MAX_WINDOW))
+        {
+            return true;
+        }
         // A program that sends before it reads its full inbox would wait for its own acks for ever.
         !self.is_read_paused
             && (self.window.is_full() || has_max_frames || self.is_ack_range_full())
@@ -671,7 +717,7 @@ impl SentFrames {
         now: Instant,
     ) -> Unacked {
         self.fresh = self.frames.iter().rev().take(self.fresh).filter(|it| it.lane != lane).count();
-        self.forget_pieces(lane);
+        self.datagram_pieces[lane as usize] = None;
         let (taken, kept) =
             std::mem::take(&mut self.frames).into_iter().partition(|frame| frame.lane == lane);
         self.frames = kept;
@@ -719,9 +765,8 @@ fn add(messages: &mut [u32; 3], frame: &SentFrame) {
     messages.iter_mut().zip(frame.messages).for_each(|(sum, more)| *sum += more);
 }
 
-/// The counters that the unacked frames of a lane may span. Further messages wait, since the peer does not open a frame
-/// below its replay window. The rest of that window is for frames that only have acks.
-pub(crate) const MAX_SPAN: u64 = replay_window::WIDTH - 64;
+/// The part of the replay window that is left for frames which only have acks.
+const SPARE_COUNTERS: u64 = 64;
 /// The maximum number of frames that are kept for a conn. The oldest ones beyond it count as
 /// arrived.
 const MAX_FRAMES: usize = 1024;
@@ -737,6 +782,7 @@ const MAX_BYTES: usize = MAX_WINDOW + (16 << 20);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ack::Ack;
 
     const LANE: Lane = Lane::Urgent;
 
@@ -748,8 +794,8 @@ mod tests {
         SentFrame::new(LANE, counter, vec![counter as u8; 100].into(), now).with([0, 1, 0], true)
     }
 
-    fn ack(highest: u64, seen: u64) -> Ack {
-        Ack { lane: LANE, highest, seen }
+    fn ack(highest: u64, seen: u64) -> AnyAck {
+        AnyAck::Bitmap(Ack { lane: LANE, highest, seen })
     }
 
     #[tokio::test(start_paused = true)]
@@ -783,7 +829,7 @@ mod tests {
                 let frame = frame(counter, now).with_prompt_ack(true);
                 sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame });
             }
-            let ack = Ack { lane: Lane::Bulk, highest: 1, seen: 0 };
+            let ack = AnyAck::Bitmap(Ack { lane: Lane::Bulk, highest: 1, seen: 0 });
             sent_frames.on_ack(&ack, None, &timeouts(Delivery::Datagram), now + round_trip * ms);
             assert_eq!(sent_frames.is_window_full(), expected, "{has_taken_over} {round_trip}");
         }
@@ -804,7 +850,7 @@ mod tests {
             (Lane::Bulk, 2, true),
         ] {
             sent_frames.on_ack(
-                &Ack { lane, highest, seen: 0 },
+                &AnyAck::Bitmap(Ack { lane, highest, seen: 0 }),
                 None,
                 &timeouts(Delivery::Stream),
                 now,
@@ -865,7 +911,12 @@ mod tests {
         sent_frames.take_lost(&timeouts, half);
         assert_eq!(sent_frames.next_action(&timeouts, half), NextAction::Probe, "late is not lost");
         let acked = start + Duration::from_millis(40);
-        sent_frames.on_ack(&Ack { lane: Lane::Bulk, highest: 3, seen: 0 }, None, &timeouts, acked);
+        sent_frames.on_ack(
+            &AnyAck::Bitmap(Ack { lane: Lane::Bulk, highest: 3, seen: 0 }),
+            None,
+            &timeouts,
+            acked,
+        );
         let due = start + Duration::from_millis(77);
         assert_eq!(sent_frames.next_action(&timeouts, acked), NextAction::Wait(Some(due)));
         sent_frames.take_lost(&timeouts, due);

@@ -23,7 +23,7 @@ use crate::{
     frame::Class,
     handshake::message::{CookieKey, HandshakeMessage, Hello},
     inbox::{self, NamedReceiver},
-    peer::{Peer, lost_replies::LostReplies},
+    peer::{Peer, lost_replies::LostReplies, route::stall_warning::Outages},
     restraint::Restraint,
     stats::EndpointCounters,
 };
@@ -45,6 +45,7 @@ pub(crate) struct Shared {
     pub(crate) stalled_peers: broadcast::Sender<NodeId>,
     pub(crate) mtu_warnings: Mutex<EventLimiter>,
     pub(crate) route_warnings: Mutex<EventLimiter>,
+    pub(crate) outages: Mutex<Outages>,
     pub(crate) is_starved: AtomicBool,
 }
 

@@ -76,10 +76,7 @@ impl ConnContext {
         if peer.with_health(link.addr(), |health| health.on_stalled(stall, now)) {
             tracing::debug!(stalled = %link.addr(), answers_at = %other.addr(), "replacing a stalled conn");
         }
-        // During an outage, the search for another conn gets no prompt answer either.
-        let silence = now - overdue_at + PROGRESS_TIMEOUT;
-        let has_searched = silence >= self.shared.config.timeouts.read * OVERDUE_PERCENT / 100;
-        let is_isolated = has_searched && !link.is_stalled();
+        let is_isolated = !link.is_stalled() && !self.shared.outages.lock().is_recent(now);
         if peer.with_health(link.addr(), |health| {
             health.stall_warning.on_stalled(link.since(), is_isolated, now)
         }) {
@@ -133,6 +130,7 @@ impl ConnContext {
             links
         };
         others().iter().chain([link]).for_each(|link| link.probe());
+        shared.outages.lock().on_overdue(peer.id, since);
         // The routes to a peer often share their path.
         peer.with_routes(|routes| routes.for_each(|health| health.on_overdue(since)));
         shared.dials.request_dial(peer, role, DialReason::Overdue(since));
@@ -155,6 +153,7 @@ impl ConnContext {
                 // A relay would share the full link, and only add to it.
                 None if others().iter().any(is_busy) => (),
                 None if since.elapsed() >= grace && !link.set_stalled(true) => {
+                    shared.outages.lock().on_unanswered(Instant::now());
                     // An error means that there is no subscriber.
                     shared.stalled_peers.send(peer.node()).ok();
                 }

@@ -49,6 +49,8 @@ pub(crate) struct ConnState {
     pub(super) taken: Vec<Queued>,
     /// Whether the last frame with bulk messages had several.
     pub(super) has_coalesced: bool,
+    /// The length of the longest frame that the conn takes over, while its path drops IP fragments.
+    pub(super) max_unfragmented: Option<usize>,
     /// Until when what is too long for datagrams waits for a stream, in each lane.
     pub(super) stream_deadlines: [Option<Instant>; 3],
     /// When the write loop takes its next step at the latest.
@@ -86,11 +88,17 @@ impl ConnState {
             turns: [Lane::Heavy, Lane::Bulk],
             taken: Vec::new(),
             has_coalesced: false,
+            max_unfragmented: None,
             stream_deadlines: [None; 3],
             wakes_at: now,
             last_message: now,
             last_frame: now,
         }
+    }
+
+    pub(super) fn use_ack_ranges(&mut self, max_packet: usize) {
+        self.sent_frames.use_ack_ranges(max_packet);
+        self.pending_acks.use_ranges();
     }
 
     /// Returns when anything was sent or received last.

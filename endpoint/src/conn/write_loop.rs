@@ -57,6 +57,8 @@ enum Next {
     /// The transport has to accept the last batch, of which this step has sealed so many bytes.
     Finish(usize),
     Wait,
+    /// The conn takes its frames over again, except those that it cannot carry.
+    HandOver,
     Close,
     End(CloseReason),
 }
@@ -105,6 +107,7 @@ impl<'a> WriteLoop<'a> {
                     self.budget.consume(bytes).await;
                 }
                 Next::Wait => self.wait().await,
+                Next::HandOver => self.context.hand_over_all(),
                 Next::Close => return self.close().await,
                 Next::End(reason) => return reason,
             }
@@ -137,6 +140,11 @@ impl<'a> WriteLoop<'a> {
             Ok(action) => action,
             Err(reason) => return Next::End(reason),
         };
+        if state.sent_frames.take_loses_fragments() {
+            tracing::debug!("the path drops IP fragments, so large frames wait for a stream");
+            state.max_unfragmented = Some(context.max_packet());
+            return Next::HandOver;
+        }
         let Some(sender) = FrameSender::new(context, state, self.budget.max_frame(), now) else {
             tracing::debug!("a new session key has to be agreed on");
             peer.set_key_lost_at(now);
@@ -162,16 +170,25 @@ impl<'a> WriteLoop<'a> {
         }
     }
 
-    /// Drains the conn of a closed endpoint when the peer has all messages of `send_to`.
+    /// Drains the conn of a closed endpoint when the peer has all messages of `send_to`, and all datagrams.
     fn drain_once_acked(&mut self, state: &mut ConnState) {
         let ConnContext { peer, link, .. } = &**self.context;
         let sent_frames = &mut state.sent_frames;
-        if link.lanes().has(Lane::Heavy) && peer.has_work(Lane::Heavy) {
+        let has_pieces =
+            || self.context.is_lossy() && peer.outbox.has_begun_long(Lane::Bulk) == Some(true);
+        let lanes: &[Lane] = if self.context.has_ack_ranges() || has_pieces() {
+            &[Lane::Heavy, Lane::Bulk]
+        } else if peer.outbox.is_addressed() {
+            &[Lane::Heavy]
+        } else {
+            return link.drain();
+        };
+        if lanes.iter().any(|lane| link.lanes().has(*lane) && peer.has_work(*lane)) {
             return;
         }
-        let is_acked =
-            sent_frames.window().unacked() == 0 && !sent_frames.is_recovering(Lane::Heavy);
-        if is_acked || !peer.outbox.is_addressed() {
+        if sent_frames.window().unacked() == 0
+            && !lanes.iter().any(|lane| sent_frames.is_recovering(*lane))
+        {
             link.drain();
         } else if !replace(&mut self.has_probed_for_close, true) {
             sent_frames.request_probe();
@@ -243,7 +260,7 @@ impl<'a> WriteLoop<'a> {
             && link.lanes().has(frame.lane)
         {
             tracing::warn!(node = %peer.node(), "dropped long messages: a piece was lost each time that it was sent");
-            let long = peer.outbox.take_long(frame.lane, 0);
+            let long = peer.outbox.take_long(frame.lane);
             peer.count_given_up(&long, Dropped::TooLarge, GiveUp::Undeliverable);
         }
     }

@@ -146,6 +146,7 @@ impl EndpointInner {
             gossip_flows: GossipFlows::default(),
             stalled_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
             is_starved: false.into(),
+            outages: Mutex::default(),
             route_warnings: Mutex::new(EventLimiter::new(long_losses::MAX_WARNINGS)),
             mtu_warnings: Mutex::new(EventLimiter::new(long_losses::MAX_WARNINGS)),
         };

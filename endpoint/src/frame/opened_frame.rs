@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rumormill_transport_api::{Addr, NodeId};
 
 use crate::{
-    ack::{Ack, AckUrgency},
+    ack::{AckUrgency, AnyAck},
     frame::{
         Class, Kind, Lane, MAX_PAYLOADS, Malformed, Payload, PayloadHead, Payloads,
         encoded_payloads::EncodedPayloads, piece::Piece,
@@ -25,7 +25,7 @@ pub(crate) struct OpenedFrame {
     messages: [(usize, usize); 3],
     /// The payloads from the first reply to the last one.
     replies: Range<usize>,
-    acks: [Option<Ack>; Lane::ALL.len()],
+    acks: [Option<AnyAck>; Lane::ALL.len()],
     /// For each lane, when the highest frame of its ack has arrived, in milliseconds of the peer's clock.
     pub(crate) arrivals: [Option<u32>; Lane::ALL.len()],
     pub(crate) has_probe: bool,
@@ -75,14 +75,14 @@ impl OpenedFrame {
     /// Adds an ack. There is at most one for each lane, since each costs a search through all
     /// unacked frames.
     fn add_ack(&mut self, contents: &[u8]) -> Result<(), Malformed> {
-        let (ack, arrival) = Ack::parse_timed(contents)?;
-        self.arrivals[ack.lane as usize] = arrival;
+        let (ack, arrival) = AnyAck::parse(contents)?;
+        self.arrivals[ack.lane() as usize] = arrival;
         let free = self.acks.iter_mut().find(|place| place.is_none());
         *free.ok_or(Malformed::Crowded)? = Some(ack);
         Ok(())
     }
 
-    pub(crate) fn acks(&self) -> impl Iterator<Item = &Ack> {
+    pub(crate) fn acks(&self) -> impl Iterator<Item = &AnyAck> {
         self.acks.iter().flatten()
     }
 
@@ -170,7 +170,7 @@ fn skip_equal(rest: &mut &[u8], class: Class, len: usize, max: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::encoded_payloads::EncodedPayloads;
+    use crate::{ack::Ack, frame::encoded_payloads::EncodedPayloads};
 
     #[test]
     fn an_ack_does_not_cause_another_ack_at_once() {

@@ -3,12 +3,9 @@
 use std::ops::Range;
 
 use bytes::{Buf, Bytes};
-use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::Caps;
 
 use super::{
-    Class, HEAD, Lane, Malformed, PAYLOAD_HEAD, Payload, PayloadHead,
-    encoded_payloads::EncodedPayloads,
+    Class, Lane, Malformed, PAYLOAD_HEAD, Payload, PayloadHead, encoded_payloads::EncodedPayloads,
 };
 
 /// A part of a long message. It is the first payload of its frame.
@@ -46,9 +43,6 @@ pub(crate) const PIECE_HEAD: usize = PAYLOAD_HEAD + 8;
 pub(crate) const DATAGRAM_PIECE_HEAD: usize = PIECE_HEAD + 8;
 /// The length up to which a message is short: it may pass longer ones.
 pub const MAX_SHORT_MESSAGE: usize = 64 << 10;
-/// The length up to which gossip crosses datagrams of any size, in pieces. One datagram of UDP holds as much.
-pub(crate) const MAX_DATAGRAM_GOSSIP: usize =
-    Caps::DATAGRAM.max_message - (HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
 
 /// What the ack of a piece says.
 #[derive(Clone, Copy, Debug)]

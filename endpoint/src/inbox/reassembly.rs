@@ -244,9 +244,8 @@ fn cost(piece: &Piece) -> usize {
     size_of::<Piece>() + piece.bytes.len()
 }
 
-/// The bytes of the early pieces of a lane: those of the 64 frames on which an ack reports, and as many of a
-/// conn before. Beyond it, the missing piece is given up.
-const MAX_EARLY_BYTES: usize = 192 << 10;
+/// The bytes of the early pieces of a lane. Beyond it, the missing piece is given up, so a sender waits well before.
+pub(crate) const MAX_EARLY_BYTES: usize = 16 << 20;
 /// How long an incomplete message is kept at least after its last conn has ended, if there is room.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// The maximum number of sessions with such messages. The oldest one beyond it loses them.
@@ -325,11 +324,12 @@ mod tests {
     fn a_piece_that_never_comes_holds_up_a_bounded_number_of_others() {
         let mut reassembly = Reassembly::default();
         let mut outcomes = receive(&mut reassembly, 0, piece(1, 5, 10));
-        for id in 2..5000 {
+        let count = MAX_EARLY_BYTES / size_of::<Piece>();
+        for id in 2..=count as u64 {
             outcomes.extend(receive(&mut reassembly, id - 1, piece(id, 0, 10)));
             assert!(reassembly.allocated() <= MAX_EARLY_BYTES);
         }
-        assert_eq!((&outcomes[0], outcomes.len()), (&Dropped, 4999));
+        assert_eq!((&outcomes[0], outcomes.len()), (&Dropped, count));
     }
 
     #[test]

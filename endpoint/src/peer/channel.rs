@@ -139,7 +139,7 @@ impl Peer {
                 self.give_up_frame(&frame.sent_frame, GiveUp::PeerRestarted);
             }
         }
-        let mut long = self.outbox.take_long(lane, 0);
+        let mut long = self.outbox.take_long(lane);
         messages.append(&mut long.dropped);
         self.count_given_up(&long, Dropped::Unreachable, GiveUp::PeerRestarted);
         messages

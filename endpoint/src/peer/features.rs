@@ -66,13 +66,14 @@ impl Peer {
         }
     }
 
-    /// Returns the length of the longest message that may reach the peer. In pieces, a stream carries
+    /// Returns the length of the longest message that may reach the peer. In pieces, a conn carries
     /// more than its longest frame.
     pub(crate) fn max_long_message(&self) -> usize {
-        let has_pieces = self.features().is_none_or(|known| known.contains(Features::PIECES));
+        let features = self.features().unwrap_or(Features::SUPPORTED);
         let is_connected = self.is_connected();
         let state = self.lock();
-        let is_unbounded = has_pieces && state.routes.has(Delivery::Stream);
+        let is_unbounded = features.contains(Features::PIECES)
+            && (features.contains(Features::WINDOWS) || state.routes.has(Delivery::Stream));
         let carried = if is_unbounded { usize::MAX } else { self.max_message() };
         // Without a conn, the peer may have restarted with another limit.
         let offer = state.session.as_ref().filter(|_| is_connected).and_then(|it| it.offer.get());

@@ -1,4 +1,5 @@
 //! Finds out that no stream can lead to a peer, so that a call which is too long for datagrams fails at once.
+//! That concerns only peers without the feature *windows*, which take no pieces in datagrams.
 //!
 //! Failed dials do not show that, since their cause may pass in a moment. So the peer must have no address of a
 //! stream, and this node no listener to which the peer could dial one.

@@ -439,15 +439,20 @@ impl Outbox {
     pub(crate) fn take(&self, lane: Lane, mut room: Room, into: &mut Vec<Queued>) -> bool {
         let mut queues = self.lock();
         let mut has_long = false;
+        let mut gathered = into.iter().map(Queued::len).sum();
         for queue in queues_of(lane) {
             let queue = &mut queues[*queue];
             queue.update_lateness(self.delivery());
             let is_held_up =
                 |queue: &Queue| !queue.may_pass(room.passing) || queue.first_len() > room.max_len;
             while !is_held_up(queue)
-                && let Some((next, max_gathered)) = queue.take(room, into.is_empty())
+                && let Some((next, max_gathered)) = queue.take(room, gathered)
             {
-                room.bytes = room.bytes.min(max_gathered).saturating_sub(next.len());
+                gathered += next.len();
+                room.bytes = room
+                    .bytes
+                    .saturating_sub(next.len())
+                    .min(max_gathered.saturating_sub(gathered));
                 room.count -= next.count();
                 into.push(next);
             }

@@ -5,7 +5,7 @@
 
 pub(crate) mod health;
 pub(crate) mod long_losses;
-mod stall_warning;
+pub(crate) mod stall_warning;
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -38,7 +38,7 @@ impl Peer {
     /// Drops the messages that are queued in a lane.
     pub(crate) fn drop_waiting(&self, lane: Lane, reason: GiveUp) {
         let why = if reason == GiveUp::Closed { Dropped::Closed } else { Dropped::Forgotten };
-        self.count_given_up(&self.outbox.take_long(lane, 0), why, reason);
+        self.count_given_up(&self.outbox.take_long(lane), why, reason);
         self.drop_all(&self.outbox.take_all(lane), why);
         self.give_up_retransmits(lane, reason);
     }
@@ -139,7 +139,7 @@ impl Peer {
 
     /// Gives up what a conn has begun to send in a lane, since no other one goes on with it.
     pub(crate) fn give_up_retransmits(&self, lane: Lane, reason: GiveUp) {
-        self.count_given_up(&self.outbox.take_long(lane, 0), Dropped::Unreachable, reason);
+        self.count_given_up(&self.outbox.take_long(lane), Dropped::Unreachable, reason);
         let retransmits = self.retransmits().take(lane);
         retransmits
             .iter()

@@ -9,8 +9,8 @@
 pub(crate) struct ReplayWindow {
     /// The highest accepted counter, or 0 if there is none.
     highest: u64,
-    /// A bit for each counter of the window, at its value modulo [`WIDTH`].
-    seen: [u64; WORDS],
+    /// A bit for each counter of the window, at its value modulo the width. It is empty until the first one.
+    seen: Box<[u64]>,
 }
 
 /// Why a counter is refused.
@@ -24,7 +24,8 @@ pub(crate) enum ReplayError {
 
 /// The number of counters in a window.
 pub(crate) const WIDTH: u64 = 1024;
-const WORDS: usize = (WIDTH / 64) as usize;
+/// The same once it is [widened](ReplayWindow::widen).
+pub(crate) const MAX_WIDTH: u64 = 8192;
 
 impl ReplayWindow {
     /// Checks whether `counter` may be accepted.
@@ -35,10 +36,10 @@ impl ReplayWindow {
         if self.highest < counter {
             return Ok(());
         }
-        if counter == 0 || WIDTH <= self.highest - counter {
+        if counter == 0 || self.width() <= self.highest - counter {
             return Err(ReplayError::Old);
         }
-        let (word, bit) = place(counter);
+        let (word, bit) = self.place(counter);
         match self.seen[word] & bit {
             0 => Ok(()),
             _ => Err(ReplayError::Seen),
@@ -51,30 +52,54 @@ impl ReplayWindow {
     /// As for [`check`](Self::check), which is repeated.
     pub(crate) fn advance(&mut self, counter: u64) -> Result<(), ReplayError> {
         self.check(counter)?;
+        if self.seen.is_empty() {
+            self.seen = Box::new([0; WIDTH as usize / 64]);
+        }
         if self.highest < counter {
             self.forget_up_to(counter);
             self.highest = counter;
         }
-        let (word, bit) = place(counter);
+        let (word, bit) = self.place(counter);
         self.seen[word] |= bit;
         Ok(())
     }
 
+    /// Grows to [`MAX_WIDTH`]. Counters that were too old count as accepted.
+    pub(crate) fn widen(&mut self) {
+        if self.width() == MAX_WIDTH {
+            return;
+        }
+        let mut wide =
+            Self { highest: self.highest, seen: Box::new([u64::MAX; MAX_WIDTH as usize / 64]) };
+        for counter in self.highest.saturating_sub(WIDTH)..self.highest {
+            if self.check(counter).is_ok() {
+                let (word, bit) = wide.place(counter);
+                wide.seen[word] &= !bit;
+            }
+        }
+        *self = wide;
+    }
+
     /// Clears the bits of the counters above `highest`, up to `counter`.
     fn forget_up_to(&mut self, counter: u64) {
-        if WIDTH <= counter - self.highest {
-            self.seen = [0; WORDS];
+        if self.width() <= counter - self.highest {
+            self.seen.fill(0);
             return;
         }
         for skipped in self.highest + 1..=counter {
-            let (word, bit) = place(skipped);
+            let (word, bit) = self.place(skipped);
             self.seen[word] &= !bit;
         }
     }
-}
 
-fn place(counter: u64) -> (usize, u64) {
-    ((counter / 64) as usize % WORDS, 1 << (counter % 64))
+    fn width(&self) -> u64 {
+        self.seen.len() as u64 * 64
+    }
+
+    fn place(&self, counter: u64) -> (usize, u64) {
+        debug_assert!(self.seen.len().is_power_of_two());
+        ((counter / 64) as usize & (self.seen.len() - 1), 1 << (counter % 64))
+    }
 }
 
 #[cfg(test)]
@@ -109,6 +134,16 @@ mod tests {
                 model.0.insert(counter);
             }
         }
+    }
+
+    #[test]
+    fn a_widened_window_accepts_late_counters_and_none_twice() {
+        let mut window = ReplayWindow::default();
+        (1..3000).filter(|counter| *counter != 2500).for_each(|it| window.advance(it).unwrap());
+        window.widen();
+        window.advance(9000).unwrap();
+        let accepted: Vec<_> = (0..=3000).filter(|it| window.advance(*it).is_ok()).collect();
+        assert_eq!(accepted, [2500, 3000]);
     }
 
     #[test]

@@ -92,6 +92,29 @@ fn a_paused_peer_is_not_blamed_on_its_route() {
 }
 
 #[test]
+fn short_outages_cause_no_warning_and_a_route_that_stalls_again_does() {
+    for_seeds(&["quic"], async |pair| {
+        let warnings = Warnings::begin();
+        pair.network.set_retransmission_backoff(true);
+        for _ in 0..5 {
+            let outage = async {
+                pair.network.partition_both("client", "server");
+                pause(millis(2300)).await;
+                pair.network.heal_both("client", "server");
+            };
+            tokio::join!(outage, pair.expect_calls(LARGE_REQUESTS, 10, 10, DEADLINE));
+        }
+        assert_eq!(warnings.all(), [""; 0]);
+    });
+    for_seeds(&["tcp", "quic"], async |pair| {
+        let warnings = Warnings::begin();
+        pair.path.lock().fault = Fault::Filter;
+        pair.expect_calls(LARGE_REQUESTS, 15, 10, DEADLINE).await;
+        assert!(warnings.all().iter().any(|line| line.contains("has stalled")));
+    });
+}
+
+#[test]
 fn a_slow_reader_causes_no_dial() {
     for_seeds(&["tcp"], async |pair| {
         let before = pair.dials();

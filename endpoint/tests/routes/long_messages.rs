@@ -41,10 +41,6 @@ async fn arrival(from: &Node, to: &Node, label: &str) -> Arrival {
     panic!("{label} never came: {:?}", from.endpoint.snapshot());
 }
 
-fn tcp_bytes(node: &Node) -> usize {
-    node.endpoint.snapshot().transport("tcp").expect("it is linked").bytes_out as usize
-}
-
 fn conns(node: &Node) -> u64 {
     node.endpoint.snapshot().transport("tcp").expect("it is linked").dialled
 }
@@ -127,7 +123,7 @@ async fn many_short_messages_do_not_make_a_slow_conn_look_dead() {
 #[tokio::test(start_paused = true)]
 async fn a_new_conn_goes_on_where_the_last_one_has_ended() {
     let (a, b) = two_in(&slow_network(1000), &["udp", "tcp"]).await;
-    a.send_long(&b, Class::Bulk, "long", 3 * MB);
+    a.send_long(&b, Class::Bulk, "long", 7 * MB);
     for traffic in [Traffic::Refused, Traffic::Blackholed, Traffic::Refused] {
         pause(6 * SECOND).await;
         assert_eq!(b.find_message(&a, "long"), None);
@@ -136,14 +132,16 @@ async fn a_new_conn_goes_on_where_the_last_one_has_ended() {
         a.request(&b, &format!("over datagrams at {:?}", Instant::now())).await;
         [&a, &b].iter().for_each(|node| node.set_traffic("tcp", Traffic::Open));
     }
-    assert_eq!(arrival(&a, &b, "long").await.len, 3 * MB);
-    assert!(conns(&a) >= 4 && tcp_bytes(&a) < 3 * MB + MB / 5, "{:?}", a.endpoint.snapshot());
+    assert_eq!(arrival(&a, &b, "long").await.len, 7 * MB);
+    let sent: u64 = a.endpoint.snapshot().carriers.iter().map(|it| it.bytes_out).sum();
+    // The heads of datagrams add 7 %.
+    assert!(conns(&a) >= 4 && (sent as usize) <= 7 * MB * 108 / 100, "{:?}", a.endpoint.snapshot());
     close_and_check(a, b).await;
 }
 
-/// The first message is under way whole when the peer stops, and the others wait.
+/// The bulk messages are under way whole when their stream ends, so only another stream can carry them.
 #[tokio::test(start_paused = true)]
-async fn long_messages_wait_for_the_stream_of_a_peer_whose_datagrams_are_back_first() {
+async fn a_long_frame_waits_for_the_stream_of_a_peer_whose_datagrams_are_back_first() {
     let (a, b) = two_in(&Network::new(7), &["udp", "tcp"]).await;
     a.send_long(&b, Class::Bulk, "before", 3 * MB);
     b.expect_message(&a, "before").await;
@@ -159,8 +157,10 @@ async fn long_messages_wait_for_the_stream_of_a_peer_whose_datagrams_are_back_fi
     a.request(&b, "over datagrams").await;
     pause(2 * SECOND).await;
     set("tcp", Traffic::Open);
-    for label in ["under way", "Control", "Gossip", "Bulk"] {
-        assert_eq!(b.expect_message(&a, label).await.scheme, "tcp");
+    for (label, scheme) in
+        [("under way", "tcp"), ("Bulk", "tcp"), ("Control", "udp"), ("Gossip", "udp")]
+    {
+        assert_eq!(b.expect_message(&a, label).await.scheme, scheme, "{label}");
     }
     close_and_check(a, b).await;
 }

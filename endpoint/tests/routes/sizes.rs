@@ -1,14 +1,14 @@
-//! Tests of long messages: those too long for packets use a stream, and those too long for all
-//! routes are refused.
+//! Tests of long messages: those too long for packets prefer a stream, and those beyond `max_message`
+//! are refused.
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill_endpoint::{Class, Dropped, SendError};
+use rumormill_endpoint::{Class, SendError};
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
 
-use crate::routes::node::{CLASSES, Node, WAIT, close_and_check, millis, pause};
+use crate::routes::node::{CLASSES, Node, close_and_check, millis, pause};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -58,9 +58,9 @@ async fn a_message_too_long_for_every_route_is_refused_by_send() {
     }
     close_and_check(a, b).await;
     let (a, b) = two(&["udp"]).await;
-    let refused = a.endpoint.send(b.id(), Class::Control, vec![0; 66_000]);
+    let refused = a.endpoint.send(b.id(), Class::Control, vec![0; 11 * MIB]);
     let Err(SendError::TooLarge { max, .. }) = refused else { panic!("{refused:?}") };
-    assert!((65_000..65_507).contains(&max), "{max}");
+    assert!((9 * MIB..=10 * MIB).contains(&max), "{max}");
     for class in CLASSES {
         a.send_long(&b, class, &format!("{class:?}"), max);
         assert_eq!(b.expect_message(&a, &format!("{class:?}")).await.len, max);
@@ -69,10 +69,8 @@ async fn a_message_too_long_for_every_route_is_refused_by_send() {
     close_and_check(a, b).await;
 }
 
-/// The maximum length is that of the route that carries most. While that route is down, a longer
-/// message waits; it is dropped and counted if that takes too long, or else it arrives.
 #[tokio::test(start_paused = true)]
-async fn a_message_that_only_a_failed_route_carries_is_counted() {
+async fn datagrams_carry_long_messages_only_while_the_stream_is_down() {
     let (a, b) = two(&["udp", "tcp"]).await;
     a.send(&b, Class::Control, "small");
     b.expect_message(&a, "small").await;
@@ -85,8 +83,7 @@ async fn a_message_that_only_a_failed_route_carries_is_counted() {
     }
     for class in CLASSES {
         assert_eq!(b.expect_message(&a, &format!("fits {class:?}")).await.scheme, "udp");
-        let dropped = || a.endpoint.snapshot().class(class).dropped(Dropped::TooLarge);
-        WAIT.until(|| dropped() == 1).await;
+        assert_eq!(b.expect_message(&a, &format!("down {class:?}")).await.scheme, "udp");
     }
     for node in [&a, &b] {
         node.set_traffic("tcp", Traffic::Open);

@@ -44,7 +44,7 @@ type Failures = Vec<(Addr, Box<str>)>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Loss {
     All,
-    /// Probes pass as datagrams, so the member looks healthy, but long messages do not.
+    /// Probes pass as datagrams, so the member looks healthy, but no stream leads to it.
     Streams,
 }
 
@@ -226,7 +226,7 @@ impl Driver {
             ),
             (Change::Lost, Loss::Streams) => warn!(
                 %node, name, why, unreported,
-                "only datagrams reach a member, so long messages and broadcasts do not; check the firewall for its other addresses"
+                "only datagrams reach a member, which is slower and carries no transfer; check the firewall for its other addresses"
             ),
             (Change::Found, Loss::All) => {
                 warn!(%node, name, unreported, "this node can reach the member again");

@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 /// Checks that a transport carries a cluster that outlives its seed.
 ///
 /// Three nodes with default settings join, and the seed is killed. The other two, which know each other only by
-/// gossip, call and publish a burst in both directions. Then one of them restarts with its key, and they do it
-/// again.
+/// gossip, make a small call and one of 200 kB, and publish a burst, all in both directions. Then one of them restarts
+/// with its key, and they do it again.
 ///
 /// `configure` gets the builder and the name of each node: `seed`, `alice` or `bob`. It sets where the node listens,
 /// and what else the transport needs. The check takes up to about 15 seconds of tokio's clock.
@@ -153,7 +153,12 @@ async fn exchange(one: &Node, other: &Node) -> Result<(), String> {
                 causes(from, &[to])
             )
         };
-        call(from, to).await.map_err(|problem| failed("a call", problem))?;
+        call(from, to, MESSAGE.as_bytes()).await.map_err(|problem| failed("a call", problem))?;
+        let len = LARGE_CALL_LEN
+            .min(from.endpoint().max_message() / 2)
+            .min(to.endpoint().max_message() / 2);
+        let large: Vec<u8> = (0..=250).cycle().take(len).collect();
+        call(from, to, &large).await.map_err(|problem| failed("a large call", problem))?;
         let published = within_timeout(publish(from, to)).await;
         published.and_then(|result| result).map_err(|problem| failed("a message", problem))?;
     }
@@ -161,11 +166,11 @@ async fn exchange(one: &Node, other: &Node) -> Result<(), String> {
 }
 
 /// Repeats a call until it succeeds, since one may still take a conn of the node that was killed.
-async fn call(from: &Node, to: &Node) -> Result<(), String> {
+async fn call(from: &Node, to: &Node, request: &[u8]) -> Result<(), String> {
     let deadline = Instant::now() + STEP_TIMEOUT;
     loop {
-        match from.call_bytes(to.id(), ECHO, MESSAGE).await {
-            Ok(reply) if reply == MESSAGE => return Ok(()),
+        match from.call_bytes(to.id(), ECHO, request).await {
+            Ok(reply) if reply == request => return Ok(()),
             Ok(_) => return Err("the reply was altered".into()),
             Err(_) if Instant::now() < deadline => pause().await,
             Err(error) => return Err(with_causes(&error)),
@@ -235,6 +240,7 @@ const ECHO: &str = "transport-check/1";
 const TOPIC: &str = "transport-check";
 const MESSAGE: &str = "hello";
 const ENDED: &str = "the subscription has ended";
+const LARGE_CALL_LEN: usize = 200_000;
 const BURST_MESSAGES: usize = 400;
 const BURST_MESSAGE_LEN: usize = 200;
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use rumormill::{
     Admission, Node, NodeBuilder, Preset, Secret, TopicEvent,
+    identity::SecretKey,
     testing::{Cluster, Link, check_transport},
 };
 use rumormill_testkit::quick_or_full;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::seeds::shifted;
 
@@ -47,6 +48,39 @@ async fn beside_another_transport_only_the_dials_of_too_small_datagrams_fail() {
     assert!(error.contains("its datagrams are too small for a handshake"), "{error}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_returning_member_learns_of_a_removal_behind_many_others() {
+    let mut cluster = Cluster::new(shifted(1));
+    let secret = Secret::generate();
+    let mut nodes = Vec::<Node>::new();
+    for name in ["first", "second", "away"] {
+        let builder = cluster.builder(name, Admission::secret(secret.clone())).unwrap();
+        let seeds = nodes.first().map(Node::addresses).unwrap_or_default();
+        nodes.push(
+            with_datagrams(builder.preset(Preset::Lan), 1200)
+                .join_all(seeds)
+                .start()
+                .await
+                .unwrap(),
+        );
+    }
+    let pass = |seconds| sleep_until(Instant::now() + Duration::from_secs(seconds));
+    let remove = async || nodes[0].operator().remove(SecretKey::generate().node()).await.unwrap();
+    pass(5).await;
+    for _ in 0..150 {
+        remove().await;
+    }
+    cluster.partition(&["away"]);
+    pass(60).await;
+    remove().await;
+    pass(60).await;
+    cluster.heal();
+    let is_back = nodes[2].wait_for_members(|all| all.iter().any(|it| it.status().is_live()));
+    timeout(DEADLINE, is_back).await.unwrap();
+    pass(10).await;
+    assert_eq!(nodes[2].operator().admission_records().await.unwrap().removals.len(), 151);
+}
+
 async fn assert_cluster_works(size: usize, len: usize, loss: f64) {
     let cluster = Cluster::new(shifted(1));
     let secret = Secret::generate();
@@ -68,7 +102,8 @@ async fn assert_cluster_works(size: usize, len: usize, loss: f64) {
     });
     let subscriptions: Vec<_> =
         nodes.iter().map(|node| node.topic("news").unwrap().subscribe()).collect();
-    let messages = || (0..200).map(|number| vec![number; 200]).chain([vec![7; 60_000]]);
+    let messages =
+        || (0..200).map(|number| vec![number; 200]).chain([vec![7; 60_000], vec![8; 100_000]]);
     for message in messages() {
         nodes[0].topic("news").unwrap().publish(message).await.unwrap();
     }

@@ -62,7 +62,8 @@ impl ConnInner {
                 |ip: &IpAddr| local.ip().is_unspecified() && path::is_local_unicast(*ip);
             entry.local_ip = entry.local_ip.filter(is_usable);
             local.set_ip(entry.local_ip.unwrap_or_else(|| local.ip()));
-            let path = Path::find(local, entry.key.0).unwrap_or_else(|_| Path::unknown(local));
+            let path = Path::find(local, entry.key.0, socket.packet)
+                .unwrap_or_else(|_| Path::unknown(local));
             Self::new(socket.clone(), entry, path, limits)
         })
     }

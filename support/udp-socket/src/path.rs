@@ -28,16 +28,23 @@ impl Path {
     /// Finds the path from a socket that is bound to `local`.
     ///
     /// Connecting a datagram socket makes the system look up the route, and sends nothing. It fails
-    /// if there is no route.
-    pub(crate) fn find(local: SocketAddr, remote: SocketAddr) -> io::Result<Self> {
+    /// if there is no route. A `configured` packet size holds as far as the first link allows.
+    pub(crate) fn find(
+        local: SocketAddr,
+        remote: SocketAddr,
+        configured: Option<usize>,
+    ) -> io::Result<Self> {
         let mut any_port = local;
         any_port.set_port(0);
         let probe = UdpSocket::bind(any_port)?;
         probe.connect(remote)?;
         let mut source = canonical(probe.local_addr()?);
         source.set_port(local.port());
-        let packet = kernel::mtu(&probe)
-            .map_or(SAFE_PACKET_LEN, |mtu| packet(mtu, source.ip(), remote.ip()));
+        let packet = match (kernel::mtu(&probe), configured) {
+            (Some(mtu), Some(len)) => len.min(mtu.saturating_sub(headers(remote.ip()))),
+            (Some(mtu), None) => packet(mtu, source.ip(), remote.ip()),
+            (None, configured) => configured.unwrap_or(SAFE_PACKET_LEN),
+        };
         Ok(Self { local: source, packet })
     }
 

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use rumormill_transport_api::{
-    Caps, Error, Options, Result,
+    Caps, Error, OptionSpec, Options, Result,
     option_table::{Number, Size},
 };
 
@@ -110,7 +110,9 @@ impl Settings {
 /// # Errors
 /// [`Error::Option`], also for unknown keys.
 pub fn check_dialled(options: &Options) -> Result<()> {
-    options.check(Settings::OPTIONS)?;
+    if options.get(PACKET.name).is_none() {
+        options.check(Settings::OPTIONS)?;
+    }
     match options.iter().find(|(key, _)| !CONN_OPTIONS.contains(key)) {
         Some((key, _)) => Err(Error::option(
             key,
@@ -122,6 +124,26 @@ pub fn check_dialled(options: &Options) -> Result<()> {
         None => Ok(()),
     }
 }
+
+/// Returns the size that the option [`PACKET`] sets, or `default` without it; `None` if the path decides.
+///
+/// # Errors
+/// [`Error::Option`] for a value that is malformed or out of range.
+#[doc(hidden)]
+pub fn packet_size(options: &Options, default: Option<usize>) -> Result<Option<usize>> {
+    if options.get(PACKET.name) == Some(PACKET.default) {
+        return Ok(None);
+    }
+    Ok(options.size(PACKET.name, 640..=MAX_MESSAGE)?.or(default))
+}
+
+/// An option of a socket that is no field of [`Settings`], which cannot grow.
+#[doc(hidden)]
+pub const PACKET: OptionSpec = OptionSpec::new(
+    "packet",
+    "auto",
+    "bytes that cross all paths in one packet, 640 to 65507; auto: 1200 beyond a router",
+);
 
 /// The options that the address of a dial accepts.
 const CONN_OPTIONS: &[&str] = &["conn_bytes", "conn_messages", "max_message"];

@@ -30,6 +30,8 @@ use crate::{
 pub(crate) struct Socket {
     batch_socket: Arc<BatchSocket>,
     demux: Arc<Demux>,
+    /// The configured packet size of its conns.
+    pub(crate) packet: Option<usize>,
     driver: AbortHandle,
     /// Decides which failures to send are logged. Each error of the system is a kind.
     failures: Mutex<LogLimiter<Option<i32>>>,
@@ -48,6 +50,7 @@ impl Socket {
     pub(crate) fn open(
         at: SocketAddr,
         settings: Settings,
+        packet: Option<usize>,
         counters: Arc<Counters>,
         accept: AcceptState,
     ) -> io::Result<Arc<Self>> {
@@ -55,7 +58,7 @@ impl Socket {
         let demux = Arc::new(Demux::new(batch_socket.clone(), settings, counters, accept));
         let driver = tokio::spawn(drive(Driver(demux.clone()))).abort_handle();
         let failures = Mutex::new(LogLimiter::new(MAX_FAILURE_KINDS));
-        Ok(Arc::new(Self { batch_socket, demux, driver, failures }))
+        Ok(Arc::new(Self { batch_socket, demux, packet, driver, failures }))
     }
 
     pub(crate) fn local(&self) -> SocketAddr {
@@ -110,7 +113,7 @@ impl Socket {
     /// error was reported.
     fn is_route_gone(&self, to: SocketAddr, error: &io::Error) -> bool {
         !kernel::may_be_icmp_error(error)
-            || Path::find(self.local(), to).is_err_and(|error| is_unreachable(&error))
+            || Path::find(self.local(), to, None).is_err_and(|error| is_unreachable(&error))
     }
 
     /// Sends a datagram that may be lost, without waiting.

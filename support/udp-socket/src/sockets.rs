@@ -8,7 +8,7 @@ use std::{
 };
 
 use rumormill_transport_api::{
-    Addr, Conn, Counters, Error, HostPort, Result, Target, interface_error,
+    Addr, Conn, Counters, Error, HostPort, Options, Result, Target, interface_error,
     sync::{Mutex, MutexGuard},
 };
 
@@ -18,6 +18,7 @@ use crate::{
     Gate, Settings, UdpListener, UdpReader, UdpWriter, conn,
     demux::AcceptState,
     path::Path,
+    settings::packet_size,
     socket::{Route, Socket, is_unreachable},
 };
 
@@ -28,6 +29,7 @@ use crate::{
 pub struct Sockets {
     scheme: &'static str,
     settings: Settings,
+    packet: Option<usize>,
     counters: Arc<Counters>,
     dial_sockets: Mutex<DialSockets>,
     /// The sockets of listeners, by the address that they are bound to. Adding one removes all that
@@ -47,7 +49,16 @@ impl Sockets {
     /// those of sockets for dials, and `counters` counts what is dropped.
     pub fn new(scheme: &'static str, settings: Settings, counters: Arc<Counters>) -> Self {
         let (dial_sockets, listening) = Default::default();
-        Self { scheme, settings, counters, dial_sockets, listening }
+        Self { scheme, settings, packet: None, counters, dial_sockets, listening }
+    }
+
+    /// Takes the option [`PACKET`](crate::PACKET) for all sockets. The address of a listener overrides it.
+    ///
+    /// # Errors
+    /// [`Error::Option`] for a value that is malformed or out of range.
+    #[doc(hidden)]
+    pub fn with_packet_of(self, options: &Options) -> Result<Self> {
+        Ok(Self { packet: packet_size(options, None)?, ..self })
     }
 
     /// Opens a conn to `target`, whose expectation and options the caller has checked. It sends
@@ -85,7 +96,9 @@ impl Sockets {
         settings: Settings,
         gate: Option<Arc<dyn Gate>>,
     ) -> Result<UdpListener> {
-        let listener = UdpListener::bind(self.scheme, addr, settings, &self.counters, gate).await?;
+        let packet = packet_size(addr.options(), self.packet)?;
+        let listener =
+            UdpListener::bind(self.scheme, addr, settings, packet, &self.counters, gate).await?;
         self.add_listener(listener.socket());
         Ok(listener)
     }
@@ -98,7 +111,9 @@ impl Sockets {
 
     /// Returns the routes to `remotes`, at least one.
     fn routes(&self, target: &Target, remotes: &[SocketAddr]) -> Result<VecDeque<Route>> {
-        let open = |at| Socket::open(at, self.settings, self.counters.clone(), AcceptState::Shut);
+        let open = |at| {
+            Socket::open(at, self.settings, self.packet, self.counters.clone(), AcceptState::Shut)
+        };
         match &target.from {
             None => existing_routes(target, remotes, |remote| {
                 lock(&self.dial_sockets).socket_for(remote, open)
@@ -170,7 +185,7 @@ fn existing_routes(
 }
 
 fn route(socket: Arc<Socket>, remote: SocketAddr) -> io::Result<Route> {
-    let path = match Path::find(socket.local(), remote) {
+    let path = match Path::find(socket.local(), remote, socket.packet) {
         Ok(path) => path,
         Err(error) if is_unreachable(&error) || error.kind() == Kind::PermissionDenied => {
             return Err(error);

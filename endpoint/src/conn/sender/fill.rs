@@ -5,15 +5,14 @@ use tokio::time::Instant;
 
 use super::FrameSender;
 use crate::{
-    conn::{context::ConnContext, lanes::Lanes, link::OPEN, sent_frames::MAX_SPAN},
+    conn::{context::ConnContext, lanes::Lanes},
     features::Features,
     frame::{
-        HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
+        HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, MESSAGE_HEAD, PAYLOAD_HEAD, Payload,
         encoded_payloads::EncodedPayloads,
-        piece::{DATAGRAM_PIECE_HEAD, MAX_DATAGRAM_GOSSIP, MAX_SHORT_MESSAGE, PIECE_HEAD},
+        piece::{DATAGRAM_PIECE_HEAD, MAX_SHORT_MESSAGE, PIECE_HEAD},
     },
     peer::{
-        conns::ConnRole,
         outbox::{
             Passing, Room,
             long::{ConnCaps, Pieces, Turn},
@@ -32,6 +31,9 @@ impl FrameSender<'_> {
             return None;
         }
         let lanes = self.fitting_lanes();
+        if lanes.intersection(peer.outbox.used_lanes()).is_empty() {
+            return None;
+        }
         let (caps, bytes, is_window_open) = self.capacity(now);
         let windowed = self.state.turns.into_iter().filter(|_| is_window_open);
         // An urgent message that is too long moves to another lane within this loop.
@@ -88,8 +90,7 @@ impl FrameSender<'_> {
             }
             let new_id = || shared.next_request_id();
             let claim = |id| peer.requests.claim_long(id);
-            let caps = ConnCaps { max_short: caps.max_short.max(self.max_cut(lane)), ..*caps };
-            let (turn, given_up) = peer.outbox.next_turn(lane, &caps, new_id, claim, now);
+            let (turn, given_up) = peer.outbox.next_turn(lane, caps, new_id, claim, now);
             peer.count_given_up(&given_up, Dropped::TooLarge, GiveUp::PeerRestarted);
             match turn {
                 Turn::Piece(piece, sent) => {
@@ -119,7 +120,7 @@ impl FrameSender<'_> {
     /// Returns what the conn carries now, the room for payloads in the next frame, and whether the window
     /// is open.
     fn capacity(&mut self, now: Instant) -> (ConnCaps, usize, bool) {
-        let ConnContext { session, link, info, offer, max_frame, .. } = self.context;
+        let ConnContext { session, offer, max_frame, .. } = self.context;
         let room = |frame: usize| frame.min(*max_frame).saturating_sub(HEAD + SIGNATURE_LEN);
         let round_trip = self.state.sent_frames.window().rtt().base();
         let caps = |max_short, max_whole, pieces| ConnCaps {
@@ -134,17 +135,24 @@ impl FrameSender<'_> {
         let fitting = self.max_message();
         self.state.sent_frames.window_at(now);
         let sent_frames = &self.state.sent_frames;
-        // A conn that closes waits for no ack.
-        let is_closing = link.state() != OPEN;
+        let is_closing = self.ignores_window();
         let is_open = is_closing || !sent_frames.is_window_full();
         let window = sent_frames.window();
         // Pieces need their acks.
         let is_unacked = is_closing || sent_frames.is_read_paused();
         if self.is_lossy() {
-            let bytes = room(info.caps.packet);
-            let Some(max_piece) = self.max_datagram_piece() else {
+            let signature = if self.sealing.is_some() { 0 } else { SIGNATURE_LEN };
+            // A probe may follow the messages.
+            let bytes = self.context.max_packet().saturating_sub(HEAD + signature + MESSAGE_HEAD);
+            if !self.cuts_datagrams() {
                 return (caps(fitting, fitting, Pieces::NeedStream), bytes, is_open);
+            }
+            let (fitting, max_piece) = if self.context.has_ack_ranges() {
+                (fitting.min(bytes - PAYLOAD_HEAD), window.max_frame().max(MAX_OLDER_PIECE))
+            } else {
+                (fitting, MAX_OLDER_PIECE)
             };
+            let max_piece = max_piece.min(bytes - DATAGRAM_PIECE_HEAD);
             let max_whole = if is_unacked { fitting } else { window.max_whole(now).min(fitting) };
             return (caps(fitting, max_whole, Pieces::Datagrams(max_piece)), bytes, is_open);
         }
@@ -160,32 +168,18 @@ impl FrameSender<'_> {
         (caps(max_short, max_whole, Pieces::Room(max_piece)), bytes, is_open)
     }
 
-    /// Returns the length of a piece that fits a packet; `None` if the peer takes no pieces in datagrams.
-    fn max_datagram_piece(&self) -> Option<usize> {
-        let ConnContext { info, offer, .. } = self.context;
-        let frame = info.caps.packet.min(self.context.max_frame).min(MAX_PIECE_FRAME);
-        let room = frame.saturating_sub(HEAD + SIGNATURE_LEN + DATAGRAM_PIECE_HEAD);
-        (room > 0 && offer.features.contains(Features::PIECES.union(Features::WINDOWS)))
-            .then_some(room)
-    }
-
-    /// Returns the length of the longest message that a lane sends in pieces over datagrams.
-    ///
-    /// Gossip may exceed a datagram. Its batches are signed by an origin that does not know the routes of the members.
-    fn max_cut(&self, lane: Lane) -> usize {
-        if !self.is_lossy() || self.max_datagram_piece().is_none() {
-            return 0;
-        }
-        let least = if lane == Lane::Heavy { MAX_DATAGRAM_GOSSIP } else { 0 };
-        self.max_message().max(least).min(self.context.offer.max_message)
+    /// Whether the peer takes pieces in datagrams, and so messages of any length.
+    pub(super) fn cuts_datagrams(&self) -> bool {
+        self.context.offer.features.contains(Features::PIECES.union(Features::WINDOWS))
+            && self.context.max_frame > HEAD + SIGNATURE_LEN + MESSAGE_HEAD + DATAGRAM_PIECE_HEAD
     }
 
     /// Returns the lanes that the conn carries now, except those whose next message is too
     /// long for packets while a stream for it is being dialled.
-    pub(super) fn fitting_lanes(&self) -> Lanes {
+    fn fitting_lanes(&self) -> Lanes {
         let ConnContext { peer, link, .. } = self.context;
         let lanes = link.lanes().intersection(link.held());
-        if !self.is_lossy() {
+        if !self.is_lossy() || self.cuts_datagrams() {
             return lanes;
         }
         let awaited = peer.with_conns(|conns| conns.awaited());
@@ -196,7 +190,7 @@ impl FrameSender<'_> {
     }
 
     /// Returns the length of the longest message that fits a frame, and that the peer accepts.
-    fn max_message(&self) -> usize {
+    pub(super) fn max_message(&self) -> usize {
         let fitting = self.context.max_frame.saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
         fitting.min(self.context.offer.max_message)
     }
@@ -271,53 +265,6 @@ impl FrameSender<'_> {
             shared.dials.dial_for(peer, Lane::Heavy);
         }
     }
-
-    /// Over datagrams, looks for a stream for the messages and frames that are too long, and gives them
-    /// up if none comes. A peer that was paused answers datagrams before a stream is dialled again.
-    pub(super) fn watch_too_long(&mut self, now: Instant) {
-        let ConnContext { shared, peer, session, link, .. } = self.context;
-        if !self.context.accepts_streams && peer.limit_calls_to(link, self.max_message()) {
-            peer.refuse_long_requests(self.max_message());
-        }
-        let lanes = link.lanes();
-        for lane in [Lane::Heavy, Lane::Bulk] {
-            let max_cut = self.max_cut(lane);
-            let has_begun =
-                lanes.has(lane).then(|| peer.outbox.has_begun_long(lane, max_cut)).flatten();
-            let has_frames = lanes.has(lane)
-                && peer.has_retransmits()
-                && peer.retransmits().has_longer(lane, self.context.max_frame);
-            let deadline = &mut self.state.stream_deadlines[lane as usize];
-            if has_begun.is_none() && !has_frames {
-                *deadline = None;
-                continue;
-            }
-            let until = *deadline.get_or_insert_with(|| {
-                shared.dials.restore_if_worse(peer, ConnRole::of(lane));
-                let wait = shared.config.timeouts.dial + shared.config.timeouts.read;
-                now + if has_begun == Some(true) { BEGUN_WAIT_FACTOR * wait } else { wait }
-            });
-            // Newer frames must not move the peer's replay window past those that wait, so the lane stops.
-            let next = session.sealer.last_counter(lane) + 1;
-            let is_stopped = has_frames
-                && peer.retransmits().oldest(lane).is_some_and(|oldest| next >= oldest + MAX_SPAN);
-            if is_stopped {
-                *deadline = Some(until.min(now + shared.config.timeouts.read / 2));
-            }
-            if until <= now {
-                tracing::warn!(
-                    node = %peer.node(),
-                    "dropped messages that are too long for datagrams: no stream leads to the peer"
-                );
-                let long = peer.outbox.take_long(lane, max_cut);
-                peer.count_given_up(&long, Dropped::TooLarge, GiveUp::TooLarge);
-                let frames = peer.retransmits().take_longer(lane, self.context.max_frame);
-                peer.give_up_frames(&frames, GiveUp::TooLarge);
-                *deadline = None;
-                link.wake();
-            }
-        }
-    }
 }
 
 /// The length of the frames of a closing conn, so that a full outbox needs no more of them than are kept.
@@ -328,8 +275,5 @@ const MIN_URGENT_FRAME: usize = 16 << 10;
 /// The memory for taken messages that a conn keeps between frames.
 const MAX_KEPT_ENTRIES: usize = 4;
 
-/// The longest datagram with a piece, by which its receiver bounds the pieces that arrive early.
-const MAX_PIECE_FRAME: usize = 1500;
-
-/// How much longer messages wait for a stream if a part of them was sent already.
-const BEGUN_WAIT_FACTOR: u32 = 8;
+/// The longest piece in a datagram for which a peer before 0.11 has room, if many arrive early.
+const MAX_OLDER_PIECE: usize = 1400;

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::FrameSender;
 use crate::{
-    conn::{context::ConnContext, link::OPEN, sent_frames::SentFrame},
+    conn::{context::ConnContext, sent_frames::SentFrame},
     frame::{Lane, piece::MAX_SHORT_MESSAGE},
     peer::{retransmits::Retransmit, unsent::GiveUp},
 };
@@ -55,10 +55,10 @@ impl FrameSender<'_> {
 
     /// Whether a frame with this counter leaves all unacked ones within the peer's replay window.
     pub(super) fn is_in_range(&mut self, lane: Lane, counter: u64) -> bool {
-        let ConnContext { peer, link, .. } = self.context;
+        let peer = &self.context.peer;
         // These wait for no ack, and a stream delivers the older frames first anyway.
         let is_unacked =
-            link.state() != OPEN || (!self.is_lossy() && self.state.sent_frames.is_read_paused());
+            self.ignores_window() || (!self.is_lossy() && self.state.sent_frames.is_read_paused());
         if lane == Lane::Urgent || is_unacked {
             return true;
         }
@@ -85,7 +85,7 @@ impl FrameSender<'_> {
         // window, since its own acks wait behind these frames.
         if self.is_lossy()
             && lane != Lane::Urgent
-            && link.state() == OPEN
+            && !self.ignores_window()
             && (self.state.sent_frames.is_window_full() || !self.is_in_range(lane, counter))
         {
             return None;
@@ -94,8 +94,12 @@ impl FrameSender<'_> {
     }
 
     /// Returns the length of the longest frame that this conn takes over. Longer ones wait for a stream.
-    fn max_retransmit(&self, lane: Lane) -> usize {
-        if self.is_lossy() && lane != Lane::Urgent { self.context.max_frame } else { usize::MAX }
+    pub(super) fn max_retransmit(&self, lane: Lane) -> usize {
+        if self.is_lossy() && lane != Lane::Urgent {
+            self.state.max_unfragmented.unwrap_or(self.context.max_frame)
+        } else {
+            usize::MAX
+        }
     }
 
     fn retransmit(&mut self, mut frame: SentFrame, now: Instant) {

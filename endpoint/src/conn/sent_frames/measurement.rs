@@ -6,7 +6,7 @@ use tokio::{
 };
 
 use super::{SentFrame, SentFrames};
-use crate::{ack::Ack, frame::Lane};
+use crate::{ack::AnyAck, frame::Lane};
 
 #[derive(Debug)]
 pub(super) struct Measurement {
@@ -56,12 +56,12 @@ impl SentFrames {
         }
     }
 
-    pub(super) fn end_measurement(&mut self, ack: &Ack, is_lossy: bool, now: Instant) {
+    pub(super) fn end_measurement(&mut self, ack: &AnyAck, is_lossy: bool, now: Instant) {
         if let Some(Stage::Sent { lane, counter, at }) = self.measurement.as_ref().map(|it| it.stage)
-            && lane == ack.lane
+            && lane == ack.lane()
             && ack.acks(counter)
             // An ack says nothing of a datagram that is far below it.
-            && (ack.spans(counter) || !is_lossy)
+            && !(is_lossy && ack.is_far_back(counter))
             && let Some(measurement) = self.measurement.take()
         {
             // An error means that the caller has stopped waiting.

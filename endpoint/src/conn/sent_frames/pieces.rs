@@ -3,62 +3,76 @@
 //! The outbox knows only up to where a message has arrived, and another conn goes on from there. So the ack of
 //! a piece counts once all pieces before it are acked.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 
 use super::{SentFrame, SentFrames};
-use crate::frame::{Lane, piece::SentPiece};
+use crate::{
+    frame::{Lane, piece::SentPiece},
+    inbox::reassembly::MAX_EARLY_BYTES,
+};
 
-/// The acked pieces that wait for an earlier one. There are at most as many as an ack reports on.
+/// The pieces of a lane from the first unacked one on. The peer may have to keep all of them until that one arrives.
 #[derive(Debug, Default)]
 pub(super) struct DatagramPieces {
-    /// For each lane, by the counters of their frames.
-    acked: [BTreeMap<u64, SentPiece>; 3],
+    sent: VecDeque<Entry>,
+    bytes: usize,
     /// Whether a piece is not sent again although it may be missing.
     is_incomplete: bool,
 }
 
+#[derive(Debug)]
+struct Entry {
+    counter: u64,
+    len: usize,
+    piece: SentPiece,
+    is_acked: bool,
+}
+
 impl DatagramPieces {
-    pub(super) fn on_acked(&mut self, lane: Lane, counter: u64, piece: SentPiece) {
-        self.acked[lane as usize].insert(counter, piece);
+    pub(super) fn on_sent(&mut self, counter: u64, len: usize, piece: SentPiece) {
+        self.bytes += len;
+        self.sent.push_back(Entry { counter, len, piece, is_acked: false });
+    }
+
+    /// Notes an ack, and adds to `into` how far each message has now arrived without a gap.
+    pub(super) fn on_acked(&mut self, counter: u64, into: &mut Vec<SentPiece>) {
+        if let Ok(index) = self.sent.binary_search_by_key(&counter, |entry| entry.counter) {
+            self.sent[index].is_acked = true;
+        }
+        while let Some(&Entry { len, piece, is_acked: true, .. }) = self.sent.front() {
+            self.sent.pop_front();
+            self.bytes -= len;
+            into.pop_if(|last| last.id == piece.id);
+            into.push(piece);
+        }
+    }
+
+    /// Returns the counter of the first unacked piece.
+    pub(super) fn oldest(&self) -> Option<u64> {
+        self.sent.front().map(|entry| entry.counter)
+    }
+
+    /// Whether the peer might have no room for further pieces. It may also have those of an earlier conn.
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= MAX_EARLY_BYTES * 2 / 5
     }
 }
 
 impl SentFrames {
     /// Whether a piece was given up. Only another conn cuts its message again.
     pub(crate) fn has_lost_piece(&self) -> bool {
-        self.datagram_pieces.as_ref().is_some_and(|pieces| pieces.is_incomplete)
+        self.datagram_pieces.iter().flatten().any(|pieces| pieces.is_incomplete)
     }
 
     /// Notes that a frame was removed without an ack.
     pub(super) fn on_given_up(&mut self, frame: &SentFrame) {
         self.on_removed(frame);
         if frame.has_datagram_piece() {
-            self.abandon_pieces();
+            self.pieces_of(frame.lane).is_incomplete = true;
         }
     }
 
-    /// Forgets the acked pieces of a lane that is handed over.
-    pub(super) fn forget_pieces(&mut self, lane: Lane) {
-        self.datagram_pieces.iter_mut().for_each(|pieces| pieces.acked[lane as usize].clear());
-    }
-
-    /// Lets no further ack of a piece count.
-    fn abandon_pieces(&mut self) {
-        self.datagram_pieces.iter_mut().for_each(|pieces| pieces.is_incomplete = true);
-    }
-
-    /// Moves the acked pieces before which none is missing to `into`.
-    pub(super) fn release_pieces(&mut self, lane: Lane, into: &mut Vec<SentPiece>) {
-        let Some(pieces) = self.datagram_pieces.as_mut().filter(|pieces| !pieces.is_incomplete)
-        else {
-            return;
-        };
-        let unacked = self.frames.iter().find(|frame| frame.lane == lane && frame.piece.is_some());
-        let end = unacked.map_or(u64::MAX, |frame| frame.counter);
-        while let Some(first) = pieces.acked[lane as usize].first_entry()
-            && *first.key() < end
-        {
-            into.push(first.remove());
-        }
+    pub(super) fn pieces_of(&mut self, lane: Lane) -> &mut DatagramPieces {
+        self.datagram_pieces[lane as usize].get_or_insert_default()
     }
 }

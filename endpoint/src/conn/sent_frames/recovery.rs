@@ -35,7 +35,12 @@ impl SentFrames {
                 self.window.on_removed(take(&mut frame.flight));
                 self.window.on_lost(frame.last_sent, now);
             }
-            let least = if frame.piece.is_some() { MIN_PIECE_RETRANSMITS } else { MIN_RETRANSMITS };
+            self.loses_fragments |= self.max_packet.is_some_and(|max| frame.wire_len > max)
+                && frame.retransmits >= MIN_FRAGMENTED_RETRANSMITS
+                && self.fragments_acked_at < Some(frame.sent);
+            let is_whole_for_older_peer = self.max_packet.is_none() && frame.piece.is_none();
+            let least =
+                if is_whole_for_older_peer { MIN_WHOLE_RETRANSMITS } else { MIN_RETRANSMITS };
             let is_hopeless = frame.retransmits >= least && now - frame.sent >= timeouts.silence;
             if is_urgent || is_hopeless || frame.bytes.is_none() {
                 given_up.extend(self.frames.remove(index).inspect(|frame| self.on_given_up(frame)));
@@ -44,28 +49,9 @@ impl SentFrames {
         given_up
     }
 
-    /// Handles a missing frame on which acks no longer report, and returns it if it is given up.
-    ///
-    /// The peer's replay window is wider than an ack, so the frame is sent once more. No ack can confirm that copy,
-    /// so the ack of any later frame ends the wait, whatever its lane.
-    pub(super) fn on_out_of_range(
-        &mut self,
-        mut frame: SentFrame,
-        now: Instant,
-    ) -> Option<SentFrame> {
-        frame.is_out_of_range = true;
-        if frame.retransmits == 0 && frame.flight.len > 0 {
-            frame.is_lost = true;
-            self.window.on_removed(take(&mut frame.flight));
-            self.window.on_lost(frame.last_sent, now);
-        }
-        let has_chance = frame.is_lost || frame.last_number >= self.largest_acked;
-        if has_chance && frame.lane != Lane::Urgent && frame.bytes.is_some() {
-            self.frames.push_back(frame);
-            return None;
-        }
-        self.on_given_up(&frame);
-        Some(frame)
+    /// Whether frames of a stream that exceed a packet have proved not to pass, since the last call.
+    pub(crate) fn take_loses_fragments(&mut self) -> bool {
+        take(&mut self.loses_fragments)
     }
 
     /// Returns the lost frames for which the window has room. A probe has to follow them.
@@ -93,33 +79,6 @@ impl SentFrames {
 
     pub(super) fn may_retransmit(&self) -> bool {
         !self.window.is_full() && self.overtaken().any(|frame| frame.is_lost)
-    }
-
-    /// Notes that these datagrams take over from a conn that has ended, behind which messages have queued up.
-    pub(crate) fn on_taken_over(&mut self, now: Instant) {
-        self.catching_up_until = Some(now + CATCH_UP_TIMEOUT);
-    }
-
-    /// Whether another frame would move the oldest one out of the range on which an ack reports.
-    pub(super) fn is_ack_range_full(&self) -> bool {
-        // A backlog doubles the window until the link's queue overflows, and losses beyond the range are final.
-        let rtt = self.window.rtt();
-        let is_overshooting = Some(self.last_activity) < self.catching_up_until
-            && rtt.latest() >= rtt.base() * 3 / 2 + GRANULARITY;
-        let expects_losses = self.window.has_losses() || is_overshooting;
-        let is_far_back = |frame: &SentFrame| {
-            frame.lane != Lane::Urgent
-                && (expects_losses || frame.piece.is_some())
-                && self.highest[frame.lane as usize] - frame.counter >= ACK_RANGE
-        };
-        (expects_losses || self.datagram_pieces.is_some()) && self.frames.iter().any(is_far_back)
-    }
-
-    /// Whether the next frame has to ask for its ack, so that neither the window nor the range of an ack runs out.
-    pub(crate) fn needs_ack(&self, lane: Lane, len: usize) -> bool {
-        let is_range_short = self.window.has_losses() && self.frames.len() as u64 >= ACK_RANGE / 2;
-        self.window.needs_ack(len)
-            || (is_range_short && self.highest[lane as usize].is_multiple_of(ACK_RANGE / 8))
     }
 
     /// Returns when the next frame counts as lost.
@@ -160,16 +119,13 @@ fn backed_off(wait: Duration, attempts: u8) -> Duration {
     (wait + GRANULARITY).saturating_mul(1 << attempts.min(16))
 }
 
-/// The frames below its highest one on which an ack reports.
-const ACK_RANGE: u64 = u64::BITS as u64;
-
-/// How long a conn is careful with the backlog that it has taken over.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How often a frame is sent again before it may be given up, however long that takes.
-const MIN_RETRANSMITS: u8 = 3;
-/// The same for a piece. A message has up to 64, and is lost with any of them.
-const MIN_PIECE_RETRANSMITS: u8 = 8;
+/// How often a frame is sent again before it may be given up, however long that takes. Even at 30 % loss, chance does
+/// that to one packet in six million. So the path drops all packets of that size.
+const MIN_RETRANSMITS: u8 = 12;
+/// The same for whole messages to a peer before 0.11, which may need many IP fragments.
+const MIN_WHOLE_RETRANSMITS: u8 = 3;
+/// How often a frame that needs IP fragments is sent again before the path is taken to drop them.
+const MIN_FRAGMENTED_RETRANSMITS: u8 = 5;
 
 /// By how much a datagram may fall behind later ones on a path with a short round trip.
 const MAX_JITTER: Duration = Duration::from_millis(25);

@@ -10,10 +10,7 @@ use crate::{
     endpoint::error::SendError,
     features::Features,
     flow::SIGNALS,
-    frame::{
-        Class, Kind, Lane, Payload, REPLY_DROPPED,
-        piece::{MAX_DATAGRAM_GOSSIP, MAX_SHORT_MESSAGE},
-    },
+    frame::{Class, Kind, Lane, Payload, REPLY_DROPPED, piece::MAX_SHORT_MESSAGE},
     peer::{
         Peer,
         outbox::{Outbox, Pushed},
@@ -58,10 +55,7 @@ impl Shared {
         len: usize,
         push: impl FnOnce(&Outbox) -> Result<Pushed, SendError>,
     ) -> Result<Unflushed, SendError> {
-        match self.check(peer, len) {
-            Err(SendError::TooLarge { .. }) if self.may_exceed_datagram(peer, lane, len) => (),
-            checked => checked?,
-        }
+        self.check(peer, len)?;
         let Pushed { count, displaced, is_first, queued, unflushed } = push(&peer.outbox)?;
         self.counters.sent(class, count);
         if displaced > 0 {
@@ -78,14 +72,6 @@ impl Shared {
         self.check_open()?;
         let max = self.max_message_to(peer, len);
         if max < len { Err(SendError::TooLarge { len, max }) } else { Ok(()) }
-    }
-
-    /// Whether a message is gossip that a conn of small datagrams can send in pieces.
-    fn may_exceed_datagram(&self, peer: &Peer, lane: Lane, len: usize) -> bool {
-        lane != Lane::Bulk
-            && !peer.outbox.is_addressed()
-            && len <= MAX_DATAGRAM_GOSSIP.min(self.config.max_message)
-            && peer.features().is_none_or(|known| known.contains(Features::WINDOWS))
     }
 
     /// Returns the limit that applies to a message of `len` bytes. That of a short one needs no lock.

@@ -1,7 +1,6 @@
 //! The long messages of a queue: they leave in pieces, or wait for a stream, and short ones pass them.
 //!
-//! On a slow link, short messages leave in pieces, too. Those of their own flow never pass them. Datagrams
-//! carry only such pieces, and the messages that wait for a stream are behind them.
+//! On a slow link or over datagrams, short messages leave in pieces, too. Those of their own flow never pass them.
 
 use std::collections::VecDeque;
 
@@ -18,7 +17,7 @@ use crate::{
     flow::{Flow, TRANSFERS},
     frame::{
         Kind, Lane, NAMED_REQUEST, Payload,
-        piece::{PieceOf, SentPiece},
+        piece::{MAX_SHORT_MESSAGE, PieceOf, SentPiece},
     },
     inbox::reassembly::STALL_TIMEOUT,
 };
@@ -79,9 +78,9 @@ pub(crate) struct ConnCaps {
 pub(crate) enum Pieces {
     /// The peer does not know pieces.
     Unsupported,
-    /// The conn carries datagrams; long messages wait for a stream.
+    /// The peer takes no pieces in these datagrams, so long messages wait for a stream.
     NeedStream,
-    /// The same, but a short message may leave in pieces of so many bytes.
+    /// The next piece is a datagram, and may have so many bytes.
     Datagrams(usize),
     /// The next piece may have so many bytes.
     Room(usize),
@@ -138,9 +137,7 @@ impl Outbox {
         let first = long.messages.front_mut().filter(|first| first.id == piece.id)?;
         first.acked = first.acked.max(piece.end);
         long.resumptions = 0;
-        // The lane may have come back to this conn, which has then gone back too far.
-        long.unsent -= first.acked.saturating_sub(first.sent);
-        first.sent = first.sent.max(first.acked);
+        debug_assert!(first.acked <= first.sent);
         if first.acked < first.total {
             return None;
         }
@@ -164,11 +161,11 @@ impl Outbox {
         }
     }
 
-    /// Returns whether any piece was sent of the first message beyond `max_len`; `None` if there is none.
-    pub(crate) fn has_begun_long(&self, lane: Lane, max_len: usize) -> Option<bool> {
+    /// Returns whether any piece was sent of the first long message; `None` if there is none.
+    pub(crate) fn has_begun_long(&self, lane: Lane) -> Option<bool> {
         let queues = self.lock();
         let long = queues[queues_of(lane)[0]].long.as_ref()?;
-        long.messages.get(long.count_up_to(max_len)).map(|first| first.has_begun)
+        long.messages.front().map(|first| first.has_begun)
     }
 
     /// Removes and returns the requests beyond `max_len` that wait for a stream, and of which nothing has left.
@@ -214,10 +211,10 @@ impl Outbox {
         was_found
     }
 
-    /// Removes and returns the long messages of a lane, from the first one beyond `max_len` on.
-    pub(crate) fn take_long(&self, lane: Lane, max_len: usize) -> GivenUp {
+    /// Removes and returns the long messages of a lane.
+    pub(crate) fn take_long(&self, lane: Lane) -> GivenUp {
         let mut queues = self.lock();
-        let given_up = queues[queues_of(lane)[0]].take_long(max_len);
+        let given_up = queues[queues_of(lane)[0]].take_long();
         self.on_taken(lane);
         given_up
     }
@@ -268,16 +265,13 @@ impl Queue {
         self.long.iter().flat_map(|long| &long.messages).filter(move |message| message.flow == flow)
     }
 
-    fn take_long(&mut self, max_len: usize) -> GivenUp {
+    fn take_long(&mut self) -> GivenUp {
         let mut given_up = GivenUp::default();
-        let Some(long) = &mut self.long else { return given_up };
-        for message in long.messages.split_off(long.count_up_to(max_len)) {
-            long.unsent -= message.total - message.sent;
+        for message in self.long.take().into_iter().flat_map(|long| long.messages) {
             let into =
                 if message.ends_sent > 0 { &mut given_up.uncertain } else { &mut given_up.dropped };
             into.push(message.payload);
         }
-        self.long.take_if(|long| long.messages.is_empty());
         given_up
     }
 }
@@ -302,51 +296,18 @@ impl Scheduler<'_> {
         match pieces {
             Pieces::Unsupported => Turn::Whole(max_whole, Passing::All),
             Pieces::NeedStream => {
-                self.requeue_fitting(0);
+                self.requeue_fitting();
                 while self.queue.first_len() > max_whole && self.promote() {}
                 Turn::Whole(max_whole, Passing::All)
             }
-            Pieces::Datagrams(room) => self.turn_of_datagrams(room, now),
-            Pieces::Room(room) => self.turn_of_stream(room, now),
+            // A longer datagram could need IP fragments, or exceed the queue of the link.
+            Pieces::Datagrams(room) => self.turn_with_pieces(room, max_whole, now),
+            Pieces::Room(room) => self.turn_with_pieces(room, self.caps.max_short, now),
         }
     }
 
-    fn turn_of_datagrams(&mut self, room: usize, now: Instant) -> Turn {
-        let ConnCaps { max_short, max_whole, .. } = *self.caps;
-        let mut fitting = 0;
-        if let Some(long) = &mut self.queue.long {
-            long.resume(self.caps, now);
-            fitting = long.count_up_to(max_short);
-        }
-        self.requeue_fitting(fitting);
-        while self.queue.first_len() > max_short && self.promote() {}
-
-        let long = self.queue.long.as_deref();
-        let is_cutting = long.is_some_and(|long| {
-            long.messages.range(..fitting).next_back().is_some_and(|last| last.sent < last.total)
-        });
-        if !is_cutting {
-            // A message with a higher id would make the peer discard what it has of the one that waits.
-            let is_behind_begun =
-                long.and_then(|long| long.messages.get(fitting)).is_some_and(|next| next.has_begun);
-            let len = self.queue.first_len();
-            if len <= max_whole || len > max_short {
-                return Turn::Whole(max_whole, Passing::All);
-            }
-            if is_behind_begun || !self.promote() {
-                return Turn::Whole(max_short, Passing::All);
-            }
-            if let Some(long) = &mut self.queue.long
-                && let Some(promoted) = long.messages.pop_back()
-            {
-                long.messages.insert(fitting, promoted);
-            }
-        }
-        self.piece_or_short(max_whole, Passing::OtherFlows, room, now)
-    }
-
-    fn turn_of_stream(&mut self, room: usize, now: Instant) -> Turn {
-        let ConnCaps { max_short, max_whole, round_trip, .. } = *self.caps;
+    fn turn_with_pieces(&mut self, room: usize, max_short: usize, now: Instant) -> Turn {
+        let ConnCaps { max_whole, round_trip, .. } = *self.caps;
         if let Some(long) = &mut self.queue.long {
             long.resume(self.caps, now);
         }
@@ -370,7 +331,7 @@ impl Scheduler<'_> {
         }
         // A short message in pieces is soon over, so those that would need pieces themselves wait for it.
         let is_cutting_short =
-            self.queue.long.as_ref().is_some_and(|long| long.next_len() <= max_short);
+            self.queue.long.as_ref().is_some_and(|long| long.next_len() <= MAX_SHORT_MESSAGE);
         let max_short = if is_cutting_short { max_short.min(max_whole) } else { max_short };
         let is_slow =
             !is_cutting_short && self.queue.long.as_ref().is_some_and(|long| long.busy >= MAX_BUSY);
@@ -387,9 +348,9 @@ impl Scheduler<'_> {
         room: usize,
         now: Instant,
     ) -> Turn {
-        let may_pass = self.queue.may_pass(passing)
-            && self.queue.len > 0
-            && self.queue.first_len() <= max_short;
+        let may_pass = self.queue.len > 0
+            && self.queue.first_len() <= max_short
+            && self.queue.may_pass(passing);
         let Some(long) = &mut self.queue.long else { return Turn::Wait };
         if may_pass && long.is_shorts_turn {
             long.is_shorts_turn = false;
@@ -433,10 +394,9 @@ impl Scheduler<'_> {
         true
     }
 
-    /// Queues the last messages again if they fit a datagram, and cannot have arrived. The first `kept` stay.
-    fn requeue_fitting(&mut self, kept: usize) {
+    /// Queues the last messages again if they fit a datagram, and cannot have arrived.
+    fn requeue_fitting(&mut self) {
         while let Some(long) = &mut self.queue.long
-            && long.messages.len() > kept
             && long.messages.back().is_some_and(|last| {
                 last.ends_sent == 0 && last.payload.bytes.len() <= self.caps.max_short
             })
@@ -464,13 +424,13 @@ impl Scheduler<'_> {
 impl LongMessages {
     /// Returns the length of the message whose piece is next; 0 if all are sent.
     pub(super) fn next_len(&self) -> usize {
-        let next = self.messages.iter().find(|message| message.sent < message.total);
-        next.map_or(0, |message| message.payload.bytes.len())
+        self.next_index().map_or(0, |index| self.messages[index].payload.bytes.len())
     }
 
-    /// Returns the number of messages before the first one that is longer than `max_len`.
-    fn count_up_to(&self, max_len: usize) -> usize {
-        self.messages.iter().take_while(|message| message.payload.bytes.len() <= max_len).count()
+    /// Returns the index of the message whose piece is next. Thousands before it may wait for their acks.
+    fn next_index(&self) -> Option<usize> {
+        let index = self.messages.partition_point(|message| message.sent == message.total);
+        (index < self.messages.len()).then_some(index)
     }
 
     /// Goes back to the last ack if the conn is another one.
@@ -493,7 +453,7 @@ impl LongMessages {
 
     /// Removes the message whose piece is next, if that is a request that `claim` refuses.
     fn take_withdrawn(&mut self, claim: &dyn Fn(u64) -> bool) -> Option<Payload> {
-        let index = self.messages.iter().position(|message| message.sent < message.total)?;
+        let index = self.next_index()?;
         let LongMessage { payload, has_begun, ends_sent, .. } = &self.messages[index];
         // A call without its caller is of no use. Other requests may still be wanted for their effect.
         let may_stop =
@@ -518,7 +478,7 @@ impl LongMessages {
         new_id: &dyn Fn() -> u64,
         now: Instant,
     ) -> Option<Turn> {
-        let index = self.messages.iter().position(|message| message.sent < message.total)?;
+        let index = self.next_index()?;
         let is_datagram = matches!(caps.pieces, Pieces::Datagrams(_));
         let previous =
             is_datagram.then(|| index.checked_sub(1).map_or(0, |before| self.messages[before].id));

@@ -316,16 +316,18 @@ impl Queue {
         self.pop_at(self.flows.iter().position(|flow| flow.waiting[0].position < end)?)
     }
 
-    /// Removes the next messages if they fit, or if at least one is wanted. Returns them with the bytes that
-    /// their frame gathers from there on.
-    pub(super) fn take(&mut self, room: Room, must_take: bool) -> Option<(Queued, usize)> {
+    /// Removes the next messages if they fit a frame that has `gathered` so many bytes, or at least one if that is
+    /// empty. Returns them with the length up to which their frame gathers.
+    pub(super) fn take(&mut self, room: Room, gathered: usize) -> Option<(Queued, usize)> {
         let Room { bytes, count, max_len, .. } = room;
         let index = self.next()?;
         let waiting = &mut self.flows[index].waiting;
         let Entry { queued, position, ends_frame, .. } = waiting.front_mut()?;
         let max_gathered = if *ends_frame { 0 } else { queued.max_gathered() };
-        let fits = queued.len() <= bytes && queued.count() <= count;
-        let may_exceed = must_take && count > 0;
+        let fits = queued.len() <= bytes
+            && gathered + queued.len() <= queued.max_gathered()
+            && queued.count() <= count;
+        let may_exceed = gathered == 0 && count > 0;
         let next = match queued {
             Queued::Encoded(encoded)
                 if encoded.count() > 1 && (!fits || encoded.largest() > max_len) =>
@@ -465,7 +467,7 @@ impl Entry {
 }
 
 impl Queued {
-    /// Returns the bytes that a frame gathers from here on, at most.
+    /// Returns the bytes that a frame with these messages gathers, at most.
     fn max_gathered(&self) -> usize {
         match self {
             // Their frame is made in place, and copying many more to it would cost too much.
@@ -490,7 +492,8 @@ impl Queued {
 /// too, but when their frame is made.
 pub(super) const MAX_COPIED_MESSAGE: usize = 4 << 10;
 /// The length up to which messages are gathered in one buffer, which is a frame if the link is fast.
-const MAX_ENCODED_BYTES: usize = 64 << 10;
+/// That frame fits a UDP datagram, so its messages survive a failover.
+const MAX_ENCODED_BYTES: usize = 63 << 10;
 /// The length up to which requests and replies share a frame. If one frame has most of the calls in flight, the
 /// two nodes work in turns.
 const MAX_CALL_BYTES: usize = 240 << 10;

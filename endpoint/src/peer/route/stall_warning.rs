@@ -7,6 +7,7 @@ use std::{mem::replace, ops::Range, time::Duration};
 use tokio::time::Instant;
 
 use super::health::STALL_TIMEOUT;
+use crate::peer::id::PeerId;
 
 /// Allows one warning for each series of stalls.
 #[derive(Clone, Debug, Default)]
@@ -15,6 +16,31 @@ pub(crate) struct StallWarning {
     /// The last stall during which the peer answered at once on another conn.
     last_isolated: Option<Instant>,
     has_warned: bool,
+}
+
+/// Notices when the acks of several peers are overdue together, or a peer answers nowhere. No single route is to
+/// blame for that.
+#[derive(Debug, Default)]
+pub(crate) struct Outages {
+    last_overdue: Option<(PeerId, Instant)>,
+    last: Option<Instant>,
+}
+
+impl Outages {
+    pub(crate) fn on_overdue(&mut self, peer: PeerId, now: Instant) {
+        let before = self.last_overdue.replace((peer, now));
+        if before.is_some_and(|(other, at)| other != peer && now - at < LASTING.start) {
+            self.last = Some(now);
+        }
+    }
+
+    pub(crate) fn on_unanswered(&mut self, now: Instant) {
+        self.last = Some(now);
+    }
+
+    pub(crate) fn is_recent(&self, now: Instant) -> bool {
+        self.last.is_some_and(|last| now - last < LASTING.start)
+    }
 }
 
 impl StallWarning {

@@ -146,7 +146,7 @@ pub(super) const RUMORS: &[Key<Draft>] = keys! {
     "gossip.rumors.small", Restart size(0, 64 << 10), |c| c.gossip.rumors.small,
         "While a member of 0.1 or 0.2 is alive, rumors up to this length are sent in packets with updates of members. Longer ones are announced, and members request them.";
     "gossip.rumors.longest", Restart size(0, MAX_RUMOR), |c| c.gossip.rumors.longest,
-        "The longest rumor that this node broadcasts. Over datagrams alone, about 65,000 bytes are possible.";
+        "The longest rumor that this node broadcasts.";
     "gossip.rumors.per_second", Restart integer(1, 1 << 20), |c| c.gossip.rumors.per_second,
         "Topic messages that a node may publish in a second, and as many rumors. Members accept twice as many from one origin. The default counts as 5000 for rumors, and for topics while a member is older than 0.5 or has lowered its quota. While a member of 0.1 or 0.2 is alive, it counts as 100 for rumors.";
     "gossip.rumors.burst", Restart integer(1, 1 << 20), |c| c.gossip.rumors.burst,

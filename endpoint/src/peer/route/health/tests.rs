@@ -56,6 +56,15 @@ fn small_packets_last_until_a_probe_passes_or_the_evidence_is_old() {
 }
 
 #[test]
+fn only_a_later_dial_confirms_a_lost_probe() {
+    let mut health = RouteHealth::default();
+    let began = Instant::now();
+    health.on_probe_lost(began + SECOND);
+    let dials = [began, began, began + 6 * SECOND, began + 16 * SECOND];
+    assert_eq!(dials.map(|began| health.confirms_small_mtu(began)), [false, false, true, false]);
+}
+
+#[test]
 fn probes_back_off() {
     let mut health = RouteHealth::default();
     let mut now = Instant::now();
