@@ -91,8 +91,7 @@ pub struct Dissemination {
     /// it. Of a longer rumor only the id is pushed, and members that lack the rumor pull it.
     pub small: usize,
     /// Bytes of a rumor of this node, at most. It cannot exceed [`MAX_RUMOR`], nor what the
-    /// endpoint's longest message has room for. Set it lower if nodes have only transports that
-    /// carry less: over UDP alone, about 65,000.
+    /// endpoint's longest message has room for.
     pub longest: usize,
     /// Rumors that a node may broadcast in a second. Others accept twice as many from an origin;
     /// they drop and count the rest, which repair brings later.

@@ -77,16 +77,13 @@ async fn a_slow_handler_is_not_taken_for_lost_after_a_cut() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_or_reply_too_long_for_the_datagrams_of_a_peer_without_routes_fails_at_once() {
+async fn large_calls_and_replies_reach_a_peer_without_routes_over_datagrams() {
     let (caller, server) = start(&network(), "datagram").await;
     server.serve(Protocol::bytes("long/1", (), async |(), _, _| Ok(vec![0; 100_000].into())));
     let reply = caller.protocols.call_bytes(server.id, "long/1", "");
-    let error = reply.timeout(100 * MS).await.unwrap_err();
-    assert_eq!(error.kind(), Some(ErrorKind::InvalidReply));
-    assert!(error.to_string().contains("tcp or quic"), "{error}");
+    assert_eq!(reply.await.unwrap().len(), 100_000);
 
-    let request = server.protocols.call_bytes(caller.id, "any/1", vec![0; 100_000]);
-    let error = request.timeout(100 * MS).await.unwrap_err();
-    assert_eq!(error.kind(), Some(ErrorKind::TooLarge));
-    assert!(error.to_string().contains("tcp or quic"), "{error}");
+    caller.serve(echo("echo/1", MS));
+    let request = server.protocols.call_bytes(caller.id, "echo/1", vec![0; 100_000]);
+    assert_eq!(request.await.unwrap().len(), 100_000);
 }

@@ -50,7 +50,7 @@ async fn beside_another_transport_only_the_dials_of_too_small_datagrams_fail() {
 
 #[tokio::test(start_paused = true)]
 async fn a_returning_member_learns_of_a_removal_behind_many_others() {
-    let mut cluster = Cluster::new(shifted(1));
+    let cluster = Cluster::new(shifted(1));
     let secret = Secret::generate();
     let mut nodes = Vec::<Node>::new();
     for name in ["first", "second", "away"] {
