@@ -13,11 +13,11 @@ impl ConnContext {
     pub(crate) fn note_stuck_frames(&self) {
         let link = &self.link;
         let stuck = link.lock().sent_frames.stuck(Instant::now());
-        if let Some(stuck) = stuck.filter(|_| !self.is_lossy())
-            && self.peer.with_health(link.addr(), |health| health.on_stuck(stuck, Instant::now()))
-// Two pauses look the same, so a path probe has to confirm this if it can.
-&& !self.peer.answers_probes()
-        {
+        let Some(stuck) = stuck.filter(|_| !self.is_lossy()) else { return };
+        let is_systematic =
+            self.peer.with_health(link.addr(), |health| health.on_stuck(stuck, Instant::now()));
+        // Two pauses look the same, so a path probe has to confirm this if it can.
+        if is_systematic && !self.peer.answers_probes() {
             self.shared.warn_of_mtu(&self.peer, link.addr(), stuck.len);
         }
     }
