@@ -230,7 +230,8 @@ pub(crate) mod tests {
         let address = pack(&address).unwrap();
         assert_eq!(unpack_features(std::slice::from_ref(&address)), Features::NONE);
         assert_eq!(unpack_features(&[address, entry]), Features::PIECES);
-        assert_eq!(unpack_features(&[vec![0, 0x40, 1, 0, 0, 7, 7].into()]), Features::PIECES);
+        let with_unknown_bits = vec![0, 0x40, 1, 0, 0, 0, 0, 0, 7, 7];
+        assert_eq!(unpack_features(&[with_unknown_bits.into()]), Features::PIECES);
     }
 
     #[test]

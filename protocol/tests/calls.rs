@@ -188,20 +188,15 @@ async fn concurrent_calls_share_frames() {
 
 #[tokio::test(start_paused = true)]
 async fn the_advice_for_a_long_request_or_reply_fits_its_limit() {
-    for (delivery, advice) in
-        [("datagram", "listen on tcp"), ("stream", "raise endpoint.max_message")]
-    {
+    for delivery in ["datagram", "stream"] {
         let (a, b) = pair(&network(), delivery).await;
         let long = Bytes::from(vec![0; a.endpoint.max_message() + 1]);
         b.serve(Protocol::bytes("long/1", long.clone(), async |long, _, _| Ok(long)));
         for (request, what) in [(Bytes::new(), "reply"), (long, "request")] {
             let error =
                 a.protocols.call_bytes(b.id, "long/1", request).await.unwrap_err().to_string();
-            assert!(
-                error.contains(&format!("the {what} is too long")) && error.contains(advice),
-                "{error}"
-            );
-            assert_eq!(error.contains("max_message"), delivery == "stream", "{error}");
+            assert!(error.contains(&format!("the {what} is too long")), "{error}");
+            assert!(error.contains("raise endpoint.max_message"), "{error}");
         }
     }
 }
