@@ -14,17 +14,29 @@ use super::{
 
 /// Two nodes of this commit send each other pieces, until the second is replaced by the release.
 pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
+    // That needs pieces on a new connection, and still fits an argument of a program.
+    check_over(programs, release, "tcp://127.0.0.1:0", 120_000)
+}
+
+/// The same over datagrams, whose acks change their format with the rollback.
+pub(crate) fn check_datagrams(programs: &Programs, release: &str) -> Outcome {
+    // A release before 0.11 sends no message that exceeds a datagram.
+    check_over(programs, release, "udp://127.0.0.1:0", 50_000)
+}
+
+fn check_over(programs: &Programs, release: &str, listen: &str, len: usize) -> Outcome {
     let folder = tempdir()?;
     let create = |name, version, join| {
-        Node::create(programs, version, &folder.path().join(name), "tcp://127.0.0.1:0", join)
+        Node::create(programs, version, &folder.path().join(name), listen, join)
     };
+    let long = |label: &str| label.to_owned() + &"x".repeat(len);
     let first = create("first", Current, None)?;
     let released = create("released", Released, Some(&first))?;
     let second = create("second", Current, Some(&released))?;
     for (node, other) in pairs([&first, &released, &second]) {
         node.wait_for("joined", &other.id)?;
     }
-    exchange([&first, &released, &second], "before")?;
+    exchange([&first, &released, &second], &long("before"))?;
 
     // These may be under way when the node stops, and may or may not be answered.
     let request = ["request", &second.id, &long("during")].map(String::from);
@@ -35,7 +47,7 @@ pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
         node.wait_for("returned", &rolled_back.id)?;
         rolled_back.wait_for("joined", &node.id)?;
     }
-    exchange([&first, &released, &rolled_back], "after")?;
+    exchange([&first, &released, &rolled_back], &long("after"))?;
 
     // Version 0.1 counts the search for a relay to the stopped node as malformed gossip, also among 0.2.
     let counters = if release == "0.1" { "rumormill_rejected_total" } else { "rumormill_" };
@@ -45,14 +57,13 @@ pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
 }
 
 /// Each node sends a long request and a long rumor to each other one.
-fn exchange(nodes: [&Node; 3], label: &str) -> Outcome {
-    let text = long(label);
+fn exchange(nodes: [&Node; 3], text: &str) -> Outcome {
     for node in nodes {
-        node.ask(&["broadcast", &text])?;
+        node.ask(&["broadcast", text])?;
     }
     for (from, to) in pairs(nodes) {
         // A node that runs as a program replies with the request.
-        assert!(from.ask(&["request", &to.id, &text])? == text, "the reply is another one");
+        assert!(from.ask(&["request", &to.id, text])? == text, "the reply is another one");
         to.process.wait_for(&json!({ "event": "rumor", "origin": from.id, "text": text }))?;
     }
     Ok(())
@@ -74,9 +85,4 @@ pub(crate) fn check_nothing_is_malformed(node: &Node, prefix: &str) -> Outcome {
 fn pairs(nodes: [&Node; 3]) -> impl Iterator<Item = (&Node, &Node)> {
     let all = nodes.into_iter().flat_map(move |one| nodes.map(|other| (one, other)));
     all.filter(|(one, other)| one.id != other.id)
-}
-
-/// Returns a text that travels in pieces over a new connection, and still fits an argument of a program.
-fn long(label: &str) -> String {
-    label.to_owned() + &"x".repeat(120_000)
 }

@@ -201,6 +201,15 @@ service_tests!(services_v0_8, "0.8");
 service_tests!(services_v0_9, "0.9");
 service_tests!(services_v0_10, "0.10");
 
+mod datagrams_v0_10 {
+    use crate::{Outcome, long_messages, programs::Programs};
+
+    #[test]
+    fn large_messages_cross_a_cluster_in_which_a_node_is_rolled_back() -> Outcome {
+        long_messages::check_datagrams(&Programs::of("0.10")?, "0.10")
+    }
+}
+
 /// How a test ends.
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
