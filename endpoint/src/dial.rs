@@ -197,8 +197,13 @@ impl EndpointInner {
     ) -> Option<(Established, Addr)> {
         let mut race = Race::new();
         let mut waiting = addrs.iter();
+        let began = Instant::now();
         // Traffic would move to another route, and need a further dial to return.
-        let is_harmful = || addrs.len() > 1 && goal.is_obsolete();
+        let leaves_route = || addrs.len() > 1 && goal.is_obsolete();
+        // After an outage, both sides have several dials under way, and each new stream would get all unacked frames
+        // again. A dial that nothing has accepted goes on, so that its failure is noted.
+        let is_late = || peer.has_accepted_since(began) && peer.has_new_stream(role, began);
+        let is_harmful = || leaves_route() || is_late();
         loop {
             match waiting.next() {
                 Some(addr) => race.start(addr, self.attempt(addr, peer, role, goal)),
@@ -209,7 +214,7 @@ impl EndpointInner {
             let may_start = waiting.len() > 0 && self.conn_limiter.has_room();
             let next_start = may_start.then(|| Instant::now() + ATTEMPT_DELAY);
             let Ok(ended) = race.next_ended_unless(next_start, is_harmful).await else {
-                tracing::debug!(?role, "the old conn has answered, so the dial is given up");
+                tracing::debug!(?role, "another conn works, so the dial is given up");
                 return None;
             };
             match ended {

@@ -132,6 +132,8 @@ pub(crate) struct Peer {
     changed: Notify,
     /// Held while a dialled conn agrees on a session key, which others can then use.
     pub(crate) exchange: tokio::sync::Mutex<()>,
+    /// For each role, held while a dialled stream confirms its handshake.
+    pub(crate) confirmations: [tokio::sync::Mutex<()>; ConnRole::ALL.len()],
 }
 
 #[derive(Debug, Default)]
@@ -251,6 +253,7 @@ impl Peer {
             routes_changed: Notify::new(),
             changed: Notify::new(),
             exchange: tokio::sync::Mutex::default(),
+            confirmations: Default::default(),
         }
     }
 

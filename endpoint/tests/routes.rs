@@ -10,6 +10,7 @@ mod datagrams;
 mod failover;
 mod half_broken;
 mod inbound_peers;
+mod late_dials;
 mod long_messages;
 mod namespaces;
 mod nat;

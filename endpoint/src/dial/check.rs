@@ -222,9 +222,14 @@ impl EndpointInner {
         let routes = peer.with_routes(|routes| routes.to_check(delivery));
         let mut race = self.dial_all(peer, &routes, dials);
         let mut refusals = Vec::new();
-        while !race.is_empty()
-            && let Some(((addr, is_own), reaction)) = race.next_ended(Some(until)).await
-        {
+        let began = Instant::now();
+        // Such a stream shows that the peer runs, and a handshake of this check would replace it.
+        let has_new_stream = || peer.has_new_stream(ConnRole::UrgentStream, began);
+        while !race.is_empty() {
+            let Ok(ended) = race.next_ended_unless(Some(until), has_new_stream).await else {
+                return Vec::new();
+            };
+            let Some(((addr, is_own), reaction)) = ended else { break };
             match reaction {
                 Reaction::Accepted if *is_own => return Vec::new(),
                 Reaction::Accepted | Reaction::Other => (),

@@ -67,8 +67,8 @@ async fn handle_request(
 /// The outcome of dialling a peer.
 enum DialOutcome {
     Connected(Box<Established>, Addr),
-    /// A conn of another role carries the messages, or is dialled for them.
-    Substituted,
+    /// Another conn carries the messages, or is dialled for them.
+    Unneeded,
     Unreachable,
 }
 
@@ -126,7 +126,7 @@ async fn dial_with_retries(
         queued = peer.outbox.positions();
         match endpoint.dial_beside_open_conns(peer, role).await {
             DialOutcome::Connected(established, addr) => return Some((established, addr)),
-            DialOutcome::Substituted => break,
+            DialOutcome::Unneeded => break,
             DialOutcome::Unreachable => {
                 endpoint.reroute(peer, role);
                 attempt += 1;
@@ -310,7 +310,7 @@ impl EndpointInner {
             (routes.up(own, now), is_there || !routes.up(other, now).is_empty())
         });
         if up.is_empty() && self.try_substitute(peer, role, has_better) {
-            return DialOutcome::Substituted;
+            return DialOutcome::Unneeded;
         }
         let routes =
             if up.is_empty() { peer.with_routes(|routes| routes.to_try(own, now)) } else { up };
@@ -319,10 +319,13 @@ impl EndpointInner {
         {
             return DialOutcome::Connected(Box::new(established), addr);
         }
+        if peer.has_new_stream(role, now) {
+            return DialOutcome::Unneeded;
+        }
         // A route that was down may be up again, which only a dial can tell.
         let has_other = peer.with_routes(|routes| routes.has(other));
         if self.try_substitute(peer, role, has_other) {
-            DialOutcome::Substituted
+            DialOutcome::Unneeded
         } else {
             DialOutcome::Unreachable
         }

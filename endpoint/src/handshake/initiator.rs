@@ -2,10 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, Delivery};
 use tokio::{
     sync::MutexGuard,
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 use tracing::{Instrument, debug, debug_span, trace};
 
@@ -29,7 +29,7 @@ use crate::{
     },
     features::Features,
     frame::{Frame, Lane},
-    peer::{Peer, session::Session},
+    peer::{Peer, conns::ConnRole, session::Session},
     session::{
         SessionKey,
         exchange::{DialerExchange, KeyAnswer, is_marked},
@@ -205,9 +205,13 @@ impl HandshakeConn<'_> {
         self.claimed = None;
         check_expected(expected, theirs.node)?;
         self.check_offer(answer.offer())?;
+        let mut _confirmation = None;
         if let Some(peer) = expected {
             // The timeout of a dial has no room for a further round trip on a long path.
             deadline += self.probe_path(peer, answer).await?;
+            if !self.is_lossy() {
+                _confirmation = wait_for_other_dial(peer, lane, deadline).await;
+            }
         }
         begin_confirming();
         let has_channels = answer.offer().features.contains(Features::CHANNELS);
@@ -285,6 +289,19 @@ impl EndpointInner {
         let known = current.keys.confirmed(now()).filter(is_new);
         Ok((turn.filter(|_| known.is_none()), current, known))
     }
+}
+
+/// Waits while another stream for the same role confirms its handshake, and returns what makes further ones wait.
+/// If that dial succeeds, this one is given up before the peer uses it.
+async fn wait_for_other_dial(
+    peer: &Peer,
+    lane: Lane,
+    deadline: Instant,
+) -> Option<MutexGuard<'_, ()>> {
+    let role = ConnRole::of_conn(Delivery::Stream, lane);
+    // The path of the other dial may have died, so this one keeps half of its time.
+    let wait = deadline.saturating_duration_since(Instant::now()) / 2;
+    timeout(wait, peer.confirmations[role as usize].lock()).await.ok()
 }
 
 /// The possible reasons why a listener has hung up without sending one.

@@ -2,8 +2,8 @@
 
 use tokio::time::Instant;
 
-use super::Peer;
-use crate::frame::Lane;
+use super::{Peer, conns::ConnRole};
+use crate::{conn::link::Scope, frame::Lane};
 
 impl Peer {
     /// Whether the peer is a member that is suspected or gone.
@@ -32,6 +32,18 @@ impl Peer {
 
     pub(crate) fn has_accepted_since(&self, since: Instant) -> bool {
         self.lock().accepted_at >= Some(since)
+    }
+
+    /// Whether `role` has a direct stream that has opened since that time. If the peer has dialled it, only an ack
+    /// shows that it carries the frames that have stalled here.
+    pub(crate) fn has_new_stream(&self, role: ConnRole, since: Instant) -> bool {
+        let link = self.with_conns(|conns| conns.link(role).cloned());
+        link.is_some_and(|link| {
+            role != ConnRole::Packets
+                && link.scope() != Scope::Relayed
+                && link.since() > since
+                && (link.route().is_some() || link.lock().sent_frames.last_ack().is_some())
+        })
     }
 
     /// Notes that the peer takes part in the handshake of a stream, which should be in use by this time.
