@@ -182,7 +182,7 @@ impl Shared {
                 stalled = %addr,
                 unreported = (unreported > 0).then_some(unreported),
                 "replaced a connection that has stalled while the peer answered on another, and its route \
-                 {evidence}; check the firewalls, NATs and tunnels on that route"
+                 {evidence}; unless the network has had outages, check its firewalls, NATs and tunnels"
             );
         }
     }

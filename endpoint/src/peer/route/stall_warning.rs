@@ -13,9 +13,17 @@ use crate::peer::id::PeerId;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StallWarning {
     last: Option<Instant>,
-    /// The last stall during which the peer answered at once on another conn.
-    last_isolated: Option<Instant>,
+    all: Faults,
+    /// Those during which the peer answered at once on another conn, and no other peer stalled.
+    isolated: Faults,
     has_warned: bool,
+}
+
+/// Counts the faults behind stalls.
+#[derive(Clone, Debug, Default)]
+struct Faults {
+    last: Option<Instant>,
+    count: u8,
 }
 
 /// Notices when the acks of several peers are overdue together, or a peer answers nowhere. No single route is to
@@ -50,14 +58,12 @@ impl StallWarning {
             *self = Self::default();
         }
         self.last = Some(now);
-        if !is_isolated {
-            return false;
+        self.all.add_stall(opened, now);
+        if is_isolated {
+            self.isolated.add_stall(opened, now);
         }
-        // One fault stops all conns that are open. A replacement opens just before the stall is noted.
-        let is_repeated = self
-            .last_isolated
-            .replace(now)
-            .is_some_and(|last| opened + HANDOVER_TIME > last && now > last + HANDOVER_TIME);
+        // A NAT that forgets all its flows looks like an outage, but goes on doing that.
+        let is_repeated = self.isolated.count > 1 || self.all.count > MAX_OUTAGES;
         is_repeated && !replace(&mut self.has_warned, true)
     }
 
@@ -68,6 +74,19 @@ impl StallWarning {
     }
 }
 
+impl Faults {
+    fn add_stall(&mut self, opened: Instant, now: Instant) {
+        // One fault stops all conns that are open. A replacement opens just before the stall is noted.
+        let is_new = |last| opened + HANDOVER_TIME > last && now > last + HANDOVER_TIME;
+        if self.last.is_none_or(is_new) {
+            self.last = Some(now);
+            self.count = self.count.saturating_add(1);
+        }
+    }
+}
+
+/// How many outages in a row cause no warning.
+const MAX_OUTAGES: u8 = 7;
 const HANDOVER_TIME: Duration = Duration::from_secs(1);
 /// When a failure after a stall shows that its fault lasts. A later one has another cause.
 const LASTING: Range<Duration> = Duration::from_secs(4)..Duration::from_secs(20);
@@ -94,5 +113,15 @@ mod tests {
         let stalls = [(50, 300), (50, 302), (302, 310), (310, 320)];
         let warnings = stalls.map(|(opened, now)| warning.on_stalled(at(opened), true, at(now)));
         assert_eq!(warnings, [false, false, true, false]);
+    }
+
+    #[test]
+    fn stalls_that_look_like_outages_are_reported_if_they_go_on() {
+        let start = Instant::now();
+        let at = |round| start + Duration::from_secs(27) * round;
+        let mut warning = StallWarning::default();
+        let warned: Vec<_> =
+            (1..20).filter(|round| warning.on_stalled(at(round - 1), false, at(*round))).collect();
+        assert_eq!(warned, [8]);
     }
 }
