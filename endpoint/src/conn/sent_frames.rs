@@ -931,7 +931,7 @@ mod tests {
         sent_frames.on_ack(&ack(4, u64::MAX), None, &timeouts, due);
         let window = sent_frames.window.size();
         assert!(sent_frames.take_lost(&timeouts, due).is_empty());
-        assert_eq!(sent_frames.window.size(), window / 2);
+        assert_eq!(sent_frames.window.size(), window * 7 / 10);
         assert_eq!(sent_frames.next_action(&timeouts, due), NextAction::Retransmit);
         assert_eq!(sent_frames.take_retransmits(due), [vec![2; 100]]);
         sent_frames.take_lost(&timeouts, half);
@@ -943,6 +943,24 @@ mod tests {
             retransmits.iter().all(|frame| !frame.is_unopened),
             "the first may have been opened"
         );
+    }
+
+    #[test]
+    fn a_packet_that_never_arrives_is_given_up_soon_after_a_short_fault_would_have_ended() {
+        let start = Instant::now();
+        let timeouts = timeouts(Delivery::Datagram);
+        let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::from_millis(1), start);
+        sent_frames.use_ack_ranges(1200);
+        sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(1, start) });
+        let given_up_at = (1..1000).find(|counter| {
+            let now = start + Duration::from_millis(10 * counter);
+            sent_frames.on_sent(frame(*counter, now));
+            sent_frames.on_ack(&ack(*counter, 0), None, &timeouts, now);
+            let given_up = sent_frames.take_lost(&timeouts, now);
+            sent_frames.take_retransmits(now);
+            !given_up.is_empty()
+        });
+        assert!(matches!(given_up_at, Some(301..=350)), "{given_up_at:?}");
     }
 
     #[tokio::test(start_paused = true)]

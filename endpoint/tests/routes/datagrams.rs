@@ -58,6 +58,23 @@ async fn hundreds_of_lost_frames_are_all_sent_again() {
     }
 }
 
+/// Each message needs two packets, of which the second is nearly empty.
+#[tokio::test(start_paused = true)]
+async fn messages_just_over_a_packet_keep_up_on_a_lossy_path() {
+    const COUNT: usize = 8000;
+    let network = Network::new(7);
+    network.set_default_link(Link { latency: millis(25), loss: 0.01, ..Link::default() });
+    let (a, b) = two_in(&network, &["udp"]).await;
+    for number in 0..COUNT {
+        a.send_long(&b, Class::Bulk, &number.to_string(), 1300);
+        pause(millis(4)).await;
+    }
+    pause(millis(2000)).await;
+    let missing = (0..COUNT).filter(|number| b.find_message(&a, &number.to_string()).is_none());
+    assert_eq!(missing.count(), 0);
+    close_and_check(a, b).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_close_waits_for_the_acks_of_datagrams() {
     for len in [100, 500_000] {

@@ -103,7 +103,9 @@ impl SentFrames {
 
     /// Returns from when on a frame is not merely out of order; `None` unless a later one is acked.
     fn lost_at(&self, frame: &SentFrame, timeouts: &AckTimeouts) -> Option<Instant> {
-        let max = timeouts.probe?;
+        // A frame that never arrives holds up the others until it is given up. With this bound that takes just over
+        // 3 s by default, so a shorter fault loses nothing.
+        let max = timeouts.probe? * 3 / 5;
         let wait = match frame.lane {
             Lane::Urgent => timeouts.silence,
             Lane::Bulk | Lane::Heavy => {

@@ -16,13 +16,13 @@ use super::{
 /// | at most a queue below the target | grows to what the path carries in the target time |
 /// | a longer queue, once | stays: a pause of either node or a retransmission of the transport looks the same |
 /// | a longer queue that stands | shrinks to what the path has carried meanwhile |
-/// | a lost datagram | is halved, and grows by a packet in each round trip, as in RFC 9002 |
+/// | a lost datagram | shrinks to 0.7 as in CUBIC (RFC 9438), and grows by a packet in each round trip |
 /// | the repair of an isolated loss, or seconds without one | goes by the delay again |
 #[derive(Debug)]
 pub(super) struct Controller {
     /// The bytes that may be unacked, going by the delay.
     window: usize,
-    /// The same going by losses, and when it was last halved; `None` if they are no limit.
+    /// The same going by losses, and when it last shrank; `None` if they are no limit.
     loss_window: Option<(usize, Instant)>,
     losses: Option<Losses>,
     /// The bytes per second of the path while it had a queue, or more if it has carried that since.
@@ -125,7 +125,7 @@ impl Controller {
         self.loss_window.take_if(|(window, _)| *window >= 2 * self.window);
     }
 
-    /// Halves the window for a lost datagram, once for all that were in flight together.
+    /// Shrinks the window for a lost datagram, once for all that were in flight together.
     pub(super) fn on_lost(&mut self, sent: Instant, now: Instant) {
         self.losses.take_if(|losses| now - losses.last >= LOSS_TIMEOUT);
         let new = Losses { first: now, last: now, count: 0, is_isolated: true };
@@ -133,9 +133,11 @@ impl Controller {
         losses.last = now;
         losses.count = losses.count.saturating_add(1);
         losses.is_isolated &= sent < losses.first && losses.count <= MAX_ISOLATED_LOSSES;
-        if self.loss_window.is_none_or(|(_, halved)| sent >= halved) {
-            let window = (self.window() / 2).max(MIN_LOSS_WINDOW);
-            debug!(window, "a datagram is lost, and the window is halved");
+        if self.loss_window.is_none_or(|(_, shrunk)| sent >= shrunk) {
+            // The last packet of each message is only partly filled, so a byte meets more losses than with TCP.
+            // Halving the window would leave less than TCP's share.
+            let window = (self.window() * 7 / 10).max(MIN_LOSS_WINDOW);
+            debug!(window, "a datagram is lost, and the window shrinks");
             self.loss_window = Some((window, now));
         }
     }
@@ -307,17 +309,17 @@ mod tests {
         assert!(controller.has_losses());
         controller.on_repaired(start + 4 * MS + LOSS_TIMEOUT);
         assert!(!controller.has_losses());
-        assert_eq!(controller.window(), INITIAL_WINDOW / 4);
+        assert_eq!(controller.window(), INITIAL_WINDOW * 7 / 10 * 7 / 10);
     }
 
     #[test]
-    fn the_losses_of_one_flight_halve_the_window_once() {
+    fn the_losses_of_one_flight_shrink_the_window_once() {
         let start = Instant::now();
         let mut controller = Controller::new(INITIAL_WINDOW);
         controller.on_lost(start, start + MS);
         controller.on_lost(start, start + 2 * MS);
-        assert_eq!(controller.window(), INITIAL_WINDOW / 2);
-        controller.on_acked(INITIAL_WINDOW / 2, start + 3 * MS);
-        assert_eq!(controller.window(), INITIAL_WINDOW / 2 + PACKET);
+        assert_eq!(controller.window(), INITIAL_WINDOW * 7 / 10);
+        controller.on_acked(INITIAL_WINDOW * 7 / 10, start + 3 * MS);
+        assert_eq!(controller.window(), INITIAL_WINDOW * 7 / 10 + PACKET);
     }
 }
