@@ -79,6 +79,7 @@ impl Peer {
     pub(crate) fn count_given_up(&self, given_up: &GivenUp, why: Dropped, reason: GiveUp) {
         self.drop_all(&given_up.dropped, why);
         for payload in &given_up.uncertain {
+            tracing::debug!(?reason, len = payload.bytes.len(), "gave up a large message");
             self.counters.uncertain(payload.class.one_message());
             self.on_uncertain(payload, reason);
         }
