@@ -116,7 +116,7 @@ impl SendWindow {
 
     /// Notes that a datagram is lost.
     pub(crate) fn on_lost(&mut self, sent: Instant, now: Instant) {
-        self.controller.on_lost(sent, now);
+        self.controller.on_lost(sent, &self.rtt, now);
     }
 
     /// Notes that no datagram is missing any more.

@@ -4,7 +4,7 @@ use tokio::time::{Duration, Instant};
 use tracing::debug;
 
 use super::{
-    Flight, MIN_FRAME,
+    Flight, GRANULARITY, MIN_FRAME,
     rtt::{RttEstimator, RttSample},
 };
 
@@ -16,7 +16,8 @@ use super::{
 /// | at most a queue below the target | grows to what the path carries in the target time |
 /// | a longer queue, once | stays: a pause of either node or a retransmission of the transport looks the same |
 /// | a longer queue that stands | shrinks to what the path has carried meanwhile |
-/// | a lost datagram | shrinks to 0.7 as in CUBIC (RFC 9438), and grows by a packet in each round trip |
+/// | a lost datagram behind a queue | is halved, and grows by a packet in each round trip, as in RFC 9002 |
+/// | a lost datagram without a queue | the same, but shrinks only to 0.7 |
 /// | the repair of an isolated loss, or seconds without one | goes by the delay again |
 #[derive(Debug)]
 pub(super) struct Controller {
@@ -126,7 +127,7 @@ impl Controller {
     }
 
     /// Shrinks the window for a lost datagram, once for all that were in flight together.
-    pub(super) fn on_lost(&mut self, sent: Instant, now: Instant) {
+    pub(super) fn on_lost(&mut self, sent: Instant, rtt: &RttEstimator, now: Instant) {
         self.losses.take_if(|losses| now - losses.last >= LOSS_TIMEOUT);
         let new = Losses { first: now, last: now, count: 0, is_isolated: true };
         let losses = self.losses.get_or_insert(new);
@@ -134,9 +135,11 @@ impl Controller {
         losses.count = losses.count.saturating_add(1);
         losses.is_isolated &= sent < losses.first && losses.count <= MAX_ISOLATED_LOSSES;
         if self.loss_window.is_none_or(|(_, shrunk)| sent >= shrunk) {
-            // The last packet of each message is only partly filled, so a byte meets more losses than with TCP.
-            // Halving the window would leave less than TCP's share.
-            let window = (self.window() * 7 / 10).max(MIN_LOSS_WINDOW);
+            // Without a queue, the loss is probably random, and halving would leave less throughput than TCP gets:
+            // the last packet of each message is only partly filled. With one, other flows need their share.
+            let has_queue = rtt.latest() > rtt.min() * 9 / 8 + GRANULARITY;
+            let percent = if has_queue { 50 } else { 70 };
+            let window = (self.window() * percent / 100).max(MIN_LOSS_WINDOW);
             debug!(window, "a datagram is lost, and the window shrinks");
             self.loss_window = Some((window, now));
         }
@@ -272,6 +275,7 @@ const STEADY_ROUND_TRIPS: u32 = 3;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::conn::window::AckTiming;
 
     const MS: Duration = Duration::from_millis(1);
 
@@ -300,11 +304,12 @@ mod tests {
     #[test]
     fn only_repeated_losses_outlast_their_repair() {
         let start = Instant::now();
+        let rtt = RttEstimator::new(10 * MS);
         let mut controller = Controller::new(INITIAL_WINDOW);
-        controller.on_lost(start, start + MS);
+        controller.on_lost(start, &rtt, start + MS);
         controller.on_repaired(start + 2 * MS);
         assert!(!controller.has_losses());
-        controller.on_lost(start + 3 * MS, start + 4 * MS);
+        controller.on_lost(start + 3 * MS, &rtt, start + 4 * MS);
         controller.on_repaired(start + 5 * MS);
         assert!(controller.has_losses());
         controller.on_repaired(start + 4 * MS + LOSS_TIMEOUT);
@@ -313,11 +318,22 @@ mod tests {
     }
 
     #[test]
+    fn a_loss_behind_a_queue_halves_the_window() {
+        let start = Instant::now();
+        let mut rtt = RttEstimator::new(10 * MS);
+        rtt.update(15 * MS, AckTiming::Prompt, None, start);
+        let mut controller = Controller::new(INITIAL_WINDOW);
+        controller.on_lost(start, &rtt, start + MS);
+        assert_eq!(controller.window(), INITIAL_WINDOW / 2);
+    }
+
+    #[test]
     fn the_losses_of_one_flight_shrink_the_window_once() {
         let start = Instant::now();
+        let rtt = RttEstimator::new(10 * MS);
         let mut controller = Controller::new(INITIAL_WINDOW);
-        controller.on_lost(start, start + MS);
-        controller.on_lost(start, start + 2 * MS);
+        controller.on_lost(start, &rtt, start + MS);
+        controller.on_lost(start, &rtt, start + 2 * MS);
         assert_eq!(controller.window(), INITIAL_WINDOW * 7 / 10);
         controller.on_acked(INITIAL_WINDOW * 7 / 10, start + 3 * MS);
         assert_eq!(controller.window(), INITIAL_WINDOW * 7 / 10 + PACKET);
