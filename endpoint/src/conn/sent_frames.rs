@@ -952,15 +952,28 @@ mod tests {
         let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::from_millis(1), start);
         sent_frames.use_ack_ranges(1200);
         sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(1, start) });
-        let given_up_at = (1..1000).find(|counter| {
+        let given_up = (1..=350).find_map(|counter| {
             let now = start + Duration::from_millis(10 * counter);
-            sent_frames.on_sent(frame(*counter, now));
-            sent_frames.on_ack(&ack(*counter, 0), None, &timeouts, now);
-            let given_up = sent_frames.take_lost(&timeouts, now);
+            sent_frames.on_sent(frame(counter, now));
+            sent_frames.on_ack(&ack(counter, 0), None, &timeouts, now);
+            let mut given_up = sent_frames.take_lost(&timeouts, now);
             sent_frames.take_retransmits(now);
-            !given_up.is_empty()
+            given_up.pop()
         });
-        assert!(matches!(given_up_at, Some(301..=350)), "{given_up_at:?}");
+        let last_sent = given_up.expect("it is given up within 3.5 s").last_sent - start;
+        assert!(last_sent > Duration::from_secs(3), "{last_sent:?}");
+    }
+
+    #[test]
+    fn a_packet_on_a_long_path_may_be_a_quarter_of_a_round_trip_late() {
+        let start = Instant::now();
+        let round_trip = Duration::from_millis(300);
+        let timeouts = timeouts(Delivery::Datagram);
+        let mut sent_frames = SentFrames::new(Delivery::Datagram, round_trip, start);
+        sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(1, start) });
+        sent_frames.on_sent(frame(1, start));
+        sent_frames.on_ack(&ack(1, 0), None, &timeouts, start + round_trip);
+        assert!(sent_frames.loss_time(&timeouts) >= Some(start + round_trip * 5 / 4));
     }
 
     #[tokio::test(start_paused = true)]

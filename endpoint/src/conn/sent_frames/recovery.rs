@@ -103,14 +103,15 @@ impl SentFrames {
 
     /// Returns from when on a frame is not merely out of order; `None` unless a later one is acked.
     fn lost_at(&self, frame: &SentFrame, timeouts: &AckTimeouts) -> Option<Instant> {
-        // A frame that never arrives holds up the others until it is given up. With this bound that takes just over
-        // 3 s by default, so a shorter fault loses nothing.
-        let max = timeouts.probe? * 3 / 5;
+        let max = timeouts.probe?;
         let wait = match frame.lane {
             Lane::Urgent => timeouts.silence,
             Lane::Bulk | Lane::Heavy => {
-                backed_off(self.window.rtt().latest() * 5 / 4 + MAX_JITTER, frame.retransmits)
-                    .min(max)
+                let first = self.window.rtt().latest() * 5 / 4 + MAX_JITTER;
+                // A frame that never arrives holds up the others until it is given up. With this bound its last
+                // copy leaves just after 3 s by default, so a shorter fault loses nothing.
+                let max = (first + GRANULARITY).clamp(max * 3 / 5, max);
+                backed_off(first, frame.retransmits).min(max)
             }
         };
         (!frame.is_lost && frame.last_number < self.largest_acked).then(|| frame.last_sent + wait)
@@ -122,8 +123,8 @@ fn backed_off(wait: Duration, attempts: u8) -> Duration {
 }
 
 /// How often a frame is sent again before it may be given up, however long that takes. Even at 30 % loss, chance does
-/// that to one packet in six million. So the path drops all packets of that size.
-const MIN_RETRANSMITS: u8 = 12;
+/// that to one packet in twenty million. So the path drops all packets of that size.
+const MIN_RETRANSMITS: u8 = 13;
 /// The same for whole messages to a peer before 0.11, which may need many IP fragments.
 const MIN_WHOLE_RETRANSMITS: u8 = 3;
 /// How often a frame that needs IP fragments is sent again before the path is taken to drop them.
