@@ -201,7 +201,7 @@ impl EndpointInner {
         // Traffic would move to another route, and need a further dial to return.
         let leaves_route = || addrs.len() > 1 && goal.is_obsolete();
         // After an outage, both sides have several dials under way, and each new stream would get all unacked frames
-        // again. A dial that nothing has accepted goes on, so that its failure is noted.
+        // again. While the peer accepts no dial, this one goes on, so that its failure is noted.
         let is_late = || peer.has_accepted_since(began) && peer.has_new_stream(role, began);
         let is_harmful = || leaves_route() || is_late();
         loop {

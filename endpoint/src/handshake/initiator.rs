@@ -292,7 +292,7 @@ impl EndpointInner {
 }
 
 /// Waits while another stream for the same role confirms its handshake, and returns what makes further ones wait.
-/// If that dial succeeds, this one is given up before the peer uses it.
+/// The caller can then give this dial up before the peer uses it.
 async fn wait_for_other_dial(
     peer: &Peer,
     lane: Lane,
