@@ -172,6 +172,8 @@ impl Tls {
             .dangerous()
             .set_certificate_verifier(Arc::new(web_verifier::NodeOrWebVerifier::default()));
         client.enable_sni = true;
+        // A resumed handshake checks no certificate, and that of a web server expires.
+        client.resumption = Resumption::disabled();
         client
     }
 

@@ -181,6 +181,16 @@ fn a_second_handshake_is_resumed_and_proves_the_same() {
 }
 
 #[test]
+fn a_dialer_that_accepts_web_servers_resumes_no_session() {
+    let (a, b) = (node(1), node(2));
+    let client = Arc::new(a.client_of_nodes_and_web());
+    for _ in 0..2 {
+        let attempt = handshake_of(client.clone(), b.server().clone(), "b.example".into());
+        assert_eq!(attempt.client.handshake_kind(), Some(HandshakeKind::Full));
+    }
+}
+
+#[test]
 fn a_session_with_one_node_proves_no_other() {
     let a = node(1);
     handshake(&a, &node(2), Expect::Any);

@@ -33,6 +33,7 @@ mod available {
         TlsConnector,
         rustls::{
             ClientConfig,
+            client::Resumption,
             pki_types::{PrivateKeyDer, ServerName},
         },
     };
@@ -48,14 +49,20 @@ mod available {
         pub(in crate::nats::uplink) fn load(files: &TlsSettings) -> Result<Self> {
             let own = files.certificate.iter().flat_map(|(cert, key)| [cert, key]);
             let settings = files.clone();
-            CertificateFiles::load(own.chain(&files.ca), move || Self::read(&settings)).map(Self)
+            let read = move || {
+                let (mut config, dates) = Self::read(&settings)?;
+                // A resumed handshake checks no certificate, so the hub's could have expired.
+                config.resumption = Resumption::disabled();
+                Ok((Arc::new(config), dates))
+            };
+            CertificateFiles::load(own.chain(&files.ca), read).map(Self)
         }
 
         pub(in crate::nats::uplink) fn report_to(&self, monitor: &ExpiryMonitor) {
             monitor.add(&self.0);
         }
 
-        fn read(files: &TlsSettings) -> Result<(Arc<ClientConfig>, Option<Validity>)> {
+        fn read(files: &TlsSettings) -> Result<(ClientConfig, Option<Validity>)> {
             let ca = files.ca.as_deref().unwrap_or_else(|| Path::new(SYSTEM_AUTHORITIES));
             let pinned = files.ca.as_deref().map(read_authorities).transpose();
             let pinned = pinned.map_err(|error| Error::option("ca", with_causes(&error)))?;
@@ -67,7 +74,7 @@ mod available {
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::new(verifier));
             let Some((cert, key)) = &files.certificate else {
-                return Ok((builder.with_no_client_auth().into(), None));
+                return Ok((builder.with_no_client_auth(), None));
             };
             let unreadable = |option| move |error| Error::option(option, with_causes(&error));
             let chain = read_certificates(cert).map_err(unreadable("cert"))?;
@@ -79,7 +86,7 @@ mod available {
             let config = builder
                 .with_client_auth_cert(chain.into_iter().map(Into::into).collect(), key)
                 .map_err(|error| Error::option("key", error.to_string()))?;
-            Ok((config.into(), dates))
+            Ok((config, dates))
         }
 
         pub(in crate::nats::uplink) async fn connect(

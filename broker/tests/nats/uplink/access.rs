@@ -107,6 +107,42 @@ async fn a_certificate_admits_a_broker_and_a_missing_one_is_reported_with_its_cu
     leaf.attached().await;
 }
 
+/// A resumed handshake would accept a hub whose certificate has expired since the first one.
+#[cfg(feature = "nats-tls")]
+#[tokio::test(flavor = "multi_thread")]
+async fn each_handshake_checks_the_certificate_of_the_hub() {
+    use rumormill_testkit::{Certificate, soon};
+    use tokio::{io::AsyncWriteExt, net::TcpListener};
+    use tokio_rustls::{
+        TlsAcceptor,
+        rustls::{
+            HandshakeKind, ServerConfig,
+            pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+        },
+    };
+
+    let own = Certificate::self_signed("127.0.0.1");
+    let chain = vec![CertificateDer::from_pem_slice(own.pem.as_bytes()).expect("a certificate")];
+    let key = PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).expect("a key");
+    let server = ServerConfig::builder_with_provider(rumormill_identity::tls::provider());
+    let server = server.with_safe_default_protocol_versions().expect("versions");
+    let server = server.with_no_client_auth().with_single_cert(chain, key).expect("a server");
+    let acceptor = TlsAcceptor::from(std::sync::Arc::new(server));
+    let hub = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let addr = format!("nats://{}", hub.local_addr().expect("it is bound"));
+    let folder = tempfile::TempDir::new().expect("a folder");
+    let options = format!("?tls_first=true&{}", write_as(folder.path(), "ca", &own.pem, 0o600));
+    let addr = addr.parse().expect("an address");
+    let _leaf = Leaf::start(any_topic(Limits::default()), &addr, &options).await;
+    for _ in 0..2 {
+        let (stream, _) = soon(hub.accept()).await.expect("a conn");
+        let mut tls = soon(acceptor.accept(stream)).await.expect("a handshake");
+        assert_ne!(tls.get_ref().1.handshake_kind(), Some(HandshakeKind::Resumed));
+        // The broker reads the session tickets before this end.
+        tls.shutdown().await.expect("it is open");
+    }
+}
+
 #[cfg(feature = "nats-tls")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hub_may_show_the_certificate_of_its_authority_if_that_is_valid_for_it() {
