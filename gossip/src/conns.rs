@@ -38,6 +38,11 @@ pub trait Conns: Send + Sync {
         None
     }
 
+    /// The shortest recent round trip on any conn to a peer; `None` if none was measured.
+    fn min_round_trip(&self, _peer: NodeId) -> Option<Duration> {
+        None
+    }
+
     /// How long ago a full conn to a peer has last made progress.
     fn since_backlog_moved(&self, _peer: NodeId) -> Option<Duration> {
         None

@@ -44,6 +44,29 @@ async fn a_slow_or_dead_member_delays_a_burst_by_16_round_trips_at_most() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_slow_member_with_outages_gets_its_16_round_trips_only_once() {
+    let round_trip = 150 * MILLI;
+    let cluster = start(round_trip, &["far"]).await;
+    cluster.set_bandwidth("far", NonZeroU64::new(5 * MBIT));
+    let mut waited = Duration::ZERO;
+    for _ in 0..4 {
+        for tenth in 0..200 {
+            match tenth {
+                0 => cluster.heal(),
+                140 => cluster.partition(&["far"]),
+                _ => (),
+            }
+            let next = Instant::now() + 100 * MILLI;
+            let topic = cluster.node("origin").topic("steady").unwrap();
+            topic.publish(vec![0; 200_000]).await.unwrap();
+            waited += Instant::now().saturating_duration_since(next);
+            sleep_until(next).await;
+        }
+    }
+    assert!(waited > Duration::ZERO && waited <= 16 * round_trip, "{waited:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_waited_behind_lost_messages_is_no_gap_of_the_subscriber() {
     let cluster = start(2 * MILLI, &["far"]).await;
     cluster.set_bandwidth("far", NonZeroU64::new(280 * MBIT));

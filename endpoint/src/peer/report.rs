@@ -22,6 +22,13 @@ impl PeerReport {
         self.0.as_ref()?.flow_status(Lane::Heavy, flow)
     }
 
+    /// Returns the shortest recent round trip on any conn; `None` if none was measured.
+    pub fn min_round_trip(&self) -> Option<Duration> {
+        let peer = self.0.as_ref()?;
+        let links: Vec<_> = peer.with_conns(|conns| conns.links().cloned().collect());
+        links.iter().filter_map(|link| link.health().1).min()
+    }
+
     /// Whether a conn carries short messages to the peer, and no ack is overdue on it.
     pub fn is_responsive(&self) -> bool {
         let peer = self.0.as_ref();

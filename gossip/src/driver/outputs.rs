@@ -181,6 +181,10 @@ impl Conns for Endpoint {
         self.peer_report(peer).gossip(FORWARDS)
     }
 
+    fn min_round_trip(&self, peer: NodeId) -> Option<Duration> {
+        self.peer_report(peer).min_round_trip()
+    }
+
     fn since_backlog_moved(&self, peer: NodeId) -> Option<Duration> {
         self.peer_report(peer).since_backlog_moved()
     }

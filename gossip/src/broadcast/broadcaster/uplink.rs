@@ -40,7 +40,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     fn waits_for_member(&mut self, now: Time) -> bool {
         let conns = self.members.conns;
         let tree = &mut *self.tree;
-        tree.lagging.must_wait(tree.copies.own_receivers(), |to| conns.forwards_to(to), now)
+        tree.lagging.must_wait(tree.copies.own_receivers(), conns, now)
     }
 
     /// Returns how many bytes the uplink alone takes now.

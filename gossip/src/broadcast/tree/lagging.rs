@@ -3,6 +3,7 @@
 //! The window of a conn doubles with each round trip. So a distant member falls behind at the start of a burst,
 //! however fast its link is, and its queue would overflow. It gets a fixed number of round trips to speed up. If it
 //! cannot keep up with the quota after them, it is slow, and publishers ignore it until it has caught up.
+//! A queue that is empty because the member was away does not count as that.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,26 +11,34 @@ use rumormill_endpoint::flow::FlowStatus;
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
-use crate::{config::Dissemination, time::Time};
+use crate::{config::Dissemination, conns::Conns, time::Time};
 
-/// The members whose queues have become half full, and have not been empty since.
+/// The members whose queues have become half full, and that have not caught up since.
 #[derive(Debug)]
 pub(crate) struct Lagging {
     /// The quota of this node.
     bytes_per_second: f64,
-    /// Until when publishers wait for each of them.
-    deadlines: BTreeMap<NodeId, Time>,
+    members: BTreeMap<NodeId, Lag>,
     /// The end of the current wait.
     due: Option<Time>,
     /// The bytes of this node's batches since the queues were last checked.
     unchecked: usize,
 }
 
+#[derive(Debug)]
+struct Lag {
+    /// Until when publishers wait for the member.
+    deadline: Time,
+    /// When it was last seen with a conn, and when without one.
+    connected_at: Time,
+    disconnected_at: Option<Time>,
+}
+
 impl Lagging {
     pub(crate) fn new(config: &Dissemination) -> Self {
         Self {
             bytes_per_second: config.for_topics().bytes_per_second.max(1) as f64,
-            deadlines: BTreeMap::new(),
+            members: BTreeMap::new(),
             due: None,
             unchecked: 0,
         }
@@ -38,34 +47,32 @@ impl Lagging {
     /// Counts a batch of this node.
     pub(crate) fn on_sent(&mut self, len: usize, now: Time) {
         self.unchecked = self.unchecked.saturating_add(len);
-        for deadline in self.deadlines.values_mut().filter(|deadline| **deadline > now) {
+        for Lag { deadline, .. } in self.members.values_mut().filter(|lag| lag.deadline > now) {
             // Publishers would have spent this time on their quota anyway.
             *deadline = *deadline + Duration::from_secs_f64(len as f64 / self.bytes_per_second);
         }
     }
 
     /// Returns whether publishers have to wait for one of the `receivers`.
-    pub(crate) fn must_wait(
-        &mut self,
-        receivers: &[NodeId],
-        status_of: impl Fn(NodeId) -> Option<FlowStatus>,
-        now: Time,
-    ) -> bool {
-        if self.deadlines.is_empty() && self.unchecked < MAX_UNCHECKED_BYTES {
+    pub(crate) fn must_wait(&mut self, receivers: &[NodeId], conns: &dyn Conns, now: Time) -> bool {
+        self.members.retain(|to, lag| lag.goes_on(conns.forwards_to(*to), now));
+        if self.due.is_none() && self.unchecked < MAX_UNCHECKED_BYTES {
             return false;
         }
         self.unchecked = 0;
-        self.deadlines.retain(|to, _| status_of(*to).is_some_and(|status| status.queued > 0));
         self.due = None;
         for &to in receivers {
-            let Some(status) = status_of(to).filter(is_behind) else { continue };
-            let latest = now + status.round_trip * MAX_ROUND_TRIPS;
-            let deadline = self.deadlines.entry(to).or_insert_with(|| {
-                debug!(%to, round_trip = ?status.round_trip, "publishers wait for a member to speed up");
-                latest
+            let Some(status) = conns.forwards_to(to).filter(is_behind) else { continue };
+            // A conn that was opened during an outage, or has been full since, overestimates its round trip.
+            let round_trip =
+                status.round_trip.min(conns.min_round_trip(to).unwrap_or(Duration::MAX));
+            let latest = now + round_trip * MAX_ROUND_TRIPS;
+            let lag = self.members.entry(to).or_insert_with(|| {
+                debug!(%to, ?round_trip, "publishers wait for a member to speed up");
+                Lag { deadline: latest, connected_at: now, disconnected_at: None }
             });
-            *deadline = latest.min(*deadline);
-            self.due = self.due.max(Some(*deadline).filter(|deadline| *deadline > now));
+            lag.deadline = latest.min(lag.deadline);
+            self.due = self.due.max(Some(lag.deadline).filter(|deadline| *deadline > now));
         }
         self.due.is_some()
     }
@@ -80,6 +87,18 @@ impl Lagging {
     }
 }
 
+impl Lag {
+    /// Takes the state of the member's conn. Returns whether the member still has to be remembered.
+    fn goes_on(&mut self, status: Option<FlowStatus>, now: Time) -> bool {
+        let Some(status) = status else {
+            self.disconnected_at = Some(now);
+            return now < self.connected_at + DISCONNECTED_TIMEOUT;
+        };
+        self.connected_at = now;
+        status.queued > 0 || self.disconnected_at.is_some_and(|at| now < at + REFILL_TIME)
+    }
+}
+
 fn is_behind(status: &FlowStatus) -> bool {
     status.has_progress && status.queued > status.max_queued / 2
 }
@@ -87,5 +106,10 @@ fn is_behind(status: &FlowStatus) -> bool {
 /// For how many of its round trips publishers wait for a member. That stays below 16 even if a round trip is
 /// measured a little too long.
 const MAX_ROUND_TRIPS: u32 = 15;
+/// For so long after an outage, an empty queue says nothing. Its messages may have been dropped, and the member may
+/// not be back among the receivers yet.
+const REFILL_TIME: Duration = Duration::from_secs(10);
+/// A member without a conn is forgotten after this time, which bounds the table.
+const DISCONNECTED_TIMEOUT: Duration = Duration::from_secs(120);
 /// A check locks the conn of each receiver, which is too costly for each small message.
 const MAX_UNCHECKED_BYTES: usize = 128 << 10;
