@@ -46,7 +46,7 @@ pub(crate) struct TopicState {
     /// When the timer will wake the topic.
     pub(crate) scheduled: Option<Instant>,
     /// Its place among the topics that keep messages.
-    pub(crate) kept_rank: Option<u32>,
+    pub(crate) kept_rank: Option<KeptRank>,
     /// The number of subscribers after the last change.
     pub(crate) known_subscribers: usize,
     pub(crate) exclusions: Exclusions,
@@ -148,18 +148,27 @@ impl TopicState {
 /// The topics that keep messages, by how much they keep. Messages that are only kept for later
 /// subscribers give way to new ones.
 ///
-/// A topic at which publishers wait with more than their first window ranks above all others. They learn of a
-/// refusal and can publish again, while an evicted message is gone.
+/// While any topic keeps a message, a topic at which publishers wait with more than their first window ranks above
+/// all others. They learn of a refusal and can publish again, while an evicted message is gone.
 #[derive(Default)]
-pub(crate) struct KeptTopics(Mutex<BTreeMap<(u32, u64), Arc<SharedTopic>>>);
+pub(crate) struct KeptTopics(Mutex<BTreeMap<(KeptRank, u64), Arc<SharedTopic>>>);
+
+/// The topic with the highest rank frees memory first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct KeptRank {
+    has_extra_blocks: bool,
+    /// The logarithm of the kept bytes; `None` if the topic keeps nothing.
+    magnitude: Option<u32>,
+}
 
 impl KeptTopics {
     /// Notes what a topic keeps now. The caller holds its lock.
     pub(crate) fn update(&self, topic: &Arc<SharedTopic>, state: &mut TopicState) {
         // Only the order of magnitude counts, so that few messages take the lock of all topics.
         let magnitude = state.topic.kept_len().checked_ilog2();
-        let rank = if state.topic.has_extra_blocks() { Some(u32::MAX) } else { magnitude };
-        let rank = rank.filter(|_| topic.is_live());
+        let has_extra_blocks = state.topic.has_extra_blocks();
+        let is_ranked = topic.is_live() && (has_extra_blocks || magnitude.is_some());
+        let rank = is_ranked.then_some(KeptRank { has_extra_blocks, magnitude });
         if rank == state.kept_rank {
             return;
         }
@@ -173,9 +182,13 @@ impl KeptTopics {
         state.kept_rank = rank;
     }
 
-    /// Returns the topic that has to free memory first.
+    /// Returns the topic that has to free memory first; `None` if no topic keeps a message.
     pub(crate) fn largest(&self) -> Option<Arc<SharedTopic>> {
-        self.0.lock().last_key_value().map(|(_, topic)| topic.clone())
+        let topics = self.0.lock();
+        let ((highest, _), topic) = topics.last_key_value()?;
+        let ((lowest, _), _) = topics.first_key_value()?;
+        // Topics that keep nothing rank between the others.
+        (lowest.magnitude.is_some() || highest.magnitude.is_some()).then(|| topic.clone())
     }
 }
 

@@ -105,6 +105,24 @@ async fn too_many_clients_at_a_full_queue_evict_no_kept_message() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn without_kept_messages_a_backlog_elsewhere_refuses_no_waiting_job() {
+    let server = TestBroker::new("mem").await;
+    let client = server.client().await;
+    let mut clients = Vec::new();
+    for _ in 0..21 {
+        clients.push(publish_jobs(&server.client().await, 100).await);
+    }
+    let _backlog = client.subscribe_to("block").await.unwrap();
+    let _published = publish_all(&client, "block", 150).await;
+    tokio::spawn(drain(server));
+    for tasks in clients {
+        for receipt in tasks.join_all().await {
+            receipt.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_message_whose_wait_is_cancelled_or_times_out_is_never_sent() {
     let server = TestBroker::new("mem").await;
     let client = server.client().await;
