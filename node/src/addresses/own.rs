@@ -62,14 +62,17 @@ impl OwnAddresses {
             .is_some_and(|(own, ip)| own.is_unspecified() && own.is_ipv4() == ip.is_ipv4())
     }
 
-    /// Returns the IP addresses of both, if scheme and port are equal and this machine has that of `addr`.
+    /// Returns the IP addresses of both, if scheme, port and path are equal and this machine has that of `addr`.
     fn at_same_port(&self, own: &Addr, addr: &Addr) -> Option<(IpAddr, IpAddr)> {
         let (Ok(HostPort::Socket(own_socket)), Ok(HostPort::Socket(socket))) =
             (HostPort::parse(own), HostPort::parse(addr))
         else {
             return None;
         };
+        // A dial of an address without a path takes the configured one, as the listener has done.
+        let takes_own_path = addr.path().is_none() && own.options().get("path").is_some();
         let is_here = own.scheme() == addr.scheme()
+            && (takes_own_path || own.for_peers().path() == addr.for_peers().path())
             && own_socket.port() == socket.port()
             && (socket.ip().is_loopback() || self.ips.contains(&socket.ip()));
         is_here.then(|| (own_socket.ip(), socket.ip()))
@@ -101,6 +104,12 @@ mod tests {
         check("tcp://[::]:7946", "tcp://[fd00::7]:7946", true);
         check("tcp://[::]:7946", "tcp://10.0.0.7:7946", false);
         check("tcp://0.0.0.0:7946", "tcp://192.0.2.1:7946", false);
+        check("mux://0.0.0.0:7946/a", "mux://10.0.0.7:7946/a", true);
+        check("mux://0.0.0.0:7946/a", "mux://10.0.0.7:7946/b", false);
+        check("mux://0.0.0.0:7946/a", "mux://10.0.0.7:7946", false);
+        check("ws://0.0.0.0:7946?path=/a", "ws://10.0.0.7:7946/a", true);
+        check("ws://0.0.0.0:7946?path=/a", "ws://10.0.0.7:7946", true);
+        check("ws://0.0.0.0:7946", "ws://10.0.0.7:7946/", true);
         check("unix:///run/a.sock", "unix:///run/a.sock", true);
         check("unix:///run/a.sock", "unix:///run/b.sock", false);
     }
