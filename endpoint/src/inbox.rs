@@ -3,6 +3,7 @@
 pub(crate) mod message_batch;
 pub(crate) mod overflow;
 pub(crate) mod reassembly;
+mod waiters;
 
 #[cfg(feature = "stream")]
 use std::pin::Pin;
@@ -21,7 +22,7 @@ use rumormill_transport_api::{
     sync::{Mutex, MutexGuard},
 };
 use tokio::{
-    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::Instant,
 };
 
@@ -31,6 +32,7 @@ use crate::{
     inbox::{
         message_batch::{Message, MessageBatch, MessageRef},
         overflow::{Overflow, Reservation},
+        waiters::{Space, Waiter, Waiters},
     },
     peer::outbox::{OVERHEAD, QueueLimits},
     stats::EndpointCounters,
@@ -58,7 +60,6 @@ pub trait NamedReceiver: Send + Sync {
 pub(crate) struct InboxSender {
     class: Class,
     queue: Mutex<InboxQueue>,
-    taken: Notify,
     limits: QueueLimits,
     /// The bytes that the [backlogs](Backlog) of all peers may still take.
     backlog_room: Arc<Semaphore>,
@@ -72,6 +73,12 @@ pub(crate) struct Undelivered {
     class: Class,
     counters: Arc<EndpointCounters>,
     messages: MessageBatch,
+}
+
+/// The position of a batch among those that wait for room. Dropping it lets the next one in.
+pub(crate) struct Position<'a> {
+    inbox: &'a InboxSender,
+    waiter: Arc<Waiter>,
 }
 
 #[derive(Debug, Default)]
@@ -90,6 +97,7 @@ struct InboxQueue {
     cancelled: BTreeSet<(NodeId, u64)>,
     /// How many of those were removed since the last count.
     skipped: u64,
+    waiters: Waiters,
     is_closed: bool,
     /// Wakes the task that waits for a message. There is at most one, since the inbox has one owner.
     reader: Option<Waker>,
@@ -122,7 +130,6 @@ pub(crate) fn inbox(
     let sender = Arc::new(InboxSender {
         class,
         queue: Mutex::default(),
-        taken: Notify::new(),
         limits,
         backlog_room: Arc::new(Semaphore::new(limits.bytes.min(MAX_BACKLOG_BYTES))),
         overflow: Overflow::new(),
@@ -166,10 +173,13 @@ impl Inbox {
         take: impl FnOnce(&mut InboxQueue) -> Option<T>,
     ) -> Poll<Option<T>> {
         let mut queue = self.0.lock();
-        let before = queue.len;
+        let before = Space { messages: queue.len, bytes: queue.cost };
         queue.skip_cancelled();
         let taken = if queue.len == 0 { None } else { take(&mut queue) };
-        if queue.len < before {
+        if queue.len < before.messages {
+            let freed =
+                Space { messages: before.messages - queue.len, bytes: before.bytes - queue.cost };
+            queue.waiters.on_freed(freed);
             self.0.on_taken(&mut queue);
         }
         if taken.is_some() {
@@ -209,20 +219,25 @@ impl InboxSender {
     /// Delivers `messages`. Bulk messages wait for room; of the other classes, the oldest messages are
     /// dropped.
     pub(crate) async fn deliver(&self, mut messages: Undelivered) {
-        while !self.offer(&mut messages) {
-            self.taken().await;
+        if self.offer(&mut messages) {
+            return;
+        }
+        let position = self.enqueue(&messages);
+        while !position.offer(&mut messages) {
+            position.woken().await;
         }
     }
 
-    /// Delivers as many of `messages` as there is room for. Returns whether none is left.
+    /// Delivers as many of `messages` as there is room for beside those that wait. Returns whether none is left.
     pub(crate) fn offer(&self, Undelivered { messages, .. }: &mut Undelivered) -> bool {
-        while !messages.is_empty() && self.deliver_some(messages) {}
+        while !messages.is_empty() && self.deliver_some(messages, None) {}
         messages.is_empty()
     }
 
-    /// Waits until there may be room. Cancel-safe.
-    pub(crate) async fn taken(&self) {
-        self.taken.notified().await;
+    /// Takes a position for `messages` behind those that wait already.
+    pub(crate) fn enqueue(&self, Undelivered { messages, .. }: &Undelivered) -> Position<'_> {
+        let wanted = Space { messages: messages.len(), bytes: cost(messages) };
+        Position { inbox: self, waiter: self.lock().waiters.push(wanted) }
     }
 
     /// Whether a message that was in the full queue [`SLOW_INTERVAL`] ago is still there.
@@ -261,8 +276,8 @@ impl InboxSender {
 
     pub(crate) fn is_full_for(&self, len: usize) -> bool {
         let queue = self.lock();
-        let is_over =
-            queue.len >= self.refill_mark() || queue.cost + len + OVERHEAD > self.limits.bytes;
+        let max_bytes = queue.waiters.left_of(self.limits).bytes;
+        let is_over = queue.len >= self.refill_mark() || queue.cost + len + OVERHEAD > max_bytes;
         is_over && queue.len > 0 && !queue.is_closed
     }
 
@@ -299,7 +314,7 @@ impl InboxSender {
 
     fn on_taken(&self, queue: &mut InboxQueue) {
         if queue.len <= self.refill_mark() {
-            self.taken.notify_one();
+            queue.waiters.wake_first();
         }
         if queue.skipped > 0 {
             self.counters.overflowed(self.class, mem::take(&mut queue.skipped));
@@ -311,11 +326,9 @@ impl InboxSender {
 
     /// Delivers as many of `messages`, which must not be empty, as there is room for. Returns
     /// whether there was any.
-    fn deliver_some(&self, messages: &mut MessageBatch) -> bool {
+    fn deliver_some(&self, messages: &mut MessageBatch, waiter: Option<&Arc<Waiter>>) -> bool {
         let mut queue = self.lock();
         if queue.is_closed {
-            // Passes the notification on to the next waiting task.
-            self.taken.notify_one();
             self.counters.overflowed(self.class, messages.len() as u64);
             messages.split_to(messages.len());
             return true;
@@ -323,7 +336,12 @@ impl InboxSender {
         let mut count = 0;
         let mut overflowed = 0;
         loop {
-            let fitting = queue.room_for(messages, self.limits);
+            let fitting = if queue.waiters.is_next(waiter) {
+                // An empty queue takes one message of any length.
+                queue.room_for(messages, self.limits).max(usize::from(queue.len == 0))
+            } else {
+                queue.room_for(messages, queue.waiters.left_of(self.limits))
+            };
             if fitting > 0 {
                 queue.push(messages.split_to(fitting));
                 count += fitting as u64;
@@ -348,10 +366,10 @@ impl InboxSender {
     pub(crate) fn close(&self) {
         let mut queue = self.lock();
         queue.is_closed = true;
+        queue.waiters.wake_first();
         let reader = queue.reader.take();
         drop(queue);
         reader.into_iter().for_each(Waker::wake);
-        self.taken.notify_one();
     }
 
     fn lock(&self) -> MutexGuard<'_, InboxQueue> {
@@ -359,9 +377,27 @@ impl InboxSender {
     }
 }
 
+impl Position<'_> {
+    /// Delivers as many of `messages` as there is room for. Returns whether none is left.
+    pub(crate) fn offer(&self, Undelivered { messages, .. }: &mut Undelivered) -> bool {
+        while !messages.is_empty() && self.inbox.deliver_some(messages, Some(&self.waiter)) {}
+        messages.is_empty()
+    }
+
+    /// Waits until there may be room. Cancel-safe.
+    pub(crate) async fn woken(&self) {
+        self.waiter.woken.notified().await;
+    }
+}
+
+impl Drop for Position<'_> {
+    fn drop(&mut self) {
+        self.inbox.lock().waiters.remove(&self.waiter);
+    }
+}
+
 impl InboxQueue {
-    /// Returns how many of the first `messages` there is room for. An empty queue takes one of any
-    /// length.
+    /// Returns how many of the first `messages` there is room for.
     fn room_for(&self, messages: &MessageBatch, limits: QueueLimits) -> usize {
         let mut bytes = limits.bytes.saturating_sub(self.cost);
         let max = limits.messages.saturating_sub(self.len);
@@ -373,8 +409,7 @@ impl InboxQueue {
             bytes = rest.unwrap_or_default();
             rest.is_some()
         };
-        let fitting = messages.iter().take(max).take_while(fits).count();
-        fitting.max(usize::from(self.batches.is_empty()))
+        messages.iter().take(max).take_while(fits).count()
     }
 
     fn push(&mut self, batch: MessageBatch) {

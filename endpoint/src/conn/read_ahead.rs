@@ -44,11 +44,12 @@ impl ConnContext {
             None => Turn::Queued(Box::pin(unconstrained(inbox_turn.clone().lock_owned()))),
         };
         let mut waiting = KeepOnDrop { context: self, acked: Some(Acked { messages, turn }) };
+        let mut position = None;
         while let Some(Acked { messages, turn }) = &mut waiting.acked {
             turn.wait().await;
             let must_read_on = self.must_read_on();
             let permit = if !backlog.is_active() {
-                if inbox.offer(messages) {
+                if position.get_or_insert_with(|| inbox.enqueue(messages)).offer(messages) {
                     waiting.acked = None;
                     return;
                 }
@@ -67,7 +68,9 @@ impl ConnContext {
             {
                 return acked.defer(&self.shared, &self.peer, Room::Bytes { _permit: permit });
             }
-            timeout(SLOW_INTERVAL, inbox.taken()).await.unwrap_or_default();
+            if let Some(position) = &position {
+                timeout(SLOW_INTERVAL, position.woken()).await.unwrap_or_default();
+            }
         }
     }
 

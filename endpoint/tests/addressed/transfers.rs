@@ -72,6 +72,37 @@ async fn short_chunks_do_not_pass_long_ones_on_a_slow_link() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn small_chunks_of_one_sender_do_not_starve_large_ones_at_a_full_inbox() {
+    let network = network(2, QUICK);
+    let Pair { sender, receiver, mut inbox } = Pair::on(&network).await;
+    let (steady, _inbox) = start(on(&network, "steady", "stream")).await;
+    let (to, listener) = (receiver.node(), receiver.addresses().remove(0));
+    let push = async |from: &Endpoint, len, count| {
+        from.transfer(to, Some(&listener), vec![vec![0; len]; count], 10 * SECOND).await.unwrap();
+    };
+    let reading = async {
+        while let Some(message) = inbox.recv().await {
+            pass(Duration::from_micros(message.bytes.len() as u64 / 10)).await;
+        }
+    };
+    let pushing = async {
+        loop {
+            push(&steady, 1_000_000, 10).await;
+        }
+    };
+    let late = async {
+        pass(2 * SECOND).await;
+        push(&sender, 5_000_000, 3).await;
+    };
+    tokio::select! {
+        biased;
+        () = reading => panic!("the receiver has closed"),
+        never = pushing => never,
+        () = late => (),
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn chunks_keep_their_order_when_another_stream_takes_over() {
     let Pair { sender, receiver, mut inbox } = Pair::on(&network(150, QUICK)).await;
     receiver.connect(&sender.addresses()[0]).await.unwrap();

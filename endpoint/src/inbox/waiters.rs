@@ -1,0 +1,89 @@
+//! The conns and backlogs whose messages wait for room in an inbox, in the order of their arrival.
+//!
+//! If each took what room there is, small messages would keep the inbox too full for a large one. So the room that
+//! the reader frees is reserved for those that wait. Other senders may take the rest: behind their messages may be
+//! replies, which must not wait for a reader that has stopped.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use tokio::sync::Notify;
+
+use crate::peer::outbox::QueueLimits;
+
+/// Each conn and each backlog has at most one entry.
+#[derive(Debug, Default)]
+pub(super) struct Waiters {
+    queue: VecDeque<Arc<Waiter>>,
+    /// The room that all entries need.
+    wanted: Space,
+    /// The part of it that the reader has freed.
+    reserved: Space,
+}
+
+/// The room that a batch waits for.
+#[derive(Debug)]
+pub(super) struct Waiter {
+    wanted: Space,
+    pub(super) woken: Notify,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Space {
+    pub(super) messages: usize,
+    pub(super) bytes: usize,
+}
+
+impl Waiters {
+    pub(super) fn push(&mut self, wanted: Space) -> Arc<Waiter> {
+        self.wanted = self.wanted.combine(wanted, usize::saturating_add);
+        let waiter = Arc::new(Waiter { wanted, woken: Notify::new() });
+        self.queue.push_back(waiter.clone());
+        waiter
+    }
+
+    /// Removes an entry, and lets the next one take the room that is left.
+    pub(super) fn remove(&mut self, waiter: &Arc<Waiter>) {
+        let index = self.queue.iter().position(|other| Arc::ptr_eq(other, waiter));
+        self.queue.remove(index.expect("invariant: a waiter is removed once"));
+        self.wanted = self.wanted.combine(waiter.wanted, usize::saturating_sub);
+        if index == Some(0) {
+            self.reserved = self.reserved.combine(waiter.wanted, usize::saturating_sub);
+            self.wake_first();
+        }
+        self.reserved = self.reserved.combine(self.wanted, usize::min);
+    }
+
+    /// Notes room that the reader has freed.
+    pub(super) fn on_freed(&mut self, freed: Space) {
+        self.reserved =
+            self.reserved.combine(freed, usize::saturating_add).combine(self.wanted, usize::min);
+    }
+
+    pub(super) fn wake_first(&self) {
+        if let Some(first) = self.queue.front() {
+            first.woken.notify_one();
+        }
+    }
+
+    /// Whether no other sender waits before this one, which is `None` if it has just arrived.
+    pub(super) fn is_next(&self, waiter: Option<&Arc<Waiter>>) -> bool {
+        self.queue.front().is_none_or(|first| waiter.is_some_and(|own| Arc::ptr_eq(first, own)))
+    }
+
+    /// Returns the limits for the senders that are not next.
+    pub(super) fn left_of(&self, limits: QueueLimits) -> QueueLimits {
+        QueueLimits {
+            messages: limits.messages.saturating_sub(self.reserved.messages),
+            bytes: limits.bytes.saturating_sub(self.reserved.bytes),
+        }
+    }
+}
+
+impl Space {
+    fn combine(self, other: Self, operation: impl Fn(usize, usize) -> usize) -> Self {
+        Self {
+            messages: operation(self.messages, other.messages),
+            bytes: operation(self.bytes, other.bytes),
+        }
+    }
+}
