@@ -144,3 +144,30 @@ fn the_limits_of_members_and_peers_follow_each_other_or_conflict() {
     assert_eq!(load(&[peers]), (100, 0));
     assert_eq!(load(&[members, peers]), (100, 1));
 }
+
+#[tokio::test]
+async fn a_limit_that_is_set_to_its_default_counts_as_set() {
+    let max_peers = config::Endpoint::default().max_peers;
+    let builder = local().set("endpoint.max_peers", max_peers).set("gossip.members_max", 20_000);
+    let warnings =
+        builder.load().unwrap().warnings().iter().map(ToString::to_string).collect::<String>();
+    assert!(warnings.contains("endpoint.max_peers"), "{warnings}");
+    assert_eq!(builder.start().await.unwrap().endpoint().max_peers(), max_peers);
+
+    let larger = || local().settings(|settings| settings.config.endpoint.max_message = 64 << 20);
+    larger().load().unwrap();
+    let error = larger().set("endpoint.outbox.bytes", "32MiB").load().unwrap_err().to_string();
+    assert!(error.contains("endpoint.outbox.bytes"), "{error}");
+}
+
+#[test]
+fn a_preset_from_the_typed_settings_changes_the_defaults_that_are_not_set() {
+    let builder = local().set("gossip.gossip_fanout", 7).settings(|settings| {
+        settings.config.node.preset = Preset::Wan;
+        settings.config.gossip.probe_timeout += Duration::from_secs(1);
+    });
+    let mut expected =
+        rumormill::gossip::Config { gossip_fanout: 7, ..rumormill::gossip::Config::wan() };
+    expected.probe_timeout += Duration::from_secs(1);
+    assert_eq!(builder.load().unwrap().config.gossip, expected);
+}

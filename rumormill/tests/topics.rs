@@ -118,6 +118,25 @@ async fn an_origin_that_alone_has_lowered_its_rate_gets_the_lower_burst() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_quota_key_that_is_set_to_its_default_applies() {
+    let (mut cluster, []) = start([]).await;
+    let configure = |node: NodeBuilder| {
+        node.set("gossip.rumors.per_second", "50000").set("gossip.rumors.bytes_per_second", "48MiB")
+    };
+    cluster.start_with("alice", configure).await.unwrap();
+    let with_edit = move |node| configure(node).settings(|settings| settings.relay = false);
+    cluster.start_with("bob", with_edit).await.unwrap();
+    cluster.converged().await;
+    for name in ["alice", "bob"] {
+        let (topic, begin) = (cluster.node(name).topic("news").unwrap(), Instant::now());
+        for _ in 0..120 {
+            topic.publish(vec![0; 100_000]).await.unwrap();
+        }
+        assert!(begin.elapsed() < Duration::from_secs(1), "{name}: {:?}", begin.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_burst_within_the_default_quota_reaches_a_subscriber_that_pauses_for_a_second() {
     const COUNT: u32 = 30_000;
     let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;

@@ -263,7 +263,10 @@ fn print(args: PrintArgs) -> Result<ExitCode> {
         let (topic_settings, others): (Vec<_>, Vec<_>) =
             settings.into_iter().partition(|setting| setting.key.starts_with("topics["));
         for Setting { key, value, origin } in others {
-            output::line(format_args!("{key} = {value}  # {origin}"))?;
+            // The output has to mean the same as the sources.
+            let is_comment = origin == Origin::Default && QUOTA_KEYS.contains(&&*key);
+            let mark = if is_comment { "# " } else { "" };
+            output::line(format_args!("{mark}{key} = {value}  # {origin}"))?;
         }
         unset_options(&registry, &loaded)?;
         print_topics(&topic_settings)?;
@@ -352,3 +355,7 @@ fn to_json(value: &ConfigValue) -> Value {
 
 /// The exit code of clap for usage errors.
 const USAGE: u8 = 2;
+
+/// The keys that have another effect if they are set to their defaults.
+const QUOTA_KEYS: [&str; 3] =
+    ["gossip.rumors.per_second", "gossip.rumors.burst", "gossip.rumors.bytes_per_second"];

@@ -5,6 +5,8 @@ use std::{
     path::PathBuf,
 };
 
+use rumormill_endpoint as endpoint;
+use rumormill_gossip::{self as gossip, Dissemination};
 #[cfg(feature = "broker")]
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
@@ -115,9 +117,19 @@ impl Loaded {
         settings: Settings,
         registry: &Registry,
     ) -> Result<Self, Error> {
+        Self::of_settings_with(identity, settings, |_| false, registry)
+    }
+
+    /// The keys for which `is_set` holds count as set even if they have their defaults.
+    fn of_settings_with(
+        identity: Option<Identity>,
+        settings: Settings,
+        is_set: impl Fn(&str) -> bool,
+        registry: &Registry,
+    ) -> Result<Self, Error> {
         let mut default = Draft::new(settings.config.node.preset);
-        let mut entries =
-            entries_of(&mut Draft::of(settings.clone()), &mut default, |path| path == PRESET);
+        let is_listed = |path: &str| path == PRESET || is_set(path);
+        let mut entries = entries_of(&mut Draft::of(settings.clone()), &mut default, is_listed);
         // Those entries have only the fingerprints of secrets.
         let mut secrets = ProgramValues::default();
         secrets.extend(SECRETS, settings.secrets.iter().map(Secret::reveal));
@@ -157,6 +169,43 @@ impl Loaded {
         self.read.clone().with_released(self.config.clone())
     }
 
+    /// Returns the configuration of the node's endpoint.
+    pub(crate) fn endpoint(&self) -> endpoint::Config {
+        let mut config = self.config.endpoint(&self.files);
+        if self.is_set("endpoint.max_peers") {
+            config.max_peers = self.config.endpoint.max_peers;
+        }
+        config
+    }
+
+    /// Returns the configuration of the node's gossip.
+    pub(crate) fn gossip(&self) -> gossip::Config {
+        let mut config = self.config.gossip.clone();
+        let rumors = &mut config.rumors;
+        let default = Dissemination::default();
+        for (key, value, default) in [
+            ("gossip.rumors.per_second", &mut rumors.per_second, default.per_second),
+            ("gossip.rumors.burst", &mut rumors.burst, default.burst),
+            (
+                "gossip.rumors.bytes_per_second",
+                &mut rumors.bytes_per_second,
+                default.bytes_per_second,
+            ),
+        ] {
+            // Gossip may count a default as less, and its released config has no field to say that one was chosen.
+            // It takes any other value as given.
+            if *value == default && self.is_set(key) {
+                *value += 1;
+            }
+        }
+        config
+    }
+
+    /// Whether a source sets this key, perhaps to its default.
+    fn is_set(&self, key: &str) -> bool {
+        self.checked.locations.contains_key(key)
+    }
+
     /// Whether `reach.loopback` has its default, which depends on addresses that a reload can change.
     pub(crate) fn has_default_loopback(&self, registry: &Registry) -> bool {
         let transports = &mut |scheme: &str| registry.transport(scheme).ok();
@@ -180,7 +229,7 @@ impl Loaded {
         // The program may have added a directory that the default has already.
         let mut listed = BTreeSet::new();
         settings.config.reach.directories.retain(|directory| listed.insert(directory.clone()));
-        let edited = Self::of_settings(identity, settings, registry)?;
+        let edited = Self::of_settings_with(identity, settings, |key| self.is_set(key), registry)?;
         let default_directories = self.default_directories.clone();
         Ok(Self { is_loopback_set: self.is_loopback_set, default_directories, ..edited })
     }

@@ -201,7 +201,9 @@ impl NodeBuilder {
     }
 
     /// Changes the typed settings. `edit` runs after all other steps, if they are valid, and its result
-    /// is checked again.
+    /// is checked again. If it changes the preset, it runs once more, on the defaults of that preset.
+    ///
+    /// A value that `edit` leaves at its default counts as unset. To choose a default, use [`set`](Self::set).
     ///
     /// ```
     /// # use rumormill::{Admission, Node};
@@ -332,13 +334,26 @@ impl NodeBuilder {
     }
 
     fn load_for(&self, registry: &Registry) -> Result<Loaded, StartError> {
-        let loaded = self.sources.load_with(&self.values, self.identity.clone(), registry)?;
+        let mut loaded = self.sources.load_with(&self.values, self.identity.clone(), registry)?;
         if self.edits.is_empty() {
             return Ok(loaded);
         }
+        let mut settings = self.edit(&loaded);
+        let preset = settings.config.node.preset;
+        if preset != loaded.config.node.preset {
+            // The defaults of other keys follow the preset.
+            let mut values = self.values.clone();
+            values.set_text("node.preset", preset.name());
+            loaded = self.sources.load_with(&values, self.identity.clone(), registry)?;
+            settings = self.edit(&loaded);
+        }
+        Ok(loaded.edited(self.identity.clone(), settings, registry)?)
+    }
+
+    fn edit(&self, loaded: &Loaded) -> Settings {
         let mut settings = loaded.to_settings();
         self.edits.iter().for_each(|edit| edit(&mut settings));
-        Ok(loaded.edited(self.identity.clone(), settings, registry)?)
+        settings
     }
 
     fn set_text(mut self, key: &str, text: impl Into<String>) -> Self {

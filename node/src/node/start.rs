@@ -113,7 +113,7 @@ impl Node {
         let bound = Bound { node: &addresses, broker: &broker_addresses };
         let (own, interfaces) = first_profile(&registry, config, bound)?;
         let Inboxes { control, gossip, bulk } = inboxes;
-        let (of_gossip, profile) = (config.gossip.clone(), own.profile.clone());
+        let (of_gossip, profile) = (loaded.gossip(), own.profile.clone());
         let gossip = Gossip::start(endpoint.clone(), [control, gossip], of_gossip, profile, seed);
         let gossip = Arc::new(gossip?);
         gossip.set_relaying(settings.relay);
@@ -211,7 +211,7 @@ fn start_endpoint(
     keepalive::set_default(&registry)?;
     create_state_dir(loaded)?;
     let registry = Arc::new(registry.with_credentials(files.key.credentials().into()));
-    let mut of_endpoint = config.endpoint(files);
+    let mut of_endpoint = loaded.endpoint();
     if let Some((seed, clock)) = options.simulation {
         (of_endpoint.seed, of_endpoint.clock) = (Some(seed), clock);
     }

@@ -6,7 +6,6 @@ use rumormill_transport_api::{Addr, AddrUse, Delivery, HostPort, Transport, exce
 
 use super::{Checks, ListenAddr};
 use crate::config::{
-    Endpoint,
     draft::Draft,
     files::NEW_INVITATION,
     problem::{Fault, Severity},
@@ -78,8 +77,8 @@ impl Checks<'_, Draft> {
         let key = "gossip.members_max";
         let max_peers = self.draft.endpoint.max_peers;
         let is_set = |key: &str| self.locations.contains_key(key);
-        let is_limited = max_peers != Endpoint::default().max_peers;
-        if is_set(key) && is_limited && self.draft.gossip.members_max > max_peers {
+        if is_set(key) && is_set("endpoint.max_peers") && self.draft.gossip.members_max > max_peers
+        {
             let problem = format!(
                 "but endpoint.max_peers is {max_peers}, and each member is a peer; raise that, too"
             );

@@ -148,11 +148,11 @@ pub(super) const RUMORS: &[Key<Draft>] = keys! {
     "gossip.rumors.longest", Restart size(0, MAX_RUMOR), |c| c.gossip.rumors.longest,
         "The longest rumor that this node broadcasts.";
     "gossip.rumors.per_second", Restart integer(1, 1 << 20), |c| c.gossip.rumors.per_second,
-        "Topic messages that a node may publish in a second, and as many rumors. Members accept twice as many from one origin. The default counts as 5000 for rumors, and for topics while a member is older than 0.5 or has lowered its quota. While a member of 0.1 or 0.2 is alive, it counts as 100 for rumors.";
+        "Topic messages that a node may publish in a second, and as many rumors. Members accept twice as many from one origin. Unless this key is set, it counts as 5000 for rumors, and for topics while a member is older than 0.5 or has lowered its quota. While a member of 0.1 or 0.2 is alive, it counts as 100 for rumors.";
     "gossip.rumors.burst", Restart integer(1, 1 << 20), |c| c.gossip.rumors.burst,
-        "Topic messages that a node may publish in one burst. Rumors have a separate limit of the same size. If this key has its default, lower limits apply in three cases. Rumors are limited to 5000. While a member is older than 0.5 or has lowered its quota, topic messages are limited to 5000, too. While a member of 0.1 or 0.2 is alive, rumors are limited to 200.";
+        "Topic messages that a node may publish in one burst. Rumors have a separate limit of the same size. Unless this key is set, lower limits apply in three cases. Rumors are limited to 5000. While a member is older than 0.5 or has lowered its quota, topic messages are limited to 5000, too. While a member of 0.1 or 0.2 is alive, rumors are limited to 200.";
     "gossip.rumors.bytes_per_second", Restart size(1, GIB), |c| c.gossip.rumors.bytes_per_second,
-        "Bytes of topic messages that a node may publish in a second, and in one burst. Rumors have a separate limit of the same size. If this key has its default, lower limits apply in three cases. Rumors are limited to 4MiB. While a member is older than 0.5 or has lowered its quota, topic messages are limited to 4MiB, too. While a member of 0.1 or 0.2 is alive, rumors are limited to 1MiB.";
+        "Bytes of topic messages that a node may publish in a second, and in one burst. Rumors have a separate limit of the same size. Unless this key is set, lower limits apply in three cases. Rumors are limited to 4MiB. While a member is older than 0.5 or has lowered its quota, topic messages are limited to 4MiB, too. While a member of 0.1 or 0.2 is alive, rumors are limited to 1MiB.";
     "gossip.rumors.kept", Restart duration(S, DAY), |c| c.gossip.rumors.kept,
         "How long a rumor is kept for members that have not received it.";
     "gossip.rumors.kept_bytes", Restart size(MIB, GIB), |c| c.gossip.rumors.kept_bytes,
