@@ -9,6 +9,7 @@ mod defaults;
 mod event_loop;
 mod flags;
 mod invitation;
+mod late_ipv4;
 mod print_event;
 mod service;
 mod state;
@@ -22,6 +23,7 @@ use rumormill_node::{
 };
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, NodeId};
+use tokio::task::JoinSet;
 use tracing::{level_filters::LevelFilter, warn};
 
 #[cfg(feature = "admin")]
@@ -111,12 +113,14 @@ impl Command {
 async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
     let format = if args.json { OutputFormat::Json } else { OutputFormat::Text };
     let prints_messages = !args.no_messages;
+    let ipv6_port = args.guessed_ipv6_port();
     let sources = Box::pin(args.sources_with_state(log)).await?;
     let (node, inbox, supervisor) = match Box::pin(start::<Node>(sources)).await? {
         ControlFlow::Continue(started) => started,
         ControlFlow::Break(code) => return Ok(code),
     };
     print_notes(&node);
+    let _warning = JoinSet::from_iter(ipv6_port.map(late_ipv4::warn_of_late_ipv4));
     let printer =
         NonBlockingPrinter::of_stdout(format).map_err(|source| CliError::Start { source })?;
     let node_loop = NodeLoop {

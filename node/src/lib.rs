@@ -31,7 +31,7 @@ pub mod tickets;
 mod deprecated;
 
 #[doc(hidden)]
-pub use addresses::advertise::{has_only_ipv6, has_only_ipv6_uplinks};
+pub use addresses::advertise::{has_ipv4_uplink, has_only_ipv6, has_only_ipv6_uplinks};
 pub use admission::{Admission, Setup, SetupError};
 #[cfg(feature = "broker")]
 #[doc(inline)]

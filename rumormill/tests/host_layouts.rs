@@ -50,6 +50,29 @@ fn a_join_over_a_vpn_changes_no_record_if_members_also_share_a_lan() {
 }
 
 #[test]
+fn the_first_address_of_a_member_does_not_depend_on_its_conns() {
+    Hosts::with(2, "nat; others 4; vpn", |hosts| {
+        let _nodes = [1, 2].map(|host| hosts.start(host, "--join 10.0.0.1"));
+        let vpn = json!("tcp://10.0.0.2:7946");
+        hosts.wait_for_member(1, 2, |member| {
+            assert_eq!(member["addresses"][0], "tcp://192.168.2.2:7946");
+            member["addresses"].as_array().is_some_and(|all| all.contains(&vpn))
+        });
+    });
+}
+
+#[test]
+fn a_node_that_has_started_before_its_ipv4_lease_warns_of_its_ipv6_port() {
+    Hosts::with(2, "shared eth0 fd00::$i/64; [ $i = 1 ] || docker", |hosts| {
+        let nodes = [1, 2].map(|host| hosts.start(host, ""));
+        hosts.add("address eth0 10.0.0.$i/24; default 10.0.0.254");
+        for node in nodes {
+            node.wait_for_stderr(|line| line.contains("WARN") && line.contains("0.0.0.0:7946"));
+        }
+    });
+}
+
+#[test]
 fn a_dual_stack_host_stays_ipv4_and_a_refused_joiner_names_the_remedy() {
     // The IPv4 address has no default route, and is the first one of a bridge, like that of Docker.
     Hosts::with(2, "shared eth0 fd00::$i/64; bridged br-c 10.0.0.$i/24 eth1; docker", |hosts| {
@@ -118,9 +141,9 @@ fn start_all(hosts: &Hosts, ip: &str) -> [Daemon; 3] {
 /// Checks that the members reach each other directly, notice the crash of their seed, and outlive it.
 fn check_cluster(hosts: &Hosts, [seed, second, _third]: [Daemon; 3], ip: &str) {
     for (host, other) in [(2, 3), (3, 2), (2, 1), (3, 1)] {
-        let best = format!("tcp://{}:7946", ip.replace('#', &other.to_string()));
+        let best = json!(format!("tcp://{}:7946", ip.replace('#', &other.to_string())));
         hosts.wait_for_member(host, other, |member| {
-            member["addresses"][0] == best
+            member["addresses"].as_array().is_some_and(|all| all.contains(&best))
                 && member["reachable"] == true
                 && member["through"].is_null()
         });

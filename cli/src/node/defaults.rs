@@ -25,6 +25,8 @@ pub(crate) struct Addrs {
     given: Vec<Addr>,
     /// The same listeners in IPv6, if the value names no host and only containers reach this machine over IPv4.
     added: Vec<Addr>,
+    /// The port, if the value names no host and stands for IPv6 since the machine has no IPv4 uplink.
+    ipv6_port: Option<u16>,
 }
 
 /// One value of `--advertise`.
@@ -91,19 +93,32 @@ pub(crate) fn listen(text: &str) -> Result<Addrs, String> {
     let is_word = !text.contains(['.', ':']) && text != "localhost" && text.parse::<u16>().is_err();
     if text.contains("://") || is_word {
         let addr = text.parse::<Addr>().map_err(|error| error.to_string())?;
-        return Ok(Addrs { given: vec![addr], added: Vec::new() });
+        return Ok(Addrs { given: vec![addr], added: Vec::new(), ipv6_port: None });
     }
     let mut added = Vec::new();
-    let rest = match text.strip_prefix(':').unwrap_or(text).parse::<u16>() {
-        Ok(port) if has_only_ipv6() => format!("[::]:{port}"),
-        Ok(port) if has_only_ipv6_uplinks() => {
+    let port = text.strip_prefix(':').unwrap_or(text).parse::<u16>().ok();
+    let ipv6_port = port.filter(|_| has_only_ipv6_uplinks() || has_only_ipv6());
+    let rest = match ipv6_port {
+        Some(port) if has_only_ipv6() => format!("[::]:{port}"),
+        Some(port) => {
             added = over_tcp_and_udp(&format!("[::]:{port}"))?;
             format!("0.0.0.0:{port}")
         }
-        _ if text.starts_with(':') && !text.starts_with("::") => format!("0.0.0.0{text}"),
-        _ => with_port(text),
+        None if text.starts_with(':') && !text.starts_with("::") => format!("0.0.0.0{text}"),
+        None => with_port(text),
     };
-    Ok(Addrs { given: over_tcp_and_udp(&rest)?, added })
+    Ok(Addrs { given: over_tcp_and_udp(&rest)?, added, ipv6_port })
+}
+
+/// Returns the port of a value that opens IPv6 only because the machine had no IPv4 uplink.
+pub(crate) fn guessed_ipv6_port(values: &[Addrs]) -> Option<u16> {
+    let mut named = values.iter().filter(|addrs| addrs.ipv6_port.is_none());
+    let is_wanted = named.any(|addrs| addrs.given.iter().any(is_ipv6));
+    values.iter().find_map(|addrs| addrs.ipv6_port).filter(|_| !is_wanted)
+}
+
+fn is_ipv6(addr: &Addr) -> bool {
+    matches!(HostPort::parse(addr), Ok(HostPort::Socket(socket)) if socket.is_ipv6())
 }
 
 fn over_tcp_and_udp(rest: &str) -> Result<Vec<Addr>, String> {
@@ -158,7 +173,6 @@ pub(crate) fn with_scheme(text: &str) -> String {
 
 pub(crate) fn flatten(values: &[Addrs]) -> Vec<Addr> {
     let given = || values.iter().flat_map(|addrs| &addrs.given);
-    let is_ipv6 = |addr: &Addr| matches!(HostPort::parse(addr), Ok(HostPort::Socket(socket)) if socket.is_ipv6());
     // An operator who names an IPv6 listener has chosen what to open, and an added one could take its port.
     if given().any(is_ipv6) {
         return given().cloned().collect();

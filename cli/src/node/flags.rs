@@ -129,6 +129,11 @@ struct KeyFlags {
 }
 
 impl Args {
+    /// Returns the port that `--listen` opens in IPv6 only because the machine has no IPv4 uplink.
+    pub(super) fn guessed_ipv6_port(&self) -> Option<u16> {
+        defaults::guessed_ipv6_port(&self.key_flags.listen)
+    }
+
     /// Returns the sources of the configuration, and the names of the options that set a key.
     fn sources(self, log: Option<LevelFilter>) -> (Sources, FlagNames) {
         self.config.sources(self.key_flags.flags(log))

@@ -2,7 +2,8 @@
 //!
 //! For an unspecified address it advertises all addresses of that family: on a machine with two networks, the
 //! default route often leads to neither of the other nodes. A record has room for seven, so the listeners take
-//! turns. This module orders the addresses by what the machine shows, and `evidence` by what members use.
+//! turns. This module orders the addresses by what the machine shows. What members use (`evidence`) only decides
+//! which of them get room, since programs take the first address for the host of a member.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,8 +23,13 @@ use super::interfaces::InterfaceAddress;
 /// not have room for all. So each bound address has its turn: the best address of each comes
 /// first, then the second of each.
 pub(crate) fn advertised(bound: &[Addr], usable: &[IpAddr]) -> Vec<Addr> {
+    fitting(candidates(bound, usable))
+}
+
+/// Returns those of the addresses for which a record has room, if the earlier ones get it first.
+pub(crate) fn fitting(addrs: Vec<Addr>) -> Vec<Addr> {
     let mut chosen = Vec::new();
-    for addr in candidates(bound, usable) {
+    for addr in addrs {
         chosen.push(addr);
         if !fits(&chosen) {
             chosen.pop();
@@ -113,6 +119,12 @@ pub fn has_only_ipv6() -> bool {
 #[doc(hidden)] // For the program, as above.
 pub fn has_only_ipv6_uplinks() -> bool {
     are_ipv6(&external(&super::interfaces::read().unwrap_or_default()))
+}
+
+/// Whether other machines may reach this one over IPv4.
+#[doc(hidden)] // For the program, as above.
+pub fn has_ipv4_uplink() -> bool {
+    external(&super::interfaces::read().unwrap_or_default()).iter().any(IpAddr::is_ipv4)
 }
 
 /// Whether there are addresses, and all are IPv6.

@@ -1,6 +1,9 @@
 //! What a node advertises of itself.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    slice,
+};
 
 use bytes::Bytes;
 use rumormill_endpoint::Features;
@@ -9,7 +12,7 @@ use rumormill_gossip::{
 };
 use rumormill_transport_api::{Addr, HostPort};
 
-use super::advertise::{advertised, candidates, unspecified};
+use super::advertise::{advertised, candidates, fitting, unspecified};
 use crate::config::Config;
 
 /// The addresses at which a node and its broker listen, as bound.
@@ -33,7 +36,7 @@ pub(crate) struct OwnProfile {
 pub(crate) struct MachineIps {
     /// All of them, the most promising first.
     pub(crate) usable: Vec<IpAddr>,
-    /// Those that come first for members. The clients of a broker may be in another network.
+    /// Those that members use, which get room in the record before others.
     pub(crate) preferred: Vec<IpAddr>,
 }
 
@@ -43,23 +46,19 @@ impl MachineIps {
         Self { usable, preferred: Vec::new() }
     }
 
-    /// Of a transport that listens in both IP versions, puts the version last that members do not prefer. Other
-    /// listeners keep their order, which is the operator's preference among transports.
-    fn sort_listeners(&self, bound: &[Addr]) -> Vec<Addr> {
-        let is_preferred =
-            |addr: &Addr| Some(unspecified(addr)?.is_ipv4() == self.preferred.first()?.is_ipv4());
-        let mut sorted = bound.to_vec();
-        sorted.sort_by_key(|addr| {
-            let mut twins = bound.iter().filter(|other| other.scheme() == addr.scheme());
-            is_preferred(addr) == Some(false) && twins.any(|twin| is_preferred(twin) == Some(true))
-        });
-        sorted
-    }
-
-    fn for_members(&self) -> Vec<IpAddr> {
+    /// Returns the addresses of these listeners in the order in which they get room: the first address of each
+    /// listener, which must not depend on the members, then the preferred ones, and then the rest.
+    fn by_priority(&self, bound: &[Addr]) -> Vec<Addr> {
         debug_assert!(self.preferred.iter().all(|ip| self.usable.contains(ip)));
-        let others = self.usable.iter().filter(|ip| !self.preferred.contains(ip));
-        self.preferred.iter().chain(others).copied().collect()
+        let first_of = |addr| candidates(slice::from_ref(addr), &self.usable).into_iter().next();
+        let first: Vec<_> = bound.iter().filter_map(first_of).collect();
+        let is_preferred = |addr: &Addr| match HostPort::parse(addr) {
+            Ok(HostPort::Socket(socket)) => self.preferred.contains(&socket.ip()),
+            _ => false,
+        };
+        let mut addrs = candidates(bound, &self.usable);
+        addrs.sort_by_key(|addr| (!first.contains(addr)).then(|| !is_preferred(addr)));
+        addrs
     }
 }
 
@@ -88,7 +87,7 @@ impl OwnProfile {
         if self.has_logged_omitted || !config.advertise.is_empty() {
             return;
         }
-        let mut omitted = candidates(bound, &self.ips.for_members());
+        let mut omitted = candidates(bound, &self.ips.usable);
         omitted
             .retain(|addr| pack(addr).is_some_and(|addr| !self.profile.addresses.contains(&addr)));
         if let Some(first) = omitted.first() {
@@ -124,7 +123,7 @@ impl Bound<'_> {
 pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineIps) -> Vec<Bytes> {
     let (mut own, needed): (Vec<_>, _) = match &*config.advertise {
         [] => {
-            let addrs = advertised(&ips.sort_listeners(bound.node), &ips.for_members());
+            let addrs = fitting(ips.by_priority(bound.node));
             (addrs.iter().filter_map(pack).collect(), bound.node.len())
         }
         configured => (
@@ -144,9 +143,13 @@ pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineI
     while needed.max(MIN_OWN_ADDRESSES) < own.len() && !fits(&own, &entries) {
         own.pop();
     }
+    if config.advertise.is_empty() {
+        let order: Vec<_> = candidates(bound.node, &ips.usable).iter().filter_map(pack).collect();
+        own.sort_by_key(|addr| order.iter().position(|other| other == addr));
+    }
     let without_paths: Vec<_> = own.iter().filter_map(|it| without_path(config, it)).collect();
     for entry in entries.into_iter().chain(without_paths) {
-        if fits(&own, std::slice::from_ref(&entry)) {
+        if fits(&own, slice::from_ref(&entry)) {
             own.push(entry);
         }
     }
@@ -175,7 +178,7 @@ fn announced(bound: &Addr, advertise: &[Addr], usable_ips: &[IpAddr]) -> Option<
         Some(host_port) if unspecified(bound).is_some() => {
             bound.for_peers().with_host(&host_port).ok()
         }
-        _ => advertised(std::slice::from_ref(bound), usable_ips).into_iter().next(),
+        _ => advertised(slice::from_ref(bound), usable_ips).into_iter().next(),
     }
 }
 
@@ -208,15 +211,22 @@ mod tests {
     }
 
     #[test]
-    fn the_preferred_address_comes_first_for_members_and_not_for_the_broker() {
+    fn a_preferred_address_gets_room_and_changes_no_order() {
         let config = Config::preset("c", Admission::Open, Preset::Lan);
-        let node = ["tcp://0.0.0.0:1", "tcp://[::]:1"].map(|addr| addr.parse().unwrap());
+        let node = ["tcp://0.0.0.0:1", "udp://0.0.0.0:1"].map(|addr| addr.parse().unwrap());
         let bound = Bound { node: &node, broker: &["tcp://0.0.0.0:2".parse().unwrap()] };
-        let usable = ["10.0.0.1", "10.0.0.2", "fd00::1"].map(|ip| ip.parse().unwrap());
-        for ip in usable {
-            let ips = MachineIps { usable: usable.into(), preferred: vec![ip] };
+        let ip = |last: &u8| IpAddr::from([10, 0, 0, *last]);
+        for (preferred, expected) in [
+            (&[][..], [1, 1, 2, 2, 3, 3]),
+            (&[3], [1, 1, 2, 2, 3, 3]),
+            (&[5], [1, 1, 2, 2, 5, 5]),
+            (&[3, 4, 5], [1, 1, 3, 3, 4, 4]),
+        ] {
+            let usable = [1, 2, 3, 4, 5].iter().map(ip).collect();
+            let ips = MachineIps { usable, preferred: preferred.iter().map(ip).collect() };
             let own = OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap();
-            assert_eq!(own.addresses()[0].rest(), SocketAddr::new(ip, 1).to_string());
+            let found: Vec<_> = own.addresses().iter().map(|addr| addr.rest().to_owned()).collect();
+            assert_eq!(found, expected.map(|last| format!("10.0.0.{last}:1")), "{preferred:?}");
             assert_eq!(own.broker_addresses()[0].rest(), "10.0.0.1:2");
         }
     }

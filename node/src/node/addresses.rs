@@ -162,8 +162,8 @@ async fn follow_addresses(
         is_offline = usable.is_empty() && node.has_usable_ips().await;
         if !is_offline {
             let in_use = node.0.endpoint.ips_with_members(&usable);
-            evidence.update(&usable, &in_use, &node.0.advertised.borrow(), Instant::now());
-            node.use_ips(MachineIps { usable, preferred: evidence.preferred(&addresses) }).await;
+            evidence.update(&usable, &in_use, Instant::now());
+            node.use_ips(MachineIps { usable, preferred: evidence.preferred() }).await;
         } else if !was_offline {
             warn!("this machine has lost its network");
         }
