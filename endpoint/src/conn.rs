@@ -196,6 +196,7 @@ impl Conn<'_> {
         if let Some(addr) = link.route() {
             peer.with_routes(|routes| routes.set_answered(addr, true));
         }
+        peer.with_routes(|routes| routes.on_transport_worked(link.addr().scheme()));
         match peer.offer(role, link) {
             Ok(before) => {
                 let replaced = before.as_ref().map(|before| before.remote());

@@ -258,6 +258,9 @@ impl EndpointInner {
     fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &Error) {
         self.count_failed_dial(addr, error);
         let problem = dial_problem(error);
+        if !matches!(error, Error::Busy { .. }) {
+            peer.on_dial_failed(addr, &problem);
+        }
         // A reached limit of conns says nothing about the route, and a lost probe is noted already.
         if !matches!(error, Error::Busy { .. }) && !error.is_probe_lost() {
             if peer.id.is_main()

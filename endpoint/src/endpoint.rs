@@ -63,6 +63,7 @@ use crate::{
         conns::ConnRole,
         status::{PeerStatus, problem},
         unsent::GiveUp,
+        verdict::RouteVerdict,
     },
     pool::Pool,
     stats::{Dropped, EndpointCounters, Snapshot},
@@ -446,6 +447,13 @@ impl Endpoint {
     /// Returns how a peer is reached now; `None` if it is not known.
     pub fn peer_status(&self, node: NodeId) -> Option<PeerStatus> {
         self.inner.live_peer(node).map(|peer| peer.status())
+    }
+
+    /// Returns which transports carry the traffic to a peer, and which have failed; `None` if it is not known.
+    ///
+    /// Unlike [`peer_status`](Self::peer_status), this leaves out the failures of a restart or a short outage.
+    pub fn route_verdict(&self, node: NodeId) -> Option<RouteVerdict> {
+        self.inner.live_peer(node).map(|peer| peer.verdict(Instant::now()))
     }
 
     /// Returns why conns were refused, the latest first. Peers can choose the ids that they claim, so

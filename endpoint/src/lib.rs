@@ -129,7 +129,11 @@ pub use inbox::{
 };
 #[doc(hidden)]
 pub use peer::Presence;
-pub use peer::{outbox::QueueLimits, status::PeerStatus};
+pub use peer::{
+    outbox::QueueLimits,
+    status::PeerStatus,
+    verdict::{FailedTransport, RouteFault, RouteVerdict},
+};
 pub use pool::{Pool, PooledConn};
 #[doc(hidden)]
 pub use restraint::Restraint;

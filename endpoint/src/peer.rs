@@ -18,6 +18,7 @@ pub(crate) mod session;
 pub(crate) mod status;
 mod transfers;
 pub(crate) mod unsent;
+pub(crate) mod verdict;
 pub(crate) mod watch;
 
 use std::{

@@ -3,6 +3,7 @@
 
 mod node;
 mod transports;
+mod verdicts;
 
 mod blocked;
 mod closed;

@@ -30,9 +30,13 @@ impl Endpoint {
     /// by id. Among many peers this costs far less than the status of each.
     pub fn troubled_peers(&self) -> Vec<PeerInfo> {
         let mut peers = self.inner.peers();
+        let now = Instant::now();
         peers.retain(|peer| {
             peer.with_conns(|conns| conns.links().any(|link| link.scope() == Scope::Relayed))
-                || !peer.with_routes(|routes| routes.may_all_work())
+                || peer.with_routes(|routes| {
+                    !routes.may_all_work()
+                        || routes.any(|health| health.lasting_fault(now).is_some())
+                })
         });
         peers.iter().map(|peer| PeerInfo::of(peer)).collect()
     }

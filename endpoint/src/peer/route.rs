@@ -3,9 +3,11 @@
 //! Advertised addresses are added to the configured ones, and replace only earlier advertised ones.
 //! Otherwise a record with an address that is not allowed would remove a trusted one.
 
+pub(crate) mod failing;
 pub(crate) mod health;
 pub(crate) mod long_losses;
 pub(crate) mod stall_warning;
+mod transports;
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -16,6 +16,7 @@ use rumormill_transport_api::{Delivery, PathFault, backoff_delay};
 use tokio::time::Instant;
 
 use super::{
+    failing::Failing,
     long_losses::{LongLosses, MAX_SHORT_LEN, Stuck},
     stall_warning::StallWarning,
 };
@@ -42,6 +43,7 @@ pub(crate) struct RouteHealth {
     long_losses: LongLosses,
     has_warned_of_mtu: bool,
     pub(crate) stall_warning: StallWarning,
+    pub(crate) failing: Failing,
 }
 
 /// How a route is dialled.
@@ -124,6 +126,7 @@ impl RouteHealth {
         self.state = State::Working;
         self.has_worked = true;
         self.failures = 0;
+        self.failing.clear();
         self.down_until = None;
     }
 
@@ -253,6 +256,7 @@ impl RouteHealth {
 
     /// Notes that the peer is back. It was away when the route failed.
     pub(super) fn on_peer_returned(&mut self) {
+        self.failing.clear();
         self.overdue_at = None;
         if matches!(self.state, State::Failed(Failure::Conn | Failure::Dial | Failure::Race, _)) {
             self.state = State::Untested;
@@ -294,6 +298,13 @@ impl RouteHealth {
             State::Failed(_, problem) => Some(problem),
             State::Untested | State::Working => None,
         }
+    }
+
+    /// Returns why the route has carried nothing for a while, although the peer runs.
+    pub(crate) fn lasting_fault(&self, now: Instant) -> Option<&str> {
+        // No dial fails while a route is avoided.
+        let keeps_stalling = self.is_avoided(now) && self.stall_warning.has_warned();
+        self.failing.lasting(now).or(keeps_stalling.then_some("its connections keep stalling"))
     }
 
     /// Whether the back-off after its last failure is over.

@@ -52,6 +52,10 @@ impl Outages {
 }
 
 impl StallWarning {
+    pub(crate) fn has_warned(&self) -> bool {
+        self.has_warned
+    }
+
     /// Notes the stall of a conn that was opened at this time. Returns whether to warn, since the fault repeats.
     pub(crate) fn on_stalled(&mut self, opened: Instant, is_isolated: bool, now: Instant) -> bool {
         if self.last.is_some_and(|last| now - last >= STALL_TIMEOUT) {
