@@ -1,4 +1,4 @@
-//! Warns of live members that this node cannot reach, or only by datagrams, and of addresses that it does
+//! Warns of live members that this node cannot reach, or only by a fallback or a relay, and of addresses that it does
 //! not dial.
 //!
 //! Each is reported once. One cause often affects many members, so the first of them gets a warning, and the
@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rumormill_endpoint::{DialDenied, PeerInfo};
+use rumormill_endpoint::{DialDenied, PeerInfo, RouteFault};
 use rumormill_transport_api::{Addr, EventLimiter, NodeId, Rate, excerpt};
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -23,7 +23,7 @@ use crate::{
 pub(super) struct Reachability {
     /// The addresses of each member that are not dialled.
     excluded: BTreeMap<NodeId, Vec<Addr>>,
-    /// The live members to which no address leads, or none for streams.
+    /// The live members to which no address leads, or not all transports.
     unreached: BTreeMap<(NodeId, Loss), Unreached>,
     excluded_lines: EventLimiter,
     unreached_lines: BTreeMap<(Change, Loss), EventLimiter>,
@@ -44,8 +44,10 @@ type Failures = Vec<(Addr, Box<str>)>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Loss {
     All,
-    /// Probes pass as datagrams, so the member looks healthy, but no stream leads to it.
-    Streams,
+    /// Another transport carries the traffic, so the member looks healthy.
+    Transport,
+    /// Another member relays the traffic.
+    Direct,
 }
 
 /// A change that a member's warnings are about.
@@ -139,7 +141,7 @@ impl Driver {
             }
             self.check_loss((peer.node, Loss::All), failures, now);
             if !is_lost {
-                self.check_streams(peer.node, now);
+                self.check_verdict(peer.node, now);
             }
         }
         let relayed_bytes = self.relay.relayed_bytes();
@@ -160,15 +162,18 @@ impl Driver {
         }
     }
 
-    fn check_streams(&mut self, node: NodeId, now: Time) {
-        let is_live = self.swim.member(node).is_some_and(|member| member.status().is_live());
-        let status = is_live.then(|| self.endpoint.peer_status(node)).flatten();
-        let failures = status.filter(|status| status.lacks_streams).map(|status| status.failures);
-        if failures.is_some() && !self.reachability.unreached.contains_key(&(node, Loss::Streams)) {
-            // The last dials may be from a time when the member was down. This message causes new ones.
-            self.send(node, Via::Anew, encode_body(&Body::Gossip).freeze(), None);
+    fn check_verdict(&mut self, node: NodeId, now: Time) {
+        let Some(verdict) = self.endpoint.route_verdict(node) else { return };
+        for (loss, fault) in
+            [(Loss::Transport, RouteFault::Fallback), (Loss::Direct, RouteFault::Relayed)]
+        {
+            let is_lost = verdict.fault == Some(fault);
+            // Otherwise a member whose conns come and go would be reported each time.
+            if is_lost || verdict.is_clear() {
+                let failed = verdict.failed.iter().map(|it| (it.addr.clone(), it.reason.clone()));
+                self.check_loss((node, loss), is_lost.then(|| failed.collect()), now);
+            }
         }
-        self.check_loss((node, Loss::Streams), failures, now);
     }
 
     fn check_loss(&mut self, key: (NodeId, Loss), failures: Option<Failures>, now: Time) {
@@ -211,7 +216,9 @@ impl Driver {
         let name = self.swim.member(node).map(|member| excerpt(&member.record().name));
         let name = name.unwrap_or_default();
         let why = |(addr, why): &(Addr, Box<str>)| format!("{addr}: {why}");
+        let verdict = self.endpoint.route_verdict(node).unwrap_or_default();
         let mut why = match failures {
+            [] if loss == Loss::Direct => "no dial has reached it".into(),
             [] => "it advertises no address".into(),
             _ => failures.iter().map(why).collect::<Vec<_>>().join("; "),
         };
@@ -224,15 +231,26 @@ impl Driver {
                 %node, name, why, unreported,
                 "a member is alive, but this node cannot reach it"
             ),
-            (Change::Lost, Loss::Streams) => warn!(
+            (Change::Lost, Loss::Transport) if verdict.lacks_streams => warn!(
                 %node, name, why, unreported,
                 "only datagrams reach a member, which is slower and carries no transfer; check the firewall for its other addresses"
+            ),
+            (Change::Lost, Loss::Transport) => warn!(
+                %node, name, why, unreported,
+                "a transport to a member has failed, and another one carries its traffic; check the firewall for that address"
+            ),
+            (Change::Lost, Loss::Direct) => warn!(
+                %node, name, why, relay = verdict.relay.map(tracing::field::display), unreported,
+                "a member is reached only through a relay; check the firewall between the two, and its advertise"
             ),
             (Change::Found, Loss::All) => {
                 warn!(%node, name, unreported, "this node can reach the member again");
             }
-            (Change::Found, Loss::Streams) => {
-                warn!(%node, name, unreported, "streams reach the member again");
+            (Change::Found, Loss::Transport) => {
+                warn!(%node, name, unreported, "the member needs no fallback any more");
+            }
+            (Change::Found, Loss::Direct) => {
+                warn!(%node, name, unreported, "the member needs no relay any more");
             }
         }
     }
@@ -263,10 +281,12 @@ impl Reachability {
             return known.filter(|known| is_live && known.is_told).map(|_| Change::Found);
         }
         let known = self.unreached.entry(key).or_insert(Unreached { since: now, is_told: false });
+        // The verdict of the endpoint has only such losses.
+        let has_lasted = key.1 != Loss::All;
         // A suspected member may have failed; that is no matter of routes.
         let is_due = status == Some(MemberStatus::Alive)
             && !known.is_told
-            && now.since(known.since) >= UNREACHED_TIMEOUT;
+            && (has_lasted || now.since(known.since) >= UNREACHED_TIMEOUT);
         known.is_told |= is_due;
         is_due.then_some(Change::Lost)
     }
@@ -281,7 +301,8 @@ impl Reachability {
             let Some(count) = lines.sum_up(now) else { continue };
             match kind {
                 (Change::Lost, Loss::All) => warn!(count, "more members have become unreachable"),
-                (Change::Lost, Loss::Streams) => warn!(count, "more members get only datagrams"),
+                (Change::Lost, Loss::Transport) => warn!(count, "more members are on a fallback"),
+                (Change::Lost, Loss::Direct) => warn!(count, "more members need a relay"),
                 (Change::Found, _) => warn!(count, "more members are reached again"),
             }
         }
