@@ -96,6 +96,8 @@ impl Features {
     pub const NO_PLAIN_FRAMES: Self = Self(1 << 24);
     /// Acks of datagrams name ranges of frames, so thousands of single packets can be in flight.
     pub const ACK_RANGES: Self = Self(1 << 25);
+    /// A listener echoes probes during the handshake of datagrams.
+    pub const DATAGRAM_PROBES: Self = Self(1 << 26);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN
         .difference(Self::IS_CLIENT.union(Self::IS_DEGRADED).union(Self::NO_PLAIN_FRAMES));
@@ -192,6 +194,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::REWINDS, "rewinds"),
     (Features::NO_PLAIN_FRAMES, "no-plain-frames"),
     (Features::ACK_RANGES, "ack-ranges"),
+    (Features::DATAGRAM_PROBES, "datagram-probes"),
 ];
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ pub(crate) mod offer;
 pub(crate) mod path_probe;
 pub mod refusal_message;
 mod responder;
+pub(crate) mod trial;
 
 use std::sync::Arc;
 

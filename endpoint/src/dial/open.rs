@@ -1,8 +1,8 @@
 //! Opens a conn of a transport whose listener or socket may be busy.
 
 use rumormill_transport_api::{
-    Addr, AnyConn, AnyTransport, Delivery, End, Error, Listener, PathFault, Target, Transport,
-    backoff_delay,
+    Addr, AnyConn, AnyTransport, Delivery, End, Error, HostPort, Listener, PathFault, Target,
+    Transport, backoff_delay,
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -42,6 +42,23 @@ pub(crate) async fn open_conn(
             dialled => return dialled,
         }
     }
+}
+
+/// Dials `target` from a new source port, as far as the transport can. A firewall may keep old flows alone.
+pub(crate) async fn open_new_flow(
+    transport: &AnyTransport,
+    target: &Target,
+) -> Result<AnyConn, Error> {
+    let caps = transport.caps();
+    let is_ip = matches!(HostPort::parse(&target.addr), Ok(HostPort::Socket(_)));
+    if is_ip
+        && caps.end == End::None
+        && !caps.local_only
+        && let Some(conn) = dial_from_new_socket(transport, target.clone()).await
+    {
+        return Ok(conn);
+    }
+    open_conn(transport, target, Some(PathFault::Stalled)).await
 }
 
 /// A socket has one conn for each remote address, so a further one needs its own. It outlives its listener.

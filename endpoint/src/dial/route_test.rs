@@ -1,31 +1,37 @@
-//! Tests one route for an operator: the dial, the handshake, a short probe and a long one.
+//! Tests routes for an operator, and leaves the conns in use alone.
 //!
-//! A peer has one conn for each role, and takes a new one for the successor of the old. So the test uses an open
-//! conn if there is one, and otherwise leaves its own in use until a better route is restored. Peers of all
-//! versions ack a probe without reading its contents.
+//! An open conn can outlive a rule of a firewall, or work around a wrong MTU. So each test dials anew, and runs a
+//! [trial](crate::handshake::trial). An open conn is only probed for what no trial can show: a peer that cannot be
+//! dialled, and the large packets of an older one. Peers of all versions ack such a probe without reading it.
 
 use std::{sync::Arc, time::Duration};
 
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{Addr, NodeId, task::BoxFuture};
-use tokio::time::{Instant, sleep_until, timeout};
+use rumormill_transport_api::{Addr, Delivery, NodeId, Target, task::BoxFuture};
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::debug;
 
 use crate::{
-    conn::{
-        link::{Link, MAX_NETWORK_DELAY},
-        run_connection,
+    conn::link::Link,
+    dial::{
+        open::open_new_flow,
+        race::{ATTEMPT_DELAY, Race},
     },
     endpoint::{
         Endpoint,
         error::{DROPS_LONG, Error},
         inner::EndpointInner,
     },
-    frame::{HEAD, Lane, PAYLOAD_HEAD},
-    peer::{Peer, conns::ConnRole, status::dial_problem},
+    frame::{HEAD, PAYLOAD_HEAD},
+    handshake::{
+        conn::HandshakeConn,
+        trial::{self, Trial},
+    },
+    peer::status::dial_problem,
 };
 
 /// How far the test of a route has come.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 #[doc(hidden)]
 pub struct RouteReport {
@@ -33,182 +39,209 @@ pub struct RouteReport {
     pub connects: bool,
     /// The node there, if both sides admit each other.
     pub node: Option<NodeId>,
-    /// The time until a short probe had its ack.
+    /// The shortest time from a probe to its reply.
     pub round_trip: Option<Duration>,
-    /// Whether a long probe had its ack; `None` if none was sent.
+    /// Whether a long probe had its reply; `None` if none was sent.
     pub carries_long: Option<bool>,
+    /// The share of small probes without a reply; `None` if the transport hides losses, or the peer is too old.
+    pub loss: Option<f64>,
     /// Why the test has failed, if it has.
     pub problem: Option<Box<str>>,
 }
 
-/// The conn that is tested. No better route replaces it meanwhile.
-struct TestedConn<'a> {
-    endpoint: &'a Arc<EndpointInner>,
-    peer: Arc<Peer>,
-    link: Arc<Link>,
-    role: ConnRole,
-    /// The contents of a probe that fills a packet, or several of a stream.
-    long_padding: usize,
-    holds_restoring: bool,
-}
-
-/// The conn has ended or was replaced right after its probe was requested, which says nothing about its route.
-struct Interrupted;
-
+#[doc(hidden)]
 impl Endpoint {
     /// Tests the route to an address. With a `member`, that is the node which has to answer, and a new address is
     /// subject to [`Config::reach`](crate::Config::reach). Cancel-safe.
-    #[doc(hidden)]
     pub fn test_route<'a>(
         &'a self,
         addr: &'a Addr,
         member: Option<NodeId>,
     ) -> BoxFuture<'a, RouteReport> {
+        Box::pin(self.inner.test_route(addr, member))
+    }
+
+    /// Tests all addresses at once, as [`test_route`](Self::test_route) does. Cancel-safe.
+    pub fn test_routes<'a>(
+        &'a self,
+        addrs: &'a [Addr],
+        member: NodeId,
+    ) -> BoxFuture<'a, Vec<RouteReport>> {
+        Box::pin(all_in_order(
+            addrs.iter().map(move |addr| self.test_route(addr, Some(member))).collect(),
+        ))
+    }
+
+    /// Tests each transport that a member advertises and this node would dial. Returns the best address of each
+    /// with its report. Cancel-safe.
+    pub fn test_transports(&self, member: NodeId) -> BoxFuture<'_, Vec<(Addr, RouteReport)>> {
         Box::pin(async move {
-            let mut report = RouteReport::default();
-            if self.inner.try_test(addr, member, &mut report).await.is_ok() {
-                return report;
+            let Some(peer) = self.inner.peer(member) else { return Vec::new() };
+            let mut transports = peer.with_routes(|routes| routes.to_test(Instant::now()));
+            // The dial of some addresses starts a program.
+            transports
+                .retain(|addrs| addrs.iter().all(|addr| !self.inner.reached_at(addr).is_empty()));
+            all_in_order(
+                transports.iter().map(|addrs| self.inner.test_any(addrs, member)).collect(),
+            )
+            .await
+        })
+    }
+
+    /// Tests the best open conn to a member, which may be relayed or dialled by the member. Cancel-safe.
+    pub fn test_open_conn(&self, member: NodeId) -> BoxFuture<'_, Option<(Addr, RouteReport)>> {
+        Box::pin(async move {
+            let link = self.inner.links_to(member).into_iter().min_by_key(|link| link.scope())?;
+            let mut report =
+                RouteReport { connects: true, node: Some(member), ..RouteReport::default() };
+            report.round_trip = self.inner.measure(&link, 0).await;
+            if report.round_trip.is_some() {
+                report.set_carries_long(Some(self.inner.carries_long(&link).await));
+            } else {
+                report.problem = Some("the connection is open, but nothing is acked on it".into());
             }
-            // A conn that the peer has just dialled has precedence for so long.
-            sleep_until(Instant::now() + MAX_NETWORK_DELAY).await;
-            report = RouteReport::default();
-            if self.inner.try_test(addr, member, &mut report).await.is_err() {
-                report.problem =
-                    Some("the connection was closed during the test; try again".into());
-            }
-            report
+            Some((link.remote().clone(), report))
         })
     }
 }
 
-impl EndpointInner {
-    async fn try_test(
-        self: &Arc<Self>,
-        addr: &Addr,
-        member: Option<NodeId>,
-        report: &mut RouteReport,
-    ) -> Result<(), Interrupted> {
-        let Some(conn) = self.conn_to_test(addr, member, report).await else { return Ok(()) };
-        report.connects = true;
-        report.node = Some(conn.peer.node());
-        report.round_trip = conn.measure(0).await?;
-        if report.round_trip.is_none() {
-            report.problem = Some("the connection is open, but nothing is acked on it".into());
-            return Ok(());
-        }
-        let carries_long = conn.measure(conn.long_padding).await?.is_some();
-        report.carries_long = Some(carries_long);
-        if !carries_long {
-            report.problem = Some(DROPS_LONG.into());
-        }
-        Ok(())
+impl RouteReport {
+    fn failed(error: &Error) -> Self {
+        let has_answered =
+            matches!(error, Error::Denied { .. } | Error::NoPeer { .. } | Error::Refused { .. });
+        let connects = has_answered && !error.is_no_listener();
+        Self { connects, problem: Some(dial_problem(error)), ..Self::default() }
     }
 
-    /// Returns an open conn to the address, or dials one. Reports why there is none.
-    async fn conn_to_test(
-        self: &Arc<Self>,
-        addr: &Addr,
-        member: Option<NodeId>,
-        report: &mut RouteReport,
-    ) -> Option<TestedConn<'_>> {
-        let peer = member.and_then(|node| self.peer(node));
-        if let Some(conn) = peer.as_ref().and_then(|peer| self.open_conn_to(peer, addr)) {
-            return Some(conn);
-        }
-        let is_route = peer.as_ref().is_some_and(|peer| peer.routes().contains(addr));
-        if member.is_some()
-            && !is_route
-            && let Err(denied) = self.may_dial(addr)
-        {
-            report.problem = Some(denied.to_string().into());
-            return None;
-        }
-        let established = match self.connect(addr, peer.as_ref(), Lane::Urgent).await {
-            Ok(established) => established,
-            Err(error) => {
-                report.connects = !error.is_no_listener()
-                    && matches!(
-                        error,
-                        Error::Denied { .. } | Error::NoPeer { .. } | Error::Refused { .. }
-                    );
-                report.problem = Some(dial_problem(&error));
-                return None;
-            }
-        };
-        let caps = established.info.caps;
-        established.peer.with_routes(|routes| routes.on_success(addr, caps));
-        let link = established.link(Some(addr.clone().without_options()));
-        let role = ConnRole::of_conn(caps.delivery, Lane::Urgent);
-        let conn = TestedConn::new(self, established.peer.clone(), link.clone(), role);
-        let endpoint = self.clone();
-        self.tasks.spawn(async move {
-            run_connection(&endpoint, &link, Lane::Urgent, established).await
-        });
-        Some(conn)
-    }
-
-    fn open_conn_to(self: &Arc<Self>, peer: &Arc<Peer>, addr: &Addr) -> Option<TestedConn<'_>> {
-        let (role, link) = peer.with_conns(|conns| {
-            let to_addr =
-                |role| Some((role, conns.link(role).filter(|it| it.leads_to(addr))?.clone()));
-            ConnRole::ALL.into_iter().find_map(to_addr)
-        })?;
-        Some(TestedConn::new(self, peer.clone(), link, role))
+    fn set_carries_long(&mut self, carries_long: Option<bool>) {
+        self.carries_long = carries_long;
+        self.problem = (carries_long == Some(false)).then(|| DROPS_LONG.into());
     }
 }
 
-impl<'a> TestedConn<'a> {
-    fn new(
-        endpoint: &'a Arc<EndpointInner>,
-        peer: Arc<Peer>,
-        link: Arc<Link>,
-        role: ConnRole,
-    ) -> Self {
-        let long_padding =
-            link.max_packet().min(MAX_PROBE).saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
-        let holds_restoring = peer.with_conns(|conns| conns.begin_restoring(role));
-        Self { endpoint, peer, link, role, long_padding, holds_restoring }
+impl EndpointInner {
+    async fn test_route(&self, addr: &Addr, member: Option<NodeId>) -> RouteReport {
+        let is_route = |node| self.peer(node).is_some_and(|peer| peer.routes().contains(addr));
+        if member.is_some_and(|node| !is_route(node))
+            && let Err(denied) = self.may_dial(addr)
+        {
+            return RouteReport {
+                problem: Some(denied.to_string().into()),
+                ..RouteReport::default()
+            };
+        }
+        let mut trial = self.run_trial(addr, member).await;
+        // A few lost packets or a pause of the peer look like a firewall or a wrong MTU.
+        if matches!(trial, Err(Error::Timeout { .. }) | Ok(Trial { carries_long: Some(false), .. }))
+        {
+            debug!(%addr, ?trial, "the test of a route is repeated");
+            trial = self.run_trial(addr, member).await;
+        }
+        let Trial { node, round_trip, mut carries_long, loss } = match trial {
+            Ok(trial) => trial,
+            Err(error) => return RouteReport::failed(&error),
+        };
+        let is_of_route = |link: &Arc<Link>| link.addr().scheme() == addr.scheme();
+        if carries_long.is_none()
+            && let Some(link) = self.links_to(node).into_iter().find(is_of_route)
+        {
+            debug!(%addr, "the peer echoes no probe in a handshake, so an open conn is probed");
+            carries_long = Some(self.carries_long(&link).await);
+        }
+        let round_trip = Some(round_trip);
+        let mut report = RouteReport {
+            connects: true,
+            node: Some(node),
+            round_trip,
+            loss,
+            ..RouteReport::default()
+        };
+        report.set_carries_long(carries_long);
+        report
     }
 
-    /// Returns the time until a probe had its ack; `None` if none came.
-    async fn measure(&self, padding: usize) -> Result<Option<Duration>, Interrupted> {
+    /// Tests the addresses of one transport, each with a head start, until one leads to the member. If none does,
+    /// returns the first one.
+    async fn test_any(&self, addrs: &[Addr], member: NodeId) -> (Addr, RouteReport) {
+        let mut race = Race::new();
+        let mut waiting = addrs.iter();
+        let mut first = RouteReport::default();
+        loop {
+            match waiting.next() {
+                Some(addr) => race.start(addr, self.test_route(addr, Some(member))),
+                None if race.is_empty() => return (addrs[0].clone(), first),
+                None => (),
+            }
+            let next_start = (waiting.len() > 0).then(|| Instant::now() + ATTEMPT_DELAY);
+            match race.next_ended(next_start).await {
+                Some((addr, report)) if report.node.is_some() => return (addr.clone(), report),
+                Some((addr, report)) if *addr == addrs[0] => first = report,
+                Some(_) | None => (),
+            }
+        }
+    }
+
+    async fn run_trial(&self, addr: &Addr, member: Option<NodeId>) -> Result<Trial, Error> {
+        let transport = self.transport(addr)?;
+        let after = self.config.timeouts.dial;
+        let deadline = Instant::now() + after;
+        let dialled =
+            timeout_at(deadline, open_new_flow(&transport, &Target::new(addr.clone()))).await;
+        let conn = dialled.map_err(|_| Error::Timeout { addr: addr.clone(), after })??;
+        trial::run(HandshakeConn::new(self, conn), addr, member, deadline).await
+    }
+
+    fn links_to(&self, node: NodeId) -> Vec<Arc<Link>> {
+        let peer = self.peer(node);
+        peer.map_or_else(Vec::new, |peer| peer.with_conns(|conns| conns.links().cloned().collect()))
+    }
+
+    /// Whether a probe that fills a packet, or several of a stream, is acked on an open conn.
+    async fn carries_long(&self, link: &Link) -> bool {
+        let len = link.max_packet().min(MAX_PROBE);
+        self.measure(link, len.saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN)).await.is_some()
+    }
+
+    /// Returns the time until a probe on an open conn had its ack; `None` if none came.
+    async fn measure(&self, link: &Link, padding: usize) -> Option<Duration> {
         let send = || {
-            let round_trip = self.link.lock().sent_frames.measure(padding);
-            self.link.wake();
+            let round_trip = link.lock().sent_frames.measure(padding);
+            link.wake();
             round_trip
         };
-        let wait = self.endpoint.config.timeouts.read / ROUNDS;
+        let wait = self.config.timeouts.read / ROUNDS;
         let mut round_trip = send();
         for round in 1..=ROUNDS {
             match timeout(wait, &mut round_trip).await {
-                Ok(Ok(round_trip)) => return Ok(Some(round_trip)),
-                // Another test uses the conn.
-                Ok(Err(_)) => return Err(Interrupted),
-                // Later, it may have been closed for the missing ack.
-                Err(_) if round == 1 && !self.is_in_use() => return Err(Interrupted),
-                Err(_) if round < ROUNDS && self.role == ConnRole::Packets => round_trip = send(),
+                Ok(Ok(round_trip)) => return Some(round_trip),
+                // The probe of another test has replaced this one, and needs its time.
+                Ok(Err(_)) => {
+                    super::connector::wait(wait).await;
+                    round_trip = send();
+                }
+                Err(_) if round < ROUNDS && link.delivery() == Delivery::Datagram => {
+                    round_trip = send()
+                }
                 Err(_) => (),
             }
         }
-        Ok(None)
-    }
-
-    fn is_in_use(&self) -> bool {
-        self.peer.with_conns(|conns| conns.links().any(|link| Arc::ptr_eq(link, &self.link)))
+        None
     }
 }
 
-impl Drop for TestedConn<'_> {
-    fn drop(&mut self) {
-        if self.holds_restoring {
-            self.peer.with_conns(|conns| conns.end_restoring(self.role));
-            self.endpoint.shared.dials.restore_if_worse(&self.peer, self.role);
-        }
+/// Runs futures at once, and returns their outputs in their order.
+async fn all_in_order<T>(futures: Vec<impl Future<Output = T> + Send>) -> Vec<T> {
+    let mut race = Race::new();
+    futures.into_iter().enumerate().for_each(|(index, future)| race.start(index, future));
+    let mut ended = Vec::new();
+    while !race.is_empty() {
+        ended.extend(race.next_ended(None).await);
     }
+    ended.sort_by_key(|(index, _)| *index);
+    ended.into_iter().map(|(_, output)| output).collect()
 }
 
 /// The longest frame with a probe. On a stream, it fills packets of any usual MTU.
 const MAX_PROBE: usize = 16 << 10;
-/// The parts of the read timeout. Over datagrams, each has a probe of its own. The first one ends before a conn
-/// counts as stalled.
+/// The parts of the read timeout. Over datagrams, each has a probe of its own.
 const ROUNDS: u32 = 4;

@@ -49,9 +49,7 @@ pub(crate) async fn initiate(
     lane: Lane,
     deadline: Instant,
 ) -> Result<Established, Error> {
-    if conn.is_lossy() && conn.info.caps.max_message < MAX_HANDSHAKE_MESSAGE {
-        return Err(Error::NoPeer { addr: addr.clone(), problem: SMALL_DATAGRAMS });
-    }
+    check_room(&conn, addr)?;
     let endpoint = conn.endpoint;
     let after = endpoint.config.timeouts.dial;
     conn.dialled = Some(addr.clone().without_options());
@@ -75,8 +73,16 @@ pub(crate) async fn initiate(
     Err(dial_error(addr, error, after))
 }
 
+/// Checks that the messages of a handshake fit the conn.
+pub(super) fn check_room(conn: &HandshakeConn<'_>, addr: &Addr) -> Result<(), Error> {
+    if conn.is_lossy() && conn.info.caps.max_message < MAX_HANDSHAKE_MESSAGE {
+        return Err(Error::NoPeer { addr: addr.clone(), problem: SMALL_DATAGRAMS });
+    }
+    Ok(())
+}
+
 /// Returns the error of a dial whose handshake has failed.
-fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> Error {
+pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> Error {
     let addr = addr.clone();
     let problem = match error {
         HandshakeError::Silent => return Error::Timeout { addr, after },
@@ -112,12 +118,8 @@ impl HandshakeConn<'_> {
         lane: Lane,
         mut deadline: Instant,
     ) -> HandshakeResult<HandshakeData> {
-        let mut nonce = self.endpoint.new_nonce();
-        if is_marked(&nonce) {
-            ask_for_offer(&mut nonce);
-        }
-        self.nonce = nonce;
-        let mut hello = Hello { claim: self.claims(), nonce, cookie: None };
+        let mut hello = self.new_hello();
+        let nonce = hello.nonce;
         let mut hellos = 0..MAX_HELLOS;
         let reply = loop {
             hellos.next().ok_or(HandshakeError::Silent)?;
@@ -185,6 +187,14 @@ impl HandshakeConn<'_> {
         Ok(HandshakeData { peer, session, key, lane, dialer, peer_max, expires, last_flight })
     }
 
+    pub(super) fn new_hello(&mut self) -> Hello {
+        self.nonce = self.endpoint.new_nonce();
+        if is_marked(&self.nonce) {
+            ask_for_offer(&mut self.nonce);
+        }
+        Hello { claim: self.claims(), nonce: self.nonce, cookie: None }
+    }
+
     /// Agrees on a session key with a listener that has answered with its part. Both sides may have
     /// one already.
     async fn agree(
@@ -242,7 +252,7 @@ impl HandshakeConn<'_> {
     }
 
     /// Whether a message replies to the Hello with this nonce.
-    fn is_reply_to(&self, reply: &ListenerReply, nonce: &Nonce) -> bool {
+    pub(super) fn is_reply_to(&self, reply: &ListenerReply, nonce: &Nonce) -> bool {
         let message = match reply {
             ListenerReply::Key(answer) => return is_marked(nonce) && answer.nonce == *nonce,
             ListenerReply::Message(message) => message,
@@ -314,4 +324,4 @@ const FORGED: HandshakeError = HandshakeError::Rejected(Rejected::Forged);
 /// How long a conn waits for the session key of another one, before it agrees on one itself.
 const MAX_EXCHANGE_WAIT: Duration = Duration::from_millis(100);
 /// The maximum number of Hellos that a dialer sends in one handshake, repetitions not counted.
-const MAX_HELLOS: u32 = 4;
+pub(super) const MAX_HELLOS: u32 = 4;

@@ -98,10 +98,25 @@ pub(super) fn is_probe(message: &[u8]) -> bool {
     message == PROBE
 }
 
+/// Returns the probe for datagrams with this number and length.
+pub(super) fn datagram_probe(number: u8, len: usize) -> Bytes {
+    let mut probe = vec![VERSION, KIND, number];
+    probe.resize(len.max(probe.len()), 0);
+    probe.into()
+}
+
+/// Returns the number of a probe for datagrams; `None` for another message.
+pub(super) fn number_of_probe(message: &[u8]) -> Option<u8> {
+    match message {
+        [VERSION, KIND, number, ..] => Some(*number),
+        _ => None,
+    }
+}
+
 /// It fills a jumbo frame, and fits the first congestion window of TCP.
 pub(crate) const PROBE_LEN: usize = 9000;
 const KIND: u8 = 10;
-static PROBE: [u8; PROBE_LEN] = {
+pub(super) static PROBE: [u8; PROBE_LEN] = {
     let mut probe = [0; PROBE_LEN];
     probe[0] = VERSION;
     probe[1] = KIND;

@@ -14,7 +14,7 @@ use super::{
     },
     message::{HandshakeMessage, Hello, HelloReply, Nonce, StatelessReset, reset_token},
     offer_in,
-    path_probe::is_probe,
+    path_probe::{is_probe, number_of_probe},
 };
 use crate::{
     accept::limit::source_of,
@@ -189,8 +189,10 @@ impl HandshakeConn<'_> {
         challenge: &Nonce,
         deadline: Instant,
     ) -> HandshakeResult<Option<DialerProof>> {
-        // The limit on the bytes of a handshake also bounds these replies.
-        if pending.is_some() && !self.is_lossy() && is_probe(&whole) {
+        // The source of datagrams is validated by now. The limit on the bytes of a handshake bounds these replies.
+        let is_probe =
+            if self.is_lossy() { number_of_probe(&whole).is_some() } else { is_probe(&whole) };
+        if pending.is_some() && is_probe {
             return self.send(whole, deadline).await.map(|()| None);
         }
         if let Some(message) = parse_message(&whole)? {

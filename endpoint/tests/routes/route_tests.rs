@@ -7,12 +7,12 @@ use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 
 use crate::routes::{
-    node::{Node, close_and_check, config, millis, pause},
+    node::{CLASSES, Node, close_and_check, config, millis, pause},
     sizes::two_in,
 };
 
 #[tokio::test(start_paused = true)]
-async fn each_route_is_measured_without_losing_a_message_and_the_best_one_is_restored() {
+async fn each_route_is_measured_without_losing_a_message_or_leaving_the_best_one() {
     let network = Network::new(7);
     network.set_default_link(Link { latency: millis(10), ..Link::default() });
     let (a, b) = two_in(&network, &["udp", "tcp", "quic"]).await;
@@ -27,13 +27,46 @@ async fn each_route_is_measured_without_losing_a_message_and_the_best_one_is_res
                 "{report:?}"
             );
             assert!(report.round_trip.is_some_and(|it| (millis(20)..millis(50)).contains(&it)));
+            assert_eq!(report.loss, (addr.scheme() == "udp").then_some(0.0));
             b.expect_message(&a, &label).await;
         }
     }
-    pause(Duration::from_secs(20)).await;
     a.send_long(&b, Class::Gossip, "later", 100_000);
     assert_eq!(b.expect_message(&a, "later").await.scheme, "tcp");
     close_and_check(a, b).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_test_replaces_no_conn_on_either_side() {
+    let (a, b) = two_in(&Network::new(7), &["udp", "tcp", "quic"]).await;
+    for class in CLASSES {
+        a.send_long(
+            &b,
+            class,
+            &format!("{class:?}"),
+            if class == Class::Control { 20 } else { 9000 },
+        );
+    }
+    pause(Duration::from_secs(10)).await;
+    let handshakes = || [&a, &b].map(|node| node.endpoint.snapshot().links.verified);
+    let before = handshakes();
+    let reports = a.endpoint.test_routes(&b.at, b.id()).await;
+    assert!(reports.iter().all(|report| report.carries_long == Some(true)), "{reports:?}");
+    pause(Duration::from_secs(10)).await;
+    assert_eq!(handshakes(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_loss_of_datagrams_is_measured_in_either_direction() {
+    for is_inbound in [false, true] {
+        let network = Network::new(crate::seeds::requested().unwrap_or(7));
+        let (a, b) = two_in(&network, &["udp"]).await;
+        let [from, to] = if is_inbound { ["b-udp", "a-udp"] } else { ["a-udp", "b-udp"] };
+        network.set_link(from, to, Link { loss: 0.1, ..Link::default() });
+        let report = a.endpoint.test_route(&b.at[0], Some(b.id())).await;
+        assert!(report.loss.is_some_and(|loss| (0.02..0.25).contains(&loss)), "{report:?}");
+        assert_eq!(report.carries_long, Some(true));
+    }
 }
 
 #[tokio::test(start_paused = true)]
