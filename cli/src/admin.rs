@@ -26,6 +26,7 @@ mod tags;
 mod topics;
 
 mod error;
+mod member_names;
 mod natural_order;
 
 use std::{

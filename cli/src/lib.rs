@@ -106,7 +106,7 @@ enum Command {
     #[cfg(feature = "node")]
     #[command(flatten)]
     Node(node::Command),
-    /// Test the routes to a member, or measure round trips to a `serve`
+    /// Test the routes to all members or to one, or measure round trips to a `serve`
     Ping(ping::Args),
 }
 

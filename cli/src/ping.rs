@@ -1,4 +1,4 @@
-//! `rumormill ping`: has a running node test its routes to another one, or measures round trips to a `serve`.
+//! `rumormill ping`: has a running node test its routes to other ones, or measures round trips to a `serve`.
 
 use std::{process::ExitCode, str::FromStr};
 
@@ -11,20 +11,30 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-For a member, the running node of this machine tests each route once: whether it connects, whether both nodes admit
-each other, the round trip, and whether long messages pass. With --admin, --config or --json it does so for an
-address, too. Exits with 0 if a route passes all tests, else with 1.
+With --all, the running node of this machine tests each transport to each member, and asks the members for the faults
+of their own routes. The conclusions follow the table. Exits with 1 if there is a fault, else with 0.
+
+For a member, that node tests each route with a new dial: whether it connects, whether both nodes admit each other,
+the round trip, whether long messages pass, and the packet loss of datagrams. With --admin, --config or --json it does
+so for an address, too. Exits with 0 if a route passes all tests, whatever its loss, else with 1.
 
 Otherwise it sends messages to a `serve` at the address, and exits with 0 if at least one reply has come, or if a node
 answers there. SIGINT stops it and prints the summary.
 
-Example: rumormill ping udp://127.0.0.1:7946 -c 4 -i 200ms
-         rumormill ping db-1
+Example: rumormill ping --all
+         rumormill ping db-1 -c 3
+         rumormill ping udp://127.0.0.1:7946 -c 4 -i 200ms
          rumormill ping tcp://10.0.0.7:7946 --config node.toml")]
 pub(crate) struct Args {
     /// An address, or the name or id of a member; with --cluster also NODEID@ADDR, to require that node
     #[arg(value_name = "ADDR")]
-    target: Target,
+    #[cfg_attr(feature = "admin", arg(required_unless_present = "all"))]
+    #[cfg_attr(not(feature = "admin"), arg(required = true))]
+    target: Option<Target>,
+    /// Test each transport to each member of the cluster
+    #[cfg(feature = "admin")]
+    #[arg(long, conflicts_with_all = ["target", "count", "interval"])]
+    all: bool,
     #[cfg(feature = "admin")]
     #[command(flatten)]
     admin: AdminArgs,
@@ -55,11 +65,15 @@ impl FromStr for Target {
 pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     match args.target {
         #[cfg(feature = "admin")]
-        Target::Member(member) => routes::run(&args.admin, &args.echo, &member).await,
+        None => routes::run_all(&args.admin, &args.echo).await,
+        #[cfg(not(feature = "admin"))]
+        None => unreachable!("invariant: clap requires the address"),
         #[cfg(feature = "admin")]
-        Target::Addr(addr) if args.admin.is_given() => {
+        Some(Target::Member(member)) => routes::run(&args.admin, &args.echo, &member).await,
+        #[cfg(feature = "admin")]
+        Some(Target::Addr(addr)) if args.admin.is_given() => {
             routes::run(&args.admin, &args.echo, &addr.to_string()).await
         }
-        Target::Addr(addr) => ping::run(addr, args.echo).await,
+        Some(Target::Addr(addr)) => ping::run(addr, args.echo).await,
     }
 }

@@ -12,6 +12,7 @@ mod event;
 mod member;
 mod node;
 mod process;
+mod routes;
 mod state;
 mod value;
 
@@ -26,12 +27,13 @@ pub use event::{
     End, Event, EventKind, Gap, IdentityConflict, MemberEvent, Message, Missed, NameConflict,
     Rumor, Snapshot, StateEvent, TopicGap, TopicMessage,
 };
-pub use member::{AddressFailure, Member, RouteTest};
+pub use member::{AddressFailure, Member};
 pub use node::{
     Incident, JoinAttempt, MessageCounts, NodeInfo, Refusal, RoundTrips, Source, Status,
     TransportCounts,
 };
 pub use process::{LastReload, Process, ReloadOutcome};
+pub use routes::{FailedTransport, RouteFinding, RouteFindings, RouteTest, Routes};
 pub use state::{KeyOwners, MemberState, ReadinessSet, StateSet};
 #[cfg(feature = "admin")]
 pub(crate) use value::texts;

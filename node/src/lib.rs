@@ -25,6 +25,7 @@ mod metrics;
 #[cfg(not(feature = "admin"))]
 mod no_admin;
 pub mod node;
+mod route_findings;
 mod startup;
 pub mod tickets;
 

@@ -1,6 +1,7 @@
 //! Reads the list of members without copying it. A task that copies it regularly would cost a node more
 //! with each member.
 
+#[cfg(feature = "admin")]
 use rumormill_endpoint::PeerStatus;
 use rumormill_gossip::{Gossip, MemberInfo};
 use rumormill_transport_api::NodeId;
@@ -17,6 +18,7 @@ pub(crate) fn member_ids(gossip: &Gossip, is_wanted: impl Fn(&MemberInfo) -> boo
 
 /// Whether a conn to the member is open. Without one it is known only if no address leads to the
 /// member: those that were not needed yet may do so.
+#[cfg(feature = "admin")]
 pub(crate) fn is_reachable(member: &MemberInfo, peer: &PeerStatus) -> Option<bool> {
     let has_failed = |addr| peer.failures.iter().any(|(failed, _)| failed == addr);
     if peer.route.is_some() {

@@ -15,6 +15,7 @@ mod operator;
 mod reload;
 pub(crate) mod replaced;
 #[cfg(feature = "admin")]
+pub(crate) mod routes;
 mod service_health;
 mod start;
 mod state;

@@ -2,6 +2,7 @@
 #![cfg(all(feature = "default", target_os = "linux"))]
 
 mod hosts;
+mod route_faults;
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -148,6 +149,7 @@ fn check_cluster(hosts: &Hosts, [seed, second, _third]: [Daemon; 3], ip: &str) {
                 && member["through"].is_null()
         });
     }
+    hosts.run(2, "ping --all");
     seed.kill();
     second.wait_for_stdout(|line| line.starts_with("failed ") && line.contains("\"n1\""));
     hosts.run(3, "send n2 hello");

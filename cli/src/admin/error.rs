@@ -22,7 +22,7 @@ pub(super) enum Error {
     /// `ping` has options that a test of routes would ignore.
     #[error(
         "a running node tests each route once, with its own key and timeouts; give `ping` no options but --admin, \
-         --token, --config and --json"
+         --token, --config and --json, and -c and -i to repeat the test of one member"
     )]
     EchoOptions,
     /// A file could not be read.

@@ -19,8 +19,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Members are sorted by name, and a star marks the node itself. REACHED is the transport of the open connection, or the member that relays messages;
-it is - if no connection is open and none was needed. RTT is the round-trip time, HEARD the time since the member last
+Members are sorted by name, and a star marks the node itself. REACHED has the transport of calls, and that of probes if it
+differs, or the member that relays messages. It is marked with FALLBACK if another transport has failed, and is - if no
+connection is open and none was needed. RTT is the round-trip time, HEARD the time since the member last
 sent something, and FOR the time since its status changed. In a pipe all values are complete. A failed member is
 shown as replaced if another node has taken over its name, and a live one that takes no work as starting, draining or
 degraded. It is degraded while it loses most of its traffic, or stalls again and again.

@@ -1,67 +1,78 @@
-//! Has a running node test its routes to a member or an address, for `rumormill ping`.
+//! Has a running node test its routes to all members, to one, or to an address, for `rumormill ping`.
+
+mod conclusions;
+mod survey;
+mod table;
 
 use std::{process::ExitCode, time::Duration};
 
 use rumormill_node::json::RouteTest;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep_until};
 
+use self::survey::Survey;
 use super::{AdminArgs, Error, explain_missing_route, percent_encode, print_json, typed};
 use crate::{
     Result,
     net::ping::EchoArgs,
     output::{
         self,
-        columns::{Style, align, escape, wrap},
+        columns::{Style, wrap},
     },
 };
 
 pub(crate) async fn run(admin: &AdminArgs, echo: &EchoArgs, to: &str) -> Result<ExitCode> {
-    if echo.is_given() {
-        return Err(Error::EchoOptions.into());
-    }
+    let (count, interval) = echo.repetitions().ok_or(Error::EchoOptions)?;
     let client = admin.client()?.with_deadline(DEADLINE);
-    let reply = client
-        .post_json(&format!("/ping?to={}", percent_encode(to)), "")
-        .await
-        .map_err(explain_missing_route)?;
-    let routes: Vec<RouteTest> = typed(&client, &reply)?;
-    if admin.json {
-        print_json(&reply)?;
-    } else if routes.is_empty() {
-        output::note("the member advertises no address, and has no connection to this node");
-    } else {
-        lines(&routes, Style::of_stdout()).iter().try_for_each(output::line)?;
+    let path = format!("/ping?to={}", percent_encode(to));
+    let mut replies = Vec::new();
+    let mut passes = false;
+    for round in 1..=count {
+        let next = Instant::now() + interval;
+        let reply = client.post_json(&path, "").await.map_err(explain_missing_route)?;
+        let routes: Vec<RouteTest> = typed(&client, &reply)?;
+        // An older member may let no test of long messages run.
+        passes |= routes.iter().any(|route| route.admitted && route.problem.is_none());
+        if admin.json {
+            replies.extend(reply.as_array().into_iter().flatten().cloned());
+        } else if routes.is_empty() {
+            output::note("the member advertises no address, and has no connection to this node");
+        } else {
+            let lines = table::of_routes(&routes, Style::of_stdout());
+            lines.iter().skip(usize::from(round > 1)).try_for_each(output::line)?;
+        }
+        if round < count {
+            sleep_until(next).await;
+        }
     }
-    let passes = routes.iter().any(|route| route.long_messages == Some(true));
+    if admin.json {
+        print_json(&Value::Array(replies))?;
+    }
     Ok(if passes { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Formats a table of the routes, and below it the problem of each.
-fn lines(routes: &[RouteTest], style: Style) -> Vec<String> {
-    let head = ["ROUTE", "CONNECTS", "ADMITTED", "RTT MS", "LONG MESSAGES"].map(String::from);
-    let answer =
-        |passes: Option<bool>| passes.map_or("-", |it| if it { "yes" } else { "NO" }).into();
-    let rows = routes.iter().map(|route| {
-        let round_trip = route.round_trip_seconds.map(|seconds| format!("{:.3}", seconds * 1e3));
-        [
-            escape(&route.address),
-            answer(Some(route.connects)),
-            answer(route.connects.then_some(route.admitted)),
-            round_trip.unwrap_or_else(|| "-".into()),
-            answer(route.long_messages),
-        ]
-    });
-    let columns = head.len();
-    let mut lines =
-        align(&[head].into_iter().chain(rows).map(Vec::from).collect::<Vec<_>>(), columns);
-    for route in routes {
-        let indirect = route
-            .indirect
-            .then_some("the member has dialled this connection, or another one relays it");
-        for note in indirect.into_iter().chain(route.problem.as_deref()) {
-            lines.extend(wrap("", &format!("{}: {note}", route.address), style.width()));
+pub(crate) async fn run_all(admin: &AdminArgs, echo: &EchoArgs) -> Result<ExitCode> {
+    echo.repetitions().ok_or(Error::EchoOptions)?;
+    let survey = Survey::run(&admin.client()?.with_deadline(DEADLINE)).await?;
+    let faults = conclusions::faults(&survey);
+    let notes = conclusions::notes(&survey);
+    if admin.json {
+        let Survey { own, members, .. } = &survey;
+        print_json(
+            &json!({ "node": own.node, "members": members, "notes": notes, "faults": faults }),
+        )?;
+    } else {
+        let style = Style::of_stdout();
+        let table = table::of_members(&survey.members, style);
+        table.iter().try_for_each(output::line)?;
+        if !table.is_empty() {
+            output::line("")?;
         }
+        let verdict = faults.is_empty().then(|| conclusions::no_fault(&survey));
+        let texts = notes.iter().chain(faults.iter().map(|fault| &fault.text)).chain(&verdict);
+        texts.flat_map(|text| wrap("", text, style.width())).try_for_each(output::line)?;
     }
-    lines
+    Ok(if faults.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Longer than the timeouts of all routes together, unless those are set for satellites.

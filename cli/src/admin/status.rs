@@ -8,7 +8,11 @@ use rumormill_node::{
     node::metrics_reference,
 };
 
-use super::{AdminArgs, print_json};
+use super::{
+    AdminArgs,
+    member_names::{enumerate, label},
+    print_json,
+};
 use crate::{
     Result,
     output::{
@@ -90,6 +94,7 @@ impl Page {
                 &format!("{} live ones cannot be reached; {hint}", self.style.number(count)),
             );
         }
+        self.push_fallbacks(status);
         for incident in &status.incidents {
             let age = self.style.age(incident.age_seconds);
             self.push(&escape(&incident.what), &format!("{age} ago: {}", incident.reason));
@@ -138,6 +143,20 @@ impl Page {
         let texts: Vec<_> =
             counts.map(|(name, count)| format!("{} {name}", self.style.number(count))).collect();
         self.push("members", &format!("{} (without this node)", texts.join(", ")));
+    }
+
+    /// Adds a line for each transport that has failed, and one for the members that need a relay.
+    fn push_fallbacks(&mut self, status: &Status) {
+        let texts = status.fallbacks.iter().map(|(transport, members)| {
+            let names = enumerate(members.iter().map(|member| label(&member.name, &member.node)));
+            match &**transport {
+                "relay" => format!("only a relay reaches {names}"),
+                _ => format!("{transport} does not reach {names}, so another transport is used"),
+            }
+        });
+        let hint = (!status.fallbacks.is_empty())
+            .then(|| "`rumormill ping --all` tests the routes".into());
+        self.push_all("routes", texts.chain(hint));
     }
 
     /// Adds the secrets of the node, and which issuers the tickets of the members are from.

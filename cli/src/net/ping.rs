@@ -27,10 +27,10 @@ pub(crate) struct EchoArgs {
     #[cfg(feature = "endpoint")]
     #[arg(long, value_name = "NAME", conflicts_with_all = ["ca", "expect", "expect_name"])]
     cluster: Option<String>,
-    /// How many messages to send [default: until it is interrupted]
+    /// How many messages to send, or tests of a member to run [default: until it is interrupted; one test]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// Time between two messages
+    /// Time between two messages or tests
     #[arg(short, long, default_value = "1s", value_parser = quantity::duration)]
     interval: Duration,
     /// Bytes of a message, at least 8
@@ -42,11 +42,13 @@ pub(crate) struct EchoArgs {
 
 #[cfg(feature = "admin")]
 impl EchoArgs {
-    /// Whether any option differs from its default.
-    pub(crate) fn is_given(&self) -> bool {
+    /// Returns how often to test, and the time between two tests; `None` if any other option is given.
+    pub(crate) fn repetitions(&self) -> Option<(u64, Duration)> {
         use clap::{Args, Command, FromArgMatches};
         let matches = Self::augment_args(Command::new("ping")).get_matches_from(["ping"]);
-        Self::from_arg_matches(&matches).is_ok_and(|defaults| defaults != *self)
+        let defaults = Self::from_arg_matches(&matches).ok()?;
+        let Self { count, interval, .. } = *self;
+        (Self { count, interval, ..defaults } == *self).then_some((count.unwrap_or(1), interval))
     }
 }
 

@@ -47,13 +47,23 @@ groups:
 
       # Each restart drops some messages, so a live member has to stay out of reach.
       - alert: RumormillMemberUnreachable
-        expr: sum without (class, reason) (increase(rumormill_messages_dropped_total{reason="unreachable"}[10m])) > 0 and sum without (routes) (rumormill_members_unreachable) > 0
+        expr: sum without (class, reason) (increase(rumormill_messages_dropped_total{reason="unreachable"}[10m])) > 0 and sum without (routes) (rumormill_members_unreachable{routes="all"}) > 0
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} drops messages to a member that it cannot reach."
-          description: "A member may be alive for others, while no address leads to it from here. `rumormill members` shows which, and a firewall, NAT or a setting of `reach` is the usual reason."
+          description: "A member may be alive for others, while no address leads to it from here. `rumormill ping --all` shows which, and a firewall, NAT or a setting of `reach` is the usual reason."
+
+      # Traffic goes on, but the next fault may take the last route.
+      - alert: RumormillMemberOnFallback
+        expr: rumormill_members_fallback > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reaches {{ $value }} members only by a fallback ({{ $labels.transport }})."
+          description: "That transport has failed and another one carries its traffic, or with `relay`, another member does. `rumormill ping --all` names the members. A firewall or a wrong `advertise` is the usual reason."
 
       # Requests that time out while a member restarts count as displaced, so the losses have to go on.
       - alert: RumormillMessagesDropped

@@ -3,6 +3,7 @@
 import { Alerts } from "./alerts.js";
 import { bytes, count, duration, label, millis, plain } from "./format.js";
 import { byName, isDegraded, isFormer, isLive, isSlow, medianRoundTrip } from "./model.js";
+import { fallbackProblems } from "./routes.js";
 
 /** @import { Member, Process, Status, Topic, View } from "./model.js" */
 
@@ -39,6 +40,7 @@ export function problems(known) {
     ...degradedMembers(known.views[0]),
     ...incidents(known.status),
     ...memberProblems(known.views),
+    ...fallbackProblems(others(known.views[0]), names(known.views[0])),
     ...reloadProblems(known.process),
     ...topicProblems(known.topics),
     ...refusals(known.status),
@@ -99,9 +101,10 @@ export function reason(member, nameOf) {
   const reporter = member.reported_by ? `reported by ${nameOf(member.reported_by)}` : "";
   if (member.standing === "left") return "it has left the cluster";
   if (member.standing === "replaced") return "it has failed, and another node has taken over its name";
-  if (member.self || member.reachable === true) return reporter;
-  const failures = member.failures.map((it) => `${plain(it.address)}: ${plain(it.reason)}`);
-  const refused = member.refused ? "it refuses this node" : "";
+  if (member.self) return reporter;
+  const isReached = member.reachable === true;
+  const failures = (isReached ? (member.routes?.failed ?? []) : member.failures).map((it) => `${plain(it.address)}: ${plain(it.reason)}`);
+  const refused = member.refused && !isReached ? "it refuses this node" : "";
   return [reporter, refused, ...failures].filter((it) => it !== "").join("; ");
 }
 
@@ -162,9 +165,6 @@ function memberProblems(views) {
     const unreached = missedBy(views, member.node);
     if (0 < unreached.length) {
       return problem("warn", `${name} is out of reach for ${unreached.map(nameOf).join(", ")}.`);
-    }
-    if (member.through !== null) {
-      return problem("warn", `${name} is reached only through ${nameOf(member.through)}.`);
     }
     if (isSlow(member, median)) {
       const usual = `half of the members answer within ${millis(median)}`;

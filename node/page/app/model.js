@@ -22,6 +22,17 @@ import { compareNames, plain } from "./format.js";
  * @property {string | null} [reported_by]
  * @property {boolean | null} [refused]
  * @property {{ address: string, reason: string }[]} failures
+ * @property {Routes} [routes] only live members have it, and not at nodes before 0.11
+ */
+
+/**
+ * The verdict of a node on its routes to a member.
+ * @typedef {object} Routes
+ * @property {"fallback" | "relayed" | "unreachable" | null} fault
+ * @property {string | null} calls
+ * @property {string | null} probes
+ * @property {string | null} relay
+ * @property {{ transport: string, address: string, reason: string }[]} failed
  */
 
 /**

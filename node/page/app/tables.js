@@ -3,6 +3,7 @@
 import { names, reason } from "./attention.js";
 import { byteRate, bytes, compareNames, count, duration, label, millis, plain, rate, words } from "./format.js";
 import { addressesOf, byName, isFormer, isFound, isLive, isSlow, medianRoundTrip, stateOf, tagsOf } from "./model.js";
+import { isOnFallback, reachedBy } from "./routes.js";
 
 /** @import { Conn, Member, Status, Topic, View } from "./model.js" */
 /** @import { Rates } from "./rates.js" */
@@ -33,8 +34,7 @@ export function memberRows(view, { find, order, max }, mayChange) {
  */
 function memberRow(member, median, nameOf, mayChange) {
   const isLost = isLive(member) && member.reachable === false;
-  const reached = member.through === null ? (member.transport ?? "") : `through ${nameOf(member.through)}`;
-  const how = member.self ? "this node" : isLost ? "not reached" : reached;
+  const how = member.self ? "this node" : isLost ? "not reached" : reachedBy(member, nameOf);
   const why = reason(member, nameOf);
   const isGone = !isLive(member);
   const addresses = addressesOf(member).map((it) => plain(it));
@@ -46,7 +46,7 @@ function memberRow(member, median, nameOf, mayChange) {
       { text: label(member.name, member.node), look: "name", title: `${plain(member.name)} ${member.node}` },
       { text: stateOf(member), look: `state ${member.standing}` },
       { text: duration(member.status_seconds), look: "number wide" },
-      { text: how === "" ? "–" : plain(how), look: isLost ? "reach bad" : "reach", title: why },
+      { text: how === "" ? "–" : plain(how), look: isLost ? "reach bad" : isOnFallback(member) ? "reach warn" : "reach", title: why },
       { text: millis(member.round_trip_seconds), look: `number wide ${isSlow(member, median) ? "warn" : ""}`.trim() },
       { text: duration(member.silent_seconds), look: "number wide" },
       { text: addresses.join("  "), look: "addresses", title: addresses.join("\n") },
@@ -66,7 +66,7 @@ function memberOrder(order, median) {
     if (isFormer(it)) return 5;
     if (it.standing === "failed" || (isLive(it) && it.reachable === false)) return 0;
     if (it.standing === "suspected") return 1;
-    return isSlow(it, median) || it.through !== null ? 2 : it.self ? 3 : 4;
+    return isSlow(it, median) || isOnFallback(it) ? 2 : it.self ? 3 : 4;
   };
   switch (order) {
     case "name":

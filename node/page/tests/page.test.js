@@ -152,6 +152,27 @@ test("a divided network and a member that only some reach are shown", { skip: SK
   await mock.stop();
 });
 
+test("members on a fallback are flagged, with one line for each cause", { skip: SKIP }, async () => {
+  const mock = new Mock();
+  const healthy = { fault: null, calls: "tcp", probes: "udp", relay: null, failed: [] };
+  const failed = [{ transport: "tcp", address: "tcp://10.0.0.2:7946", reason: "<b>no answer</b>" }];
+  const blocked = { ...healthy, fault: /** @type {const} */ ("fallback"), calls: "udp", failed };
+  const bridged = { ...healthy, calls: "relay", probes: "relay", relay: member(1).node };
+  const verdicts = [healthy, blocked, blocked, { ...bridged, fault: /** @type {const} */ ("relayed") }, bridged];
+  mock.members = [member(0), ...verdicts.map((routes, index) => member(index + 1, { routes, through: routes.relay, round_trip_seconds: 0.001 }))];
+  const { page } = await open(browser, await mock.start());
+  const attention = page.locator("#attention li");
+  const remedy = /<b>no answer<\/b>\. Check the firewalls.*rumormill ping --all/;
+  await attention.filter({ hasText: /^member-2 and member-3 are not reached over tcp/ }).filter({ hasText: remedy }).waitFor();
+  await attention.filter({ hasText: /^member-4 is reached only through member-1\./ }).waitFor();
+  assert.equal(await attention.filter({ hasText: "member-5" }).count(), 0, "a short use of a relay is no fault");
+  const cells = page.locator("#members-rows .reach");
+  await cells.filter({ hasText: "tcp+udp" }).waitFor();
+  assert.deepEqual(await page.locator("#members-rows .reach.warn").allTextContents(), ["udp (fallback)", "udp (fallback)", "through member-1"]);
+  await page.close();
+  await mock.stop();
+});
+
 test("lost jobs and a failed join need attention", { skip: SKIP }, async () => {
   const mock = new Mock();
   const { page, problems } = await open(browser, await mock.start());

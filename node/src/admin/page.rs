@@ -60,6 +60,7 @@ const FILES: &[File] = files![
     ("/page/picture.js", SCRIPT, "picture.js"),
     ("/page/promql.js", SCRIPT, "promql.js"),
     ("/page/rates.js", SCRIPT, "rates.js"),
+    ("/page/routes.js", SCRIPT, "routes.js"),
     ("/page/rows.js", SCRIPT, "rows.js"),
     ("/page/screen.js", SCRIPT, "screen.js"),
     ("/page/state.js", SCRIPT, "state.js"),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rumormill_endpoint::PeerStatus;
+use rumormill_endpoint::{PeerStatus, RouteFault, RouteVerdict};
 use rumormill_gossip::{MemberInfo, MemberStatus};
 use rumormill_state::{MemberState, Readiness};
 use rumormill_transport_api::{Addr, HostPort, NodeId};
@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use super::event_log::EventLog;
 use crate::{
     Node,
-    json::{AddressFailure, Member, Payload, texts},
-    member_lookup::is_reachable,
-    node::{Tags, replaced::successors},
+    json::{AddressFailure, FailedTransport, Member, NamedNode, Payload, Routes, texts},
+    member_lookup::{find, is_reachable},
+    node::{Tags, replaced::successors, routes},
 };
 
 /// How the node reaches a member, and for how long the member has had its status.
@@ -21,6 +21,7 @@ use crate::{
 pub(super) struct MemberReach {
     /// `None` if the endpoint does not know the member.
     pub(super) peer: Option<PeerStatus>,
+    pub(super) verdict: Option<RouteVerdict>,
     pub(super) status_age: Option<Duration>,
     /// The member that has reported the suspicion or the failure of this one.
     pub(super) reported_by: Option<NodeId>,
@@ -31,7 +32,8 @@ pub(super) struct MemberReach {
 impl MemberReach {
     pub(super) fn of(node: &Node, member: NodeId) -> Self {
         let peer = node.endpoint().peer_status(member);
-        Self { peer, status_age: node.gossip().status_since(member), ..Self::default() }
+        let verdict = node.endpoint().route_verdict(member);
+        Self { peer, verdict, status_age: node.gossip().status_since(member), ..Self::default() }
     }
 }
 
@@ -127,6 +129,19 @@ pub(super) fn count_unreachable(
     live.filter(is_unreachable).count()
 }
 
+/// Returns the members on a fallback by the transport that has failed, and the relayed ones.
+pub(super) fn fallbacks(node: &Node, others: &[MemberInfo]) -> BTreeMap<String, Vec<NamedNode>> {
+    let named = |id: &NodeId| NamedNode {
+        node: id.to_string(),
+        name: find(others, *id).map(|member| member.name.to_string()).unwrap_or_default(),
+    };
+    let by_transport = routes::fallbacks(&routes::faulty_routes(node.endpoint(), others));
+    by_transport
+        .into_iter()
+        .map(|(transport, ids)| (transport, ids.iter().map(named).collect()))
+        .collect()
+}
+
 pub(super) fn member_status(status: MemberStatus) -> String {
     let name = match status {
         MemberStatus::Alive => "alive",
@@ -168,5 +183,26 @@ fn member(member: &MemberInfo, reach: &MemberReach) -> Member {
         silent_seconds: seconds(peer.last_heard),
         refused: Some(peer.is_refused),
         failures: peer.failures.iter().map(failure).collect(),
+        routes: reach.verdict.as_ref().filter(|_| member.standing.is_live()).map(routes_of),
+    }
+}
+
+fn routes_of(verdict: &RouteVerdict) -> Routes {
+    let fault = verdict.fault.map(|fault| match fault {
+        RouteFault::Relayed => "relayed",
+        RouteFault::Unreachable => "unreachable",
+        _ => "fallback",
+    });
+    let failed = verdict.failed.iter().map(|failed| FailedTransport {
+        transport: failed.scheme().into(),
+        address: failed.addr.to_string(),
+        reason: failed.reason.to_string(),
+    });
+    Routes {
+        fault: fault.map(Into::into),
+        calls: verdict.calls.as_deref().map(Into::into),
+        probes: verdict.probes.as_deref().map(Into::into),
+        relay: verdict.relay.map(|node| node.to_string()),
+        failed: failed.collect(),
     }
 }

@@ -6,7 +6,7 @@ use rumormill_endpoint::{ClassSnapshot, RecentRefusal, TransportSnapshot};
 use rumormill_transport_api::Histogram;
 
 use super::members_json::{
-    MemberReach, count_degraded, count_unreachable, member_status, own_addresses,
+    MemberReach, count_degraded, count_unreachable, fallbacks, member_status, own_addresses,
 };
 use crate::{
     json::{self, texts},
@@ -52,6 +52,7 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         degraded: count_degraded(node, &others),
         incidents: incidents.iter().map(|(it, age)| json::Incident::new(it, *age)).collect(),
         unreachable: count_unreachable(&others, |id| MemberReach::of(node, id)) as u64,
+        fallbacks: fallbacks(node, &others),
         messages,
         transports: transports.map(|one| (one.scheme.to_string(), transport(one))).collect(),
         rejected: total(&metrics.endpoint.rejected),

@@ -57,6 +57,8 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("POST", "/reply", "?id=1&status=ok", |request| Box::pin(serve::reply(request))),
     ("POST", "/stop-serving", "?protocol=NAME", |request| at_once(serve::stop(request))),
     ("POST", "/ping", "?to=NODE", |request| Box::pin(ping::ping(request))),
+    ("POST", "/ping-transports", "?to=NODE", |request| Box::pin(ping::transports(request))),
+    ("POST", "/route-findings", "?of=NODE", |request| Box::pin(ping::findings(request))),
     ("POST", "/join", "?addr=ADDR", |request| Box::pin(members::join(request))),
     ("POST", "/forget", "?node=NODE", |request| Box::pin(members::forget(request))),
     ("POST", "/tags", "", |request| Box::pin(state::tags(request))),

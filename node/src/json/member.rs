@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::value::Payload;
+use super::{routes::Routes, value::Payload};
 
 /// A member, and how the node reaches it. The node itself has only an id, a name, a status,
 /// addresses, tags and a readiness.
@@ -47,7 +47,7 @@ pub struct Member {
     /// True if a connection is open, false if all of its addresses have failed, and otherwise not
     /// known.
     pub reachable: Option<bool>,
-    /// The scheme of the route in use, or `relay`.
+    /// The scheme of the route in use, or `relay`. Calls may take another transport, which `routes` has.
     pub transport: Option<String>,
     /// The address in use.
     pub route: Option<String>,
@@ -61,6 +61,9 @@ pub struct Member {
     pub refused: Option<bool>,
     /// Why addresses do not lead to it.
     pub failures: Vec<AddressFailure>,
+    /// The verdict on its routes. The field is missing unless it is another live member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routes: Option<Routes>,
 }
 
 /// An address that does not lead to its member.
@@ -72,28 +75,4 @@ pub struct AddressFailure {
     pub address: String,
     /// The reason, as a sentence.
     pub reason: String,
-}
-
-/// The result of testing one route.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct RouteTest {
-    /// The address.
-    pub address: String,
-    /// Whether this is a connection that the member has dialled, or that another one relays. It is tested only
-    /// if no address of the member admits the node.
-    pub indirect: bool,
-    /// Whether something answers there.
-    pub connects: bool,
-    /// Whether that is the expected node, and both admit each other.
-    pub admitted: bool,
-    /// The id of that node.
-    pub node: Option<String>,
-    /// The time until a short probe had its ack.
-    pub round_trip_seconds: Option<f64>,
-    /// Whether a probe that fills packets had its ack, if one was sent. Only this direction is tested.
-    pub long_messages: Option<bool>,
-    /// Why the test has failed, if it has.
-    pub problem: Option<String>,
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{process::ReloadOutcome, value::Time};
+use super::{NamedNode, process::ReloadOutcome, value::Time};
 
 /// The identity and the addresses of a node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -52,6 +52,10 @@ pub struct Status {
     pub incidents: Vec<Incident>,
     /// The number of live members that the node cannot reach.
     pub unreachable: u64,
+    /// The live members on a fallback, by the transport that has failed, and the relayed ones under `relay`. The
+    /// field is missing if there are none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub fallbacks: BTreeMap<String, Vec<NamedNode>>,
     /// The messages of the classes `control`, `gossip` and `bulk`.
     pub messages: BTreeMap<String, MessageCounts>,
     /// The connections to other nodes, by scheme.

@@ -71,9 +71,10 @@ fn kind(rust: &str) -> String {
 
 /// The line after which the page is generated.
 const MARK: &str = "<!-- The rest of this page is generated from node/src/json/. -->\n";
-const SOURCES: [&str; 10] = [
+const SOURCES: [&str; 11] = [
     include_str!("node.rs"),
     include_str!("member.rs"),
+    include_str!("routes.rs"),
     include_str!("state.rs"),
     include_str!("process.rs"),
     include_str!("event.rs"),

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use rumormill_endpoint::RouteFault;
 use rumormill_gossip::Incidents;
 
-use super::{Node, NotReady, replaced::successors};
-use crate::{
-    member_lookup::{find, is_reachable},
-    metrics::{Family, families},
+use super::{
+    Node, NotReady,
+    replaced::successors,
+    routes::{RELAY, fallbacks, faulty_routes},
 };
+use crate::metrics::{Family, families};
 
 /// The members and sources of a node at one moment.
 #[derive(Debug)]
@@ -20,6 +22,8 @@ pub(super) struct Health {
     replaced: usize,
     unreachable: usize,
     without_streams: usize,
+    /// The members on a fallback, by the transport that has failed.
+    fallbacks: BTreeMap<String, usize>,
     /// Whether each source has a problem.
     sources: BTreeMap<String, bool>,
 }
@@ -35,6 +39,10 @@ pub(super) const HEALTH: &[Family<Health>] = families! { |health|
         [("dropped", health.incidents.drops), ("stalled", health.incidents.stalls)];
     /// Other live members that are degraded.
     Gauge "rumormill_members_degraded" => health.degraded;
+    /// Live members whose traffic takes another transport, since this one has failed for some seconds. With
+    /// the label relay, those whose traffic another member has to relay.
+    Gauge "rumormill_members_fallback" ["transport"] =>
+        Vec::from_iter(health.fallbacks.iter().map(|(transport, count)| (transport, *count)));
     /// Failed members whose name another node has taken over. They do not count as failed.
     Gauge "rumormill_members_replaced" => health.replaced;
     /// Live members to which no address leads (all), or only those for datagrams (streams).
@@ -55,6 +63,13 @@ impl Node {
 impl Health {
     pub(super) fn of(node: &Node) -> Self {
         let members = node.gossip().members();
+        let verdicts = faulty_routes(node.endpoint(), &members);
+        let unreachable =
+            verdicts.iter().filter(|(_, it)| it.fault == Some(RouteFault::Unreachable));
+        // A series that begins at zero shows on a graph when the fault began.
+        let usual = node.0.addresses.iter().map(|addr| addr.scheme()).chain([RELAY]);
+        let found =
+            fallbacks(&verdicts).into_iter().map(|(transport, members)| (transport, members.len()));
         let mut health = Self {
             is_degraded: node.is_degraded(),
             is_draining: node.operator().why_not_ready() == Some(NotReady::Draining),
@@ -66,21 +81,11 @@ impl Health {
                 .count(),
             incidents: node.gossip().incidents(),
             replaced: successors(node, &members).len(),
-            unreachable: 0,
-            without_streams: 0,
+            unreachable: unreachable.count(),
+            without_streams: verdicts.iter().filter(|(_, verdict)| verdict.lacks_streams).count(),
+            fallbacks: usual.map(|transport| (transport.into(), 0)).chain(found).collect(),
             sources: BTreeMap::new(),
         };
-        for peer in node.endpoint().troubled_peers() {
-            let member = find(&members, peer.node).filter(|member| member.status().is_live());
-            let Some((member, status)) = member.zip(node.endpoint().peer_status(peer.node)) else {
-                continue;
-            };
-            if is_reachable(member, &status) == Some(false) {
-                health.unreachable += 1;
-            } else if status.lacks_streams && !status.is_relayed {
-                health.without_streams += 1;
-            }
-        }
         for status in node.operator().sources() {
             // Options may hold credentials, and labels end up in notifications.
             let source = status.source.split('?').next().unwrap_or_default();

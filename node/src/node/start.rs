@@ -22,7 +22,7 @@ use rumormill_transport_api::{Addr, sync::Mutex, task::boxed};
 use tokio::sync::{Notify, OnceCell, watch};
 use tracing::warn;
 
-use super::{Inner, Node, StartError, keepalive, operator::ReloadStatus, state};
+use super::{Inner, Node, StartError, keepalive, operator::ReloadStatus, routes, state};
 #[cfg(feature = "broker")]
 use crate::broker::hosted::HostedBroker;
 use crate::{
@@ -119,6 +119,7 @@ impl Node {
         gossip.set_relaying(settings.relay);
         gossip.set_crash_detection(settings.crash_detection);
         gossip.set_degradation(settings.degradation);
+        routes::serve(&endpoint, &gossip, &protocols);
         let (join_addrs, join_addrs_receiver) = watch::channel(config.join.clone());
         let (ready_sender, is_ready, became_ready) = ready_channel();
         let layers = (&endpoint, &*gossip, &protocols);

@@ -350,6 +350,19 @@ async fn a_live_member_out_of_reach_raises_an_alert() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lasting_relay_raises_a_warning_and_nothing_critical() {
+    let mut fleet = Fleet::of(&["a", "b", "c"]).await;
+    fleet.pass(10).await;
+    fleet.cluster.network().partition_both("b", "c");
+    fleet.pass(10).await;
+    fleet.is_busy = true;
+    fleet.pass(450).await;
+    assert!(has_sample(fleet.node("b"), "rumormill_members_fallback{transport=\"relay\"} 1"));
+    let alert = "RumormillMemberOnFallback";
+    fleet.recording.assert_alerts(&[(alert, "b"), (alert, "c")]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_degraded_member_raises_a_warning_at_the_others() {
     let mut fleet = Fleet::of(&["a", "b", "c"]).await;
     fleet.pass(10).await;

@@ -54,6 +54,12 @@ impl Hosts {
         stdout(&mut self.command(host, args))
     }
 
+    /// Runs a command that may fail. Returns its exit code and its output.
+    pub(super) fn try_run(&self, host: usize, args: &str) -> (Option<i32>, String) {
+        let output = self.command(host, args).output().expect("the command starts");
+        (output.status.code(), String::from_utf8_lossy(&output.stdout).into())
+    }
+
     /// Waits until the node on `host` reports this of the node on `other`.
     pub(super) fn wait_for_member(
         &self,
@@ -124,6 +130,12 @@ bridge() {
     ip link add $1-$i up type veth peer name v$1 netns h$i
     on link set v$1 up master $1
     address $1 $2
+}
+# A rule of nftables for the packets that arrive at the host $1.
+rule() {
+    [ $i != $1 ] || PATH=$PATH:/usr/sbin ip netns exec h$i nft "add table ip f
+        add chain ip f in { type filter hook input priority 0; }
+        add rule ip f in $2"
 }
 lan() { shared eth0 10.0.0.$i/24; default 10.0.0.254; }
 nat() { isolated eth0 192.168.$i.2/24; default 192.168.$i.254; }

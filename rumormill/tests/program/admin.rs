@@ -503,6 +503,8 @@ async fn ping_tests_the_routes_to_a_member_or_an_address() {
         let cells: Vec<_> = ping.stdout[1].split_whitespace().collect();
         assert_eq!([cells[0], cells[1], cells[2], cells[4]], [&addr, "yes", "yes", "yes"]);
     }
+    let ping = first.run(&["ping", "second", "-c", "3", "-i", "1ms"]).await;
+    assert_eq!((ping.code, ping.stdout.len()), (Some(0), 4), "{ping:?}");
     let stranger =
         AdminNode::start_with("stranger", None, |config, _| config.node.cluster = "other".into())
             .await;
@@ -592,7 +594,7 @@ async fn a_test_of_routes_refuses_the_options_that_it_would_ignore() {
     let (first, second) = pair().await;
     let id = first.node.id().to_string();
     let addr = second.node.addresses()[0].to_string();
-    for args in [["second", "-c", "5"], ["second", "-s", "9000"], [&addr, "--expect", &id]] {
+    for args in [["--all", "-s", "9000"], ["second", "-s", "9000"], [&addr, "--expect", &id]] {
         let ping = first.run(&[&["ping"], &args[..]].concat()).await;
         assert!(ping.code == Some(2) && ping.stderr.contains("tests each route once"), "{ping:?}");
     }

@@ -1,19 +1,23 @@
 //! The table of members.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use rumormill_node::json::{AddressFailure, Member};
+use rumormill_node::json::{AddressFailure, Member, Routes};
 
-use crate::output::columns::{GAP, Style, align, cut, display_width, escape, wrap};
+use crate::{
+    admin::member_names::{enumerate, label},
+    output::columns::{GAP, Style, align, cut, display_width, escape, wrap},
+};
 
 /// Formats members as a table. A pipe gets whole values. A terminal gets what fits, and below it a
-/// message for each live member that cannot be reached.
+/// message for each live member that cannot be reached, and for each cause of a fallback.
 pub(super) fn table(members: &[&Member], names: &HashMap<&str, &str>, style: Style) -> Vec<String> {
     let rows: Vec<_> = members.iter().map(|member| Row::of(member, names, style)).collect();
     match style {
         Style::Terminal(width) => {
             let notes = rows.iter().filter(|row| row.is_missed());
-            let notes = notes.flat_map(|row| wrap("", &row.note(style), width));
+            let notes = notes.map(|row| row.note(style)).chain(fallback_notes(members));
+            let notes = notes.flat_map(|note| wrap("", &note, width));
             fit(&rows, style).into_iter().chain(notes).collect()
         }
         Style::Pipe => {
@@ -77,12 +81,13 @@ impl Row {
         // The node itself may listen at other addresses than it advertises.
         let addresses = member.advertised.as_ref().unwrap_or(&member.addresses);
         let addresses: Vec<_> = addresses.iter().map(|addr| escape(addr)).collect();
-        let reached = match (reach, member.through.as_deref()) {
+        let routes = member.routes.clone().unwrap_or_default();
+        let reached = match (reach, routes.relay.as_deref().or(member.through.as_deref())) {
             (Reach::Yes, Some(relay)) => {
                 let name = names.get(relay).filter(|name| !name.is_empty());
                 format!("through {}", name.map_or_else(|| escape(relay), |it| escape(it)))
             }
-            (Reach::Yes, None) => escape(member.transport.as_deref().unwrap_or_default()),
+            (Reach::Yes, None) => escape(&transports_in_use(member, &routes)),
             (Reach::No, _) if is_live => "UNREACHABLE".into(),
             (Reach::No, _) => "no".into(),
             (Reach::Unknown, _) => String::new(),
@@ -98,7 +103,13 @@ impl Row {
             addresses.join(" "),
         ];
         let reasons = match reach {
-            Reach::Yes => String::new(),
+            Reach::Yes => {
+                let failed = routes
+                    .failed
+                    .iter()
+                    .map(|it| escape(&format!("{}: {}", it.address, it.reason)));
+                failed.collect::<Vec<_>>().join("; ")
+            }
             Reach::No | Reach::Unknown => reasons(&member.failures),
         };
         Self { cells: cells.map(or_dash), reasons, reach, is_live }
@@ -118,6 +129,48 @@ impl Row {
             format!("{member} cannot be reached: {}", self.reasons)
         }
     }
+}
+
+/// Returns the transports of calls and probes, as in `tcp+udp`.
+fn transports_in_use(member: &Member, routes: &Routes) -> String {
+    let mut used: Vec<_> =
+        [&routes.calls, &routes.probes].into_iter().flatten().map(String::as_str).collect();
+    used.dedup();
+    // Older nodes have no verdict.
+    let text =
+        if used.is_empty() { member.transport.clone().unwrap_or_default() } else { used.join("+") };
+    if routes.fault.as_deref() == Some("fallback") { format!("{text},FALLBACK") } else { text }
+}
+
+/// Returns a message for each transport that has failed, and one for the members that need a relay.
+fn fallback_notes(members: &[&Member]) -> Vec<String> {
+    let mut failed = BTreeMap::<_, (_, Vec<_>)>::new();
+    let mut relayed = Vec::new();
+    for member in members {
+        let Some(routes) = &member.routes else { continue };
+        let name = label(&member.name, &member.node);
+        if routes.fault.as_deref() == Some("relayed") {
+            relayed.push(name);
+            continue;
+        }
+        for transport in &routes.failed {
+            failed.entry(&transport.transport).or_insert((transport, Vec::new())).1.push(name);
+        }
+    }
+    let notes = failed.into_iter().map(|(transport, (first, names))| {
+        format!(
+            "{transport} does not reach {} ({}: {})",
+            enumerate(names),
+            first.address,
+            first.reason
+        )
+    });
+    let relayed =
+        (!relayed.is_empty()).then(|| format!("only a relay reaches {}", enumerate(relayed)));
+    notes
+        .chain(relayed)
+        .map(|note| note + "; check the firewalls, and run `rumormill ping --all`")
+        .collect()
 }
 
 fn status_of(member: &Member) -> String {
@@ -267,6 +320,27 @@ mod tests {
         let short = format!("alive   node1qyqszqgp…  {name}  through node1qyqszqgpqy…  ");
         assert!(line(213).starts_with(&short) && line(213).ends_with("tcp://10.0.0.1:7946"));
         assert!(line(80).starts_with("alive   node1qyqszqgp…  a-name-of-more-…  "));
+    }
+
+    #[test]
+    fn members_on_a_fallback_are_marked_and_share_a_note() {
+        let member = |name: &str, routes: &Value| -> Member {
+            let member =
+                json!({ "name": name, "standing": "alive", "reachable": true, "routes": routes });
+            from_value(member).unwrap()
+        };
+        let failed = json!([{ "transport": "tcp", "address": "tcp://b:1", "reason": "refused" }]);
+        let blocked =
+            json!({ "fault": "fallback", "calls": "udp", "probes": "udp", "failed": failed });
+        let healthy = member("a", &json!({ "calls": "tcp", "probes": "udp" }));
+        let members = [&healthy, &member("b", &blocked), &member("c\u{1b}", &blocked)];
+        let lines = table(&members, &HashMap::new(), Style::Terminal(200));
+        assert!(
+            lines[1].contains("  tcp+udp  ") && lines[2].contains("  udp,FALLBACK  "),
+            "{lines:#?}"
+        );
+        let note = "tcp does not reach b and c\\u{1b} (tcp://b:1: refused); check the firewalls";
+        assert!(lines.len() == 5 && lines[4].starts_with(note), "{lines:#?}");
     }
 
     #[test]

@@ -1,6 +1,8 @@
-//! The route that tests how the node reaches a member or an address.
+//! The routes that test how the node reaches a member or an address, and ask how other members do.
 
 use hyper::StatusCode;
+use rumormill_endpoint::RouteReport;
+use rumormill_protocol::{CallError, ErrorKind};
 use rumormill_transport_api::{Addr, NodeId};
 
 use super::{Reply, Request};
@@ -10,6 +12,7 @@ use crate::{
     admin_api::resolve::{find_member, other_addr},
     json,
     member_lookup::find,
+    route_findings::{self, Finding, FindingKind, MAX_TESTED},
 };
 
 pub(super) async fn ping(mut request: Request<'_>) -> Reply {
@@ -19,30 +22,95 @@ pub(super) async fn ping(mut request: Request<'_>) -> Reply {
     // Each step of a test has a timeout, and a record has few addresses.
     request.conn.set_timeout(None);
     if to.contains("://") {
-        return Ok(json_response(&[test(&node, &other_addr(&node, &to)?, None).await]));
+        let addr = other_addr(&node, &to)?;
+        let report = node.endpoint().test_route(&addr, None).await;
+        return Ok(json_response(&[route_test((addr, report))]));
     }
     let id = find_member(&node, &to)?;
+    let tests = test_addresses(&node, id).await?;
+    Ok(json_response(&with_open_conn(&node, id, tests).await))
+}
+
+pub(super) async fn transports(mut request: Request<'_>) -> Reply {
+    let to = request.query.required("to")?;
+    let node = request.node()?;
+    let _permit = request.acquire(|limits| &limits.actions).await?;
+    request.conn.set_timeout(None);
+    let id = find_member(&node, &to)?;
+    let mut tests = node.endpoint().test_transports(id).await;
+    // If this node dials none of its addresses, the test of each has the reason.
+    if tests.is_empty() {
+        tests = test_addresses(&node, id).await?;
+    }
+    Ok(json_response(&with_open_conn(&node, id, tests).await))
+}
+
+pub(super) async fn findings(mut request: Request<'_>) -> Reply {
+    let of = request.query.required("of")?;
+    let test = request.query.optional("test").unwrap_or_default();
+    let node = request.node()?;
+    let _permit = request.acquire(|limits| &limits.actions).await?;
+    request.conn.set_timeout(None);
+    let of = find_member(&node, &of)?;
+    let tested = test.split_terminator(',').map(|text| find_member(&node, text).map(|id| id.0));
+    let tested: Vec<_> = tested.collect::<Result<_, _>>()?;
+    if tested.len() > MAX_TESTED {
+        return Err(HttpError::bad_request(format!("test takes at most {MAX_TESTED} members")));
+    }
+    let timeouts = node.settings().config.endpoint.timeouts;
+    // A test that fails is repeated once.
+    let attempts = if tested.is_empty() { 1 } else { 3 };
+    let call = node.call_bytes(of, route_findings::PROTOCOL, tested.concat());
+    let without_answer = |outcome: &str, problem: String| json::RouteFindings {
+        outcome: outcome.into(),
+        problem: Some(problem),
+        findings: Vec::new(),
+    };
+    let reply = match call.timeout((timeouts.dial + timeouts.read) * attempts).await {
+        Ok(reply) => match route_findings::decode(&reply) {
+            Some(findings) => json::RouteFindings {
+                outcome: "answered".into(),
+                problem: None,
+                findings: findings.into_iter().map(route_finding).collect(),
+            },
+            None => without_answer("unanswered", "its reply is malformed".into()),
+        },
+        Err(CallError::Other(error)) => match error.kind() {
+            ErrorKind::UnknownProtocol | ErrorKind::Unsupported => {
+                without_answer("older", "it runs a version before 0.11".into())
+            }
+            kind => without_answer("unanswered", kind.to_string()),
+        },
+        Err(_) => without_answer("unanswered", "it is leaving".into()),
+    };
+    Ok(json_response(&reply))
+}
+
+async fn test_addresses(node: &Node, id: NodeId) -> Result<Vec<(Addr, RouteReport)>, HttpError> {
     let addresses = node.gossip().read_members(|all| Some(find(all, id)?.addresses.clone()));
     let addresses = addresses.ok_or_else(|| {
         HttpError::new(StatusCode::NOT_FOUND, "no such member is known; ping its address instead")
     })?;
-    let mut routes = Vec::new();
-    // One after the other, since a new conn replaces the one before it.
-    for addr in &addresses {
-        routes.push(test(&node, addr, Some(id)).await);
-    }
-    // The member may have dialled this node, or another one relays.
-    let in_use = node.endpoint().peer_status(id).and_then(|status| status.route);
-    if let Some(addr) = in_use.filter(|addr| !addresses.contains(addr))
-        && !routes.iter().any(|route| route.admitted)
-    {
-        routes.push(json::RouteTest { indirect: true, ..test(&node, &addr, Some(id)).await });
-    }
-    Ok(json_response(&routes))
+    let reports = node.endpoint().test_routes(&addresses, id).await;
+    Ok(addresses.into_iter().zip(reports).collect())
 }
 
-async fn test(node: &Node, addr: &Addr, member: Option<NodeId>) -> json::RouteTest {
-    let report = node.endpoint().test_route(addr, member).await;
+/// If no dial has led to the member, adds the test of a conn that it has dialled, or that another one relays.
+async fn with_open_conn(
+    node: &Node,
+    id: NodeId,
+    tests: Vec<(Addr, RouteReport)>,
+) -> Vec<json::RouteTest> {
+    let mut routes: Vec<_> = tests.into_iter().map(route_test).collect();
+    if !routes.iter().any(|route| route.admitted)
+        && let Some(test) = node.endpoint().test_open_conn(id).await
+    {
+        routes.push(json::RouteTest { indirect: true, ..route_test(test) });
+    }
+    routes
+}
+
+fn route_test((addr, report): (Addr, RouteReport)) -> json::RouteTest {
     json::RouteTest {
         address: addr.to_string(),
         indirect: false,
@@ -51,6 +119,23 @@ async fn test(node: &Node, addr: &Addr, member: Option<NodeId>) -> json::RouteTe
         node: report.node.map(|node| node.to_string()),
         round_trip_seconds: report.round_trip.map(|time| time.as_secs_f64()),
         long_messages: report.carries_long,
+        loss: report.loss,
         problem: report.problem.map(Into::into),
+    }
+}
+
+fn route_finding(Finding { node, kind, scheme, reason }: Finding) -> json::RouteFinding {
+    let result = match kind {
+        FindingKind::Passed => "passed",
+        FindingKind::Failed => "failed",
+        FindingKind::Relayed => "relayed",
+        FindingKind::Unreachable => "unreachable",
+    };
+    let unless_empty = |text: Box<str>| (!text.is_empty()).then(|| text.into());
+    json::RouteFinding {
+        node: node.to_string(),
+        result: result.into(),
+        transport: unless_empty(scheme),
+        reason: unless_empty(reason),
     }
 }

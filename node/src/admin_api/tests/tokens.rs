@@ -132,6 +132,8 @@ async fn the_read_token_changes_nothing_and_sees_no_payloads() {
         "/forget?node=a",
         "/call?to=a&protocol=b",
         "/ping?to=a",
+        "/ping-transports?to=a",
+        "/route-findings?of=a",
         "/ready",
     ] {
         let refused = reader.post(path, "").await.unwrap_err();

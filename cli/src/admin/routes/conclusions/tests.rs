@@ -1,0 +1,89 @@
+//! The conclusions of made-up surveys. Members have their names as ids.
+
+use serde_json::{Value, from_value, json};
+
+use super::*;
+
+/// Returns the survey by n1 of a healthy cluster with so many nodes.
+fn healthy(count: usize) -> Survey {
+    let member = |number: usize| -> Member {
+        let name = format!("n{number}");
+        let addresses = [format!("tcp://10.0.0.{number}:1"), format!("udp://10.0.0.{number}:1")];
+        from_value(json!({ "node": name, "name": name, "addresses": addresses })).unwrap()
+    };
+    let surveyed = |number| {
+        let member = member(number);
+        let test = |address| json!({ "address": address, "connects": true, "admitted": true });
+        let tests = from_value(member.addresses.iter().map(test).collect()).unwrap();
+        Surveyed { member, tests, report: from_value(json!({ "outcome": "answered" })).unwrap() }
+    };
+    Survey { own: member(1), members: (2..=count).map(surveyed).collect(), ..Survey::default() }
+}
+
+fn miss(survey: &mut Survey, number: usize, transport: usize) {
+    let test = &mut survey.members[number - 2].tests[transport];
+    test.admitted = false;
+    test.problem = Some("no answer".into());
+}
+
+fn report(survey: &mut Survey, number: usize, finding: Value) {
+    survey.members[number - 2].report.findings.push(from_value(finding).unwrap());
+}
+
+fn texts(survey: &Survey) -> Vec<String> {
+    faults(survey).into_iter().map(|fault| fault.text).collect()
+}
+
+#[test]
+fn a_witness_shows_whose_fault_a_failed_dial_is() {
+    let with = |count, result| {
+        let mut survey = healthy(count);
+        miss(&mut survey, 3, 0);
+        report(&mut survey, 2, json!({ "node": "n3", "result": result, "transport": "tcp" }));
+        texts(&survey)
+    };
+    let over = "n3 over tcp (tcp://10.0.0.3:1: no answer)";
+    assert_eq!(with(3, "failed"), [format!("no member reaches {over}; check its firewall")]);
+    let partly =
+        format!("no member reaches {over}, as far as 2 of 8 have tried; check its firewall");
+    assert_eq!(with(9, "failed"), [partly]);
+    assert_eq!(
+        with(3, "passed"),
+        [format!("n1 cannot reach {over}; check the firewalls between them")]
+    );
+}
+
+#[test]
+fn many_members_with_one_cause_make_one_sentence() {
+    let mut survey = healthy(30);
+    (2..=30).for_each(|number| miss(&mut survey, number, 1));
+    let [text] = &texts(&survey)[..] else { panic!("{:#?}", texts(&survey)) };
+    assert!(text.starts_with("n1 cannot reach n2, n3, n4, n5, n6 and 24 more over udp"), "{text}");
+}
+
+#[test]
+fn a_verdict_counts_unless_a_new_dial_has_worked() {
+    let mut survey = healthy(3);
+    report(&mut survey, 2, json!({ "node": "n3", "result": "relayed" }));
+    report(&mut survey, 2, json!({ "node": "n3", "result": "failed", "transport": "tcp" }));
+    report(&mut survey, 2, json!({ "node": "gone", "result": "unreachable" }));
+    assert_eq!(
+        texts(&survey),
+        ["n2 can reach n3 only through a relay; check the firewalls between them"]
+    );
+    report(&mut survey, 2, json!({ "node": "n3", "result": "passed", "transport": "tcp" }));
+    assert_eq!(texts(&survey), [""; 0]);
+}
+
+#[test]
+fn an_older_member_is_no_fault_but_a_silent_one_is() {
+    let mut survey = healthy(3);
+    survey.members[0].report.outcome = "older".into();
+    assert_eq!(texts(&survey), [""; 0]);
+    assert!(
+        matches!(&notes(&survey)[..], [note] if note.starts_with("older") && note.ends_with(": n2"))
+    );
+    survey.members[1].report =
+        from_value(json!({ "outcome": "unanswered", "problem": "late" })).unwrap();
+    assert_eq!(texts(&survey), ["n3 did not answer: late"]);
+}

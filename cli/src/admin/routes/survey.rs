@@ -1,0 +1,189 @@
+//! Collects the tests of a node and the reports of its members, for `ping --all`.
+
+use std::io::{self, Write};
+
+use rumormill_node::{
+    admin::Client,
+    json::{Member, RouteFindings, RouteTest},
+};
+use serde::Serialize;
+use tokio::task::JoinSet;
+
+use crate::{
+    Result,
+    admin::{explain_route_since, natural_order, percent_encode},
+    output::columns::Style,
+};
+
+/// What is known of the routes of a cluster.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// The node that has run the tests.
+    pub(super) own: Member,
+    /// The other live members, by name.
+    pub(super) members: Vec<Surveyed>,
+    /// The members that have failed, and that no other node has replaced.
+    pub(super) failed: Vec<Member>,
+    /// The members that have left or restarted meanwhile. Their results say nothing.
+    pub(super) changed: Vec<Member>,
+}
+
+/// A member, the tests of the routes to it, and its report on its own routes.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(super) struct Surveyed {
+    #[serde(flatten)]
+    pub(super) member: Member,
+    pub(super) tests: Vec<RouteTest>,
+    pub(super) report: RouteFindings,
+}
+
+impl Survey {
+    pub(super) async fn run(client: &Client) -> Result<Self> {
+        let mut listed: Vec<Member> = client.get_as("/members").await?;
+        listed.sort_by(|one, other| natural_order::compare(&one.name, &other.name));
+        let mut survey = Self::default();
+        for member in listed {
+            match &*member.status {
+                _ if member.is_self => survey.own = member,
+                "alive" | "suspected" => {
+                    survey.members.push(Surveyed { member, ..Surveyed::default() })
+                }
+                "failed" if member.replaced_by.is_none() => survey.failed.push(member),
+                _ => (),
+            }
+        }
+        let tests = survey.members.iter().map(|it| test(client.clone(), it.member.node.clone()));
+        let tests = run_bounded("tested", tests.collect()).await?;
+        survey.members.iter_mut().zip(tests).for_each(|(member, tests)| member.tests = tests);
+        survey.ask_members(client).await?;
+
+        let current: Vec<Member> = client.get_as("/members").await?;
+        let has_changed = |Surveyed { member, .. }: &mut Surveyed| {
+            let now = current.iter().find(|now| now.node == member.node);
+            now.is_none_or(|now| now.status == "left" || now.started_ms != member.started_ms)
+        };
+        survey.changed = survey.members.extract_if(.., has_changed).map(|it| it.member).collect();
+        Ok(survey)
+    }
+
+    /// Returns the node itself and the other live members.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Member> {
+        [&self.own].into_iter().chain(self.members.iter().map(|it| &it.member))
+    }
+
+    pub(super) fn member(&self, node: &str) -> Option<&Member> {
+        self.all().find(|member| member.node == node)
+    }
+
+    /// Asks each member for its faults. A few also dial the members that this node has missed, which shows whose
+    /// fault that is.
+    async fn ask_members(&mut self, client: &Client) -> Result<()> {
+        let missed = self.members.iter().filter(|it| it.is_missed());
+        let missed: Vec<_> = missed.map(|it| it.member.node.clone()).collect();
+        let mut witnesses: Vec<_> = self.members.iter().collect();
+        witnesses.sort_by_key(|it| it.is_missed());
+        witnesses.truncate(MAX_WITNESSES);
+        let calls = self.members.iter().map(|Surveyed { member, .. }| {
+            let is_witness = witnesses.iter().any(|it| it.member.node == member.node);
+            let others = missed.iter().filter(|node| is_witness && **node != member.node);
+            let tested = others.take(MAX_TESTED).cloned().collect();
+            ask(client.clone(), member.node.clone(), tested, missed.clone())
+        });
+        let reports = run_bounded("asked", calls.collect()).await?;
+        self.members.iter_mut().zip(reports).for_each(|(member, report)| member.report = report);
+        Ok(())
+    }
+}
+
+impl Surveyed {
+    /// Whether a dial over one of its transports has failed.
+    fn is_missed(&self) -> bool {
+        self.tests.iter().any(|test| !test.admitted)
+    }
+}
+
+async fn test(client: Client, node: String) -> Result<Vec<RouteTest>> {
+    let path = format!("/ping-transports?to={}", percent_encode(&node));
+    client.post_as(&path, "").await.map_err(|error| explain_route_since("0.11", error))
+}
+
+/// Asks a member for its faults, and has it test the members in `tested`. This node cannot dial those in `missed`.
+async fn ask(
+    client: Client,
+    node: String,
+    tested: Vec<String>,
+    missed: Vec<String>,
+) -> Result<RouteFindings> {
+    let request = async |tested: &[String]| {
+        let path = format!(
+            "/route-findings?of={}&test={}",
+            percent_encode(&node),
+            percent_encode(&tested.join(","))
+        );
+        client.post_as::<RouteFindings>(&path, "").await
+    };
+    let mut report = request(&tested).await?;
+    // A verdict outlasts the repair of its fault until the member's next dial, so a test has to confirm it.
+    let mut doubted: Vec<_> = report.findings.iter().map(|finding| finding.node.clone()).collect();
+    doubted.retain(|other| !missed.contains(other) && *other != node);
+    doubted.dedup();
+    doubted.truncate(MAX_TESTED);
+    // The node refuses ids that a faulty member has made up.
+    if !doubted.is_empty()
+        && let Ok(confirmed) = request(&doubted).await
+    {
+        report.findings.extend(confirmed.findings);
+    }
+    Ok(report)
+}
+
+/// Runs a few requests at a time, and returns their results in order. A terminal shows how many are `done`.
+async fn run_bounded<T: Send + 'static>(
+    done: &str,
+    requests: Vec<impl Future<Output = Result<T>> + Send + 'static>,
+) -> Result<Vec<T>> {
+    let progress = Progress { is_shown: Style::of_stderr() != Style::Pipe };
+    let total = requests.len();
+    let mut waiting = requests.into_iter().enumerate();
+    let mut running = JoinSet::new();
+    let mut results = Vec::new();
+    loop {
+        for (index, request) in waiting.by_ref().take(MAX_REQUESTS - running.len()) {
+            running.spawn(async move { (index, request.await) });
+        }
+        progress.show(&format!("{done} {} of {total} members", results.len()));
+        let Some(joined) = running.join_next().await else { break };
+        let (index, result) = joined.expect("invariant: a request neither panics nor is aborted");
+        results.push((index, result?));
+    }
+    results.sort_by_key(|(index, _)| *index);
+    Ok(results.into_iter().map(|(_, result)| result).collect())
+}
+
+/// A line on standard error that is rewritten, and erased when this is dropped.
+struct Progress {
+    is_shown: bool,
+}
+
+impl Progress {
+    fn show(&self, text: &str) {
+        if self.is_shown {
+            // The result does not depend on it.
+            drop(write!(io::stderr(), "\r{text:PROGRESS_WIDTH$}\r"));
+        }
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.show("");
+    }
+}
+
+/// The members that are tested or asked at a time. The admin API runs 16 such requests.
+const MAX_REQUESTS: usize = 12;
+/// The members that repeat the dials which have failed here.
+const MAX_WITNESSES: usize = 8;
+/// How many members another one tests for one request.
+const MAX_TESTED: usize = 4;
+const PROGRESS_WIDTH: usize = 30;

@@ -1,0 +1,87 @@
+//! The verdict on the routes to a member, and the results of testing them.
+
+use serde::{Deserialize, Serialize};
+
+/// Which transports carry the traffic to a member, and which have failed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Routes {
+    /// `fallback` if a transport has failed, `relayed` if a relay has been needed for some seconds, or `unreachable`.
+    pub fault: Option<String>,
+    /// The scheme of the transport that carries calls, or `relay`. It is not known if the next call has to dial.
+    pub calls: Option<String>,
+    /// The same for the probes of gossip.
+    pub probes: Option<String>,
+    /// The member that relays the calls, or all traffic.
+    pub relay: Option<String>,
+    /// The transports of which no address has worked for some seconds, while another route did.
+    pub failed: Vec<FailedTransport>,
+}
+
+/// A transport that does not lead to its member.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FailedTransport {
+    /// Its scheme.
+    pub transport: String,
+    /// One of its addresses.
+    pub address: String,
+    /// Why that address has failed.
+    pub reason: String,
+}
+
+/// The result of testing one route.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RouteTest {
+    /// The address.
+    pub address: String,
+    /// Whether this is a connection that the member has dialled, or that another one relays. It is tested only
+    /// if no address of the member admits the node.
+    pub indirect: bool,
+    /// Whether something answers there.
+    pub connects: bool,
+    /// Whether that claims to be the expected node, and both admit each other.
+    pub admitted: bool,
+    /// The id of that node.
+    pub node: Option<String>,
+    /// The shortest time from a probe to its reply.
+    pub round_trip_seconds: Option<f64>,
+    /// Whether a probe that fills packets had its reply, if one was sent.
+    pub long_messages: Option<bool>,
+    /// The share of small probes without a reply, from 0 to 1. Only datagrams to a node of 0.11 or later show it.
+    pub loss: Option<f64>,
+    /// Why the test has failed, if it has.
+    pub problem: Option<String>,
+}
+
+/// What another member reports on its own routes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RouteFindings {
+    /// `answered`, `older` if its version cannot report them, or `unanswered`.
+    pub outcome: String,
+    /// Why there is no answer.
+    pub problem: Option<String>,
+    /// The results of the requested tests, and the faults in its verdicts.
+    pub findings: Vec<RouteFinding>,
+}
+
+/// What a member has found out about its routes to another one.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RouteFinding {
+    /// The id of that other member.
+    pub node: String,
+    /// `passed` or `failed` for one transport, and `relayed` or `unreachable` for all.
+    pub result: String,
+    /// The scheme of the transport.
+    pub transport: Option<String>,
+    /// Why it has failed, in the words of the reporting member.
+    pub reason: Option<String>,
+}
