@@ -94,7 +94,7 @@ impl Peer {
         }
         let carrier = |lane| conns.link(conns.role_for(lane)?);
         let packets = conns.link(ConnRole::Packets).filter(|_| !routes.may_work(Delivery::Stream));
-        let calls = carrier(Lane::Bulk).or(conns.link(ConnRole::UrgentStream)).or(packets);
+        let calls = carrier(Lane::Bulk).or_else(|| conns.link(ConnRole::UrgentStream)).or(packets);
         let relayed = calls.filter(|link| link.scope() == Scope::Relayed);
 
         // One direction is enough, so a conn that the peer has dialled counts.

@@ -304,7 +304,9 @@ impl RouteHealth {
     pub(crate) fn lasting_fault(&self, now: Instant) -> Option<&str> {
         // No dial fails while a route is avoided.
         let keeps_stalling = self.is_avoided(now) && self.stall_warning.has_warned();
-        self.failing.lasting(now).or(keeps_stalling.then_some("its connections keep stalling"))
+        self.failing
+            .lasting(now)
+            .or_else(|| keeps_stalling.then_some("its connections keep stalling"))
     }
 
     /// Whether the back-off after its last failure is over.
