@@ -10,24 +10,25 @@ use serde_json::json;
 use self::hosts::Hosts;
 use crate::program::node::daemon::Daemon;
 
-/// Declares a test for each layout. `#` in the address that the hosts share stands for the number of a host.
+/// Declares a test for each layout. It has the address that the hosts share, and the one that comes first in their
+/// records. `#` stands for the number of a host.
 macro_rules! layouts {
-    ($($name:ident: $ip:literal, $layout:literal;)+) => {
+    ($($name:ident: $ip:literal, $first:literal, $layout:literal;)+) => {
         $(#[test]
         fn $name() {
-            Hosts::with(3, $layout, |hosts| check_cluster(hosts, start_all(hosts, $ip), $ip));
+            Hosts::with(3, $layout, |hosts| check_cluster(hosts, start_all(hosts, $ip), $ip, $first));
         })+
     };
 }
 
 layouts! {
-    docker: "10.0.0.#", "lan; docker";
-    overlay: "10.0.0.#", "isolated eth0 172.18.0.2/24; default 172.18.0.1; shared eth1 10.0.0.$i/24";
-    vpn_and_docker: "10.0.0.#", "nat; docker; compose; vpn";
-    vpn_among_dozens_of_interfaces: "10.0.0.#", "nat; others 24; vpn";
-    bridge_as_uplink: "10.0.0.#", "others 4; docker; bridged br-c 10.0.0.$i/24 eth0";
-    ipv6_and_docker: "[fd00::#]", "shared eth0 fd00::$i/64; docker";
-    ipv6_and_a_bridge_of_any_name: "[fd00::#]", "bridge apps 10.88.0.1/16; shared eth0 fd00::$i/64";
+    docker: "10.0.0.#", "10.0.0.#", "lan; docker";
+    overlay: "10.0.0.#", "172.18.0.2", "isolated eth0 172.18.0.2/24; default 172.18.0.1; shared eth1 10.0.0.$i/24";
+    vpn_and_docker: "10.0.0.#", "192.168.#.2", "nat; docker; compose; vpn";
+    vpn_among_dozens_of_interfaces: "10.0.0.#", "192.168.#.2", "nat; others 24; vpn";
+    bridge_as_uplink: "10.0.0.#", "10.1.#.7", "others 4; docker; bridged br-c 10.0.0.$i/24 eth0";
+    ipv6_and_docker: "[fd00::#]", "[fd00::#]", "shared eth0 fd00::$i/64; docker";
+    ipv6_and_a_bridge_of_any_name: "[fd00::#]", "[fd00::#]", "bridge apps 10.88.0.1/16; shared eth0 fd00::$i/64";
 }
 
 #[test]
@@ -35,7 +36,7 @@ fn vpn_that_comes_up_later() {
     Hosts::with(3, "others 4; docker", |hosts| {
         let nodes = start_all(hosts, "10.0.0.#");
         hosts.add("vpn");
-        check_cluster(hosts, nodes, "10.0.0.#");
+        check_cluster(hosts, nodes, "10.0.0.#", "10.1.#.7");
     });
 }
 
@@ -140,11 +141,13 @@ fn start_all(hosts: &Hosts, ip: &str) -> [Daemon; 3] {
 }
 
 /// Checks that the members reach each other directly, notice the crash of their seed, and outlive it.
-fn check_cluster(hosts: &Hosts, [seed, second, _third]: [Daemon; 3], ip: &str) {
+fn check_cluster(hosts: &Hosts, [seed, second, _third]: [Daemon; 3], ip: &str, first: &str) {
     for (host, other) in [(2, 3), (3, 2), (2, 1), (3, 1)] {
-        let best = json!(format!("tcp://{}:7946", ip.replace('#', &other.to_string())));
+        let [best, first] = [ip, first]
+            .map(|ip| json!(format!("tcp://{}:7946", ip.replace('#', &other.to_string()))));
         hosts.wait_for_member(host, other, |member| {
             member["addresses"].as_array().is_some_and(|all| all.contains(&best))
+                && member["addresses"][0] == first
                 && member["reachable"] == true
                 && member["through"].is_null()
         });

@@ -12,7 +12,10 @@ use rumormill_gossip::{
 };
 use rumormill_transport_api::{Addr, HostPort};
 
-use super::advertise::{advertised, candidates, fitting, unspecified};
+use super::{
+    advertise::{advertised, candidates, external, fitting, unspecified, usable},
+    interfaces::InterfaceAddress,
+};
 use crate::config::Config;
 
 /// The addresses at which a node and its broker listen, as bound.
@@ -36,28 +39,50 @@ pub(crate) struct OwnProfile {
 pub(crate) struct MachineIps {
     /// All of them, the most promising first.
     pub(crate) usable: Vec<IpAddr>,
+    /// Those of them that are not on internal interfaces.
+    external: Vec<IpAddr>,
     /// Those that members use, which get room in the record before others.
     pub(crate) preferred: Vec<IpAddr>,
 }
 
 impl MachineIps {
-    /// Prefers none of them.
-    pub(crate) fn new(usable: Vec<IpAddr>) -> Self {
-        Self { usable, preferred: Vec::new() }
+    pub(crate) fn new(addresses: &[InterfaceAddress], preferred: Vec<IpAddr>) -> Self {
+        Self { usable: usable(addresses), external: external(addresses), preferred }
     }
 
-    /// Returns the addresses of these listeners in the order in which they get room: the first address of each
-    /// listener, which must not depend on the members, then the preferred ones, and then the rest.
+    /// Returns the addresses of these listeners in the order of a record, which does not depend on the members.
+    fn in_order(&self, bound: &[Addr]) -> Vec<Addr> {
+        let is_internal = |addr: &Addr| {
+            let has_uplink = |socket: SocketAddr| {
+                self.external.iter().any(|ip| ip.is_ipv4() == socket.is_ipv4())
+            };
+            unspecified(addr).is_some_and(|socket| !has_uplink(socket))
+        };
+        // Of a transport that listens in both IP versions, one that only containers reach comes last. Other
+        // listeners keep their order, which is the operator's preference among transports.
+        let mut sorted = bound.to_vec();
+        sorted.sort_by_key(|addr| {
+            is_internal(addr)
+                && bound.iter().any(|twin| twin.scheme() == addr.scheme() && !is_internal(twin))
+        });
+        candidates(&sorted, &self.usable)
+    }
+
+    /// Returns them in the order in which they get room. That begins with the first address, which has to stay, and
+    /// with one address of each listener.
     fn by_priority(&self, bound: &[Addr]) -> Vec<Addr> {
         debug_assert!(self.preferred.iter().all(|ip| self.usable.contains(ip)));
-        let first_of = |addr| candidates(slice::from_ref(addr), &self.usable).into_iter().next();
-        let first: Vec<_> = bound.iter().filter_map(first_of).collect();
-        let is_preferred = |addr: &Addr| match HostPort::parse(addr) {
-            Ok(HostPort::Socket(socket)) => self.preferred.contains(&socket.ip()),
-            _ => false,
+        let is_other = |addr: &Addr| match HostPort::parse(addr) {
+            Ok(HostPort::Socket(socket)) => !self.preferred.contains(&socket.ip()),
+            _ => true,
         };
-        let mut addrs = candidates(bound, &self.usable);
-        addrs.sort_by_key(|addr| (!first.contains(addr)).then(|| !is_preferred(addr)));
+        let best_of =
+            |addr| candidates(slice::from_ref(addr), &self.usable).into_iter().min_by_key(is_other);
+        let best: Vec<_> = bound.iter().filter_map(best_of).collect();
+        let mut addrs = self.in_order(bound);
+        if let [_, later @ ..] = &mut addrs[..] {
+            later.sort_by_key(|addr| (!best.contains(addr), is_other(addr)));
+        }
         addrs
     }
 }
@@ -144,7 +169,7 @@ pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineI
         own.pop();
     }
     if config.advertise.is_empty() {
-        let order: Vec<_> = candidates(bound.node, &ips.usable).iter().filter_map(pack).collect();
+        let order: Vec<_> = ips.in_order(bound.node).iter().filter_map(pack).collect();
         own.sort_by_key(|addr| order.iter().position(|other| other == addr));
     }
     let without_paths: Vec<_> = own.iter().filter_map(|it| without_path(config, it)).collect();
@@ -188,7 +213,10 @@ const MIN_OWN_ADDRESSES: usize = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Admission, Preset};
+    use crate::{
+        addresses::advertise::tests::machine,
+        config::{Admission, Preset},
+    };
 
     /// Returns how many addresses the node advertises, and those of its broker.
     fn record(advertise: &str, node: &str, broker: &str) -> (usize, String) {
@@ -205,9 +233,15 @@ mod tests {
             advertise: parse(advertise),
             ..Config::preset("c", Admission::Open, Preset::Lan)
         };
-        let ips = (1..=9).map(|last| IpAddr::from([10, 0, 0, last])).collect();
+        let usable = (1..=9).map(|last| IpAddr::from([10, 0, 0, last])).collect();
         let bound = Bound { node: &parse(node), broker: &parse(broker) };
-        OwnProfile::new(&config, bound, MachineIps::new(ips), Bytes::new()).unwrap()
+        OwnProfile::new(
+            &config,
+            bound,
+            MachineIps { usable, ..MachineIps::default() },
+            Bytes::new(),
+        )
+        .unwrap()
     }
 
     #[test]
@@ -220,15 +254,48 @@ mod tests {
             (&[][..], [1, 1, 2, 2, 3, 3]),
             (&[3], [1, 1, 2, 2, 3, 3]),
             (&[5], [1, 1, 2, 2, 5, 5]),
-            (&[3, 4, 5], [1, 1, 3, 3, 4, 4]),
+            (&[3, 4, 5], [1, 3, 3, 4, 4, 5]),
         ] {
             let usable = [1, 2, 3, 4, 5].iter().map(ip).collect();
-            let ips = MachineIps { usable, preferred: preferred.iter().map(ip).collect() };
+            let ips = MachineIps {
+                usable,
+                preferred: preferred.iter().map(ip).collect(),
+                ..MachineIps::default()
+            };
             let own = OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap();
             let found: Vec<_> = own.addresses().iter().map(|addr| addr.rest().to_owned()).collect();
             assert_eq!(found, expected.map(|last| format!("10.0.0.{last}:1")), "{preferred:?}");
             assert_eq!(own.broker_addresses()[0].rest(), "10.0.0.1:2");
         }
+    }
+
+    /// Returns what a node with a broker advertises that has these transports in both IP versions.
+    fn of_dual_stack(schemes: &[&str], ips: MachineIps) -> Vec<String> {
+        let config = Config::preset("c", Admission::Open, Preset::Lan);
+        let of_host = |host| schemes.iter().map(move |scheme| Addr::new(scheme, host).unwrap());
+        let node: Vec<_> = ["0.0.0.0:1", "[::]:1"].into_iter().flat_map(of_host).collect();
+        let bound = Bound { node: &node, broker: &["tcp://0.0.0.0:2".parse().unwrap()] };
+        let own = OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap();
+        own.addresses().iter().map(Addr::to_string).collect()
+    }
+
+    #[test]
+    fn each_transport_gets_the_address_in_use_although_the_listeners_fill_the_record() {
+        let machine = machine("2 192.168.1.2 default, 2 fd00::2 default, 3 10.0.0.2");
+        let schemes = ["tcp", "udp", "quic"];
+        let found = of_dual_stack(&schemes, MachineIps::new(&machine, vec![[10, 0, 0, 2].into()]));
+        assert_eq!(found[0], "tcp://192.168.1.2:1");
+        assert!(
+            schemes.iter().all(|it| found.contains(&format!("{it}://10.0.0.2:1"))),
+            "{found:?}"
+        );
+    }
+
+    #[test]
+    fn an_ip_version_that_only_containers_reach_comes_last() {
+        let machine = machine("2 fd00::2 default, 3 172.17.0.1 internal");
+        let found = of_dual_stack(&["tcp", "udp"], MachineIps::new(&machine, Vec::new()));
+        assert_eq!(found[..2], ["tcp://[fd00::2]:1", "udp://[fd00::2]:1"]);
     }
 
     #[test]

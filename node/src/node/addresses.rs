@@ -163,7 +163,7 @@ async fn follow_addresses(
         if !is_offline {
             let in_use = node.0.endpoint.ips_with_members(&usable);
             evidence.update(&usable, &in_use, Instant::now());
-            node.use_ips(MachineIps { usable, preferred: evidence.preferred() }).await;
+            node.use_ips(MachineIps::new(&addresses, evidence.preferred())).await;
         } else if !was_offline {
             warn!("this machine has lost its network");
         }

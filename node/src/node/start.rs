@@ -257,7 +257,7 @@ fn first_profile(
 ) -> Result<(OwnProfile, Vec<InterfaceAddress>), StartError> {
     let interfaces = read_interfaces(bound);
     let metadata = Bytes::copy_from_slice(metadata(config));
-    let ips = MachineIps::new(advertise::usable(&interfaces));
+    let ips = MachineIps::new(&interfaces, Vec::new());
     let mut own = OwnProfile::new(config, bound, ips, metadata)?;
     own.log_omitted(config, bound.node);
     warn_of_internal_ipv4(config, bound.node, &interfaces);
