@@ -586,6 +586,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn freed_room_is_reserved_for_the_first_waiter_alone() {
+        let (sender, mut inbox) = inbox(Class::Bulk, limits(99, 5000), Arc::default());
+        let of_len = |len| sender.undelivered(batch([(Kind::Message, len)].into_iter()));
+        assert!([1000, 2000, 1700].into_iter().all(|len| sender.offer(&mut of_len(len))));
+        let mut large = [of_len(2000), of_len(2000)];
+        let [first, _second] = large.each_ref().map(|messages| sender.enqueue(messages));
+        assert!(sender.offer(&mut of_len(20)), "the room that was left");
+        inbox.recv().await;
+        assert!(!sender.offer(&mut of_len(500)) && !first.offer(&mut large[0]));
+        inbox.recv().await;
+        assert!(first.offer(&mut large[0]));
+        drop(first);
+        assert!(sender.offer(&mut of_len(500)), "what the first one has not needed");
+    }
+
+    #[tokio::test]
     async fn undelivered_messages_are_counted_when_their_conn_ends() {
         let counters = Arc::new(EndpointCounters::default());
         let (sender, mut inbox) = inbox(Class::Bulk, limits(2, 9999), counters.clone());

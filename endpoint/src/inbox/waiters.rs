@@ -1,8 +1,8 @@
 //! The conns and backlogs whose messages wait for room in an inbox, in the order of their arrival.
 //!
 //! If each took what room there is, small messages would keep the inbox too full for a large one. So the room that
-//! the reader frees is reserved for those that wait. Other senders may take the rest: behind their messages may be
-//! replies, which must not wait for a reader that has stopped.
+//! the reader frees is reserved for the first one. Other senders may take the rest: behind their messages may be
+//! replies, which must not wait for all large messages, or for a reader that has stopped.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -14,9 +14,7 @@ use crate::peer::outbox::QueueLimits;
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     queue: VecDeque<Arc<Waiter>>,
-    /// The room that all entries need.
-    wanted: Space,
-    /// The part of it that the reader has freed.
+    /// What the reader has freed since the first entry became that, as far as it needs it.
     reserved: Space,
 }
 
@@ -35,7 +33,6 @@ pub(super) struct Space {
 
 impl Waiters {
     pub(super) fn push(&mut self, wanted: Space) -> Arc<Waiter> {
-        self.wanted = self.wanted.combine(wanted, usize::saturating_add);
         let waiter = Arc::new(Waiter { wanted, woken: Notify::new() });
         self.queue.push_back(waiter.clone());
         waiter
@@ -45,18 +42,19 @@ impl Waiters {
     pub(super) fn remove(&mut self, waiter: &Arc<Waiter>) {
         let index = self.queue.iter().position(|other| Arc::ptr_eq(other, waiter));
         self.queue.remove(index.expect("invariant: a waiter is removed once"));
-        self.wanted = self.wanted.combine(waiter.wanted, usize::saturating_sub);
         if index == Some(0) {
-            self.reserved = self.reserved.combine(waiter.wanted, usize::saturating_sub);
+            self.reserved = Space::default();
             self.wake_first();
         }
-        self.reserved = self.reserved.combine(self.wanted, usize::min);
     }
 
     /// Notes room that the reader has freed.
     pub(super) fn on_freed(&mut self, freed: Space) {
-        self.reserved =
-            self.reserved.combine(freed, usize::saturating_add).combine(self.wanted, usize::min);
+        if let Some(first) = self.queue.front() {
+            self.reserved.messages =
+                first.wanted.messages.min(self.reserved.messages + freed.messages);
+            self.reserved.bytes = first.wanted.bytes.min(self.reserved.bytes + freed.bytes);
+        }
     }
 
     pub(super) fn wake_first(&self) {
@@ -75,15 +73,6 @@ impl Waiters {
         QueueLimits {
             messages: limits.messages.saturating_sub(self.reserved.messages),
             bytes: limits.bytes.saturating_sub(self.reserved.bytes),
-        }
-    }
-}
-
-impl Space {
-    fn combine(self, other: Self, operation: impl Fn(usize, usize) -> usize) -> Self {
-        Self {
-            messages: operation(self.messages, other.messages),
-            bytes: operation(self.bytes, other.bytes),
         }
     }
 }
