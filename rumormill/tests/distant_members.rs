@@ -67,6 +67,28 @@ async fn a_slow_member_with_outages_gets_its_16_round_trips_only_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_fast_member_is_waited_for_again_after_its_outage() {
+    let cluster = start(300 * MILLI, &["far"]).await;
+    publish(&cluster, 100).await;
+    cluster.partition(&["far"]);
+    sleep_until(Instant::now() + Duration::from_secs(15)).await;
+    cluster.heal();
+    sleep_until(Instant::now() + Duration::from_secs(30)).await;
+    let mut events = cluster.node("far").topic("burst").unwrap().subscribe();
+    let reader = tokio::spawn(async move {
+        let mut count = 0;
+        while let Ok(Some(event)) = timeout(Duration::from_secs(30), events.recv()).await {
+            count += u64::from(
+                matches!(event, TopicEvent::Message(it) if it.number > 100 * MESSAGES_PER_MB),
+            );
+        }
+        count
+    });
+    publish(&cluster, 160).await;
+    assert_eq!(reader.await.unwrap(), 160 * MESSAGES_PER_MB);
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_waited_behind_lost_messages_is_no_gap_of_the_subscriber() {
     let cluster = start(2 * MILLI, &["far"]).await;
     cluster.set_bandwidth("far", NonZeroU64::new(280 * MBIT));

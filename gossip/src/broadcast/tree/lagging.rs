@@ -95,7 +95,9 @@ impl Lag {
             return now < self.connected_at + DISCONNECTED_TIMEOUT;
         };
         self.connected_at = now;
-        status.queued > 0 || self.disconnected_at.is_some_and(|at| now < at + REFILL_TIME)
+        // A check often follows the first batches of a burst, so it seldom finds a queue quite empty.
+        let is_empty = status.queued <= status.max_queued / EMPTY_DIVISOR;
+        !is_empty || self.disconnected_at.is_some_and(|at| now < at + REFILL_TIME)
     }
 }
 
@@ -106,10 +108,12 @@ fn is_behind(status: &FlowStatus) -> bool {
 /// For how many of its round trips publishers wait for a member. That stays below 16 even if a round trip is
 /// measured a little too long.
 const MAX_ROUND_TRIPS: u32 = 15;
+/// A queue with at most this part of its limit counts as empty.
+const EMPTY_DIVISOR: usize = 32;
 /// For so long after an outage, an empty queue says nothing. Its messages may have been dropped, and the member may
 /// not be back among the receivers yet.
 const REFILL_TIME: Duration = Duration::from_secs(10);
-/// A member without a conn is forgotten after this time, which bounds the table.
-const DISCONNECTED_TIMEOUT: Duration = Duration::from_secs(120);
+/// A member without a conn is forgotten after this time, which bounds the table. An idle conn lasts longer.
+const DISCONNECTED_TIMEOUT: Duration = Duration::from_secs(60);
 /// A check locks the conn of each receiver, which is too costly for each small message.
 const MAX_UNCHECKED_BYTES: usize = 128 << 10;
