@@ -163,11 +163,13 @@ async fn a_limit_that_is_set_to_its_default_counts_as_set() {
 #[test]
 fn a_preset_from_the_typed_settings_changes_the_defaults_that_are_not_set() {
     let builder = local().set("gossip.gossip_fanout", 7).settings(|settings| {
-        settings.config.node.preset = Preset::Wan;
-        settings.config.gossip.probe_timeout += Duration::from_secs(1);
+        if settings.config.node.preset == Preset::Local {
+            settings.config.node.preset = Preset::Wan;
+            settings.config.gossip.probe_interval = Duration::from_secs(7);
+        }
     });
     let mut expected =
         rumormill::gossip::Config { gossip_fanout: 7, ..rumormill::gossip::Config::wan() };
-    expected.probe_timeout += Duration::from_secs(1);
+    expected.probe_interval = Duration::from_secs(7);
     assert_eq!(builder.load().unwrap().config.gossip, expected);
 }

@@ -21,7 +21,7 @@ use super::{
     draft::Draft,
     files::{FileLoader, Files},
     issuing::Issuing,
-    key::Key,
+    key::{Key, KeyRef},
     kind::{self, Checked, ConfigKind},
     loopback,
     merge::{entries_of, settings},
@@ -33,6 +33,7 @@ use super::{
     sources::{Entries, Entry, Setting, Sources},
     table::{self, PRESETS},
     topic,
+    value::RawValue,
 };
 #[cfg(feature = "broker")]
 use crate::live_certificates::LiveCertificates;
@@ -217,6 +218,22 @@ impl Loaded {
     /// Whether `reach.directories` has its default, which also depends on the modes of directories.
     pub(crate) fn has_default_directories(&self) -> bool {
         self.default_directories.as_ref() == Some(&self.config.reach.directories)
+    }
+
+    /// Gives the keys that a program has not edited in these settings the values that they have in `other`.
+    pub(crate) fn rebase(&self, edited: Settings, other: &Self) -> Settings {
+        let [mut before, mut after, mut edited] =
+            [self.to_settings(), other.to_settings(), edited].map(Draft::of);
+        for key in KeyRef::all(&mut after) {
+            let old = key.show(&mut before);
+            if let Some(new) = key.show(&mut after).filter(|new| Some(new) != old.as_ref())
+                && key.show(&mut edited) == old
+            {
+                let invalid = key.read(&RawValue::from_value(&new), &mut edited);
+                debug_assert!(invalid.is_empty(), "a key reads what it shows");
+            }
+        }
+        edited.settings
     }
 
     /// Checks these settings again after a program has edited them.

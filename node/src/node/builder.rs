@@ -201,7 +201,7 @@ impl NodeBuilder {
     }
 
     /// Changes the typed settings. `edit` runs after all other steps, if they are valid, and its result
-    /// is checked again. If it changes the preset, it runs once more, on the defaults of that preset.
+    /// is checked again. If it changes the preset, the keys that are not set get the defaults of that preset.
     ///
     /// A value that `edit` leaves at its default counts as unset. To choose a default, use [`set`](Self::set).
     ///
@@ -338,22 +338,18 @@ impl NodeBuilder {
         if self.edits.is_empty() {
             return Ok(loaded);
         }
-        let mut settings = self.edit(&loaded);
+        let mut settings = loaded.to_settings();
+        self.edits.iter().for_each(|edit| edit(&mut settings));
         let preset = settings.config.node.preset;
         if preset != loaded.config.node.preset {
             // The defaults of other keys follow the preset.
             let mut values = self.values.clone();
             values.set_text("node.preset", preset.name());
-            loaded = self.sources.load_with(&values, self.identity.clone(), registry)?;
-            settings = self.edit(&loaded);
+            let of_preset = self.sources.load_with(&values, self.identity.clone(), registry)?;
+            settings = loaded.rebase(settings, &of_preset);
+            loaded = of_preset;
         }
         Ok(loaded.edited(self.identity.clone(), settings, registry)?)
-    }
-
-    fn edit(&self, loaded: &Loaded) -> Settings {
-        let mut settings = loaded.to_settings();
-        self.edits.iter().for_each(|edit| edit(&mut settings));
-        settings
     }
 
     fn set_text(mut self, key: &str, text: impl Into<String>) -> Self {

@@ -173,6 +173,20 @@ fn other_spellings_of_values_are_taken() {
 }
 
 #[test]
+fn a_printed_configuration_sets_no_default_that_follows_another_key() {
+    let folder = Folder::new();
+    let text = "node.cluster = 'c'\nadmission = 'open'\ngossip.members_max = 20000\n\
+                endpoint.max_message = '64MiB'\n";
+    let printed = run(&["config", "print", &folder.write("node.toml", text)]).stdout;
+    assert!(
+        printed.iter().any(|line| line.starts_with("# gossip.rumors.per_second = ")),
+        "{printed:?}"
+    );
+    let check = run(&["config", "check", &folder.write("printed.toml", &printed.join("\n"))]);
+    assert_eq!(check.code, Some(0), "{check:?}");
+}
+
+#[test]
 fn a_configuration_is_read_from_a_pipe() {
     let folder = Folder::new();
     let text = "admission = 'open'\nnode.cluster = 'c'\n";
