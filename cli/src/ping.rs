@@ -15,7 +15,7 @@ With --all, the running node of this machine tests each transport to each member
 of their own routes. The conclusions follow the table. Exits with 1 if there is a fault, else with 0.
 
 For a member, that node tests each route with a new dial: whether it connects, whether both nodes admit each other,
-the round trip, whether long messages pass, and the packet loss of datagrams. With --admin, --config or --json it does
+the round trip, whether large messages pass, and the packet loss of datagrams. With --admin, --config or --json it does
 so for an address, too. Exits with 0 if a route passes all tests, whatever its loss, else with 1.
 
 Otherwise it sends messages to a `serve` at the address, and exits with 0 if at least one reply has come, or if a node

@@ -23,6 +23,8 @@ pub(crate) enum FindingKind {
     Failed = 1,
     Relayed = 2,
     Unreachable = 3,
+    /// A new dial has worked but lost its large packets, or the verdict has a wrong MTU.
+    WrongMtu = 4,
 }
 
 pub(crate) fn encode(findings: &[Finding]) -> Bytes {
@@ -43,7 +45,7 @@ pub(crate) fn encode(findings: &[Finding]) -> Bytes {
 /// Returns `None` if the reply is malformed. Kinds of later versions are skipped.
 #[cfg(any(feature = "admin", test))]
 pub(crate) fn decode(mut rest: &[u8]) -> Option<Vec<Finding>> {
-    use FindingKind::{Failed, Passed, Relayed, Unreachable};
+    use FindingKind::{Failed, Passed, Relayed, Unreachable, WrongMtu};
     let mut findings = Vec::new();
     while !rest.is_empty() && findings.len() < MAX_FINDINGS {
         let node = NodeId(rest.split_off(..size_of::<NodeId>())?.try_into().ok()?);
@@ -54,8 +56,9 @@ pub(crate) fn decode(mut rest: &[u8]) -> Option<Vec<Finding>> {
         };
         let scheme = text()?;
         let reason = text()?;
-        let kind =
-            [Passed, Failed, Relayed, Unreachable].into_iter().find(|kind| *kind as u8 == number);
+        let kind = [Passed, Failed, Relayed, Unreachable, WrongMtu]
+            .into_iter()
+            .find(|kind| *kind as u8 == number);
         findings.extend(kind.map(|kind| Finding { node, kind, scheme, reason }));
     }
     Some(findings)

@@ -31,8 +31,7 @@ pub(crate) async fn run(admin: &AdminArgs, echo: &EchoArgs, to: &str) -> Result<
         let next = Instant::now() + interval;
         let reply = client.post_json(&path, "").await.map_err(explain_missing_route)?;
         let routes: Vec<RouteTest> = typed(&client, &reply)?;
-        // An older member may let no test of long messages run.
-        passes |= routes.iter().any(|route| route.admitted && route.problem.is_none());
+        passes |= has_passed(&routes);
         if admin.json {
             replies.extend(reply.as_array().into_iter().flatten().cloned());
         } else if routes.is_empty() {
@@ -73,6 +72,14 @@ pub(crate) async fn run_all(admin: &AdminArgs, echo: &EchoArgs) -> Result<ExitCo
         texts.flat_map(|text| wrap("", text, style.width())).try_for_each(output::line)?;
     }
     Ok(if faults.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Whether a route passes all tests. One whose large messages were not tested counts only if no other has lost them.
+fn has_passed(routes: &[RouteTest]) -> bool {
+    let has = |large| {
+        routes.iter().any(|it| it.round_trip_seconds.is_some() && it.long_messages == large)
+    };
+    has(Some(true)) || (has(None) && !has(Some(false)))
 }
 
 /// Longer than the timeouts of all routes together, unless those are set for satellites.

@@ -397,6 +397,10 @@ impl ConnContext {
         if let Some(link) = link {
             tracing::debug!(?lane, dead = %link.remote(), "the peer has left another conn");
             link.abort();
+            // Otherwise only the peer would dial datagrams again, and find out whether they are blocked.
+            if lane == Lane::Urgent {
+                self.shared.dials.restore_if_worse(&self.peer, ConnRole::Packets);
+            }
         }
     }
 

@@ -2,17 +2,17 @@
 //!
 //! An open conn can outlive a rule of a firewall, or work around a wrong MTU. So each test dials anew, and runs a
 //! [trial](crate::handshake::trial). An open conn is only probed for what no trial can show: a peer that cannot be
-//! dialled, and the large packets of an older one. Peers of all versions ack such a probe without reading it.
+//! dialled, and an older one, which echoes no probes. Peers of all versions ack such a probe without reading it.
 
 use std::{sync::Arc, time::Duration};
 
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{Addr, Delivery, NodeId, Target, task::BoxFuture};
+use rumormill_transport_api::{Addr, Delivery, NodeId, Target, Transport, task::BoxFuture};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
 
 use crate::{
-    conn::link::Link,
+    conn::{link::Link, run_connection},
     dial::{
         open::open_new_flow,
         race::{ATTEMPT_DELAY, Race},
@@ -22,12 +22,12 @@ use crate::{
         error::{DROPS_LONG, Error},
         inner::EndpointInner,
     },
-    frame::{HEAD, PAYLOAD_HEAD},
+    frame::{HEAD, Lane, PAYLOAD_HEAD},
     handshake::{
         conn::HandshakeConn,
         trial::{self, Trial},
     },
-    peer::status::dial_problem,
+    peer::{conns::ConnRole, status::dial_problem},
 };
 
 /// How far the test of a route has come.
@@ -92,15 +92,7 @@ impl Endpoint {
     pub fn test_open_conn(&self, member: NodeId) -> BoxFuture<'_, Option<(Addr, RouteReport)>> {
         Box::pin(async move {
             let link = self.inner.links_to(member).into_iter().min_by_key(|link| link.scope())?;
-            let mut report =
-                RouteReport { connects: true, node: Some(member), ..RouteReport::default() };
-            report.round_trip = self.inner.measure(&link, 0).await;
-            if report.round_trip.is_some() {
-                report.set_carries_long(Some(self.inner.carries_long(&link).await));
-            } else {
-                report.problem = Some("the connection is open, but nothing is acked on it".into());
-            }
-            Some((link.remote().clone(), report))
+            Some((link.remote().clone(), self.inner.test_conn(&link, member).await))
         })
     }
 }
@@ -113,14 +105,20 @@ impl RouteReport {
         Self { connects, problem: Some(dial_problem(error)), ..Self::default() }
     }
 
-    fn set_carries_long(&mut self, carries_long: Option<bool>) {
-        self.carries_long = carries_long;
-        self.problem = (carries_long == Some(false)).then(|| DROPS_LONG.into());
+    fn answered(node: NodeId, round_trip: Duration, carries_long: Option<bool>) -> Self {
+        Self {
+            connects: true,
+            node: Some(node),
+            round_trip: Some(round_trip),
+            carries_long,
+            loss: None,
+            problem: (carries_long == Some(false)).then(|| DROPS_LONG.into()),
+        }
     }
 }
 
 impl EndpointInner {
-    async fn test_route(&self, addr: &Addr, member: Option<NodeId>) -> RouteReport {
+    async fn test_route(self: &Arc<Self>, addr: &Addr, member: Option<NodeId>) -> RouteReport {
         let is_route = |node| self.peer(node).is_some_and(|peer| peer.routes().contains(addr));
         if member.is_some_and(|node| !is_route(node))
             && let Err(denied) = self.may_dial(addr)
@@ -137,32 +135,48 @@ impl EndpointInner {
             debug!(%addr, ?trial, "the test of a route is repeated");
             trial = self.run_trial(addr, member).await;
         }
-        let Trial { node, round_trip, mut carries_long, loss } = match trial {
+        let Trial { node, answer_time, round_trip, carries_long, loss } = match trial {
             Ok(trial) => trial,
             Err(error) => return RouteReport::failed(&error),
         };
-        let is_of_route = |link: &Arc<Link>| link.addr().scheme() == addr.scheme();
         if carries_long.is_none()
-            && let Some(link) = self.links_to(node).into_iter().find(is_of_route)
+            && let Some(link) = self.conn_of_transport(addr, node).await
         {
             debug!(%addr, "the peer echoes no probe in a handshake, so an open conn is probed");
-            carries_long = Some(self.carries_long(&link).await);
+            return self.test_conn(&link, node).await;
         }
-        let round_trip = Some(round_trip);
-        let mut report = RouteReport {
-            connects: true,
-            node: Some(node),
-            round_trip,
+        RouteReport {
             loss,
-            ..RouteReport::default()
-        };
-        report.set_carries_long(carries_long);
-        report
+            ..RouteReport::answered(node, round_trip.unwrap_or(answer_time), carries_long)
+        }
+    }
+
+    /// Returns an open conn over the transport of `addr`. Dials one if that replaces no other conn.
+    async fn conn_of_transport(self: &Arc<Self>, addr: &Addr, node: NodeId) -> Option<Arc<Link>> {
+        let links = self.links_to(node);
+        if let Some(link) = links.iter().find(|link| link.addr().scheme() == addr.scheme()) {
+            return Some(link.clone());
+        }
+        let delivery = self.transport(addr).ok()?.caps().delivery;
+        let role = ConnRole::of_conn(delivery, Lane::Urgent);
+        let peer = self.peer(node);
+        if peer.as_ref().is_some_and(|peer| peer.with_conns(|conns| conns.link(role).is_some())) {
+            return None;
+        }
+        let established = self.connect(addr, peer.as_ref(), Lane::Urgent).await.ok()?;
+        established.peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
+        let link = established.link(Some(addr.clone().without_options()));
+        let endpoint = self.clone();
+        let running = link.clone();
+        self.tasks.spawn(async move {
+            run_connection(&endpoint, &running, Lane::Urgent, established).await
+        });
+        Some(link)
     }
 
     /// Tests the addresses of one transport, each with a head start, until one leads to the member. If none does,
     /// returns the first one.
-    async fn test_any(&self, addrs: &[Addr], member: NodeId) -> (Addr, RouteReport) {
+    async fn test_any(self: &Arc<Self>, addrs: &[Addr], member: NodeId) -> (Addr, RouteReport) {
         let mut race = Race::new();
         let mut waiting = addrs.iter();
         let mut first = RouteReport::default();
@@ -196,10 +210,20 @@ impl EndpointInner {
         peer.map_or_else(Vec::new, |peer| peer.with_conns(|conns| conns.links().cloned().collect()))
     }
 
-    /// Whether a probe that fills a packet, or several of a stream, is acked on an open conn.
-    async fn carries_long(&self, link: &Link) -> bool {
-        let len = link.max_packet().min(MAX_PROBE);
-        self.measure(link, len.saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN)).await.is_some()
+    /// Sends a short probe on an open conn, and then one that fills a packet, or several of a stream.
+    async fn test_conn(&self, link: &Link, node: NodeId) -> RouteReport {
+        let Some(round_trip) = self.measure(link, 0).await else {
+            let problem = Some("the connection is open, but nothing is acked on it".into());
+            return RouteReport {
+                connects: true,
+                node: Some(node),
+                problem,
+                ..RouteReport::default()
+            };
+        };
+        let padding =
+            link.max_packet().min(MAX_PROBE).saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
+        RouteReport::answered(node, round_trip, Some(self.measure(link, padding).await.is_some()))
     }
 
     /// Returns the time until a probe on an open conn had its ack; `None` if none came.

@@ -22,7 +22,10 @@ use crate::{endpoint::error::Error, features::Features, stats::Rejected};
 pub(crate) struct Trial {
     /// The node that the listener claims to be.
     pub(crate) node: NodeId,
-    pub(crate) round_trip: Duration,
+    /// How long its answer has taken, which includes a part of its key exchange.
+    pub(crate) answer_time: Duration,
+    /// The shortest time from a probe to its echo.
+    pub(crate) round_trip: Option<Duration>,
     /// Whether a probe that fills packets has come back; `None` if the listener echoes none.
     pub(crate) carries_long: Option<bool>,
     /// The share of small datagrams that have not come back.
@@ -42,19 +45,28 @@ pub(crate) async fn run(
     trial.map_err(|error| dial_error(addr, conn.with_refusal(error), after))
 }
 
+impl Trial {
+    fn on_echo(&mut self, sent: Instant) {
+        self.round_trip = Some(sent.elapsed().min(self.round_trip.unwrap_or(Duration::MAX)));
+    }
+}
+
 impl HandshakeConn<'_> {
     async fn run_trial(
         &mut self,
         expected: Option<NodeId>,
         deadline: Instant,
     ) -> HandshakeResult<Trial> {
-        let (claim, features, round_trip) = self.exchange_claims(deadline).await?;
+        let (claim, offered, answer_time) = self.exchange_claims(deadline).await?;
         self.check(&claim)?;
         let node = claim.party.node;
         if expected.is_some_and(|expected| expected != node) {
             return rejected(Rejected::Unproven);
         }
-        let mut trial = Trial { node, round_trip, carries_long: None, loss: None };
+        // Without a key exchange, the offer would follow the confirmation.
+        let features = offered.or_else(|| self.endpoint.peer(node)?.features()).unwrap_or_default();
+        let mut trial =
+            Trial { node, answer_time, round_trip: None, carries_long: None, loss: None };
         let max_frame = self.info.caps.max_message.min(claim.max_frame as usize);
         if self.is_lossy() && features.contains(Features::DATAGRAM_PROBES) {
             let len = max_frame.min(self.info.caps.packet).min(PROBE_LEN);
@@ -72,7 +84,7 @@ impl HandshakeConn<'_> {
     async fn exchange_claims(
         &mut self,
         deadline: Instant,
-    ) -> HandshakeResult<(PeerClaims, Features, Duration)> {
+    ) -> HandshakeResult<(PeerClaims, Option<Features>, Duration)> {
         let mut hello = self.new_hello();
         let is_reply = |conn: &Self, reply: &ListenerReply| conn.is_reply_to(reply, &conn.nonce);
         for _ in 0..MAX_HELLOS {
@@ -81,11 +93,11 @@ impl HandshakeConn<'_> {
                 ListenerReply::Key(answer) => {
                     let offer = answer.offer();
                     self.check_offer(offer)?;
-                    return Ok((answer.claim, offer.features, sent.elapsed()));
+                    return Ok((answer.claim, Some(offer.features), sent.elapsed()));
                 }
                 ListenerReply::Message(HandshakeMessage::Answer(reply)) => {
                     self.check_unencrypted()?;
-                    return Ok((reply.claim, Features::NONE, sent.elapsed()));
+                    return Ok((reply.claim, None, sent.elapsed()));
                 }
                 ListenerReply::Message(HandshakeMessage::Challenge(challenge)) => {
                     hello.cookie = Some(challenge.cookie);
@@ -109,7 +121,7 @@ impl HandshakeConn<'_> {
                 Ok(_) => (),
             }
             trial.carries_long = Some(true);
-            trial.round_trip = trial.round_trip.min(sent.elapsed());
+            trial.on_echo(sent);
         }
         Ok(())
     }
@@ -154,7 +166,7 @@ impl HandshakeConn<'_> {
             let probe =
                 number_of_probe(&echo).and_then(|number| in_flight.get_mut(usize::from(number)));
             if let Some(sent) = probe.and_then(Option::take) {
-                trial.round_trip = trial.round_trip.min(sent.elapsed());
+                trial.on_echo(sent);
             }
         }
         Ok(())

@@ -43,6 +43,8 @@ pub struct RouteVerdict {
     pub failed: Vec<FailedTransport>,
     /// Whether datagrams carry the calls, since all transports for streams have failed.
     pub lacks_streams: bool,
+    /// Whether a route is known to drop large packets, even if smaller ones work around that.
+    pub has_wrong_mtu: bool,
     is_clear: bool,
 }
 
@@ -85,11 +87,15 @@ impl FailedTransport {
 
 impl Peer {
     pub(crate) fn verdict(&self, now: Instant) -> RouteVerdict {
+        let has_failed = self.has_failed();
         let state = self.lock();
+        let has_addrs = state.routes.len() > 0 || !state.excluded.is_empty();
         let conns = &state.conns;
         let routes = &state.routes;
         if conns.links().next().is_none() {
-            let fault = routes.have_all_failed().then_some(RouteFault::Unreachable);
+            // A member that only dials has no conn until either side needs one.
+            let is_lost = routes.have_all_failed() && (has_addrs || has_failed);
+            let fault = is_lost.then_some(RouteFault::Unreachable);
             return RouteVerdict { fault, ..RouteVerdict::default() };
         }
         let carrier = |lane| conns.link(conns.role_for(lane)?);
@@ -101,11 +107,10 @@ impl Peer {
         let is_open = |scheme: &str| conns.links().any(|link| link.addr().scheme() == scheme);
         let mut failed = routes.failed_transports(now);
         failed.retain(|transport| !is_open(transport.scheme()));
-        // Two members that only dial always need a relay.
-        let has_addrs = routes.len() > 0 || !state.excluded.is_empty();
         let is_lasting =
             |link: &Arc<Link>| !failed.is_empty() || now - link.since() >= MIN_FAULT_TIME;
         let fault = match relayed {
+            // Two members that only dial always need a relay.
             Some(link) => (has_addrs && is_lasting(link)).then_some(RouteFault::Relayed),
             None => (!failed.is_empty()).then_some(RouteFault::Fallback),
         };
@@ -117,6 +122,8 @@ impl Peer {
             relay: relayed.and_then(|link| link.remote().rest().parse().ok()),
             lacks_streams: fault.is_some()
                 && calls.is_some_and(|link| link.delivery() == Delivery::Datagram),
+            has_wrong_mtu: routes.any(|health| health.loses_long_frames(now))
+                || conns.links().any(|link| link.has_small_packets()),
             is_clear: fault.is_none() && relayed.is_none() && routes.doubted_schemes().all(is_open),
             failed,
         }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use rumormill_endpoint::{Admission, Class, Config};
+use rumormill_endpoint::{Admission, Class, Config, Signing};
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 
@@ -54,6 +54,21 @@ async fn a_test_replaces_no_conn_on_either_side() {
     assert!(reports.iter().all(|report| report.carries_long == Some(true)), "{reports:?}");
     pause(Duration::from_secs(10)).await;
     assert_eq!(handshakes(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_only_signs_is_measured_too() {
+    let network = Network::new(7);
+    let start = |name, key: u8| {
+        let config = Config { signing: Signing::Always, ..config(key.into()) };
+        Node::start_configured((&network, name, &["udp", "tcp"]), key, config)
+    };
+    let (a, b) = tokio::join!(start("a", 1), start("b", 2));
+    // Nothing is known of its features yet, so the first test opens a conn.
+    for loss in [None, Some(0.0)] {
+        let report = a.endpoint.test_route(&b.at[0], None).await;
+        assert_eq!((report.carries_long, report.loss), (Some(true), loss));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -50,6 +50,15 @@ async fn short_outages_and_a_transport_that_is_not_needed_are_no_fault() {
     assert!(faulty.is_empty(), "{faulty:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_peer_without_an_address_is_unreachable_only_once_it_was_needed() {
+    let (a, b) = two_in(&Network::new(7), &["tcp"]).await;
+    a.endpoint.set_peer_addrs(b.id(), Vec::new()).expect("it is a peer");
+    assert_eq!(a.endpoint.route_verdict(b.id()), Some(RouteVerdict::default()));
+    let verdict = talk(&a, &b, 5).await.pop().expect("a verdict");
+    assert_eq!(verdict.fault, Some(RouteFault::Unreachable));
+}
+
 /// Sends a probe and a message in each second, and returns the verdict after each.
 async fn talk(from: &Node, to: &Node, seconds: usize) -> Vec<RouteVerdict> {
     let mut verdicts = Vec::new();

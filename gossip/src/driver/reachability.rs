@@ -197,12 +197,10 @@ impl Driver {
     /// Returns why no address leads to a peer; `None` if it is connected, or an address may lead to
     /// it.
     fn failures(&self, peer: &PeerInfo) -> Option<Failures> {
-        if peer.is_connected {
-            return None;
-        }
-        let failures = self.endpoint.peer_status(peer.node)?.failures;
-        let has_failed = |addr: &Addr| failures.iter().any(|(failed, _)| failed == addr);
-        peer.routes.iter().all(has_failed).then_some(failures)
+        let is_lost =
+            self.endpoint.route_verdict(peer.node)?.fault == Some(RouteFault::Unreachable);
+        (is_lost && !peer.is_connected)
+            .then(|| Some(self.endpoint.peer_status(peer.node)?.failures))?
     }
 
     fn report_change(

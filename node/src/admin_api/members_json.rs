@@ -12,7 +12,7 @@ use super::event_log::EventLog;
 use crate::{
     Node,
     json::{AddressFailure, FailedTransport, Member, NamedNode, Payload, Routes, texts},
-    member_lookup::{find, is_reachable},
+    member_lookup::find,
     node::{Tags, replaced::successors, routes},
 };
 
@@ -34,6 +34,20 @@ impl MemberReach {
         let peer = node.endpoint().peer_status(member);
         let verdict = node.endpoint().route_verdict(member);
         Self { peer, verdict, status_age: node.gossip().status_since(member), ..Self::default() }
+    }
+
+    /// Whether a conn to the member is open. Without one it is known only if no address leads to the
+    /// member: those that were not needed yet may do so.
+    fn is_reachable(&self, member: &MemberInfo) -> Option<bool> {
+        let peer = self.peer.clone().unwrap_or_default();
+        let has_failed = |addr| peer.failures.iter().any(|(failed, _)| failed == addr);
+        let is_lost = match &self.verdict {
+            Some(verdict) if member.standing.is_live() => {
+                verdict.fault == Some(RouteFault::Unreachable)
+            }
+            _ => member.addresses.iter().all(has_failed),
+        };
+        if peer.route.is_some() { Some(true) } else { is_lost.then_some(false) }
     }
 }
 
@@ -122,11 +136,7 @@ pub(super) fn count_unreachable(
     reach: impl Fn(NodeId) -> MemberReach,
 ) -> usize {
     let live = others.iter().filter(|member| member.standing.is_live());
-    let is_unreachable = |member: &&MemberInfo| {
-        let peer = reach(member.node).peer.unwrap_or_default();
-        is_reachable(member, &peer) == Some(false)
-    };
-    live.filter(is_unreachable).count()
+    live.filter(|member| reach(member.node).is_reachable(member) == Some(false)).count()
 }
 
 /// Returns the members on a fallback by the transport that has failed, and the relayed ones.
@@ -175,7 +185,7 @@ fn member(member: &MemberInfo, reach: &MemberReach) -> Member {
         status_seconds: seconds(reach.status_age),
         reported_by: reach.reported_by.map(|node| node.to_string()),
         replaced_by: None,
-        reachable: is_reachable(member, &peer),
+        reachable: reach.is_reachable(member),
         transport: route.map(|route| route.scheme().into()),
         route: route.map(ToString::to_string),
         through: route.filter(|_| peer.is_relayed).map(|route| route.rest().into()),

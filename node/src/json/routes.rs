@@ -78,7 +78,7 @@ pub struct RouteFindings {
 pub struct RouteFinding {
     /// The id of that other member.
     pub node: String,
-    /// `passed` or `failed` for one transport, and `relayed` or `unreachable` for all.
+    /// `passed` or `failed` for one transport, `relayed` or `unreachable` for all, and `wrong_mtu` for either.
     pub result: String,
     /// The scheme of the transport.
     pub transport: Option<String>,

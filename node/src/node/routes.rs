@@ -78,8 +78,11 @@ async fn findings(
     let mut findings = Vec::new();
     for (node, reports) in tests.join_all().await {
         findings.extend(reports.into_iter().map(|(addr, report)| {
-            let kind =
-                if report.node.is_some() { FindingKind::Passed } else { FindingKind::Failed };
+            let kind = match (report.node, report.carries_long) {
+                (None, _) => FindingKind::Failed,
+                (Some(_), Some(false)) => FindingKind::WrongMtu,
+                (Some(_), _) => FindingKind::Passed,
+            };
             Finding {
                 node,
                 kind,
@@ -88,9 +91,11 @@ async fn findings(
             }
         }));
     }
-    for (node, verdict) in faulty_routes(endpoint, members) {
+    let live = members.iter().filter(|member| member.status().is_live());
+    for (node, verdict) in live.filter_map(|it| Some((it.node, endpoint.route_verdict(it.node)?))) {
         let of_member =
             |kind| Finding { node, kind, scheme: Box::default(), reason: Box::default() };
+        findings.extend(verdict.has_wrong_mtu.then(|| of_member(FindingKind::WrongMtu)));
         match verdict.fault {
             Some(RouteFault::Relayed) => findings.push(of_member(FindingKind::Relayed)),
             Some(RouteFault::Unreachable) => findings.push(of_member(FindingKind::Unreachable)),

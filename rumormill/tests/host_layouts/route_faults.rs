@@ -10,7 +10,10 @@ use crate::program::node::daemon::Daemon;
 fn a_transport_that_a_firewall_begins_to_block_is_named_everywhere() {
     with_cluster("", "", |hosts, [first, _second, _third]| {
         let (code, output) = hosts.try_run(1, "ping --all");
-        assert!(code == Some(0) && output.ends_with("this node and 2 other members\n"), "{output}");
+        assert!(
+            code == Some(0) && output.ends_with("2 members, or in those that they use\n"),
+            "{output}"
+        );
         hosts.add("rule 3 'ip protocol tcp drop'");
         assert_finds(hosts, &["no member reaches n3 over tcp"]);
 
@@ -28,13 +31,29 @@ fn blocked_udp_is_named_everywhere() {
 }
 
 #[test]
+fn both_ends_notice_that_udp_has_stopped_working() {
+    with_cluster("", "", |hosts, _nodes| {
+        let pairs = [(1, 3), (3, 1), (2, 3), (3, 2)];
+        for (host, other) in pairs {
+            hosts.wait_for_member(host, other, |member| member["routes"]["probes"] == "udp");
+        }
+        // A younger conn is not given up when the peer leaves it.
+        hosts.run(1, "ping n3 -c 3");
+        hosts.add("rule 3 'ip protocol udp drop'");
+        for (host, other) in pairs {
+            hosts.wait_for_member(host, other, |member| member["routes"]["fault"] == "fallback");
+        }
+    });
+}
+
+#[test]
 fn a_closed_port_is_found_although_conns_are_open() {
     with_cluster("rule 3 'ct state established counter'", "", |hosts, _nodes| {
         hosts.run(1, "ping n3");
         hosts.add("rule 3 'ct state new drop'");
         assert_finds(
             hosts,
-            &["no member reaches n3 over tcp or udp", "accept inbound connections"],
+            &["no member reaches n3 over tcp or udp", "accepts inbound connections"],
         );
         // The exit code says that some connection works.
         let routes: Vec<Value> =
@@ -56,11 +75,28 @@ fn a_wrong_advertise_is_found() {
 }
 
 #[test]
+fn a_wrong_advertise_is_found_on_its_own_host() {
+    with_cluster("", "--advertise 10.9.9.9", |hosts, _nodes| {
+        let (code, output) = hosts.try_run(3, "ping --all");
+        assert!(code == Some(1) && output.contains("n1 and n2 cannot reach n3"), "{output}");
+    });
+}
+
+#[test]
+fn a_wrong_mtu_between_two_others_is_found_once_they_have_met_it() {
+    let rules = "rule 2 'ip saddr 10.0.0.3 meta length > 1400 drop'; rule 3 'ip saddr 10.0.0.2 meta length > 1400 drop'";
+    with_cluster(rules, "", |hosts, _nodes| {
+        hosts.run(2, &format!("request n3 {} --deadline 25s", "x".repeat(5000)));
+        assert_finds(hosts, &["large messages are lost", "n2", "n3", "over tcp"]);
+    });
+}
+
+#[test]
 fn a_wrong_mtu_is_found_each_time() {
     with_cluster("", "", |hosts, _nodes| {
         hosts.add("rule 3 'meta length > 1400 drop'");
         for _ in 0..2 {
-            assert_finds(hosts, &["large messages do not pass between n1 and n3 over tcp"]);
+            assert_finds(hosts, &["large messages are lost on the way from n1 to n3 over tcp"]);
         }
     });
 }
@@ -69,7 +105,7 @@ fn a_wrong_mtu_is_found_each_time() {
 fn packet_loss_is_found() {
     with_cluster("", "", |hosts, _nodes| {
         hosts.add("rule 3 'numgen inc mod 10 == 0 drop'");
-        assert_finds(hosts, &["the packet loss between n1 and n3"]);
+        assert_finds(hosts, &["the packet loss from n1 to n3"]);
     });
 }
 

@@ -98,7 +98,14 @@ pub(super) fn notes(survey: &Survey) -> Vec<String> {
         ),
     ];
     let notes = notes.into_iter().filter(|(_, members)| !members.is_empty());
-    notes.map(|(what, members)| format!("{what}: {}", names(&members))).collect()
+    let mut notes: Vec<_> =
+        notes.map(|(what, members)| format!("{what}: {}", names(&members))).collect();
+    let mut tests =
+        survey.members.iter().flat_map(|it| &it.tests).filter(|it| it.admitted).peekable();
+    if tests.peek().is_some() && tests.all(|test| test.loss.is_none()) {
+        notes.push("the packet loss was not measured, which needs a transport of datagrams".into());
+    }
+    notes
 }
 
 /// Returns the conclusion of a survey without faults.
@@ -106,8 +113,8 @@ pub(super) fn no_fault(survey: &Survey) -> String {
     match survey.members.len() {
         0 => "this node has no other live member to test".into(),
         count => format!(
-            "no fault found in the routes of this node and {}",
-            counted(count as u64, "other member")
+            "no fault found in the routes to {}, or in those that they use",
+            counted(count as u64, "member")
         ),
     }
 }
@@ -138,6 +145,9 @@ impl<'a> Evidence<'a> {
         faults.retain(|(pair, kind), transports| {
             match kind {
                 Kind::NoConnection => transports.retain(|it, _| !passed.contains(&(*pair, *it))),
+                Kind::LargeMessages if passed.iter().any(|(it, _)| it == pair) => {
+                    _ = transports.remove("")
+                }
                 Kind::Relayed | Kind::Unreachable => {
                     return passed.iter().all(|(it, _)| it != pair);
                 }
@@ -177,6 +187,7 @@ impl<'a> Evidence<'a> {
         match &*finding.result {
             "passed" => _ = self.passed.insert((pair, transport)),
             "failed" => self.add(pair, Kind::NoConnection, transport, reason),
+            "wrong_mtu" => self.add(pair, Kind::LargeMessages, transport, String::new()),
             "relayed" => self.add(pair, Kind::Relayed, "", reason),
             "unreachable" => self.add(pair, Kind::Unreachable, "", reason),
             _ => (),
@@ -232,6 +243,14 @@ impl<'a> Evidence<'a> {
             if *kind == Kind::NoConnection && (has(Kind::Relayed) || has(Kind::Unreachable)) {
                 continue;
             }
+            // A probe and its echo test both directions, so one of them is enough.
+            let is_second = *to == survey.own.node || (*from != survey.own.node && from > to);
+            if *kind == Kind::LargeMessages
+                && is_second
+                && self.faults.contains_key(&((*to, *from), *kind))
+            {
+                continue;
+            }
             let schemes: Vec<_> = transports.keys().copied().filter(|it| !it.is_empty()).collect();
             let (dialers, detail) = by_target.entry((*kind, schemes, *to)).or_default();
             dialers.push(from);
@@ -270,18 +289,23 @@ impl Fault {
         let [from, to] = [&self.from, &self.to].map(|ids| {
             names(&survey.all().filter(|member| ids.contains(&member.node)).collect::<Vec<_>>())
         });
-        let over = self.transports.join(" or ");
+        let over = match &self.transports[..] {
+            [] => String::new(),
+            transports => format!(" over {}", transports.join(" or ")),
+        };
         let firewalls = "check the firewalls between them";
         match self.kind {
             Kind::NoConnection => {
-                format!("{from} cannot reach {to} over {over} ({detail}); {firewalls}")
+                format!(
+                    "{from} cannot reach {to}{over} ({detail}); check the address and the firewalls"
+                )
             }
             Kind::Relayed => format!("{from} can reach {to} only through a relay; {firewalls}"),
             Kind::LargeMessages => format!(
-                "large messages do not pass between {from} and {to} over {over}; check the MTU of the path, and let ICMP pass"
+                "large messages are lost on the way from {from} to {to}{over}, or back; check the MTU of the path, and let ICMP pass"
             ),
             Kind::PacketLoss => format!(
-                "the packet loss between {from} and {to} is up to {detail} over {over}; check the links between them"
+                "the packet loss from {from} to {to} and back is up to {detail}{over}; check the links between them"
             ),
             Kind::Unreachable | Kind::Unanswered | Kind::Failed => {
                 format!("{from} cannot reach {to} at all; {firewalls}")
@@ -304,7 +328,8 @@ fn remedy(Surveyed { member, tests, .. }: &Surveyed) -> String {
             )
         }
         Some(_) => {
-            "only its own dials connect it, so let its firewall accept inbound connections".into()
+            "an open connection still works, so check that its firewall accepts inbound connections"
+                .into()
         }
         None => "check its firewall".into(),
     }

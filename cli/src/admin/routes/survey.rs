@@ -75,17 +75,18 @@ impl Survey {
         self.all().find(|member| member.node == node)
     }
 
-    /// Asks each member for its faults. A few also dial the members that this node has missed, which shows whose
-    /// fault that is.
+    /// Asks each member for its faults. A few also dial this node, and the members that it has missed, which shows
+    /// whose fault that is.
     async fn ask_members(&mut self, client: &Client) -> Result<()> {
         let missed = self.members.iter().filter(|it| it.is_missed());
         let missed: Vec<_> = missed.map(|it| it.member.node.clone()).collect();
+        let wanted: Vec<_> = [&self.own.node].into_iter().chain(&missed).cloned().collect();
         let mut witnesses: Vec<_> = self.members.iter().collect();
         witnesses.sort_by_key(|it| it.is_missed());
         witnesses.truncate(MAX_WITNESSES);
         let calls = self.members.iter().map(|Surveyed { member, .. }| {
             let is_witness = witnesses.iter().any(|it| it.member.node == member.node);
-            let others = missed.iter().filter(|node| is_witness && **node != member.node);
+            let others = wanted.iter().filter(|node| is_witness && **node != member.node);
             let tested = others.take(MAX_TESTED).cloned().collect();
             ask(client.clone(), member.node.clone(), tested, missed.clone())
         });
@@ -125,7 +126,7 @@ async fn ask(
     let mut report = request(&tested).await?;
     // A verdict outlasts the repair of its fault until the member's next dial, so a test has to confirm it.
     let mut doubted: Vec<_> = report.findings.iter().map(|finding| finding.node.clone()).collect();
-    doubted.retain(|other| !missed.contains(other) && *other != node);
+    doubted.retain(|other| !missed.contains(other) && !tested.contains(other) && *other != node);
     doubted.dedup();
     doubted.truncate(MAX_TESTED);
     // The node refuses ids that a faulty member has made up.

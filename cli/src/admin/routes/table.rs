@@ -10,7 +10,7 @@ use crate::output::columns::{Style, align, escape, wrap};
 
 /// Formats a table of the routes to one member, and below it the problem of each.
 pub(super) fn of_routes(routes: &[RouteTest], style: Style) -> Vec<String> {
-    let head = ["ROUTE", "CONNECTS", "ADMITTED", "RTT MS", "LONG MESSAGES", "LOSS"];
+    let head = ["ROUTE", "CONNECTS", "ADMITTED", "RTT MS", "LARGE MESSAGES", "LOSS"];
     let rows = routes.iter().map(|route| {
         [
             escape(&route.address),

@@ -9,7 +9,7 @@ use super::{Reply, Request};
 use crate::{
     Node,
     admin::response::{HttpError, json_response},
-    admin_api::resolve::{find_member, other_addr},
+    admin_api::resolve::{ResolveError, find_member, other_addr},
     json,
     member_lookup::find,
     route_findings::{self, Finding, FindingKind, MAX_TESTED},
@@ -52,7 +52,10 @@ pub(super) async fn findings(mut request: Request<'_>) -> Reply {
     let _permit = request.acquire(|limits| &limits.actions).await?;
     request.conn.set_timeout(None);
     let of = find_member(&node, &of)?;
-    let tested = test.split_terminator(',').map(|text| find_member(&node, text).map(|id| id.0));
+    let tested = test.split_terminator(',').map(|text| match find_member(&node, text) {
+        Err(ResolveError::Myself { .. }) => Ok(node.id().0),
+        found => found.map(|id| id.0),
+    });
     let tested: Vec<_> = tested.collect::<Result<_, _>>()?;
     if tested.len() > MAX_TESTED {
         return Err(HttpError::bad_request(format!("test takes at most {MAX_TESTED} members")));
@@ -130,6 +133,7 @@ fn route_finding(Finding { node, kind, scheme, reason }: Finding) -> json::Route
         FindingKind::Failed => "failed",
         FindingKind::Relayed => "relayed",
         FindingKind::Unreachable => "unreachable",
+        FindingKind::WrongMtu => "wrong_mtu",
     };
     let unless_empty = |text: Box<str>| (!text.is_empty()).then(|| text.into());
     json::RouteFinding {

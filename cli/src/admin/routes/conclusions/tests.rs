@@ -13,7 +13,7 @@ fn healthy(count: usize) -> Survey {
     };
     let surveyed = |number| {
         let member = member(number);
-        let test = |address| json!({ "address": address, "connects": true, "admitted": true });
+        let test = |address| json!({ "address": address, "connects": true, "admitted": true, "loss": 0.0 });
         let tests = from_value(member.addresses.iter().map(test).collect()).unwrap();
         Surveyed { member, tests, report: from_value(json!({ "outcome": "answered" })).unwrap() }
     };
@@ -49,7 +49,7 @@ fn a_witness_shows_whose_fault_a_failed_dial_is() {
     assert_eq!(with(9, "failed"), [partly]);
     assert_eq!(
         with(3, "passed"),
-        [format!("n1 cannot reach {over}; check the firewalls between them")]
+        [format!("n1 cannot reach {over}; check the address and the firewalls")]
     );
 }
 
