@@ -276,8 +276,8 @@ impl InboxSender {
 
     pub(crate) fn is_full_for(&self, len: usize) -> bool {
         let queue = self.lock();
-        let max_bytes = queue.waiters.left_of(self.limits).bytes;
-        let is_over = queue.len >= self.refill_mark() || queue.cost + len + OVERHEAD > max_bytes;
+        let is_over =
+            queue.len >= self.refill_mark() || queue.cost + len + OVERHEAD > self.limits.bytes;
         is_over && queue.len > 0 && !queue.is_closed
     }
 
@@ -314,7 +314,7 @@ impl InboxSender {
 
     fn on_taken(&self, queue: &mut InboxQueue) {
         if queue.len <= self.refill_mark() {
-            queue.waiters.wake_first();
+            queue.waiters.wake();
         }
         if queue.skipped > 0 {
             self.counters.overflowed(self.class, mem::take(&mut queue.skipped));
@@ -586,19 +586,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn freed_room_is_reserved_for_the_first_waiter_alone() {
+    async fn half_of_the_freed_room_is_reserved_for_the_first_waiter() {
         let (sender, mut inbox) = inbox(Class::Bulk, limits(99, 5000), Arc::default());
         let of_len = |len| sender.undelivered(batch([(Kind::Message, len)].into_iter()));
         assert!([1000, 2000, 1700].into_iter().all(|len| sender.offer(&mut of_len(len))));
         let mut large = [of_len(2000), of_len(2000)];
         let [first, _second] = large.each_ref().map(|messages| sender.enqueue(messages));
-        assert!(sender.offer(&mut of_len(20)), "the room that was left");
         inbox.recv().await;
-        assert!(!sender.offer(&mut of_len(500)) && !first.offer(&mut large[0]));
+        assert!(sender.offer(&mut of_len(400)), "the other half");
+        assert!(!sender.offer(&mut of_len(400)) && !first.offer(&mut large[0]));
         inbox.recv().await;
         assert!(first.offer(&mut large[0]));
         drop(first);
-        assert!(sender.offer(&mut of_len(500)), "what the first one has not needed");
+        assert!(sender.offer(&mut of_len(400)), "what the first one has not needed");
     }
 
     #[tokio::test]

@@ -1,8 +1,8 @@
 //! The conns and backlogs whose messages wait for room in an inbox, in the order of their arrival.
 //!
-//! If each took what room there is, small messages would keep the inbox too full for a large one. So the room that
-//! the reader frees is reserved for the first one. Other senders may take the rest: behind their messages may be
-//! replies, which must not wait for all large messages, or for a reader that has stopped.
+//! If each took what room there is, small messages would keep the inbox too full for a large one. In strict order,
+//! they would wait for all large ones, and with them the replies behind them, for which the reader may be waiting.
+//! So half of the room that the reader frees is reserved for the first entry, and others may take the rest.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -14,7 +14,7 @@ use crate::peer::outbox::QueueLimits;
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     queue: VecDeque<Arc<Waiter>>,
-    /// What the reader has freed since the first entry became that, as far as it needs it.
+    /// Half of what the reader has freed since the first entry became that, as far as it needs it.
     reserved: Space,
 }
 
@@ -52,9 +52,20 @@ impl Waiters {
     pub(super) fn on_freed(&mut self, freed: Space) {
         if let Some(first) = self.queue.front() {
             self.reserved.messages =
-                first.wanted.messages.min(self.reserved.messages + freed.messages);
-            self.reserved.bytes = first.wanted.bytes.min(self.reserved.bytes + freed.bytes);
+                first.wanted.messages.min(self.reserved.messages + freed.messages.div_ceil(2));
+            self.reserved.bytes =
+                first.wanted.bytes.min(self.reserved.bytes + freed.bytes.div_ceil(2));
         }
+    }
+
+    /// Wakes the first entry, and before it a much smaller one, which would otherwise find the room taken.
+    pub(super) fn wake(&self) {
+        let Some(first) = self.queue.front() else { return };
+        let smallest = self.queue.iter().min_by_key(|waiter| waiter.wanted.bytes);
+        if let Some(smallest) = smallest.filter(|it| it.wanted.bytes <= first.wanted.bytes / 2) {
+            smallest.woken.notify_one();
+        }
+        first.woken.notify_one();
     }
 
     pub(super) fn wake_first(&self) {

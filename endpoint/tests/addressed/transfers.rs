@@ -78,11 +78,11 @@ async fn small_chunks_of_one_sender_do_not_starve_large_ones_at_a_full_inbox() {
     let (steady, _inbox) = start(on(&network, "steady", "stream")).await;
     let (to, listener) = (receiver.node(), receiver.addresses().remove(0));
     let push = async |from: &Endpoint, len, count| {
-        from.transfer(to, Some(&listener), vec![vec![0; len]; count], 10 * SECOND).await.unwrap();
+        from.transfer(to, Some(&listener), vec![vec![0; len]; count], 30 * SECOND).await.unwrap();
     };
     let reading = async {
         while let Some(message) = inbox.recv().await {
-            pass(Duration::from_micros(message.bytes.len() as u64 / 10)).await;
+            pass(Duration::from_micros(message.bytes.len() as u64 / 3)).await;
         }
     };
     let pushing = async {
@@ -91,7 +91,7 @@ async fn small_chunks_of_one_sender_do_not_starve_large_ones_at_a_full_inbox() {
         }
     };
     let late = async {
-        pass(2 * SECOND).await;
+        pass(8 * SECOND).await;
         push(&sender, 5_000_000, 3).await;
     };
     tokio::select! {
