@@ -109,7 +109,7 @@ async fn without_kept_messages_a_backlog_elsewhere_refuses_no_waiting_job() {
     let server = TestBroker::new("mem").await;
     let client = server.client().await;
     let mut clients = Vec::new();
-    for _ in 0..21 {
+    for _ in 0..22 {
         clients.push(publish_jobs(&server.client().await, 100).await);
     }
     let _backlog = client.subscribe_to("block").await.unwrap();
