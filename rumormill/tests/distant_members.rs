@@ -68,12 +68,25 @@ async fn a_slow_member_with_outages_gets_its_16_round_trips_only_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_fast_member_is_waited_for_again_after_its_outage() {
+    for pause in rows([6], [30]) {
+        check_burst_after_outage(pause).await;
+    }
+}
+
+/// The member returns `pause` seconds before the burst.
+async fn check_burst_after_outage(pause: u64) {
     let cluster = start(300 * MILLI, &["far"]).await;
     publish(&cluster, 100).await;
     cluster.partition(&["far"]);
-    sleep_until(Instant::now() + Duration::from_secs(15)).await;
+    let trickle = async |seconds| {
+        for _ in 0..2 * seconds {
+            cluster.node("origin").topic("status").unwrap().publish("up").await.unwrap();
+            sleep_until(Instant::now() + 500 * MILLI).await;
+        }
+    };
+    trickle(15).await;
     cluster.heal();
-    sleep_until(Instant::now() + Duration::from_secs(30)).await;
+    trickle(pause).await;
     let mut events = cluster.node("far").topic("burst").unwrap().subscribe();
     let reader = tokio::spawn(async move {
         let mut count = 0;

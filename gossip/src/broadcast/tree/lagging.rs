@@ -29,8 +29,10 @@ pub(crate) struct Lagging {
 struct Lag {
     /// Until when publishers wait for the member.
     deadline: Time,
-    /// When it was last seen with a conn, and when without one.
-    connected_at: Time,
+    /// What an outage has left of that wait. It goes on when the member falls behind again.
+    left: Option<Duration>,
+    /// When its conn was last seen to make progress, and when it was last seen without a conn.
+    progress_at: Time,
     disconnected_at: Option<Time>,
 }
 
@@ -69,9 +71,9 @@ impl Lagging {
             let latest = now + round_trip * MAX_ROUND_TRIPS;
             let lag = self.members.entry(to).or_insert_with(|| {
                 debug!(%to, ?round_trip, "publishers wait for a member to speed up");
-                Lag { deadline: latest, connected_at: now, disconnected_at: None }
+                Lag { deadline: latest, left: None, progress_at: now, disconnected_at: None }
             });
-            lag.deadline = latest.min(lag.deadline);
+            lag.deadline = latest.min(lag.left.take().map_or(lag.deadline, |left| now + left));
             self.due = self.due.max(Some(lag.deadline).filter(|deadline| *deadline > now));
         }
         self.due.is_some()
@@ -92,9 +94,12 @@ impl Lag {
     fn goes_on(&mut self, status: Option<FlowStatus>, now: Time) -> bool {
         let Some(status) = status else {
             self.disconnected_at = Some(now);
-            return now < self.connected_at + DISCONNECTED_TIMEOUT;
+            self.left.get_or_insert_with(|| self.deadline.since(self.progress_at));
+            return now < self.progress_at + DISCONNECTED_TIMEOUT;
         };
-        self.connected_at = now;
+        if status.has_progress {
+            self.progress_at = now;
+        }
         // A check often follows the first batches of a burst, so it seldom finds a queue quite empty.
         let is_empty = status.queued <= status.max_queued / EMPTY_DIVISOR;
         !is_empty || self.disconnected_at.is_some_and(|at| now < at + REFILL_TIME)
