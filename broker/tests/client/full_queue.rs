@@ -4,7 +4,8 @@ use std::future::poll_fn;
 
 use futures_util::{FutureExt, future::join_all};
 use rumormill_broker::{
-    Client, ClientError, PublishBatch, PublishError, Receipt, Retention, StartAt,
+    Client, ClientError, Config, PublishBatch, PublishError, Receipt, Retention, StartAt,
+    TopicConfig,
 };
 use tokio::{task::JoinSet, time::timeout};
 
@@ -106,19 +107,24 @@ async fn too_many_clients_at_a_full_queue_evict_no_kept_message() {
 
 #[tokio::test(start_paused = true)]
 async fn without_kept_messages_a_backlog_elsewhere_refuses_no_waiting_job() {
-    let server = TestBroker::new("mem").await;
-    let client = server.client().await;
-    let mut clients = Vec::new();
-    for _ in 0..22 {
-        clients.push(publish_jobs(&server.client().await, 100).await);
-    }
-    let _backlog = client.subscribe_to("block").await.unwrap();
-    let _published = publish_all(&client, "block", 150).await;
-    tokio::spawn(drain(server));
-    for tasks in clients {
-        for receipt in tasks.join_all().await {
-            receipt.unwrap();
+    let topics = ["queue", "mails", "reports"].map(|it| (name(it), TopicConfig::queue())).into();
+    let server = TestBroker::with("mem", Config { topics, ..Config::default() }).await;
+    let clients = join_all((0..20).map(|_| server.client())).await;
+    let mut jobs = JoinSet::new();
+    for _ in 0..90 {
+        for client in &clients {
+            jobs.spawn(client.publish_to("queue", &JOB[..]).into_future());
         }
+        pass(SECOND / 10).await;
+    }
+    // These take the memory beyond three quarters.
+    let client = server.client().await;
+    for topic in ["mails", "reports"].repeat(150) {
+        client.publish_to(topic, &JOB[..]).await.unwrap();
+    }
+    tokio::spawn(drain(server));
+    for receipt in jobs.join_all().await {
+        receipt.unwrap();
     }
 }
 
