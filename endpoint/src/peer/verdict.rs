@@ -17,13 +17,15 @@ use crate::{
 /// Which transports carry the traffic to a peer, and which have failed.
 ///
 /// ```
-/// # mod rumormill { pub use rumormill_endpoint as endpoint; pub use rumormill_transport_api::NodeId; }
-/// use rumormill::{NodeId, endpoint::Endpoint};
+/// # mod rumormill { pub use rumormill_endpoint as endpoint; }
+/// use rumormill::endpoint::Endpoint;
 ///
-/// fn report(endpoint: &Endpoint, member: NodeId) {
-///     let Some(verdict) = endpoint.route_verdict(member) else { return };
-///     for failed in &verdict.failed {
-///         println!("{} has failed: {}; calls use {:?}", failed.scheme(), failed.reason, verdict.calls);
+/// fn print_failed_transports(endpoint: &Endpoint) {
+///     for peer in endpoint.peers() {
+///         let Some(verdict) = endpoint.route_verdict(peer.node) else { continue };
+///         for failed in &verdict.failed {
+///             println!("{} does not reach {}: {}", failed.scheme(), peer.node, failed.reason);
+///         }
 ///     }
 /// }
 /// ```
