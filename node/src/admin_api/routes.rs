@@ -32,6 +32,7 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("GET", "/readyz", "", |request| at_once(process::ready(&request))),
     ("GET", "/node", "", |request| at_once(members::node(&request))),
     ("GET", "/members", "", |request| Box::pin(members::list(request))),
+    ("GET", "/routes", "", |request| Box::pin(members::routes(request))),
     ("GET", "/status", "", |request| Box::pin(members::status(request))),
     ("GET", "/state", "?prefix=PREFIX", |request| Box::pin(state::states(request))),
     ("GET", "/owners", "?placement=NAME&key=KEY", |request| Box::pin(owners::owners(request))),

@@ -120,6 +120,17 @@ async fn wait_for_status(node: &Node, member: NodeId, status: MemberStatus) {
         .unwrap();
 }
 
+#[tokio::test]
+async fn the_routes_are_listed_without_starting_an_exchange_of_states() {
+    let fixture = Fixture::with(1).await;
+    for (path, readiness) in [("/routes", None), ("/members", Some("ready"))] {
+        let members: Vec<crate::json::Member> = fixture.client.get_as(path).await.unwrap();
+        let other = members.iter().find(|member| !member.is_self).unwrap();
+        assert!(other.routes.is_some(), "{other:?}");
+        assert_eq!(other.readiness.as_deref(), readiness, "{path}");
+    }
+}
+
 /// Returns how a made-up member is reached: directly, through a relay, not at all, or perhaps.
 fn reach(id: NodeId) -> MemberReach {
     let mut peer = PeerStatus::default();

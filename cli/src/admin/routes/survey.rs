@@ -39,7 +39,7 @@ pub(super) struct Surveyed {
 
 impl Survey {
     pub(super) async fn run(client: &Client) -> Result<Self> {
-        let mut listed: Vec<Member> = client.get_as("/members").await?;
+        let mut listed = members(client).await?;
         listed.sort_by(|one, other| natural_order::compare(&one.name, &other.name));
         let mut survey = Self::default();
         for member in listed {
@@ -57,7 +57,7 @@ impl Survey {
         survey.members.iter_mut().zip(tests).for_each(|(member, tests)| member.tests = tests);
         survey.ask_members(client).await?;
 
-        let current: Vec<Member> = client.get_as("/members").await?;
+        let current = members(client).await?;
         let has_changed = |Surveyed { member, .. }: &mut Surveyed| {
             let now = current.iter().find(|now| now.node == member.node);
             now.is_none_or(|now| now.status == "left" || now.started_ms != member.started_ms)
@@ -101,6 +101,10 @@ impl Surveyed {
     fn is_missed(&self) -> bool {
         self.tests.iter().any(|test| !test.admitted)
     }
+}
+
+async fn members(client: &Client) -> Result<Vec<Member>> {
+    client.get_as("/routes").await.map_err(|error| explain_route_since("0.11", error))
 }
 
 async fn test(client: Client, node: String) -> Result<Vec<RouteTest>> {

@@ -29,6 +29,13 @@ pub(super) async fn list(request: Request<'_>) -> Reply {
     handler.page(|| json_response(&members_json::of_node(&node, &handler.log))).await
 }
 
+/// Unlike [`list`], this does not ask for tags. The first request for them has all members exchange their states.
+pub(super) async fn routes(request: Request<'_>) -> Reply {
+    let node = request.node()?;
+    let handler = request.handler;
+    handler.page(|| json_response(&members_json::of_node(&node, &handler.log))).await
+}
+
 pub(super) async fn status(request: Request<'_>) -> Reply {
     let node = request.node()?;
     request
