@@ -14,8 +14,8 @@ mod not_ready;
 mod operator;
 mod reload;
 pub(crate) mod replaced;
-#[cfg(feature = "admin")]
 pub(crate) mod routes;
+#[cfg(feature = "admin")]
 mod service_health;
 mod start;
 mod state;

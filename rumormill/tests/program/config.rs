@@ -182,7 +182,7 @@ fn a_printed_configuration_sets_no_default_that_follows_another_key() {
         printed.iter().any(|line| line.starts_with("# gossip.rumors.per_second = ")),
         "{printed:?}"
     );
-    let check = run(&["config", "check", &folder.write("printed.toml", &printed.join("\n"))]);
+    let check = run(&["config", "check", &folder.write("printed.toml", printed.join("\n"))]);
     assert_eq!(check.code, Some(0), "{check:?}");
 }
 
