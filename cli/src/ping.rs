@@ -21,17 +21,16 @@ so for an address, too. Exits with 0 if a route passes all tests, whatever its l
 Otherwise it sends messages to a `serve` at the address, and exits with 0 if at least one reply has come, or if a node
 answers there. SIGINT stops it and prints the summary.
 
-Example: rumormill ping --all
+Example: rumormill ping udp://127.0.0.1:7946 -c 4 -i 200ms
+         rumormill ping --all
          rumormill ping db-1 -c 3
-         rumormill ping udp://127.0.0.1:7946 -c 4 -i 200ms
          rumormill ping tcp://10.0.0.7:7946 --config node.toml")]
 pub(crate) struct Args {
     /// An address, or the name or id of a member; with --cluster also NODEID@ADDR, to require that node
-    #[arg(value_name = "ADDR")]
-    #[cfg_attr(feature = "admin", arg(required_unless_present = "all"))]
-    #[cfg_attr(not(feature = "admin"), arg(required = true))]
+    // Clap does not require an argument that conflicts with a given one.
+    #[arg(value_name = "ADDR", required = true)]
     target: Option<Target>,
-    /// Test each transport to each member of the cluster
+    /// Test each transport to each member of the cluster, in place of ADDR
     #[cfg(feature = "admin")]
     #[arg(long, conflicts_with_all = ["target", "count", "interval"])]
     all: bool,

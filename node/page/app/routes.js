@@ -57,8 +57,8 @@ export function fallbackProblems(members, nameOf) {
  */
 function causes({ routes, through }) {
   if (routes === undefined) return through === null ? [] : [RELAY];
-  if (routes.fault === "relayed") return [RELAY];
-  return routes.fault === "fallback" ? routes.failed.map((it) => it.transport) : [];
+  if (routes?.fault === "relayed") return [RELAY];
+  return routes?.fault === "fallback" ? routes.failed.map((it) => it.transport) : [];
 }
 
 /**

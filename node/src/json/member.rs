@@ -61,8 +61,7 @@ pub struct Member {
     pub refused: Option<bool>,
     /// Why addresses do not lead to it.
     pub failures: Vec<AddressFailure>,
-    /// The verdict on its routes. The field is missing unless it is another live member.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// The verdict on its routes, if it is another live member.
     pub routes: Option<Routes>,
 }
 
