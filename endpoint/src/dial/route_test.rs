@@ -1,6 +1,6 @@
 //! Tests routes for an operator, and leaves the conns in use alone.
 //!
-//! An open conn can outlive a rule of a firewall, or work around a wrong MTU. So each test dials anew, and runs a
+//! An open conn can outlive a rule of a firewall, or work around a wrong MTU. So each test dials again, and runs a
 //! [trial](crate::handshake::trial). An open conn is only probed for what no trial can show: a peer that cannot be
 //! dialled, and an older one, which echoes no probes. Peers of all versions ack such a probe without reading it.
 

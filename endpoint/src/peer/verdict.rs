@@ -100,9 +100,9 @@ impl Peer {
             let fault = is_lost.then_some(RouteFault::Unreachable);
             return RouteVerdict { fault, ..RouteVerdict::default() };
         }
-        let carrier = |lane| conns.link(conns.role_for(lane)?);
+        let link_for = |lane| conns.link(conns.role_for(lane)?);
         let packets = conns.link(ConnRole::Packets).filter(|_| !routes.may_work(Delivery::Stream));
-        let calls = carrier(Lane::Bulk).or_else(|| conns.link(ConnRole::UrgentStream)).or(packets);
+        let calls = link_for(Lane::Bulk).or_else(|| conns.link(ConnRole::UrgentStream)).or(packets);
         let relayed = calls.filter(|link| link.scope() == Scope::Relayed);
 
         // One direction is enough, so a conn that the peer has dialled counts.
@@ -120,7 +120,7 @@ impl Peer {
         RouteVerdict {
             fault,
             calls: calls.map(scheme),
-            probes: carrier(Lane::Urgent).map(scheme),
+            probes: link_for(Lane::Urgent).map(scheme),
             relay: relayed.and_then(|link| link.remote().rest().parse().ok()),
             lacks_streams: fault.is_some()
                 && calls.is_some_and(|link| link.delivery() == Delivery::Datagram),
