@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyConn, AnyListener, AnyTransport, Context, Credentials, Factory,
-    Target, Transport, excerpt, nearest,
+    HostPort, Target, Transport, excerpt, nearest,
     sync::{Mutex, MutexGuard},
 };
 
@@ -185,6 +185,26 @@ impl Registry {
     /// [`describe_addr`](Transport::describe_addr) returns, in [`Error::Transport`].
     pub fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
         Ok(self.transport(addr.scheme())?.describe_addr(addr)?)
+    }
+
+    /// Like [`Addr::for_peers`], but asks the transport whether the option `path` is a part of the address.
+    #[doc(hidden)]
+    pub fn addr_for_peers(&self, addr: &Addr) -> Addr {
+        let transport = self.transport(addr.scheme()).ok();
+        let with_path = transport.and_then(|transport| transport.with_path_behind_host(addr));
+        with_path.as_ref().unwrap_or(addr).for_peers()
+    }
+
+    /// Returns the host of an address that has an [`AddrSyntax`](rumormill_transport_api::AddrSyntax), or looks
+    /// like `host:port`.
+    #[doc(hidden)]
+    pub fn host_port(&self, addr: &Addr) -> Option<HostPort> {
+        // Only the transport knows its default port.
+        let described = || {
+            let info = self.describe_addr(addr).ok().filter(|info| info.syntax().is_some())?;
+            info.hosts().first().cloned()
+        };
+        HostPort::parse(addr).ok().or_else(described)
     }
 
     /// Returns the one instance of the transport for `scheme`, and builds it at the first call.

@@ -10,13 +10,13 @@ use std::{
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-use crate::{Error, Options, Result, excerpt};
+use crate::{Error, Options, Result, compat, excerpt};
 
 /// An address of any transport: `scheme://rest?option=value&option=value`.
 ///
 /// The scheme is the name of the transport in the registry. Only that transport interprets `rest`
-/// and the options. A transport whose `rest` is `host:port` parses it with
-/// [`HostPort`](crate::HostPort).
+/// and the options. A transport whose `rest` begins with a host parses it with its
+/// [`AddrSyntax`](crate::AddrSyntax).
 ///
 /// # Text form
 /// - `scheme`: a lower-case letter, then lower-case letters, digits, `+`, `-` or `.`; at most
@@ -29,9 +29,7 @@ use crate::{Error, Options, Result, excerpt};
 /// - The whole address is at most [`Addr::MAX_LEN`] bytes of UTF-8 without control characters,
 ///   encoded or not, because peers send addresses and they end up in logs.
 ///
-/// The schemes of the web (`ws`, `wss` and `wt`) are written as URLs are: they may have a
-/// [`path`](Self::path) and leave out the default port, as in `wss://example.com/events`. The address of
-/// a plug-in may have a path behind its host, too.
+/// A transport may allow a [`path`](Self::path), and may have a default port, as in `wss://example.com/events`.
 ///
 /// Two addresses are equal if their decoded parts and their [`name`](Self::name)s are equal.
 /// The order of options does not matter.
@@ -158,13 +156,17 @@ impl Addr {
         }
     }
 
-    /// Returns the path: what follows the host in `wss://example.com/events`. A [URL](Self::is_url), or
-    /// a wrapper of one such as `x+ws`, may have it in the option `path` instead. Our other transports have none.
+    /// Returns the path: what follows the host in `wss://example.com/events`. For `ws`, `wss` and `wt`, and
+    /// wrappers such as `x+ws`, it may be in the option `path` instead.
+    ///
+    /// This does not ask the transport. A transport itself calls [`AddrSyntax::path`](crate::AddrSyntax::path).
     pub fn path(&self) -> Option<&str> {
-        // A wrapper such as `x+ws` has the options of its inner transport. For others, `path` may be a local file.
-        let has_option = self.scheme.split('+').any(|part| web_port(part).is_some())
-            && !WITHOUT_PATH.contains(&self.scheme());
-        match (self.split_path().1, self.options().get("path").filter(|_| has_option)) {
+        self.path_of(self.split_path().1, compat::has_path_option(self))
+    }
+
+    /// Chooses between the path behind the host and that in the option `path`.
+    pub(crate) fn path_of<'a>(&'a self, behind_host: &'a str, has_option: bool) -> Option<&'a str> {
+        match (behind_host, self.options().get("path").filter(|_| has_option)) {
             ("", option) | ("/", option @ Some(_)) => option,
             (path, _) => Some(path),
         }
@@ -249,52 +251,31 @@ impl Addr {
         self.resolved_host()?.split(':').next()
     }
 
-    /// Whether the scheme is one of the web: `ws`, `wss` or `wt`.
-    pub fn is_url(&self) -> bool {
-        self.default_port().is_some()
-    }
-
-    /// Whether this is a URL that leaves out its port, or was [resolved](Self::resolved_to) from one.
-    pub fn has_default_port(&self) -> bool {
-        let host = self.resolved_host().unwrap_or_else(|| self.split_path().0);
-        self.default_port().is_some() && lacks_port(host)
-    }
-
     /// Returns the form of a listener's address to advertise. It has no options, since only the local
     /// operator chooses them. The option `path` moves behind the host.
     #[must_use]
     pub fn for_peers(&self) -> Self {
         let plain = self.clone().without_options();
         // For a plug-in, even a final slash may have a meaning.
-        let path =
-            self.path().filter(|path| path.starts_with('/') && !(*path == "/" && self.is_url()));
+        let is_default = |path: &str| path == "/" && compat::syntax(self).is_url();
+        let path = self.path().filter(|path| path.starts_with('/') && !is_default(path));
         let rest = format!("{}{}", self.split_path().0, path.unwrap_or_default());
         Self::new(&self.scheme, &rest).unwrap_or(plain)
     }
 
-    fn resolved_host(&self) -> Option<&str> {
+    pub(crate) fn resolved_host(&self) -> Option<&str> {
         self.extra.as_ref()?.name.as_deref()
     }
 
     /// Splits the rest into the host with its port, and the path, which may be empty.
     pub(crate) fn split_path(&self) -> (&str, &str) {
-        let slash = self.rest.find('/').filter(|at| *at > 0 && self.has_host_before(*at));
-        self.rest.split_at(slash.unwrap_or(self.rest.len()))
+        compat::syntax(self).split(self)
     }
 
-    fn has_host_before(&self, end: usize) -> bool {
-        let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-_.:[]%".contains(c);
-        let before = &self.rest[..end];
-        // In `KEY@host:port`, a slash belongs to the key.
-        let is_key = !before.contains(':')
-            && self.rest.split_once('@').is_some_and(|(_, host)| host.contains(':'));
-        self.is_url()
-            || (!WITHOUT_PATH.contains(&self.scheme()) && !is_key && before.chars().all(is_of_host))
-    }
-
-    /// Returns the port of a URL that has none. `None` for a scheme that is not of the web.
-    pub(crate) fn default_port(&self) -> Option<u16> {
-        web_port(&self.scheme)
+    /// Returns this address with `path` behind its host, and the same options.
+    pub(crate) fn with_path(&self, path: &str) -> Option<Self> {
+        let addr = Self { rest: format!("{}{path}", self.split_path().0).into(), ..self.clone() };
+        (path.starts_with('/') && addr.check().is_ok()).then_some(addr)
     }
 }
 
@@ -327,15 +308,6 @@ impl fmt::Display for Addr {
 impl fmt::Debug for Addr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Addr({self})")
-    }
-}
-
-/// Returns the default port of a scheme of the web.
-fn web_port(scheme: &str) -> Option<u16> {
-    match scheme {
-        "ws" => Some(80),
-        "wss" | "wt" => Some(443),
-        _ => None,
     }
 }
 
@@ -492,28 +464,6 @@ fn decode(text: &str) -> std::result::Result<String, String> {
     }
 }
 
-/// Whether a host has no `:port` behind it.
-pub(crate) fn lacks_port(host: &str) -> bool {
-    !host.is_empty() && (host.ends_with(']') || !host.contains(':'))
-}
-
-/// Our own schemes that have no path. A slash behind their port is a mistake, which must not be ignored.
-/// `nats` is not among them, since a plug-in may have that name.
-const WITHOUT_PATH: [&str; 12] = [
-    "dtls",
-    "mem",
-    "nats-leaf",
-    "nats+http",
-    "nats+ws",
-    "pipe",
-    "quic",
-    "stdio",
-    "tcp",
-    "tls",
-    "udp",
-    "unix",
-];
-
 /// The characters that are percent-encoded in the text form.
 const RESERVED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'&').add(b'?');
 
@@ -595,7 +545,8 @@ mod tests {
         assert_eq!(HostPort::parse(&resolved).unwrap(), HostPort::Socket(socket));
         let named = HostPort::parse_named(&resolved.without_options()).unwrap();
         assert_eq!(named, HostPort::Name { host: "a.example".into(), port: 8443 });
-        let is_default = |text| addr(text).resolved_to(socket).unwrap().has_default_port();
+        let url = crate::AddrSyntax::Url { default_port: 443 };
+        let is_default = |text| url.has_default_port(&addr(text).resolved_to(socket).unwrap());
         assert!(is_default("wss://a.example/x") && !is_default("wss://a.example:443/x"));
         for literal in ["tls://127.0.0.1:8443", "tls://[::1]:8443"] {
             assert_eq!(addr(literal).resolved_to(socket).unwrap(), addr("tls://[::1]:8443"));

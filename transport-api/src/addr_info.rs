@@ -1,9 +1,11 @@
 //! What an address means in the network, as its transport describes it.
 
-use crate::{Addr, HostPort, Result};
+use crate::{Addr, AddrSyntax, HostPort, Result, compat};
 
 /// The hosts in an address, and how they are reached: the result of
 /// [`Transport::describe_addr`](crate::Transport::describe_addr).
+///
+/// Most transports get it from their [`AddrSyntax`]. Others list the hosts:
 ///
 /// ```
 /// # mod rumormill { pub use {rumormill_transport_api::Addr, rumormill_transport_api as transport}; }
@@ -29,6 +31,8 @@ pub struct AddrInfo {
     name_lookup: NameLookup,
     ip_protocol: Option<IpProtocol>,
     needs_options: bool,
+    syntax: Option<AddrSyntax>,
+    pub(crate) path: Option<Box<str>>,
 }
 
 /// Whether a node looks up the host name in an address before it joins there.
@@ -59,23 +63,34 @@ impl AddrInfo {
     /// The transport gets the address as it is ([`NameLookup::Never`]).
     pub fn new(hosts: impl IntoIterator<Item = HostPort>) -> Self {
         let hosts = hosts.into_iter().collect();
-        Self { hosts, name_lookup: NameLookup::Never, ip_protocol: None, needs_options: true }
+        Self {
+            hosts,
+            name_lookup: NameLookup::Never,
+            ip_protocol: None,
+            needs_options: true,
+            syntax: None,
+            path: None,
+        }
     }
 
-    /// Describes an address that is `host:port`, with a name that this machine resolves. For a
-    /// [URL](Addr::is_url), the look-up is [optional](NameLookup::Optional).
+    /// Describes an address whose transport has declared no [`AddrSyntax`]. It has to be `host:port`, and
+    /// may have a path. A transport calls [`AddrSyntax::describe`] instead.
     ///
     /// # Errors
     /// As [`HostPort::parse`], and if the path of a plug-in has a `.`, `:` or `@`. It may then name a further host,
     /// which no dial policy would see.
     pub fn from_host_port(addr: &Addr) -> Result<Self> {
-        if !addr.is_url() && addr.split_path().1.contains(['.', ':', '@']) {
+        if compat::may_hide_host(addr) {
             return Err(addr.malformed(
                 "may have a further host in its path; its transport has to implement describe_addr",
             ));
         }
-        let lookup = if addr.is_url() { NameLookup::Optional } else { NameLookup::Required };
-        Ok(Self::new([HostPort::parse(addr)?]).with_name_lookup(lookup))
+        compat::syntax(addr).describe(addr)
+    }
+
+    pub(crate) fn of_syntax(syntax: AddrSyntax, host: HostPort, path: Option<&str>) -> Self {
+        let name_lookup = if syntax.is_url() { NameLookup::Optional } else { NameLookup::Required };
+        Self { name_lookup, syntax: Some(syntax), path: path.map(Box::from), ..Self::new([host]) }
     }
 
     /// Sets whether a node looks the name up. Allow that only if the address is nothing but one host, and
@@ -117,6 +132,11 @@ impl AddrInfo {
     /// The protocol of the ports, if the transport names it.
     pub fn ip_protocol(&self) -> Option<IpProtocol> {
         self.ip_protocol
+    }
+
+    /// The syntax by which the address was read. `None` if the transport has its own, such as a key.
+    pub fn syntax(&self) -> Option<AddrSyntax> {
+        self.syntax
     }
 
     /// Returns the only host, if it is a name that the caller may look up.

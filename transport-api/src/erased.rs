@@ -25,7 +25,11 @@ use crate::{
 pub struct AnyTransport(Arc<dyn ErasedTransport>);
 
 /// Any [`Listener`].
-pub struct AnyListener(Box<dyn ErasedListener>);
+pub struct AnyListener {
+    inner: Box<dyn ErasedListener>,
+    /// The listener's address, if its path had to be copied behind the host.
+    with_path: Option<Addr>,
+}
 
 /// Any [`Reader`].
 pub struct AnyReader(Box<dyn ErasedReader>);
@@ -40,6 +44,15 @@ impl AnyTransport {
     /// Erases the type of `transport`.
     pub fn new(transport: impl Transport) -> Self {
         Self(Arc::new(transport))
+    }
+
+    /// Copies the option `path` behind the host, if only the transport knows that it is a part of the address.
+    /// There, [`Addr::for_peers`] keeps it.
+    #[doc(hidden)]
+    pub fn with_path_behind_host(&self, addr: &Addr) -> Option<Addr> {
+        let option = addr.options().get("path").filter(|option| addr.path() != Some(option))?;
+        let path = self.0.describe_addr(addr).ok()?.path.filter(|path| **path == *option)?;
+        addr.with_path(&path)
     }
 }
 
@@ -65,7 +78,8 @@ impl Transport for AnyTransport {
     }
 
     async fn listen(&self, addr: &Addr) -> Result<AnyListener> {
-        self.0.listen(addr).await
+        let inner = self.0.listen(addr).await?;
+        Ok(AnyListener { with_path: self.with_path_behind_host(inner.addr()), inner })
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
@@ -90,11 +104,11 @@ impl Listener for AnyListener {
     type Writer = AnyWriter;
 
     fn addr(&self) -> &Addr {
-        self.0.addr()
+        self.with_path.as_ref().unwrap_or_else(|| self.inner.addr())
     }
 
     async fn accept(&mut self) -> Result<AnyConn> {
-        self.0.accept().await
+        self.inner.accept().await
     }
 }
 
@@ -171,7 +185,7 @@ trait ErasedTransport: Send + Sync {
         request: Idempotent,
     ) -> BoxFuture<'a, AnyConn>;
     fn redial<'a>(&'a self, target: &'a Target, fault: PathFault) -> BoxFuture<'a, AnyConn>;
-    fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, AnyListener>;
+    fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, Box<dyn ErasedListener>>;
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo>;
     fn prefers_resolved_addrs(&self) -> bool;
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()>;
@@ -199,8 +213,8 @@ impl<T: Transport> ErasedTransport for T {
         Box::pin(async move { Transport::redial(self, target, fault).await.map(erase) })
     }
 
-    fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, AnyListener> {
-        Box::pin(async { Ok(AnyListener(Box::new(Transport::listen(self, addr).await?))) })
+    fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, Box<dyn ErasedListener>> {
+        Box::pin(async { Ok(Box::new(Transport::listen(self, addr).await?) as _) })
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {

@@ -70,7 +70,7 @@
 //!    [`Reader`] and [`Writer`]. An API that is based on completions instead of readiness runs in a
 //!    task of its own behind bounded channels, which ensures rule 2.
 //! 2. Implement [`Transport`] and [`Listener`] with `async fn`s. Parse the address with
-//!    [`HostPort`] or with code of your own, refuse unsupported targets in `dial`
+//!    an [`AddrSyntax`] or with code of your own, refuse unsupported targets in `dial`
 //!    ([`Target::refuse_expectation`], [`Target::refuse_from`]), and convert [`Options`] to a
 //!    struct of settings once. If an address is not a `host:port` that this machine resolves,
 //!    implement [`Transport::describe_addr`].
@@ -87,8 +87,8 @@
 //! use rumormill::{
 //!     Addr,
 //!     transport::{
-//!         AcceptErrors, AddrUse, AnyTransport, Caps, Conn, Error, Factory, FrameReader, FrameWriter,
-//!         Framing, HostPort, Info, Listener, Result, Target, Transport,
+//!         AcceptErrors, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Error, Factory,
+//!         FrameReader, FrameWriter, Framing, Info, Listener, Result, Target, Transport,
 //!     },
 //! };
 //! # mod net {
@@ -122,6 +122,8 @@
 //! };
 //! rumormill::transport::submit! { FACTORY }
 //!
+//! const SYNTAX: AddrSyntax = AddrSyntax::HostPort;
+//!
 //! struct Example;
 //!
 //! impl Transport for Example {
@@ -137,7 +139,7 @@
 //!         target.refuse_expectation()?;
 //!         target.refuse_from()?;
 //!         target.addr.options().check(FACTORY.options)?;
-//!         let host_port = HostPort::parse_for(&target.addr, AddrUse::Dial)?;
+//!         let host_port = SYNTAX.parse(&target.addr, AddrUse::Dial)?;
 //!         let halves = net::connect(&host_port).await.map_err(|source| match source.kind() {
 //!             ErrorKind::ConnectionRefused => Error::no_listener(&target.addr, source),
 //!             _ => Error::Unreachable { addr: target.addr.clone(), source },
@@ -147,14 +149,18 @@
 //!
 //!     async fn listen(&self, addr: &Addr) -> Result<ExampleListener> {
 //!         addr.options().check(FACTORY.options)?;
-//!         let bound = net::bind(&HostPort::parse_for(addr, AddrUse::Listen)?).await;
+//!         let bound = net::bind(&SYNTAX.parse(addr, AddrUse::Listen)?).await;
 //!         let (socket, local) = bound.map_err(|e| Error::io(format!("binding {addr}"), e))?;
 //!         Ok(ExampleListener { socket, addr: Addr::new("example", &local.to_string())? })
 //!     }
 //!
+//!     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
+//!         SYNTAX.describe(addr)
+//!     }
+//!
 //!     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
 //!         addr.options().check(FACTORY.options)?;
-//!         HostPort::parse_for(addr, purpose).map(drop)
+//!         SYNTAX.parse(addr, purpose).map(drop)
 //!     }
 //! }
 //!
@@ -199,6 +205,7 @@ mod transport;
 
 mod addr;
 mod addr_info;
+mod addr_syntax;
 mod caps;
 mod conn;
 mod error;
@@ -219,6 +226,7 @@ mod primitives;
 #[doc(hidden)]
 pub mod cursor;
 
+mod compat;
 mod deprecated;
 
 pub use bytes;
@@ -228,6 +236,7 @@ pub use inventory;
 // The contract.
 pub use addr::{Addr, AddrUse};
 pub use addr_info::{AddrInfo, IpProtocol, NameLookup};
+pub use addr_syntax::AddrSyntax;
 pub use batch::{Batch, Message};
 pub use caps::{Caps, Delivery, End};
 pub use conn::{Conn, Expect, Info, PathFault, PeerIdentity, Target};

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    Error, Result, excerpt, nearest,
+    Error, Result, compat, excerpt, nearest,
     quantity::{
         duration_problem, format_duration, format_size, parse_duration, parse_size, size_problem,
     },
@@ -32,9 +32,23 @@ pub struct OptionSpec {
 }
 
 impl OptionSpec {
+    /// The option for the probes of an idle connection, which is a [duration](Options::duration).
+    ///
+    /// A transport may list it with another default. A node sets it to 20 s, so that firewalls keep its flows,
+    /// unless it is configured or the default probes sooner.
+    pub const KEEPALIVE: Self =
+        Self::new("keepalive", "30s", "silence after which the kernel probes the peer; 0s: never");
+
     /// Creates the description of the option `name`.
     pub const fn new(name: &'static str, default: &'static str, doc: &'static str) -> Self {
         Self { name, default, doc }
+    }
+
+    /// Returns the default if this is [`KEEPALIVE`](Self::KEEPALIVE).
+    #[doc(hidden)]
+    pub fn default_keepalive(&self) -> Option<Duration> {
+        let is_declared = *self == Self { default: self.default, ..Self::KEEPALIVE };
+        parse_duration(self.default).filter(|_| is_declared || compat::is_keepalive(self))
     }
 }
 

@@ -132,6 +132,7 @@ pub trait Transport: Send + Sync + 'static {
     /// return **every IP address and name in `addr`**, even if a proxy is to contact it. Leave out the proxies
     /// and relays that the operator has configured.
     ///
+    /// A transport over IP returns what its [`AddrSyntax`](crate::AddrSyntax) describes.
     /// The default is [`AddrInfo::from_host_port`]. With it, members never dial an address of another form,
     /// such as a public key, and a node cannot join a name that only a proxy knows. A transport that is
     /// [`local_only`](Caps::local_only) needs no other: it may have any address, and no name is looked up.

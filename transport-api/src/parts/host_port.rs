@@ -8,9 +8,8 @@ use std::{
 
 use super::name_lookup::look_up;
 use crate::{
-    Addr, AddrUse, Error, Result,
-    addr::{lacks_port, looks_like_ipv6},
-    canonical, excerpt, race,
+    Addr, AddrUse, Error, Result, addr::looks_like_ipv6, addr_syntax::lacks_port, canonical,
+    compat, excerpt, race,
 };
 
 /// The `host:port` in the rest of an address: a literal IP address or a name to resolve.
@@ -36,13 +35,12 @@ impl HostPort {
     /// Parses the rest of `addr`. Its [path](Addr::path) is ignored, and a URL without a port
     /// has the default one of its scheme.
     ///
+    /// This does not ask the transport. A transport itself calls [`AddrSyntax::parse`](crate::AddrSyntax::parse).
+    ///
     /// # Errors
     /// [`Error::Address`], which says what to write instead.
     pub fn parse(addr: &Addr) -> Result<Self> {
-        match addr.default_port() {
-            Some(port) => Self::parse_with_default_port(addr, port),
-            None => Self::parse_text(addr, addr.split_path().0),
-        }
+        compat::syntax(addr).host_port(addr)
     }
 
     /// Parses the rest of `addr`, which may leave out its port.
@@ -50,7 +48,10 @@ impl HostPort {
     /// # Errors
     /// As [`parse`](Self::parse).
     pub fn parse_with_default_port(addr: &Addr, port: u16) -> Result<Self> {
-        let text = addr.split_path().0;
+        Self::parse_text_or_port(addr, addr.split_path().0, port)
+    }
+
+    pub(crate) fn parse_text_or_port(addr: &Addr, text: &str, port: u16) -> Result<Self> {
         if lacks_port(text) {
             Self::parse_text(addr, &format!("{text}:{port}"))
         } else {
@@ -58,7 +59,7 @@ impl HostPort {
         }
     }
 
-    fn parse_text(addr: &Addr, text: &str) -> Result<Self> {
+    pub(crate) fn parse_text(addr: &Addr, text: &str) -> Result<Self> {
         if let Ok(socket) = text.parse() {
             return Ok(Self::Socket(socket));
         }
@@ -84,10 +85,13 @@ impl HostPort {
     /// # Errors
     /// As [`parse`](Self::parse), and for port 0.
     pub fn parse_to_dial(addr: &Addr) -> Result<Self> {
-        let host_port = Self::parse(addr)?;
-        match host_port.port() {
+        Self::parse(addr)?.refuse_port_zero(addr)
+    }
+
+    fn refuse_port_zero(self, addr: &Addr) -> Result<Self> {
+        match self.port() {
             0 => Err(addr.malformed("has port 0, which can only be listened on; write the port that the peer listens on")),
-            _ => Ok(host_port),
+            _ => Ok(self),
         }
     }
 
@@ -109,8 +113,12 @@ impl HostPort {
     /// # Errors
     /// As [`parse`](Self::parse), and for an address that cannot serve this purpose.
     pub fn parse_for(addr: &Addr, purpose: AddrUse) -> Result<Self> {
+        Self::parse(addr)?.check_use(addr, purpose)
+    }
+
+    pub(crate) fn check_use(self, addr: &Addr, purpose: AddrUse) -> Result<Self> {
         let is_dialled = purpose != AddrUse::Listen;
-        let host_port = if is_dialled { Self::parse_to_dial(addr)? } else { Self::parse(addr)? };
+        let host_port = if is_dialled { self.refuse_port_zero(addr)? } else { self };
         if host_port.lacks_interface() {
             let problem = "is link-local and needs its network interface, as in [fe80::1%eth0]";
             return Err(addr.malformed(problem));
@@ -128,13 +136,16 @@ impl HostPort {
     /// # Errors
     /// As [`parse_for`](Self::parse_for), and for the address of a group.
     pub fn parse_for_stream(addr: &Addr, purpose: AddrUse) -> Result<Self> {
-        let host_port = Self::parse_for(addr, purpose)?;
-        if host_port.is_group() {
+        Self::parse_for(addr, purpose)?.refuse_group(addr)
+    }
+
+    pub(crate) fn refuse_group(self, addr: &Addr) -> Result<Self> {
+        if self.is_group() {
             let problem =
                 "is an address of a group, to which no peer can connect; write one of this machine";
             return Err(addr.malformed(problem));
         }
-        Ok(host_port)
+        Ok(self)
     }
 
     fn is_group(&self) -> bool {
