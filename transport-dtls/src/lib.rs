@@ -63,7 +63,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use rumormill_identity::tls::LiveDtlsCredentials;
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Context, Counters, Error, Factory, HostPort,
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Context, Counters, Error, Factory,
     IpProtocol, Result, Target, Transport, inventory,
 };
 
@@ -80,6 +80,8 @@ pub const FACTORY: Factory = Factory {
 };
 
 inventory::submit! { FACTORY }
+
+const SYNTAX: AddrSyntax = AddrSyntax::HostPort;
 
 /// The DTLS transport.
 pub struct Dtls {
@@ -141,7 +143,7 @@ impl Transport for Dtls {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Udp))
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
@@ -150,7 +152,7 @@ impl Transport for Dtls {
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.with(addr.options())?;
-        HostPort::parse_for_stream(addr, purpose).map(drop)
+        SYNTAX.parse_for_stream(addr, purpose).map(drop)
     }
 }
 

@@ -151,8 +151,9 @@ use std::{fmt, sync::Arc};
 
 use rumormill_identity::tls::{Sessions, Tls};
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory, FrameReader,
-    FrameWriter, HostPort, Idempotent, IpProtocol, PathFault, Result, Target, Transport, inventory,
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory,
+    FrameReader, FrameWriter, Idempotent, IpProtocol, PathFault, Result, Target, Transport,
+    inventory,
 };
 
 use crate::{
@@ -181,6 +182,8 @@ pub const FACTORY: Factory = Factory {
 };
 
 inventory::submit! { FACTORY }
+
+const SYNTAX: AddrSyntax = AddrSyntax::HostPort;
 
 /// The QUIC transport.
 ///
@@ -292,7 +295,7 @@ impl Transport for Quic {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Udp))
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
@@ -306,7 +309,7 @@ impl Transport for Quic {
             self.inner.settings.with(addr.options())?;
             settings::early_bytes(addr.options())?;
         }
-        HostPort::parse_for_stream(addr, purpose).map(drop)
+        SYNTAX.parse_for_stream(addr, purpose).map(drop)
     }
 }
 

@@ -36,8 +36,9 @@ use std::{num::NonZeroUsize, sync::Arc};
 
 use rumormill_tcp_socket::{Connected, ListeningSocket};
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoops, Factory, FrameReader,
-    FrameWriter, HostPort, IpProtocol, Listener, PathFault, Result, Target, Transport, inventory,
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoops, Factory,
+    FrameReader, FrameWriter, IpProtocol, Listener, PathFault, Result, Target, Transport,
+    inventory,
 };
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -64,6 +65,8 @@ pub const FACTORY: Factory = Factory {
 };
 
 inventory::submit! { FACTORY }
+
+const SYNTAX: AddrSyntax = AddrSyntax::HostPort;
 
 /// The TCP transport.
 #[derive(Clone, Debug, Default)]
@@ -127,7 +130,7 @@ impl Transport for Tcp {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Tcp))
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
@@ -136,7 +139,7 @@ impl Transport for Tcp {
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.with(addr.options())?;
-        HostPort::parse_for_stream(addr, purpose).map(drop)
+        SYNTAX.parse_for_stream(addr, purpose).map(drop)
     }
 }
 

@@ -49,8 +49,8 @@ use std::{num::NonZeroUsize, sync::Arc};
 use rumormill_identity::tls::Sessions;
 use rumormill_tcp_socket::ProxyProtocol;
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, EventLoop,
-    EventLoops, Factory, FrameReader, FrameWriter, HostPort, Info, IpProtocol, PathFault, Result,
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials,
+    EventLoop, EventLoops, Factory, FrameReader, FrameWriter, Info, IpProtocol, PathFault, Result,
     Target, Transport, inventory,
 };
 use rustls::ServerConfig;
@@ -77,6 +77,8 @@ pub const FACTORY: Factory = Factory {
 };
 
 inventory::submit! { FACTORY }
+
+const SYNTAX: AddrSyntax = AddrSyntax::HostPort;
 
 /// The TLS transport.
 #[derive(Clone, Debug)]
@@ -176,7 +178,7 @@ impl Transport for Tls {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Tcp))
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
@@ -185,7 +187,7 @@ impl Transport for Tls {
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.with(addr.options())?;
-        HostPort::parse_for_stream(addr, purpose).map(drop)
+        SYNTAX.parse_for_stream(addr, purpose).map(drop)
     }
 }
 

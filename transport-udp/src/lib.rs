@@ -97,7 +97,7 @@ pub use rumormill_udp_socket::{Settings, UdpListener, UdpReader, UdpWriter};
 use std::{fmt, sync::Arc};
 
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, HostPort, IpProtocol,
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, IpProtocol,
     OptionSpec, Options, Result, Target, Transport, inventory, option_table::concat,
 };
 use rumormill_udp_socket::{MAX_MESSAGE, PACKET, Sockets, check_dialled, packet_size};
@@ -117,6 +117,8 @@ pub const FACTORY: Factory = Factory {
 };
 
 inventory::submit! { FACTORY }
+
+const SYNTAX: AddrSyntax = AddrSyntax::HostPort;
 
 /// The UDP transport.
 ///
@@ -182,7 +184,7 @@ impl Transport for Udp {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Udp))
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
@@ -194,7 +196,7 @@ impl Transport for Udp {
             check_dialled(addr.options())?;
         }
         overridden(self.settings, addr.options())?;
-        HostPort::parse_for(addr, purpose).map(drop)
+        SYNTAX.parse(addr, purpose).map(drop)
     }
 }
 

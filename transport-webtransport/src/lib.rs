@@ -77,7 +77,7 @@ use std::{fmt, sync::Arc};
 
 use rumormill_identity::ExpiryMonitor;
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory, HostPort,
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory,
     IpProtocol, PathFault, Result, Target, Transport, inventory,
 };
 use rumormill_web_listener::WebCertificate;
@@ -100,6 +100,8 @@ pub const FACTORY: Factory = Factory {
 };
 
 inventory::submit! { FACTORY }
+
+const SYNTAX: AddrSyntax = AddrSyntax::Url { default_port: 443 };
 
 /// The transport over WebTransport.
 ///
@@ -178,7 +180,7 @@ impl Transport for WebTransport {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        let info = AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Udp);
+        let info = SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp);
         // A listener reports `cert_hash` for browsers. Nodes dial without it.
         Ok(info.with_needs_options(false))
     }
@@ -189,7 +191,7 @@ impl Transport for WebTransport {
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         let settings = self.inner.settings.for_addr(addr)?;
-        HostPort::parse_for_stream(addr, purpose)?;
+        SYNTAX.parse_for_stream(addr, purpose)?;
         if purpose != AddrUse::Listen {
             Verifier::new(addr, &settings)?;
         }

@@ -46,7 +46,7 @@ impl Verifier {
             (Some(hashes), _) => Trust::Hashes(hashes.clone()),
             (None, Some(ca)) => Trust::Authorities(web_verifier(ca)?),
             // A URL as browsers have it is verified as browsers do.
-            (None, None) if addr.has_default_port() => {
+            (None, None) if crate::SYNTAX.has_default_port(addr) => {
                 Trust::Authorities(web_verifier(Path::new(SYSTEM_AUTHORITIES))?)
             }
             (None, None) => Trust::Any,

@@ -62,7 +62,7 @@ pub use writer::WsWriter;
 use std::sync::Arc;
 
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoop, Factory, HostPort,
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoop, Factory,
     Info, IpProtocol, PathFault, Result, Target, Transport, bytes::BytesMut, inventory,
 };
 use tokio::{
@@ -88,6 +88,8 @@ pub const FACTORY: Factory = Factory {
 };
 
 inventory::submit! { FACTORY }
+
+const SYNTAX: AddrSyntax = AddrSyntax::Url { default_port: 80 };
 
 /// The WebSocket transport.
 #[derive(Clone, Debug, Default)]
@@ -132,7 +134,7 @@ impl Transport for Ws {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Tcp))
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
@@ -141,7 +143,7 @@ impl Transport for Ws {
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.for_addr(addr)?;
-        HostPort::parse_for_stream(addr, purpose).map(drop)
+        SYNTAX.parse_for_stream(addr, purpose).map(drop)
     }
 }
 

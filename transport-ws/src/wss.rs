@@ -31,8 +31,8 @@ use rumormill_identity::{
 };
 use rumormill_tcp_socket::tls::{ReadHalf, WriteHalf};
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, Error,
-    Factory, HostPort, IpProtocol, PathFault, Result, Target, Transport, inventory, with_causes,
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials,
+    Error, Factory, IpProtocol, PathFault, Result, Target, Transport, inventory, with_causes,
 };
 use rumormill_web_listener::WebCertificate;
 use rustls::{ClientConfig, ServerConfig};
@@ -56,6 +56,8 @@ pub const FACTORY: Factory = Factory {
 };
 
 inventory::submit! { FACTORY }
+
+const SYNTAX: AddrSyntax = AddrSyntax::Url { default_port: 443 };
 
 /// The transport of WebSocket over TLS.
 #[derive(Clone, Debug)]
@@ -110,7 +112,7 @@ impl Transport for Wss {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Tcp))
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
@@ -119,7 +121,7 @@ impl Transport for Wss {
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.for_addr(addr)?;
-        HostPort::parse_for_stream(addr, purpose).map(drop)
+        SYNTAX.parse_for_stream(addr, purpose).map(drop)
     }
 
     fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {

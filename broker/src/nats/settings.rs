@@ -95,7 +95,7 @@ impl Protocol {
 
 impl Settings {
     pub(super) fn of(addr: &Addr) -> Result<Self> {
-        if addr.path().is_some() {
+        if addr.rest().contains('/') {
             return Err(addr.malformed("has a '/' behind its host; write only HOST:PORT"));
         }
         let protocol = Protocol::of(addr).unwrap_or(Protocol::Tcp);

@@ -3,7 +3,8 @@
 use std::{io, net::SocketAddr, time::Duration};
 
 use rumormill_transport_api::{
-    Caps, EventLoops, Framing, Options, Result, option_table::Number, request_buffer_size,
+    Caps, EventLoops, Framing, OptionSpec, Options, Result, option_table::Number,
+    request_buffer_size,
 };
 use socket2::SockRef;
 use tokio::net::TcpSocket;
@@ -41,7 +42,7 @@ rumormill_transport_api::option_table! {
     pub const OPTIONS = [
         backlog = "1024", Number(1..=65_535), "conns that may wait to be accepted, 1 to 65535";
         ..[Framing::BUFFER];
-        keepalive = "30s", keepalive, "silence after which the kernel probes the peer; 0s: never";
+        keepalive = OptionSpec::KEEPALIVE.default, keepalive, OptionSpec::KEEPALIVE.doc;
         ..[EventLoops::OPTION, Framing::MAX_MESSAGE];
         nodelay = "true", Options::flag, "whether small writes go out at once";
         ..[ProxyProtocol::OPTION];

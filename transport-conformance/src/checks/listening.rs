@@ -200,12 +200,12 @@ pub(crate) async fn addresses_are_checked_as_they_are_used(fixture: Fixture) -> 
     let bound = listener.addr().clone();
     drop(listener);
     let is_implemented = checks_addresses(&fixture);
-    for addr in variants(&bound).chain([listen.clone()]) {
+    for addr in variants(&fixture, &bound).chain([listen.clone()]) {
         let checked = dialling.check_addr(&addr, AddrUse::Dial);
         let dialled = soon("dialling", dialling.dial(&Target::new(addr.clone()))).await.map(drop);
         assert_agreement(&addr, is_implemented, &checked, &dialled);
     }
-    for addr in variants(listen) {
+    for addr in variants(&fixture, listen) {
         let checked = transport.check_addr(&addr, AddrUse::Listen);
         let listened = soon("listening", transport.listen(&addr)).await.map(drop);
         assert_agreement(&addr, is_implemented, &checked, &listened);
@@ -224,7 +224,7 @@ pub(crate) fn checks_addresses(fixture: &Fixture) -> bool {
 }
 
 /// Returns misspelt variants of an address. Some transports may accept them.
-fn variants(addr: &Addr) -> impl Iterator<Item = Addr> {
+fn variants(fixture: &Fixture, addr: &Addr) -> impl Iterator<Item = Addr> {
     let rest = addr.rest();
     let no_port = rest.rsplit_once(':').map_or(rest, |(host, _)| host);
     let rests = [String::new(), format!("{rest}/"), format!("{rest}99999"), no_port.to_owned()];
@@ -232,7 +232,10 @@ fn variants(addr: &Addr) -> impl Iterator<Item = Addr> {
     let misspelt =
         rests.into_iter().map(move |rest| Addr::new(&scheme, &rest).expect("an address"));
     // The default port of a URL is not ours to use.
-    misspelt.filter(|addr| !addr.has_default_port()).chain([unknown_option(addr)])
+    let syntax = fixture.transport.describe_addr(addr).ok().and_then(|info| info.syntax());
+    let has_own_port =
+        move |addr: &Addr| !syntax.is_some_and(|syntax| syntax.has_default_port(addr));
+    misspelt.filter(has_own_port).chain([unknown_option(addr)])
 }
 
 fn unknown_option(addr: &Addr) -> Addr {

@@ -64,7 +64,7 @@ fn authorities<'a>(
 ) -> Option<&'a Path> {
     let needs_name = match target.expect {
         // A URL as browsers have it is verified as browsers do. Any attacker can show the key of a node.
-        Expect::Any => target.addr.has_default_port(),
+        Expect::Any => super::SYNTAX.has_default_port(&target.addr),
         Expect::Name(_) => true,
         Expect::Node(_) | Expect::Uid(_) => false,
     };

@@ -97,7 +97,7 @@ impl Hub {
         if !matches!(addr.scheme(), "nats" | "nats-leaf" | "tls") {
             return Err(addr.malformed("is no address of a NATS server; write nats://HOST:7422"));
         }
-        if addr.path().is_some() {
+        if addr.rest().contains('/') {
             return Err(addr.malformed("has a '/' behind its host; write only HOST:PORT"));
         }
         let mut addr = addr.clone().without_options();

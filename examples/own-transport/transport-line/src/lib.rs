@@ -16,8 +16,8 @@ pub use writer::LineWriter;
 use std::{io, net::SocketAddr, sync::Arc};
 
 use rumormill_transport_api::{
-    Addr, AddrInfo, AddrUse, AnyTransport, Caps, Conn, Counters, Error, Factory, HostPort, Info,
-    IpProtocol, OptionSpec, Options, Result, Target, Transport, submit,
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Counters, Error, Factory,
+    HostPort, Info, IpProtocol, OptionSpec, Options, Result, Target, Transport, submit,
 };
 use tokio::net::{TcpStream, lookup_host};
 
@@ -34,6 +34,9 @@ pub const FACTORY: Factory = Factory {
 };
 
 submit! { FACTORY }
+
+/// What an address may contain. With this syntax, a path is refused as a mistake.
+const SYNTAX: AddrSyntax = AddrSyntax::HostPort;
 
 /// The transport. Its addresses have the scheme `line`.
 #[derive(Debug, Default)]
@@ -95,7 +98,7 @@ impl Transport for Line {
         target.refuse_expectation()?;
         target.refuse_from()?;
         let settings = self.settings.with(target.addr.options())?;
-        let to = resolve(HostPort::parse_for(&target.addr, AddrUse::Dial)?).await;
+        let to = resolve(SYNTAX.parse(&target.addr, AddrUse::Dial)?).await;
         let result = match to {
             Ok(to) => TcpStream::connect(to).await.and_then(|stream| settings.conn(stream, to)),
             Err(error) => Err(error),
@@ -119,13 +122,13 @@ impl Transport for Line {
 
     // Lets programs notice that another listener needs the same port.
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(AddrInfo::from_host_port(addr)?.with_ip_protocol(IpProtocol::Tcp))
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp))
     }
 
     // Lets programs refuse a misspelt address in a configuration before they use it.
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.with(addr.options())?;
-        HostPort::parse_for(addr, purpose).map(drop)
+        SYNTAX.parse(addr, purpose).map(drop)
     }
 }
 

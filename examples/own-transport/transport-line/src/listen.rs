@@ -2,10 +2,10 @@
 
 use std::{io, sync::Arc};
 
-use rumormill_transport_api::{AcceptErrors, Addr, Counters, Error, HostPort, Listener, Result};
+use rumormill_transport_api::{AcceptErrors, Addr, AddrUse, Counters, Error, Listener, Result};
 use tokio::net::TcpListener;
 
-use crate::{LineConn, LineReader, LineWriter, Settings, addr, resolve};
+use crate::{LineConn, LineReader, LineWriter, SYNTAX, Settings, addr, resolve};
 
 /// The listener of [`Line`](crate::Line).
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl LinePort {
         settings: Settings,
         counters: Arc<Counters>,
     ) -> Result<Self> {
-        let bound = match resolve(HostPort::parse(at)?).await {
+        let bound = match resolve(SYNTAX.parse(at, AddrUse::Listen)?).await {
             Ok(to) => TcpListener::bind(to).await,
             Err(error) => Err(error),
         };

@@ -1,6 +1,8 @@
-//! Tests of the wire format, which the conformance suite does not know.
+//! Tests of the wire format and the addresses, which the conformance suite does not know.
 
-use rumormill_transport_api::{Batch, Error, Listener, Reader, Transport, Writer, bytes::Bytes};
+use rumormill_transport_api::{
+    AddrUse, Batch, Error, Listener, Reader, Target, Transport, Writer, bytes::Bytes,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -20,6 +22,15 @@ async fn read(text: &str) -> (Vec<Bytes>, Error) {
             return (all, error);
         }
     }
+}
+
+#[tokio::test]
+async fn a_path_is_refused() {
+    let line = Line::default();
+    let addr = "line://127.0.0.1:1/typo".parse().unwrap();
+    assert!(matches!(line.check_addr(&addr, AddrUse::Dial), Err(Error::Address { .. })));
+    assert!(matches!(line.listen(&addr).await, Err(Error::Address { .. })));
+    assert!(matches!(line.dial(&Target::new(addr)).await, Err(Error::Address { .. })));
 }
 
 #[tokio::test]
