@@ -27,7 +27,9 @@ use std::{collections::BTreeSet, io, path::PathBuf, process::ExitCode};
 
 use rumormill_node::{config, node::StartError};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Delivery, Factory};
+use rumormill_transport_api::{
+    Addr, AddrUse, Delivery, Error as TransportError, Factory, Transport,
+};
 
 use self::{
     chaos::Chaos,
@@ -162,7 +164,7 @@ fn schemes(
     let mut chosen: Vec<_> =
         names.map(|scheme| between_nodes(registry, scheme)).collect::<Result<_>>()?;
     if chosen.is_empty() {
-        chosen.extend(registry.factories().filter(|it| unusable(it.scheme).is_none()));
+        chosen.extend(registry.factories().filter(|it| unusable(registry, it.scheme).is_none()));
     }
     let loses = chosen.iter().any(|factory| factory.caps.delivery == Delivery::Datagram);
     let schemes: Vec<_> = chosen.iter().map(|factory| factory.scheme).collect();
@@ -178,7 +180,7 @@ fn schemes(
 /// Returns the transport with this scheme, if it connects nodes.
 fn between_nodes<'a>(registry: &'a Registry, scheme: &str) -> Result<&'a Factory> {
     match registry.factories().find(|factory| factory.scheme == scheme) {
-        Some(factory) => match unusable(scheme) {
+        Some(factory) => match unusable(registry, scheme) {
             Some(only) => Err(Error::NotBetweenNodes { scheme: factory.scheme, only }.into()),
             None => Ok(factory),
         },
@@ -192,8 +194,14 @@ fn between_nodes<'a>(registry: &'a Registry, scheme: &str) -> Result<&'a Factory
 }
 
 /// Returns what the transport connects, if it does not connect the nodes of a cluster.
-fn unusable(scheme: &str) -> Option<&'static str> {
-    NOT_BETWEEN_NODES.iter().find(|(unusable, _)| *unusable == scheme).map(|(_, only)| *only)
+fn unusable(registry: &Registry, scheme: &str) -> Option<&'static str> {
+    if let Some((_, only)) = NOT_BETWEEN_NODES.iter().find(|(unusable, _)| *unusable == scheme) {
+        return Some(only);
+    }
+    let addr = Addr::new(scheme, "127.0.0.1:1").ok()?;
+    let checked = registry.transport(scheme).ok()?.check_addr(&addr, AddrUse::DialReceived);
+    matches!(checked, Err(TransportError::Unsupported { .. }))
+        .then_some("a process with one that it has started")
 }
 
 fn nodes(text: &str) -> std::result::Result<usize, String> {
@@ -216,5 +224,4 @@ const NOT_BETWEEN_NODES: &[(&str, &str)] = &[
     ("mem", "nodes within one process"),
     // Nodes do not dial a named pipe that they hear of.
     ("pipe", "processes that were given its name"),
-    ("stdio", "a process with one that it has started"),
 ];

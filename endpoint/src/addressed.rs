@@ -85,7 +85,7 @@ impl EndpointInner {
     fn send_to(&self, addr: &Addr, message: Bytes) -> Result<(), SendToError> {
         self.shared.check_open()?;
         if !addr.options().is_empty() {
-            return self.send_to(&addr.for_peers(), message);
+            return self.send_to(&self.registry.addr_for_peers(addr), message);
         }
         // With the lock, the queue does not move to another peer before the message is in it.
         if let Some((peer, lane)) = self.address_table.read().claim(addr) {
@@ -130,7 +130,7 @@ impl EndpointInner {
 
     fn peer_without_room(&self, addr: &Addr) -> Option<Arc<Peer>> {
         if !addr.options().is_empty() {
-            return self.peer_without_room(&addr.for_peers());
+            return self.peer_without_room(&self.registry.addr_for_peers(addr));
         }
         let peer = self.address_table.read().find(addr).map(|(peer, _)| peer.clone());
         peer.or_else(|| self.carrier(node_of(addr)?, Delivery::Stream))

@@ -327,22 +327,20 @@ impl Endpoint {
 
         let inner = self.inner.clone();
         let link = established.link(Some(addr.clone().without_options()));
+        let dialled = self.inner.registry.addr_for_peers(addr);
         let mut table = self.inner.address_table.write();
-        if table
-            .connected_at(&addr.for_peers())
-            .is_none_or(|peer| peer.node() != node || peer.id.is_main())
+        if table.connected_at(&dialled).is_none_or(|peer| peer.node() != node || peer.id.is_main())
         {
-            table.insert(addr.for_peers(), &established.peer, Some(&link), None);
+            table.insert(dialled.clone(), &established.peer, Some(&link), None);
         }
         drop(table);
         let peer = established.peer.clone();
-        let dialled = Some(addr.for_peers());
         let (notice, in_use) = InUse::new();
         self.inner.tasks.try_spawn(async move {
             tokio::select! {
                 biased;
                 () = run_connection(&inner, &link, Lane::Urgent, established) => (),
-                never = inner.follow_name(dialled, &peer, &link) => match never {},
+                never = inner.follow_name(Some(dialled), &peer, &link) => match never {},
                 never = notice => match never {},
             }
         })?;

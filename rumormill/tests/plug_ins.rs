@@ -6,6 +6,7 @@ mod clusters;
 mod limits;
 mod options;
 mod paths;
+mod renamed;
 mod settings;
 mod slow_dials;
 mod small_datagrams;

@@ -92,12 +92,11 @@ impl ConnectArgs {
 
     /// Connects to the first broker that answers.
     async fn connect(&self, addrs: &[Addr], config: ClientConfig) -> Result<Client> {
-        if let Some(addr) =
-            addrs.iter().find(|addr| addr.scheme().split('+').next() == Some("nats"))
-        {
+        let registry = long_message_registry(addrs)?;
+        let mut unknown = addrs.iter().filter(|addr| !registry.contains(addr.scheme()));
+        if let Some(addr) = unknown.find(|addr| addr.scheme().split('+').next() == Some("nats")) {
             return Err(Error::NatsAddress { addr: addr.clone() }.into());
         }
-        let registry = long_message_registry(addrs)?;
         let registry = self.identity.add_credentials(registry, addrs, PrintNodeId::IfGenerated)?;
         let config = ClientConfig {
             key: self.identity.named_key()?,

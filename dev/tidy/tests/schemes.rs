@@ -6,11 +6,25 @@ use rumormill_tidy::{
 };
 
 #[test]
-fn the_core_names_no_transport() {
+fn only_the_listed_places_name_a_scheme() {
     let is_checked = |file: &&File| {
-        CORE.iter().any(|path| file.path.starts_with(path)) && !file.path.contains("tests")
+        let is_exempt = EXEMPT.iter().any(|path| file.path.starts_with(path));
+        (!is_exempt || file.path.starts_with("transport-api/")) && !file.path.contains("tests")
     };
-    assert_clean(tree::files("rs").iter().filter(is_checked).flat_map(named_schemes));
+    let unlisted = |file: &File| {
+        let listed = LISTED.iter().find(|(path, ..)| *path == file.path);
+        let found = named_schemes(file);
+        if listed.is_some_and(|(_, lines, _)| found.len() <= *lines) { Vec::new() } else { found }
+    };
+    assert_clean(tree::files("rs").iter().filter(is_checked).flat_map(unlisted));
+}
+
+#[test]
+fn the_list_leaves_no_room_for_new_places() {
+    for (path, lines, reason) in LISTED {
+        let found = named_schemes(&File::new(path, &tree::text(path)));
+        assert_eq!(found.len(), *lines, "{path}: {reason}");
+    }
 }
 
 #[test]
@@ -18,7 +32,9 @@ fn lists_and_branches_are_found() {
     for (code, count) in [
         (r#"const OVER_UDP: [&str; 2] = ["quic", "udp"];"#, 1),
         (r#"if text.starts_with("ws://") {"#, 1),
-        ("None if addr.is_url() => (),", 1),
+        (r#"if scheme.starts_with("nats+") {"#, 1),
+        (r#"if addr.scheme() == "new" {"#, 1),
+        (r#"#[cfg(feature = "tls")]"#, 0),
         (r#"/// As with "tcp"."#, 0),
         ("\nmod tests {\n\"tcp\"", 0),
     ] {
@@ -27,23 +43,66 @@ fn lists_and_branches_are_found() {
 }
 
 fn named_schemes(file: &File) -> Vec<Finding> {
-    let remedy = "ask the transport, by `caps` or `describe_addr`";
+    let remedy = "ask the transport, by `caps`, `describe_addr` or `check_addr`";
     let source = file.text.split("mod tests {").next().unwrap_or_default();
+    let is_scheme =
+        |text: &str| text.trim_end_matches("://").split('+').any(|part| SCHEMES.contains(&part));
     let names_scheme = |line: &str| {
         let mut literals = line.split('"').skip(1).step_by(2);
-        line.contains(".is_url()")
-            || literals.any(|text| SCHEMES.contains(&text.trim_end_matches("://")))
+        literals.any(is_scheme)
+            || ["scheme() == \"", "scheme() != \""].iter().any(|code| line.contains(code))
     };
     (1..)
         .zip(source.lines().map(str::trim))
-        .filter(|(_, line)| !line.starts_with("//") && !line.starts_with(TCP_PROBE))
+        .filter(|(_, line)| !line.starts_with("//") && !line.contains("feature = "))
         .filter(|(_, line)| names_scheme(line))
         .map(|(number, line)| Finding::new(&file.path, number, line, remedy))
         .collect()
 }
 
-const CORE: [&str; 3] = ["endpoint/src/", "gossip/src/", "node/src/join"];
-const SCHEMES: [&str; 12] =
-    ["dtls", "mem", "pipe", "quic", "stdio", "tcp", "tls", "udp", "unix", "ws", "wss", "wt"];
-/// A join that gets no reply over UDP tries the same port with this transport, to explain the failure.
-const TCP_PROBE: &str = r#"Addr::new("tcp", "#;
+/// Code that has its own schemes, links transports, or is not shipped.
+const EXEMPT: &[&str] =
+    &["broker/src/nats/", "dev/", "examples/", "rumormill/src/transports.rs", "transport-"];
+const SCHEMES: &[&str] = &[
+    "dtls",
+    "mem",
+    "nats",
+    "nats-leaf",
+    "pipe",
+    "quic",
+    "relay",
+    "stdio",
+    "tcp",
+    "tls",
+    "udp",
+    "unix",
+    "ws",
+    "wss",
+    "wt",
+];
+/// The files that name a scheme, in how many lines, and why.
+const LISTED: &[(&str, usize, &str)] = &[
+    ("cli/src/admin/routes/table.rs", 1, "the admin API reports a relay in place of a transport"),
+    ("cli/src/admin/status.rs", 1, "the admin API reports a relay in place of a transport"),
+    ("cli/src/broker/conn.rs", 1, "explains that nats is no transport"),
+    ("cli/src/broker/server/flags.rs", 1, "the flag --nats"),
+    ("cli/src/demo.rs", 2, "the default transports of the demo"),
+    ("cli/src/error.rs", 1, "explains that nats is no transport"),
+    ("cli/src/lib.rs", 1, "starts faster on Windows, before the arguments are parsed"),
+    ("cli/src/node/defaults.rs", 2, "the defaults for an address without a scheme"),
+    ("discovery-sources/src/kubernetes/page.rs", 3, "the default for a port that is named tls"),
+    ("discovery/src/template.rs", 1, "the default for a node without listeners"),
+    ("gossip/src/relay/any_conn.rs", 1, "the scheme of relays"),
+    ("node/src/addresses/advertise.rs", 1, "asks the dial policy about an IP address"),
+    ("node/src/admin/addr.rs", 2, "the admin API uses no transport"),
+    ("node/src/config/broker.rs", 2, "keys that take a socket or a socket file"),
+    ("node/src/config/checks/listeners.rs", 2, "keys that take a socket or a socket file"),
+    ("node/src/config/deprecated.rs", 1, "where a released struct keeps the key relay"),
+    ("node/src/config/key.rs", 1, "an example in a message"),
+    ("node/src/config/nats_listener.rs", 2, "the listeners for NATS use no transport"),
+    ("node/src/config/rule/text.rs", 1, "an example in a message"),
+    ("node/src/join/dial.rs", 1, "tries TCP to explain why a join over UDP gets no reply"),
+    ("node/src/node/routes.rs", 1, "the admin API reports a relay in place of a transport"),
+    ("rumormill/src/testing/transports.rs", 1, "simulated clusters run on mem"),
+    ("transport-api/src/compat.rs", 3, "what released programs rely on"),
+];

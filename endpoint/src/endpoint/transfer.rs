@@ -96,7 +96,7 @@ impl Endpoint {
 impl EndpointInner {
     /// Returns the peer that carries a whole transfer.
     fn transfer_peer(&self, to: NodeId, addr: Option<&Addr>) -> Result<Arc<Peer>, TransferError> {
-        let Some(addr) = addr.map(Addr::for_peers) else {
+        let Some(addr) = addr.map(|addr| self.registry.addr_for_peers(addr)) else {
             return Ok(self.carrier(to, Delivery::Stream).ok_or(SendError::UnknownPeer)?);
         };
         let transport = self.transport(&addr)?;

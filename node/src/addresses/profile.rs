@@ -10,19 +10,21 @@ use rumormill_endpoint::Features;
 use rumormill_gossip::{
     Profile, ProfileError, pack, pack_broker, pack_features, unpack, unpack_broker, unpack_features,
 };
+use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort};
 
 use super::{
     advertise::{advertised, candidates, external, fitting, unspecified, usable},
     interfaces::InterfaceAddress,
 };
-use crate::config::Config;
+use crate::config::{Config, NatsListener};
 
 /// The addresses at which a node and its broker listen, as bound.
 #[derive(Clone, Copy)]
 pub(crate) struct Bound<'a> {
     pub(crate) node: &'a [Addr],
     pub(crate) broker: &'a [Addr],
+    pub(crate) registry: &'a Registry,
 }
 
 /// What a node advertises of itself, and the state of its machine from which that follows.
@@ -152,12 +154,17 @@ pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineI
             (addrs.iter().filter_map(pack).collect(), bound.node.len())
         }
         configured => (
-            configured.iter().filter_map(|addr| pack(&addr.for_peers())).collect(),
+            configured
+                .iter()
+                .filter_map(|addr| pack(&bound.registry.addr_for_peers(addr)))
+                .collect(),
             configured.len(),
         ),
     };
-    let announced =
-        bound.broker.iter().filter_map(|addr| announced(addr, &config.advertise, &ips.usable));
+    let announced = bound
+        .broker
+        .iter()
+        .filter_map(|addr| announced(bound.registry, addr, &config.advertise, &ips.usable));
     let mut entries: Vec<_> = announced.filter_map(|addr| pack_broker(&addr)).collect();
     // Last, since a broker that had room in earlier versions keeps it.
     entries.push(pack_features(Features::SUPPORTED));
@@ -191,15 +198,23 @@ fn without_path(config: &Config, packed: &Bytes) -> Option<Bytes> {
 
 /// Returns where clients reach a broker that listens at `bound`, unless that has no host and port. An
 /// unspecified IP stands for the first host of `advertise`, or else for the first usable one.
-fn announced(bound: &Addr, advertise: &[Addr], usable_ips: &[IpAddr]) -> Option<Addr> {
+fn announced(
+    registry: &Registry,
+    bound: &Addr,
+    advertise: &[Addr],
+    usable_ips: &[IpAddr],
+) -> Option<Addr> {
     // No client finds the listeners for WebSocket and for monitoring through gossip.
-    let port = HostPort::parse(bound).ok().filter(|_| !bound.scheme().starts_with("nats+"))?.port();
+    if NatsListener::of(registry, bound.scheme()) == Some(NatsListener::Http) {
+        return None;
+    }
+    let port = HostPort::parse(bound).ok()?.port();
     let host_port = |host_port| match host_port {
         HostPort::Name { host, .. } if host.contains(':') => format!("[{host}]:{port}"),
         HostPort::Name { host, .. } => format!("{host}:{port}"),
         HostPort::Socket(socket) => SocketAddr::new(socket.ip(), port).to_string(),
     };
-    match advertise.iter().find_map(|addr| HostPort::parse(addr).ok()).map(host_port) {
+    match advertise.iter().find_map(|addr| registry.host_port(addr)).map(host_port) {
         Some(host_port) if unspecified(bound).is_some() => {
             bound.for_peers().with_host(&host_port).ok()
         }
@@ -234,7 +249,11 @@ mod tests {
             ..Config::preset("c", Admission::Open, Preset::Lan)
         };
         let usable = (1..=9).map(|last| IpAddr::from([10, 0, 0, last])).collect();
-        let bound = Bound { node: &parse(node), broker: &parse(broker) };
+        let bound = Bound {
+            node: &parse(node),
+            broker: &parse(broker),
+            registry: &Registry::of([]).unwrap(),
+        };
         OwnProfile::new(
             &config,
             bound,
@@ -248,7 +267,11 @@ mod tests {
     fn a_preferred_address_gets_room_and_changes_no_order() {
         let config = Config::preset("c", Admission::Open, Preset::Lan);
         let node = ["tcp://0.0.0.0:1", "udp://0.0.0.0:1"].map(|addr| addr.parse().unwrap());
-        let bound = Bound { node: &node, broker: &["tcp://0.0.0.0:2".parse().unwrap()] };
+        let bound = Bound {
+            node: &node,
+            broker: &["tcp://0.0.0.0:2".parse().unwrap()],
+            registry: &Registry::of([]).unwrap(),
+        };
         let ip = |last: &u8| IpAddr::from([10, 0, 0, *last]);
         for (preferred, expected) in [
             (&[][..], [1, 1, 2, 2, 3, 3]),
@@ -274,7 +297,11 @@ mod tests {
         let config = Config::preset("c", Admission::Open, Preset::Lan);
         let of_host = |host| schemes.iter().map(move |scheme| Addr::new(scheme, host).unwrap());
         let node: Vec<_> = ["0.0.0.0:1", "[::]:1"].into_iter().flat_map(of_host).collect();
-        let bound = Bound { node: &node, broker: &["tcp://0.0.0.0:2".parse().unwrap()] };
+        let bound = Bound {
+            node: &node,
+            broker: &["tcp://0.0.0.0:2".parse().unwrap()],
+            registry: &Registry::of([]).unwrap(),
+        };
         let own = OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap();
         own.addresses().iter().map(Addr::to_string).collect()
     }
@@ -334,7 +361,7 @@ mod tests {
         let node = ["ws://10.0.0.1:1?path=/gossip".parse().unwrap()];
         let own = OwnProfile::new(
             &config,
-            Bound { node: &node, broker: &[] },
+            Bound { node: &node, broker: &[], registry: &Registry::of([]).unwrap() },
             MachineIps::default(),
             Bytes::new(),
         );

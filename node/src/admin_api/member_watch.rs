@@ -1,7 +1,8 @@
 //! The lists of the ready members that match a selector: the whole list, whenever it differs from the last one.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Arc};
 
+use rumormill_registry::Registry;
 use rumormill_state::{Member, Selector, View};
 use rumormill_transport_api::{Addr, HostPort};
 use tokio::time::Instant;
@@ -15,6 +16,7 @@ use crate::{
 /// Follows the members for one client. It has no queue: a slow client gets the present list.
 pub(super) struct MemberWatch {
     members: SyncedMembers,
+    registry: Arc<Registry>,
     selector: Selector,
     discovery_end: Instant,
     /// Whether each list so far was that of a node that [is alone](is_alone).
@@ -26,6 +28,7 @@ impl MemberWatch {
     pub(super) fn new(node: &Node, selector: Selector, discovery_end: Instant) -> Self {
         Self {
             members: SyncedMembers::of(node),
+            registry: node.shared_registry(),
             selector,
             discovery_end,
             is_alone: true,
@@ -56,7 +59,8 @@ impl MemberWatch {
         };
         self.is_alone &= is_alone(&view, &self.selector, self.discovery_end);
         let listed = self.listed.insert(view.working(&self.selector));
-        let mut members: Vec<_> = listed.iter().map(ready_member).collect();
+        let mut members: Vec<_> =
+            listed.iter().map(|member| ready_member(&self.registry, member)).collect();
         members.sort_by(|one, other| one.name.cmp(&other.name));
         Some(MemberList { members, alone: self.is_alone })
     }
@@ -73,21 +77,21 @@ fn are_listed_alike(one: &View, other: &View) -> bool {
     one.len() == other.len() && one.iter().zip(other).all(is_alike)
 }
 
-fn ready_member(member: &Member) -> ReadyMember {
+fn ready_member(registry: &Registry, member: &Member) -> ReadyMember {
     let addresses = &member.info().addresses;
     ReadyMember {
         node: member.id().to_string(),
         name: member.name().into(),
         is_self: member.is_local(),
-        host: addresses.iter().find_map(host),
+        host: addresses.iter().find_map(|addr| host(registry, addr)),
         addresses: texts(addresses),
         tags: member.tags().map(|(name, value)| (name.into(), value.into())).collect(),
     }
 }
 
 /// Returns the host of an address, in the form that `HOST:PORT` needs.
-fn host(addr: &Addr) -> Option<String> {
-    Some(match HostPort::parse(addr).ok()? {
+fn host(registry: &Registry, addr: &Addr) -> Option<String> {
+    Some(match registry.host_port(addr)? {
         HostPort::Socket(SocketAddr::V4(socket)) => socket.ip().to_string(),
         HostPort::Socket(SocketAddr::V6(socket)) => format!("[{}]", socket.ip()),
         HostPort::Name { host, .. } if host.contains(':') => format!("[{host}]"),
@@ -107,7 +111,10 @@ mod tests {
             ("wss://web.example/gossip", Some("web.example")),
             ("unix:///run/node.sock", None),
         ] {
-            assert_eq!(host(&addr.parse().unwrap()).as_deref(), expected);
+            assert_eq!(
+                host(&Registry::of([]).unwrap(), &addr.parse().unwrap()).as_deref(),
+                expected
+            );
         }
     }
 }

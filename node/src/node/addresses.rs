@@ -24,7 +24,17 @@ use crate::addresses::{
 
 impl Node {
     pub(super) fn bound(&self) -> Bound<'_> {
-        Bound { node: &self.0.addresses, broker: &self.0.broker_addresses }
+        Bound {
+            node: &self.0.addresses,
+            broker: &self.0.broker_addresses,
+            registry: &self.0.registry,
+        }
+    }
+
+    /// Returns the registry, for code that reads addresses and must not keep the node alive.
+    #[cfg(feature = "admin")]
+    pub(crate) fn shared_registry(&self) -> std::sync::Arc<rumormill_registry::Registry> {
+        self.0.registry.clone()
     }
 
     /// Has gossip advertise another profile. The caller holds the lock of the current one, so that

@@ -4,6 +4,7 @@ use rumormill_endpoint::DialPolicy;
 use rumormill_transport_api::{Addr, Caps, NodeId};
 
 use super::Node;
+use crate::config::NatsListener;
 
 impl Node {
     pub(super) fn known_brokers(&self) -> Vec<(NodeId, Addr)> {
@@ -19,7 +20,10 @@ impl Node {
     fn may_dial_broker(&self, policy: &DialPolicy, addr: &Addr) -> bool {
         match self.0.registry.transport(addr.scheme()) {
             Ok(transport) => policy.check(addr, &transport).is_ok(),
-            Err(_) => addr.scheme() == "nats" && policy.allows(addr, &Caps::STREAM).is_ok(),
+            Err(_) => {
+                NatsListener::of(&self.0.registry, addr.scheme()) == Some(NatsListener::Tcp)
+                    && policy.allows(addr, &Caps::STREAM).is_ok()
+            }
         }
     }
 

@@ -110,7 +110,7 @@ impl Node {
         let (broker, broker_addresses) = start_hosted_broker(&registry, loaded, &expiry).await?;
         #[cfg(not(feature = "broker"))]
         let broker_addresses = Vec::new();
-        let bound = Bound { node: &addresses, broker: &broker_addresses };
+        let bound = Bound { node: &addresses, broker: &broker_addresses, registry: &registry };
         let (own, interfaces) = first_profile(&registry, config, bound)?;
         let Inboxes { control, gossip, bulk } = inboxes;
         let (of_gossip, profile) = (loaded.gossip(), own.profile.clone());

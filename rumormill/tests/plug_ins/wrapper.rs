@@ -1,21 +1,34 @@
-//! A transport that wraps `ws`, as docs/guide/transports.md describes it.
+//! A transport that wraps another one, as docs/guide/transports.md describes it.
 
 use rumormill::{
     Addr,
     transport::{
         AddrInfo, AddrUse, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Caps, Context,
-        Factory, Listener, PathFault, Result, Target, Transport,
+        Factory, Idempotent, Listener, PathFault, Result, Target, Transport,
     },
 };
-use rumormill_transport_ws::FACTORY as INNER;
 
-pub(super) const FACTORY: Factory = Factory { scheme: "x+ws", provider: "a test", build, ..INNER };
+pub(super) const FACTORY: Factory = Factory {
+    scheme: "x+ws",
+    provider: "a test",
+    build: |context| build("x+ws", &rumormill_transport_ws::FACTORY, context),
+    ..rumormill_transport_ws::FACTORY
+};
 
-fn build(context: &Context) -> Result<AnyTransport> {
-    Ok(AnyTransport::new(Wrapper((INNER.build)(context)?)))
+pub(super) fn build(
+    scheme: &'static str,
+    inner: &Factory,
+    context: &Context,
+) -> Result<AnyTransport> {
+    let wrapper = Wrapper { scheme, inner_scheme: inner.scheme, inner: (inner.build)(context)? };
+    Ok(AnyTransport::new(wrapper))
 }
 
-struct Wrapper(AnyTransport);
+struct Wrapper {
+    scheme: &'static str,
+    inner_scheme: &'static str,
+    inner: AnyTransport,
+}
 
 struct WrapperListener {
     inner: AnyListener,
@@ -28,37 +41,41 @@ impl Transport for Wrapper {
     type Listener = WrapperListener;
 
     fn caps(&self) -> Caps {
-        self.0.caps()
+        self.inner.caps()
     }
 
     async fn dial(&self, target: &Target) -> Result<AnyConn> {
-        wrap(self.0.dial(&inner_target(target)?).await?)
+        wrap(self.scheme, self.inner.dial(&self.inner_target(target)?).await?)
+    }
+
+    async fn dial_with_request(&self, target: &Target, request: Idempotent) -> Result<AnyConn> {
+        wrap(self.scheme, self.inner.dial_with_request(&self.inner_target(target)?, request).await?)
     }
 
     async fn redial(&self, target: &Target, fault: PathFault) -> Result<AnyConn> {
-        wrap(self.0.redial(&inner_target(target)?, fault).await?)
+        wrap(self.scheme, self.inner.redial(&self.inner_target(target)?, fault).await?)
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WrapperListener> {
-        let inner = self.0.listen(&inner_addr(addr)?).await?;
-        let addr = inner.addr().with_scheme(FACTORY.scheme)?;
+        let inner = self.inner.listen(&self.inner_addr(addr)?).await?;
+        let addr = inner.addr().with_scheme(self.scheme)?;
         Ok(WrapperListener { inner, addr })
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        self.0.describe_addr(&inner_addr(addr)?)
+        self.inner.describe_addr(&self.inner_addr(addr)?)
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
-        self.0.prefers_resolved_addrs()
+        self.inner.prefers_resolved_addrs()
     }
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
-        self.0.check_addr(&inner_addr(addr)?, purpose)
+        self.inner.check_addr(&self.inner_addr(addr)?, purpose)
     }
 
     fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
-        self.0.check_files(&inner_addr(addr)?, purpose)
+        self.inner.check_files(&self.inner_addr(addr)?, purpose)
     }
 }
 
@@ -71,21 +88,23 @@ impl Listener for WrapperListener {
     }
 
     async fn accept(&mut self) -> Result<AnyConn> {
-        wrap(self.inner.accept().await?)
+        wrap(self.addr.scheme(), self.inner.accept().await?)
     }
 }
 
-fn inner_addr(addr: &Addr) -> Result<Addr> {
-    addr.with_scheme(INNER.scheme)
+impl Wrapper {
+    fn inner_addr(&self, addr: &Addr) -> Result<Addr> {
+        addr.with_scheme(self.inner_scheme)
+    }
+
+    fn inner_target(&self, target: &Target) -> Result<Target> {
+        let from = target.from.as_ref().map(|from| self.inner_addr(from)).transpose()?;
+        Ok(Target { addr: self.inner_addr(&target.addr)?, from, ..target.clone() })
+    }
 }
 
-fn inner_target(target: &Target) -> Result<Target> {
-    let from = target.from.as_ref().map(inner_addr).transpose()?;
-    Ok(Target { addr: inner_addr(&target.addr)?, from, ..target.clone() })
-}
-
-fn wrap(mut conn: AnyConn) -> Result<AnyConn> {
-    conn.info.local = conn.info.local.with_scheme(FACTORY.scheme)?;
-    conn.info.remote = conn.info.remote.with_scheme(FACTORY.scheme)?;
+fn wrap(scheme: &str, mut conn: AnyConn) -> Result<AnyConn> {
+    conn.info.local = conn.info.local.with_scheme(scheme)?;
+    conn.info.remote = conn.info.remote.with_scheme(scheme)?;
     Ok(conn)
 }

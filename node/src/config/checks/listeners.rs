@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::Path};
 
-use rumormill_transport_api::{Addr, AddrInfo, AddrUse, Error, HostPort, IpProtocol};
+use rumormill_transport_api::{Addr, AddrInfo, AddrSyntax, AddrUse, Error, HostPort, IpProtocol};
 
 use super::Checks;
 use crate::config::{Admin, kind::ConfigKind, problem::Fault};
@@ -13,23 +13,29 @@ pub(super) struct ListenAddr {
     /// The position in the list, if the key is one.
     index: Option<usize>,
     addr: Addr,
+    /// Whether the key takes a TCP socket, whichever transports the build has.
+    is_tcp: bool,
 }
 
 impl ListenAddr {
     pub(super) fn list(key: &'static str, addrs: &[Addr]) -> Vec<Self> {
-        let item =
-            |(index, addr): (usize, &Addr)| Self { key, index: Some(index), addr: addr.clone() };
+        let item = |(index, addr): (usize, &Addr)| Self {
+            key,
+            index: Some(index),
+            addr: addr.clone(),
+            is_tcp: false,
+        };
         addrs.iter().enumerate().map(item).collect()
     }
 
     pub(super) fn tcp(key: &'static str, socket: Option<SocketAddr>) -> Option<Self> {
         let addr = Addr::new("tcp", &socket?.to_string()).ok()?;
-        Some(Self { key, index: None, addr })
+        Some(Self { key, index: None, addr, is_tcp: true })
     }
 
     pub(super) fn unix(key: &'static str, path: Option<&Path>) -> Option<Self> {
         let addr = Addr::new("unix", &path?.to_string_lossy()).ok()?;
-        Some(Self { key, index: None, addr })
+        Some(Self { key, index: None, addr, is_tcp: false })
     }
 
     fn admin(admin: &Admin) -> impl Iterator<Item = Self> {
@@ -68,7 +74,7 @@ impl<K: ConfigKind> Checks<'_, K> {
         let admin = &self.draft.common().admin;
         self.check_admin_address(admin);
         let all: Vec<_> = others.into_iter().chain(ListenAddr::admin(admin)).collect();
-        let sockets: Vec<_> = all.iter().map(|listener| self.sockets_of(&listener.addr)).collect();
+        let sockets: Vec<_> = all.iter().map(|listener| self.sockets_of(listener)).collect();
         for (number, (listener, own)) in all.iter().zip(&sockets).enumerate() {
             let mut before = all.iter().zip(&sockets).take(number);
             let Some((first, _)) = before.find(|(_, other)| own.clash_with(other)) else {
@@ -89,10 +95,13 @@ impl<K: ConfigKind> Checks<'_, K> {
         }
     }
 
-    fn sockets_of<'a>(&mut self, addr: &'a Addr) -> Sockets<'a> {
-        // The listeners for NATS and of the admin API use TCP, even in a build without that transport.
-        let info = if self.is_nats(addr) || addr.scheme() == "tcp" {
-            AddrInfo::from_host_port(addr).ok().map(|info| info.with_ip_protocol(IpProtocol::Tcp))
+    fn sockets_of<'a>(&mut self, listener: &'a ListenAddr) -> Sockets<'a> {
+        let addr = &listener.addr;
+        let info = if listener.is_tcp || self.is_nats(addr) {
+            AddrSyntax::HostPort
+                .describe(addr)
+                .ok()
+                .map(|info| info.with_ip_protocol(IpProtocol::Tcp))
         } else {
             self.describe(addr)
         };

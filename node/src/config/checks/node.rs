@@ -2,7 +2,9 @@
 
 use rumormill_endpoint::{Signing, handshake::message::MAX_HANDSHAKE_MESSAGE};
 use rumormill_gossip::{Profile, ProfileError, pack};
-use rumormill_transport_api::{Addr, AddrUse, Delivery, HostPort, Transport, excerpt};
+use rumormill_transport_api::{
+    Addr, AddrSyntax, AddrUse, Caps, Delivery, HostPort, IpProtocol, Transport, excerpt,
+};
 
 use super::{Checks, ListenAddr};
 use crate::config::{
@@ -345,11 +347,14 @@ impl Checks<'_, Draft> {
 
     /// Warns of an advertised transport at which the node does not listen.
     fn check_advertised_schemes(&mut self, addrs: &[Addr]) {
-        // A proxy may end the TLS of a WebSocket.
-        let serves = |own: &Addr, addr: &Addr| {
-            own.scheme() == addr.scheme() || own.scheme() == "ws" && addr.scheme() == "wss"
+        let listen = self.addrs("listen");
+        let has_plain_url =
+            listen.iter().any(|own| self.url_caps(own).is_some_and(|caps| !caps.secure));
+        let mut is_served = |addr: &Addr| {
+            // A proxy may end the TLS of a URL.
+            listen.iter().any(|own| own.scheme() == addr.scheme())
+                || has_plain_url && self.url_caps(addr).is_some_and(|caps| caps.secure)
         };
-        let is_served = |addr: &&Addr| self.draft.listen.iter().any(|own| serves(own, addr));
         let Some(addr) = addrs.iter().find(|addr| !is_served(addr)) else { return };
         let scheme = addr.scheme();
         let problem = format!(
@@ -359,6 +364,14 @@ impl Checks<'_, Draft> {
         let value = Some(format!("\"{}\"", excerpt(&addr.to_string())).into());
         let fault = Fault::Contradiction { problem: problem.into() };
         self.diagnostics.report(Severity::Warning, &location, "advertise", value, fault);
+    }
+
+    /// Returns the capabilities of the transport, if the address is a URL over TCP.
+    fn url_caps(&mut self, addr: &Addr) -> Option<Caps> {
+        let info =
+            self.describe(addr).filter(|info| info.ip_protocol() == Some(IpProtocol::Tcp))?;
+        let caps = self.factory(addr.scheme())?.caps;
+        matches!(info.syntax()?, AddrSyntax::Url { .. }).then_some(caps)
     }
 
     fn check_discovery(&mut self) {

@@ -12,7 +12,7 @@ use rumormill_transport_api::{Caps, Delivery};
 
 use super::Checks;
 use crate::config::{
-    context_with,
+    NatsListener, context_with,
     key::{TRANSPORTS, option_path},
     kind::ConfigKind,
     origin::SourceLocation,
@@ -97,8 +97,10 @@ impl<K: ConfigKind> Checks<'_, K> {
     pub(super) fn scheme_problem(&self, scheme: &str) -> Option<String> {
         if self.registry.contains(scheme) {
             None
-        } else if scheme == "nats" {
-            Some("nats is no transport; write its options into the address of the broker".into())
+        } else if NatsListener::of(self.registry, scheme).is_some() {
+            Some(format!(
+                "{scheme} is no transport; write its options into the address of the broker"
+            ))
         } else {
             // This builds no transport, since there is none.
             self.registry.transport(scheme).err().map(|error| error.for_operators())
@@ -201,8 +203,7 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     /// Whether an address is that of a broker's listener for NATS clients, which is no transport.
     pub(super) fn is_nats(&self, addr: &Addr) -> bool {
-        ["nats", "nats+http", "nats+ws"].contains(&addr.scheme())
-            && !self.registry.contains(addr.scheme())
+        NatsListener::of(self.registry, addr.scheme()).is_some()
     }
 
     /// Returns why the transport cannot use the address for this purpose.
