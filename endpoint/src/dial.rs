@@ -4,6 +4,7 @@ pub(crate) mod attempt;
 pub(crate) mod budget;
 pub(crate) mod check;
 pub(crate) mod connector;
+pub(crate) mod error;
 pub(crate) mod open;
 pub(crate) mod policy;
 pub(crate) mod race;
@@ -22,12 +23,16 @@ use crate::{
     conn::limit::LimitReached,
     dial::{
         attempt::Goal,
+        error::DialError,
         open::open_conn,
         policy::DialDenied,
         race::{ATTEMPT_DELAY, Race},
         retry::{Retry, repeat},
     },
-    endpoint::{error::Error, inner::EndpointInner},
+    endpoint::{
+        error::{Error, NoPeer},
+        inner::EndpointInner,
+    },
     frame::Lane,
     handshake::{self, Established, conn::HandshakeConn},
     peer::{
@@ -68,7 +73,7 @@ impl EndpointInner {
         addr: &'a Addr,
         expected: Option<&'a Arc<Peer>>,
         lane: Lane,
-    ) -> BoxFuture<'a, Result<Established, Error>> {
+    ) -> BoxFuture<'a, Result<Established, DialError>> {
         self.connect_as_planned(addr, expected, lane, DialPlan::default(), Goal::AnyRoute)
     }
 
@@ -79,7 +84,7 @@ impl EndpointInner {
         lane: Lane,
         plan: DialPlan,
         goal: Goal<'a>,
-    ) -> BoxFuture<'a, Result<Established, Error>> {
+    ) -> BoxFuture<'a, Result<Established, DialError>> {
         let deadline = Instant::now() + self.dial_timeout();
         Box::pin(self.dial_and_authenticate(addr, expected, lane, plan, goal, deadline))
     }
@@ -93,7 +98,7 @@ impl EndpointInner {
         &'a self,
         addr: &'a Addr,
         retry: Retry,
-    ) -> BoxFuture<'a, Result<Established, Error>> {
+    ) -> BoxFuture<'a, Result<Established, DialError>> {
         let deadline = Instant::now() + self.config.timeouts.dial;
         let dial = move |addr: Addr| async move {
             self.dial_and_authenticate(
@@ -108,7 +113,7 @@ impl EndpointInner {
         };
         let attempt = move || async move {
             let dialled = dial(addr.clone()).await;
-            if dialled.as_ref().is_err_and(Error::is_own_node) {
+            if dialled.as_ref().is_err_and(|error| error.is(NoPeer::OwnNode)) {
                 // That is only one of the addresses of a name.
                 for other in self.look_up(addr).await.unwrap_or_default() {
                     if let Ok(established) = dial(other).await {
@@ -118,9 +123,9 @@ impl EndpointInner {
             }
             dialled
         };
-        let delay = move |attempt, error: &Error| {
+        let delay = move |attempt, error: &DialError| {
             // The addresses to join often include the node's own, and that is no failure.
-            if !error.is_own_node() {
+            if !error.is(NoPeer::OwnNode) {
                 self.count_failed_dial(addr, error);
             }
             if !error.is_retryable() || self.tasks.is_closed() {
@@ -142,7 +147,7 @@ impl EndpointInner {
         plan: DialPlan,
         goal: Goal<'_>,
         deadline: Instant,
-    ) -> Result<Established, Error> {
+    ) -> Result<Established, DialError> {
         let transport = self.transport(addr)?;
         let caps = transport.caps();
         let mut target = Target::new(addr.clone());
@@ -249,20 +254,25 @@ impl EndpointInner {
     }
 
     /// Counts and logs a failed dial.
-    pub(crate) fn count_failed_dial(&self, addr: &Addr, error: &Error) {
+    pub(crate) fn count_failed_dial(&self, addr: &Addr, error: &DialError) {
         self.counters.links.failed_dials.add(1);
         self.counters.transports.counters(addr.scheme()).failed(error);
         tracing::debug!(%addr, problem = %dial_problem(error), "a dial has failed");
     }
 
-    fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &Error) {
+    fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &DialError) {
         self.count_failed_dial(addr, error);
+        let failure = match error {
+            // A reached limit of conns says nothing about the route.
+            DialError::Other(Error::Busy { .. }) => return,
+            DialError::Other(Error::Timeout { .. }) => Failure::Timeout,
+            DialError::Other(error) if error.is_not_admitted() => Failure::Refusal,
+            _ => Failure::Dial,
+        };
         let problem = dial_problem(error);
-        if !matches!(error, Error::Busy { .. }) {
-            peer.on_dial_failed(addr, &problem);
-        }
-        // A reached limit of conns says nothing about the route, and a lost probe is noted already.
-        if !matches!(error, Error::Busy { .. }) && !error.is_probe_lost() {
+        peer.on_dial_failed(addr, &problem);
+        // A lost probe is noted already.
+        if !error.is(NoPeer::ProbeLost) {
             if peer.id.is_main()
                 && peer.with_routes(|routes| routes.works(addr))
                 && self.is_refusal(addr, error)
@@ -270,7 +280,6 @@ impl EndpointInner {
                 self.report_lost(peer);
             }
             let stranger = Stranger::of(error);
-            let failure = if error.is_not_admitted() { Failure::Refusal } else { Failure::Dial };
             let peers = self.peer_count();
             let mut rng = self.rng();
             peer.with_routes(|routes| {

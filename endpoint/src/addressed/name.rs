@@ -9,7 +9,7 @@ use tracing::debug;
 use crate::{
     conn::link::Link,
     dial::{connector::wait, race::Race},
-    endpoint::inner::EndpointInner,
+    endpoint::{error::NoPeer, inner::EndpointInner},
     frame::Lane,
     peer::{Peer, conns::ConnRole},
 };
@@ -118,7 +118,9 @@ impl EndpointInner {
                     let conn = async move { endpoint.run_dialled(established, addr, role).await };
                     return self.tasks.spawn(conn);
                 }
-                Err(error) if error.is_own_node() || error.is_other_cluster() => useless.push(addr),
+                Err(error) if error.is(NoPeer::OwnNode) || error.is(NoPeer::OtherCluster) => {
+                    useless.push(addr)
+                }
                 Err(_) => (),
             }
         }

@@ -7,8 +7,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     conn::link::Link,
+    dial::error::DialError,
     endpoint::{
-        error::{DROPS_LONG, Error},
+        error::{Error, NoPeer},
         inner::EndpointInner,
     },
     handshake::{
@@ -60,11 +61,11 @@ impl EndpointInner {
         peer: &Arc<Peer>,
         role: ConnRole,
         goal: Goal<'_>,
-    ) -> Result<Established, Error> {
+    ) -> Result<Established, DialError> {
         let first = plan(addr, peer, role, goal);
         let dialling = async {
             match self.follow_plan(addr, peer, role, first, goal).await {
-                Err(error) if error.is_probe_lost() && !first.has_small_packets() => {
+                Err(error) if error.is(NoPeer::ProbeLost) && !first.has_small_packets() => {
                     let second = plan(addr, peer, role, goal);
                     if !second.has_small_packets() {
                         return Err(error);
@@ -80,7 +81,7 @@ impl EndpointInner {
         if first.probe != Probe::None {
             until += MAX_PROBE_TIMEOUT;
         }
-        let timed_out = |_| Error::Timeout { addr: addr.clone(), after: since.elapsed() };
+        let timed_out = |_| Error::Timeout { addr: addr.clone(), after: since.elapsed() }.into();
         let dialled =
             timeout_at(until, dialling).await.unwrap_or_else(|elapsed| Err(timed_out(elapsed)));
         if dialled.is_err()
@@ -101,12 +102,12 @@ impl EndpointInner {
         role: ConnRole,
         plan: DialPlan,
         goal: Goal<'_>,
-    ) -> Result<Established, Error> {
+    ) -> Result<Established, DialError> {
         tracing::debug!(%addr, ?role, ?plan, "dialling");
         let began = Instant::now();
         let dialled =
             self.connect_as_planned(addr, Some(peer), role.handshake_lane(), plan, goal).await;
-        if dialled.as_ref().is_err_and(Error::is_probe_lost) {
+        if dialled.as_ref().is_err_and(|error| error.is(NoPeer::ProbeLost)) {
             self.on_probe_lost(addr, peer, plan, began);
         } else if let Ok(Established { has_passed_probe, .. }) = &dialled
             && peer.with_health(addr, |health| health.on_plan_passed(plan, *has_passed_probe))
@@ -123,7 +124,7 @@ impl EndpointInner {
         let is_confirmed = peer.with_health(addr, |health| {
             // Otherwise, the route may still work with small packets.
             if plan.has_small_packets() {
-                health.on_failed(Failure::Probe, DROPS_LONG.into(), now, &mut *rng);
+                health.on_failed(Failure::Probe, NoPeer::ProbeLost.text().into(), now, &mut *rng);
             }
             health.on_probe_lost(now);
             health.confirms_small_mtu(began)

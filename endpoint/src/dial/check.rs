@@ -2,14 +2,13 @@
 
 use std::{convert::Infallible, future::pending, io::ErrorKind, sync::Arc, time::Duration};
 
-use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Delivery, Error as TransportError, NodeId, Target, Transport};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
     conn::link::{Link, Scope},
-    dial::{race::Race, requests::DialReason},
-    endpoint::{Endpoint, error::Error, inner::EndpointInner},
+    dial::{error::DialError, race::Race, requests::DialReason},
+    endpoint::{Endpoint, inner::EndpointInner},
     peer::{Peer, conns::ConnRole, watch::StreamEnd},
 };
 
@@ -287,7 +286,7 @@ impl EndpointInner {
 
     async fn try_addr(self: &Arc<Self>, peer: &Arc<Peer>, addr: &Addr, dials: Dials) -> Reaction {
         let Dials { delivery, identify, timeout, until } = dials;
-        let is_replaced = |error: &Error| {
+        let is_replaced = |error: &DialError| {
             identify != Identify::Never
                 && error.is_other_node()
                 && !peer.with_routes(|routes| routes.is_shared(addr))
@@ -331,9 +330,9 @@ impl EndpointInner {
         peer: &Arc<Peer>,
         addr: &Addr,
         role: ConnRole,
-    ) -> Result<(), Error> {
+    ) -> Result<(), DialError> {
         let connected = self.connect(addr, Some(peer), role.handshake_lane()).await;
-        if connected.as_ref().is_err_and(Error::is_other_node) {
+        if connected.as_ref().is_err_and(DialError::is_other_node) {
             peer.with_routes(|routes| routes.on_other_node(addr));
         }
         let established = connected?;
@@ -398,12 +397,11 @@ impl EndpointInner {
     }
 
     /// Whether a dial has failed because no process listens at `addr`.
-    pub(super) fn is_refusal(&self, addr: &Addr, error: &Error) -> bool {
+    pub(super) fn is_refusal(&self, addr: &Addr, error: &DialError) -> bool {
         // Plug-ins that are older than `Error::no_listener` report a missing socket file only by its kind.
         let is_missing = matches!(
-            error,
-            Error::Registry(RegistryError::Transport(TransportError::Unreachable { source, .. }))
-                if source.kind() == ErrorKind::NotFound
+            error.of_transport(),
+            Some(TransportError::Unreachable { source, .. }) if source.kind() == ErrorKind::NotFound
         );
         error.is_no_listener()
             || (is_missing && self.transport(addr).is_ok_and(|it| it.caps().local_only))

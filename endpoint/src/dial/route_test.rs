@@ -14,12 +14,13 @@ use tracing::debug;
 use crate::{
     conn::{link::Link, run_connection},
     dial::{
+        error::DialError,
         open::open_new_flow,
         race::{ATTEMPT_DELAY, Race},
     },
     endpoint::{
         Endpoint,
-        error::{DROPS_LONG, Error},
+        error::{Error, NoPeer},
         inner::EndpointInner,
     },
     frame::{HEAD, Lane, PAYLOAD_HEAD},
@@ -98,9 +99,12 @@ impl Endpoint {
 }
 
 impl RouteReport {
-    fn failed(error: &Error) -> Self {
-        let has_answered =
-            matches!(error, Error::Denied { .. } | Error::NoPeer { .. } | Error::Refused { .. });
+    fn failed(error: &DialError) -> Self {
+        let has_answered = matches!(
+            error,
+            DialError::NoPeer { .. }
+                | DialError::Other(Error::Denied { .. } | Error::Refused { .. })
+        );
         let connects = has_answered && !error.is_no_listener();
         Self { connects, problem: Some(dial_problem(error)), ..Self::default() }
     }
@@ -112,7 +116,7 @@ impl RouteReport {
             round_trip: Some(round_trip),
             carries_long,
             loss: None,
-            problem: (carries_long == Some(false)).then(|| DROPS_LONG.into()),
+            problem: (carries_long == Some(false)).then(|| NoPeer::ProbeLost.text().into()),
         }
     }
 }
@@ -130,8 +134,11 @@ impl EndpointInner {
         }
         let mut trial = self.run_trial(addr, member).await;
         // A few lost packets or a pause of the peer look like a firewall or a wrong MTU.
-        if matches!(trial, Err(Error::Timeout { .. }) | Ok(Trial { carries_long: Some(false), .. }))
-        {
+        if matches!(
+            trial,
+            Err(DialError::Other(Error::Timeout { .. }))
+                | Ok(Trial { carries_long: Some(false), .. })
+        ) {
             debug!(%addr, ?trial, "the test of a route is repeated");
             trial = self.run_trial(addr, member).await;
         }
@@ -195,7 +202,7 @@ impl EndpointInner {
         }
     }
 
-    async fn run_trial(&self, addr: &Addr, member: Option<NodeId>) -> Result<Trial, Error> {
+    async fn run_trial(&self, addr: &Addr, member: Option<NodeId>) -> Result<Trial, DialError> {
         let transport = self.transport(addr)?;
         let after = self.config.timeouts.dial;
         let deadline = Instant::now() + after;

@@ -85,27 +85,60 @@ pub enum Error {
     },
 }
 
-/// The [`NoPeer`](Error::NoPeer) problem of an address that leads to this node itself.
-pub(crate) const OWN_NODE: &str = "it is this very node";
-/// The [`NoPeer`](Error::NoPeer) problem of an address that leads to a node with another key.
-pub(crate) const OTHER_NODE: &str = "another node answers there than the expected one";
-/// The [`NoPeer`](Error::NoPeer) problem of a port for datagrams that is closed.
-pub(crate) const NO_LISTENER: &str = "no node listens there";
-/// The [`NoPeer`](Error::NoPeer) problem of an address that leads to a cluster of another name.
-pub(crate) const OTHER_CLUSTER: &str =
-    "it is of another cluster; compare the names of both clusters";
-/// The [`NoPeer`](Error::NoPeer) problem of a node that knows another process with this node's key.
-pub(crate) const SAME_KEY: &str =
-    "another process uses the key of this node; give each node its own";
-/// The [`NoPeer`](Error::NoPeer) problem of a path that has lost a long probe.
-pub(crate) const DROPS_LONG: &str = "short messages pass and long ones do not, so the path seems to drop full packets; \
-    check the MTU of tunnels, and that firewalls pass ICMP";
+/// The reason for an [`Error::NoPeer`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoPeer {
+    Forgotten,
+    HungUp,
+    /// A port for datagrams is closed.
+    NoListener,
+    OtherCluster,
+    OtherNode,
+    OtherProtocol,
+    OwnNode,
+    /// The peer has answered the dial, but not its path probe.
+    ProbeLost,
+    SameKey,
+    SmallDatagrams,
+    Tls,
+    Unencrypted,
+}
+
+impl NoPeer {
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Self::Forgotten => "it was forgotten meanwhile",
+            Self::HungUp => {
+                "it hung up: it may be of another cluster, not admit this node, be full, or use another transport; see its log"
+            }
+            Self::NoListener => "no node listens there",
+            Self::OtherCluster => "it is of another cluster; compare the names of both clusters",
+            Self::OtherNode => "another node answers there than the expected one",
+            Self::OtherProtocol => "it does not speak the protocol of a node over this transport",
+            Self::OwnNode => "it is this very node",
+            Self::ProbeLost => {
+                "short messages pass and long ones do not, so the path seems to drop full packets; \
+                 check the MTU of tunnels, and that firewalls pass ICMP"
+            }
+            Self::SameKey => "another process uses the key of this node; give each node its own",
+            Self::SmallDatagrams => {
+                "its datagrams are too small for a handshake; raise the transport's max_message to 640, or use another transport"
+            }
+            Self::Tls => {
+                "it speaks TLS; dial it by tls://, or give the source the option scheme=tls"
+            }
+            Self::Unencrypted => {
+                "it does not encrypt its messages, and this endpoint is confidential; update it, or use tls or quic"
+            }
+        }
+    }
+}
 
 impl Error {
     /// Whether the address that was dialled leads to this node itself.
     #[must_use]
     pub fn is_own_node(&self) -> bool {
-        matches!(self, Self::NoPeer { problem, .. } if *problem == OWN_NODE)
+        self.is(NoPeer::OwnNode)
     }
 
     /// Whether the transport has reported that [nothing listens](TransportError::is_no_listener) at the
@@ -113,9 +146,8 @@ impl Error {
     #[must_use]
     pub fn is_no_listener(&self) -> bool {
         match self {
-            Self::NoPeer { problem, .. } => *problem == NO_LISTENER,
             Self::Registry(RegistryError::Transport(error)) => error.is_no_listener(),
-            _ => false,
+            _ => self.is(NoPeer::NoListener),
         }
     }
 
@@ -129,44 +161,19 @@ impl Error {
     #[doc(hidden)]
     #[must_use]
     pub fn is_other_cluster(&self) -> bool {
-        matches!(self, Self::NoPeer { problem, .. } if *problem == OTHER_CLUSTER)
-    }
-
-    /// Whether the peer has answered a dial, but not its path probe.
-    pub(crate) fn is_probe_lost(&self) -> bool {
-        matches!(self, Self::NoPeer { problem, .. } if *problem == DROPS_LONG)
-    }
-
-    /// Whether the node at the address has another key than the expected one.
-    pub(crate) fn is_other_node(&self) -> bool {
-        match self {
-            Self::NoPeer { problem, .. } => *problem == OTHER_NODE,
-            Self::Registry(RegistryError::Transport(TransportError::Unproven { .. })) => true,
-            _ => false,
-        }
+        self.is(NoPeer::OtherCluster)
     }
 
     /// Whether the node at the address reports that another process has the key of this one.
     #[doc(hidden)]
     #[must_use]
     pub fn is_same_key(&self) -> bool {
-        matches!(self, Self::NoPeer { problem, .. } if *problem == SAME_KEY)
+        self.is(NoPeer::SameKey)
     }
 
-    /// Whether the same dial may succeed a moment later.
-    pub(crate) fn is_retryable(&self) -> bool {
-        match self {
-            Self::Busy { .. } | Self::Timeout { .. } => true,
-            Self::Registry(error) => error.is_retryable(),
-            // Over datagrams, a closed port shows only in the handshake.
-            _ => self.is_no_listener(),
-        }
-    }
-
-    /// Whether the node at the address does not know the issuer of this node's ticket.
-    pub(crate) fn is_other_issuer(&self) -> bool {
-        let foreign = RefusalReason::Denied(Denied::Foreign);
-        matches!(self, Self::Refused { refusal, .. } if refusal.why == foreign)
+    /// The released variant has no room for the reason, so this is the one place that recovers it from the text.
+    fn is(&self, reason: NoPeer) -> bool {
+        matches!(self, Self::NoPeer { problem, .. } if *problem == reason.text())
     }
 }
 

@@ -22,9 +22,9 @@ use super::{
 use crate::{
     admission::refusal::RefusalReason,
     conn::limit::Permit,
-    dial::race::begin_confirming,
+    dial::{error::DialError, race::begin_confirming},
     endpoint::{
-        error::{DROPS_LONG, Error, NO_LISTENER, OTHER_CLUSTER, OTHER_NODE, OWN_NODE, SAME_KEY},
+        error::{Error, NoPeer},
         inner::EndpointInner,
     },
     features::Features,
@@ -48,7 +48,7 @@ pub(crate) async fn initiate(
     expected: Option<&Arc<Peer>>,
     lane: Lane,
     deadline: Instant,
-) -> Result<Established, Error> {
+) -> Result<Established, DialError> {
     check_room(&conn, addr)?;
     let endpoint = conn.endpoint;
     let after = endpoint.config.timeouts.dial;
@@ -74,40 +74,38 @@ pub(crate) async fn initiate(
 }
 
 /// Checks that the messages of a handshake fit the conn.
-pub(super) fn check_room(conn: &HandshakeConn<'_>, addr: &Addr) -> Result<(), Error> {
+pub(super) fn check_room(conn: &HandshakeConn<'_>, addr: &Addr) -> Result<(), DialError> {
     if conn.is_lossy() && conn.info.caps.max_message < MAX_HANDSHAKE_MESSAGE {
-        return Err(Error::NoPeer { addr: addr.clone(), problem: SMALL_DATAGRAMS });
+        return Err(DialError::NoPeer { addr: addr.clone(), reason: NoPeer::SmallDatagrams });
     }
     Ok(())
 }
 
 /// Returns the error of a dial whose handshake has failed.
-pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> Error {
+pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> DialError {
     let addr = addr.clone();
-    let problem = match error {
-        HandshakeError::Silent => return Error::Timeout { addr, after },
-        HandshakeError::Denied(node, why) => return Error::Denied { node, why },
-        HandshakeError::NoRoom(error) => return error,
-        HandshakeError::Ended => HUNG_UP,
-        HandshakeError::NoListener => NO_LISTENER,
-        HandshakeError::ProbeLost => DROPS_LONG,
-        HandshakeError::Tls => SPEAKS_TLS,
-        HandshakeError::Forgotten => "it was forgotten meanwhile",
-        HandshakeError::Unencrypted => UNENCRYPTED,
+    let reason = match error {
+        HandshakeError::Silent => return Error::Timeout { addr, after }.into(),
+        HandshakeError::Denied(node, why) => return Error::Denied { node, why }.into(),
+        HandshakeError::NoRoom(error) => return error.into(),
+        HandshakeError::Ended => NoPeer::HungUp,
+        HandshakeError::NoListener => NoPeer::NoListener,
+        HandshakeError::ProbeLost => NoPeer::ProbeLost,
+        HandshakeError::Tls => NoPeer::Tls,
+        HandshakeError::Forgotten => NoPeer::Forgotten,
+        HandshakeError::Unencrypted => NoPeer::Unencrypted,
         HandshakeError::Refused(refusal) => match refusal.why {
-            RefusalReason::OtherCluster => OTHER_CLUSTER,
-            RefusalReason::SameNode => OWN_NODE,
-            RefusalReason::SameKey => SAME_KEY,
-            _ => return Error::Refused { addr, refusal },
+            RefusalReason::OtherCluster => NoPeer::OtherCluster,
+            RefusalReason::SameNode => NoPeer::OwnNode,
+            RefusalReason::SameKey => NoPeer::SameKey,
+            _ => return Error::Refused { addr, refusal }.into(),
         },
-        HandshakeError::Rejected(Rejected::Cluster) => OTHER_CLUSTER,
-        HandshakeError::Rejected(Rejected::Myself) => OWN_NODE,
-        HandshakeError::Rejected(Rejected::Unproven) => OTHER_NODE,
-        HandshakeError::Rejected(_) => {
-            "it does not speak the protocol of a node over this transport"
-        }
+        HandshakeError::Rejected(Rejected::Cluster) => NoPeer::OtherCluster,
+        HandshakeError::Rejected(Rejected::Myself) => NoPeer::OwnNode,
+        HandshakeError::Rejected(Rejected::Unproven) => NoPeer::OtherNode,
+        HandshakeError::Rejected(_) => NoPeer::OtherProtocol,
     };
-    Error::NoPeer { addr, problem }
+    DialError::NoPeer { addr, reason }
 }
 
 impl HandshakeConn<'_> {
@@ -315,11 +313,6 @@ async fn wait_for_other_dial(
 }
 
 /// The possible reasons why a listener has hung up without sending one.
-const HUNG_UP: &str = "it hung up: it may be of another cluster, not admit this node, be full, or use another transport; see its log";
-const SMALL_DATAGRAMS: &str = "its datagrams are too small for a handshake; raise the transport's max_message to 640, or use another transport";
-const SPEAKS_TLS: &str =
-    "it speaks TLS; dial it by tls://, or give the source the option scheme=tls";
-const UNENCRYPTED: &str = "it does not encrypt its messages, and this endpoint is confidential; update it, or use tls or quic";
 const FORGED: HandshakeError = HandshakeError::Rejected(Rejected::Forged);
 /// How long a conn waits for the session key of another one, before it agrees on one itself.
 const MAX_EXCHANGE_WAIT: Duration = Duration::from_millis(100);

@@ -15,7 +15,7 @@ use super::{
     message::{HandshakeMessage, PeerClaims},
     path_probe::{MAX_PROBE_TIMEOUT, PROBE, PROBE_LEN, datagram_probe, is_probe, number_of_probe},
 };
-use crate::{endpoint::error::Error, features::Features, stats::Rejected};
+use crate::{dial::error::DialError, features::Features, stats::Rejected};
 
 /// What a trial has measured.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(crate) async fn run(
     addr: &Addr,
     expected: Option<NodeId>,
     deadline: Instant,
-) -> Result<Trial, Error> {
+) -> Result<Trial, DialError> {
     check_room(&conn, addr)?;
     let trial = conn.run_trial(expected, deadline).await;
     let after = conn.endpoint.config.timeouts.dial;

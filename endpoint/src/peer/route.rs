@@ -16,7 +16,7 @@ use rumormill_transport_api::{Addr, Caps, Delivery};
 use tokio::time::Instant;
 
 use self::health::{Failure, RouteHealth};
-use crate::endpoint::error::{Error, OWN_NODE};
+use crate::{dial::error::DialError, endpoint::error::NoPeer};
 
 /// A route to a peer: an address, and what is known of it.
 #[derive(Clone, Debug)]
@@ -123,8 +123,8 @@ impl Route {
 
 impl Stranger {
     /// Returns the stranger that a failed dial has met, if any.
-    pub(crate) fn of(error: &Error) -> Option<Self> {
-        if error.is_other_cluster() {
+    pub(crate) fn of(error: &DialError) -> Option<Self> {
+        if error.is(NoPeer::OtherCluster) {
             Some(Self::OtherCluster)
         } else {
             error.is_other_issuer().then_some(Self::OtherIssuer)
@@ -462,8 +462,11 @@ impl Routes {
     /// Returns the addresses that do not lead to the peer, each with the reason.
     pub(crate) fn problems(&self) -> impl Iterator<Item = (Addr, Box<str>)> {
         self.list.iter().filter_map(|route| {
-            let problem =
-                if self.leads_back(route) { OWN_NODE.into() } else { route.problem()?.into() };
+            let problem = if self.leads_back(route) {
+                NoPeer::OwnNode.text().into()
+            } else {
+                route.problem()?.into()
+            };
             Some((route.addr.clone(), problem))
         })
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Error as TransportError, with_causes};
 
-use crate::endpoint::error::Error;
+use crate::{dial::error::DialError, endpoint::error::Error};
 
 /// How a peer is reached now, or why it is not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,10 +34,13 @@ pub struct PeerStatus {
 }
 
 /// Returns the reason why a dial has failed, without the address.
-pub(crate) fn dial_problem(error: &Error) -> Box<str> {
+pub(crate) fn dial_problem(error: &DialError) -> Box<str> {
+    let error = match error {
+        DialError::NoPeer { reason, .. } => return reason.text().into(),
+        DialError::Other(error) => error,
+    };
     match error {
         Error::Denied { why, .. } => problem(&format!("this node does not admit it: {why}")),
-        Error::NoPeer { problem, .. } => (*problem).into(),
         Error::Registry(RegistryError::Transport(TransportError::Unreachable {
             source, ..
         })) => problem(&with_causes(source)),

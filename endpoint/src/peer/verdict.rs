@@ -47,6 +47,8 @@ pub struct RouteVerdict {
     pub lacks_streams: bool,
     /// Whether a route is known to drop large packets, even if smaller ones work around that.
     pub has_wrong_mtu: bool,
+    /// Whether the peer is [unreachable](RouteFault::Unreachable), and the last dial of an address has timed out.
+    pub has_timed_out: bool,
     is_clear: bool,
 }
 
@@ -98,7 +100,8 @@ impl Peer {
             // A member that only dials has no conn until either side needs one.
             let is_lost = routes.have_all_failed() && (has_addrs || has_failed);
             let fault = is_lost.then_some(RouteFault::Unreachable);
-            return RouteVerdict { fault, ..RouteVerdict::default() };
+            let has_timed_out = is_lost && routes.any(|health| health.has_timed_out());
+            return RouteVerdict { fault, has_timed_out, ..RouteVerdict::default() };
         }
         let link_for = |lane| conns.link(conns.role_for(lane)?);
         let packets = conns.link(ConnRole::Packets).filter(|_| !routes.may_work(Delivery::Stream));
@@ -126,6 +129,7 @@ impl Peer {
                 && calls.is_some_and(|link| link.delivery() == Delivery::Datagram),
             has_wrong_mtu: routes.any(|health| health.loses_long_frames(now))
                 || conns.links().any(|link| link.has_small_packets()),
+            has_timed_out: false,
             is_clear: fault.is_none() && relayed.is_none() && routes.doubted_schemes().all(is_open),
             failed,
         }

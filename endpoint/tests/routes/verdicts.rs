@@ -57,6 +57,15 @@ async fn a_peer_without_an_address_is_unreachable_only_once_it_was_needed() {
     assert_eq!(a.endpoint.route_verdict(b.id()), Some(RouteVerdict::default()));
     let verdict = talk(&a, &b, 5).await.pop().expect("a verdict");
     assert_eq!(verdict.fault, Some(RouteFault::Unreachable));
+    assert!(!verdict.has_timed_out);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_peer_has_timed_out() {
+    let (a, b) = two_in(&Network::new(7), &["tcp"]).await;
+    [&a, &b].iter().for_each(|node| node.set_traffic("tcp", Traffic::Blackholed));
+    let verdict = talk(&a, &b, 30).await.pop().expect("a verdict");
+    assert_eq!((verdict.fault, verdict.has_timed_out), (Some(RouteFault::Unreachable), true));
 }
 
 /// Sends a probe and a message in each second, and returns the verdict after each.

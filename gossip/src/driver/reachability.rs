@@ -220,8 +220,7 @@ impl Driver {
             [] => "it advertises no address".into(),
             _ => failures.iter().map(why).collect::<Vec<_>>().join("; "),
         };
-        if loss == Loss::All && failures.iter().any(|(_, why)| why.starts_with("no answer within"))
-        {
+        if loss == Loss::All && verdict.has_timed_out {
             why += "; if dials take longer, raise endpoint.timeouts.dial";
         }
         match (change, loss) {

@@ -117,6 +117,8 @@ pub(crate) enum Failure {
     Race,
     /// The peer did not admit this node.
     Refusal,
+    /// A dial was not answered in time.
+    Timeout,
 }
 
 /// Events.
@@ -139,7 +141,7 @@ impl RouteHealth {
         rng: &mut impl Rng,
     ) {
         // The route was blocked altogether, so a dial that succeeds will show its repair.
-        if failure == Failure::Dial && !self.is_avoided(now) {
+        if matches!(failure, Failure::Dial | Failure::Timeout) && !self.is_avoided(now) {
             self.stalls = None;
         }
         self.state = State::Failed(failure, problem);
@@ -258,7 +260,10 @@ impl RouteHealth {
     pub(super) fn on_peer_returned(&mut self) {
         self.failing.clear();
         self.overdue_at = None;
-        if matches!(self.state, State::Failed(Failure::Conn | Failure::Dial | Failure::Race, _)) {
+        if matches!(
+            self.state,
+            State::Failed(Failure::Conn | Failure::Dial | Failure::Race | Failure::Timeout, _)
+        ) {
             self.state = State::Untested;
         }
     }
@@ -285,6 +290,10 @@ impl RouteHealth {
 
     pub(super) fn is_refused(&self) -> bool {
         matches!(self.state, State::Failed(Failure::Refusal, _))
+    }
+
+    pub(crate) fn has_timed_out(&self) -> bool {
+        matches!(self.state, State::Failed(Failure::Timeout, _))
     }
 
     /// Whether its last dial has not failed.
