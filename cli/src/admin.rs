@@ -39,7 +39,7 @@ use std::{
 };
 
 use rumormill_node::{
-    admin::{AdminAddr, Client, ClientError, default_socket},
+    admin::{AdminAddr, Client, ClientError, Unknown, default_socket},
     config::{Loaded, Sources, Token},
 };
 use rumormill_registry::Registry;
@@ -347,15 +347,11 @@ fn explain_route_of_agent(error: ClientError) -> crate::Error {
 }
 
 fn explain_route_since(version: &'static str, error: ClientError) -> crate::Error {
-    match error {
-        ClientError::Refused { status: 404, text } if text.starts_with("no such path") => {
-            Error::OldNode { version }.into()
-        }
+    match Unknown::of(&error) {
+        Some(Unknown::Path) => Error::OldNode { version }.into(),
         // Since these routes were added, only 0.7 has given them further parameters.
-        ClientError::Refused { status: 400, text } if text.ends_with("is not known here") => {
-            Error::OldNode { version: "0.7" }.into()
-        }
-        error => error.into(),
+        Some(Unknown::Parameter) => Error::OldNode { version: "0.7" }.into(),
+        _ => error.into(),
     }
 }
 

@@ -26,6 +26,7 @@ pub(crate) mod page;
 pub(crate) mod response;
 pub(crate) mod server;
 pub(crate) mod tcp_table;
+pub(crate) mod unknown;
 
 #[cfg(unix)]
 pub use self::server::inherit;
@@ -38,3 +39,5 @@ pub use addr::{AdminAddr, AdminAddrParseError, default_socket};
 pub use client::{Client, ClientError, Lines};
 pub use dashboard::Dashboard;
 pub use deprecated::*;
+#[doc(hidden)]
+pub use unknown::Unknown;

@@ -245,8 +245,13 @@ impl fmt::Display for Attempts<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, (addr, error)) in self.0.iter().enumerate() {
             let comma = if index == 0 { "" } else { "; " };
-            let reason = other_protocol(error).map_or_else(|| with_causes(error), String::from);
-            write!(f, "{comma}{addr}: {}", reason.replacen(&format!(" at {addr}:"), ":", 1))?;
+            let reason = match error {
+                ConnectAttemptError::Dial(RegistryError::Transport(
+                    TransportError::Unreachable { addr: at, source },
+                )) if at == addr => format!("no peer answers: {}", with_causes(source)),
+                _ => other_protocol(error).map_or_else(|| with_causes(error), String::from),
+            };
+            write!(f, "{comma}{addr}: {reason}")?;
         }
         Ok(())
     }

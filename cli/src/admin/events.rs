@@ -74,7 +74,8 @@ async fn follow(args: &Args) -> Result<ExitCode> {
             continue;
         }
         if let EventKind::End(End { reason, .. }) = &event.kind {
-            end = Some(if reason == NODE_LEFT { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+            end =
+                Some(if reason == End::NODE_LEFT { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         if args.admin.json {
             print_json(&value)?
@@ -150,8 +151,6 @@ fn line(what: &str, event: &Event, names: &HashMap<String, String>, style: Style
 /// The characters of a payload that a terminal shows.
 const MAX_PAYLOAD_CHARS: usize = 200;
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-/// The reason with which nodes of all versions end their streams when they leave.
-const NODE_LEFT: &str = "the node has left";
 
 #[cfg(test)]
 mod tests {

@@ -42,7 +42,6 @@ impl ConfigArgs {
 impl FlagNames {
     /// Describes a problem by the name of the option that caused it.
     pub(crate) fn describe(&self, problem: &Problem) -> String {
-        let text = problem.to_string();
         // An option for topics sets the name and the routing of each.
         let is_for = |key: &str| {
             let Some(rest) = problem.key.strip_prefix(key) else { return false };
@@ -50,9 +49,11 @@ impl FlagNames {
             rest.is_empty() || is_of_item("].name") || is_of_item("].routing")
         };
         let option = self.0.iter().find(|(_, key)| is_for(key));
-        match (option, &problem.origin, text.strip_prefix("--set: ")) {
-            (Some((option, _)), Origin::Flag, Some(rest)) => format!("{option}: {rest}"),
-            _ => text,
+        match (option, &problem.origin) {
+            (Some((option, _)), Origin::Flag) => {
+                format!("{option}: {}", Problem { origin: Origin::Default, ..problem.clone() })
+            }
+            _ => problem.to_string(),
         }
     }
 }

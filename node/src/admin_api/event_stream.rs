@@ -190,23 +190,24 @@ impl StreamState {
             let kind = match feed {
                 Feed::Calls(server) => {
                     let call = server.next().await.map(EventKind::Call);
-                    call.ok_or_else(|| if server.is_stopped() { STOPPED } else { NODE_LEFT })
+                    call.ok_or_else(|| if server.is_stopped() { STOPPED } else { End::NODE_LEFT })
                 }
                 Feed::Log(position) => {
                     let log = log.wait_for(|log| log.end() != *position).await;
-                    let event = log.ok().and_then(|log| log.take(position)).ok_or(NODE_LEFT)?;
+                    let event =
+                        log.ok().and_then(|log| log.take(position)).ok_or(End::NODE_LEFT)?;
                     add(&counters.missed, event.missed().unwrap_or_default());
                     return Ok(event.json(*max_payload));
                 }
                 Feed::Members(watch) => tokio::select! {
                     biased;
-                    _ = log.wait_for(|_| false) => Err(NODE_LEFT),
-                    list = watch.next() => list.map(EventKind::Members).ok_or(NODE_LEFT),
+                    _ = log.wait_for(|_| false) => Err(End::NODE_LEFT),
+                    list = watch.next() => list.map(EventKind::Members).ok_or(End::NODE_LEFT),
                 },
                 Feed::Results(results) => {
                     results.next().await.map(EventKind::Result).ok_or(End::QUERY_COMPLETE)
                 }
-                Feed::Topic(topic) => topic.next(*max_payload).await.ok_or(NODE_LEFT),
+                Feed::Topic(topic) => topic.next(*max_payload).await.ok_or(End::NODE_LEFT),
             };
             kind.map(now)
         };
@@ -232,7 +233,6 @@ fn now(kind: EventKind) -> Event {
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// The heartbeats in one line, which last nine hours. The readers of Go and asyncio fail at a line of 64 KiB.
 const MAX_SPACES: usize = 16 << 10;
-const NODE_LEFT: &str = "the node has left";
 const STOPPED: &str = "the protocol is served no longer";
 const TOKEN_REPLACED: &str = "the token was replaced";
 

@@ -66,10 +66,7 @@ pub(super) enum Cause {
 
 impl Failure {
     pub(super) fn new(cause: Cause, target: impl Display, why: impl Display) -> Self {
-        let target = target.to_string();
-        let why = why.to_string();
-        let text = if why.contains(&target) { why } else { format!("{target}: {why}") };
-        Self { cause, text }
+        Self { cause, text: format!("{target}: {why}") }
     }
 
     pub(super) fn of_dial(addr: &Addr, error: &EndpointError) -> Self {
@@ -82,7 +79,7 @@ impl Failure {
             EndpointError::Denied { .. } => Cause::Refused,
             _ => Cause::Unreachable,
         };
-        Self::new(cause, addr, dial_reason(addr, error))
+        Self { cause, text: dial_reason(addr, error) }
     }
 }
 

@@ -96,9 +96,25 @@ impl Reason {
     }
 }
 
-/// Returns the error with its causes, and names the transport if the wrong one may have been dialled.
+/// Returns the error with its address and causes, and names the transport if the wrong one may have been dialled.
 pub(crate) fn dial_reason(addr: &Addr, error: &Error) -> String {
-    with_causes(error) + &hint(addr, error)
+    let text = with_causes(error) + &hint(addr, error);
+    if named_addr(error) == Some(addr) { text } else { format!("{addr}: {text}") }
+}
+
+fn named_addr(error: &Error) -> Option<&Addr> {
+    match error {
+        Error::Confidential { addr }
+        | Error::NoPeer { addr, .. }
+        | Error::Refused { addr, .. }
+        | Error::Timeout { addr, .. } => Some(addr),
+        _ => match transport_error(error)? {
+            TransportError::Unproven { addr, .. } | TransportError::Unreachable { addr, .. } => {
+                Some(addr)
+            }
+            _ => None,
+        },
+    }
 }
 
 /// Whether the error is that of a node that is down. One that listens with another transport may look the same.

@@ -261,6 +261,8 @@ pub struct End {
 }
 
 impl End {
+    /// The reason with which a stream ends because the node has left.
+    pub const NODE_LEFT: &str = "the node has left";
     /// The reason with which the stream of a query ends if no result is missing.
     pub const QUERY_COMPLETE: &str = "each member has a result";
 }
