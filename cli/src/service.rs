@@ -17,6 +17,7 @@ pub(crate) mod undelivered;
 use std::{ops::ControlFlow, path::PathBuf, process::ExitCode, time::Duration};
 
 use rumormill_node::config::{self, Difference, Sources};
+use rumormill_transport_api::with_causes;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use self::{
@@ -46,6 +47,8 @@ pub(super) trait Service: Sized {
     fn hooks(&self) -> Hooks;
     /// The files that the configuration in force names, and that may change.
     fn watched_files(&self) -> Vec<PathBuf>;
+    /// Returns the result of the latest change of the broker's certificate files, once.
+    fn take_renewal(&self) -> Option<rumormill_transport_api::Result<()>>;
     /// Applies another configuration: all of it, or nothing.
     async fn reload(&self, loaded: &Self::Loaded) -> ReloadResult;
     /// Returns what [`reload`](Self::reload) would change.
@@ -74,6 +77,8 @@ pub(super) struct Supervisor<C> {
     pub(super) notifier: Notifier,
     loader: ConfigLoader<C>,
     watcher: FileWatcher,
+    /// Whether the last reload or renewal has failed.
+    has_reload_failed: bool,
     service_signals: ServiceSignals,
     descriptors: DescriptorCheck,
     polls: Interval,
@@ -134,6 +139,7 @@ pub(super) async fn start<S: Service>(
         notifier,
         loader,
         watcher,
+        has_reload_failed: false,
         service_signals,
         descriptors: DescriptorCheck::default(),
         polls: every(POLL_INTERVAL),
@@ -189,6 +195,26 @@ impl<C: LoadedConfig> Supervisor<C> {
         self.notifier.retry();
         let files = self.loader.files(service.watched_files());
         self.loader.poll_files(&mut self.watcher, files);
+        self.report_renewal(service);
+    }
+
+    /// Reports a renewal of the broker's certificate as a reload, so that a refused one raises the alert.
+    fn report_renewal(&mut self, service: &impl Service) {
+        match service.take_renewal() {
+            // An unusable certificate also fails each reload, so other changes may still be waiting.
+            Some(Ok(())) if self.has_reload_failed => {
+                tracing::debug!("the certificate is renewed, so the failed reload is repeated");
+                self.watcher.mark_due();
+            }
+            Some(Ok(())) => output::note("reloaded: the certificate files of the broker"),
+            // The broker has logged the reason.
+            Some(Err(error)) => {
+                self.has_reload_failed = true;
+                service.reload_failed();
+                self.hooks.record_reload(&Err(with_causes(&error)));
+            }
+            None => (),
+        }
     }
 
     /// Reloads the configuration, or says what would change if only that was requested.
@@ -207,6 +233,7 @@ impl<C: LoadedConfig> Supervisor<C> {
                 Ok(changes) => print_changes(changes),
                 Err(text) => text.lines().for_each(output::error),
             }
+            self.has_reload_failed = reloaded.is_err();
             self.hooks.record_reload(&reloaded);
             self.notifier.reloaded(&reloaded);
             reloaded

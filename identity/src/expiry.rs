@@ -47,6 +47,7 @@ impl Validity {
     }
 
     /// Returns why peers refuse the certificate at this time, with the remedy.
+    #[cfg(feature = "tls")]
     pub(crate) fn problem(self, now: Timestamp) -> Option<String> {
         let Self { start, end } = self;
         if now < start {
@@ -93,7 +94,7 @@ impl ExpiryMonitor {
 
 impl Expiring for Holders {
     fn check_expiry(&self) -> Option<Validity> {
-        // A check may read files, so the lock is released first.
+        // A check may log, so the lock is released first.
         let holders = self.0.lock().clone();
         let now = Timestamp::now();
         let all = holders.iter().filter_map(|holder| holder.upgrade()?.check_expiry());

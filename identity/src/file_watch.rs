@@ -6,7 +6,7 @@ use std::{
     time::SystemTime,
 };
 
-/// Decides when files that belong together, such as a certificate and its key, are read again.
+/// Decides when files that belong together are read again.
 ///
 /// Files that could not be used are read again at each check, even if they look the same: the cure may
 /// lie elsewhere, such as in the permissions of a folder or in the clock.

@@ -38,7 +38,6 @@ mod key_file;
 mod private_file;
 
 mod certificate;
-mod certificate_files;
 mod expiry;
 mod pki;
 #[cfg(feature = "tls")]
@@ -46,8 +45,6 @@ pub mod tls;
 
 mod deprecated;
 
-#[doc(hidden)]
-pub use certificate_files::CertificateFiles;
 pub use deprecated::*;
 pub use error::{Error, Result};
 #[doc(hidden)]

@@ -9,7 +9,9 @@
 //! Both sides keep sessions in memory, so there is no ticket key to rotate or to leak.
 
 mod algorithms;
+mod authority_files;
 mod authority_verifier;
+mod certificate_files;
 mod dates;
 mod dtls_credentials;
 mod ecdsa_certificate;
@@ -22,10 +24,10 @@ mod server_name;
 mod session_certificate;
 mod web_verifier;
 
-use std::{net::SocketAddr, path::Path, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
 use rumormill_transport_api::{
-    Context, Credentials, Error, Expect, NodeId, PeerIdentity, Result, Target, excerpt, with_causes,
+    Context, Credentials, Error, Expect, NodeId, PeerIdentity, Result, Target, excerpt,
 };
 use rustls::{
     CipherSuite, ClientConfig, NamedGroup, RootCertStore, ServerConfig,
@@ -42,6 +44,10 @@ use rustls::{
 pub use crate::deprecated::tls::*;
 #[doc(hidden)]
 pub use algorithms::check_key_algorithm;
+#[doc(hidden)]
+pub use authority_files::AuthorityFiles;
+#[doc(hidden)]
+pub use certificate_files::{CertificateFiles, CertificatePaths};
 pub use dates::check_dates;
 #[doc(hidden)]
 pub use dates::validity;
@@ -52,13 +58,14 @@ pub use live_credentials::LiveCredentials;
 #[doc(hidden)]
 pub use live_dtls_credentials::LiveDtlsCredentials;
 pub use named_server::NamedServer;
+#[doc(hidden)]
+pub use web_verifier::verifier_of;
 pub use web_verifier::web_verifier;
 
 use self::{
     authority_verifier::{AuthorityVerifier, NameVerifier},
     node_verifier::NodeVerifier,
 };
-use crate::{read_certificate_key, read_certificates};
 
 /// The cryptography provider: ring. docs/internals/decisions.md has the reasons for the choice.
 ///
@@ -97,6 +104,7 @@ pub struct Tls {
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     trust: Trust,
+    live: Option<LiveCredentials>,
 }
 
 /// What a peer's certificate proves.
@@ -155,7 +163,15 @@ impl Tls {
             };
         // Dialers over TCP wait for a ticket before they close, even if they cannot use it.
         server.send_tls13_tickets = 1;
-        Ok(Self { client: client.into(), server: server.into(), trust })
+        Ok(Self { client: client.into(), server: server.into(), trust, live: live.cloned() })
+    }
+
+    /// Waits briefly for a check of the files of [`LiveCredentials`], if there are any. A transport calls
+    /// this before it dials. Otherwise a renewal takes about a second to reach its dials.
+    pub async fn catch_up(&self) {
+        if let Some(live) = &self.live {
+            live.catch_up().await;
+        }
     }
 
     /// The configuration for dialing.
@@ -287,22 +303,6 @@ fn checked_name(name: &str) -> Result<String> {
 /// Returns the node id that a certificate proves, if it is the certificate of a node.
 pub fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     node_verifier::node(certificate)
-}
-
-/// Reads credentials from files. An error names the option of its file.
-fn read_credentials(
-    node: NodeId,
-    cert: &Path,
-    key: &Path,
-    ca: Option<&Path>,
-) -> Result<Credentials> {
-    let unreadable = |option| move |error| Error::option(option, with_causes(&error));
-    Ok(Credentials {
-        node,
-        chain: read_certificates(cert).map_err(unreadable("cert"))?,
-        key: read_certificate_key(key).map_err(unreadable("key"))?,
-        authorities: ca.map_or(Ok(Vec::new()), read_certificates).map_err(unreadable("ca"))?,
-    })
 }
 
 fn client(credentials: &Credentials) -> Result<ClientConfig> {

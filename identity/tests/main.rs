@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one program.
 
+mod certificate_files;
 mod key_files;
 mod signed_messages;
 mod tls;

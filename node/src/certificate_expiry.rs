@@ -1,10 +1,7 @@
 //! Monitors the expiry of the certificates of a node or a broker.
 
-use std::time::Duration;
-
 use rumormill_identity::ExpiryMonitor;
 use rumormill_registry::Registry;
-use tokio::time::{MissedTickBehavior, interval};
 
 /// Returns a monitor to which the listeners of these transports report their certificates.
 pub(crate) fn monitor(registry: &Registry) -> ExpiryMonitor {
@@ -21,15 +18,3 @@ pub(crate) fn monitor(registry: &Registry) -> ExpiryMonitor {
     }
     monitor
 }
-
-/// Warns of overdue certificates, even without handshakes and scrapes.
-pub(crate) async fn keep_checking(monitor: ExpiryMonitor) {
-    let mut checks = interval(CHECK_INTERVAL);
-    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        checks.tick().await;
-        monitor.check();
-    }
-}
-
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);

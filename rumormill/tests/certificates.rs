@@ -97,6 +97,8 @@ async fn a_swapped_link_renews_certificate_and_authority_over_each_transport() {
         of_client.update(&new, "new.example");
         assert_eq!(name().await, None, "{scheme} still trusts the old authority");
         of_server.update(&new, "127.0.0.1");
+        // Unlike a dial, a listener does not wait for a check of its files.
+        soon(async { while name().await.is_none() {} }).await;
         assert_eq!(name().await.as_deref(), Some("new.example"), "{scheme}");
     }
 }

@@ -23,7 +23,8 @@ pub(crate) async fn dial(
 ) -> Result<DtlsConn> {
     let host = HostPort::parse_named(&target.addr)?.certificate_name();
     let anywhere = (Ipv4Addr::UNSPECIFIED, 0).into();
-    let credentials = config.credentials.refreshed();
+    config.credentials.catch_up().await;
+    let credentials = config.credentials.get();
     // An expectation that cannot be checked is refused before anything is opened.
     let name = credentials.server_name(target, &host, anywhere)?;
     let sockets = Sockets::new(FACTORY.scheme, settings.socket(), counters);

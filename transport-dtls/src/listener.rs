@@ -122,7 +122,7 @@ impl Acceptor {
         udp.reader.recv(&mut datagrams).await?;
         let mut events = Events::default();
         let now = Instant::now().into_std();
-        let credentials = config.credentials.refreshed();
+        let credentials = config.credentials.get();
         let mut session = Session::listen(&config.dtls, &credentials, now);
         session.on_time(now, &mut events)?;
         let mut datagrams = datagrams.into_iter();

@@ -98,6 +98,7 @@ async fn connect(
     context: Arc<DialContext>,
     remote: SocketAddr,
 ) -> Result<(Arc<SharedConnection>, Box<str>)> {
+    context.inner.tls.catch_up().await;
     let target = &context.target;
     let host = context.host_port.certificate_name();
     let server_name = context.inner.tls.server_name(target, &host, remote)?;

@@ -70,7 +70,7 @@ async fn connect(
     settings: &Settings,
     fault: Option<PathFault>,
 ) -> Result<(Connection, SocketLease)> {
-    let verifier = Arc::new(Verifier::new(addr, settings)?);
+    let verifier = Arc::new(Verifier::new(addr, settings, &inner.ca_files).await?);
     let config = config::client(verifier.clone().config()?, settings)?;
     let remotes = HostPort::resolve_to_dial(addr).await?;
     let inner = inner.clone();

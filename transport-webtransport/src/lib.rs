@@ -75,7 +75,10 @@ pub use settings::Settings;
 
 use std::{fmt, sync::Arc};
 
-use rumormill_identity::ExpiryMonitor;
+use rumormill_identity::{
+    ExpiryMonitor,
+    tls::{AuthorityFiles, web_verifier},
+};
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory,
     IpProtocol, PathFault, Result, Target, Transport, inventory,
@@ -133,6 +136,7 @@ pub struct WebTransport {
 struct Inner {
     settings: Settings,
     counters: Arc<Counters>,
+    ca_files: AuthorityFiles,
     certificates: OwnCertificates,
     expiry: ExpiryMonitor,
     sockets: DialSockets,
@@ -190,20 +194,19 @@ impl Transport for WebTransport {
     }
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
-        let settings = self.inner.settings.for_addr(addr)?;
-        SYNTAX.parse_for_stream(addr, purpose)?;
-        if purpose != AddrUse::Listen {
-            Verifier::new(addr, &settings)?;
-        }
-        Ok(())
+        self.inner.settings.for_addr(addr)?;
+        SYNTAX.parse_for_stream(addr, purpose).map(drop)
     }
 
     fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
-        match self.inner.settings.for_addr(addr)?.web {
-            Some(files) if purpose == AddrUse::Listen => {
-                WebCertificate::load(files, config::HTTP3).map(drop)
-            }
-            _ => self.check_addr(addr, purpose),
+        self.check_addr(addr, purpose)?;
+        let settings = self.inner.settings.for_addr(addr)?;
+        if purpose == AddrUse::Listen {
+            settings
+                .web
+                .map_or(Ok(()), |files| WebCertificate::load(files, config::HTTP3).map(drop))
+        } else {
+            Verifier::ca(addr, &settings).map_or(Ok(()), |ca| web_verifier(ca).map(drop))
         }
     }
 }

@@ -4,7 +4,7 @@ use std::{io, path::Path, sync::Arc};
 
 use rumormill_identity::{
     SYSTEM_AUTHORITIES,
-    tls::{handshake_error, provider, web_verifier},
+    tls::{AuthorityFiles, handshake_error, provider, verifier_of},
 };
 use rumormill_transport_api::{Addr, Error, Result, sync::Mutex};
 use rustls::{
@@ -40,18 +40,25 @@ impl Verifier {
     ///
     /// # Errors
     /// [`Error::Option`] if they name authorities that TLS cannot use.
-    pub(crate) fn new(addr: &Addr, settings: &Settings) -> Result<Self> {
+    pub(crate) async fn new(
+        addr: &Addr,
+        settings: &Settings,
+        files: &AuthorityFiles,
+    ) -> Result<Self> {
         let provider = provider();
-        let trust = match (&settings.cert_hash, &settings.ca) {
+        let trust = match (&settings.cert_hash, Self::ca(addr, settings)) {
             (Some(hashes), _) => Trust::Hashes(hashes.clone()),
-            (None, Some(ca)) => Trust::Authorities(web_verifier(ca)?),
-            // A URL as browsers have it is verified as browsers do.
-            (None, None) if crate::SYNTAX.has_default_port(addr) => {
-                Trust::Authorities(web_verifier(Path::new(SYSTEM_AUTHORITIES))?)
-            }
+            (None, Some(ca)) => Trust::Authorities(verifier_of(&files.authorities(ca).await?)?),
             (None, None) => Trust::Any,
         };
         Ok(Self { trust, provider, problem: Mutex::new(None) })
+    }
+
+    /// Returns the authorities by which a dial verifies the listener, if it uses any.
+    pub(crate) fn ca<'a>(addr: &Addr, settings: &'a Settings) -> Option<&'a Path> {
+        // A URL as browsers have it is verified as browsers do.
+        let of_system = crate::SYNTAX.has_default_port(addr).then(|| Path::new(SYSTEM_AUTHORITIES));
+        settings.ca.as_deref().or(of_system).filter(|_| settings.cert_hash.is_none())
     }
 
     /// Returns the TLS configuration of the dial.

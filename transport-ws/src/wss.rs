@@ -23,16 +23,16 @@ pub use listen::WssListener;
 pub use rumormill_web_listener::WebFiles;
 pub use settings::Settings;
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use rumormill_identity::{
-    ExpiryMonitor, read_authorities,
-    tls::{LiveCredentials, Sessions, Tls},
+    ExpiryMonitor,
+    tls::{AuthorityFiles, LiveCredentials, Sessions, Tls, web_verifier},
 };
 use rumormill_tcp_socket::tls::{ReadHalf, WriteHalf};
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials,
-    Error, Factory, IpProtocol, PathFault, Result, Target, Transport, inventory, with_causes,
+    Error, Factory, IpProtocol, PathFault, Result, Target, Transport, inventory,
 };
 use rumormill_web_listener::WebCertificate;
 use rustls::{ClientConfig, ServerConfig};
@@ -129,7 +129,7 @@ impl Transport for Wss {
         if purpose == AddrUse::Listen {
             web.map_or(Ok(()), |files| WebCertificate::load(files, HTTP).map(drop))
         } else {
-            ca.map_or(Ok(()), |ca| self.config.web_servers(&ca).map(drop))
+            ca.map_or(Ok(()), |ca| web_verifier(&ca).map(drop))
         }
     }
 }
@@ -149,6 +149,7 @@ struct TlsConfig {
     /// Takes the place of `credentials`, if they are renewed.
     live: Option<LiveCredentials>,
     expiry: ExpiryMonitor,
+    ca_files: AuthorityFiles,
 }
 
 /// The configuration of a dial.
@@ -170,14 +171,20 @@ impl TlsConfig {
         let nodes = Dialing::new(tls, &[NODES, HTTP]);
         let live = LiveCredentials::with_authorities(context).cloned();
         let expiry = ExpiryMonitor::of(context);
-        Ok(Self { nodes, nodes_and_web, server: server.into(), credentials, live, expiry })
+        let ca_files = AuthorityFiles::default();
+        Ok(Self {
+            nodes,
+            nodes_and_web,
+            server: server.into(),
+            credentials,
+            live,
+            expiry,
+            ca_files,
+        })
     }
 
-    /// Returns the configuration to dial web servers that one of the authorities in `ca` has
-    /// certified.
-    fn web_servers(&self, ca: &Path) -> Result<Dialing> {
-        let authorities = read_authorities(ca);
-        let authorities = authorities.map_err(|error| Error::option("ca", with_causes(&error)))?;
+    /// Returns the configuration to dial web servers that one of these authorities has certified.
+    fn web_servers(&self, authorities: Vec<Vec<u8>>) -> Result<Dialing> {
         let renewed = self.live.as_ref().map(LiveCredentials::credentials);
         let Credentials { node, chain, key, .. } = renewed.as_deref().unwrap_or(&self.credentials);
         let credentials =

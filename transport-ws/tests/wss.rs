@@ -133,11 +133,8 @@ async fn a_renewal_that_has_failed_is_read_again() {
     for (mode, is_usable) in [(0o644, false), (0o600, true)] {
         fs::set_permissions(directory.path().join("key.pem"), fs::Permissions::from_mode(mode))
             .unwrap();
-        tokio::time::pause();
-        tokio::time::advance(std::time::Duration::from_secs(61)).await;
-        tokio::time::resume();
         assert_eq!(alice.check_files(&at, AddrUse::Listen).is_ok(), is_usable);
-        assert_eq!(soon(alice.dial(&target)).await.is_ok(), is_usable);
+        soon(async { while alice.dial(&target).await.is_ok() != is_usable {} }).await;
     }
 }
 

@@ -77,8 +77,7 @@ impl Listener {
             let _guard = guard;
             let mut backoff = Backoff::default();
             let mut stopping = self.context.server.inner.stopping.subscribe();
-            let settings = &self.context.settings;
-            let has_files = settings.auth.is_some() || settings.tls.is_some();
+            let has_accounts = self.context.settings.auth.is_some();
             let mut checks = interval(FILE_CHECK_INTERVAL);
             checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
@@ -94,11 +93,11 @@ impl Listener {
                     biased;
                     Some(()) = lame_duck => return,
                     _ = stopping.wait_for(|is_stopping| *is_stopping) => return,
-                    _ = checks.tick(), if has_files => None,
+                    _ = checks.tick(), if has_accounts => None,
                     accepted = accept => Some(accepted),
                 };
                 match accepted {
-                    None => self.reload_changed_files(),
+                    None => self.reload_changed_accounts(),
                     Some(Ok(connected)) => {
                         backoff.succeeded();
                         self.admit(connected);
@@ -131,11 +130,8 @@ impl Listener {
         short_task.into_iter().for_each(|task| inner.rejections.push(task));
     }
 
-    fn reload_changed_files(&mut self) {
+    fn reload_changed_accounts(&mut self) {
         let secrets = self.secrets.borrow().clone();
-        if let Some(tls) = &secrets.tls {
-            tls.refresh();
-        }
         let read = || secrets.reload_accounts(&self.context.settings);
         let Some(loaded) = self.accounts_file.reload(read) else {
             return;
@@ -151,5 +147,5 @@ impl Listener {
     }
 }
 
-/// How often the files of the options are looked at.
+/// How often the file of the accounts is looked at.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -53,7 +53,10 @@ impl From<TcpStream> for Stream {
 mod tls {
     use std::{io, sync::Arc};
 
-    use rumormill_identity::{CertificateFiles, ExpiryMonitor, tls::NamedServer};
+    use rumormill_identity::{
+        ExpiryMonitor,
+        tls::{CertificateFiles, CertificatePaths, NamedServer},
+    };
     use rumormill_transport_api::Result;
     use tokio::net::TcpStream;
     use tokio_rustls::rustls::{ALL_VERSIONS, version::TLS13};
@@ -67,23 +70,16 @@ mod tls {
     impl TlsAcceptor {
         pub(in crate::nats) fn load(files: &TlsSettings) -> Result<Self> {
             let TlsSettings { cert, key, ca, allows_tls12, .. } = files.clone();
-            let read = move || {
+            let paths = CertificatePaths { certificate: Some((cert, key)), ca };
+            let files = CertificateFiles::load(paths, move |read| {
                 let versions = if allows_tls12 { ALL_VERSIONS } else { &[&TLS13] };
-                let server = NamedServer::load_for(versions, &cert, &key, ca.as_deref())?;
-                let dates = server.validity();
-                Ok((server, dates))
-            };
-            let paths = [&files.cert, &files.key].into_iter().chain(&files.ca);
-            CertificateFiles::load(paths, read).map(Self)
+                NamedServer::new(versions, read)
+            });
+            files.map(Self)
         }
 
         pub(in crate::nats) fn report_to(&self, monitor: &ExpiryMonitor) {
             monitor.add(&self.0);
-        }
-
-        /// Reads the files again if they have changed.
-        pub(in crate::nats) fn refresh(&self) {
-            self.0.refresh();
         }
 
         pub(in crate::nats) async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
@@ -123,10 +119,6 @@ mod unavailable {
         }
 
         pub(in crate::nats) fn report_to(&self, _: &ExpiryMonitor) {
-            match *self {}
-        }
-
-        pub(in crate::nats) fn refresh(&self) {
             match *self {}
         }
 

@@ -78,6 +78,10 @@ impl Service for Node {
         self.operator().settings().watched_files()
     }
 
+    fn take_renewal(&self) -> Option<rumormill_transport_api::Result<()>> {
+        self.operator().take_renewal()
+    }
+
     async fn reload(&self, loaded: &Loaded) -> ReloadResult {
         self.operator().reload(loaded).await.map_err(|error| with_causes(&error))
     }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_node::config::{self, Fault, Format, Level, Log, Origin, Problem, Setting, Sources};
+use rumormill_node::config::{self, Format, Level, Log, Origin, Problem, Setting, Sources};
 use rumormill_registry::Registry;
 use rumormill_transport_api::with_causes;
 use tracing::level_filters::LevelFilter;
@@ -51,22 +51,13 @@ pub(super) struct ConfigLoader<K> {
     kind: PhantomData<fn() -> K>,
     /// The admin socket that is used if the configuration sets none.
     default_socket: Option<PathBuf>,
-    /// Whether the last reload has refused a certificate, which may become valid without a change of its file.
-    awaits_certificate: bool,
 }
 
 impl<K: LoadedConfig> ConfigLoader<K> {
     pub(super) fn new(sources: Sources, flag_names: FlagNames) -> Self {
         let reader = FileReader::with_timeout(READ_TIMEOUT);
         let sources = sources.into();
-        Self {
-            sources,
-            flag_names,
-            reader,
-            kind: PhantomData,
-            default_socket: None,
-            awaits_certificate: false,
-        }
+        Self { sources, flag_names, reader, kind: PhantomData, default_socket: None }
     }
 
     /// Reads all sources. Nothing is opened or changed.
@@ -106,10 +97,7 @@ impl<K: LoadedConfig> ConfigLoader<K> {
             self.check_readable_again()?;
         }
         match self.fingerprint_and_load(watcher, files).await {
-            Ok(loaded) => {
-                self.awaits_certificate = loaded.as_ref().is_err_and(refuses_certificate);
-                loaded.map_err(|error| self.describe(&error) + UNCHANGED)
-            }
+            Ok(loaded) => loaded.map_err(|error| self.describe(&error) + UNCHANGED),
             Err(error) => {
                 // So that they are read again once the file system responds.
                 watcher.mark_unread();
@@ -154,22 +142,7 @@ impl<K: LoadedConfig> ConfigLoader<K> {
         if files.is_empty() {
             return;
         }
-        let refused = self.awaits_certificate.then(|| self.sources.clone());
-        let poll = move || {
-            let mut polled = fingerprints(&files);
-            // These attempts are silent, since the refusal is logged already. Once they succeed, a further
-            // fingerprint makes the watcher see a change.
-            if refused.is_some_and(|sources| Self::is_valid(&sources)) {
-                tracing::debug!("the refused certificate can be used now");
-                polled.push(None);
-            }
-            polled
-        };
-        watcher.begin(|| self.reader.begin(poll));
-    }
-
-    fn is_valid(sources: &Sources) -> bool {
-        Registry::linked().is_ok_and(|registry| K::load(sources, &registry).is_ok())
+        watcher.begin(|| self.reader.begin(move || fingerprints(&files)));
     }
 
     fn read_timeout(&self, ReadTimeout { within }: ReadTimeout) -> Error {
@@ -247,13 +220,6 @@ impl<K: LoadedConfig> ConfigLoader<K> {
         let file = self.sources.file.iter().filter(|_| !self.sources.is_from_pipe());
         file.cloned().chain(named).collect()
     }
-}
-
-/// Whether the file of `server.cert` or `broker.cert` is among the problems.
-fn refuses_certificate(error: &config::Error) -> bool {
-    let mut of_files =
-        error.problems.iter().filter(|problem| matches!(problem.fault, Fault::File { .. }));
-    of_files.any(|problem| problem.key.ends_with(".cert"))
 }
 
 /// Whether neither admin.socket nor admin.tcp is set; `off` counts as set.

@@ -36,6 +36,11 @@ impl FileWatcher {
         self.mark_read(Vec::new());
     }
 
+    /// Makes a read due, although the files have not changed.
+    pub(super) fn mark_due(&mut self) {
+        self.is_due = true;
+    }
+
     /// Starts a poll, unless one is running.
     pub(super) fn begin(&mut self, poll: impl FnOnce() -> Option<JoinHandle<Vec<Fingerprint>>>) {
         if self.poll.is_none() {
@@ -50,6 +55,9 @@ impl FileWatcher {
     ///
     /// Cancel-safe: the poll goes on.
     pub(super) async fn is_due(&mut self) -> bool {
+        if self.is_due {
+            return true;
+        }
         let Some(poll) = &mut self.poll else { return pending().await };
         let polled = poll.await;
         self.poll = None;

@@ -25,7 +25,7 @@ pub fn validity(chain: &[Vec<u8>]) -> Option<Validity> {
 
 /// The verifier returns dates only in its errors, and checks them before all else. So this verifies the
 /// certificate at the earliest and at the latest time.
-fn dates_of(der: &[u8]) -> Option<Validity> {
+pub(super) fn dates_of(der: &[u8]) -> Option<Validity> {
     let der = CertificateDer::from(der);
     let certificate = EndEntityCert::try_from(&der).ok()?;
     let error_at = |seconds| {

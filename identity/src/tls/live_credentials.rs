@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use rumormill_transport_api::{Context, Credentials, Result, sync::RwLock};
+use rumormill_transport_api::{Context, Credentials, NodeId, Result, sync::RwLock};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error,
     SignatureScheme,
@@ -18,8 +18,8 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use super::{AuthorityVerifier, Trust, read_credentials, server_verifier, validity};
-use crate::{CertificateFiles, Expiring, ExpiryMonitor, PkiFiles, SecretKey, Validity};
+use super::{AuthorityVerifier, CertificateFiles, CertificatePaths, Trust, server_verifier};
+use crate::{Expiring, ExpiryMonitor, PkiFiles, SecretKey, Validity};
 
 /// Credentials that are replaced while transports use them, since certificates expire sooner than a program
 /// stops. Clones share them.
@@ -57,10 +57,11 @@ impl LiveCredentials {
         Ok(Self(Arc::new(RwLock::new(Source::Memory(Current::new(credentials)?)))))
     }
 
-    /// Reads the files for the node with `key`, and reads them again in a handshake if one has changed.
+    /// Reads the files for the node with `key`. A thread reads them again about a second after a change, or
+    /// before the next dial. It needs no runtime, and ends when the last clone is dropped.
     ///
     /// While the new files are incomplete, do not belong together or are not valid yet, the earlier credentials
-    /// stay in use, with a warning. A handshake also warns if the certificate is about to expire.
+    /// stay in use, with a warning. The thread also warns if the certificate is about to expire.
     ///
     /// ```no_run
     /// # mod rumormill { pub use rumormill_identity as identity; }
@@ -77,13 +78,20 @@ impl LiveCredentials {
     /// As for [`new`](Self::new), and if a file cannot be read.
     pub fn from_files(files: &PkiFiles, key: &SecretKey) -> Result<Self> {
         let node = key.node();
-        let PkiFiles { ca, cert, key } = files.clone();
-        let files = CertificateFiles::load([&files.cert, &files.key, &files.ca], move || {
-            let credentials = read_credentials(node, &cert, &key, Some(&ca))?;
-            let dates = validity(&credentials.chain);
-            Ok((Current::new(credentials)?, dates))
-        })?;
+        let files = CertificateFiles::load(paths(files), move |read| Current::of_node(node, read))?;
         Ok(Self(Arc::new(RwLock::new(Source::Files(files)))))
+    }
+
+    /// Returns credentials that start as these, and are renewed from `files`. It reads no file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn following(&self, files: &PkiFiles) -> Self {
+        let first = self.current();
+        let node = first.credentials.node;
+        let build = move |read: &Credentials| Current::of_node(node, read);
+        let files =
+            CertificateFiles::follow(paths(files), first.clone(), Some(&first.credentials), build);
+        Self(Arc::new(RwLock::new(Source::Files(files))))
     }
 
     /// Makes the transport that is built from `context` use these credentials. `Registry::configure_secure`
@@ -93,9 +101,9 @@ impl LiveCredentials {
         context.extensions.insert(self.clone());
     }
 
-    /// Returns the credentials for the next handshake.
+    /// Returns the credentials in use. It reads no file.
     pub fn credentials(&self) -> Arc<Credentials> {
-        self.refreshed().credentials.clone()
+        self.current().credentials.clone()
     }
 
     /// Replaces the credentials by those of `other`. Further handshakes use them, and open conns
@@ -113,7 +121,16 @@ impl LiveCredentials {
         context.extensions.get().filter(|_| trust == Trust::Names)
     }
 
-    pub(super) fn report_to(&self, monitor: &ExpiryMonitor) {
+    /// Returns the result of the latest change of the files, once.
+    #[doc(hidden)]
+    pub fn take_renewal(&self) -> Option<Result<()>> {
+        let Source::Files(files) = self.source() else { return None };
+        files.take_renewal()
+    }
+
+    /// Reports the expiry of the files to `monitor`, until the last clone is dropped.
+    #[doc(hidden)]
+    pub fn report_to(&self, monitor: &ExpiryMonitor) {
         monitor.add(&self.0);
     }
 
@@ -123,12 +140,10 @@ impl LiveCredentials {
         client.client_auth_cert_resolver = dialer;
     }
 
-    /// Returns the credentials after a look at their files.
-    fn refreshed(&self) -> Arc<Current> {
+    pub(super) async fn catch_up(&self) {
         if let Source::Files(files) = self.source() {
-            files.refresh();
+            files.catch_up().await;
         }
-        self.current()
     }
 
     fn current(&self) -> Arc<Current> {
@@ -155,11 +170,20 @@ impl Current {
             credentials: credentials.into(),
         }))
     }
+
+    fn of_node(node: NodeId, read: &Credentials) -> Result<Arc<Self>> {
+        Self::new(Credentials {
+            node,
+            chain: read.chain.clone(),
+            key: read.key.clone(),
+            authorities: read.authorities.clone(),
+        })
+    }
 }
 
 impl Expiring for RwLock<Source> {
     fn check_expiry(&self) -> Option<Validity> {
-        // A check may read files, so the lock is released first.
+        // A check may log, so the lock is released first.
         let source = self.read().clone();
         match source {
             Source::Files(files) => files.check_expiry(),
@@ -176,7 +200,7 @@ impl fmt::Debug for LiveCredentials {
 
 impl ResolvesServerCert for LiveCredentials {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        ResolvesServerCert::resolve(&self.refreshed().resolver, hello)
+        ResolvesServerCert::resolve(&self.current().resolver, hello)
     }
 }
 
@@ -221,7 +245,7 @@ impl ClientCertVerifier for LiveCredentials {
 
 impl ResolvesClientCert for Dialer {
     fn resolve(&self, hints: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        ResolvesClientCert::resolve(&self.0.refreshed().resolver, hints, schemes)
+        ResolvesClientCert::resolve(&self.0.current().resolver, hints, schemes)
     }
 
     fn has_certs(&self) -> bool {
@@ -238,7 +262,7 @@ impl ServerCertVerifier for Dialer {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> std::result::Result<ServerCertVerified, Error> {
-        let current = self.0.refreshed();
+        let current = self.0.current();
         // The dial reports the name as proven, so a replacement without authorities trusts no listener.
         let verifier = current.server_verifier.as_ref().ok_or(CertificateError::UnknownIssuer)?;
         verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
@@ -267,12 +291,17 @@ impl ServerCertVerifier for Dialer {
     }
 }
 
+fn paths(files: &PkiFiles) -> CertificatePaths {
+    let PkiFiles { ca, cert, key } = files.clone();
+    CertificatePaths { certificate: Some((cert, key)), ca: Some(ca) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{
         key_file,
-        tls::{Sessions, Tls},
+        tls::{Sessions, Tls, validity},
     };
 
     #[test]

@@ -32,13 +32,15 @@ impl LiveDtlsCredentials {
         Ok(Self { live: LiveCredentials::with_authorities(context).cloned(), state })
     }
 
-    /// Returns the credentials in use, without a look at any file.
-    pub fn get(&self) -> Arc<DtlsCredentials> {
-        self.state.lock().usable.clone()
+    /// Does what [`Tls::catch_up`](super::Tls::catch_up) does.
+    pub async fn catch_up(&self) {
+        if let Some(live) = &self.live {
+            live.catch_up().await;
+        }
     }
 
     /// Returns the credentials for the next handshake.
-    pub fn refreshed(&self) -> Arc<DtlsCredentials> {
+    pub fn get(&self) -> Arc<DtlsCredentials> {
         let mut state = self.state.lock();
         if let Some(latest) = self.live.as_ref().map(LiveCredentials::credentials)
             && !state.tried.as_ref().is_some_and(|tried| Arc::ptr_eq(tried, &latest))

@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use rumormill_transport_api::{NodeId, PeerIdentity, Result};
+use rumormill_transport_api::{Credentials, PeerIdentity, Result};
 use rustls::{
     ServerConfig, SupportedProtocolVersion,
     pki_types::CertificateDer,
@@ -11,16 +11,15 @@ use rustls::{
 };
 
 use super::{
-    NoSessionStorage, authority_verifier::dns_name, certified, check_dates, provider,
-    read_credentials, roots, unusable, validity,
+    CertificatePaths, NoSessionStorage, authority_verifier::dns_name, certified, check_dates,
+    provider, roots, unusable,
 };
-use crate::{Timestamp, Validity};
+use crate::Timestamp;
 
 /// The TLS configuration of a server for clients of other protocols. It resumes no sessions.
 #[derive(Clone, Debug)]
 pub struct NamedServer {
     config: Arc<ServerConfig>,
-    validity: Option<Validity>,
 }
 
 impl NamedServer {
@@ -44,36 +43,44 @@ impl NamedServer {
         key: &Path,
         ca: Option<&Path>,
     ) -> Result<Self> {
-        let credentials = read_credentials(NodeId([0; 32]), cert, key, ca)?;
-        let verifier: Arc<dyn ClientCertVerifier> = match ca {
-            None => Arc::new(NoClientAuth),
-            Some(_) => WebPkiClientVerifier::builder_with_provider(
+        let certificate = Some((cert.into(), key.into()));
+        let paths = CertificatePaths { certificate, ca: ca.map(Into::into) };
+        Self::new(versions, &paths.read()?)
+    }
+
+    /// Does what [`load_for`](Self::load_for) does, for files that have been read.
+    ///
+    /// # Errors
+    /// As for [`load`](Self::load).
+    #[doc(hidden)]
+    pub fn new(
+        versions: &[&'static SupportedProtocolVersion],
+        credentials: &Credentials,
+    ) -> Result<Self> {
+        let verifier: Arc<dyn ClientCertVerifier> = if credentials.authorities.is_empty() {
+            Arc::new(NoClientAuth)
+        } else {
+            WebPkiClientVerifier::builder_with_provider(
                 roots(&credentials.authorities)?,
                 provider(),
             )
             .build()
-            .map_err(|error| unusable("ca", &error))?,
+            .map_err(|error| unusable("ca", &error))?
         };
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(versions)
             .map_err(|error| unusable("provider", &error))?
             .with_client_cert_verifier(verifier)
-            .with_cert_resolver(Arc::new(certified(&credentials)?));
-        check_dates(&credentials, Timestamp::now())?;
+            .with_cert_resolver(Arc::new(certified(credentials)?));
+        check_dates(credentials, Timestamp::now())?;
         config.session_storage = Arc::new(NoSessionStorage);
         config.send_tls13_tickets = 0;
-        Ok(Self { config: config.into(), validity: validity(&credentials.chain) })
+        Ok(Self { config: config.into() })
     }
 
     /// The configuration for accepting.
     pub fn config(&self) -> &Arc<ServerConfig> {
         &self.config
-    }
-
-    /// The dates of the certificate.
-    #[doc(hidden)]
-    pub fn validity(&self) -> Option<Validity> {
-        self.validity
     }
 
     /// Returns the DNS name that a client has proven, if it has one. Call it after the handshake, with

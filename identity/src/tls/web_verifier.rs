@@ -24,7 +24,16 @@ use crate::{SYSTEM_AUTHORITIES, read_authorities};
 pub fn web_verifier(ca: &Path) -> api::Result<Arc<dyn ServerCertVerifier>> {
     let authorities = read_authorities(ca);
     let authorities = authorities.map_err(|error| api::Error::option("ca", with_causes(&error)))?;
-    Ok(Arc::new(server_verifier(&authorities)?))
+    verifier_of(&authorities)
+}
+
+/// Does what [`web_verifier`] does, for authorities that have been read.
+///
+/// # Errors
+/// As for [`web_verifier`].
+#[doc(hidden)]
+pub fn verifier_of(authorities: &[Vec<u8>]) -> api::Result<Arc<dyn ServerCertVerifier>> {
+    Ok(Arc::new(server_verifier(authorities)?))
 }
 
 /// Accepts any node, and web servers by the authorities of the system. These are read when the first web

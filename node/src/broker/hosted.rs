@@ -12,13 +12,13 @@ use rumormill_transport_api::Addr;
 use crate::{
     certificate_expiry,
     config::{self, BrokerSettings, NeedsRestart, broker::carry_frames},
-    live_certificates::{BrokerCertificates, LiveCertificates},
+    live_certificates::LiveCertificates,
 };
 
 /// A running broker, with the certificates with which it listens.
 pub(crate) struct HostedBroker {
     broker: Broker,
-    certificates: Option<Arc<BrokerCertificates>>,
+    certificates: Option<LiveCertificates>,
     expiry: ExpiryMonitor,
 }
 
@@ -55,8 +55,9 @@ impl HostedBroker {
     pub(crate) async fn start(
         registry: Registry,
         addrs: &[Addr],
-        setup: BrokerSetup,
+        mut setup: BrokerSetup,
     ) -> Result<(Self, Vec<Addr>), HostError> {
+        setup.certificates = setup.follow_certificates();
         let expiry = certificate_expiry::monitor(&registry);
         let registry =
             prepare(registry, addrs, &setup).map_err(|error| HostError::Registry(error.into()))?;
@@ -69,9 +70,9 @@ impl HostedBroker {
         }
         let bound = listen(&broker, addrs).await.map_err(HostError::Listen)?;
         expiry.include(broker.expiry_monitor());
-        let certificates = setup.certificates.map(BrokerCertificates::new).map(Arc::new);
+        let certificates = setup.certificates;
         if let Some(certificates) = &certificates {
-            expiry.add(certificates);
+            certificates.report_to(&expiry);
         }
         Ok((Self { broker, certificates, expiry }, bound))
     }
@@ -104,8 +105,8 @@ impl HostedBroker {
         E: From<NeedsRestart> + From<ConfigError>,
     {
         configure(&self.broker, self.check(setup)?, &setup.settings)?;
-        if let (Some(current), Some(new)) = (&self.certificates, &setup.certificates) {
-            current.live.replace_by(new);
+        if let (Some(current), Some(new)) = (&self.certificates, &setup.follow_certificates()) {
+            current.replace_by(new);
         }
         Ok(())
     }
@@ -113,6 +114,17 @@ impl HostedBroker {
     /// The certificates of all its listeners and of its uplink.
     pub(crate) fn expiry(&self) -> &ExpiryMonitor {
         &self.expiry
+    }
+
+    pub(crate) fn take_renewal(&self) -> Option<rumormill_transport_api::Result<()>> {
+        self.certificates.as_ref()?.take_renewal()
+    }
+}
+
+impl BrokerSetup {
+    /// Returns certificates that start as the loaded ones, and are renewed from their files.
+    fn follow_certificates(&self) -> Option<LiveCertificates> {
+        Some(self.certificates.as_ref()?.following(self.settings.certificates.as_ref()?))
     }
 }
 

@@ -26,7 +26,6 @@ pub use error::{NotListening, ReloadError, StartError};
 use crate::admin::server::AdminHandle;
 use crate::{
     broker::{hosted::HostedBroker, metrics::broker_page},
-    certificate_expiry::keep_checking,
     config::{
         AdminTokens, Difference, Token,
         broker::{Config, Loaded, Settings},
@@ -67,8 +66,6 @@ pub(crate) struct WeakBrokerServer(std::sync::Weak<Inner>);
 
 struct Inner {
     hosted: HostedBroker,
-    /// Warns before a certificate expires.
-    _expiry_task: tokio::task::JoinSet<()>,
     settings: Mutex<Settings>,
     tokens: watch::Sender<AdminTokens>,
     is_stopping: AtomicBool,
@@ -90,7 +87,6 @@ impl BrokerServer {
         let addrs = settings.config.addresses().map_err(StartError::Address)?;
         let (hosted, _) = HostedBroker::start(registry, &addrs, loaded.into()).await?;
         Ok(Self(Arc::new(Inner {
-            _expiry_task: [keep_checking(hosted.expiry().clone())].into_iter().collect(),
             hosted,
             settings: Mutex::new(settings),
             tokens: watch::Sender::new(loaded.admin_tokens()),
@@ -125,6 +121,12 @@ impl BrokerServer {
     /// The token that clients of the admin API show over TCP, as last read.
     pub fn token(&self) -> Option<Token> {
         self.0.tokens.borrow().full.clone()
+    }
+
+    /// Returns the result of the latest change of the broker's certificate files, once.
+    #[doc(hidden)] // For the program, which reports it as a reload.
+    pub fn take_renewal(&self) -> Option<rumormill_transport_api::Result<()>> {
+        self.0.hosted.take_renewal()
     }
 
     /// Whether the broker takes messages: it listens, and is not stopping.

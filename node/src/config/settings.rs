@@ -100,7 +100,7 @@ pub struct BrokerSettings {
 }
 
 impl Settings {
-    /// Returns the files that these settings name, and that a reload reads again.
+    /// Returns the files that these settings name, and that only a reload reads again.
     #[doc(hidden)] // For the program, which reloads when one of them changes.
     pub fn watched_files(&self) -> Vec<PathBuf> {
         let mut files = Vec::from_iter(self.config.node.ticket.clone());
@@ -109,8 +109,6 @@ impl Settings {
         if let Admission::Tickets { revocations, .. } = &self.config.admission {
             files.extend_from_slice(revocations);
         }
-        #[cfg(feature = "broker")]
-        files.extend(self.broker.watched_files());
         files
     }
 
@@ -163,13 +161,6 @@ impl Settings {
     }
 }
 
-#[cfg(feature = "broker")]
-impl BrokerSettings {
-    fn watched_files(&self) -> impl Iterator<Item = PathBuf> {
-        self.certificates.clone().into_iter().flat_map(|files| [files.ca, files.cert, files.key])
-    }
-}
-
 /// `config::broker` exports these.
 #[cfg(feature = "broker")]
 pub(super) mod of_broker {
@@ -196,10 +187,10 @@ pub(super) mod of_broker {
     }
 
     impl Settings {
-        /// Returns the files that these settings name, and that a reload reads again.
+        /// Returns the files that these settings name, and that only a reload reads again.
         #[doc(hidden)] // For the program, which reloads when one of them changes.
         pub fn watched_files(&self) -> Vec<PathBuf> {
-            self.common().watched_files().chain(self.broker.watched_files()).collect()
+            self.common().watched_files().collect()
         }
 
         pub(in crate::config) fn common(&self) -> Common {

@@ -254,6 +254,16 @@ impl Operator<'_> {
     pub fn certificate_expires(self) -> Option<Timestamp> {
         self.inner().expiry.check().map(|dates| dates.end)
     }
+
+    /// Returns the result of the latest change of the broker's certificate files, once.
+    #[doc(hidden)] // For the program, which reports it as a reload.
+    pub fn take_renewal(self) -> Option<rumormill_transport_api::Result<()>> {
+        #[cfg(feature = "broker")]
+        if let Some(broker) = &self.inner().broker {
+            return broker.take_renewal();
+        }
+        None
+    }
 }
 
 /// # The end of the node

@@ -162,7 +162,7 @@ impl Node {
             discovery: join_loop.discovery.clone(),
             join_task: tokio::spawn(boxed(join_loop.run())).abort_handle(),
             address_tasks: Mutex::default(),
-            expiry: expiry.clone(),
+            expiry,
             reload_status: ReloadStatus::default(),
             state_lock: Mutex::new(state_lock),
             is_leaving: AtomicBool::new(false),
@@ -176,7 +176,6 @@ impl Node {
         let node = Self(Arc::new(inner));
         node.watch_addresses(&interfaces);
         node.keep_admitted();
-        node.0.address_tasks.lock().spawn(boxed(certificate_expiry::keep_checking(expiry)));
         node.0.address_tasks.lock().spawn(boxed(serving_clients));
         node.0.address_tasks.lock().spawn(boxed(node.follow_drains()));
         Ok((node, bulk))

@@ -158,6 +158,18 @@ async fn an_invalid_configuration_raises_an_alert() {
 }
 
 #[tokio::test]
+async fn an_unusable_certificate_counts_as_a_failed_reload_until_it_is_replaced() {
+    let broker = Broker::start(&format!("{CERTIFICATE}{TOPICS}"));
+    let has_succeeded =
+        async || broker.value("rumormill_config_last_reload_successful").await > 0.0;
+    assert!(has_succeeded().await);
+    fs::write(broker.folder.path().join("cert.pem"), "").unwrap();
+    soon(async { while has_succeeded().await {} }).await;
+    broker.authority.write(broker.folder.path(), "localhost");
+    soon(async { while !has_succeeded().await {} }).await;
+}
+
+#[tokio::test]
 async fn the_last_days_of_a_certificate_raise_an_alert() {
     let broker = Broker::start(&format!("{CERTIFICATE}{TOPICS}"));
     let end = broker.value("rumormill_certificate_expiry_timestamp_seconds").await as u64;

@@ -1,11 +1,13 @@
 //! The certificate that a listener shows to browsers, from files that are replaced before it expires.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc};
 
-use rumormill_identity::{CertificateFiles, ExpiryMonitor, Validity, tls::NamedServer};
-use rumormill_transport_api::{Error, Options, Result, sync::Mutex};
-use rustls::{ServerConfig, server::ServerSessionMemoryCache};
-use tokio::time::Instant;
+use rumormill_identity::{
+    ExpiryMonitor,
+    tls::{CertificateFiles, CertificatePaths, NamedServer},
+};
+use rumormill_transport_api::{Credentials, Error, Options, Result};
+use rustls::{ServerConfig, server::ServerSessionMemoryCache, version::TLS13};
 
 /// The files of a certificate that browsers accept, in PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +42,6 @@ impl WebFiles {
 #[derive(Debug)]
 pub struct WebCertificate {
     files: Arc<CertificateFiles<Arc<ServerConfig>>>,
-    checked: Mutex<Instant>,
 }
 
 impl WebCertificate {
@@ -49,10 +50,10 @@ impl WebCertificate {
     /// # Errors
     /// [`Error::Option`](rumormill_transport_api::Error::Option) if TLS cannot use them.
     pub fn load(files: WebFiles, protocol: &[u8]) -> Result<Self> {
-        let paths = [files.cert.clone(), files.key.clone()];
+        let paths = CertificatePaths { certificate: Some((files.cert, files.key)), ca: None };
         let protocol = protocol.to_vec();
-        let files = CertificateFiles::load(paths, move || server(&files, &protocol))?;
-        Ok(Self { files, checked: Mutex::new(Instant::now()) })
+        let files = CertificateFiles::load(paths, move |read| server(read, &protocol))?;
+        Ok(Self { files })
     }
 
     /// Reports the expiry of the certificate to `monitor`, until this is dropped.
@@ -63,29 +64,22 @@ impl WebCertificate {
         self
     }
 
-    /// Returns the configuration for the next handshake. Once a minute, the files are read again if one
-    /// has changed. Until they can be used, the old certificate stays.
+    /// Returns the configuration for the next handshake. A thread reads the files again about a second
+    /// after a change. Until they can be used, the old certificate stays.
     pub fn server(&self) -> Arc<ServerConfig> {
-        let mut checked = self.checked.lock();
-        if checked.elapsed() > CHECK_INTERVAL {
-            *checked = Instant::now();
-            self.files.refresh();
-        }
         self.files.get()
     }
 }
 
-fn server(files: &WebFiles, protocol: &[u8]) -> Result<(Arc<ServerConfig>, Option<Validity>)> {
-    let named = NamedServer::load(&files.cert, &files.key, None)?;
+fn server(credentials: &Credentials, protocol: &[u8]) -> Result<Arc<ServerConfig>> {
+    let named = NamedServer::new(&[&TLS13], credentials)?;
     let mut server = ServerConfig::clone(named.config());
     server.alpn_protocols = vec![protocol.to_vec()];
     // Clients prove nothing, so a session cannot outlive a proof.
     server.session_storage = ServerSessionMemoryCache::new(MAX_SESSIONS);
     server.send_tls13_tickets = 2;
-    Ok((server.into(), named.validity()))
+    Ok(server.into())
 }
 
 /// How many sessions clients can resume. Beyond it, the oldest are dropped.
 const MAX_SESSIONS: usize = 256;
-/// How often the files are looked at.
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);

@@ -22,6 +22,7 @@ pub(super) async fn dial(
     let host = HostPort::parse_named(&target.addr)?.certificate_name();
     // An expectation that TLS cannot check is refused before anything is opened.
     server_name(config.tls.server_name(target, &host, (Ipv4Addr::UNSPECIFIED, 0).into())?)?;
+    config.tls.catch_up().await;
     let connected = rumormill_tcp_socket::dial_around(&target.addr, settings.tcp, fault).await?;
     handshake(target, &host, config, connected, &settings).await
 }

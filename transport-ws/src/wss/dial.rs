@@ -29,8 +29,11 @@ pub(super) async fn dial(
     let addr = &target.addr;
     let host_port = HostPort::parse_named(&target.addr)?;
     let host = host_port.certificate_name();
-    let web_servers =
-        authorities(target, config, settings).map(|ca| config.web_servers(ca)).transpose()?;
+    config.nodes.tls.catch_up().await;
+    let web_servers = match authorities(target, config, settings) {
+        Some(ca) => Some(config.web_servers(config.ca_files.authorities(ca).await?)?),
+        None => None,
+    };
     let dialing = web_servers.as_ref().unwrap_or(&config.nodes);
     // An expectation that TLS cannot check is refused before anything is opened.
     let expected = dialing.tls.server_name(target, &host, (Ipv4Addr::UNSPECIFIED, 0).into())?;

@@ -23,11 +23,10 @@ mod available {
     use std::{io, path::Path, sync::Arc};
 
     use rumormill_identity::{
-        CertificateFiles, ExpiryMonitor, SYSTEM_AUTHORITIES, Validity, read_authorities,
-        read_certificate_key, read_certificates,
-        tls::{check_key_algorithm, provider, validity, web_verifier},
+        ExpiryMonitor, SYSTEM_AUTHORITIES, read_authorities,
+        tls::{CertificateFiles, CertificatePaths, check_key_algorithm, provider, verifier_of},
     };
-    use rumormill_transport_api::{Error, Result, with_causes};
+    use rumormill_transport_api::{Credentials, Error, Result, with_causes};
     use tokio::net::TcpStream;
     use tokio_rustls::{
         TlsConnector,
@@ -47,46 +46,46 @@ mod available {
 
     impl Connector {
         pub(in crate::nats::uplink) fn load(files: &TlsSettings) -> Result<Self> {
-            let own = files.certificate.iter().flat_map(|(cert, key)| [cert, key]);
+            let ca = files.ca.clone().filter(|ca| ca != Path::new(SYSTEM_AUTHORITIES));
+            let paths = CertificatePaths { certificate: files.certificate.clone(), ca };
             let settings = files.clone();
-            let read = move || {
-                let (mut config, dates) = Self::read(&settings)?;
+            let build = move |read: &Credentials| {
+                let mut config = Self::config(&settings, read)?;
                 // A resumed handshake checks no certificate, so the hub's could have expired.
                 config.resumption = Resumption::disabled();
-                Ok((Arc::new(config), dates))
+                Ok(Arc::new(config))
             };
-            CertificateFiles::load(own.chain(&files.ca), read).map(Self)
+            CertificateFiles::load(paths, build).map(Self)
         }
 
         pub(in crate::nats::uplink) fn report_to(&self, monitor: &ExpiryMonitor) {
             monitor.add(&self.0);
         }
 
-        fn read(files: &TlsSettings) -> Result<(ClientConfig, Option<Validity>)> {
-            let ca = files.ca.as_deref().unwrap_or_else(|| Path::new(SYSTEM_AUTHORITIES));
-            let pinned = files.ca.as_deref().map(read_authorities).transpose();
-            let pinned = pinned.map_err(|error| Error::option("ca", with_causes(&error)))?;
-            let verifier =
-                PinnedVerifier { inner: web_verifier(ca)?, pinned: pinned.unwrap_or_default() };
+        fn config(files: &TlsSettings, read: &Credentials) -> Result<ClientConfig> {
+            let authorities = if read.authorities.is_empty() {
+                read_authorities(Path::new(SYSTEM_AUTHORITIES))
+                    .map_err(|error| Error::option("ca", with_causes(&error)))?
+            } else {
+                read.authorities.clone()
+            };
+            let inner = verifier_of(&authorities)?;
+            let pinned = if files.ca.is_some() { authorities } else { Vec::new() };
+            let verifier = PinnedVerifier { inner, pinned };
             let builder = ClientConfig::builder_with_provider(provider())
                 .with_safe_default_protocol_versions()
                 .map_err(|error| Error::option("ca", error.to_string()))?
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::new(verifier));
-            let Some((cert, key)) = &files.certificate else {
-                return Ok((builder.with_no_client_auth(), None));
-            };
-            let unreadable = |option| move |error| Error::option(option, with_causes(&error));
-            let chain = read_certificates(cert).map_err(unreadable("cert"))?;
-            let dates = validity(&chain);
-            let key = read_certificate_key(key).map_err(unreadable("key"))?;
-            check_key_algorithm(&key)?;
-            let key =
-                PrivateKeyDer::try_from(key.to_vec()).map_err(|it| Error::option("key", it))?;
-            let config = builder
-                .with_client_auth_cert(chain.into_iter().map(Into::into).collect(), key)
-                .map_err(|error| Error::option("key", error.to_string()))?;
-            Ok((config, dates))
+            if files.certificate.is_none() {
+                return Ok(builder.with_no_client_auth());
+            }
+            check_key_algorithm(&read.key)?;
+            let key = PrivateKeyDer::try_from(read.key.to_vec())
+                .map_err(|it| Error::option("key", it))?;
+            builder
+                .with_client_auth_cert(read.chain.iter().cloned().map(Into::into).collect(), key)
+                .map_err(|error| Error::option("key", error.to_string()))
         }
 
         pub(in crate::nats::uplink) async fn connect(
@@ -95,7 +94,7 @@ mod available {
             stream: TcpStream,
         ) -> io::Result<Stream> {
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-            self.0.refresh();
+            self.0.catch_up().await;
             let tls = TlsConnector::from(self.0.get()).connect(name, stream).await?;
             let (reader, writer) = rumormill_tcp_socket::tls::split(tls, false);
             let reader = Box::pin(reader);

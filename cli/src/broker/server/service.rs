@@ -70,6 +70,10 @@ impl Service for BrokerServer {
         self.settings().watched_files()
     }
 
+    fn take_renewal(&self) -> Option<rumormill_transport_api::Result<()>> {
+        self.take_renewal()
+    }
+
     async fn reload(&self, loaded: &Loaded) -> ReloadResult {
         let reloaded = self.reload(loaded);
         LastReload::record(reloaded.is_ok());

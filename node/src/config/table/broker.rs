@@ -31,7 +31,7 @@ macro_rules! hosted {
         keys! {
             $kind:
             concat!($section, ".ca"), Restart OrKeyword(OFF, file("the path of a file of certificates", "/etc/rumormill/ca.pem")), |c| c.hosted.certificates.ca,
-                "Certificates of the authorities that certify the names of clients, in PEM. With these three files, the broker and its clients prove names in place of node ids over tls and quic, and topics can admit \"name:NAME\". They are read again at every reload.";
+                "Certificates of the authorities that certify the names of clients, in PEM. With these three files, the broker and its clients prove names in place of node ids over tls and quic, and topics can admit \"name:NAME\". They are read again when they change, and at every reload.";
             concat!($section, ".cert"), Restart OrKeyword(OFF, file("the path of a certificate's file", "/etc/rumormill/broker.pem")), |c| c.hosted.certificates.cert,
                 "The certificate of the broker, and those between it and an authority, in PEM. Clients look in it for the name that they dial.";
             concat!($section, ".key"), Restart OrKeyword(OFF, file("the path of a certificate's secret key", "/etc/rumormill/broker-key.pem")), |c| c.hosted.certificates.key,

@@ -6,6 +6,7 @@ use rumormill::{
     admin::{AdminAddr, Client},
     identity::Timestamp,
 };
+use rumormill_testkit::soon;
 
 use super::{Folder, stop, subscriber};
 use crate::program::{
@@ -147,9 +148,10 @@ async fn each_certificate_from_a_file_has_the_metric_and_the_warning() {
 
         let renewed = issue(now);
         folder.write("cert.pem", &renewed.pem);
-        assert_eq!(expiry(&folder).await, now + DAY, "{addr} has no key for the new certificate");
         broker.wait_for_stderr(|line| line.contains("the earlier certificate stays in use"));
+        assert_eq!(expiry(&folder).await, now + DAY, "{addr} has no key for the new certificate");
         renewed.write(folder.0.path());
+        soon(async { while expiry(&folder).await == now + DAY {} }).await;
         assert_eq!(expiry(&folder).await, now + 90 * DAY, "{addr}");
     }
 }
@@ -167,6 +169,20 @@ async fn a_renewed_certificate_is_used_once_it_is_valid() {
     authority.issue_from("localhost", start, Duration::from_secs(DAY)).write(folder.0.path());
     broker.wait_for_stderr(|line| line.contains("reloaded"));
     assert_eq!(expiry(&folder).await, start + DAY);
+}
+
+#[test]
+fn a_reload_that_a_certificate_has_failed_is_repeated_after_its_renewal() {
+    let files = Authority::new().admit("localhost");
+    let folder = Folder::new();
+    let (broker, _) = folder.broker(&["--config", &folder.write("broker.toml", &config(&files))]);
+    let cert = fs::read(files.file("cert.pem")).expect("a file");
+    fs::write(files.file("cert.pem"), "").expect("a file");
+    broker.wait_for_stderr(|line| line.contains("the earlier certificate stays in use"));
+    folder.write("broker.toml", &config(&files).replace("billing", "other"));
+    broker.wait_for_stderr(|line| line.contains("nothing was changed"));
+    fs::write(files.file("cert.pem"), cert).expect("a file");
+    broker.wait_for_stderr(|line| line.contains("reloaded") && line.contains("other.example"));
 }
 
 /// Replaces the files of a peer by a self-signed certificate with algorithms that only OpenSSL has.

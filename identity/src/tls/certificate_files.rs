@@ -1,0 +1,212 @@
+//! Keeps a TLS configuration up to date with the files that it was read from.
+//!
+//! Each set of files has a thread that reloads them, and all other code reads a snapshot. A file system
+//! that hangs therefore stops only the renewal of its own files. The thread is not one of tokio's, since a
+//! runtime waits for those when it shuts down, and a program may load its files before it has a runtime.
+
+mod reloader;
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    sync::{Arc, mpsc},
+    time::Duration,
+};
+
+use rumormill_transport_api::{Credentials, Error, NodeId, Result, sync::Mutex, with_causes};
+use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+use zeroize::Zeroizing;
+
+use self::reloader::Reloader;
+use super::validity;
+use crate::{
+    Expiring, ExpiryWarning, Timestamp, Validity, read_certificate_key, read_certificates,
+};
+
+/// What was built from the files of a certificate, its key and its authorities when they were last usable.
+///
+/// Dropping it ends its thread, without waiting for a read that hangs.
+#[doc(hidden)]
+pub struct CertificateFiles<T> {
+    shared: Arc<Shared<T>>,
+    /// Wakes the thread. `None` if there is no thread.
+    wake: Option<mpsc::SyncSender<()>>,
+}
+
+/// Files that are used together.
+// Complete: TLS reads no other files.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct CertificatePaths {
+    /// The files of a certificate and its key.
+    pub certificate: Option<(PathBuf, PathBuf)>,
+    /// The file of the authorities.
+    pub ca: Option<PathBuf>,
+}
+
+struct Shared<T> {
+    paths: CertificatePaths,
+    /// It is never locked while files are read.
+    state: Mutex<State<T>>,
+}
+
+struct State<T> {
+    value: T,
+    dates: Option<Validity>,
+    warning: ExpiryWarning,
+    /// The result of the latest change of the files.
+    renewal: Option<Result<()>>,
+    /// The thread takes this before its next check, and drops it afterwards.
+    next_check: watch::Sender<()>,
+    /// Whether a dial has timed out on the check that is running.
+    is_stalled: bool,
+}
+
+/// A file that could not be read, with the option that names it.
+pub(super) struct ReadError {
+    option: &'static str,
+    source: crate::Error,
+}
+
+impl<T: Clone + Send + 'static> CertificateFiles<T> {
+    /// Reads the files and calls `build` on this thread. After each change, the reloading thread does both.
+    ///
+    /// # Errors
+    /// That of `build`, or [`Error::Option`] if a file cannot be read.
+    pub fn load(
+        paths: CertificatePaths,
+        build: impl Fn(&Credentials) -> Result<T> + Send + 'static,
+    ) -> Result<Arc<Self>> {
+        let credentials = paths.read()?;
+        let value = build(&credentials)?;
+        Ok(Self::follow(paths, value, Some(&credentials), build))
+    }
+
+    /// Starts with `value`, which was built from `credentials` or is a placeholder. It reads no file on
+    /// this thread.
+    pub(super) fn follow(
+        paths: CertificatePaths,
+        value: T,
+        credentials: Option<&Credentials>,
+        build: impl Fn(&Credentials) -> Result<T> + Send + 'static,
+    ) -> Arc<Self> {
+        let state = Mutex::new(State {
+            value,
+            dates: credentials.and_then(|credentials| validity(&credentials.chain)),
+            warning: ExpiryWarning::default(),
+            renewal: None,
+            next_check: watch::Sender::default(),
+            is_stalled: false,
+        });
+        let shared = Arc::new(Shared { paths, state });
+        let wake = Reloader::new(shared.clone(), credentials, Box::new(build)).spawn();
+        Arc::new(Self { shared, wake })
+    }
+
+    /// Returns the configuration in use.
+    pub fn get(&self) -> T {
+        self.shared.state.lock().value.clone()
+    }
+
+    /// Lets the thread check the files now, so that a dial uses what the program has just written. It waits
+    /// for at most half a second, and not at all if the file system is known to hang.
+    pub async fn catch_up(&self) {
+        self.catch_up_within(CATCH_UP_TIMEOUT).await;
+    }
+
+    pub(super) async fn catch_up_within(&self, limit: Duration) {
+        let Some(wake) = &self.wake else { return };
+        let path = self.shared.paths.first().display();
+        if self.shared.state.lock().is_stalled {
+            tracing::debug!(%path, "the dial does not wait for files that hang");
+            return;
+        }
+        let mut check = self.shared.state.lock().next_check.subscribe();
+        // If the channel is full, another dial has woken the thread already.
+        wake.try_send(()).unwrap_or_default();
+        // A paused clock would jump to the timeout of the dial at once, but not while a blocking task runs.
+        // This one ends with the future. Tokio's timer is for the case that no blocking thread is free.
+        let (_cancel, cancelled) = mpsc::sync_channel::<()>(0);
+        let timer = timeout(limit, spawn_blocking(move || cancelled.recv_timeout(limit)));
+        tokio::select! {
+            biased;
+            _ = check.changed() => return,
+            _ = timer => (),
+        }
+        let was_stalled = std::mem::replace(&mut self.shared.state.lock().is_stalled, true);
+        if !was_stalled {
+            tracing::warn!(%path, "the file was not read within {limit:?}; check its file system");
+        }
+    }
+
+    /// Returns the result of the latest change of the files, once.
+    pub(super) fn take_renewal(&self) -> Option<Result<()>> {
+        self.shared.state.lock().renewal.take()
+    }
+
+    /// Returns why the present files are not in use.
+    pub(super) fn problem(&self) -> Option<Box<str>> {
+        match &self.shared.state.lock().renewal {
+            Some(Err(Error::Option { problem, .. })) => Some(problem.clone()),
+            _ => None,
+        }
+    }
+}
+
+impl<T: Send> Expiring for CertificateFiles<T> {
+    fn check_expiry(&self) -> Option<Validity> {
+        self.shared.check_expiry()
+    }
+}
+
+impl<T> fmt::Debug for CertificateFiles<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("CertificateFiles").field(&self.shared.paths.first()).finish()
+    }
+}
+
+impl CertificatePaths {
+    /// Reads the files. The credentials name no node, and the parts without a file are empty.
+    pub(super) fn read(&self) -> std::result::Result<Credentials, ReadError> {
+        let failed = |option| move |source| ReadError { option, source };
+        let mut chain = Vec::new();
+        let mut key = Zeroizing::default();
+        if let Some((cert_path, key_path)) = &self.certificate {
+            chain = read_certificates(cert_path).map_err(failed("cert"))?;
+            key = read_certificate_key(key_path).map_err(failed("key"))?;
+        }
+        let authorities = self.ca.as_deref().map_or(Ok(Vec::new()), read_certificates);
+        let authorities = authorities.map_err(failed("ca"))?;
+        Ok(Credentials { node: NodeId([0; 32]), chain, key, authorities })
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Path> {
+        let own = self.certificate.iter().flat_map(|(cert, key)| [cert, key]);
+        own.chain(&self.ca).map(PathBuf::as_path)
+    }
+
+    /// The file that logs name.
+    fn first(&self) -> &Path {
+        self.all().next().unwrap_or_else(|| Path::new(""))
+    }
+}
+
+impl<T> Shared<T> {
+    fn check_expiry(&self) -> Option<Validity> {
+        let dates = self.state.lock().dates?;
+        if self.state.lock().warning.take_due(dates, Timestamp::now()) {
+            let path = self.paths.first().display();
+            tracing::warn!(%path, "the certificate expires at {}; replace its files", dates.end);
+        }
+        Some(dates)
+    }
+}
+
+impl From<ReadError> for Error {
+    fn from(error: ReadError) -> Self {
+        Self::option(error.option, with_causes(&error.source))
+    }
+}
+
+/// How long a dial waits for a check of the files. It then uses the snapshot.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);

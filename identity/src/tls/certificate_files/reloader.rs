@@ -1,0 +1,170 @@
+//! The thread that reads the files of a certificate again when they change.
+
+use std::{
+    mem,
+    sync::{
+        Arc,
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+    time::Duration,
+};
+
+use ring::digest::{self, SHA256};
+use rumormill_transport_api::{Credentials, Error, Result, with_causes};
+use tracing::{Dispatch, dispatcher, subscriber::NoSubscriber};
+
+use super::Shared;
+use crate::{
+    FileVersion, Timestamp, Validity,
+    tls::{dates::dates_of, validity},
+};
+
+pub(super) struct Reloader<T> {
+    shared: Arc<Shared<T>>,
+    build: Box<Build<T>>,
+    /// The hash of the credentials in use; `None` until the files have been usable.
+    in_use: Option<Vec<u8>>,
+    /// The versions of the files at the last check.
+    seen: Vec<Option<FileVersion>>,
+    /// The versions of the files at the last read.
+    read: Vec<Option<FileVersion>>,
+    /// `None` if the files were usable at the last read.
+    retry: Option<Retry>,
+}
+
+type Build<T> = dyn Fn(&Credentials) -> Result<T> + Send;
+
+/// When unusable files are read again.
+enum Retry {
+    OnChange,
+    /// The system has refused the read, for example for lack of descriptors. That can end without a change
+    /// of the files.
+    OnNextCheck,
+    /// The clock was outside the dates of one of these certificates.
+    WhenValid(Vec<Validity>),
+}
+
+impl<T: Send + 'static> Reloader<T> {
+    pub(super) fn new(
+        shared: Arc<Shared<T>>,
+        in_use: Option<&Credentials>,
+        build: Box<Build<T>>,
+    ) -> Self {
+        let in_use = in_use.map(hash);
+        // No version counts as read, since the files may have changed after the caller has read them.
+        Self { shared, build, in_use, seen: Vec::new(), read: Vec::new(), retry: None }
+    }
+
+    /// Starts the thread if there are files. It runs until the sender is dropped.
+    pub(super) fn spawn(mut self) -> Option<mpsc::SyncSender<()>> {
+        let path = self.shared.paths.all().next()?.display().to_string();
+        let (wake, woken) = mpsc::sync_channel(1);
+        let log = dispatcher::get_default(Dispatch::clone);
+        let spawned = thread::Builder::new().name("rumormill-certs".into()).spawn(move || {
+            // If the caller has no subscriber, the program may still set a global one.
+            let _log = (!log.is::<NoSubscriber>()).then(|| dispatcher::set_default(&log));
+            while woken.recv_timeout(CHECK_INTERVAL) != Err(RecvTimeoutError::Disconnected) {
+                self.check();
+            }
+        });
+        if let Err(error) = spawned {
+            tracing::error!(path, %error, "no thread could be started, so the file is not reloaded");
+            return None;
+        }
+        Some(wake)
+    }
+
+    fn check(&mut self) {
+        let dials = mem::take(&mut self.shared.state.lock().next_check);
+        let versions: Vec<_> = self.shared.paths.all().map(FileVersion::of).collect();
+        // A renewal writes several files, so a change is read once it has lasted for two checks. A dial
+        // cannot wait that long.
+        let may_read = versions == self.seen || dials.receiver_count() > 0;
+        self.seen = versions;
+        if may_read && (self.seen != self.read || self.is_retry_due()) {
+            self.reload();
+        }
+        self.shared.check_expiry();
+        self.shared.state.lock().is_stalled = false;
+    }
+
+    fn is_retry_due(&self) -> bool {
+        match &self.retry {
+            None | Some(Retry::OnChange) => false,
+            Some(Retry::OnNextCheck) => true,
+            Some(Retry::WhenValid(chain)) => date_problem(chain).is_none(),
+        }
+    }
+
+    fn reload(&mut self) {
+        let is_retry = self.read == self.seen;
+        self.read.clone_from(&self.seen);
+        let Err((error, retry)) = self.try_reload() else { return };
+        self.retry = Some(retry);
+        // Without earlier files, each dial returns the error instead.
+        if !is_retry && self.in_use.is_some() {
+            let path = self.shared.paths.first().display();
+            let problem = with_causes(&error);
+            tracing::warn!(%path, problem, "the earlier certificate stays in use");
+        }
+        if !is_retry || self.in_use.is_none() {
+            self.shared.state.lock().renewal = Some(Err(error));
+        }
+    }
+
+    fn try_reload(&mut self) -> std::result::Result<(), (Error, Retry)> {
+        let path = self.shared.paths.first().display();
+        let credentials = self.shared.paths.read().map_err(|error| {
+            // A missing file gets another version when it appears.
+            let is_refused =
+                matches!(error.source, crate::Error::Io { .. }) && !self.seen.contains(&None);
+            (error.into(), if is_refused { Retry::OnNextCheck } else { Retry::OnChange })
+        })?;
+        let contents = Some(hash(&credentials));
+        // After a failure, the return of the earlier files is reported as a renewal.
+        if contents == self.in_use && self.retry.is_none() {
+            tracing::debug!(%path, "the files have the certificate that is in use");
+            return Ok(());
+        }
+        let value = self.build_renewal(&credentials)?;
+        tracing::debug!(%path, "read the files of a certificate again");
+        self.in_use = contents;
+        self.retry = None;
+        let dates = validity(&credentials.chain);
+        let mut state = self.shared.state.lock();
+        state.value = value;
+        state.dates = dates;
+        state.renewal = Some(Ok(()));
+        Ok(())
+    }
+
+    /// Refuses to replace a valid certificate by one that is not valid now. If neither is valid by this
+    /// machine's clock, the new one has the better chance with the peer.
+    fn build_renewal(&self, new: &Credentials) -> std::result::Result<T, (Error, Retry)> {
+        let chain: Vec<_> = new.chain.iter().filter_map(|der| dates_of(der)).collect();
+        let Some(problem) = date_problem(&chain) else {
+            return (self.build)(new).map_err(|error| (error, Retry::OnChange));
+        };
+        let old = self.shared.state.lock().dates;
+        let is_old_valid = date_problem(old.as_slice()).is_none();
+        let built =
+            if is_old_valid { Err(Error::option("cert", problem)) } else { (self.build)(new) };
+        built.map_err(|error| (error, Retry::WhenValid(chain)))
+    }
+}
+
+fn date_problem(chain: &[Validity]) -> Option<String> {
+    chain.iter().find_map(|dates| dates.problem(Timestamp::now()))
+}
+
+fn hash(credentials: &Credentials) -> Vec<u8> {
+    let mut hash = digest::Context::new(&SHA256);
+    for der in credentials.chain.iter().chain([&*credentials.key]).chain(&credentials.authorities) {
+        hash.update(der);
+    }
+    hash.finish().as_ref().to_vec()
+}
+
+/// How often the thread checks the metadata of the files.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
