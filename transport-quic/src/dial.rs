@@ -14,7 +14,7 @@ use crate::{
     failure,
     shared_connection::SharedConnection,
     socket::{Socket, addr, source_towards},
-    sockets::{SocketLease, any_port_towards},
+    sockets::SocketLease,
     streams::conn,
 };
 
@@ -154,8 +154,8 @@ impl DialContext {
             return Ok((socket.clone(), None));
         }
         let Inner { settings, resets, sockets, .. } = &*self.inner;
-        let open = || Socket::open(any_port_towards(remote), settings, settings.mtu, resets, None);
-        let lease = sockets.dial_socket(remote, self.fault, open);
+        let open = |at| Socket::open(at, settings, settings.mtu, resets, None);
+        let lease = sockets.dialling.lease(remote, self.fault, open);
         let lease = lease.map_err(|source| self.socket_error(source))?;
         Ok((lease.socket().clone(), Some(lease)))
     }

@@ -1,18 +1,10 @@
 //! A bound socket and its connections.
 
-use std::{
-    future::Future,
-    io,
-    net::SocketAddr,
-    pin::pin,
-    sync::Arc,
-    task::{Context, Poll, Waker},
-};
+use std::{borrow::Borrow, io, net::SocketAddr, sync::Arc};
 
 use quinn::{Connection, Endpoint, ServerConfig};
-use rumormill_transport_api::request_buffer_size;
+use rumormill_quic_socket::{KernelBuffers, bind};
 use rumormill_transport_api::{Addr, Result};
-use socket2::{Domain, Protocol, Type};
 
 use crate::{
     FACTORY, Settings, config, conn_cache::ConnCache, runtime::Runtime,
@@ -36,7 +28,8 @@ impl Socket {
         resets: &ResetSecret,
         server: Option<ServerConfig>,
     ) -> io::Result<Self> {
-        let socket = bind(at, settings)?;
+        let buffers = KernelBuffers { recv: settings.recv_buffer, send: settings.send_buffer };
+        let socket = bind(at, buffers)?;
         let local = socket.local_addr()?;
         let config = config::endpoint(settings, resets, local, server.is_some())?;
         let socket = Arc::new(UdpSocket::new(socket, settings.mtu.max(dial_mtu))?);
@@ -56,13 +49,11 @@ impl Socket {
     pub(crate) fn conn_cache(&self) -> &ConnCache {
         &self.conn_cache
     }
+}
 
-    /// Whether the task of a socket that only dials still runs. It ends with its runtime, and the
-    /// socket does not work without it.
-    pub(crate) fn is_driven(&self) -> bool {
-        // This socket accepts nothing, so `accept` is ready only if the task has ended.
-        let mut context = Context::from_waker(Waker::noop());
-        !matches!(pin!(self.endpoint.accept()).poll(&mut context), Poll::Ready(None))
+impl Borrow<Endpoint> for Socket {
+    fn borrow(&self) -> &Endpoint {
+        &self.endpoint
     }
 }
 
@@ -94,24 +85,4 @@ pub(crate) fn source_towards(local: SocketAddr, remote: SocketAddr) -> io::Resul
     let mut source = probe.local_addr()?;
     source.set_port(local.port());
     Ok(source)
-}
-
-fn bind(at: SocketAddr, settings: &Settings) -> io::Result<std::net::UdpSocket> {
-    let socket = socket2::Socket::new(Domain::for_address(at), Type::DGRAM, Some(Protocol::UDP))?;
-    if at.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    if let Some(bytes) = settings.recv_buffer {
-        request_buffer_size("recv_buffer", bytes as usize, |size| {
-            socket.set_recv_buffer_size(size)
-        });
-    }
-    if let Some(bytes) = settings.send_buffer {
-        request_buffer_size("send_buffer", bytes as usize, |size| {
-            socket.set_send_buffer_size(size)
-        });
-    }
-    // No option to reuse the address is set: for UDP it would let another process take it.
-    socket.bind(&at.into())?;
-    Ok(socket.into())
 }

@@ -2,14 +2,14 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    io,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::SocketAddr,
     sync::{Arc, Weak},
 };
 
+use rumormill_quic_socket::DialSockets;
 use rumormill_transport_api::{
-    Addr, HostPort, PathFault, Result, Target, canonical,
-    dial_ports::{DialPorts, Lease},
+    Addr, HostPort, Result, Target, canonical,
+    dial_ports::Lease,
     sync::{Mutex, MutexGuard},
 };
 
@@ -18,7 +18,7 @@ use crate::socket::Socket;
 /// The sockets that dials can use.
 #[derive(Default)]
 pub(crate) struct Sockets {
-    dialling: DialPorts<Arc<Socket>>,
+    pub(crate) dialling: DialSockets<Socket>,
     /// The sockets of listeners, by the address that they are bound to. Adding one removes all that
     /// are closed.
     listening: Mutex<HashMap<SocketAddr, Weak<Socket>>>,
@@ -47,33 +47,12 @@ impl Sockets {
         if remotes.is_empty() { Err(target.family_mismatch(from)) } else { Ok(Some(socket)) }
     }
 
-    /// Returns the socket for a dial of `remote`. `open` opens one.
-    ///
-    /// QUIC finds the MTU by itself, so a new flow is the only remedy for any fault.
-    pub(crate) fn dial_socket(
-        &self,
-        remote: SocketAddr,
-        fault: Option<PathFault>,
-        open: impl FnOnce() -> io::Result<Socket>,
-    ) -> io::Result<SocketLease> {
-        // A socket whose runtime was shut down does not work in the next one.
-        self.dialling.lease(remote, fault, |socket| socket.is_driven(), || open().map(Arc::new))
-    }
-
     fn listener(&self, from: &Addr) -> Result<Arc<Socket>> {
         let HostPort::Socket(local) = HostPort::parse(from)? else {
             return Err(Target::unknown_from(from));
         };
         let socket = lock(&self.listening).get(&canonical(local)).and_then(Weak::upgrade);
         socket.ok_or_else(|| Target::unknown_from(from))
-    }
-}
-
-/// Returns the address to which a socket for dials of `remote` is bound.
-pub(crate) fn any_port_towards(remote: SocketAddr) -> SocketAddr {
-    match remote {
-        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
-        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{
     http3::{ControlStreams, cut, open_stream},
     request::{refused, url},
     session::Session,
-    sockets::SocketLease,
+    sockets::{self, SocketLease},
     verifier::Verifier,
 };
 
@@ -84,7 +84,8 @@ async fn connect(
         let verifier = verifier.clone();
         async move {
             let failed = |source| Error::io(format!("dialling {addr}"), source);
-            let lease = inner.sockets.towards(remote, fault).map_err(failed)?;
+            let open = |at| sockets::open(at, None);
+            let lease = inner.sockets.lease(remote, fault, open).map_err(failed)?;
             let connecting = lease.socket().connect_with(config, remote, &name);
             let connecting = connecting.map_err(|error| invalid(&addr, error))?;
             let connection = connecting.await.map_err(|error| {

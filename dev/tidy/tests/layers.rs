@@ -7,7 +7,7 @@ use rumormill_tidy::tree;
 const LAYERS: &[&str] = &[
     "transport-api codec socket-file named-pipe child-process",
     "identity transport-faulty",
-    "tcp-socket udp-socket web-listener",
+    "quic-socket tcp-socket udp-socket web-listener",
     "discovery registry transport-conformance transport-dtls transport-mem transport-pipe \
      transport-quic transport-stdio transport-tcp transport-udp transport-unix \
      transport-webtransport transport-ws",

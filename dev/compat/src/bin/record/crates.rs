@@ -70,6 +70,7 @@ pub(crate) const CRATES: &[Crate] = &[
     Crate::new("rumormill-child-process", Reach::Reexported),
     Crate::new("rumormill-codec", Reach::Reexported),
     Crate::new("rumormill-named-pipe", Reach::Reexported),
+    Crate::new("rumormill-quic-socket", Reach::Reexported),
     Crate::new("rumormill-socket-file", Reach::Reexported),
     Crate::new("rumormill-tcp-socket", Reach::Reexported),
     Crate::new("rumormill-udp-socket", Reach::Reexported),
