@@ -6,6 +6,7 @@ mod flow;
 mod hostile;
 mod listening;
 mod messages;
+mod redial;
 mod resources;
 mod systems;
 
@@ -86,10 +87,12 @@ checks! {
     listening::addresses_are_as_bound "the listener's address is resolved and can be dialled; both ends know their addresses and limits";
     listening::addresses_are_checked_as_they_are_used "`check_addr`, if it is implemented, refuses the addresses that `dial` and `listen` refuse, and no others";
     listening::dial_to_nobody "a dial without a listener is a retryable error, or silence on datagrams";
-    listening::expectations_are_honoured_or_refused "a dial that expects another peer never succeeds, and a conn that proves a node id is `secure`";
+    listening::expectations_are_honoured_or_refused "a dial or redial that expects another peer never succeeds, and a conn that proves a node id is `secure`";
     listening::options_are_known_or_refused "an unknown option in an address is an error";
     listening::silent_dialers_hold_up_nobody "with 1,000 dialers that say nothing, others are accepted and served" alone;
     listening::taken_addresses_are_refused "a second listener is `InUse`, the first is untouched, and the address is free afterwards";
+
+    redial::redials_work_beside_other_conns "`redial` opens a working conn for each fault, and earlier conns to the address go on";
 
     systems::refused_tuning_is_no_error "with buffers of 2 GiB in the options `recv_buffer` and `send_buffer`, if it has them, conns work";
     systems::resolved_addresses_keep_their_name "an address that was resolved to a socket is dialled there, and no other name than its own is proven";

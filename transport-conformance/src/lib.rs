@@ -95,6 +95,7 @@ macro_rules! suite {
             polite_close_delivers_everything
             recv_and_recv_batch_agree
             recv_is_bounded
+            redials_work_beside_other_conns
             refused_tuning_is_no_error
             resolved_addresses_keep_their_name
             send_flushes

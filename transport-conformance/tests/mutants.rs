@@ -8,7 +8,9 @@ mod stream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use rumormill_testkit::is_full_run;
-use rumormill_transport_conformance::{Applicable, CHECKS, Check, Fixture, NEED_RAW, run_alone};
+use rumormill_transport_conformance::{
+    Applicable, CHECKS, Check, Faults, Faulty, Fixture, NEED_RAW, run_alone,
+};
 
 use self::{
     defect::{DEFECTS, Defect},
@@ -60,6 +62,27 @@ fn a_node_proof_without_encryption_fails_its_check_and_no_other() {
         concat!(module_path!(), "::a_node_proof_without_encryption_fails_its_check_and_no_other");
     let check = "expectations_are_honoured_or_refused";
     run_alone(path, || assert_eq!(failed_beside(Defect::ProofWithoutEncryption, check), [check]));
+}
+
+#[test]
+fn a_redial_to_the_wrong_peer_fails_its_check_and_no_other() {
+    let path = concat!(module_path!(), "::a_redial_to_the_wrong_peer_fails_its_check_and_no_other");
+    let check = "expectations_are_honoured_or_refused";
+    run_alone(path, || assert_eq!(failed_beside(Defect::RedialIgnoresExpectation, check), [check]));
+}
+
+#[test]
+fn faulty_forwards_redials() {
+    let check = crate::dial_from::check("redials_work_beside_other_conns");
+    let passes = |defect| {
+        let fixture = || {
+            Fixture::new(Faulty::new(Pipe::new(defect), Faults::default()), "pipe://127.0.0.1:0")
+                .paused()
+        };
+        catch_unwind(AssertUnwindSafe(|| check.run(fixture))).is_ok()
+    };
+    assert!(passes(None));
+    assert!(!passes(Some(Defect::RedialIsDead)));
 }
 
 #[test]

@@ -108,7 +108,7 @@ fn run_tests(filter: &str) -> String {
 #[test]
 fn checks_that_cannot_run_are_reported_once_with_what_to_add() {
     let report = run_tests("suite_of_a_draft");
-    assert_eq!(report.matches("5 of 39 conformance checks of draft:// cannot run").count(), 1);
+    assert_eq!(report.matches("5 of 40 conformance checks of draft:// cannot run").count(), 1);
     for part in ["- hostile_bytes_are_typed_errors, ", "add `.raw(|addr| ..)` to the fixture"] {
         assert!(report.contains(part), "{report}");
     }
@@ -123,7 +123,7 @@ fn checks_that_cannot_run_are_reported_once_with_what_to_add() {
 fn checks_that_can_run_or_do_not_apply_are_not_reported() {
     for suite in ["suite_with_a_raw_dialer", "suite_without_a_byte_stream"] {
         let report = run_tests(suite);
-        assert!(report.contains("1 of 39 conformance checks"), "{report}");
+        assert!(report.contains("1 of 40 conformance checks"), "{report}");
         assert!(!report.contains("hostile"), "{report}");
     }
 }

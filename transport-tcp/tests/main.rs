@@ -3,6 +3,8 @@
 mod conformance;
 mod event_loops;
 mod namespace;
+#[cfg(target_os = "linux")]
+mod redials;
 mod tcp;
 #[cfg(feature = "tls")]
 mod tls;

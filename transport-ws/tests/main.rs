@@ -7,6 +7,8 @@ mod http;
 mod nginx;
 mod other_peers;
 mod proxies;
+#[cfg(target_os = "linux")]
+mod redials;
 #[cfg(feature = "wss")]
 mod wss;
 #[cfg(feature = "wss")]

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::{
     Fixture,
-    checks::Applicable,
+    checks::{Applicable, redial::FAULTS},
     pair::{HELLO, Pair, exchange, soon},
     process,
 };
@@ -166,6 +166,11 @@ pub(crate) async fn expectations_are_honoured_or_refused(fixture: Fixture) -> Ap
                 panic!("expecting {expect:?} gave {other:?} instead of Unsupported or Unproven")
             }
             Ok(_) => panic!("expecting {expect:?} was ignored"),
+        }
+        for fault in FAULTS {
+            let redial = fixture.dialling().redial(&target, fault);
+            let result = soon("redialling another peer", redial).await;
+            assert!(result.is_err(), "a redial after {fault:?} has ignored {expect:?}");
         }
     }
     let from = Some(Addr::new(server.addr().scheme(), "nowhere").expect("an address"));

@@ -11,6 +11,8 @@ macro_rules! defects {
             RefusalHidden,
             /// A conn proves a node id, and is not secure. It fails the same check as `ExpectationIgnored`.
             ProofWithoutEncryption,
+            /// `redial` keeps only the address of its target. It fails that check, too.
+            RedialIgnoresExpectation,
         }
 
         /// Each defect with the name of the check that must detect it.
@@ -77,6 +79,8 @@ defects! {
     BatchReversed recv_and_recv_batch_agree;
     /// `recv` appends all available messages.
     RecvUnbounded recv_is_bounded;
+    /// `redial` after a stall returns a conn that is not connected to the listener.
+    RedialIsDead redials_work_beside_other_conns;
     /// A message stays in a buffer until the next one is sent.
     NotFlushed send_flushes;
     /// `accept` waits for the first message of each conn.

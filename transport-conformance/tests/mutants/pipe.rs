@@ -13,7 +13,7 @@ use std::{
 
 use rumormill_transport_api::{
     Addr, AddrUse, Caps, Conn, Error, FrameReader, FrameWriter, Framing, Info, Listener, NodeId,
-    OptionSpec, PeerIdentity, Result, Target, Transport,
+    OptionSpec, PathFault, PeerIdentity, Result, Target, Transport,
 };
 use tokio::{
     io::{DuplexStream, Join, duplex, join},
@@ -181,6 +181,22 @@ impl Transport for Pipe {
         conn.info.proof = target.addr.name().map(|name| PeerIdentity::Name(proven(name).into()));
         if self.has(Defect::ProofWithoutEncryption) {
             conn.info.proof = Some(PeerIdentity::Node(NodeId([1; 32])));
+        }
+        Ok(conn)
+    }
+
+    async fn redial(
+        &self,
+        target: &Target,
+        fault: PathFault,
+    ) -> Result<Conn<PipeReader, PipeWriter>> {
+        if self.has(Defect::RedialIgnoresExpectation) {
+            return self.dial(&Target::new(target.addr.clone())).await;
+        }
+        let conn = self.dial(target).await?;
+        if self.has(Defect::RedialIsDead) && fault == PathFault::Stalled {
+            let Info { local, remote, .. } = conn.info;
+            return Ok(self.conn(self.streams().0, local, remote, Shared::default()));
         }
         Ok(conn)
     }
