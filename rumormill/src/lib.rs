@@ -10,6 +10,10 @@
 //! | [a node](#nodes) | membership by gossip, calls, views and topics | [`Node`] |
 //! | [a broker](#the-broker), which is optional | topics and queues for clients that are no members | [`broker`] |
 //!
+//! [`Pool`] lends raw connections of any transport, for requests to servers that need not be nodes.
+//!
+//! The tutorial, `docs/guide/tutorial.md` in the repository, builds a service step by step.
+//!
 //! # Nodes
 //!
 //! A [`Node`] is a member of a cluster. This program starts two, and one calls the other:
@@ -177,8 +181,9 @@
 //!
 //! # Transports
 //!
-//! The scheme of an address selects a transport at run time, and a node may listen on several. Nodes encrypt their
-//! messages over all of them. The last column matters to brokers, and to programs that use a transport directly.
+//! The scheme of an address selects a transport at run time, and a node may listen on several. By default, the
+//! messages of nodes are encrypted over all of them. The last column matters to brokers, and to programs that use a
+//! transport directly.
 //!
 //! | scheme and feature | carries messages over | encrypts by itself |
 //! |---|---|---|
@@ -225,6 +230,8 @@
 #![cfg_attr(not(feature = "node"), doc = "[`protocol`]: #features")]
 #![cfg_attr(not(feature = "node"), doc = "[`state`]: #features")]
 #![cfg_attr(not(feature = "endpoint"), doc = "[`endpoint`]: #features")]
+#![cfg_attr(not(feature = "endpoint"), doc = "[`Pool`]: #features")]
+#![cfg_attr(feature = "endpoint", doc = "[`Pool`]: endpoint::Pool")]
 #![cfg_attr(not(feature = "broker"), doc = "[`broker`]: #features")]
 #![cfg_attr(not(all(feature = "broker", feature = "node")), doc = "[`broker_server`]: #features")]
 #![cfg_attr(docsrs, feature(doc_cfg))]

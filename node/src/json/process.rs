@@ -19,7 +19,7 @@ pub struct Process {
     pub pid: u32,
     /// For how long it has run.
     pub uptime_seconds: Option<f64>,
-    /// The processor time that it has used.
+    /// The CPU time that it has used.
     pub cpu_seconds: Option<f64>,
     /// Its resident memory.
     pub resident_memory_bytes: Option<u64>,

@@ -54,7 +54,7 @@ pub(crate) struct Process {
 }
 
 pub(crate) const PROCESS: &[Family<Process>] = families! { |process|
-    /// Processor time that the process has used, in the system included.
+    /// User and system CPU time that the process has used.
     Counter "process_cpu_seconds_total" => process.cpu.map(|time| time.as_secs_f64());
     /// Open file descriptors.
     Gauge "process_open_fds" => process.open_descriptors;
