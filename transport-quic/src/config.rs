@@ -7,10 +7,12 @@ use quinn::{
     crypto::rustls::{NoInitialCipherSuite, QuicClientConfig, QuicServerConfig},
 };
 use rumormill_identity::tls::Tls;
+use rumormill_quic_socket::{CongestionControl, transport_config};
 use rumormill_transport_api::{Error, Result};
 
 use crate::{
-    Settings, full_mtu_hosts::MtuSearch, initial_conns::patient_id, stateless_reset::ResetSecret,
+    Settings, full_mtu_hosts::MtuSearch, initial_conns::patient_id, settings::ExtraSettings,
+    stateless_reset::ResetSecret,
 };
 
 /// The protocol that both sides must negotiate (ALPN, RFC 7301).
@@ -29,14 +31,18 @@ struct ClientConfigPair {
 }
 
 impl ClientConfigs {
-    pub(crate) fn new(tls: &Tls, settings: &Settings) -> Result<Self> {
+    pub(crate) fn new(
+        tls: &Tls,
+        settings: &Settings,
+        congestion: CongestionControl,
+    ) -> Result<Self> {
         let usual = rustls::ClientConfig::clone(tls.client());
         // Both have the same sessions.
         let mut early = usual.clone();
         early.enable_early_data = true;
         Ok(Self {
-            usual: ClientConfigPair::new(usual, settings)?,
-            early: ClientConfigPair::new(early, settings)?,
+            usual: ClientConfigPair::new(usual, settings, congestion)?,
+            early: ClientConfigPair::new(early, settings, congestion)?,
         })
     }
 
@@ -50,12 +56,16 @@ impl ClientConfigs {
 }
 
 impl ClientConfigPair {
-    fn new(tls: rustls::ClientConfig, settings: &Settings) -> Result<Self> {
+    fn new(
+        tls: rustls::ClientConfig,
+        settings: &Settings,
+        congestion: CongestionControl,
+    ) -> Result<Self> {
         let crypto = Arc::new(QuicClientConfig::try_from(tls).map_err(no_suite)?);
         let config = |search| {
             let mut config = ClientConfig::new(crypto.clone());
             config
-                .transport_config(Arc::new(transport(settings, 0, search)))
+                .transport_config(Arc::new(transport(settings, congestion, 0, search)))
                 .initial_dst_cid_provider(Arc::new(patient_id));
             config
         };
@@ -73,36 +83,47 @@ impl ClientConfigPair {
     }
 }
 
-/// Returns the configuration of a listener, which accepts `early_bytes` of requests before the handshakes
-/// are done.
-pub(crate) fn server(tls: &Tls, settings: &Settings, early_bytes: usize) -> Result<ServerConfig> {
-    let mut server = rustls::ServerConfig::clone(tls.server());
-    if !settings.resumption {
-        server.send_tls13_tickets = 0;
-    }
-    if early_bytes > 0 {
-        // QUIC allows no other value (RFC 9001, section 4.6.1). Its own flow control is the limit.
-        server.max_early_data_size = u32::MAX;
-    }
-    let crypto = QuicServerConfig::try_from(server).map_err(no_suite)?;
-    let mut config = ServerConfig::with_crypto(Arc::new(crypto));
-    config
-        .max_incoming(MAX_INCOMING)
-        .incoming_buffer_size(INCOMING_BYTES)
-        .incoming_buffer_size_total(INCOMING_BYTES_TOTAL);
-    Ok(config)
+/// The configurations of a listener, and of the connections that it accepts.
+pub(crate) struct ServerConfigs {
+    listening: ServerConfig,
+    congestion: CongestionControl,
 }
 
-/// Returns the configuration of an accepted connection, whose peer may open `conns` conns at first.
-pub(crate) fn accepted(
-    listener: &ServerConfig,
-    settings: &Settings,
-    conns: u32,
-    search: MtuSearch,
-) -> Arc<ServerConfig> {
-    let mut config = listener.clone();
-    config.transport_config(Arc::new(transport(settings, conns, search)));
-    Arc::new(config)
+impl ServerConfigs {
+    pub(crate) fn new(tls: &Tls, settings: &Settings, extra: ExtraSettings) -> Result<Self> {
+        let mut server = rustls::ServerConfig::clone(tls.server());
+        if !settings.resumption {
+            server.send_tls13_tickets = 0;
+        }
+        if extra.early_bytes > 0 {
+            // QUIC allows no other value (RFC 9001, section 4.6.1). Its own flow control is the limit.
+            server.max_early_data_size = u32::MAX;
+        }
+        let crypto = QuicServerConfig::try_from(server).map_err(no_suite)?;
+        let mut config = ServerConfig::with_crypto(Arc::new(crypto));
+        config
+            .max_incoming(MAX_INCOMING)
+            .incoming_buffer_size(INCOMING_BYTES)
+            .incoming_buffer_size_total(INCOMING_BYTES_TOTAL);
+        Ok(Self { listening: config, congestion: extra.congestion })
+    }
+
+    /// Returns the configuration of the listener's socket.
+    pub(crate) fn listening(&self) -> ServerConfig {
+        self.listening.clone()
+    }
+
+    /// Returns the configuration of an accepted connection, whose peer may open `conns` conns at first.
+    pub(crate) fn accepted(
+        &self,
+        settings: &Settings,
+        conns: u32,
+        search: MtuSearch,
+    ) -> Arc<ServerConfig> {
+        let mut config = self.listening();
+        config.transport_config(Arc::new(transport(settings, self.congestion, conns, search)));
+        Arc::new(config)
+    }
 }
 
 /// Returns the configuration of the socket at `local`.
@@ -126,8 +147,13 @@ pub(crate) fn endpoint(
     Ok(config)
 }
 
-fn transport(settings: &Settings, conns: u32, search: MtuSearch) -> TransportConfig {
-    let mut config = TransportConfig::default();
+fn transport(
+    settings: &Settings,
+    congestion: CongestionControl,
+    conns: u32,
+    search: MtuSearch,
+) -> TransportConfig {
+    let mut config = transport_config(congestion);
     config
         .max_concurrent_bidi_streams(conns.into())
         .max_concurrent_uni_streams(0u32.into())
@@ -170,3 +196,43 @@ const INCOMING_BYTES_TOTAL: u64 = 4 << 20;
 const ETHERNET: u16 = 1472;
 /// The smallest UDP payload that every QUIC path supports.
 const MIN_MTU: u16 = 1200;
+
+#[cfg(test)]
+mod tests {
+    use quinn::{Endpoint, congestion::Bbr};
+    use rumormill_identity::{SecretKey, tls::Sessions};
+    use rumormill_testkit::soon;
+    use rumormill_transport_api::{Context, Options, Target};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn both_sides_use_bbr_only_with_the_option() {
+        assert_eq!(soon(use_bbr(Options::default())).await, [false, false]);
+        let options = [("congestion", "bbr")].into_iter().collect();
+        assert_eq!(soon(use_bbr(options)).await, [true, true]);
+    }
+
+    /// Returns whether a dialled and an accepted connection use BBR.
+    async fn use_bbr(options: Options) -> [bool; 2] {
+        let settings = Settings::default().with(&options).unwrap();
+        let extra = ExtraSettings::default().with(&options).unwrap();
+        let credentials = Some(Arc::new(SecretKey::generate().credentials()));
+        let context = Context { credentials, ..Context::default() };
+        let tls = Tls::new(&context, PROTOCOL, Sessions::Never).unwrap();
+        let servers = ServerConfigs::new(&tls, &settings, extra).unwrap();
+        let clients = ClientConfigs::new(&tls, &settings, extra.congestion).unwrap();
+
+        let endpoint =
+            Endpoint::server(servers.listening(), "127.0.0.1:0".parse().unwrap()).unwrap();
+        let to = endpoint.local_addr().unwrap();
+        let target = Target::new(format!("quic://{to}").parse().unwrap());
+        let name = tls.server_name(&target, "", to).unwrap();
+        let dialling =
+            endpoint.connect_with(clients.usual(MtuSearch::Bisection), to, &name).unwrap();
+        let config = servers.accepted(&settings, 1, MtuSearch::Bisection);
+        let accepting = endpoint.accept().await.unwrap().accept_with(config).unwrap();
+        [dialling.await, accepting.await]
+            .map(|connection| connection.unwrap().congestion_state().into_any().is::<Bbr>())
+    }
+}

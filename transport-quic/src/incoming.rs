@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
-use quinn::{Connection, ConnectionError, Endpoint, Incoming, ServerConfig};
+use quinn::{Connection, ConnectionError, Endpoint, Incoming};
 use rumormill_identity::tls::Tls;
 use rumormill_transport_api::{
     Counters, PeerIdentity, Result,
@@ -20,7 +20,7 @@ use crate::{
         AddressValidation, Admission, AdmissionLimits, ConnectionPermit, Decision, HandshakeId,
         Source,
     },
-    config,
+    config::ServerConfigs,
     connection_driver::ConnectionDriver,
     early_conn::{EarlyAcceptor, EarlyCounters, FirstConn},
     failure::{FULL, UNPROVEN},
@@ -37,7 +37,7 @@ pub(crate) struct IncomingHandshakes {
     local: SocketAddr,
     settings: Settings,
     early: EarlyLimit,
-    server: ServerConfig,
+    server: ServerConfigs,
     full_mtu_hosts: Arc<FullMtuHosts>,
     tls: Tls,
     counters: Arc<Counters>,
@@ -67,7 +67,7 @@ impl IncomingHandshakes {
         socket: &Socket,
         settings: Settings,
         early: EarlyLimit,
-        server: ServerConfig,
+        server: ServerConfigs,
         tls: Tls,
         counters: Arc<Counters>,
         inbox: mpsc::Sender<QuicConn>,
@@ -140,7 +140,7 @@ impl IncomingHandshakes {
     fn start_handshake(&mut self, id: HandshakeId, incoming: Incoming) {
         let search = self.full_mtu_hosts.search(incoming.remote_address().ip());
         let conns = initial_conns(incoming.orig_dst_cid(), &self.settings);
-        let config = config::accepted(&self.server, &self.first_settings(), conns, search);
+        let config = self.server.accepted(&self.first_settings(), conns, search);
         match incoming.accept_with(config) {
             Ok(connecting) => {
                 let handshake_timeout = self.settings.handshake;

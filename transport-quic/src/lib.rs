@@ -157,7 +157,7 @@ use rumormill_transport_api::{
 };
 
 use crate::{
-    config::ClientConfigs, full_mtu_hosts::FullMtuHosts, sockets::Sockets,
+    config::ClientConfigs, full_mtu_hosts::FullMtuHosts, settings::ExtraSettings, sockets::Sockets,
     stateless_reset::ResetSecret,
 };
 
@@ -176,8 +176,8 @@ pub const FACTORY: Factory = Factory {
     options: Settings::OPTIONS,
     build: |context| {
         let settings = Settings::default().with(&context.options)?;
-        let early_bytes = settings::early_bytes(&context.options)?.unwrap_or_default();
-        Ok(AnyTransport::new(Quic::build(settings, early_bytes, context)?))
+        let extra = ExtraSettings::default().with(&context.options)?;
+        Ok(AnyTransport::new(Quic::build(settings, extra, context)?))
     },
 };
 
@@ -217,8 +217,7 @@ pub struct Quic {
 
 struct Inner {
     settings: Settings,
-    /// The option `early` of listeners that set none.
-    early_bytes: usize,
+    extra: ExtraSettings,
     counters: Arc<Counters>,
     early_counters: Arc<EarlyCounters>,
     tls: Tls,
@@ -238,7 +237,7 @@ impl Quic {
     /// [`Error::Option`](rumormill_transport_api::Error::Option) for credentials that TLS cannot
     /// use.
     pub fn new(settings: Settings, context: &Context) -> Result<Self> {
-        Self::build(settings, 0, context)
+        Self::build(settings, ExtraSettings::default(), context)
     }
 
     /// The counters of early requests at all listeners of this transport.
@@ -246,14 +245,14 @@ impl Quic {
         &self.inner.early_counters
     }
 
-    fn build(settings: Settings, early_bytes: usize, context: &Context) -> Result<Self> {
+    fn build(settings: Settings, extra: ExtraSettings, context: &Context) -> Result<Self> {
         let settings = settings.in_range();
         let sessions = if settings.resumption { Sessions::Resumed } else { Sessions::Never };
         let tls = Tls::new(context, config::PROTOCOL, sessions)?;
-        let clients = ClientConfigs::new(&tls, &settings)?;
+        let clients = ClientConfigs::new(&tls, &settings, extra.congestion)?;
         let inner = Inner {
             settings,
-            early_bytes,
+            extra,
             counters: context.counters.clone(),
             early_counters: Arc::default(),
             tls,
@@ -307,7 +306,7 @@ impl Transport for Quic {
             self.inner.settings.with_dialled(addr.options())?;
         } else {
             self.inner.settings.with(addr.options())?;
-            settings::early_bytes(addr.options())?;
+            self.inner.extra.with(addr.options())?;
         }
         SYNTAX.parse_for_stream(addr, purpose).map(drop)
     }

@@ -13,9 +13,9 @@ use rumormill_transport_api::{Addr, AddrUse, Error, HostPort, Listener, Result, 
 use tokio::{sync::mpsc, task::AbortHandle};
 
 use crate::{
-    Inner, QuicConn, QuicReader, QuicWriter, Settings, config,
+    Inner, QuicConn, QuicReader, QuicWriter, Settings,
+    config::ServerConfigs,
     incoming::{EarlyLimit, IncomingHandshakes},
-    settings,
     socket::{Socket, addr},
 };
 
@@ -32,14 +32,14 @@ impl QuicListener {
     pub(crate) async fn bind(
         at: &Addr,
         settings: Settings,
-        Inner { settings: dials, tls, resets, counters, early_bytes, early_counters, .. }: &Inner,
+        Inner { settings: dials, tls, resets, counters, extra, early_counters, .. }: &Inner,
     ) -> Result<Self> {
-        let early_bytes = settings::early_bytes(at.options())?.unwrap_or(*early_bytes);
-        let server = config::server(tls, &settings, early_bytes)?;
+        let extra = extra.with(at.options())?;
+        let server = ServerConfigs::new(tls, &settings, extra)?;
         let mut result = Err(io::ErrorKind::NotFound.into());
         let locals = HostPort::parse_for_stream(at, AddrUse::Listen)?.resolve().await;
         for local in locals.map_err(|source| Error::io(format!("resolving {at}"), source))? {
-            result = Socket::open(local, &settings, dials.mtu, resets, Some(server.clone()))
+            result = Socket::open(local, &settings, dials.mtu, resets, Some(server.listening()))
                 .map_err(|source| bind_error(local, source));
             if result.is_ok() {
                 break;
@@ -47,7 +47,7 @@ impl QuicListener {
         }
         let socket = Arc::new(result.map_err(|source| failure(at, source))?);
         let (sender, inbox) = mpsc::channel(settings.backlog);
-        let early = EarlyLimit { bytes: early_bytes, counters: early_counters.clone() };
+        let early = EarlyLimit { bytes: extra.early_bytes, counters: early_counters.clone() };
         let incoming = IncomingHandshakes::new(
             &socket,
             settings,

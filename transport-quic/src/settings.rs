@@ -2,6 +2,7 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
+use rumormill_quic_socket::{CONGESTION, CongestionControl, congestion_control};
 use rumormill_transport_api::{
     Caps, Error, Framing, OptionSpec, Options, Result,
     option_table::{Number, Size, Time, TimeOrNever},
@@ -13,6 +14,9 @@ use rumormill_transport_api::{
 /// only those that concern one conn, `buffer` and `max_message`, since its connection may have
 /// other conns. A value out of range is refused in an option. In a field it counts as the nearest
 /// value in range.
+///
+/// The options `congestion` and `early` have no field. Set them in the configuration, or in the
+/// address of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Conns at a listener that may wait to be accepted, 1 to 65,536. Further ones wait in their
@@ -76,7 +80,7 @@ rumormill_transport_api::option_table! {
 
     pub(crate) const OPTIONS = [
         backlog = "128", Number(1..=65_536), "conns that may wait to be accepted, 1 to 65536";
-        ..[Framing::BUFFER];
+        ..[Framing::BUFFER, CONGESTION];
         conn_window = "3584KiB", Size(16 << 10..=1 << 30),
             "bytes that a conn brings ahead of its reader";
         connections = "4096", Number(1..=1 << 20),
@@ -153,13 +157,25 @@ impl Settings {
 /// The capabilities of a conn with the default settings.
 pub(crate) const CAPS: Caps = Caps { secure: true, tells_cuts: true, ..Caps::STREAM };
 
-/// Returns the option `early`: the bytes of requests that a listener accepts before the handshakes of
-/// their dialers are done.
-///
-/// # Errors
-/// [`Error::Option`] if it is malformed or out of range.
-pub(crate) fn early_bytes(options: &Options) -> Result<Option<usize>> {
-    options.size(EARLY.name, EARLY_BYTES)
+/// The options that have no field in [`Settings`], since a new field would break programs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ExtraSettings {
+    pub(crate) congestion: CongestionControl,
+    /// The bytes of requests that a listener accepts before the handshakes of their dialers are done.
+    pub(crate) early_bytes: usize,
+}
+
+impl ExtraSettings {
+    /// Returns these settings, overridden by `options`.
+    ///
+    /// # Errors
+    /// [`Error::Option`] for a value that is malformed or out of range.
+    pub(crate) fn with(self, options: &Options) -> Result<Self> {
+        Ok(Self {
+            congestion: congestion_control(options)?.unwrap_or(self.congestion),
+            early_bytes: options.size(EARLY.name, EARLY_BYTES)?.unwrap_or(self.early_bytes),
+        })
+    }
 }
 
 /// The bytes that a dialer may send before its handshake is done: about as many as QUIC sends at once.

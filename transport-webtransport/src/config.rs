@@ -6,6 +6,7 @@ use quinn::{
     ClientConfig, IdleTimeout, ServerConfig, TransportConfig,
     crypto::rustls::{NoInitialCipherSuite, QuicClientConfig, QuicServerConfig},
 };
+use rumormill_quic_socket::transport_config;
 use rumormill_transport_api::{Error, Result};
 
 use crate::Settings;
@@ -32,7 +33,7 @@ pub(crate) fn server(tls: Arc<rustls::ServerConfig>, settings: &Settings) -> Res
 }
 
 fn transport(settings: &Settings, streams: u32) -> TransportConfig {
-    let mut config = TransportConfig::default();
+    let mut config = transport_config(settings.congestion);
     config
         .max_concurrent_bidi_streams(streams.into())
         .max_concurrent_uni_streams(MAX_CONTROL_STREAMS.into())
@@ -75,3 +76,42 @@ const MAX_INCOMING: usize = 4096;
 const INCOMING_BYTES: u64 = 16 << 10;
 /// The same for all dialers together.
 const INCOMING_BYTES_TOTAL: u64 = 4 << 20;
+
+#[cfg(test)]
+mod tests {
+    use quinn::{Endpoint, congestion::Bbr};
+    use rumormill_identity::{
+        SecretKey,
+        tls::{Sessions, Tls},
+    };
+    use rumormill_testkit::soon;
+    use rumormill_transport_api::{Context, Options, Target};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn both_sides_use_bbr_only_with_the_option() {
+        assert_eq!(soon(use_bbr(Options::default())).await, [false, false]);
+        let options = [("congestion", "bbr")].into_iter().collect();
+        assert_eq!(soon(use_bbr(options)).await, [true, true]);
+    }
+
+    /// Returns whether an accepted and a dialled connection use BBR.
+    async fn use_bbr(options: Options) -> [bool; 2] {
+        let settings = Settings::default().with(&options).unwrap();
+        let credentials = Some(Arc::new(SecretKey::generate().credentials()));
+        let context = Context { credentials, ..Context::default() };
+        let tls = Tls::new(&context, HTTP3, Sessions::Never).unwrap();
+        let server = server(tls.server().clone(), &settings).unwrap();
+        let client = client(rustls::ClientConfig::clone(tls.client()), &settings).unwrap();
+
+        let endpoint = Endpoint::server(server, "127.0.0.1:0".parse().unwrap()).unwrap();
+        let to = endpoint.local_addr().unwrap();
+        let target = Target::new(format!("wt://{to}").parse().unwrap());
+        let name = tls.server_name(&target, "", to).unwrap();
+        let dialling = endpoint.connect_with(client, to, &name).unwrap();
+        let accepting = endpoint.accept().await.unwrap();
+        [accepting.await, dialling.await]
+            .map(|connection| connection.unwrap().congestion_state().into_any().is::<Bbr>())
+    }
+}

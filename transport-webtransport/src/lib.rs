@@ -70,6 +70,7 @@ mod verifier;
 pub use cert_hashes::CertHashes;
 pub use conn::{WtReader, WtWriter};
 pub use listen::WtListener;
+pub use rumormill_quic_socket::CongestionControl;
 pub use rumormill_web_listener::{Origins, UrlPath, WebFiles};
 pub use settings::Settings;
 

@@ -2,6 +2,7 @@
 
 use std::{num::NonZeroUsize, ops::RangeInclusive, path::PathBuf, time::Duration};
 
+use rumormill_quic_socket::{CONGESTION, CongestionControl, congestion_control};
 use rumormill_transport_api::{
     Addr, Caps, End, Framing, OptionSpec, Options, Result,
     option_table::{Time, capacity, optional_path, parsed},
@@ -23,6 +24,8 @@ pub struct Settings {
     /// [`Listener::addr`](rumormill_transport_api::Listener::addr) has them. Without them and without
     /// [`ca`](Self::ca), any certificate is accepted.
     pub cert_hash: Option<CertHashes>,
+    /// The congestion control for what this side sends.
+    pub congestion: CongestionControl,
     /// Whether messages are datagrams. Otherwise, they are on a stream. Both sides need the same.
     pub datagrams: bool,
     /// The maximum length of a message, and how many bytes are read or gathered at a time. Datagrams
@@ -49,13 +52,14 @@ pub struct Settings {
 }
 
 rumormill_transport_api::option_table! {
-    Settings { framing: Framing::default(), web: None, .. }
+    Settings { congestion: CongestionControl::default(), framing: Framing::default(), web: None, .. }
 
     pub(crate) const OPTIONS = [
         ..[Framing::BUFFER];
         ca = "", optional_path, "file of authorities, or system, to dial a web server by its name";
         ..[OptionSpec::new("cert", "", "file of the certificate that a listener shows")];
         cert_hash = "", cert_hashes, "SHA-256 of the certificates that a listener may show";
+        ..[CONGESTION];
         datagrams = "false", Options::flag, "whether messages are datagrams, on both sides";
         handshake = "5s", Time(HANDSHAKE), "how long a handshake may take, 100ms to 1m";
         handshakes = "1024", capacity, "handshakes that may be pending, 1 to 65535";
@@ -80,6 +84,7 @@ impl Settings {
         }
         options.check(Self::OPTIONS)?;
         Ok(Self {
+            congestion: congestion_control(options)?.unwrap_or(self.congestion),
             framing: self.framing.with(options)?,
             web: WebFiles::overridden(self.web.as_ref(), options)?,
             ..self.clone().with_rows(options)?
@@ -137,6 +142,7 @@ mod tests {
             ("ca", "a.pem"),
             ("cert", "b.pem"),
             ("cert_hash", &hash),
+            ("congestion", "bbr"),
             ("datagrams", "true"),
             ("handshake", "250ms"),
             ("handshakes", "7"),
@@ -149,6 +155,7 @@ mod tests {
         let expected = Settings {
             ca: Some("a.pem".into()),
             cert_hash: Some(hash.parse().unwrap()),
+            congestion: CongestionControl::Bbr,
             datagrams: true,
             framing: Framing { max_message: 1024, ..Framing::default() },
             handshake: Duration::from_millis(250),
@@ -175,6 +182,7 @@ mod tests {
         for (key, value, hint) in [
             ("cert", "a.pem", "option 'key' is missing"),
             ("cert_hash", "sha256", "64 hexadecimal digits"),
+            ("congestion", "reno", "write cubic or bbr"),
             ("handshake", "2h", "write a duration from 100ms to 1m"),
             ("idle", "0s", "1s to 1h"),
             ("origins", "a.example", "write https://a.example"),

@@ -1,7 +1,10 @@
 //! What the transports over QUIC share.
 //!
 //! - [`bind`] opens a UDP socket, and [`DialSockets`] chooses one for each dial.
+//! - [`transport_config`] sets the loss detection and the [`CongestionControl`] of a connection.
 
+mod congestion;
 mod sockets;
 
+pub use congestion::{CONGESTION, CongestionControl, congestion_control, transport_config};
 pub use sockets::{DialSockets, KernelBuffers, bind};
