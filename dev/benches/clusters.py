@@ -149,6 +149,10 @@ class Cluster:
     async def start_slowly(self) -> None:
         """A start that is not measured, and so spares the processors and helps serf."""
         await self.start_all(SLOW_START_INTERVAL)
+        await self.complete_start()
+
+    async def complete_start(self) -> None:
+        """Waits until the running nodes know each other, and repairs the joins that serf has missed."""
         with suppress(TimeoutError):
             await self.wait(self.is_complete, REJOIN_TIME)
         for index, node in self.nodes.items():

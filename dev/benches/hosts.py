@@ -156,7 +156,7 @@ class Run:
             if not has_started(system):
                 await cluster.attempt(cluster.measure_changes)
             elif isinstance(cluster, mass_changes.Fleet):
-                # The README quotes this time, and it varies between runs.
+                # This time varies between runs.
                 await cluster.attempt(cluster.measure_lost_zone)
             cluster.stop()
             for node in cluster.nodes.values():
@@ -204,42 +204,16 @@ class Run:
         seconds, after = time.monotonic() - began, [counters(cluster) for cluster in clusters]
         for cluster, first, last in zip(clusters, before, after, strict=True):
             rates = [(end - start) / seconds for start, end in zip(first, last, strict=True)]
-            totals = [*rates, *await asyncio.to_thread(levels, cluster)]
+            _, proportional, descriptors = await asyncio.to_thread(levels, cluster)
+            totals = [*rates, proportional, descriptors]
             self.results.rest[cluster.system, len(cluster.hosts)] = [total / len(cluster.hosts) for total in totals]
         for cluster in clusters:
             cluster.stop()
 
     async def kill(self, cluster: Cluster, is_silent: bool) -> None:
-        key = (cluster.system, len(cluster.hosts))
-        seconds = (self.results.silent if is_silent else self.results.kill).setdefault(key, [])
-
-        async def kill_one() -> None:
-            # The pause covers a probe interval, and lets the gossip about the last join end.
-            await asyncio.sleep(random.random() + (0.5 if is_silent else 1.5))
-            # While the last node has not joined, no victim is known to all. The first host has the seed, and stays.
-            await cluster.wait(lambda _: any(index > 0 for index in cluster.known_to_all()))
-            index = random.choice([index for index in cluster.known_to_all() if index])
-            victim = cluster.nodes.pop(index)
-            cluster.victims.add(victim.name)
-            if is_silent:
-                await self.network.set_fault("cut", cluster.hosts[index], True)
-            killed_at = time.monotonic()
-            victim.process.kill()
-            await cluster.wait(lambda node: victim.name not in node.live)
-            seconds.append(max(node.failed_at[victim.name] for node in cluster.nodes.values()) - killed_at)
-            if is_silent:
-                await self.network.set_fault("cut", cluster.hosts[index], False)
-            victim.process.wait()
-            cluster.start_node(index)
-            # If the gossip of serf misses a member, that learns of the join only after a minute.
-            with suppress(TimeoutError):
-                await cluster.wait(cluster.is_complete, JOIN_TIMEOUT)
-
-        deadline = time.monotonic() + (SERF_KILL_TIME if cluster.system == SERF else math.inf)
-        while len(seconds) < self.arguments.kills and time.monotonic() < deadline and not cluster.is_broken:
-            await cluster.attempt(kill_one)
-        cluster.stop()
-        progress(f"{'silent' if is_silent else 'killed'} among {cluster}: " + " ".join(f"{it:.2f}" for it in seconds))
+        results = self.results.silent if is_silent else self.results.kill
+        seconds = results.setdefault((cluster.system, len(cluster.hosts)), [])
+        seconds += await kill(cluster, self.arguments.kills, is_silent)
 
     async def half(self, cluster: Cluster, fault: str) -> None:
         async def measure() -> None:
@@ -253,6 +227,40 @@ class Run:
         for follower in followers:
             follower.cancel()
         cluster.stop()
+
+
+async def kill(cluster: Cluster, kills: int, is_silent: bool) -> list[float]:
+    """Kills and replaces one member at a time, and returns the seconds until all others had dropped each."""
+    seconds: list[float] = []
+
+    async def kill_one() -> None:
+        # The pause covers a probe interval, and lets the gossip about the last join end.
+        await asyncio.sleep(random.random() + (0.5 if is_silent else 1.5))
+        # While the last node has not joined, no victim is known to all. The first host has the seed, and stays.
+        await cluster.wait(lambda _: any(index > 0 for index in cluster.known_to_all()))
+        index = random.choice([index for index in cluster.known_to_all() if index])
+        victim = cluster.nodes.pop(index)
+        cluster.victims.add(victim.name)
+        if is_silent:
+            await cluster.network.set_fault("cut", cluster.hosts[index], True)
+        killed_at = time.monotonic()
+        victim.process.kill()
+        await cluster.wait(lambda node: victim.name not in node.live)
+        seconds.append(max(node.failed_at[victim.name] for node in cluster.nodes.values()) - killed_at)
+        if is_silent:
+            await cluster.network.set_fault("cut", cluster.hosts[index], False)
+        victim.process.wait()
+        cluster.start_node(index)
+        # If the gossip of serf misses a member, that learns of the join only after a minute.
+        with suppress(TimeoutError):
+            await cluster.wait(cluster.is_complete, JOIN_TIMEOUT)
+
+    deadline = time.monotonic() + (SERF_KILL_TIME if cluster.system == SERF else math.inf)
+    while len(seconds) < kills and time.monotonic() < deadline and not cluster.is_broken:
+        await cluster.attempt(kill_one)
+    cluster.stop()
+    progress(f"{'silent' if is_silent else 'killed'} among {cluster}: " + " ".join(f"{it:.2f}" for it in seconds))
+    return seconds
 
 
 async def half_working(cluster: Cluster, fault: str) -> list[str]:
@@ -284,7 +292,7 @@ async def half_working(cluster: Cluster, fault: str) -> list[str]:
 
 
 def rest_table(results: Results) -> str:
-    header = ["a node at rest", "nodes", "bytes/s", "CPU, ms/s", "resident MB", "proportional MB", "descriptors"]
+    header = ["a node at rest", "nodes", "bytes/s", "CPU, ms/s", "proportional MB", "descriptors"]
     rows = ([system.name, str(size), *map(two_digits, figures)] for (system, size), figures in results.rest.items())
     return table(header, rows)
 

@@ -19,69 +19,22 @@ from datetime import date
 from functools import cache
 from itertools import dropwhile, groupby
 from pathlib import Path
-from typing import NamedTuple
 
-from report import EXIT_FAULT, two_digits
+from report import EXIT_FAULT
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/reference/performance.md"
 README = ROOT / "README.md"
 SUMMARY_HEAD = "| summary |"
-# The first cells of the tables that the summary is taken from.
-KILL = "`kill -9`, until all have dropped it"
-SPREAD = "a broadcast among 100 nodes"
-MANY = "100 nodes"
-REST = "a node at rest"
-TOPIC_RATE = "all of 32 nodes publish | highest rate, messages a second"
-
-
-class Cell(NamedTuple):
-    """A cell in the first row of a table that begins with `row`."""
-
-    row: str
-    column: str
-
-
-class Headline(NamedTuple):
-    """A row of the README. All its figures are from one table, and so from one experiment."""
-
-    label: str
-    table: str
-    ours: Cell
-    peers: dict[str, Cell]
-
-
-def beside_tarpc(load: str) -> Headline:
-    peers = {"tarpc with TLS": Cell(load, "tarpc with TLS"), "plain tarpc": Cell(load, "tarpc")}
-    return Headline(f"calls/s, {load}", "calls/s over tcp", Cell(load, "rumormill"), peers)
-
-
-def beside_serf(label: str, table: str, row: str, column: str) -> Headline:
-    """`row` has braces in the place of the program."""
-    return Headline(label, table, Cell(row.format("tcp and udp"), column), {"serf": Cell(row.format("serf"), column)})
-
-
-SUMMARY = [
-    beside_serf("seconds for a broadcast among 100 nodes, p99", SPREAD, "at rest | {}", "p99, s"),
-    beside_serf("deliveries missed in a rolling update of 30 of 100 nodes", SPREAD, "in an update | {}", "missing"),
-    beside_serf("seconds until 10 nodes drop a killed process on a live host", KILL, "{} | 10", "mean, s"),
-    beside_serf("seconds until 67 nodes have dropped a lost zone of 33", MANY, "a third is cut off | {}", "seconds"),
-    beside_serf("seconds until 100 starting nodes know each other", MANY, "all start | {}", "seconds"),
-    beside_serf("resident MB of an idle node", REST, "{} | 10", "resident MB"),
-    Headline(
-        "messages/s of 1 KiB, `send_to` of an endpoint",
-        "case",
-        Cell("tcp/own-1KiB | rumormill, endpoint with `send_to`", "per second"),
-        {"plain tokio, batched": Cell("tcp/own-1KiB | tokio, buffered by hand", "per second")},
-    ),
-    *map(beside_tarpc, ["1 caller, 64 B", "4 callers, 1 MB"]),
-    Headline(
-        "messages/s of a topic, 32 publishing processes",
-        "a process for each node",
-        Cell(TOPIC_RATE, "rumormill"),
-        {"plain nats-server": Cell(TOPIC_RATE, "nats-server")},
-    ),
-]
+# The page has each figure once, so it omits the rows that summary.py measures. These are their first cells, by table.
+IN_SUMMARY = {
+    "`kill -9`, until all have dropped it": ["tcp and udp | 10", "serf | 10"],
+    "100 nodes": ["all start", "a third is cut off"],
+    "a broadcast among 100 nodes": ["at rest"],
+    "calls/s over tcp": ["1 caller, 64 B", "4 callers, 1 MB"],
+    "a process for each node": ["all of 32 nodes publish, 200 a second | median latency, ms"],
+    "case": ["tcp/own-1KiB | tokio, buffered by hand", "tcp/own-1KiB | rumormill, endpoint with `send_to`"],
+}
 COMMAND = re.compile(r"`\$ ([^`]+)`(, measured on .*)?")
 HEADING = re.compile(r"^(`\$ (?!machine`).*`, measured on \S+ with version \S+)(?: on (.*))?:$", re.MULTILINE)
 PROCESSOR = re.compile(r"^\| processor \| (.*) \|$", re.MULTILINE)
@@ -111,12 +64,19 @@ def build(name: str) -> Path:
     return target / "release" / name
 
 
-def program(name: str, built: list[Path]) -> list[str | Path]:
-    """Returns the words that start a command of the page. Builds its program unless a folder of `built` has it."""
-    if name in SCRIPTS:
-        return [sys.executable, f"dev/benches/{name}", *program(SCRIPTS[name], built)]
+def executable(name: str, built: list[Path]) -> Path:
+    """Returns the path of a program. Builds it unless a folder of `built` has it."""
     paths = [folder.resolve() / name for folder in built]
-    return [next(filter(Path.is_file, paths), None) or build(name)]
+    return next(filter(Path.is_file, paths), None) or build(name)
+
+
+def program(name: str, built: list[Path]) -> list[str | Path]:
+    """Returns the words that start a command of the page."""
+    if name == "summary.py":
+        return [sys.executable, f"dev/benches/{name}", *(f"--built={folder.resolve()}" for folder in built)]
+    if name in SCRIPTS:
+        return [sys.executable, f"dev/benches/{name}", executable(SCRIPTS[name], built)]
+    return [executable(name, built)]
 
 
 def release() -> str:
@@ -173,19 +133,25 @@ def measure(command: str, built: list[Path], baseline: Path | None) -> list[str]
         text, code = run(command, built, baseline)
     except (OSError, subprocess.CalledProcessError) as error:
         return [f"it has not run: {error}"]
-    tables = [table for table in tables_of(text) if "÷ baseline" not in table]
+    tables = [without_summary_rows(table) for table in tables_of(text) if "÷ baseline" not in table]
     if code not in (0, EXIT_FAULT) or not tables:
         return [f"it has failed with the exit code {code}, and keeps its former tables"]
     PAGE.write_text(replace_output(PAGE.read_text(), command, tables))
     problems = [f"its rounds are too short or too few for {row}" for row in text.splitlines() if "| ~" in row]
     if code == EXIT_FAULT:
-        problems.append("a cluster has timed out, or has dropped a live member")
+        problems.append("a part has failed, or a cluster has timed out or dropped a live member")
     return problems
 
 
 def tables_of(text: str) -> list[str]:
     groups = groupby(text.splitlines(), key=lambda line: line.startswith("|"))
     return ["\n".join(lines) for is_table, lines in groups if is_table]
+
+
+def without_summary_rows(table: str) -> str:
+    title = table.split("|")[1].strip()
+    omitted = tuple(f"| {row} |" for row in IN_SUMMARY.get(title, []))
+    return "\n".join(line for line in table.splitlines() if not line.startswith(omitted))
 
 
 def command_in(paragraph: str) -> str | None:
@@ -218,44 +184,8 @@ def name_processors(page: str, former: str) -> str:
     return HEADING.sub(heading, page)
 
 
-def cells_of(page: str, title: str, row: str) -> dict[str, str]:
-    """Returns the cells of a row by their columns, or none if the page lacks that row."""
-    for head, *lines in map(str.splitlines, tables_of(page)):
-        for line in lines:
-            if head.startswith(f"| {title} |") and line.startswith(f"| {row} |"):
-                return dict(zip(head[2:-2].split(" | "), line[2:-2].split(" | "), strict=True))
-    return {}
-
-
-def figure(page: str, title: str, cell: Cell, peer: str = "") -> str:
-    """Returns the number of a cell with two digits, and in brackets the peer and the runs that have timed out."""
-    cells = cells_of(page, title, cell.row)
-    match = re.fullmatch(r"(over )?([\d. ]+)", cells.get(cell.column, ""))
-    if not match:
-        raise LookupError(f"the table '{title}' has no '{cell.column}' for '{cell.row}'")
-    number = (match[1] or "") + two_digits(float(match[2].replace(" ", ""))).replace(" ", ",")
-    notes = [peer] if peer else []
-    if cells.get("timed out", "0") != "0":
-        notes.append(f"{cells['timed out']} of {cells['runs']} timed out")
-    return f"{number} ({', '.join(notes)})" if notes else number
-
-
-def summary(page: str) -> str:
-    """Returns the table of SUMMARY."""
-    lines = [f"{SUMMARY_HEAD} rumormill | peer |", "|---|--:|---|"]
-    for headline in SUMMARY:
-        ours = figure(page, headline.table, headline.ours)
-        peers = [figure(page, headline.table, cell, peer) for peer, cell in headline.peers.items()]
-        lines.append(f"| {headline.label} | {ours} | {'; '.join(peers)} |")
-    return "\n".join(lines)
-
-
 def write_summary() -> None:
-    try:
-        table = summary(PAGE.read_text())
-    except LookupError as error:
-        print(f"the README keeps its summary, since {error}", flush=True)
-        return
+    table = next(table for table in tables_of(PAGE.read_text()) if table.startswith(SUMMARY_HEAD))
     paragraphs = README.read_text().split("\n\n")
     README.write_text("\n\n".join(table if text.startswith(SUMMARY_HEAD) else text for text in paragraphs))
 

@@ -65,12 +65,16 @@ class Broadcasters(Cluster):
         await self.wait_for_start()
         await self.end_phase("in the start")
 
-    async def measure_changes(self) -> None:
+    async def measure_rest(self) -> None:
         size = len(self.hosts)
         await asyncio.sleep(SETTLE_TIME)
         for index in range(0, size, math.ceil(size / SHARES)):
             await asyncio.gather(self.broadcast(index), asyncio.sleep(1))
         await self.end_phase("at rest")
+
+    async def measure_changes(self) -> None:
+        await self.measure_rest()
+        size = len(self.hosts)
         for wave in range(1, WAVES + 1):
             indexes = range(wave, size, SHARES)
             await asyncio.gather(*map(self.leave, indexes))

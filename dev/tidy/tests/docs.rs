@@ -77,33 +77,8 @@ fn the_figures_of_the_readme_are_those_that_were_measured() {
     let rows: Vec<_> = lines.filter(|line| line.starts_with("| ")).skip(1).collect();
     assert!(!rows.is_empty(), "the README has no table of figures");
     for row in rows {
-        let [_, _, ours, peers, _] = cells(row)[..] else { panic!("{row} needs three cells") };
-        let figures: Vec<_> = peers.split("; ").chain([ours]).map(number).collect();
-        let has_all = |table: &str| {
-            let measured: Vec<_> = table.split('|').filter_map(number).map(two_digits).collect();
-            figures.iter().all(|figure| figure.is_some_and(|figure| measured.contains(&figure)))
-        };
-        let mut tables = page.split("\n\n").filter(|paragraph| paragraph.starts_with('|'));
-        assert!(tables.any(has_all), "no table of performance.md has the figures of {row}");
+        assert!(page.lines().any(|line| line == row), "performance.md lacks the row {row}");
     }
-}
-
-/// Returns the number at the start of a cell. That of a timeout is behind "over".
-fn number(cell: &str) -> Option<f64> {
-    cell.replace([' ', ','], "")
-        .trim_start_matches("over")
-        .split(|c: char| !c.is_ascii_digit() && c != '.')
-        .next()?
-        .parse()
-        .ok()
-}
-
-fn two_digits(number: f64) -> f64 {
-    format!("{number:.1e}").parse().expect("it is a number")
-}
-
-fn cells(row: &str) -> Vec<&str> {
-    row.split('|').map(str::trim).collect()
 }
 
 fn code_of(page: &str) -> String {
