@@ -9,7 +9,7 @@
 
 Each node has a network namespace of its own with a tun device, and this script carries the packets between the two: at
 a rate, with a delay, and behind a queue of 100 ms or one round trip that drops its tail. It needs Linux, iproute2 and
-util-linux, changes nothing outside of its namespaces, and takes three or four minutes.
+util-linux, changes nothing outside of its namespaces, and takes three to ten minutes.
 """
 
 import ctypes
@@ -58,13 +58,23 @@ class Cell:
     # The shares of all packets that are reordered and lost, from the start.
     reordering: float = 0
     loss: float = 0
+    # Those of the kernel's TCP, and of quic and wt.
     congestion_control: str = "cubic"
+    quic_congestion_control: str = "cubic"
 
     def plain(self) -> "Cell":
-        return replace(self, work=f"plain-{self.work}" if self.fault else "plain", schemes="tcp")
+        work = f"plain-{self.work}" if self.fault or self.work.endswith("latency") else "plain"
+        return replace(self, work=work, schemes="tcp", quic_congestion_control="cubic")
+
+    def over(self, *schemes: str) -> list["Cell"]:
+        return [replace(self, schemes=scheme) for scheme in schemes]
+
+    def with_bbr_over(self, *schemes: str) -> list["Cell"]:
+        return replace(self, quic_congestion_control="bbr").over(*schemes)
 
     def __str__(self) -> str:
-        return f"{self.schemes} | {self.mbit} | {self.round_trip_ms}"
+        option = " with BBR" if self.quic_congestion_control == "bbr" else ""
+        return f"{self.schemes}{option} | {self.mbit} | {self.round_trip_ms}"
 
 
 SHARES = [
@@ -110,15 +120,20 @@ LOSSY_PATHS = [
     ),
     ("UDP loses 30 %", Cell("large-requests", "quic+tcp", 100, 1, Fault(loss=0.3, protocol=UDP))),
 ]
+REORDERED = Cell("stream", "tcp", 50, 10, reordering=0.02)
+LOSSY = Cell("stream", "tcp", 50, 40, loss=0.005, congestion_control="bbr")
+SHARED = Cell("rival", "tcp", 50, 20)
+LOSSY_CALLS = Cell("latency", "tcp", 100, 40, loss=0.01)
 STREAMS = [
-    (name, replace(cell, schemes=schemes))
-    for name, cell in [
-        ("a stream, 2 % reordered", Cell("stream", "tcp", 50, 10, reordering=0.02)),
-        ("a stream, 0.5 % lost, TCP uses BBR", Cell("stream", "tcp", 50, 40, loss=0.005, congestion_control="bbr")),
-        ("plain TCP beside a stream", Cell("rival", "tcp", 50, 20)),
+    (name, cell)
+    for name, cells in [
+        ("a stream, 2 % reordered", REORDERED.over("tcp", "quic", "wt")),
+        ("a stream, 0.5 % lost, TCP uses BBR", LOSSY.over("tcp", "quic") + LOSSY.with_bbr_over("quic", "wt")),
+        ("plain TCP beside a stream", SHARED.over("tcp", "quic") + SHARED.with_bbr_over("quic")),
     ]
-    for schemes in ("tcp", "quic")
+    for cell in cells
 ]
+LATENCIES = [("calls of 5 kB, 1 % lost", cell) for cell in LOSSY_CALLS.over("quic") + LOSSY_CALLS.with_bbr_over("quic")]
 
 
 def enter_new_host(address: str, congestion_control: str) -> int:
@@ -166,6 +181,7 @@ def measure(cell: Cell) -> list[float]:
 
         def start(work: str) -> subprocess.Popen[bytes]:
             command = ["timeout", str(TIMEOUT), sys.argv[1], work, cell.schemes, str(cell.mbit * 125_000)]
+            command += [f"transports.{scheme}.congestion={cell.quic_congestion_control}" for scheme in ("quic", "wt")]
             process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, bufsize=0))
             stack.callback(process.terminate)
             assert process.stdout and process.stdout.readline(), f"{work} has not started"
@@ -218,10 +234,19 @@ def print_shares(rows: list[tuple[str, Cell]], figures: dict[Cell, float]) -> No
 
 def print_streams() -> None:
     """Prints the medians of the runs."""
-    cells = dict.fromkeys(each for _, cell in STREAMS for each in (cell, cell.plain()))
+    cells = dict.fromkeys(each for _, cell in STREAMS + LATENCIES for each in (cell, cell.plain()))
     with ProcessPoolExecutor(3, max_tasks_per_child=1) as pool:
         runs = {cell: [pool.submit(measure, cell) for _ in range(RUNS)] for cell in cells}
     print_shares(STREAMS, {cell: statistics.median(run.result()[0] for run in runs[cell]) for cell in cells})
+
+    def columns(cell: Cell) -> str:
+        figures = zip(*(run.result() for run in runs[cell]), strict=True)
+        return " | ".join(two_digits(statistics.median(each)) for each in figures)
+
+    heads = "median, ms | p99, ms"
+    print(f"\n| latency | transports | Mbit/s | round trip, ms | {heads} | plain TCP: {heads} |\n{'|---' * 8}|")
+    for name, cell in LATENCIES:
+        print(f"| {name} | {cell} | {columns(cell)} | {columns(cell.plain())} |")
 
 
 def print_loads() -> None:
@@ -244,7 +269,7 @@ def print_only(words: list[str]) -> None:
     """Prints the raw figures of one run of each row that matches."""
     rows = [
         (name, cell)
-        for name, cell in SHARES + DELAYS + PATHS + LOSSY_PATHS + STREAMS
+        for name, cell in SHARES + DELAYS + PATHS + LOSSY_PATHS + STREAMS + LATENCIES
         if [cell.work, cell.schemes, str(cell.mbit), str(cell.round_trip_ms)][: len(words)] == words
     ]
     if not rows:

@@ -10,7 +10,7 @@ use rumormill_transport_api::{Error, OptionSpec, Options, Result};
 #[non_exhaustive]
 pub enum CongestionControl {
     /// BBR estimates the bandwidth, and so stays fast on a path that loses packets at random. It
-    /// retransmits more on a full link, and quinn calls its implementation experimental.
+    /// can starve other traffic on a full link, and quinn calls its implementation experimental.
     Bbr,
     /// CUBIC (RFC 8312) slows down whenever a packet is lost.
     #[default]

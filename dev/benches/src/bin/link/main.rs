@@ -1,7 +1,8 @@
 //! One end of a link that `links.py` has made, with the defaults for a LAN and tokio's default runtime.
 //!
 //! `link serve SCHEMES BYTES_PER_SECOND` runs until it is killed. `link WORK SCHEMES BYTES_PER_SECOND` loads
-//! that server. It prints an empty line when it begins, and then its figures.
+//! that server. It prints an empty line when it begins, and then its figures. Further arguments are settings
+//! of the node, as `KEY=VALUE`.
 #![expect(clippy::print_stdout, reason = "it prints its results")]
 
 mod steady_calls;
@@ -36,10 +37,16 @@ type Useful = Arc<AtomicUsize>;
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [work, schemes, rate] = &arguments[..] else { return Err("links.py runs this".into()) };
+    let [work, schemes, rate, settings @ ..] = &arguments[..] else {
+        return Err("links.py runs this".into());
+    };
     let step = Duration::from_secs_f64(LEN as f64 / rate.parse::<f64>()?);
     let host = if work == "serve" { SERVER } else { CLIENT };
     let mut builder = Node::builder("links", Admission::Open).preset(Preset::Lan);
+    for setting in settings {
+        let (key, value) = setting.split_once('=').ok_or("a setting is KEY=VALUE")?;
+        builder = builder.set(key, value);
+    }
     let mut has_stream = false;
     for (scheme, port) in schemes.split('+').zip(7946..) {
         builder = builder.listen(format!("{scheme}://{host}:{port}"));
@@ -59,6 +66,10 @@ async fn main() -> Result<()> {
     println!();
     if work.contains("large-") || work.ends_with("two-way") {
         println!("{}", steady_calls::measure(&node, server, work).await?);
+        return Ok(());
+    }
+    if work.ends_with("latency") {
+        println!("{}", steady_calls::latency(&node, server, work).await?);
         return Ok(());
     }
     let figure = match work.as_str() {

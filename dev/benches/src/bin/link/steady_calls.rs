@@ -1,4 +1,4 @@
-//! Makes 100 calls a second while the path breaks: between two nodes, or over one plain TCP connection with a queue.
+//! Makes 100 calls a second over a faulty path: between two nodes, or over one plain TCP connection with a queue.
 
 use std::{io, time::Duration};
 
@@ -24,8 +24,7 @@ pub(crate) async fn serve(node: &Node) -> Result<()> {
 /// A call that has failed counts as infinitely slow.
 pub(crate) async fn measure(node: &Node, server: NodeId, work: &str) -> Result<String> {
     let [len, reply_len] = if work.ends_with("replies") { [SMALL, LARGE] } else { [LARGE, SMALL] };
-    let mut request = [len.to_be_bytes(), reply_len.to_be_bytes()].concat();
-    request.resize(len.into(), 0);
+    let request = request(len, reply_len);
     let mut times = if work.starts_with("plain") {
         call_plain(request, reply_len).await?
     } else if work == "two-way" {
@@ -38,6 +37,24 @@ pub(crate) async fn measure(node: &Node, server: NodeId, work: &str) -> Result<S
     let last = &mut times[CALLS - 200..CALLS];
     last.sort_by(f64::total_cmp);
     Ok(format!("{failed} {slowest} {}", last[100]))
+}
+
+/// Returns the median and the p99 of the calls, in milliseconds.
+pub(crate) async fn latency(node: &Node, server: NodeId, work: &str) -> Result<String> {
+    let request = request(LARGE, SMALL);
+    let mut times = if work.starts_with("plain") {
+        call_plain(request, SMALL).await?
+    } else {
+        call_node(node, server, request).await?
+    };
+    times.sort_by(f64::total_cmp);
+    Ok(format!("{} {}", times[CALLS / 2], times[CALLS * 99 / 100]))
+}
+
+fn request(len: u16, reply_len: u16) -> Vec<u8> {
+    let mut request = [len.to_be_bytes(), reply_len.to_be_bytes()].concat();
+    request.resize(len.into(), 0);
+    request
 }
 
 fn protocol() -> Protocol {
