@@ -160,13 +160,14 @@ async fn an_invalid_configuration_raises_an_alert() {
 #[tokio::test]
 async fn an_unusable_certificate_counts_as_a_failed_reload_until_it_is_replaced() {
     let broker = Broker::start(&format!("{CERTIFICATE}{TOPICS}"));
-    let has_succeeded =
-        async || broker.value("rumormill_config_last_reload_successful").await > 0.0;
-    assert!(has_succeeded().await);
+    let is_applied = "rumormill_config_last_reload_successful";
+    // The gauge has no sample before the first reload.
+    broker.admin.post("/reload", "").await.unwrap();
+    assert!(broker.value(is_applied).await > 0.0);
     fs::write(broker.folder.path().join("cert.pem"), "").unwrap();
-    soon(async { while has_succeeded().await {} }).await;
+    broker.wait_for(is_applied, |value| value < 1.0).await;
     broker.authority.write(broker.folder.path(), "localhost");
-    soon(async { while !has_succeeded().await {} }).await;
+    broker.wait_for(is_applied, |value| value > 0.0).await;
 }
 
 #[tokio::test]
