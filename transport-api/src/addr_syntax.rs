@@ -97,7 +97,8 @@ pub(crate) fn lacks_port(host: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{AddrSyntax::*, *};
+    use super::AddrSyntax::{HostPort, HostPortPath, Url};
+    use crate::AddrUse;
 
     #[test]
     fn the_syntax_decides_whatever_the_scheme_is() {

@@ -103,6 +103,6 @@ const LISTED: &[(&str, usize, &str)] = &[
     ("node/src/config/rule/text.rs", 1, "an example in a message"),
     ("node/src/join/dial.rs", 1, "tries TCP to explain why a join over UDP gets no reply"),
     ("node/src/node/routes.rs", 1, "the admin API reports a relay in place of a transport"),
-    ("rumormill/src/testing/transports.rs", 1, "simulated clusters run on mem"),
+    ("rumormill/src/testing/transports.rs", 2, "simulated clusters run on mem"),
     ("transport-api/src/compat.rs", 3, "what released programs rely on"),
 ];
