@@ -77,8 +77,6 @@ pub(super) struct Supervisor<C> {
     pub(super) notifier: Notifier,
     loader: ConfigLoader<C>,
     watcher: FileWatcher,
-    /// Whether the last reload or renewal has failed.
-    has_reload_failed: bool,
     service_signals: ServiceSignals,
     descriptors: DescriptorCheck,
     polls: Interval,
@@ -139,7 +137,6 @@ pub(super) async fn start<S: Service>(
         notifier,
         loader,
         watcher,
-        has_reload_failed: false,
         service_signals,
         descriptors: DescriptorCheck::default(),
         polls: every(POLL_INTERVAL),
@@ -201,17 +198,17 @@ impl<C: LoadedConfig> Supervisor<C> {
     /// Reports a renewal of the broker's certificate as a reload, so that a refused one raises the alert.
     fn report_renewal(&mut self, service: &impl Service) {
         match service.take_renewal() {
-            // An unusable certificate also fails each reload, so other changes may still be waiting.
-            Some(Ok(())) if self.has_reload_failed => {
-                tracing::debug!("the certificate is renewed, so the failed reload is repeated");
+            Some(Ok(())) => {
+                output::note("renewed: the certificate files of the broker");
+                // An unusable certificate fails each reload, so other changes may still be waiting.
                 self.watcher.mark_due();
             }
-            Some(Ok(())) => output::note("reloaded: the certificate files of the broker"),
             // The broker has logged the reason.
             Some(Err(error)) => {
-                self.has_reload_failed = true;
+                let failed = Err(with_causes(&error));
                 service.reload_failed();
-                self.hooks.record_reload(&Err(with_causes(&error)));
+                self.hooks.record_reload(&failed);
+                self.notifier.reloaded(&failed);
             }
             None => (),
         }
@@ -233,7 +230,6 @@ impl<C: LoadedConfig> Supervisor<C> {
                 Ok(changes) => print_changes(changes),
                 Err(text) => text.lines().for_each(output::error),
             }
-            self.has_reload_failed = reloaded.is_err();
             self.hooks.record_reload(&reloaded);
             self.notifier.reloaded(&reloaded);
             reloaded

@@ -99,9 +99,14 @@ fn a_reload_that_hangs_stops_nothing_else() {
     hung.renew();
     has_started.recv_timeout(TIMEOUT).unwrap();
 
-    let runtime = Builder::new_current_thread().enable_time().build().unwrap();
+    let threads = Arc::new(AtomicUsize::new(0));
+    let counted = threads.clone();
+    let count = move || _ = counted.fetch_add(1, SeqCst);
+    let runtime =
+        Builder::new_current_thread().enable_time().on_thread_start(count).build().unwrap();
     runtime.block_on(async {
-        soon(hung.files.catch_up()).await;
+        let dial = || hung.files.catch_up();
+        soon(async { tokio::join!(dial(), dial(), dial()) }).await;
         tokio::select! {
             biased;
             () = hung.files.catch_up() => (),
@@ -114,7 +119,34 @@ fn a_reload_that_hangs_stops_nothing_else() {
         until(|| other.is_current()).await;
     });
     drop(runtime);
+    assert_eq!(threads.load(SeqCst), 1, "the dials share one blocking task");
     drop(hung);
+}
+
+#[tokio::test]
+async fn a_reload_that_hangs_is_logged_without_a_dial() {
+    // With a single subscriber, tracing disables an event that a thread of another test reaches first.
+    let _second = tracing::Dispatch::new(Warnings::default());
+    let (_release, released) = mpsc::sync_channel::<()>(0);
+    let hung = Fixture::new(move || _ = released.recv());
+    let warnings = Arc::new(Warnings::default());
+    let _log = tracing::subscriber::set_default(warnings.clone());
+    hung.renew();
+    until(|| hung.files.check_expiry().is_some() && warnings.0.load(SeqCst) > 0).await;
+    hung.files.check_expiry();
+    assert_eq!(warnings.0.load(SeqCst), 1);
+}
+
+#[test]
+fn files_that_are_written_again_count_as_a_renewal() {
+    let (reloaded, reloads) = mpsc::sync_channel(8);
+    let fixture = Fixture::new(move || reloaded.send(()).unwrap());
+    fixture.renew();
+    reloads.recv_timeout(TIMEOUT).unwrap();
+    let [cert, copy] = ["cert.pem", "copy.pem"].map(|name| fixture.folder.path().join(name));
+    fs::copy(&cert, &copy).unwrap();
+    fs::rename(copy, cert).unwrap();
+    assert_eq!(reloads.recv_timeout(TIMEOUT), Ok(()));
 }
 
 #[tokio::test(start_paused = true)]

@@ -71,6 +71,12 @@ impl ConnCache {
         Ok(outcome)
     }
 
+    /// Whether a connection for `key` is open, or is being dialled.
+    pub(crate) fn contains(&self, key: &ConnKey) -> bool {
+        let found = self.lock().entries.get(key).and_then(CacheEntry::alive);
+        found.is_some()
+    }
+
     fn lock(&self) -> MutexGuard<'_, CacheState> {
         self.0.lock()
     }

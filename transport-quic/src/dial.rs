@@ -98,13 +98,16 @@ async fn connect(
     context: Arc<DialContext>,
     remote: SocketAddr,
 ) -> Result<(Arc<SharedConnection>, Box<str>)> {
-    context.inner.tls.catch_up().await;
     let target = &context.target;
     let host = context.host_port.certificate_name();
     let server_name = context.inner.tls.server_name(target, &host, remote)?;
     let (socket, lease) = context.socket_for(remote)?;
     let expect = target.expect.clone();
     let key = ConnKey { remote, expect, server_name: server_name.into() };
+    // Only a new connection needs the certificates.
+    if !socket.conn_cache().contains(&key) {
+        context.inner.tls.catch_up().await;
+    }
     let outcome = tokio::select! {
         biased;
         outcome = socket.conn_cache().get(&key, || begin(&context, &socket, lease, &key)) => outcome?,

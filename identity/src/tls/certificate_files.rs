@@ -10,7 +10,7 @@ use std::{
     fmt,
     path::{Path, PathBuf},
     sync::{Arc, mpsc},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use rumormill_transport_api::{Credentials, Error, NodeId, Result, sync::Mutex, with_causes};
@@ -57,9 +57,19 @@ struct State<T> {
     /// The result of the latest change of the files.
     renewal: Option<Result<()>>,
     /// The thread takes this before its next check, and drops it afterwards.
-    next_check: watch::Sender<()>,
-    /// Whether a dial has timed out on the check that is running.
+    next_check: Check,
+    /// When the running check began. `None` between checks, and once it has counted as a failure.
+    checking_since: Option<Instant>,
+    /// Whether the running check is overdue. Dials then do not wait for it.
     is_stalled: bool,
+}
+
+/// The dials that wait for one check of the files. Dropping it wakes them.
+#[derive(Default)]
+struct Check {
+    dials: watch::Sender<()>,
+    /// Ends the blocking task, after the dials were woken.
+    blocking_task: Option<mpsc::SyncSender<()>>,
 }
 
 /// A file that could not be read, with the option that names it.
@@ -95,7 +105,8 @@ impl<T: Clone + Send + 'static> CertificateFiles<T> {
             dates: credentials.and_then(|credentials| validity(&credentials.chain)),
             warning: ExpiryWarning::default(),
             renewal: None,
-            next_check: watch::Sender::default(),
+            next_check: Check::default(),
+            checking_since: None,
             is_stalled: false,
         });
         let shared = Arc::new(Shared { paths, state });
@@ -124,23 +135,14 @@ impl<T: Clone + Send + 'static> CertificateFiles<T> {
         let mut check = self.shared.state.lock().next_check.subscribe();
         // If the channel is full, another dial has woken the thread already.
         wake.try_send(()).unwrap_or_default();
-        // A paused clock would jump to the timeout of the dial at once, but not while a blocking task runs.
-        // This one ends with the future. Tokio's timer is for the case that no blocking thread is free.
-        let (_cancel, cancelled) = mpsc::sync_channel::<()>(0);
-        let timer = timeout(limit, spawn_blocking(move || cancelled.recv_timeout(limit)));
-        tokio::select! {
-            biased;
-            _ = check.changed() => return,
-            _ = timer => (),
-        }
-        let was_stalled = std::mem::replace(&mut self.shared.state.lock().is_stalled, true);
-        if !was_stalled {
-            tracing::warn!(%path, "the file was not read within {limit:?}; check its file system");
+        if timeout(limit, check.changed()).await.is_err() {
+            self.shared.warn_of_stall(limit);
         }
     }
 
-    /// Returns the result of the latest change of the files, once.
+    /// Returns the result of the latest change of the files, once. A check that hangs counts as a failure.
     pub(super) fn take_renewal(&self) -> Option<Result<()>> {
+        self.shared.detect_hang();
         self.shared.state.lock().renewal.take()
     }
 
@@ -155,6 +157,7 @@ impl<T: Clone + Send + 'static> CertificateFiles<T> {
 
 impl<T: Send> Expiring for CertificateFiles<T> {
     fn check_expiry(&self) -> Option<Validity> {
+        self.shared.detect_hang();
         self.shared.check_expiry()
     }
 }
@@ -191,7 +194,38 @@ impl CertificatePaths {
     }
 }
 
+impl Check {
+    fn subscribe(&mut self) -> watch::Receiver<()> {
+        // A paused clock would jump to the timeout of a dial at once, but not while a blocking task runs.
+        self.blocking_task.get_or_insert_with(|| {
+            let (end, ended) = mpsc::sync_channel(0);
+            spawn_blocking(move || ended.recv_timeout(CATCH_UP_TIMEOUT));
+            end
+        });
+        self.dials.subscribe()
+    }
+}
+
 impl<T> Shared<T> {
+    /// The thread cannot report that it hangs, and a listener has no dials that would notice it.
+    fn detect_hang(&self) {
+        let mut state = self.state.lock();
+        if state.checking_since.take_if(|since| since.elapsed() > CHECK_TIMEOUT).is_some() {
+            let problem = format!("was not read within {CHECK_TIMEOUT:?}; check its file system");
+            state.renewal = Some(Err(Error::option("cert", problem)));
+            drop(state);
+            self.warn_of_stall(CHECK_TIMEOUT);
+        }
+    }
+
+    fn warn_of_stall(&self, limit: Duration) {
+        let was_stalled = std::mem::replace(&mut self.state.lock().is_stalled, true);
+        if !was_stalled {
+            let path = self.paths.first().display();
+            tracing::warn!(%path, "the file was not read within {limit:?}; check its file system");
+        }
+    }
+
     fn check_expiry(&self) -> Option<Validity> {
         let dates = self.state.lock().dates?;
         if self.state.lock().warning.take_due(dates, Timestamp::now()) {
@@ -210,3 +244,5 @@ impl From<ReadError> for Error {
 
 /// How long a dial waits for a check of the files. It then uses the snapshot.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+/// A check that takes longer counts as a failed renewal until it ends.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use std::{
         mpsc::{self, RecvTimeoutError},
     },
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use ring::digest::{self, SHA256};
@@ -75,18 +75,25 @@ impl<T: Send + 'static> Reloader<T> {
         Some(wake)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "this thread has no runtime")]
     fn check(&mut self) {
-        let dials = mem::take(&mut self.shared.state.lock().next_check);
+        self.shared.state.lock().checking_since = Some(Instant::now());
+        let check = mem::take(&mut self.shared.state.lock().next_check);
         let versions: Vec<_> = self.shared.paths.all().map(FileVersion::of).collect();
         // A renewal writes several files, so a change is read once it has lasted for two checks. A dial
         // cannot wait that long.
-        let may_read = versions == self.seen || dials.receiver_count() > 0;
+        let may_read = versions == self.seen || check.dials.receiver_count() > 0;
         self.seen = versions;
         if may_read && (self.seen != self.read || self.is_retry_due()) {
             self.reload();
         }
         self.shared.check_expiry();
-        self.shared.state.lock().is_stalled = false;
+        let mut state = self.shared.state.lock();
+        state.is_stalled = false;
+        let has_timed_out = state.checking_since.take().is_none();
+        if has_timed_out && self.retry.is_none() {
+            state.renewal = Some(Ok(()));
+        }
     }
 
     fn is_retry_due(&self) -> bool {
@@ -99,8 +106,9 @@ impl<T: Send + 'static> Reloader<T> {
 
     fn reload(&mut self) {
         let is_retry = self.read == self.seen;
+        let reloaded = self.try_reload();
         self.read.clone_from(&self.seen);
-        let Err((error, retry)) = self.try_reload() else { return };
+        let Err((error, retry)) = reloaded else { return };
         self.retry = Some(retry);
         // Without earlier files, each dial returns the error instead.
         if !is_retry && self.in_use.is_some() {
@@ -122,8 +130,8 @@ impl<T: Send + 'static> Reloader<T> {
             (error.into(), if is_refused { Retry::OnNextCheck } else { Retry::OnChange })
         })?;
         let contents = Some(hash(&credentials));
-        // After a failure, the return of the earlier files is reported as a renewal.
-        if contents == self.in_use && self.retry.is_none() {
+        // Later, even the same contents count as a renewal: a reload may have failed while they were written.
+        if contents == self.in_use && self.read.is_empty() {
             tracing::debug!(%path, "the files have the certificate that is in use");
             return Ok(());
         }
