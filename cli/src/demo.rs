@@ -201,7 +201,7 @@ fn unusable(registry: &Registry, scheme: &str) -> Option<&'static str> {
     let addr = Addr::new(scheme, "127.0.0.1:1").ok()?;
     let checked = registry.transport(scheme).ok()?.check_addr(&addr, AddrUse::DialReceived);
     matches!(checked, Err(TransportError::Unsupported { .. }))
-        .then_some("a process with one that it has started")
+        .then_some("only processes that its configuration names")
 }
 
 fn nodes(text: &str) -> std::result::Result<usize, String> {

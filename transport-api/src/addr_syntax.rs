@@ -41,6 +41,14 @@ impl AddrSyntax {
     /// [`Error::Address`](crate::Error::Address) if `addr` has another syntax, or
     /// [cannot serve this purpose](HostPort::parse_for). It says what to write instead.
     pub fn parse(self, addr: &Addr, purpose: AddrUse) -> Result<HostPort> {
+        if let Some(option) = addr.options().get("path").filter(|_| self.is_url()) {
+            if self.path(addr) != Some(option) {
+                return Err(addr.malformed("has two paths; remove the option 'path'"));
+            }
+            if !option.starts_with('/') {
+                return Err(addr.malformed("has a path without a leading '/'; add one"));
+            }
+        }
         self.host_port(addr)?.check_use(addr, purpose)
     }
 
@@ -99,6 +107,19 @@ pub(crate) fn lacks_port(host: &str) -> bool {
 mod tests {
     use super::AddrSyntax::{HostPort, HostPortPath, Url};
     use crate::AddrUse;
+
+    #[test]
+    fn a_url_has_one_absolute_path() {
+        for (rest, is_valid) in [("a/b?path=/b", true), ("a/b?path=/c", false), ("a?path=b", false)]
+        {
+            let addr = format!("own://{rest}").parse().unwrap();
+            assert_eq!(
+                Url { default_port: 81 }.parse(&addr, AddrUse::Dial).is_ok(),
+                is_valid,
+                "{addr}"
+            );
+        }
+    }
 
     #[test]
     fn the_syntax_decides_whatever_the_scheme_is() {

@@ -1,7 +1,8 @@
 //! What is assumed where no transport says it, because released programs rely on that.
 //!
-//! Methods such as [`Addr::path`] have no transport to ask, and older plug-ins declare nothing. A new
-//! transport needs no entry here: it has an [`AddrSyntax`].
+//! Methods such as [`Addr::path`] have no transport to ask, and older plug-ins declare nothing. The released
+//! socket code of our own transports calls those methods, too. A new transport needs no entry here: it has an
+//! [`AddrSyntax`].
 
 use crate::{Addr, AddrSyntax, OptionSpec};
 

@@ -34,8 +34,8 @@ pub struct OptionSpec {
 impl OptionSpec {
     /// The option for the probes of an idle connection, which is a [duration](Options::duration).
     ///
-    /// A transport may list it with another default. A node sets it to 20 s, so that firewalls keep its flows,
-    /// unless it is configured or the default probes sooner.
+    /// A transport may change its `default`, but no other field. A node sets it to 20 s, so that firewalls keep
+    /// its flows, unless it is configured or the default probes sooner.
     pub const KEEPALIVE: Self =
         Self::new("keepalive", "30s", "silence after which the kernel probes the peer; 0s: never");
 

@@ -312,7 +312,6 @@ async fn wait_for_other_dial(
     timeout(wait, peer.confirmations[role as usize].lock()).await.ok()
 }
 
-/// The possible reasons why a listener has hung up without sending one.
 const FORGED: HandshakeError = HandshakeError::Rejected(Rejected::Forged);
 /// How long a conn waits for the session key of another one, before it agrees on one itself.
 const MAX_EXCHANGE_WAIT: Duration = Duration::from_millis(100);

@@ -14,7 +14,7 @@ use super::wrapper::build;
 
 #[test]
 fn they_accept_and_refuse_the_same_addresses() {
-    // Those with `y-` get addresses with their new scheme, which no wrapper translates.
+    // Those with `y-` show that the checks ignore the scheme. To dial or listen, they would need a wrapper.
     let mut registry = registry();
     registry.register(Factory { scheme: "y-tcp", ..TCP }).unwrap();
     registry.register(Factory { scheme: "y-ws", ..WS }).unwrap();
