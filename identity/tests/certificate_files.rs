@@ -137,15 +137,16 @@ async fn a_reload_that_hangs_is_logged_without_a_dial() {
     assert_eq!(warnings.0.load(SeqCst), 1);
 }
 
+#[cfg(unix)]
 #[test]
-fn files_that_are_written_again_count_as_a_renewal() {
+fn a_file_that_was_briefly_away_counts_as_a_renewal() {
     let (reloaded, reloads) = mpsc::sync_channel(8);
     let fixture = Fixture::new(move || reloaded.send(()).unwrap());
     fixture.renew();
     reloads.recv_timeout(TIMEOUT).unwrap();
-    let [cert, copy] = ["cert.pem", "copy.pem"].map(|name| fixture.folder.path().join(name));
-    fs::copy(&cert, &copy).unwrap();
-    fs::rename(copy, cert).unwrap();
+    let [cert, away] = ["cert.pem", "away.pem"].map(|name| fixture.folder.path().join(name));
+    fs::rename(&cert, &away).unwrap();
+    fs::rename(away, cert).unwrap();
     assert_eq!(reloads.recv_timeout(TIMEOUT), Ok(()));
 }
 

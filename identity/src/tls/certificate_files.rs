@@ -116,6 +116,7 @@ impl<T: Clone + Send + 'static> CertificateFiles<T> {
 
     /// Returns the configuration in use.
     pub fn get(&self) -> T {
+        self.shared.detect_hang();
         self.shared.state.lock().value.clone()
     }
 
