@@ -139,7 +139,7 @@ def measure(command: str, built: list[Path], baseline: Path | None) -> list[str]
     PAGE.write_text(replace_output(PAGE.read_text(), command, tables))
     problems = [f"its rounds are too short or too few for {row}" for row in text.splitlines() if "| ~" in row]
     if code == EXIT_FAULT:
-        problems.append("a part has failed, or a cluster has timed out or dropped a live member")
+        problems.append("a cluster has timed out, lost a message or dropped a live member")
     return problems
 
 

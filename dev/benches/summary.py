@@ -3,8 +3,8 @@
 It takes about 15 minutes on two idle cores, and needs Linux, iproute2, util-linux, nftables, serf and nats-server. All
 traffic stays in its own network namespaces. It reports each figure on standard error as soon as it has it.
 
-If a part fails, the others still run, and a figure with too few runs is a dash. The exit code is then 3, as it is if
-rumormill has dropped a live member.
+If a part fails, the others still run. The table is then incomplete, and the exit code is 1. It is 3 if the table is
+complete, but a run has shown a fault, such as a lost message or a live member that was dropped.
 """
 
 import argparse
@@ -72,6 +72,7 @@ class Summary:
         self.figures: dict[str, dict[str, list[float]]] = {}
         self.clusters: list[Cluster] = []
         self.problems: list[str] = []
+        self.is_complete = True
 
     async def measure(self, parts: list[str]) -> None:
         for number, part in enumerate(parts, 1):
@@ -81,6 +82,7 @@ class Summary:
             except (LookupError, OSError, ValueError, subprocess.SubprocessError):
                 traceback.print_exc()
                 self.problems.append(f"the part {part} has failed")
+                self.is_complete = False
             self.stop_clusters()
 
     async def broadcast(self) -> None:
@@ -89,6 +91,8 @@ class Summary:
             cluster = Broadcasters(self.network, system, size)
             await self.start(cluster)
             await cluster.measure_rest()
+            if cluster.phases["at rest"].missing:
+                self.problems.append(f"{system.name} has lost broadcasts")
             self.add(f"seconds for a broadcast among {size} nodes, p99", system.name, cluster.phases["at rest"].p99)
             self.stop_clusters()
 
@@ -141,7 +145,7 @@ class Summary:
 
     async def topic(self) -> None:
         size = self.extent.publishers
-        row = f"median ms for a topic message, {size} publishers"
+        row = f"median ms for a topic message, 200/s from {size} nodes"
         arguments = f"topics load {size} {size} 256 200 --process-per-node --rounds 1"
         for output in self.outputs("broadcast", *arguments.split()):
             for name, column in {OURS: OURS, "plain nats-server": "nats-server"}.items():
@@ -168,6 +172,7 @@ class Summary:
         for cluster in self.clusters:
             if cluster.is_broken:
                 self.problems.append(f"a cluster of {cluster} has failed")
+                self.is_complete = False
             if cluster.false_failures and cluster.system != SERF:
                 self.problems.append(f"a cluster of {cluster} has dropped a live member")
             cluster.stop()
@@ -239,7 +244,7 @@ def main() -> None:
     for problem in summary.problems:
         progress(problem)
     if summary.problems:
-        sys.exit(EXIT_FAULT)
+        sys.exit(EXIT_FAULT if summary.is_complete else 1)
 
 
 if __name__ == "__main__":
