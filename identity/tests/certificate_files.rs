@@ -181,6 +181,27 @@ async fn unusable_files_are_parsed_and_logged_once() {
     until(|| fixture.is_current()).await;
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn a_refused_key_is_used_once_its_permissions_are_fixed() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let fixture = Fixture::new(|| ());
+    let set_mode = |key, mode| fs::set_permissions(key, fs::Permissions::from_mode(mode)).unwrap();
+    // The key is never usable before its mode is corrected, however slow this test is.
+    let staged = tempfile::tempdir_in(fixture.folder.path()).unwrap();
+    Certificate::self_signed("localhost").write(staged.path());
+    set_mode(staged.path().join("key.pem"), 0o644);
+    for name in ["key.pem", "cert.pem"] {
+        fs::rename(staged.path().join(name), fixture.folder.path().join(name)).unwrap();
+    }
+    fixture.files.catch_up().await;
+    assert!(!fixture.is_current());
+
+    set_mode(fixture.folder.path().join("key.pem"), 0o600);
+    until(|| fixture.is_current()).await;
+}
+
 #[tokio::test]
 async fn a_certificate_is_used_from_its_start_date() {
     let fixture = Fixture::new(|| ());
