@@ -200,7 +200,7 @@ impl<C: LoadedConfig> Supervisor<C> {
         match service.take_renewal() {
             Some(Ok(())) => {
                 output::note("renewed: the certificate files of the broker");
-                // An unusable certificate fails each reload, so other changes may still be waiting.
+                // The reload ends the alert of an earlier refusal, and updates its metrics.
                 self.watcher.mark_due();
             }
             // The broker has logged the reason.

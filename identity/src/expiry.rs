@@ -30,7 +30,7 @@ pub trait Expiring: Send + Sync {
 pub struct ExpiryMonitor(Arc<Holders>);
 
 /// Decides when to warn of a certificate that is overdue: daily, or more often if its lifetime is short.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 #[doc(hidden)]
 pub struct ExpiryWarning {
     /// The certificate and the time of the last warning.

@@ -137,19 +137,6 @@ async fn a_reload_that_hangs_is_logged_without_a_dial() {
     assert_eq!(warnings.0.load(SeqCst), 1);
 }
 
-#[cfg(unix)]
-#[test]
-fn a_file_that_was_briefly_away_counts_as_a_renewal() {
-    let (reloaded, reloads) = mpsc::sync_channel(8);
-    let fixture = Fixture::new(move || reloaded.send(()).unwrap());
-    fixture.renew();
-    reloads.recv_timeout(TIMEOUT).unwrap();
-    let [cert, away] = ["cert.pem", "away.pem"].map(|name| fixture.folder.path().join(name));
-    fs::rename(&cert, &away).unwrap();
-    fs::rename(away, cert).unwrap();
-    assert_eq!(reloads.recv_timeout(TIMEOUT), Ok(()));
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_dial_gets_new_files_at_once_with_a_paused_clock() {
     let fixture = Fixture::new(|| ());

@@ -8,14 +8,14 @@ use std::{
     time::Duration,
 };
 
-use rumormill_node::config::{self, Format, Level, Log, Origin, Problem, Setting, Sources};
+use rumormill_node::config::{self, Fault, Format, Level, Log, Origin, Problem, Setting, Sources};
 use rumormill_registry::Registry;
 use rumormill_transport_api::with_causes;
 use tracing::level_filters::LevelFilter;
 
 use super::{
     file_reader::{FileReader, ReadTimeout},
-    file_watcher::{FileWatcher, Fingerprint, fingerprints},
+    file_watcher::{FileWatcher, Fingerprint, Polled, fingerprints},
     flags::FlagNames,
 };
 use crate::{
@@ -51,13 +51,22 @@ pub(super) struct ConfigLoader<K> {
     kind: PhantomData<fn() -> K>,
     /// The admin socket that is used if the configuration sets none.
     default_socket: Option<PathBuf>,
+    /// Whether the last reload has failed for a cause that may end without a change of the watched files.
+    awaits_repair: bool,
 }
 
 impl<K: LoadedConfig> ConfigLoader<K> {
     pub(super) fn new(sources: Sources, flag_names: FlagNames) -> Self {
         let reader = FileReader::with_timeout(READ_TIMEOUT);
         let sources = sources.into();
-        Self { sources, flag_names, reader, kind: PhantomData, default_socket: None }
+        Self {
+            sources,
+            flag_names,
+            reader,
+            kind: PhantomData,
+            default_socket: None,
+            awaits_repair: false,
+        }
     }
 
     /// Reads all sources. Nothing is opened or changed.
@@ -97,7 +106,10 @@ impl<K: LoadedConfig> ConfigLoader<K> {
             self.check_readable_again()?;
         }
         match self.fingerprint_and_load(watcher, files).await {
-            Ok(loaded) => loaded.map_err(|error| self.describe(&error) + UNCHANGED),
+            Ok(loaded) => {
+                self.awaits_repair = loaded.as_ref().is_err_and(may_be_of_named_file);
+                loaded.map_err(|error| self.describe(&error) + UNCHANGED)
+            }
             Err(error) => {
                 // So that they are read again once the file system responds.
                 watcher.mark_unread();
@@ -139,10 +151,20 @@ impl<K: LoadedConfig> ConfigLoader<K> {
 
     /// Starts to poll the files, unless a read is running.
     pub(super) fn poll_files(&self, watcher: &mut FileWatcher, files: Vec<PathBuf>) {
-        if files.is_empty() {
+        if files.is_empty() && !self.awaits_repair {
             return;
         }
-        watcher.begin(|| self.reader.begin(move || fingerprints(&files)));
+        let refused = self.awaits_repair.then(|| self.sources.clone());
+        // These attempts are silent, since the failure is logged already.
+        let poll = move || Polled {
+            is_repaired: refused.is_some_and(|sources| Self::is_valid(&sources)),
+            fingerprints: fingerprints(&files),
+        };
+        watcher.begin(|| self.reader.begin(poll));
+    }
+
+    fn is_valid(sources: &Sources) -> bool {
+        Registry::linked().is_ok_and(|registry| K::load(sources, &registry).is_ok())
     }
 
     fn read_timeout(&self, ReadTimeout { within }: ReadTimeout) -> Error {
@@ -220,6 +242,12 @@ impl<K: LoadedConfig> ConfigLoader<K> {
         let file = self.sources.file.iter().filter(|_| !self.sources.is_from_pipe());
         file.cloned().chain(named).collect()
     }
+}
+
+/// Whether a file that the configuration names may be the cause. A transport checks the files of its addresses.
+fn may_be_of_named_file(error: &config::Error) -> bool {
+    let mut faults = error.problems.iter().map(|problem| &problem.fault);
+    faults.any(|fault| matches!(fault, Fault::File { .. } | Fault::Transport { .. }))
 }
 
 /// Whether neither admin.socket nor admin.tcp is set; `off` counts as set.

@@ -14,7 +14,15 @@ pub(super) struct FileWatcher {
     /// Whether a change was found that has not been read yet.
     is_due: bool,
     /// The poll that is running.
-    poll: Option<JoinHandle<Vec<Fingerprint>>>,
+    poll: Option<JoinHandle<Polled>>,
+}
+
+/// What a poll has found.
+#[derive(Debug)]
+pub(super) struct Polled {
+    pub(super) fingerprints: Vec<Fingerprint>,
+    /// Whether the last reload has failed, and would succeed now.
+    pub(super) is_repaired: bool,
 }
 
 /// The version of a file; `None` if there is no file.
@@ -42,7 +50,7 @@ impl FileWatcher {
     }
 
     /// Starts a poll, unless one is running.
-    pub(super) fn begin(&mut self, poll: impl FnOnce() -> Option<JoinHandle<Vec<Fingerprint>>>) {
+    pub(super) fn begin(&mut self, poll: impl FnOnce() -> Option<JoinHandle<Polled>>) {
         if self.poll.is_none() {
             self.poll = poll();
         }
@@ -61,7 +69,9 @@ impl FileWatcher {
         let Some(poll) = &mut self.poll else { return pending().await };
         let polled = poll.await;
         self.poll = None;
-        self.is_due = polled.is_ok_and(|polled| self.update(polled));
+        let Ok(Polled { fingerprints, is_repaired }) = polled else { return false };
+        // A file that is still being written may be valid already.
+        self.is_due = self.update(fingerprints) || (is_repaired && self.unsettled.is_none());
         self.is_due
     }
 
@@ -148,11 +158,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_repair_counts_unless_a_file_is_changing() {
+        let file = files();
+        let mut watcher = FileWatcher::of(vec![file(1)]);
+        for (number, is_due) in [(1, true), (2, false), (2, true)] {
+            let polled = Polled { fingerprints: vec![file(number)], is_repaired: true };
+            watcher.begin(|| Some(tokio::spawn(async move { polled })));
+            assert_eq!((watcher.is_due().await, watcher.take_due()), (is_due, is_due));
+        }
+    }
+
+    #[tokio::test]
     async fn one_poll_runs_at_a_time() {
         let file = files();
         let mut watcher = FileWatcher::of(vec![file(1)]);
         for is_due in [false, true, false] {
-            watcher.begin(|| Some(tokio::spawn(async move { vec![file(2)] })));
+            let polled = Polled { fingerprints: vec![file(2)], is_repaired: false };
+            watcher.begin(|| Some(tokio::spawn(async move { polled })));
             watcher.begin(|| panic!("one has begun"));
             assert_eq!(watcher.is_due().await, is_due);
             assert_eq!((watcher.take_due(), watcher.take_due()), (is_due, false));

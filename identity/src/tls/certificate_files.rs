@@ -147,6 +147,12 @@ impl<T: Clone + Send + 'static> CertificateFiles<T> {
         self.shared.state.lock().renewal.take()
     }
 
+    /// Keeps this from repeating the warning that `earlier` has given of the same certificate.
+    pub(super) fn inherit_warning(&self, earlier: &Self) {
+        let warning = earlier.shared.state.lock().warning.clone();
+        self.shared.state.lock().warning = warning;
+    }
+
     /// Returns why the present files are not in use.
     pub(super) fn problem(&self) -> Option<Box<str>> {
         match &self.shared.state.lock().renewal {

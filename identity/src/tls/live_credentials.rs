@@ -110,6 +110,9 @@ impl LiveCredentials {
     /// are not affected.
     pub fn replace_by(&self, other: &Self) {
         let new = other.source();
+        if let (Source::Files(new), Source::Files(old)) = (&new, self.source()) {
+            new.inherit_warning(&old);
+        }
         *self.0.write() = new;
     }
 

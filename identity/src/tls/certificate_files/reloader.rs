@@ -2,7 +2,6 @@
 
 use std::{
     mem,
-    path::Path,
     sync::{
         Arc,
         mpsc::{self, RecvTimeoutError},
@@ -27,16 +26,13 @@ pub(super) struct Reloader<T> {
     /// The hash of the credentials in use; `None` until the files have been usable.
     in_use: Option<Vec<u8>>,
     /// The versions of the files at the last check.
-    seen: Vec<Option<Version>>,
+    seen: Vec<Option<FileVersion>>,
     /// The versions of the files at the last read.
-    read: Vec<Option<Version>>,
+    read: Vec<Option<FileVersion>>,
     /// `None` if the files were usable at the last read.
     retry: Option<Retry>,
 }
 
-/// The version of a file, and when its inode has changed. That time also shows a rename that was undone between
-/// two checks, and which may have failed a reload.
-type Version = (FileVersion, [i64; 2]);
 type Build<T> = dyn Fn(&Credentials) -> Result<T> + Send;
 
 /// When unusable files are read again.
@@ -83,7 +79,7 @@ impl<T: Send + 'static> Reloader<T> {
     fn check(&mut self) {
         self.shared.state.lock().checking_since = Some(Instant::now());
         let check = mem::take(&mut self.shared.state.lock().next_check);
-        let versions: Vec<_> = self.shared.paths.all().map(version).collect();
+        let versions: Vec<_> = self.shared.paths.all().map(FileVersion::of).collect();
         // A renewal writes several files, so a change is read once it has lasted for two checks. A dial
         // cannot wait that long.
         let may_read = versions == self.seen || check.dials.receiver_count() > 0;
@@ -134,7 +130,7 @@ impl<T: Send + 'static> Reloader<T> {
             (error.into(), if is_refused { Retry::OnNextCheck } else { Retry::OnChange })
         })?;
         let contents = Some(hash(&credentials));
-        // Later, even the same contents count as a renewal: a reload may have failed while they were written.
+        // Later, even the same contents count as a renewal: they may replace files that were refused.
         if contents == self.in_use && self.read.is_empty() {
             tracing::debug!(%path, "the files have the certificate that is in use");
             return Ok(());
@@ -164,18 +160,6 @@ impl<T: Send + 'static> Reloader<T> {
             if is_old_valid { Err(Error::option("cert", problem)) } else { (self.build)(new) };
         built.map_err(|error| (error, Retry::WhenValid(chain)))
     }
-}
-
-fn version(file: &Path) -> Option<Version> {
-    #[cfg(unix)]
-    let changed = {
-        use std::os::unix::fs::MetadataExt;
-        let metadata = file.metadata().ok()?;
-        [metadata.ctime(), metadata.ctime_nsec()]
-    };
-    #[cfg(not(unix))]
-    let changed = [0; 2];
-    Some((FileVersion::of(file)?, changed))
 }
 
 fn date_problem(chain: &[Validity]) -> Option<String> {

@@ -185,6 +185,52 @@ fn a_reload_that_a_certificate_has_failed_is_repeated_after_its_renewal() {
     broker.wait_for_stderr(|line| line.contains("reloaded") && line.contains("other.example"));
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn a_failed_reload_is_repeated_after_a_link_is_swapped_back() {
+    for flags in [
+        "--listen tls://127.0.0.1:0 --ca LINK/ca.pem --cert LINK/cert.pem --key LINK/key.pem",
+        "--listen wss://127.0.0.1:0?cert=LINK/cert.pem&key=LINK/key.pem",
+        "--listen nats://127.0.0.1:0?cert=LINK/cert.pem&key=LINK/key.pem",
+    ] {
+        let [folder, good, empty] = [(); 3].map(|()| Folder::new());
+        rumormill_testkit::Authority::generate().write(good.0.path(), "localhost");
+        let point_to = |target: &Folder| {
+            std::os::unix::fs::symlink(target.0.path(), folder.path("next")).expect("a link");
+            fs::rename(folder.path("next"), folder.path("link")).expect("a rename");
+        };
+        point_to(&good);
+        let flags = format!("--topic a {}", flags.replace("LINK", &folder.path("link")));
+        let (broker, _) = folder.broker(&Vec::from_iter(flags.split(' ')));
+        let admin = Client::new(AdminAddr::Socket(folder.path("admin.sock").into()));
+        point_to(&empty);
+        admin.post("/reload", "").await.expect_err("there is no certificate");
+        point_to(&good);
+        broker.wait_for_stderr(|line| line.contains("reloaded"));
+    }
+}
+
+#[tokio::test]
+async fn reloads_do_not_repeat_the_warning_of_an_overdue_certificate() {
+    let authority = rumormill_testkit::Authority::generate();
+    let folder = Folder::new();
+    authority.write(folder.0.path(), "localhost");
+    let start = Timestamp::now().0 - 89 * DAY;
+    authority.issue_from("localhost", start, Duration::from_secs(90 * DAY)).write(folder.0.path());
+    let [ca, cert, key] = FILES.map(|name| folder.path(name));
+    let files = ["--ca", &ca, "--cert", &cert, "--key", &key];
+    let (broker, _) =
+        folder.broker(&[&["--topic", "a", "--listen", "tls://127.0.0.1:0"][..], &files].concat());
+    let admin = Client::new(AdminAddr::Socket(folder.path("admin.sock").into()));
+    for _ in 0..3 {
+        // A scrape logs the warning if it is due.
+        expiry(&folder).await;
+        admin.post("/reload", "").await.expect("a reload");
+    }
+    let log = stop(broker).stderr;
+    assert_eq!(log.matches("certificate expires at").count(), 1, "{log}");
+}
+
 /// Replaces the files of a peer by a self-signed certificate with algorithms that only OpenSSL has.
 fn sign_with_openssl(peer: &CertifiedPeer, curve: &str, hash: &str) {
     let output = Command::new("openssl")
