@@ -25,7 +25,7 @@ use crate::{Addr, AddrSyntax, HostPort, Result, compat};
 /// assert_eq!(describe(&"own://a1b2@192.0.2.1:7946".parse()?)?.hosts()[0].port(), 7946);
 /// # Ok::<(), rumormill_transport_api::Error>(())
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub struct AddrInfo {
     hosts: Vec<HostPort>,
     name_lookup: NameLookup,
@@ -145,5 +145,16 @@ impl AddrInfo {
             [name @ HostPort::Name { .. }] if self.name_lookup != NameLookup::Never => Some(name),
             _ => None,
         }
+    }
+}
+
+/// Ignores the [`syntax`](Self::syntax), so that a parsed address equals one that is described by hand.
+impl PartialEq for AddrInfo {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { hosts, name_lookup, ip_protocol, needs_options, syntax: _, path: _ } = self;
+        *hosts == other.hosts
+            && *name_lookup == other.name_lookup
+            && *ip_protocol == other.ip_protocol
+            && *needs_options == other.needs_options
     }
 }

@@ -5,7 +5,7 @@ use crate::{Addr, AddrInfo, AddrUse, HostPort, Result};
 /// What the addresses of a transport over IP may contain.
 ///
 /// A transport has one as a constant. It [parses](Self::parse) addresses with it in `dial`, `listen` and
-/// `check_addr`, and [describes](Self::describe) them in `describe_addr`. The scheme makes no difference.
+/// `check_addr`, and [describes](Self::describe) them in `describe_addr`. These methods ignore the scheme.
 ///
 /// ```
 /// # mod rumormill { pub use rumormill_transport_api as transport; }
@@ -106,7 +106,15 @@ pub(crate) fn lacks_port(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::AddrSyntax::{HostPort, HostPortPath, Url};
-    use crate::AddrUse;
+    use crate::{AddrInfo, AddrUse, NameLookup};
+
+    #[test]
+    fn a_description_equals_one_that_is_made_by_hand() {
+        let info = HostPortPath.describe(&"own://a:1/b".parse().unwrap()).unwrap();
+        let by_hand = AddrInfo::new(info.hosts().to_vec());
+        assert_ne!(info, by_hand);
+        assert_eq!(info, by_hand.with_name_lookup(NameLookup::Required));
+    }
 
     #[test]
     fn a_url_has_one_absolute_path() {

@@ -134,11 +134,13 @@ impl Transport for Dtls {
     async fn dial(&self, target: &Target) -> Result<DtlsConn> {
         target.refuse_from()?;
         let settings = self.settings.with(target.addr.options())?;
+        SYNTAX.parse(&target.addr, AddrUse::Dial)?;
         dial::dial(target, &self.config, settings, self.counters.clone()).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<DtlsListener> {
         let settings = self.settings.with(addr.options())?;
+        SYNTAX.parse(addr, AddrUse::Listen)?;
         DtlsListener::bind(addr, self.config.clone(), settings, self.counters.clone()).await
     }
 

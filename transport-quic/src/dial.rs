@@ -3,12 +3,12 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use rumormill_transport_api::{
-    Addr, Batch, Error, HostPort, Idempotent, PathFault, Result, Target, Writer, interface_error,
-    race::race,
+    Addr, AddrUse, Batch, Error, HostPort, Idempotent, PathFault, Result, Target, Writer,
+    interface_error, race::race,
 };
 
 use crate::{
-    Inner, QuicConn, closed_port,
+    Inner, QuicConn, SYNTAX, closed_port,
     conn_cache::{Attempt, ConnKey},
     early_request::EarlyRequest,
     failure,
@@ -57,6 +57,7 @@ async fn open(
     fault: Option<PathFault>,
 ) -> Result<(QuicConn, Progress)> {
     let settings = inner.settings.with_dialled(target.addr.options())?;
+    SYNTAX.parse(&target.addr, AddrUse::Dial)?;
     let host_port = HostPort::parse_named(&target.addr)?;
     let mut remotes = HostPort::resolve_to_dial(&target.addr).await?;
     let socket = inner.sockets.listener_socket(target, &mut remotes)?;

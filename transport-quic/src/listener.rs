@@ -9,11 +9,11 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use rumormill_transport_api::{Addr, AddrUse, Error, HostPort, Listener, Result, bind_error};
+use rumormill_transport_api::{Addr, AddrUse, Error, Listener, Result, bind_error};
 use tokio::{sync::mpsc, task::AbortHandle};
 
 use crate::{
-    Inner, QuicConn, QuicReader, QuicWriter, Settings,
+    Inner, QuicConn, QuicReader, QuicWriter, SYNTAX, Settings,
     config::ServerConfigs,
     incoming::{EarlyLimit, IncomingHandshakes},
     socket::{Socket, addr},
@@ -37,7 +37,7 @@ impl QuicListener {
         let extra = extra.with(at.options())?;
         let server = ServerConfigs::new(tls, &settings, extra)?;
         let mut result = Err(io::ErrorKind::NotFound.into());
-        let locals = HostPort::parse_for_stream(at, AddrUse::Listen)?.resolve().await;
+        let locals = SYNTAX.parse_for_stream(at, AddrUse::Listen)?.resolve().await;
         for local in locals.map_err(|source| Error::io(format!("resolving {at}"), source))? {
             result = Socket::open(local, &settings, dials.mtu, resets, Some(server.listening()))
                 .map_err(|source| bind_error(local, source));

@@ -101,6 +101,7 @@ impl Tcp {
         target.refuse_expectation()?;
         target.refuse_from()?;
         let settings = self.settings.with(target.addr.options())?;
+        SYNTAX.parse(&target.addr, AddrUse::Dial)?;
         conn(rumormill_tcp_socket::dial_around(&target.addr, settings, fault).await?, &settings)
     }
 }
@@ -124,6 +125,7 @@ impl Transport for Tcp {
 
     async fn listen(&self, addr: &Addr) -> Result<TcpListener> {
         let settings = self.settings.with(addr.options())?;
+        SYNTAX.parse(addr, AddrUse::Listen)?;
         let event_loops = EventLoops::count(addr.options())?.unwrap_or(self.event_loops);
         let proxies = self.proxies.overridden(addr.options())?;
         TcpListener::bind(addr, settings, event_loops, proxies, self.counters.clone()).await

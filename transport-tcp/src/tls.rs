@@ -132,6 +132,7 @@ impl Tls {
     async fn open(&self, target: &Target, fault: Option<PathFault>) -> Result<TlsConn> {
         target.refuse_from()?;
         let settings = self.settings.with(target.addr.options())?;
+        SYNTAX.parse(&target.addr, AddrUse::Dial)?;
         dial::dial(target, &self.config(&settings), settings, fault).await
     }
 }
@@ -170,6 +171,7 @@ impl Transport for Tls {
 
     async fn listen(&self, addr: &Addr) -> Result<TlsListener> {
         let settings = self.settings.with(addr.options())?;
+        SYNTAX.parse(addr, AddrUse::Listen)?;
         let event_loops = EventLoops::count(addr.options())?.unwrap_or(self.event_loops);
         let config = self.config(&settings);
         let counters = self.counters.clone();

@@ -176,10 +176,12 @@ impl Transport for Udp {
     async fn dial(&self, target: &Target) -> Result<Conn<UdpReader, UdpWriter>> {
         target.refuse_expectation()?;
         check_dialled(target.addr.options())?;
+        SYNTAX.parse(&target.addr, AddrUse::Dial)?;
         self.sockets.dial(target, self.settings.with(target.addr.options())?).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<UdpListener> {
+        SYNTAX.parse(addr, AddrUse::Listen)?;
         self.sockets.listen(addr, overridden(self.settings, addr.options())?, None).await
     }
 

@@ -32,8 +32,9 @@ pub(crate) async fn dial(
 ) -> Result<WtConn> {
     target.refuse_expectation()?;
     target.refuse_from()?;
-    let addr = &target.addr;
-    let settings = inner.settings.for_addr(&target.addr)?;
+    // `HostPort` takes the default port from the scheme, and a program may register another one.
+    let addr = &target.addr.with_scheme(FACTORY.scheme)?;
+    let settings = inner.settings.for_addr(addr)?;
     HostPort::parse_for_stream(addr, AddrUse::Dial)?;
     let host_port = HostPort::parse_named(addr)?;
     let request = ConnectRequest::new(url(addr, &host_port, &settings)?);

@@ -180,6 +180,7 @@ impl Transport for WebTransport {
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WtListener> {
+        let addr = &addr.with_scheme(FACTORY.scheme)?;
         let settings = self.inner.settings.for_addr(addr)?;
         WtListener::bind(addr, settings, self.inner.clone()).await
     }

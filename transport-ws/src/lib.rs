@@ -107,6 +107,8 @@ impl Ws {
     async fn open(&self, target: &Target, fault: Option<PathFault>) -> Result<WsConn> {
         target.refuse_expectation()?;
         target.refuse_from()?;
+        // The shared socket code takes the default port from the scheme, and a program may register another one.
+        let target = &Target { addr: target.addr.with_scheme(FACTORY.scheme)?, ..target.clone() };
         dial::dial(target, &self.settings.for_addr(&target.addr)?, fault).await
     }
 }
@@ -129,6 +131,7 @@ impl Transport for Ws {
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WsListener> {
+        let addr = &addr.with_scheme(FACTORY.scheme)?;
         let settings = self.settings.for_addr(addr)?;
         WsListener::bind(addr, settings, self.counters.clone()).await
     }

@@ -84,6 +84,8 @@ impl Wss {
 
     async fn open(&self, target: &Target, fault: Option<PathFault>) -> Result<WssConn> {
         target.refuse_from()?;
+        // The shared socket code takes the default port from the scheme, and a program may register another one.
+        let target = &Target { addr: target.addr.with_scheme(FACTORY.scheme)?, ..target.clone() };
         let settings = self.settings.for_addr(&target.addr)?;
         dial::dial(target, &self.config, &settings, fault).await
     }
@@ -107,6 +109,7 @@ impl Transport for Wss {
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WssListener> {
+        let addr = &addr.with_scheme(FACTORY.scheme)?;
         let settings = self.settings.for_addr(addr)?;
         WssListener::bind(addr, self.config.clone(), settings, self.counters.clone()).await
     }

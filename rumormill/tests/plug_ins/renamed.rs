@@ -1,10 +1,13 @@
 //! Under other schemes, `tcp`, `ws` and `wss` are treated as the originals are.
 
+use std::sync::Arc;
+
 use rumormill::{
     Addr, Node, NodeBuilder, Registry, Secret,
     endpoint::Endpoint,
+    identity::SecretKey,
     testing::check_transport,
-    transport::{AddrUse, Factory, OptionSpec},
+    transport::{AddrSyntax, AddrUse, Context, Error, Factory, OptionSpec, Target, Transport},
 };
 use rumormill_testkit::soon;
 use rumormill_transport_tcp::FACTORY as TCP;
@@ -14,7 +17,7 @@ use super::wrapper::build;
 
 #[test]
 fn they_accept_and_refuse_the_same_addresses() {
-    // Those with `y-` show that the checks ignore the scheme. To dial or listen, they would need a wrapper.
+    // Those with `y-` have no wrapper, and so show that the checks ignore the scheme.
     let mut registry = registry();
     registry.register(Factory { scheme: "y-tcp", ..TCP }).unwrap();
     registry.register(Factory { scheme: "y-ws", ..WS }).unwrap();
@@ -31,15 +34,48 @@ fn they_accept_and_refuse_the_same_addresses() {
         ("ws://10.0.0.1:1?path=g", false),
         ("ws:///g", false),
     ] {
-        let original = registry.describe_addr(&text.parse().unwrap()).ok();
+        let describe =
+            |addr: &Addr| registry.describe_addr(addr).ok().map(|info| (info.syntax(), info));
+        let original = describe(&text.parse().unwrap());
         for prefix in ["", "x-", "y-"] {
             let addr: Addr = format!("{prefix}{text}").parse().unwrap();
-            assert_eq!(registry.describe_addr(&addr).ok(), original, "{addr}");
+            assert_eq!(describe(&addr), original, "{addr}");
             for purpose in [AddrUse::Dial, AddrUse::DialReceived, AddrUse::Listen] {
                 assert_eq!(registry.check_addr(&addr, purpose).is_ok(), is_valid, "{addr}");
             }
         }
     }
+}
+
+#[tokio::test]
+async fn each_transport_dials_and_listens_by_its_syntax_under_another_scheme() {
+    let linked = Registry::linked().unwrap();
+    let credentials = Arc::new(SecretKey::generate().credentials());
+    let addr = |rest| Addr::new("y", rest).unwrap();
+    let mut tested = Vec::new();
+    for factory in linked.factories().filter(|factory| !factory.caps.local_only) {
+        let mut context = Context { credentials: Some(credentials.clone()), ..Context::default() };
+        if factory.options.iter().any(|option| option.name == "proxy") {
+            context.options.insert("proxy", "off");
+        }
+        let transport = (factory.build)(&context).unwrap();
+        let described = transport.describe_addr(&addr("127.0.0.1:1"));
+        let Some(syntax) = described.ok().and_then(|info| info.syntax()) else { continue };
+        // No socket can have an interface that does not exist, so the default port is never opened.
+        let addr = addr(if syntax == AddrSyntax::HostPort {
+            "127.0.0.1:1/typo"
+        } else {
+            "[fe80::1%none0]"
+        });
+        let listened = transport.listen(&addr).await.map(drop);
+        let dialled = transport.dial(&Target::new(addr)).await.map(drop);
+        for error in [listened, dialled].map(Result::unwrap_err) {
+            let is_refused = matches!(error, Error::Address { .. });
+            assert_eq!(is_refused, syntax == AddrSyntax::HostPort, "{}: {error}", factory.scheme);
+        }
+        tested.push(factory.scheme);
+    }
+    assert!(tested.contains(&"tcp") && tested.contains(&"ws"), "{tested:?}");
 }
 
 #[test]
