@@ -133,6 +133,13 @@ tests!(v0_10, "0.10",
     both_versions_form_one_cluster_over_unix: "unix",
     both_versions_form_one_cluster_over_ws: "ws"
 );
+tests!(v0_11, "0.11",
+    both_versions_form_one_cluster_over_quic: "quic",
+    both_versions_form_one_cluster_over_tcp: "tcp",
+    both_versions_form_one_cluster_over_udp: "udp",
+    both_versions_form_one_cluster_over_unix: "unix",
+    both_versions_form_one_cluster_over_ws: "ws"
+);
 
 /// Declares the tests of what the releases before 0.3 cannot do.
 macro_rules! service_tests {
@@ -200,6 +207,7 @@ service_tests!(services_v0_7, "0.7");
 service_tests!(services_v0_8, "0.8");
 service_tests!(services_v0_9, "0.9");
 service_tests!(services_v0_10, "0.10");
+service_tests!(services_v0_11, "0.11");
 
 mod datagrams_v0_10 {
     use crate::{Outcome, long_messages, programs::Programs};
