@@ -2,7 +2,7 @@
 
 use std::{error, fmt, io, time::Duration};
 
-use crate::Addr;
+use crate::{Addr, LocalFault};
 
 /// The result of a call of the contract.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -182,6 +182,50 @@ impl Error {
                     || source.get_ref().is_some_and(|inner| inner.is::<NoListener>())
             }
             _ => false,
+        }
+    }
+
+    /// Whether this host cannot send now: a link is down, a route or an address is missing, a rule of its
+    /// firewall refuses the packet, or it is out of buffers or descriptors. That says nothing about the peer, and
+    /// is often soon over. Nodes and pools therefore keep dialling for a few seconds.
+    ///
+    /// It looks at the source of an [`Unreachable`](Self::Unreachable), a [`Cut`](Self::Cut) or a retryable
+    /// [`Io`](Self::Io), so a transport only has to pass the system's error on. A dead neighbor can cause the
+    /// same error as a missing route, though only after seconds.
+    ///
+    /// ```
+    /// # mod rumormill { pub use {rumormill_transport_api::Addr, rumormill_transport_api as transport}; }
+    /// use std::io;
+    /// use rumormill::{Addr, transport::Error};
+    ///
+    /// let addr: Addr = "tcp://10.0.0.1:7946".parse()?;
+    /// let error = Error::Unreachable { addr, source: io::ErrorKind::NetworkDown.into() };
+    /// assert!(error.is_local_fault() && error.is_retryable());
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn is_local_fault(&self) -> bool {
+        match self {
+            Self::Cut { source: Some(source) }
+            | Self::Io { source, .. }
+            | Self::Unreachable { source, .. } => {
+                // The denied access to a file has the same code as the rule of a firewall.
+                self.is_retryable() && LocalFault::of(source).is_some()
+            }
+            _ => false,
+        }
+    }
+
+    /// Creates the error of a dial over IP from that of its connect, or of its look-up of the route.
+    #[doc(hidden)]
+    pub fn of_dial(addr: &Addr, source: io::Error) -> Self {
+        let is_unreachable = match LocalFault::of(&source) {
+            Some(fault) => fault == LocalFault::NoRoute,
+            None => !is_permanent(source.kind()),
+        };
+        if is_unreachable {
+            Self::Unreachable { addr: addr.clone(), source }
+        } else {
+            Self::io(format!("dialling {addr}"), source)
         }
     }
 

@@ -209,6 +209,7 @@ mod addr_syntax;
 mod caps;
 mod conn;
 mod error;
+mod local_fault;
 mod node_id;
 mod options;
 #[cfg(feature = "serde")]
@@ -243,6 +244,8 @@ pub use conn::{Conn, Expect, Info, PathFault, PeerIdentity, Target};
 pub use erased::{AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter};
 pub use error::{Error, Result, excerpt, with_causes};
 pub use factory::{Context, Counter, Counters, Credentials, Extensions, Factory};
+#[doc(hidden)]
+pub use local_fault::LocalFault;
 pub use node_id::NodeId;
 pub use options::{OptionSpec, Options};
 pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
