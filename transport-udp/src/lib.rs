@@ -77,9 +77,9 @@
 //!
 //! # Network errors
 //!
-//! If the system does not accept a datagram (no buffer, a firewall, a small MTU), it is counted in
-//! `messages_unsent`, and the connection goes on as if the datagram had been lost later. If the system
-//! has no route to the peer any more, the writer is [`Cut`](rumormill_transport_api::Error::Cut).
+//! If the system does not accept a datagram (no route, no buffer, a firewall, a small MTU), it is counted in
+//! `messages_unsent`, and the connection goes on as if the datagram had been lost later. A warning names the error.
+//! Only a dial fails if the system has no route to the peer.
 //!
 //! Linux also reports ICMP errors. A closed port ends the connection: both halves are `Cut` with the
 //! reason [`ConnectionRefused`](std::io::ErrorKind::ConnectionRefused), the reader after everything

@@ -9,7 +9,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use crate::support::{UdpConn, addr, counted, dial, is_cut, poll_once, recv, send};
+use crate::support::{UdpConn, addr, counted, dial, poll_once, recv, send};
 use bytes::Bytes;
 use rumormill_testkit::{in_namespaces, soon, until};
 use rumormill_transport_api::{Addr, Batch, Conn, Context, Listener, Reader, Transport, Writer};
@@ -92,8 +92,8 @@ async fn check_batches(conn: &mut UdpConn) {
     }
 }
 
-/// Checks that an unreachable host is counted and ends nothing, and that a missing route ends the
-/// conn.
+/// Checks that an unreachable host is counted and ends nothing, and that the same holds for a missing
+/// route.
 async fn check_unreachable(far: &Addr) {
     let (udp, counters) = counted(Settings::default());
     let mut lost = dial(&udp, &addr("udp://10.8.1.1:9")).await.expect("there is a way");
@@ -104,7 +104,9 @@ async fn check_unreachable(far: &Addr) {
     check_lengths(&mut reachable, 1472).await;
     assert!(poll_once(lost.reader.recv(&mut Vec::new())).await.is_none());
     ip(&["route", "delete", "10.8.0.0/16"]);
-    assert!(is_cut(soon(lost.writer.send(&mut ["any way?"].into_iter().collect())).await));
+    send(&mut lost.writer, b"any way?").await;
+    assert_eq!(counters.messages_unsent.get(), 2);
+    assert!(poll_once(lost.reader.recv(&mut Vec::new())).await.is_none());
     check_lengths(&mut reachable, 1472).await;
 }
 

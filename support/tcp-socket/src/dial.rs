@@ -18,8 +18,8 @@ use crate::{
 /// Connects to the host in `to`. The first of its addresses that accepts wins.
 ///
 /// # Errors
-/// [`Error::Address`] if `to` has no host and port, [`Error::Unreachable`] if no peer answers,
-/// [`Error::Io`] for an error of this side.
+/// [`Error::Address`] if `to` has no host and port, [`Error::Unreachable`] if no peer answers or no route
+/// leads to it, [`Error::Io`] for another error of this side.
 pub async fn dial(to: &Addr, settings: Settings) -> Result<Connected> {
     dial_around(to, settings, None).await
 }
@@ -36,7 +36,7 @@ pub fn dial_around(
         let addrs = HostPort::resolve_to_dial(to).await?;
         race(addrs, move |addr| connect(addr, settings, fault))
             .await
-            .map_err(|source| failure(to, source))
+            .map_err(|source| Error::of_dial(to, source))
     })
 }
 
@@ -82,24 +82,6 @@ fn set_up(stream: TcpStream, settings: &Settings) -> io::Result<Connected> {
     let connected = Connected { stream, local, peer, event_loop: None };
     prepare(&connected, settings);
     Ok(connected)
-}
-
-fn failure(addr: &Addr, source: io::Error) -> Error {
-    use io::ErrorKind as Kind;
-    match source.kind() {
-        Kind::ConnectionRefused => Error::no_listener(addr, source),
-        Kind::InvalidInput | Kind::OutOfMemory | Kind::PermissionDenied | Kind::Unsupported => {
-            Error::io(format!("dialling {addr}"), source)
-        }
-        _ if is_out_of_descriptors(&source) => Error::io(format!("dialling {addr}"), source),
-        _ => Error::Unreachable { addr: addr.clone(), source },
-    }
-}
-
-/// Whether the process (EMFILE) or the system (ENFILE) is out of descriptors. std has no
-/// `ErrorKind` for either.
-pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
-    cfg!(unix) && matches!(error.raw_os_error(), Some(23 | 24))
 }
 
 #[cfg(test)]

@@ -9,7 +9,10 @@ use std::{
     io, mem,
     net::{IpAddr, SocketAddr},
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     task::{Context, Poll, Waker, ready},
 };
 
@@ -31,7 +34,8 @@ pub(crate) struct BatchSocket {
     io: UdpSocket,
     state: UdpSocketState,
     local: SocketAddr,
-    offload: bool,
+    /// `quinn-udp` gives up its own number for good at any EINVAL, which a missing route or address causes, too.
+    max_segments: AtomicUsize,
 }
 
 impl BatchSocket {
@@ -45,7 +49,8 @@ impl BatchSocket {
         }
         let _ = kernel::enable_icmp_errors(&socket, at);
         let io = UdpSocket::from_std(socket.into())?;
-        Ok(Self { local: io.local_addr()?, io, state, offload: settings.offload })
+        let max_segments = if settings.offload { state.max_gso_segments() } else { 1 };
+        Ok(Self { local: io.local_addr()?, io, state, max_segments: max_segments.into() })
     }
 
     pub(crate) fn local(&self) -> SocketAddr {
@@ -54,7 +59,7 @@ impl BatchSocket {
 
     /// Returns how many datagrams the system currently takes in one call.
     pub(crate) fn max_segments(&self) -> usize {
-        if self.offload { self.state.max_gso_segments() } else { 1 }
+        self.max_segments.load(Relaxed)
     }
 
     /// Sends datagrams: all of them, or none.
@@ -84,7 +89,14 @@ impl BatchSocket {
         };
         let mut attempts = (0..MAX_SEND_ATTEMPTS).map(|_| attempt());
         let sent = attempts.find(|sent| !sent.as_ref().is_err_and(is_icmp_error));
-        sent.unwrap_or_else(attempt)
+        sent.unwrap_or_else(attempt).inspect_err(|error| {
+            if transmit.segment_size.is_some() && error.raw_os_error() == Some(EIO) {
+                tracing::debug!(
+                    "the network adapter cannot split datagrams, so each is sent by itself"
+                );
+                self.max_segments.store(1, Relaxed);
+            }
+        })
     }
 }
 
@@ -254,6 +266,8 @@ fn bind(at: SocketAddr, settings: Settings) -> io::Result<socket2::Socket> {
 /// On macOS and FreeBSD, no datagram can be longer than the send buffer, and their default is 9,216 bytes.
 const DEFAULT_SEND_BUFFER: Option<u32> =
     if cfg!(any(target_vendor = "apple", target_os = "freebsd")) { Some(64 << 10) } else { None };
+/// The code by which Linux says that a network adapter cannot split datagrams.
+const EIO: i32 = 5;
 /// How many times a send is tried that only reports ICMP errors of earlier datagrams.
 const MAX_SEND_ATTEMPTS: usize = 8;
 /// ICMP errors that are read at a time, so that a flood of them does not block datagrams.
@@ -264,3 +278,28 @@ const ICMP_ERRORS_PER_POLL: usize = 64;
 const MAX_ICMP_ERRORS: usize = 4096;
 /// How many calls in a row may fill the batch before ICMP errors are handled regardless.
 const MAX_FULL_READS: usize = 16;
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn datagrams_are_still_sent_together_after_an_invalid_send() {
+        let at = "127.0.0.1:0".parse().unwrap();
+        let socket = BatchSocket::open(at, Settings::default()).unwrap();
+        let before = socket.max_segments();
+        for segment_size in [None, Some(2)] {
+            // The port 0 gives the same error as a blackhole route.
+            let transmit = Transmit {
+                destination: at,
+                ecn: None,
+                contents: b"abcd",
+                segment_size,
+                src_ip: None,
+            };
+            let error = socket.send(&transmit).await.unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
+            assert_eq!(socket.max_segments(), before);
+        }
+    }
+}

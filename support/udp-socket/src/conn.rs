@@ -217,7 +217,7 @@ impl UdpWriter {
             let count = segment_count(&self.pending, self.sent, self.limits());
             // Cancel-safe: messages whose future is dropped here were not sent, and `sent` does not
             // count them.
-            match self.send_next(count).await? {
+            match self.send_next(count).await {
                 SendOutcome::SendSingly => self.send_singly = count,
                 SendOutcome::Gone => {
                     self.sent += count;
@@ -228,7 +228,7 @@ impl UdpWriter {
         self.inner.inbox.ended().map_or(Ok(()), Err)
     }
 
-    async fn send_next(&mut self, count: usize) -> Result<SendOutcome> {
+    async fn send_next(&mut self, count: usize) -> SendOutcome {
         let ConnInner { socket, remote, local_ip, .. } = &*self.inner;
         let len = self.pending.get(self.sent).map_or(0, |message| message.len());
         let contents = contiguous(&self.pending, self.sent, count, &mut self.send_buffer);

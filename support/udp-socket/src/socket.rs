@@ -4,10 +4,15 @@
 //! all others. The task uses the socket only under a lock, from which the last user takes it, so
 //! the port is free at that moment.
 
-use std::{future::poll_fn, io, net::SocketAddr, sync::Arc};
+use std::{
+    future::poll_fn,
+    io,
+    net::SocketAddr,
+    sync::{Arc, LazyLock},
+};
 
 use quinn_udp::Transmit;
-use rumormill_transport_api::{Counters, LogLimiter, Result, sync::Mutex};
+use rumormill_transport_api::{Counters, LogLimiter, sync::Mutex};
 use tokio::{
     task::{AbortHandle, yield_now},
     time::Instant,
@@ -17,7 +22,6 @@ use crate::{
     Settings,
     batch_socket::BatchSocket,
     demux::{AcceptState, Demux, WakeList},
-    kernel,
     path::Path,
     recv_batch::RecvBatch,
 };
@@ -33,8 +37,6 @@ pub(crate) struct Socket {
     /// The configured packet size of its conns.
     pub(crate) packet: Option<usize>,
     driver: AbortHandle,
-    /// Decides which failures to send are logged. Each error of the system is a kind.
-    failures: Mutex<LogLimiter<Option<i32>>>,
 }
 
 /// The result of sending datagrams.
@@ -57,8 +59,7 @@ impl Socket {
         let batch_socket = Arc::new(BatchSocket::open(at, settings)?);
         let demux = Arc::new(Demux::new(batch_socket.clone(), settings, counters, accept));
         let driver = tokio::spawn(drive(Driver(demux.clone()))).abort_handle();
-        let failures = Mutex::new(LogLimiter::new(MAX_FAILURE_KINDS));
-        Ok(Arc::new(Self { batch_socket, demux, packet, driver, failures }))
+        Ok(Arc::new(Self { batch_socket, demux, packet, driver }))
     }
 
     pub(crate) fn local(&self) -> SocketAddr {
@@ -74,23 +75,20 @@ impl Socket {
         self.batch_socket.max_segments()
     }
 
-    /// Sends one datagram, or several if the system takes them together. It fails only if there is
-    /// no route to the peer. A datagram may be lost without an error.
+    /// Sends one datagram, or several if the system takes them together. A datagram that the system refuses
+    /// counts as lost, even for a missing route, which may be back in a moment.
     ///
     /// Cancel-safe: datagrams whose future is dropped were not sent.
-    pub(crate) async fn send(&self, transmit: &Transmit<'_>) -> Result<SendOutcome> {
+    pub(crate) async fn send(&self, transmit: &Transmit<'_>) -> SendOutcome {
         let Err(error) = self.batch_socket.send(transmit).await else {
-            return Ok(SendOutcome::Gone);
+            return SendOutcome::Gone;
         };
         if transmit.segment_size.is_some() {
             tracing::debug!(to = %transmit.destination, %error, "datagrams are not sent together");
-            return Ok(SendOutcome::SendSingly);
-        }
-        if is_unreachable(&error) && self.is_route_gone(transmit.destination, &error) {
-            return Err(error.into());
+            return SendOutcome::SendSingly;
         }
         self.report_unsent(transmit, &error);
-        Ok(SendOutcome::Gone)
+        SendOutcome::Gone
     }
 
     /// Counts and logs a datagram that the system has not sent.
@@ -98,7 +96,7 @@ impl Socket {
         self.demux.counters().messages_unsent.add(1);
         let to = transmit.destination;
         let len = transmit.contents.len();
-        let mut failures = self.failures.lock();
+        let mut failures = FAILURES.lock();
         let admitted = failures.admit(error.raw_os_error(), Instant::now());
         drop(failures);
         match admitted {
@@ -107,13 +105,6 @@ impl Socket {
             }
             None => tracing::debug!(%to, len, %error, "the system does not send a datagram"),
         }
-    }
-
-    /// Whether the route to this peer is gone, and not that of another peer, about which an ICMP
-    /// error was reported.
-    fn is_route_gone(&self, to: SocketAddr, error: &io::Error) -> bool {
-        !kernel::may_be_icmp_error(error)
-            || Path::find(self.local(), to, None).is_err_and(|error| is_unreachable(&error))
     }
 
     /// Sends a datagram that may be lost, without waiting.
@@ -129,21 +120,6 @@ impl Drop for Socket {
         self.demux.close();
         self.driver.abort();
     }
-}
-
-/// Whether this error says that there is no route to the peer, so that the next message would fail
-/// too. Other errors (no buffer, a firewall, a small MTU) concern one message.
-pub(crate) fn is_unreachable(error: &io::Error) -> bool {
-    use io::ErrorKind as Kind;
-    matches!(
-        error.kind(),
-        Kind::AddrNotAvailable
-            | Kind::HostUnreachable
-            | Kind::InvalidInput
-            | Kind::NetworkDown
-            | Kind::NetworkUnreachable
-            | Kind::Unsupported
-    )
 }
 
 /// Ends all conns when the task of the driver ends, for whatever reason.
@@ -190,28 +166,13 @@ pub(crate) struct Route {
     pub(crate) path: Path,
 }
 
+/// Decides which failures to send are logged. Each error of the system is a kind. A fault of the host hits all
+/// sockets, of which `dtls` has one for each dial.
+static FAILURES: LazyLock<Mutex<LogLimiter<Option<i32>>>> =
+    LazyLock::new(|| Mutex::new(LogLimiter::new(MAX_FAILURE_KINDS)));
 /// The errors that are remembered. There are fewer that sending can return.
 const MAX_FAILURE_KINDS: usize = 16;
 /// How many messages are routed before the driver yields to other tasks.
 const MESSAGES_PER_YIELD: usize = 128;
 /// How many receive calls in a row may fail before the socket is given up.
 const MAX_RECV_FAILURES: u32 = 1000;
-
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_errors_of_the_route_end_a_writer() {
-        let check = |errno: &[i32], expected: bool| {
-            for errno in errno {
-                let error = io::Error::from_raw_os_error(*errno);
-                assert_eq!(is_unreachable(&error), expected, "{error}");
-            }
-        };
-        // ENETDOWN, ENETUNREACH, EHOSTUNREACH, EADDRNOTAVAIL, EINVAL
-        check(&[100, 101, 113, 99, 22], true);
-        // EPERM, EACCES, ENOMEM, EMSGSIZE, ENOBUFS, ECONNREFUSED, ECONNRESET, EINTR
-        check(&[1, 13, 12, 90, 105, 111, 104, 4], false);
-    }
-}

@@ -8,7 +8,7 @@ use std::{
 };
 
 use rumormill_transport_api::{
-    Addr, Conn, Counters, Error, HostPort, Options, Result, Target, interface_error,
+    Addr, Conn, Counters, Error, HostPort, LocalFault, Options, Result, Target, interface_error,
     sync::{Mutex, MutexGuard},
 };
 
@@ -19,7 +19,7 @@ use crate::{
     demux::AcceptState,
     path::Path,
     settings::packet_size,
-    socket::{Route, Socket, is_unreachable},
+    socket::{Route, Socket},
 };
 
 /// The sockets of one transport instance.
@@ -177,19 +177,13 @@ fn existing_routes(
         return Ok(routes);
     }
     let source = failure.unwrap_or_else(|| Kind::AddrNotAvailable.into());
-    if is_unreachable(&source) {
-        Err(Error::Unreachable { addr: target.addr.clone(), source })
-    } else {
-        Err(Error::io(format!("dialling {}", target.addr), source))
-    }
+    Err(Error::of_dial(&target.addr, source))
 }
 
 fn route(socket: Arc<Socket>, remote: SocketAddr) -> io::Result<Route> {
     let path = match Path::find(socket.local(), remote, socket.packet) {
         Ok(path) => path,
-        Err(error) if is_unreachable(&error) || error.kind() == Kind::PermissionDenied => {
-            return Err(error);
-        }
+        Err(error) if LocalFault::of(&error) == Some(LocalFault::NoRoute) => return Err(error),
         // Without a descriptor for the lookup, the bound address has to do.
         Err(_) => Path::unknown(socket.local()),
     };
