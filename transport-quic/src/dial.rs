@@ -131,8 +131,7 @@ fn begin(
     key: &ConnKey,
 ) -> Result<Arc<Attempt>> {
     let local = source_towards(socket.local(), key.remote).map_err(|source| {
-        let source = interface_error(key.remote, source);
-        Error::Unreachable { addr: context.target.addr.clone(), source }
+        Error::of_dial(&context.target.addr, interface_error(key.remote, source))
     })?;
     let Inner { clients, full_mtu_hosts, settings, .. } = &*context.inner;
     let search = full_mtu_hosts.search(key.remote.ip());

@@ -130,7 +130,6 @@ mod runtime;
 mod socket;
 mod sockets;
 mod stateless_reset;
-mod udp_socket;
 
 mod conn_cache;
 mod early_request;

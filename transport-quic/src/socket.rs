@@ -3,12 +3,14 @@
 use std::{borrow::Borrow, io, net::SocketAddr, sync::Arc};
 
 use quinn::{Connection, Endpoint, ServerConfig};
-use rumormill_quic_socket::{KernelBuffers, bind};
+use rumormill_quic_socket::{KernelBuffers, UdpSocket, bind};
 use rumormill_transport_api::{Addr, Result};
 
 use crate::{
-    FACTORY, Settings, config, conn_cache::ConnCache, runtime::Runtime,
-    stateless_reset::ResetSecret, udp_socket::UdpSocket,
+    FACTORY, Settings, config,
+    conn_cache::ConnCache,
+    runtime::{Runtime, turn},
+    stateless_reset::ResetSecret,
 };
 
 /// A socket that stays open as long as this value or a connection over it lives.
@@ -32,7 +34,8 @@ impl Socket {
         let socket = bind(at, buffers)?;
         let local = socket.local_addr()?;
         let config = config::endpoint(settings, resets, local, server.is_some())?;
-        let socket = Arc::new(UdpSocket::new(socket, settings.mtu.max(dial_mtu))?);
+        let socket =
+            Arc::new(UdpSocket::new(socket, settings.mtu.max(dial_mtu), turn::count_bytes)?);
         let runtime = Arc::new(Runtime);
         let endpoint = Endpoint::new_with_abstract_socket(config, server, socket, runtime)?;
         Ok(Self { endpoint, local, conn_cache: ConnCache::default() })

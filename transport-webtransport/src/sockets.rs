@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use quinn::{Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
-use rumormill_quic_socket::{KernelBuffers, bind};
+use rumormill_quic_socket::{KernelBuffers, UdpSocket, bind};
 use rumormill_transport_api::dial_ports::Lease;
 
 /// The sockets that only dial.
@@ -14,8 +14,15 @@ pub(crate) type SocketLease = Lease<Arc<Endpoint>>;
 
 /// Binds a socket. It accepts connections only if there is a `server` configuration.
 pub(crate) fn open(at: SocketAddr, server: Option<ServerConfig>) -> io::Result<Endpoint> {
-    let socket = bind(at, KERNEL_BUFFERS)?;
-    Endpoint::new(EndpointConfig::default(), server, socket, Arc::new(TokioRuntime))
+    let socket = Arc::new(UdpSocket::new(bind(at, KERNEL_BUFFERS)?, MAX_PACKET_LEN, drop)?);
+    Endpoint::new_with_abstract_socket(
+        EndpointConfig::default(),
+        server,
+        socket,
+        Arc::new(TokioRuntime),
+    )
 }
 
+/// The largest packet that quinn's discovery of the path MTU tries by default.
+const MAX_PACKET_LEN: u16 = 1452;
 const KERNEL_BUFFERS: KernelBuffers = KernelBuffers { recv: Some(2 << 20), send: Some(2 << 20) };

@@ -5,6 +5,9 @@
 
 mod congestion;
 mod sockets;
+mod udp_socket;
 
 pub use congestion::{CONGESTION, CongestionControl, congestion_control, transport_config};
 pub use sockets::{DialSockets, KernelBuffers, bind};
+#[doc(hidden)]
+pub use udp_socket::UdpSocket;

@@ -1,5 +1,5 @@
-//! The UDP socket under quinn. It differs from quinn's own in what happens when the system does not
-//! send a packet: the reason is logged once, with the address.
+//! The UDP socket under quinn. It differs from quinn's own in what happens after an error of the system: the
+//! reason is logged once, the socket stays open, and a missing route does not turn GSO off.
 
 use std::{
     fmt,
@@ -7,7 +7,10 @@ use std::{
     io::{self, IoSliceMut},
     net::SocketAddr,
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     task::{Context, Poll, ready},
 };
 
@@ -18,28 +21,59 @@ use quinn::{
 use rumormill_transport_api::{LogLimiter, sync::Mutex};
 use tokio::{io::Interest, time::Instant};
 
-use crate::runtime::turn;
-
-pub(crate) struct UdpSocket {
+/// A UDP socket for a QUIC endpoint, to which a packet that the system does not send is only a lost one.
+#[doc(hidden)]
+pub struct UdpSocket {
     io: tokio::net::UdpSocket,
     state: UdpSocketState,
-    /// How many packets of the largest size the system takes in one call.
-    max_segments: usize,
+    /// How many packets of the largest size the system takes in one call. quinn gives up its own number for good
+    /// at any EINVAL, which a missing route or address causes, too.
+    max_segments: AtomicUsize,
+    count_bytes: fn(usize),
     /// Decides which failures are logged. Each error of the system is a kind.
     failures: Mutex<LogLimiter<Option<i32>>>,
 }
 
 impl UdpSocket {
-    /// `mtu` is the size of the largest packet that any connection sends over it.
-    pub(crate) fn new(socket: std::net::UdpSocket, mtu: u16) -> io::Result<Self> {
+    /// `mtu` is the size of the largest packet that any connection sends over it. `count_bytes` gets the length of
+    /// all that is sent or received.
+    ///
+    /// # Errors
+    /// If the system refuses an option of the socket.
+    pub fn new(socket: std::net::UdpSocket, mtu: u16, count_bytes: fn(usize)) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
         let failures = Mutex::new(LogLimiter::new(MAX_FAILURE_KINDS));
-        let max_segments = MAX_UDP_PAYLOAD / usize::from(mtu);
-        Ok(Self { io: tokio::net::UdpSocket::from_std(socket)?, state, max_segments, failures })
+        let max_segments = state.max_gso_segments().min(MAX_UDP_PAYLOAD / usize::from(mtu)).into();
+        let io = tokio::net::UdpSocket::from_std(socket)?;
+        Ok(Self { io, state, max_segments, count_bytes, failures })
+    }
+
+    fn send_now(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        self.io.try_io(Interest::WRITABLE, || self.state.try_send((&self.io).into(), transmit))
+    }
+
+    /// Sends packets of `len` bytes one by one, after the system has refused to take them together.
+    fn send_singly(&self, together: &Transmit<'_>, len: usize, refusal: &io::Error) {
+        tracing::debug!(to = %together.destination, error = %refusal, "packets are not sent together");
+        if refusal.raw_os_error() == Some(EIO) {
+            self.max_segments.store(1, Relaxed);
+        }
+        let send =
+            |contents| self.send_now(&Transmit { contents, segment_size: None, ..*together });
+        match together.contents.chunks(len).try_for_each(send) {
+            Ok(()) => (),
+            // The rest is lost. If quinn tried again, it would repeat the first packets, too.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => (),
+            Err(error) => self.report(together.destination, &error),
+        }
     }
 
     /// Logs that the system has not sent packets to `to`. QUIC sends their content again.
     fn report(&self, to: SocketAddr, error: &io::Error) {
+        // The discovery of the path MTU tries packets that are too long.
+        if error.raw_os_error() == Some(EMSGSIZE) {
+            return;
+        }
         let mut failures = self.failures.lock();
         let admitted = failures.admit(error.raw_os_error(), Instant::now());
         drop(failures);
@@ -59,22 +93,14 @@ impl AsyncUdpSocket for UdpSocket {
 
     /// Only fails with `WouldBlock`: any other error would end all connections of the socket.
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        turn::count_bytes(transmit.contents.len());
-        let send = || self.state.try_send((&self.io).into(), transmit);
-        match self.io.try_io(Interest::WRITABLE, send) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
-            Err(error) => {
-                // The discovery of the path MTU tries packets that are too long. And if the system cannot
-                // split packets that are sent together, they are sent one by one from now on.
-                let is_expected =
-                    error.raw_os_error() == Some(EMSGSIZE) || transmit.segment_size.is_some();
-                if !is_expected {
-                    self.report(transmit.destination, &error);
-                }
-                Ok(())
-            }
-            Ok(()) => Ok(()),
+        (self.count_bytes)(transmit.contents.len());
+        match (self.send_now(transmit), transmit.segment_size) {
+            (Ok(()), _) => (),
+            (Err(error), _) if error.kind() == io::ErrorKind::WouldBlock => return Err(error),
+            (Err(error), Some(len)) => self.send_singly(transmit, len, &error),
+            (Err(error), None) => self.report(transmit.destination, &error),
         }
+        Ok(())
     }
 
     fn poll_recv(
@@ -88,7 +114,7 @@ impl AsyncUdpSocket for UdpSocket {
             let receive = || self.state.recv((&self.io).into(), buffers, meta);
             match self.io.try_io(Interest::READABLE, receive) {
                 Ok(count) => {
-                    turn::count_bytes(meta[..count].iter().map(|meta| meta.len).sum());
+                    (self.count_bytes)(meta[..count].iter().map(|meta| meta.len).sum());
                     return Poll::Ready(Ok(count));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => (),
@@ -107,7 +133,7 @@ impl AsyncUdpSocket for UdpSocket {
     }
 
     fn max_transmit_segments(&self) -> usize {
-        self.state.max_gso_segments().min(self.max_segments)
+        self.max_segments.load(Relaxed)
     }
 
     fn max_receive_segments(&self) -> usize {
@@ -162,6 +188,8 @@ const EMSGSIZE: i32 = if cfg!(any(target_os = "linux", target_os = "android")) {
 } else {
     40
 };
+/// The code by which Linux says that a network adapter cannot split packets.
+const EIO: i32 = 5;
 /// Packets that are sent together have to fit one UDP datagram, or the system refuses all of them.
 const MAX_UDP_PAYLOAD: usize = 65_507;
 /// The errors that are remembered. There are fewer that sending can return.
@@ -169,8 +197,6 @@ const MAX_FAILURE_KINDS: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-
     use tracing::{Event, Metadata, Subscriber, span};
 
     use super::*;
@@ -180,7 +206,7 @@ mod tests {
         let warnings = Warnings::default();
         let _guard = tracing::subscriber::set_default(warnings.clone());
         let socket =
-            UdpSocket::new(std::net::UdpSocket::bind("127.0.0.1:0").unwrap(), 1200).unwrap();
+            UdpSocket::new(std::net::UdpSocket::bind("127.0.0.1:0").unwrap(), 1200, drop).unwrap();
         socket.io.writable().await.unwrap();
         // A socket for IPv4 does not send to an IPv6 address.
         let destination = "[::1]:9".parse().unwrap();
@@ -199,13 +225,53 @@ mod tests {
         let receiver = bind();
         let destination = receiver.local_addr().unwrap();
         for mtu in [1200, 1452, 6550, 6551, 7278, 7279, 8188, 8189, 8952, 9000] {
-            let socket = UdpSocket::new(bind(), mtu).unwrap();
+            let socket = UdpSocket::new(bind(), mtu, drop).unwrap();
             let contents = &vec![0; usize::from(mtu) * socket.max_transmit_segments()];
             let segment_size = Some(mtu.into());
             let transmit =
                 Transmit { destination, ecn: None, contents, segment_size, src_ip: None };
             let sent = socket.state.try_send((&socket.io).into(), &transmit);
             assert_ne!(sent.err().and_then(|error| error.raw_os_error()), Some(EMSGSIZE), "{mtu}");
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn packets_are_still_sent_together_after_an_invalid_send() {
+        let destination = "127.0.0.1:0".parse().unwrap();
+        let socket =
+            UdpSocket::new(std::net::UdpSocket::bind(destination).unwrap(), 1200, drop).unwrap();
+        socket.io.writable().await.unwrap();
+        let before = socket.max_transmit_segments();
+        // The port 0 gives the same error as a blackhole route.
+        let transmit = Transmit {
+            destination,
+            ecn: None,
+            contents: b"abcd",
+            segment_size: Some(2),
+            src_ip: None,
+        };
+        socket.try_send(&transmit).unwrap();
+        assert_eq!((socket.state.max_gso_segments(), socket.max_transmit_segments()), (1, before));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn packets_that_the_system_does_not_take_together_are_sent_singly() {
+        let socket =
+            UdpSocket::new(std::net::UdpSocket::bind("127.0.0.1:0").unwrap(), 1200, drop).unwrap();
+        let receiver = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        socket.io.writable().await.unwrap();
+        // Linux takes at most 128 at once.
+        let contents: &Vec<u8> = &(0..130).collect();
+        let destination = receiver.local_addr().unwrap();
+        let transmit =
+            Transmit { destination, ecn: None, contents, segment_size: Some(1), src_ip: None };
+        socket.try_send(&transmit).unwrap();
+        for expected in contents {
+            let mut packet = [0; 2];
+            let len = rumormill_testkit::soon(receiver.recv(&mut packet)).await.unwrap();
+            assert_eq!(packet[..len], [*expected]);
         }
     }
 
