@@ -81,6 +81,7 @@ pub(crate) async fn run_connection(
     let _connector = endpoint.shared.dials.keep_connector();
     let node = established.peer.node();
     let remote = link.remote();
+    endpoint.local_faults.on_reached(link.addr(), Instant::now());
     let span = tracing::debug_span!(parent: None, "conn", %node, %remote);
     let conn = pin!(run_established(endpoint, link, lane, established).instrument(span));
     link.wakeups().run(conn).await;

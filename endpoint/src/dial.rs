@@ -5,6 +5,7 @@ pub(crate) mod budget;
 pub(crate) mod check;
 pub(crate) mod connector;
 pub(crate) mod error;
+pub(crate) mod local_faults;
 pub(crate) mod open;
 pub(crate) mod policy;
 pub(crate) mod race;
@@ -24,6 +25,7 @@ use crate::{
     dial::{
         attempt::Goal,
         error::DialError,
+        local_faults::FailedDial,
         open::open_conn,
         policy::DialDenied,
         race::{ATTEMPT_DELAY, Race},
@@ -112,7 +114,11 @@ impl EndpointInner {
             .await
         };
         let attempt = move || async move {
+            let began = Instant::now();
             let dialled = dial(addr.clone()).await;
+            if let Some(error) = dialled.as_ref().err().and_then(DialError::of_transport) {
+                self.local_faults.on_failed(FailedDial::new(addr, error, began), Instant::now());
+            }
             if dialled.as_ref().is_err_and(|error| error.is(NoPeer::OwnNode)) {
                 // That is only one of the addresses of a name.
                 for other in self.look_up(addr).await.unwrap_or_default() {
@@ -131,7 +137,9 @@ impl EndpointInner {
             if !error.is_retryable() || self.tasks.is_closed() {
                 return None;
             }
-            let delay = retry.delay_before(deadline, attempt, &mut *self.rng())?;
+            let delay = self.local_faults.redial_delay(addr, deadline, Instant::now());
+            let delay =
+                delay.or_else(|| retry.delay_before(deadline, attempt, &mut *self.rng()))?;
             tracing::debug!(%addr, ?delay, "a dial is retried");
             self.counters.links.retries.add(1);
             Some(delay)
@@ -227,7 +235,7 @@ impl EndpointInner {
                     self.dialled(peer, addr, &established, &race);
                     return Some((established, addr.clone()));
                 }
-                Some((addr, Err(error))) => self.dial_failed(peer, addr, &error),
+                Some((addr, Err(error))) => self.dial_failed(peer, addr, &error, began),
                 None => (),
             }
         }
@@ -260,8 +268,17 @@ impl EndpointInner {
         tracing::debug!(%addr, problem = %dial_problem(error), "a dial has failed");
     }
 
-    fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &DialError) {
+    fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &DialError, began: Instant) {
         self.count_failed_dial(addr, error);
+        if let Some(error) = error.of_transport() {
+            // In a large cluster, most members have never been dialled.
+            let expects_route =
+                peer.is_live_member() && peer.with_routes(|routes| routes.is_first_dial(addr));
+            let dial = FailedDial { expects_route, ..FailedDial::new(addr, error, began) };
+            if self.local_faults.on_failed(dial, Instant::now()) {
+                return;
+            }
+        }
         let failure = match error {
             // A reached limit of conns says nothing about the route.
             DialError::Other(Error::Busy { .. }) => return,

@@ -205,7 +205,9 @@ impl Pool {
     /// together take at most `within`.
     ///
     /// A failed dial is retried with a back-off while that time lasts, as the pool's [`Retry`] says.
-    /// Beyond a reserve of ten retries, there is one for every ten requests.
+    /// Beyond a reserve of ten retries, there is one for every ten requests. If this host
+    /// [cannot send](rumormill_transport_api::Error::is_local_fault) to a server that the pool has reached before, the
+    /// dial is retried for up to 4 s instead.
     ///
     /// If a reused conn turns out to be dead before the reply arrives, the request is sent once
     /// more over a new one, provided that it is idempotent or was not sent yet.

@@ -12,6 +12,7 @@ mod failover;
 mod half_broken;
 mod inbound_peers;
 mod late_dials;
+mod local_faults;
 mod long_messages;
 mod namespaces;
 mod nat;

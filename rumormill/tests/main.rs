@@ -21,6 +21,7 @@ mod incidents;
 mod keepalive;
 mod key_watches;
 mod leave;
+mod local_faults;
 mod loopback;
 mod no_listener;
 mod node;

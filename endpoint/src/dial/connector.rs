@@ -14,6 +14,7 @@ use crate::{
     conn::run_connection,
     dial::{
         attempt::Goal,
+        local_faults::REDIAL_DELAY,
         requests::{DialReason, DialRequest},
         retry::RetryBudget,
     },
@@ -111,8 +112,10 @@ async fn dial_with_retries(
     endpoint.wait_for_redial(peer, role).await;
     let mut queued = peer.outbox.positions();
     let mut is_last_round = endpoint.tasks.is_closed();
+    let mut awaits_route = false;
     while peer.waits_for(role) {
-        let Some(delay) = endpoint.next_delay(peer, attempt) else {
+        let delay = awaits_route.then_some(REDIAL_DELAY);
+        let Some(delay) = delay.or_else(|| endpoint.next_delay(peer, attempt)) else {
             // The last messages may have had no attempt yet, and another task would have another timeout.
             if endpoint.tasks.is_closed() && !is_last_round {
                 is_last_round = true;
@@ -124,12 +127,20 @@ async fn dial_with_retries(
         };
         wait(delay).await;
         queued = peer.outbox.positions();
+        let other = role.substitute();
+        if awaits_route && peer.with_routes(|routes| routes.has(other.delivery())) {
+            // Its dials have failed on the same fault, and it may be the only one that a firewall lets pass.
+            endpoint.shared.dials.request_dial(peer, other, DialReason::Doubt);
+        }
         match endpoint.dial_beside_open_conns(peer, role).await {
             DialOutcome::Connected(established, addr) => return Some((established, addr)),
             DialOutcome::Unneeded => break,
             DialOutcome::Unreachable => {
                 endpoint.reroute(peer, role);
-                attempt += 1;
+                awaits_route = endpoint.awaits_route(peer);
+                if !awaits_route {
+                    attempt += 1;
+                }
             }
         }
     }
@@ -224,7 +235,12 @@ async fn dial_for_transfers(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role:
     };
     let carrier = peer.with_conns(|conns| conns.role_for(role.lane()));
     if dialled.is_none() && carrier == Some(ConnRole::Packets) {
-        peer.transfers.fail(|| TransferError::NoStream);
+        if endpoint.awaits_route(&peer) {
+            // The transfers request another dial when this one has ended.
+            wait(REDIAL_DELAY).await;
+        } else {
+            peer.transfers.fail(|| TransferError::NoStream);
+        }
     }
     peer.with_conns(|conns| conns.end_dialling(role));
     match dialled {
@@ -470,6 +486,20 @@ impl EndpointInner {
         }
     }
 
+    /// Whether the messages for a peer wait for the end of a fault of this host, which uses up no attempts.
+    fn awaits_route(&self, peer: &Peer) -> bool {
+        let awaits_route =
+            !self.tasks.is_closed() && peer.has_program_work() && self.has_passing_fault(peer);
+        if awaits_route {
+            tracing::debug!("this host cannot send now, so the messages wait for another dial");
+        }
+        awaits_route
+    }
+
+    fn has_passing_fault(&self, peer: &Peer) -> bool {
+        peer.routes().iter().any(|addr| self.local_faults.is_passing(addr, Instant::now()))
+    }
+
     /// Returns the delay before this attempt, or `None` if there must be no further one.
     fn next_delay(&self, peer: &Peer, attempt: u32) -> Option<Duration> {
         let delay = self.config.retry.delay(attempt, &mut *self.rng())?;
@@ -513,7 +543,9 @@ impl EndpointInner {
     fn give_up(&self, peer: &Peer, role: ConnRole, until: &QueuePositions) {
         if let Some(addr) = peer.address() {
             self.report_unreachable(peer, addr);
-        } else if let Some(node) = peer.id.node().filter(|_| !peer.has_failed()) {
+        } else if let Some(node) = peer.id.node().filter(|_| !peer.has_failed())
+            && !self.has_passing_fault(peer)
+        {
             let failures = peer.status().failures;
             tracing::info!(%node, ?failures, "no route leads to the peer");
         }

@@ -31,6 +31,7 @@ use crate::{
     },
     dial::{
         budget::MAX_DOUBTFUL_DIALS,
+        local_faults::LocalFaults,
         requests::{DialRequest, DialRequests},
         retry::RetryBudget,
     },
@@ -104,6 +105,7 @@ pub(crate) struct EndpointInner {
     pub(crate) dial_retries: Mutex<RetryBudget>,
     /// When a dial last needed one of those retries.
     pub(crate) dial_failed_at: Mutex<Option<Instant>>,
+    pub(crate) local_faults: LocalFaults,
     /// The retries of idempotent requests, which the dials of dead peers must not use up.
     pub(super) request_retries: Mutex<RetryBudget>,
     rng: Mutex<StdRng>,
@@ -190,6 +192,7 @@ impl EndpointInner {
             answered_hellos: AnsweredHellos::default(),
             dial_retries: Mutex::default(),
             dial_failed_at: Mutex::default(),
+            local_faults: LocalFaults::default(),
             request_retries: Mutex::default(),
             rng: Mutex::new(rng),
         }

@@ -74,6 +74,8 @@ pub(crate) struct HandshakeConn<'a> {
 pub(crate) enum HandshakeError {
     /// The peer or the transport has closed the conn.
     Ended,
+    /// This host cannot send now.
+    LocalFault(TransportError),
     /// Nothing listens at the peer's address. Over datagrams, that shows only after the dial.
     NoListener,
     /// The peer has sent a record of TLS where a message should begin.
@@ -252,15 +254,17 @@ impl<'a> HandshakeConn<'a> {
         let mut batch: Batch = [message].into_iter().collect();
         match timeout_at(deadline, self.writer.send(&mut batch)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(self.ended_by(&error)),
+            Ok(Err(error)) => Err(self.ended_by(error)),
             Err(_) => Err(HandshakeError::Silent),
         }
     }
 
-    fn ended_by(&self, error: &TransportError) -> HandshakeError {
+    fn ended_by(&self, error: TransportError) -> HandshakeError {
         // A stream that was dialled has had a listener.
         if self.is_lossy() && error.is_no_listener() {
             HandshakeError::NoListener
+        } else if error.is_local_fault() {
+            HandshakeError::LocalFault(error)
         } else {
             HandshakeError::Ended
         }
@@ -288,7 +292,7 @@ impl<'a> HandshakeConn<'a> {
                 Ok(Err(TransportError::TooLarge { len, .. })) if len >> 16 == 0x1503 => {
                     return Err(HandshakeError::Tls);
                 }
-                Ok(Err(error)) => return Err(self.ended_by(&error)),
+                Ok(Err(error)) => return Err(self.ended_by(error)),
                 Err(_) => return Err(HandshakeError::Silent),
             }
         }

@@ -88,6 +88,7 @@ pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) ->
         HandshakeError::Silent => return Error::Timeout { addr, after }.into(),
         HandshakeError::Denied(node, why) => return Error::Denied { node, why }.into(),
         HandshakeError::NoRoom(error) => return error.into(),
+        HandshakeError::LocalFault(error) => return error.into(),
         HandshakeError::Ended => NoPeer::HungUp,
         HandshakeError::NoListener => NoPeer::NoListener,
         HandshakeError::ProbeLost => NoPeer::ProbeLost,

@@ -104,6 +104,7 @@ async fn authenticate_dialer(
     let why = match &error {
         HandshakeError::Silent
         | HandshakeError::Ended
+        | HandshakeError::LocalFault(_)
         | HandshakeError::NoListener
         | HandshakeError::ProbeLost
         | HandshakeError::Tls

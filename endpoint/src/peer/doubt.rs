@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::{Peer, conns::ConnRole};
+use super::{Peer, Presence, conns::ConnRole};
 use crate::{conn::link::Scope, frame::Lane};
 
 impl Peer {
@@ -23,6 +23,13 @@ impl Peer {
     /// Whether a request or a bulk message waits for the peer.
     pub(crate) fn has_bulk_work(&self) -> bool {
         !self.requests.is_empty() || self.has_work(Lane::Bulk)
+    }
+
+    /// Whether the queued messages may be the program's. Gossip repairs its own losses, and learns from the failed
+    /// dials of its members which of them to probe first.
+    pub(crate) fn has_program_work(&self) -> bool {
+        let presence = self.lock().membership.as_ref().map(|membership| membership.presence);
+        presence.is_none_or(|presence| presence == Presence::Live && self.has_bulk_work())
     }
 
     /// Notes that a listener has accepted a dial, whose handshake is still to come.

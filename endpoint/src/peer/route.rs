@@ -275,6 +275,12 @@ impl Routes {
         self.of(delivery).any(|route| route.health.has_worked())
     }
 
+    /// Whether no route has led to the peer yet, and no dial of this address has failed.
+    pub(crate) fn is_first_dial(&self, addr: &Addr) -> bool {
+        !self.any(RouteHealth::has_worked)
+            && self.list.iter().any(|route| route.addr == *addr && route.health.may_accept())
+    }
+
     /// Whether any route with this delivery is known to lead to the peer.
     pub(crate) fn is_working(&self, delivery: Delivery) -> bool {
         self.of(delivery).any(|route| route.health.is_working())
@@ -497,7 +503,7 @@ impl Routes {
     }
 }
 
-fn host(addr: &Addr) -> &str {
+pub(crate) fn host(addr: &Addr) -> &str {
     addr.rest().rsplit_once(':').map_or_else(|| addr.rest(), |(host, _)| host)
 }
 

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     dial::{
+        local_faults::{FailedDial, LocalFaults},
         open::open_conn,
         retry::{Retry, RetryBudget},
     },
@@ -26,6 +27,7 @@ pub(crate) struct Dialer {
     retry: Retry,
     /// Not that of the endpoint: dead servers must not use up the retries for its peers.
     budget: Mutex<RetryBudget>,
+    local_faults: LocalFaults,
     rng: Mutex<StdRng>,
 }
 
@@ -36,7 +38,14 @@ impl Dialer {
         retry: Retry,
         rng: StdRng,
     ) -> Self {
-        Self { registry, transports, retry, budget: Mutex::default(), rng: Mutex::new(rng) }
+        Self {
+            registry,
+            transports,
+            retry,
+            budget: Mutex::default(),
+            local_faults: LocalFaults::default(),
+            rng: Mutex::new(rng),
+        }
     }
 
     /// Dials `target` once, and sends `early` with it. Cancel-safe: dropping the future closes the conn.
@@ -52,7 +61,12 @@ impl Dialer {
         let conn = self.open(target, early, within).await.inspect_err(|error| {
             tracing::debug!(?error, "a dial of the pool has failed");
             counters.count_failure(failure(error));
+            if let Some(error) = of_transport(error) {
+                self.local_faults
+                    .on_failed(FailedDial::new(&target.addr, error, since), Instant::now());
+            }
         })?;
+        self.local_faults.on_reached(&target.addr, Instant::now());
         counters.record_latency(Latency::Dial, since.elapsed());
         let mut conn = OpenConn::new(conn, counters.clone());
         conn.is_early = is_early;
@@ -67,6 +81,7 @@ impl Dialer {
     /// Returns the delay before this attempt, or `None` if the last error is final.
     pub(super) fn retry_delay(
         &self,
+        target: &Target,
         attempt: u32,
         error: &Error,
         deadline: Instant,
@@ -76,8 +91,13 @@ impl Dialer {
             Error::Uncertain { source, .. } => source.is_retryable(),
             error => error.is_retryable(),
         };
-        let delay = self.retry.delay_before(deadline, attempt, &mut *self.rng.lock())?;
-        (is_retryable && self.budget.lock().spend()).then_some(delay)
+        if !is_retryable {
+            return None;
+        }
+        self.local_faults.redial_delay(&target.addr, deadline, Instant::now()).or_else(|| {
+            let delay = self.retry.delay_before(deadline, attempt, &mut *self.rng.lock())?;
+            self.budget.lock().spend().then_some(delay)
+        })
     }
 
     async fn open(
@@ -125,9 +145,15 @@ async fn open_with_request(
 
 fn failure(error: &Error) -> DialFailure {
     match error {
-        Error::Dial { source: RegistryError::Transport(source), .. }
-        | Error::Uncertain { source, .. } => DialFailure::of(source),
         Error::Timeout { .. } => DialFailure::Timeout,
-        _ => DialFailure::Unusable,
+        _ => of_transport(error).map_or(DialFailure::Unusable, DialFailure::of),
+    }
+}
+
+fn of_transport(error: &Error) -> Option<&TransportError> {
+    match error {
+        Error::Dial { source: RegistryError::Transport(source), .. }
+        | Error::Uncertain { source, .. } => Some(source),
+        _ => None,
     }
 }

@@ -276,7 +276,9 @@ impl CheckoutPermit {
         let open = match dial {
             Dial::Once => self.attempt(deadline, None).await?,
             Dial::Retried { early } => {
-                let delay = |attempt, error: &_| pool.dialer.retry_delay(attempt, error, deadline);
+                let delay = |attempt, error: &_| {
+                    pool.dialer.retry_delay(self.target(), attempt, error, deadline)
+                };
                 repeat(|| self.attempt(deadline, early.clone()), delay).await?
             }
         };

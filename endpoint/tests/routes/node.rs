@@ -29,7 +29,7 @@ pub(crate) struct Node {
     pub(crate) name: &'static str,
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) at: Vec<Addr>,
-    transports: NodeTransports,
+    pub(crate) transports: NodeTransports,
     received: ReceivedMessages,
     reading: JoinSet<()>,
 }

@@ -1,15 +1,20 @@
 //! In-memory transports with the schemes of others, so that a node has several of each kind.
 
+use std::{io, sync::Arc, time::Duration};
+
 use rumormill_endpoint::{Config, Endpoint, Inboxes};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr, AnyTransport, Caps, Conn, Context, Delivery, Factory, Listener, Result, Target, Transport,
+    Addr, AnyTransport, Caps, Conn, Context, Delivery, Error, Factory, Listener, Result, Target,
+    Transport, sync::Mutex,
 };
 use rumormill_transport_conformance::{
     Faults, Faulty, FaultyListener, FaultyReader, FaultyWriter, Traffic,
 };
 use rumormill_transport_mem::{Mem, Network, Settings};
+
+use crate::routes::node::pause;
 
 /// An in-memory transport with another scheme. Each node has a separate host for it, so that the
 /// routes between two nodes can be partitioned one by one.
@@ -17,6 +22,14 @@ use rumormill_transport_mem::{Mem, Network, Settings};
 struct NamedTransport {
     scheme: &'static str,
     inner: Faulty<Mem>,
+    dial_fault: Arc<Mutex<Option<DialFault>>>,
+}
+
+/// The error of the system with which all dials fail, and how long each takes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DialFault {
+    pub(crate) kind: io::ErrorKind,
+    pub(crate) after: Duration,
 }
 
 struct NamedListener {
@@ -43,7 +56,7 @@ impl NodeTransports {
             let delivery = if *scheme == "udp" { Delivery::Datagram } else { Delivery::Stream };
             let settings = Settings { host: host(node, scheme), delivery, ..Settings::default() };
             let inner = Faulty::new(Mem::new(network.clone(), settings), Faults::default());
-            NamedTransport { scheme, inner }
+            NamedTransport { scheme, inner, dial_fault: Arc::default() }
         };
         Self(schemes.iter().map(transport).collect())
     }
@@ -74,6 +87,11 @@ impl NodeTransports {
         let of_scheme = self.0.iter().filter(|transport| transport.scheme == scheme);
         of_scheme.for_each(|transport| transport.inner.set_traffic(traffic));
     }
+
+    pub(crate) fn set_dial_fault(&self, scheme: &str, fault: Option<DialFault>) {
+        let of_scheme = self.0.iter().filter(|transport| transport.scheme == scheme);
+        of_scheme.for_each(|transport| *transport.dial_fault.lock() = fault);
+    }
 }
 
 impl Transport for NamedTransport {
@@ -86,6 +104,11 @@ impl Transport for NamedTransport {
     }
 
     async fn dial(&self, target: &Target) -> Result<Conn<Self::Reader, Self::Writer>> {
+        let fault = *self.dial_fault.lock();
+        if let Some(DialFault { kind, after }) = fault {
+            pause(after).await;
+            return Err(Error::Unreachable { addr: target.addr.clone(), source: kind.into() });
+        }
         let from = target.from.as_ref().map(|from| with_scheme("mem", from));
         let inner = Target { addr: with_scheme("mem", &target.addr), from, ..target.clone() };
         Ok(rename_conn(self.scheme, self.inner.dial(&inner).await?))
