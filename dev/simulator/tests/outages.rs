@@ -41,6 +41,11 @@ fn a_reset_of_all_streams_loses_nothing() {
     check(Fault::Reset);
 }
 
+#[test]
+fn a_missing_route_loses_nothing() {
+    check(Fault::NoRoute);
+}
+
 /// The conditions of a run. Four seeds in a row have each combination of transports and size.
 #[derive(Clone, Copy, Debug)]
 struct Case {
@@ -80,8 +85,12 @@ fn check(fault: Fault) {
         requested_seeds().unwrap_or_else(|| (0..quick_or_full(2, 4) * seed_factor()).collect());
     let failed = Mutex::new(Vec::new());
     sweep(&seeds, |seed| {
-        let has_datagrams = seed % 2 == 0 || fault == Fault::Streams;
-        let schemes: &[_] = if has_datagrams { &[DATAGRAMS, STREAMS] } else { &[STREAMS] };
+        let schemes: &[_] = match (fault, seed % 2) {
+            (Fault::Streams, _) | (_, 0) => &[DATAGRAMS, STREAMS],
+            // Probes keep a stream open, for which this fault is like any other outage.
+            (Fault::NoRoute, _) => &[DATAGRAMS],
+            _ => &[STREAMS],
+        };
         let case = Case { seed, fault, schemes, has_large: seed % 4 >= 2 };
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let Ledger { arrivals, failures, .. } = runtime.expect("a runtime").block_on(run(case));
@@ -105,13 +114,20 @@ async fn run(case: Case) -> Ledger {
     let hosts = if case.fault == Fault::Reset { &HOSTS[..] } else { &HOSTS[..3] };
     let nodes = start(case, hosts, &networks, &ledger).await;
     for round in 0..ROUNDS {
+        // In a quiet cluster, the calls need new streams.
+        let is_quiet = case.fault == Fault::NoRoute && round == 1;
+        if is_quiet {
+            pass(IDLE_TIME).await;
+        }
         let mut talks = JoinSet::new();
         for from in &nodes {
             for to in nodes.iter().filter(|to| to.id() != from.id()) {
                 talks.spawn(talk(case, from.clone(), to.clone(), rng.random(), ledger.clone()));
             }
         }
-        pass(Duration::from_millis(rng.random_range(200..500))).await;
+        if !is_quiet {
+            pass(Duration::from_millis(rng.random_range(200..500))).await;
+        }
         let millis = match (case.fault, round) {
             (Fault::Reset, _) => 50,
             // Long enough for an ack to be overdue.
@@ -143,6 +159,8 @@ async fn start(
             .name(*host)
             .preset(Preset::Lan)
             .set("reach.local", true)
+            // It would keep a stream to each of so few members.
+            .set("gossip.crash_detection", case.fault != Fault::NoRoute)
             .identity(key(number))
             .simulated(number, clock)
             .registry(networks.registry(host))
@@ -196,6 +214,8 @@ async fn talk(case: Case, from: Node, to: Node, seed: u64, ledger: Arc<Mutex<Led
 const HOSTS: [&str; 5] = ["a", "b", "c", "d", "e"];
 const ECHO: &str = "echo/1";
 const ROUNDS: usize = 3;
+/// After this time without a call, a node has closed its streams.
+const IDLE_TIME: Duration = Duration::from_secs(120);
 /// The longest time between two calls of one node to another.
 const MAX_GAP_MS: u64 = 60;
 /// The time of day at which each run begins.

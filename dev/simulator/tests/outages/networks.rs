@@ -1,6 +1,13 @@
 //! One network for streams and one for datagrams, so that a fault can hit only the streams.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill::Registry;
@@ -20,6 +27,8 @@ pub(super) const DATAGRAMS: &str = "mem+udp";
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Fault {
     All,
+    /// All traffic is blocked, and the hosts know it: dials and the sends of datagrams fail at once.
+    NoRoute,
     /// One direction between each two hosts is blocked.
     OneWay,
     Streams,
@@ -31,6 +40,7 @@ pub(super) struct Networks {
     streams: Network,
     datagrams: Network,
     resets: Resets,
+    lacks_route: Arc<AtomicBool>,
 }
 
 impl Networks {
@@ -41,7 +51,7 @@ impl Networks {
             network.set_retransmission_backoff(true);
             network
         });
-        Self { streams, datagrams, resets: Resets::new() }
+        Self { streams, datagrams, resets: Resets::new(), lacks_route: Arc::default() }
     }
 
     /// Returns both transports of a host.
@@ -60,6 +70,7 @@ impl Networks {
                 mem: Mem::new(network.clone(), settings),
                 scheme,
                 resets,
+                lacks_route: self.lacks_route.clone(),
             });
             registry.configure(scheme, context).expect("a known scheme");
         }
@@ -85,7 +96,9 @@ impl Networks {
             }
         };
         change_links(Network::partition);
+        self.lacks_route.store(fault == Fault::NoRoute, Relaxed);
         pass(duration).await;
+        self.lacks_route.store(false, Relaxed);
         change_links(Network::heal);
     }
 }
@@ -104,12 +117,13 @@ impl Resets {
     }
 }
 
-/// `mem` under any scheme, with conns that can be reset.
+/// `mem` under any scheme, with conns that can be reset and a route that can be missing.
 #[derive(Clone)]
 struct Wrapper {
     mem: Mem,
     scheme: &'static str,
     resets: Resets,
+    lacks_route: Arc<AtomicBool>,
 }
 
 struct WrapperListener {
@@ -121,6 +135,7 @@ struct WrapperListener {
 struct Half<T> {
     inner: T,
     reset: Arc<Semaphore>,
+    transport: Wrapper,
 }
 
 type WrapperConn = Conn<Half<MemReader>, Half<MemWriter>>;
@@ -130,9 +145,16 @@ impl Wrapper {
         let Conn { mut info, reader, writer } = conn;
         info.local = info.local.with_scheme(self.scheme)?;
         info.remote = info.remote.with_scheme(self.scheme)?;
-        let reader = Half { inner: reader, reset: self.resets.next() };
-        let writer = Half { inner: writer, reset: self.resets.next() };
+        let reader = Half { inner: reader, reset: self.resets.next(), transport: self.clone() };
+        let writer = Half { inner: writer, reset: self.resets.next(), transport: self.clone() };
         Ok(Conn { info, reader, writer })
+    }
+
+    fn check_route(&self) -> io::Result<()> {
+        if self.lacks_route.load(Relaxed) {
+            return Err(io::ErrorKind::NetworkUnreachable.into());
+        }
+        Ok(())
     }
 }
 
@@ -146,6 +168,8 @@ impl Transport for Wrapper {
     }
 
     async fn dial(&self, target: &Target) -> Result<WrapperConn> {
+        let unreachable = |source| Error::Unreachable { addr: target.addr.clone(), source };
+        self.check_route().map_err(unreachable)?;
         let from = target.from.as_ref().map(|from| from.with_scheme(STREAMS)).transpose()?;
         let inner = Target { addr: target.addr.with_scheme(STREAMS)?, from, ..target.clone() };
         let reset = self.resets.next();
@@ -186,6 +210,10 @@ impl Reader for Half<MemReader> {
 
 impl Writer for Half<MemWriter> {
     async fn send(&mut self, batch: &mut Batch) -> Result<()> {
+        // The kernel hides the error from an open stream.
+        if self.transport.scheme == DATAGRAMS {
+            self.transport.check_route()?;
+        }
         unless_reset(&self.reset, self.inner.send(batch)).await
     }
 
