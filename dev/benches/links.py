@@ -26,7 +26,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 
 from path_faults import TCP, UDP, Fault, FaultyPath
@@ -40,6 +40,7 @@ TUN_WITHOUT_HEADER = 0x1001
 OUTAGE = (3, 6)
 FAULT_BEGINS = 3
 SHORT_OUTAGES = Fault(loss=1, outages=((1, 3), (8, 10.5)))
+LINK_DOWN = Fault(outages=((1, 3), (8, 10.8)), sets_link_down=True)
 # Seconds by which a reordered packet is late.
 REORDER_DELAY = 0.003
 RUNS = 3
@@ -61,6 +62,8 @@ class Cell:
     # Those of the kernel's TCP, and of quic and wt.
     congestion_control: str = "cubic"
     quic_congestion_control: str = "cubic"
+    # Whether the client's host also has a bridge with a container.
+    has_bridge: bool = False
 
     def plain(self) -> "Cell":
         work = f"plain-{self.work}" if self.fault or self.work.endswith("latency") else "plain"
@@ -111,6 +114,9 @@ PATHS = [
         "short outages of one direction, both call",
         Cell("two-way", "tcp", 100, 1, replace(SHORT_OUTAGES, spares_client_packets=True)),
     ),
+    ("a link goes down, both call", Cell("two-way", "udp", 100, 1, LINK_DOWN)),
+    ("a link goes down, both call", Cell("two-way", "udp+tcp", 100, 1, LINK_DOWN)),
+    ("a link goes down beside a bridge, both call", Cell("two-way", "udp+tcp", 100, 1, LINK_DOWN, has_bridge=True)),
 ]
 # Nodes do not leave a route for its losses, so calls may fail here.
 LOSSY_PATHS = [
@@ -142,14 +148,28 @@ def enter_new_host(address: str, congestion_control: str) -> int:
         raise OSError(ctypes.get_errno(), "no network namespace")
     device = os.open("/dev/net/tun", os.O_RDWR)
     fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"wire", TUN_WITHOUT_HEADER))
-    commands = [
-        "link set lo up",
-        "link set wire up txqueuelen 20000",
-        f"address add {address}/32 dev wire",
-        f"route add 10.78.0.0/24 dev wire congctl {congestion_control}",
-    ]
-    subprocess.run(["ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
+    ip("link set lo up", f"address add {address}/32 dev wire")
+    set_link_up(congestion_control)
     return device
+
+
+def set_link_up(congestion_control: str) -> None:
+    """Also adds the route, which a link loses when it goes down."""
+    ip("link set wire up txqueuelen 20000", f"route add 10.78.0.0/24 dev wire congctl {congestion_control}")
+
+
+def add_bridge() -> None:
+    """Adds a bridge as Docker has it while a container runs."""
+    ip(
+        "link add docker0 up type bridge",
+        "address add 172.17.0.1/16 dev docker0",
+        "link add veth0 up master docker0 type veth peer name container",
+        "link set container up",
+    )
+
+
+def ip(*commands: str) -> None:
+    subprocess.run(["ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
 
 
 def carry(devices: list[int], cell: Cell, drops: Callable[[bytes], bool]) -> None:
@@ -169,7 +189,9 @@ def carry(devices: list[int], cell: Cell, drops: Callable[[bytes], bool]) -> Non
                 heapq.heappush(under_way[device], (free_at[device] + delay, packet))
         for packets, to in zip(under_way.values(), reversed(devices), strict=True):
             while packets and packets[0][0] <= now:
-                os.write(to, heapq.heappop(packets)[1])
+                # A device that is down refuses the packet.
+                with suppress(OSError):
+                    os.write(to, heapq.heappop(packets)[1])
 
 
 def measure(cell: Cell) -> list[float]:
@@ -190,10 +212,16 @@ def measure(cell: Cell) -> list[float]:
         devices = [enter_new_host("10.78.0.1", cell.congestion_control)]
         start("serve")
         devices.append(enter_new_host("10.78.0.2", cell.congestion_control))
+        if cell.has_bridge:
+            add_bridge()
         path = FaultyPath(cell.fault or Fault(loss=1))
         threading.Thread(target=carry, args=(devices, cell, path.drops), daemon=True).start()
         client = start(cell.work)
-        if cell.fault and cell.fault.outages:
+        if cell.fault and cell.fault.sets_link_down:
+            for begins, ends in cell.fault.outages:
+                threading.Timer(begins, ip, ["link set wire down"]).start()
+                threading.Timer(ends, set_link_up, [cell.congestion_control]).start()
+        elif cell.fault and cell.fault.outages:
             for begins, ends in cell.fault.outages:
                 threading.Timer(begins, path.is_broken.set).start()
                 threading.Timer(ends, path.is_broken.clear).start()

@@ -21,6 +21,8 @@ class Fault:
     spares_client_packets: bool = False
     # The seconds after the beginning of the load at which it begins and ends. Without any, it lasts.
     outages: tuple[tuple[float, float], ...] = ()
+    # Whether the client's interface is down during the outages, so that its host reports the fault at once.
+    sets_link_down: bool = False
 
 
 class FaultyPath:

@@ -41,7 +41,8 @@ async fn main() -> Result<()> {
         return Err("links.py runs this".into());
     };
     let step = Duration::from_secs_f64(LEN as f64 / rate.parse::<f64>()?);
-    let host = if work == "serve" { SERVER } else { CLIENT };
+    // Like most nodes, the client listens on all interfaces, and so follows their addresses.
+    let host = if work == "serve" { SERVER } else { "0.0.0.0" };
     let mut builder = Node::builder("links", Admission::Open).preset(Preset::Lan);
     for setting in settings {
         let (key, value) = setting.split_once('=').ok_or("a setting is KEY=VALUE")?;
@@ -52,7 +53,7 @@ async fn main() -> Result<()> {
         builder = builder.listen(format!("{scheme}://{host}:{port}"));
         // The address that a node joins at becomes its preferred route.
         let is_second_stream = scheme != "udp" && std::mem::replace(&mut has_stream, true);
-        if host == CLIENT && !is_second_stream {
+        if host != SERVER && !is_second_stream {
             builder = builder.join(format!("{scheme}://{SERVER}:{port}"));
         }
     }
@@ -214,7 +215,6 @@ async fn read_all(mut from: impl AsyncRead + Unpin, useful: Useful) {
 }
 
 const SERVER: &str = "10.78.0.1";
-const CLIENT: &str = "10.78.0.2";
 const PLAIN_PORT: u16 = 9;
 const LEN: usize = 16_000;
 const HANDLER_TIME: Duration = Duration::from_millis(10);
