@@ -272,7 +272,9 @@ pub use parts::{dial_ports, frame::poll_write_each, option_table};
 
 // Tools that all crates share.
 #[doc(hidden)]
-pub use primitives::{atomic_file, buffer_pool, json_line::json_line, long_buffers, sync, task};
+pub use primitives::{
+    atomic_file, blocking, buffer_pool, json_line::json_line, long_buffers, sync, task,
+};
 pub use primitives::{
     backoff::backoff_delay,
     histogram::Histogram,

@@ -11,6 +11,8 @@ pub(crate) mod suggest;
 #[doc(hidden)]
 pub mod atomic_file;
 #[doc(hidden)]
+pub mod blocking;
+#[doc(hidden)]
 pub mod buffer_pool;
 pub(crate) mod histogram;
 #[doc(hidden)]
