@@ -1,8 +1,10 @@
 //! `file:///etc/rumormill/peers`: a [list](parse_list) in a file, which is read again when it changes.
 
 use std::{
-    io,
-    path::PathBuf,
+    fs,
+    io::{self, Read},
+    path::{Path, PathBuf},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -10,10 +12,9 @@ use rumormill_discovery::{
     AnySource, Candidate, Context, Error, Factory, MAX_LIST_BYTES, PORT, SCHEME, Source, Template,
     parse_list, submit,
 };
-use rumormill_transport_api::sync::Mutex;
+use rumormill_transport_api::{blocking::spawn_detached, sync::Mutex};
 use tokio::{
-    fs,
-    io::AsyncReadExt,
+    sync::{Semaphore, oneshot},
     time::{Instant, sleep_until},
 };
 
@@ -27,6 +28,8 @@ struct File {
     template: Template,
     /// The version that was last read, or reported as a change.
     seen: Mutex<Option<Version>>,
+    /// Has one permit, so that a file system that hangs holds one thread.
+    thread: Arc<Semaphore>,
 }
 
 /// When a file was modified, and its length.
@@ -41,13 +44,14 @@ fn build(context: &Context) -> Result<AnySource, Error> {
     };
     let template = context.template()?;
     let seen = Mutex::new(None);
-    Ok(AnySource::new(File { path: path.into(), template, seen }))
+    let thread = Arc::new(Semaphore::new(1));
+    Ok(AnySource::new(File { path: path.into(), template, seen, thread }))
 }
 
 impl Source for File {
     async fn candidates(&self) -> Result<Vec<Candidate>, Error> {
         self.note_version().await;
-        let bytes = self.read().await.map_err(|error| {
+        let bytes = self.on_thread(read).await.map_err(|error| {
             let path = self.path.display();
             Error::failed(format!("{path} cannot be read: {error}; list addresses in that file"))
         })?;
@@ -62,23 +66,39 @@ impl Source for File {
 }
 
 impl File {
-    async fn read(&self) -> io::Result<Vec<u8>> {
-        // Opening a pipe would block a thread for good.
-        if !fs::metadata(&self.path).await?.is_file() {
-            return Err(io::Error::other("it is no regular file"));
-        }
-        let file = fs::File::open(&self.path).await?;
-        let mut bytes = Vec::new();
-        file.take(MAX_LIST_BYTES as u64 + 1).read_to_end(&mut bytes).await?;
-        Ok(bytes)
-    }
-
     /// Notes the present version of the file, and returns whether it is new.
     async fn note_version(&self) -> bool {
-        let metadata = fs::metadata(&self.path).await.ok();
+        let metadata = self.on_thread(|path| fs::metadata(path)).await.ok();
         let version = metadata.map(|metadata| (metadata.modified().ok(), metadata.len()));
         std::mem::replace(&mut *self.seen.lock(), version) != version
     }
+
+    /// Runs `work` with the path, once the work before it has ended. Cancel-safe: its result is dropped.
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        work: fn(&Path) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let permit = self.thread.clone().acquire_owned().await;
+        let permit = permit.expect("invariant: the semaphore is never closed");
+        let path = self.path.clone();
+        let (sender, receiver) = oneshot::channel();
+        spawn_detached("peers-file", move || {
+            let result = work(&path);
+            drop(permit);
+            drop(sender.send(result));
+        })?;
+        receiver.await.map_err(io::Error::other)?
+    }
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    // Opening a pipe would block the thread for good.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is no regular file"));
+    }
+    let mut bytes = Vec::new();
+    fs::File::open(path)?.take(MAX_LIST_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// How often the file is checked for a change. The path is followed each time, since Kubernetes and

@@ -1,7 +1,7 @@
 //! Asks the system for the addresses of names, on a bounded number of threads.
 //!
 //! A look-up blocks its thread, and cannot be cancelled. While a name server is silent, a thread for each
-//! dial would fill tokio's blocking pool, and the program's own work would wait there.
+//! dial would pile up. They are not those of tokio's blocking pool, for which the end of a runtime waits.
 
 use std::{
     io,
@@ -13,10 +13,9 @@ use std::{
 use tokio::{
     runtime::{self, Handle},
     sync::{Semaphore, SemaphorePermit, watch},
-    task::spawn_blocking,
 };
 
-use crate::sync::Mutex;
+use crate::{blocking::spawn_detached, sync::Mutex};
 
 /// Returns the addresses of `host`, with the port 0. Not `async`, so that it is compiled only here.
 ///
@@ -34,7 +33,7 @@ struct Lookups {
     threads: Semaphore,
 }
 
-/// A name, and the runtime that looks it up. Runtimes share no look-up, since one may end before it has run.
+/// A name, and the runtime that looks it up. Runtimes share no look-up, since it holds up the paused clock of only one.
 type Key = (runtime::Id, Box<str>);
 type Found = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
@@ -61,13 +60,13 @@ impl Lookups {
             Some(receiver) => receiver,
             None => {
                 let thread = self.threads.acquire().await;
-                self.start(key, thread.expect("invariant: the semaphore is never closed"), resolve)
+                self.start(key, thread.expect("invariant: the semaphore is never closed"), resolve)?
             }
         };
         let found = receiver.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
         match found {
             Some(found) => found.map_err(|error| io::Error::new(error.kind(), error)),
-            None => Err(io::Error::other("the runtime has ended before the name was resolved")),
+            None => Err(io::Error::other("the look-up has panicked")),
         }
     }
 
@@ -77,22 +76,22 @@ impl Lookups {
         key: Key,
         thread: SemaphorePermit<'static>,
         resolve: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
-    ) -> watch::Receiver<Option<Found>> {
+    ) -> io::Result<watch::Receiver<Option<Found>>> {
         let mut table = self.running.lock();
         if let Some(receiver) = find(&table, &key) {
-            return receiver;
+            return Ok(receiver);
         }
         let (sender, receiver) = watch::channel(None);
         table.push((key.clone(), receiver.clone()));
         drop(table);
         let running = Running { lookups: self, key, _thread: thread };
-        spawn_blocking(move || {
+        spawn_detached("name-lookup", move || {
             let found = resolve(&running.key.1).map_err(Arc::new);
             // A caller that asks again after this result gets a new one.
             drop(running);
             sender.send_replace(Some(found));
-        });
-        receiver
+        })?;
+        Ok(receiver)
     }
 }
 
@@ -106,17 +105,24 @@ fn find<T: Clone>(running: &[(Key, T)], key: &Key) -> Option<T> {
     running.iter().find(|(other, _)| other == key).map(|(_, value)| value.clone())
 }
 
-/// The look-ups that a process runs at once: an eighth of tokio's blocking threads. Further ones wait.
+/// The look-ups that a process runs at once. Further ones wait.
 const MAX_LOOKUPS: usize = 64;
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{
-        RwLock,
-        atomic::{AtomicUsize, Ordering::SeqCst},
+    use std::{
+        sync::{
+            RwLock,
+            atomic::{AtomicUsize, Ordering::SeqCst},
+            mpsc,
+        },
+        time::Duration,
     };
 
-    use tokio::task::{JoinSet, yield_now};
+    use tokio::{
+        sync::oneshot,
+        task::{JoinSet, yield_now},
+    };
 
     use super::*;
 
@@ -157,6 +163,21 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(count_lookups(&LOOKUPS, vec!["a.test".into(); 100]).await, (1, 1));
         }
+    }
+
+    #[test]
+    fn a_runtime_ends_while_the_name_server_is_silent() {
+        static LOOKUPS: Lookups = Lookups::new(4);
+        let (started, has_started) = oneshot::channel();
+        let (reply, replied) = mpsc::sync_channel(1);
+        let runtime = runtime::Builder::new_current_thread().build().unwrap();
+        runtime.spawn(LOOKUPS.look_up("a.test", move |_| {
+            started.send(()).unwrap();
+            replied.recv_timeout(Duration::from_secs(20)).map_err(io::Error::other)
+        }));
+        runtime.block_on(has_started).unwrap();
+        drop(runtime);
+        assert!(reply.send(Vec::new()).is_ok(), "the runtime has waited for the look-up");
     }
 
     #[tokio::test]
