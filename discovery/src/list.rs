@@ -12,7 +12,7 @@ pub const MAX_LIST_BYTES: usize = 1 << 20;
 /// Parses a list of candidates in UTF-8 or UTF-16, with any line ends.
 ///
 /// White space, commas and semicolons separate the candidates, and `#` starts a comment. Quotes, the brackets
-/// of a JSON list and the dashes of a YAML list are skipped. A candidate is an address, `host:port`, an IP
+/// of a list in JSON or YAML, and the dashes of YAML are skipped. A candidate is an address, `host:port`, an IP
 /// address, or a name with a dot; a node id may follow it.
 ///
 /// ```
@@ -92,13 +92,32 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
             && word
                 .split_once("://")
                 .is_some_and(|(_, rest)| !rest.contains(':') || rest.contains('?'));
+        // A comma before white space separates in any case.
+        let word = word.trim_end_matches(',');
         let comment = word.find('#').filter(|_| !is_literal);
         has_ended = comment.is_some();
         let is_punctuation =
             move |c| !is_literal && ",;\"'\u{2018}\u{2019}\u{201c}\u{201d}".contains(c);
         Some(word[..comment.unwrap_or(word.len())].split(is_punctuation))
     });
-    words.flatten().filter(|word| !matches!(*word, "" | "-" | "---" | "[" | "]" | "[]"))
+    words
+        .flatten()
+        .map(without_list_brackets)
+        .filter(|word| !matches!(*word, "" | "-" | "---" | "..."))
+}
+
+/// Removes the brackets of a list, and keeps those of an IPv6 address with a port.
+fn without_list_brackets(word: &str) -> &str {
+    let inner = word.trim_start_matches('[');
+    // In `[tls://[::1]:1`, the bracket before the port is not that of the word's start.
+    let is_ipv6 = inner.split_once("]:").is_some_and(|(host, _)| !host.contains('['));
+    let start = (word.len() - inner.len()).saturating_sub(is_ipv6.into());
+    let mut word = &word[start..];
+    let unmatched = word.matches(']').count().saturating_sub(word.matches('[').count());
+    for _ in 0..unmatched {
+        word = word.strip_suffix(']').unwrap_or(word);
+    }
+    word
 }
 
 fn parse_word(word: &str, template: &Template) -> Result<Candidate, Error> {
@@ -164,6 +183,25 @@ mod tests {
         }
         let path = parse_list(b"unix:///a,b", &Template::default()).unwrap();
         assert_eq!(path[0].addr.rest(), "/a,b");
+    }
+
+    #[test]
+    fn the_brackets_of_a_list_are_told_from_those_of_ipv6() {
+        for (text, expected) in [
+            ("[10.0.0.1, 10.0.0.2]", "tcp://10.0.0.1:7946 tcp://10.0.0.2:7946"),
+            ("[10.0.0.1]", "tcp://10.0.0.1:7946"),
+            ("[a:1]", "tcp://a:1"),
+            ("--- [a:1,b:2,\n  c:3] # seeds\n...\n", "tcp://a:1 tcp://b:2 tcp://c:3"),
+            ("[fd00::1, fd00::2]", "tcp://[fd00::1]:7946 tcp://[fd00::2]:7946"),
+            ("[fd00::1]", "tcp://[fd00::1]:7946"),
+            ("[[::1]:1]", "tcp://[::1]:1"),
+            ("[[::1]:1, [::2]]", "tcp://[::1]:1 tcp://[::2]:7946"),
+            ("[tls://[::1]:1, tls://[::2]:2]", "tls://[::1]:1 tls://[::2]:2"),
+            ("[mem://a, mem://b, mem://c]", "mem://a mem://b mem://c"),
+            ("[]", ""),
+        ] {
+            assert_eq!(parse(text.as_bytes()).expect(text).join(" "), expected, "{text}");
+        }
     }
 
     #[test]
