@@ -95,6 +95,7 @@ impl JoinLoop {
             node: endpoint.node(),
             registry: registry.clone(),
             policy: config.reach.clone(),
+            own_addrs: Some(own_addrs.clone()),
         };
         let advertised = own_addrs.advertised.clone();
         let discovery = Discovery::start(screen, gossip, advertised, settings, sources);
@@ -189,7 +190,10 @@ impl JoinLoop {
 
     /// Notes what came of an attempt to join at a single address.
     fn record(&mut self, addr: &Addr, joined: Result<NodeId, Reason>) -> JoinOutcome {
-        let outcome = outcome_of(&joined);
+        // Such a name is dialled all the same, since a tunnel to a member may listen there.
+        let is_own_name =
+            joined.as_ref().is_err_and(Reason::is_unanswered) && self.own_addrs.is_own_name(addr);
+        let outcome = if is_own_name { JoinOutcome::OnlyOwnAddrs } else { outcome_of(&joined) };
         self.status.note_revocation(&joined);
         match joined {
             Ok(node) => {

@@ -135,6 +135,31 @@ fn the_first_node_is_ready_if_its_source_lists_it_with_both_families() {
 }
 
 #[test]
+fn the_first_node_is_ready_if_its_own_name_resolves_to_the_loopback() {
+    let hosts = "echo 127.0.1.1 n1.test >/run/hosts; mount --bind /run/hosts /etc/hosts";
+    in_namespaces(&format!("{SET_UP}{hosts}"), || {
+        ip("link add eth0 up type veth peer name far0");
+        ip("link set far0 up");
+        ip("addr add 10.77.0.2/24 dev eth0");
+        std::fs::write("/run/peers", "n1.test").expect("it is written");
+        tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+            for host in ["0.0.0.0", "[::]", "10.77.0.2"] {
+                let builder =
+                    || Node::builder("c", Admission::Open).listen(format!("tcp://{host}:7946"));
+                for builder in
+                    [builder().join("tcp://n1.test:7946"), builder().discover("file:///run/peers")]
+                {
+                    let node = builder.start().await.expect("it starts");
+                    timeout(DEADLINE, node.ready()).await.expect(host);
+                    assert!(node.operator().sources().iter().all(|it| it.problem.is_none()));
+                    node.leave().await;
+                }
+            }
+        });
+    });
+}
+
+#[test]
 fn datagrams_leave_from_a_listener_that_reaches_the_peer() {
     in_namespaces(SET_UP, || {
         ip("addr add 10.77.0.1/24 dev lo");

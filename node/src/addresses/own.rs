@@ -5,6 +5,8 @@ use std::{net::IpAddr, sync::Arc};
 use rumormill_transport_api::{Addr, HostPort};
 use tokio::sync::watch;
 
+use super::advertise::is_loopback;
+
 /// Finds out which addresses lead to this node, which changes with the machine's interfaces.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnAddressReader {
@@ -36,6 +38,20 @@ impl OwnAddressReader {
             advertised: self.advertised.borrow().clone(),
             ips: interfaces.iter().map(if_addrs::Interface::ip).collect(),
         }
+    }
+
+    /// Whether `addr` seems to name this node, although a dial of it may not arrive here. Many systems resolve their
+    /// own host name to the loopback, whereas others get the address at which the node listens.
+    pub(crate) fn is_own_name(&self, addr: &Addr) -> bool {
+        // `localhost` is the name of no node in a network.
+        let is_host_name = addr.name().is_some_and(|name| !name.eq_ignore_ascii_case("localhost"));
+        if !is_host_name || !is_loopback(addr) {
+            return false;
+        }
+        let addresses = self.read();
+        self.bound
+            .iter()
+            .any(|own| !is_loopback(own) && addresses.at_same_port(own, addr).is_some())
     }
 }
 
@@ -82,6 +98,27 @@ impl OwnAddresses {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_name_on_the_loopback_is_own_only_at_the_port_of_a_listener_in_the_network() {
+        for (own, name, resolved, expected) in [
+            ("tcp://10.0.0.7:1", "tcp://n1:1", "127.0.1.1:1", true),
+            ("tcp://[::]:1", "tcp://n1:1", "127.0.0.1:1", true),
+            ("tcp://10.0.0.7:1", "tcp://n1:2", "127.0.1.1:2", false),
+            ("udp://10.0.0.7:1", "tcp://n1:1", "127.0.1.1:1", false),
+            ("tcp://10.0.0.7:1", "tcp://n2:1", "10.0.0.8:1", false),
+            ("tcp://10.0.0.7:1", "tcp://localhost:1", "127.0.0.1:1", false),
+            ("tcp://10.0.0.7:1", "tcp://127.0.1.1:1", "127.0.1.1:1", false),
+            ("tcp://127.0.0.2:1", "tcp://n2:1", "127.0.0.3:1", false),
+        ] {
+            let reader = OwnAddressReader {
+                bound: [own.parse().unwrap()].into(),
+                advertised: watch::channel(Vec::new()).1,
+            };
+            let addr = name.parse::<Addr>().unwrap().resolved_to(resolved.parse().unwrap());
+            assert_eq!(reader.is_own_name(&addr.unwrap()), expected, "{own} {name}");
+        }
+    }
 
     #[test]
     fn own_addresses_are_recognized() {

@@ -3,21 +3,25 @@
 //! Names are resolved first, and the dial policy judges their addresses. So a name cannot lead to an
 //! address that the policy denies. A name that only its transport resolves needs `reach.names`.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
 
 use rumormill_discovery::Candidate;
 use rumormill_endpoint::{DialDenied, DialPolicy};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, AddrUse, NameLookup, NodeId, Transport, with_causes};
 use tokio::task::JoinSet;
+use tracing::debug;
 
 use super::lookups::{Lookup, Resolver};
+use crate::addresses::OwnAddressReader;
 
 /// What decides whether a node dials a candidate.
 pub(super) struct Screen {
     pub(super) node: NodeId,
     pub(super) registry: Arc<Registry>,
     pub(super) policy: DialPolicy,
+    /// `None` for a client, which has no address.
+    pub(super) own_addrs: Option<OwnAddressReader>,
 }
 
 /// The result for a list.
@@ -53,6 +57,10 @@ impl Screen {
         names: &BTreeMap<Addr, Vec<Addr>>,
     ) -> Screened {
         let mut screened = Screened::default();
+        let own = LazyCell::new(|| self.own_addrs.as_ref().map(|reader| (reader, reader.read())));
+        let is_own = |addr: &Addr| {
+            own.as_ref().is_some_and(|(reader, own)| own.contains(addr) || reader.is_own_name(addr))
+        };
         for candidate in listed {
             let itself = std::slice::from_ref(&candidate.addr);
             let addrs = names.get(&candidate.addr).map_or(itself, Vec::as_slice);
@@ -62,6 +70,13 @@ impl Screen {
                 // This node is never dialled.
                 match if candidate.node == Some(self.node) { Ok(()) } else { self.check(addr) } {
                     Ok(()) => screened.allowed.push(at(candidate, addr)),
+                    // That is no problem of the list. With this node's id, the address is never dialled.
+                    Err(_) if candidate.node.is_none() && is_own(addr) => {
+                        debug!(%addr, "a source lists this node at an address that it may not dial");
+                        let mut own = at(candidate, addr);
+                        own.node = Some(self.node);
+                        screened.allowed.push(own);
+                    }
                     Err(why) => reason = format!("{addr} is not dialled: {why}"),
                 }
             }

@@ -32,7 +32,8 @@ impl Seed {
         settings: &Settings,
         of_program: Vec<(Box<str>, AnySource)>,
     ) -> Vec<Self> {
-        let screen = Arc::new(Screen { node, registry, policy: settings.config.reach.clone() });
+        let policy = settings.config.reach.clone();
+        let screen = Arc::new(Screen { node, registry, policy, own_addrs: None });
         let mut kinds: Vec<_> = settings.config.join.iter().cloned().map(Kind::Addr).collect();
         kinds.extend(of_program.into_iter().map(|(name, it)| Kind::Source(name.into(), it)));
         for addr in &settings.discover {
