@@ -84,6 +84,7 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Context, NodeId, Options, Timeouts};
 
 pub use change::{Change, Difference, NeedsRestart};
+pub(crate) use files::load_ticket;
 pub use files::{Files, Identity, Token};
 pub(crate) use issuing::Issuing;
 pub use loaded::Loaded;

@@ -327,7 +327,7 @@ fn explain_foreign(
     })
 }
 
-fn load_ticket(path: &Path) -> Result<Bytes, String> {
+pub(crate) fn load_ticket(path: &Path) -> Result<Bytes, String> {
     let in_file = || input::decode(read_bounded(path, MAX_TOKEN_FILE_BYTES).ok()?).ok();
     let pasted = path.to_str().map(String::from).filter(|text| is_ticket_text(text));
     if let Some(text) = pasted.or_else(in_file).filter(|text| is_ticket_text(text)) {

@@ -16,8 +16,9 @@ use tracing::{debug, info, warn};
 
 use super::{Admitter, DAY, task::Context};
 use crate::{
+    config::load_ticket,
     member_lookup::member_ids,
-    tickets::{StateDir, TicketRequest, read_file, replace_file},
+    tickets::{StateDir, StateError, TicketRequest, read_file, replace_file},
 };
 
 /// What the attempts to renew have shown. Times are in seconds since 1970.
@@ -31,6 +32,9 @@ struct Renewal {
     /// The other issuers' keys that have signed the tickets of live members, each with some of those members.
     other_keys: BTreeMap<NodeId, Vec<NodeId>>,
     warned_at: u64,
+    /// What could not be written. It is tried again at each check.
+    unsaved_ticket: Option<Bytes>,
+    unsaved_lifetime: Option<Lifetime>,
     rng: StdRng,
 }
 
@@ -96,11 +100,14 @@ impl<M: Members> Renewer<'_, M> {
             issuer: None,
             other_keys: BTreeMap::new(),
             warned_at: 0,
+            unsaved_ticket: None,
+            unsaved_lifetime: None,
             rng: StdRng::seed_from_u64(admitter.endpoint.session()),
         };
         let saved = self.load_lifetime().await;
         *admitter.learned_lifetime.lock() = saved;
         loop {
+            self.save_again(&mut renewal).await;
             let policy = admitter.policy();
             match admitter.own_ticket().map(|ticket| ticket.not_after) {
                 Some(end) if policy.is_self_issued => {
@@ -138,7 +145,14 @@ impl<M: Members> Renewer<'_, M> {
         let may_be_replaced = matches!(reply, Reply::NotDue) && !renewal.other_keys.is_empty();
         let learned = match reply {
             Reply::Renewed(ticket) => {
-                self.save_ticket(ticket.clone()).await;
+                renewal.unsaved_ticket = None;
+                if let Err(error) = self.save_ticket(ticket.clone()).await {
+                    let error = with_causes(&error);
+                    warn!(
+                        "{error}; the renewed ticket is lost if this node ends before it can save it"
+                    );
+                    renewal.unsaved_ticket = Some(ticket.clone());
+                }
                 self.use_ticket(ticket).await;
                 let end = self.admitter.own_ticket().map_or(end, |ticket| ticket.not_after);
                 info!(until = %Timestamp(end), "renewed the ticket of this node");
@@ -161,8 +175,38 @@ impl<M: Members> Renewer<'_, M> {
         }
         let before = self.admitter.learned_lifetime.lock().replace(learned);
         if before != Some(learned) {
-            self.save_lifetime(learned).await;
+            let saved = self.save_lifetime(learned).await;
+            let has_warned = renewal.unsaved_ticket.is_some() || renewal.unsaved_lifetime.is_some();
+            renewal.unsaved_lifetime = saved.is_err().then_some(learned);
+            if !has_warned && let Err(error) = saved {
+                warn!("{}; this node keeps trying", with_causes(&error));
+            }
         }
+    }
+
+    /// Writes what a full disk has refused before.
+    async fn save_again(&self, renewal: &mut Renewal) {
+        if let Some(ticket) = renewal.unsaved_ticket.take() {
+            if self.has_other_ticket_in_file(&ticket).await {
+                debug!("the file has another ticket now, so the renewed one is not saved");
+            } else if self.save_ticket(ticket.clone()).await.is_ok() {
+                info!("saved the renewed ticket");
+            } else {
+                renewal.unsaved_ticket = Some(ticket);
+            }
+        }
+        if let Some(lifetime) = renewal.unsaved_lifetime
+            && self.save_lifetime(lifetime).await.is_ok()
+        {
+            renewal.unsaved_lifetime = None;
+        }
+    }
+
+    /// Whether the file has a ticket that `renewed` does not succeed. The operator has put it there then.
+    async fn has_other_ticket_in_file(&self, renewed: &[u8]) -> bool {
+        let Some(file) = self.admitter.policy().ticket_file.clone() else { return false };
+        let in_file = self.admitter.on_disk(move |_| load_ticket(&file)).await;
+        in_file.is_ok_and(|old| Ticket::unverified(&old).is_ok() && !is_successor(renewed, &old))
     }
 
     /// Asks until an issuer replies. Any member can send the same ticket back, so that reply suffices only
@@ -228,11 +272,9 @@ impl<M: Members> Renewer<'_, M> {
         keys
     }
 
-    async fn save_ticket(&self, ticket: Bytes) {
-        let Some(file) = self.admitter.policy().ticket_file.clone() else { return };
-        if let Err(error) = self.admitter.on_disk(move |_| replace_file(&file, &ticket)).await {
-            warn!("{}; the renewed ticket is lost when this node ends", with_causes(&error));
-        }
+    async fn save_ticket(&self, ticket: Bytes) -> Result<(), StateError> {
+        let Some(file) = self.admitter.policy().ticket_file.clone() else { return Ok(()) };
+        self.admitter.on_disk(move |_| replace_file(&file, &ticket)).await
     }
 
     async fn use_ticket(&self, ticket: Bytes) {
@@ -247,16 +289,12 @@ impl<M: Members> Renewer<'_, M> {
         Some(Lifetime { end: end.parse().ok()?, seconds: seconds.parse().ok()? })
     }
 
-    async fn save_lifetime(&self, Lifetime { end, seconds }: Lifetime) {
+    async fn save_lifetime(&self, Lifetime { end, seconds }: Lifetime) -> Result<(), StateError> {
         let Some(file) = self.admitter.state_dir.as_ref().map(StateDir::lifetime_file) else {
-            return;
+            return Ok(());
         };
         let text = format!("{end} {seconds}\n");
-        if let Err(error) =
-            self.admitter.on_disk(move |_| replace_file(&file, text.as_bytes())).await
-        {
-            debug!("{}", with_causes(&error));
-        }
+        self.admitter.on_disk(move |_| replace_file(&file, text.as_bytes())).await
     }
 }
 
