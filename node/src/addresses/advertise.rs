@@ -76,23 +76,35 @@ pub(crate) fn external(addresses: &[InterfaceAddress]) -> Vec<IpAddr> {
 /// Returns the first address of each interface, then the second of each, and so on.
 ///
 /// Left out are addresses that members do not dial by default, temporary ones beside a permanent
-/// one, and those of the loopback interface, which may be the same on many machines.
+/// one, and those of the loopback interface, which may be the same on many machines. Deprecated
+/// addresses come last on their interface, so that a new prefix has room before they expire.
 fn in_turns(addresses: &[InterfaceAddress]) -> Vec<&InterfaceAddress> {
     let of_family = |address: &InterfaceAddress| (address.interface, address.ip.is_ipv6());
     let of_prefix = |address: &InterfaceAddress| (address.interface, ipv6_prefix(address.ip));
     let all = || addresses.iter();
     let defaults: BTreeSet<_> = all().filter(|it| it.is_default).map(of_family).collect();
     let loopbacks: BTreeSet<_> = all().filter(|it| it.ip.is_loopback()).map(of_family).collect();
-    let permanent: BTreeSet<_> = all().filter(|it| !it.is_temporary).map(of_prefix).collect();
+    let permanent = || all().filter(|it| !it.is_temporary);
+    let with_permanent: BTreeSet<_> = permanent().map(of_prefix).collect();
+    let with_lasting: BTreeSet<_> =
+        permanent().filter(|it| !it.is_deprecated).map(of_prefix).collect();
+    let has_better =
+        |address: &InterfaceAddress| match (address.is_temporary, address.is_deprecated) {
+            (false, false) => false,
+            // A deprecated permanent address replaces only temporary ones that are deprecated, too.
+            (true, true) => with_permanent.contains(&of_prefix(address)),
+            (true, false) | (false, true) => with_lasting.contains(&of_prefix(address)),
+        };
     let policy = DialPolicy::default();
     let is_usable = |address: &&InterfaceAddress| {
         is_dialled(&policy, address.ip)
             && (address.is_default || !loopbacks.contains(&of_family(address)))
-            && !(address.is_temporary && permanent.contains(&of_prefix(address)))
+            && !has_better(address)
     };
     let mut usable: Vec<_> = all().filter(is_usable).collect();
     usable.sort_by_key(|address| {
         (
+            address.is_deprecated,
             !defaults.contains(&of_family(address)),
             !address.is_default,
             address.interface,
@@ -192,6 +204,7 @@ pub(super) mod tests {
                 ip: columns[1].parse().unwrap(),
                 is_default: columns.contains(&"default"),
                 is_temporary: columns.contains(&"temporary"),
+                is_deprecated: columns.contains(&"deprecated"),
                 looks_internal: columns.contains(&"internal"),
             }
         };
@@ -281,6 +294,20 @@ pub(super) mod tests {
         let [permanent, temporary] = ["tcp://[2001:db8::7]:1", "tcp://[2001:db8::aa]:1"];
         check("2 2001:db8::aa default temporary, 2 2001:db8::7", permanent);
         check("2 2001:db8::aa default temporary, 2 fe80::7", temporary);
+    }
+
+    #[test]
+    fn a_deprecated_prefix_keeps_its_permanent_address_behind_the_new_one() {
+        let check = |addresses, expected| check(addresses, "tcp://[::]:1", expected);
+        let renumbered = "2 fd01::7 deprecated default, 2 fd01::a temporary deprecated, \
+                          2 fd01::b temporary deprecated, 2 fd02::7, 2 fd02::a temporary";
+        check(renumbered, "tcp://[fd02::7]:1 tcp://[fd01::7]:1");
+        check("2 fd01::7 deprecated", "tcp://[fd01::7]:1");
+        check("2 fd01::7 deprecated, 2 fd01::8", "tcp://[fd01::8]:1");
+        check(
+            "2 fd01::a temporary deprecated, 2 fd01::b temporary",
+            "tcp://[fd01::b]:1 tcp://[fd01::a]:1",
+        );
     }
 
     #[test]

@@ -15,9 +15,10 @@ pub(crate) struct InterfaceAddress {
     pub(crate) interface: u32,
     /// Whether the default route of its family has it as source.
     pub(crate) is_default: bool,
-    /// Whether the system replaces it before long: a temporary address (RFC 8981), or one that is
-    /// deprecated.
+    /// Whether it is a temporary address (RFC 8981), which the system replaces before long.
     pub(crate) is_temporary: bool,
+    /// Whether it is deprecated (RFC 4862): it still works, but is about to expire.
+    pub(crate) is_deprecated: bool,
     /// Whether it seems to lead only to containers or virtual machines of this machine.
     pub(crate) looks_internal: bool,
 }
@@ -55,7 +56,8 @@ pub(crate) fn list(known: &[InterfaceAddress]) -> io::Result<Listing> {
     // Only Linux has this file.
     let flags = fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
     let unusable = ips_with(&flags, TENTATIVE | DUPLICATE);
-    let temporary = ips_with(&flags, TEMPORARY | DEPRECATED);
+    let temporary = ips_with(&flags, TEMPORARY);
+    let deprecated = ips_with(&flags, DEPRECATED);
     let connected = interfaces
         .iter()
         .filter(|interface| interface.is_oper_up() && !unusable.contains(&interface.ip()))
@@ -64,6 +66,7 @@ pub(crate) fn list(known: &[InterfaceAddress]) -> io::Result<Listing> {
             interface: interface.index.unwrap_or(u32::MAX),
             is_default: defaults.contains(&interface.ip()),
             is_temporary: temporary.contains(&interface.ip()),
+            is_deprecated: deprecated.contains(&interface.ip()),
             looks_internal: known
                 .iter()
                 .find(|known| {
@@ -82,6 +85,7 @@ fn default_address(ip: IpAddr) -> InterfaceAddress {
         interface: 0,
         is_default: true,
         is_temporary: false,
+        is_deprecated: false,
         looks_internal: false,
     }
 }
@@ -133,11 +137,14 @@ mod tests {
             20010db8000000000000000000000007 02 40 00 00     eth0\n\
             20010db80000000000000000000000aa 02 40 00 01     eth0\n\
             20010db80000000000000000000000bb 02 40 00 21     eth0\n\
+            20010db80000000000000000000000cc 02 40 00 c0     eth0\n\
+            20010db80000000000000000000000dd 02 40 00 c8     eth0\n\
             half a line\n";
         let ips = |flags| ips_with(table, flags).iter().map(IpAddr::to_string).collect::<Vec<_>>();
         assert_eq!(ips(TEMPORARY), ["2001:db8::aa", "2001:db8::bb"]);
         assert_eq!(ips(DEPRECATED), ["2001:db8::bb"]);
-        assert!(ips(TENTATIVE).is_empty());
+        assert_eq!(ips(TENTATIVE), ["2001:db8::cc", "2001:db8::dd"]);
+        assert_eq!(ips(DUPLICATE), ["2001:db8::dd"]);
     }
 
     #[test]

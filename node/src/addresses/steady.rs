@@ -127,6 +127,7 @@ mod tests {
             interface: 2,
             is_default: false,
             is_temporary: false,
+            is_deprecated: false,
             looks_internal: false,
         }
     }
