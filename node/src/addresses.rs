@@ -7,6 +7,7 @@ pub(crate) mod interfaces;
 mod internal;
 pub(crate) mod ipv6;
 mod lost;
+mod machine;
 mod own;
 mod profile;
 mod relayed;
@@ -17,9 +18,9 @@ pub(crate) use self::{
     conflicts::AddressConflicts,
     evidence::Evidence,
     lost::LostAddresses,
+    machine::MachineAddresses,
     own::{OwnAddressReader, OwnAddresses},
     profile::{Bound, MachineIps, OwnProfile, packed_addresses},
     relayed::warn_while_relayed,
-    steady::SteadyInterfaces,
     undiallable::warn_of_undiallable,
 };

@@ -53,6 +53,29 @@ fn advertised_addresses_follow_the_interfaces() {
 }
 
 #[test]
+fn a_broker_that_has_lost_its_family_is_not_announced_at_the_loopback() {
+    in_namespaces(SET_UP, || {
+        ip("link add eth0 up type veth peer name far0");
+        ip("link set far0 up");
+        ip("addr add 10.77.0.2/24 dev eth0");
+        ip("addr add fd77::2/64 dev eth0 nodad");
+        tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+            let builder = Node::builder("c", Admission::Open)
+                .listen("tcp://0.0.0.0:7946")
+                .listen("tcp://[::]:7946")
+                .set("broker.listen", "tcp://0.0.0.0:4000")
+                .set("topics", r#"["events"]"#);
+            let node = builder.start().await.expect("it starts");
+            wait_for(&node, &["tcp://10.77.0.2:7946", "tcp://[fd77::2]:7946"]).await;
+            until(|| node.brokers().iter().any(|(_, addr)| addr.rest() == "10.77.0.2:4000")).await;
+            ip("addr del 10.77.0.2/24 dev eth0");
+            until(|| node.brokers().iter().all(|(_, addr)| addr.rest() != "10.77.0.2:4000")).await;
+            assert_eq!(node.brokers(), []);
+        });
+    });
+}
+
+#[test]
 fn nodes_find_each_other_at_new_addresses() {
     in_namespaces(SET_UP, || {
         let folder = tempfile::tempdir().expect("a folder");

@@ -1,6 +1,7 @@
 //! Clusters on hosts with container bridges, VPNs and both IP versions.
 #![cfg(all(feature = "default", target_os = "linux"))]
 
+mod address_changes;
 mod hosts;
 mod route_faults;
 

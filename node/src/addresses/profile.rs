@@ -14,7 +14,7 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort};
 
 use super::{
-    advertise::{advertised, candidates, external, fitting, unspecified, usable},
+    advertise::{advertised, candidates, external, fitting, is_loopback, unspecified, usable},
     interfaces::InterfaceAddress,
 };
 use crate::config::{Config, NatsListener};
@@ -107,6 +107,12 @@ impl OwnProfile {
             );
         }
         Ok(Self { profile, ips, has_logged_omitted: false })
+    }
+
+    /// Whether an entry for the record is a loopback address that the record does not have yet.
+    pub(crate) fn is_new_loopback(&self, entry: &Bytes) -> bool {
+        let addr = unpack(entry).ok().or_else(|| unpack_broker(entry).ok());
+        addr.is_some_and(|addr| is_loopback(&addr)) && !self.profile.addresses.contains(entry)
     }
 
     /// Logs once that the record has no room for all addresses of the listeners.

@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use super::interfaces::InterfaceAddress;
+use super::{advertise::external, interfaces::InterfaceAddress};
 
 /// The IP addresses of this machine, as they have been for a while.
 ///
 /// It is told at each poll what the machine has. That an address was added or removed, or became
 /// the source of the default route, counts once it is [`Steady`]. So an interface that comes and
-/// goes is not announced to the whole cluster each time.
+/// goes is not announced to the whole cluster each time. A loss takes longer than a short outage, unless
+/// a new address shows that it is for good.
 #[derive(Debug)]
 pub(crate) struct SteadyInterfaces(BTreeMap<IpAddr, Entry>);
 
@@ -18,6 +19,8 @@ struct Entry {
     address: InterfaceAddress,
     is_present: Steady,
     is_default: Steady,
+    /// For how many more polls it counts as new.
+    new_for: u32,
 }
 
 /// Whether something holds. A change counts once it was seen at some polls in a row. The number of
@@ -40,6 +43,7 @@ impl SteadyInterfaces {
             address: *address,
             is_present: Steady::new(true),
             is_default: Steady::new(address.is_default),
+            new_for: 0,
         };
         Self(addresses.iter().map(|address| (address.ip, entry(address))).collect())
     }
@@ -51,13 +55,20 @@ impl SteadyInterfaces {
                 address: *address,
                 is_present: Steady::new(false),
                 is_default: Steady::new(address.is_default),
+                new_for: NEW_POLLS,
             });
             entry.address = *address;
         }
+        let mut new_uplinks = external(addresses);
+        new_uplinks.retain(|ip| self.0[ip].new_for > 0);
         for entry in self.0.values_mut() {
             let seen = addresses.iter().find(|address| address.ip == entry.address.ip);
-            entry.is_present.update(seen.is_some());
-            entry.is_default.update(seen.is_some_and(|address| address.is_default));
+            let is_replaced =
+                new_uplinks.iter().any(|ip| ip.is_ipv4() == entry.address.ip.is_ipv4());
+            let polls = if seen.is_some() || is_replaced { MIN_PATIENCE } else { MIN_LOSS_POLLS };
+            entry.is_present.update_after(polls, seen.is_some());
+            entry.is_default.update_after(polls, seen.is_some_and(|address| address.is_default));
+            entry.new_for = entry.new_for.saturating_sub(1);
         }
         self.0.retain(|_, entry| entry.is_present.value() || !entry.is_present.is_settled());
         self.steady()
@@ -84,6 +95,11 @@ impl Steady {
 
     /// Takes the value of this poll. Returns it if it counts from now on.
     pub(super) fn update(&mut self, seen: bool) -> Option<bool> {
+        self.update_after(MIN_PATIENCE, seen)
+    }
+
+    /// Like [`update`](Self::update), but a change takes at least so many polls.
+    fn update_after(&mut self, polls: u32, seen: bool) -> Option<bool> {
         if seen == self.value {
             self.differing = 0;
             self.same += 1;
@@ -94,7 +110,7 @@ impl Steady {
         } else {
             self.same = 0;
             self.differing += 1;
-            let is_change = self.differing >= self.patience;
+            let is_change = self.differing >= self.patience.max(polls);
             if is_change {
                 self.value = seen;
                 self.differing = 0;
@@ -113,6 +129,11 @@ impl Steady {
 /// Polls that a change takes: the first one, and one of an address that changes all the time.
 const MIN_PATIENCE: u32 = 3;
 const MAX_PATIENCE: u32 = 48;
+/// Polls that the loss of an address takes if none replaces it. An outage of 3 s must close no conn, and four polls
+/// may fall into it.
+const MIN_LOSS_POLLS: u32 = 5;
+/// Polls for which a new address is taken to replace one of its family that vanishes.
+const NEW_POLLS: u32 = 10;
 /// Polls without a change after which the next one is like the first.
 const SETTLED: u32 = 60;
 
@@ -186,7 +207,7 @@ mod tests {
     #[test]
     fn addresses_that_are_gone_are_forgotten() {
         let mut steady = SteadyInterfaces::new(&[address("10.0.0.7")]);
-        changes(&mut steady, MIN_PATIENCE + SETTLED, |_| Vec::new());
+        changes(&mut steady, MIN_LOSS_POLLS + SETTLED, |_| Vec::new());
         assert!(steady.0.is_empty());
     }
 }

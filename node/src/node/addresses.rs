@@ -16,9 +16,9 @@ use tracing::{debug, info, warn};
 
 use super::{Node, WeakNode};
 use crate::addresses::{
-    AddressConflicts, Bound, Evidence, LostAddresses, MachineIps, OwnAddressReader, OwnProfile,
-    SteadyInterfaces, advertise,
-    interfaces::{self, InterfaceAddress},
+    AddressConflicts, Bound, Evidence, LostAddresses, MachineAddresses, MachineIps,
+    OwnAddressReader, OwnProfile, advertise,
+    interfaces::{self, InterfaceAddress, Listing},
     packed_addresses, warn_while_relayed,
 };
 
@@ -66,7 +66,8 @@ impl Node {
         }
         if self.bound().has_unspecified() {
             let events = self.0.gossip.events();
-            tasks.spawn(boxed(follow_addresses(self.downgrade(), interfaces.to_vec(), events)));
+            let addresses = MachineAddresses::new(interfaces.to_vec(), bound);
+            tasks.spawn(boxed(follow_addresses(self.downgrade(), addresses, events)));
         }
         #[cfg(feature = "nats")]
         if self.broker().is_some() {
@@ -97,9 +98,13 @@ impl Node {
         addrs
     }
 
-    /// Whether this machine had a network when its addresses were last taken.
-    async fn has_usable_ips(&self) -> bool {
-        !self.0.profile.lock().await.ips.usable.is_empty()
+    /// Takes a poll of the interfaces, and closes the conns at addresses that are lost for good.
+    fn use_listing(&self, listing: Listing, addresses: &mut MachineAddresses) {
+        let lost = addresses.update(&listing.connected);
+        self.0.endpoint.set_local_ips(listing.local_ips);
+        if !lost.is_empty() {
+            self.0.endpoint.close_conns_at(&lost);
+        }
     }
 
     /// Takes the IP addresses at which this machine is reached now, and advertises them unless the
@@ -109,16 +114,15 @@ impl Node {
         if current.ips == ips {
             return;
         }
-        let addresses = packed_addresses(&self.0.settings().config, self.bound(), &ips);
+        let mut addresses = packed_addresses(&self.0.settings().config, self.bound(), &ips);
+        // One listener may have lost its family while another still has a network.
+        addresses.retain(|entry| !current.is_new_loopback(entry));
         let before = mem::replace(&mut current.ips, ips).usable;
         let change = if before == current.ips.usable {
             "the node now prefers the addresses at which members are connected"
         } else {
             "the addresses of this machine have changed"
         };
-        let lost: Vec<_> =
-            before.into_iter().filter(|ip| !current.ips.usable.contains(ip)).collect();
-        self.0.endpoint.close_conns_at(&lost);
         if addresses != current.profile.addresses {
             let from = list(&current.addresses());
             let profile = Profile { addresses, ..current.profile.clone() };
@@ -137,25 +141,22 @@ impl Node {
 /// ones. Ends with the node.
 async fn follow_addresses(
     node: WeakNode,
-    mut addresses: Vec<InterfaceAddress>,
+    mut addresses: MachineAddresses,
     mut events: broadcast::Receiver<Event>,
 ) {
-    let mut steady = SteadyInterfaces::new(&addresses);
     let mut evidence = Evidence::default();
     let mut polls = interval(POLL_INTERVAL);
-    let mut is_offline = false;
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             biased;
             _ = polls.tick() => {
-                let known = addresses.clone();
+                let known = addresses.current().to_vec();
                 // While interfaces are added, the system may take long to answer.
                 match spawn_blocking(move || interfaces::list(&known)).await {
                     Ok(Ok(listing)) => {
-                        addresses = steady.update(&listing.connected);
                         let Some(node) = node.upgrade() else { return };
-                        node.0.endpoint.set_local_ips(listing.local_ips);
+                        node.use_listing(listing, &mut addresses);
                     }
                     Ok(Err(error)) => debug!(%error, "the interfaces of this machine cannot be read"),
                     Err(_) => return,
@@ -166,17 +167,10 @@ async fn follow_addresses(
         }
         let node = node.upgrade().filter(|node| !node.0.is_leaving.load(Relaxed));
         let Some(node) = node else { return };
-        let usable = advertise::usable(&addresses);
-        let was_offline = is_offline;
-        // The loopback would mean another machine to each member that learns of it later.
-        is_offline = usable.is_empty() && node.has_usable_ips().await;
-        if !is_offline {
-            let in_use = node.0.endpoint.ips_with_members(&usable);
-            evidence.update(&usable, &in_use, Instant::now());
-            node.use_ips(MachineIps::new(&addresses, evidence.preferred())).await;
-        } else if !was_offline {
-            warn!("this machine has lost its network");
-        }
+        let usable = advertise::usable(addresses.current());
+        let in_use = node.0.endpoint.ips_with_members(&usable);
+        evidence.update(&usable, &in_use, Instant::now());
+        node.use_ips(MachineIps::new(addresses.current(), evidence.preferred())).await;
     }
 }
 

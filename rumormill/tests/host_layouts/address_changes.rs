@@ -1,0 +1,64 @@
+//! Hosts that lose, change or hide their addresses.
+
+use serde_json::{Value, json};
+
+use super::{hosts::Hosts, stop_and_count};
+
+#[test]
+fn a_container_bridge_does_not_replace_a_lost_uplink() {
+    check_outage_and_new_lease("lan; docker");
+}
+
+#[test]
+fn the_loopback_does_not_replace_lost_ipv4_on_a_host_with_ipv6() {
+    check_outage_and_new_lease("lan; address eth0 fd00::$i/64");
+}
+
+#[test]
+fn the_loss_of_one_of_two_uplinks_is_a_warning() {
+    Hosts::with(1, "nat; vpn", |hosts| {
+        let node = hosts.start(1, "");
+        hosts.add("on link del eth0");
+        let warning = node.wait_for_stderr(|line| line.contains(LOST_UPLINK));
+        assert!(warning.contains("WARN") && warning.contains("192.168.1.2"), "{warning}");
+        hosts.wait_for_member(1, 1, |own| tcp_addresses(own) == ["10.0.0.1:7946"]);
+        assert_eq!(stop_and_count(node, [LOST_UPLINK, LOST_NETWORK]), [1, 0]);
+    });
+}
+
+#[test]
+fn a_new_ipv6_prefix_comes_before_a_deprecated_one() {
+    let layout = "shared eth0 fd01::1/64; for n in 2 3 4 5; do address eth0 fd01::$n/64; done";
+    Hosts::with(1, layout, |hosts| {
+        let _node = hosts.start(1, "");
+        hosts.add(
+            "address eth0 fd02::1/64
+            for n in 1 2 3 4 5; do on addr change fd01::$n/64 dev eth0 preferred_lft 0 nodad; done",
+        );
+        let expected = ["[fd02::1]:7946", "[fd01::1]:7946"];
+        hosts.wait_for_member(1, 1, |own| tcp_addresses(own).starts_with(&expected));
+    });
+}
+
+/// Checks that a node keeps its record while its host has no IPv4 uplink, and then takes a new address.
+fn check_outage_and_new_lease(layout: &str) {
+    Hosts::with(1, layout, |hosts| {
+        let node = hosts.start(1, "");
+        hosts.add("on addr del 10.0.0.1/24 dev eth0");
+        node.wait_for_stderr(|line| line.contains("WARN") && line.contains(LOST_NETWORK));
+        hosts.wait_for_member(1, 1, |own| own["addresses"][0] == json!("tcp://10.0.0.1:7946"));
+
+        hosts.add("address eth0 10.0.0.9/24");
+        let change = node.wait_for_stderr(|line| line.contains("have changed"));
+        assert!(change.contains("to=tcp://10.0.0.9:7946"), "{change}");
+        assert_eq!(stop_and_count(node, [LOST_NETWORK, "127.0.0.1"]), [1, 0]);
+    });
+}
+
+fn tcp_addresses(member: &Value) -> Vec<&str> {
+    let addresses = member["addresses"].as_array().into_iter().flatten();
+    addresses.filter_map(|addr| addr.as_str()?.strip_prefix("tcp://")).collect()
+}
+
+const LOST_NETWORK: &str = "has lost its network";
+const LOST_UPLINK: &str = "has lost an uplink";
