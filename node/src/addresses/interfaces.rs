@@ -30,6 +30,8 @@ pub(crate) struct Listing {
     pub(crate) connected: Vec<InterfaceAddress>,
     /// The addresses of all interfaces. A dial of one stays on this machine even if its interface is down.
     pub(crate) local_ips: Vec<IpAddr>,
+    /// Why it has only the addresses of the default routes.
+    pub(crate) error: Option<io::Error>,
 }
 
 /// Returns the addresses of all interfaces that are up and connected. Where a sandbox forbids to
@@ -48,9 +50,9 @@ pub(crate) fn list(known: &[InterfaceAddress]) -> io::Result<Listing> {
     let interfaces = match if_addrs::get_if_addrs() {
         Ok(interfaces) => interfaces,
         Err(error) if defaults.is_empty() => return Err(error),
-        Err(_) => {
+        Err(error) => {
             let connected = defaults.iter().copied().map(default_address).collect();
-            return Ok(Listing { connected, local_ips: defaults });
+            return Ok(Listing { connected, local_ips: defaults, error: Some(error) });
         }
     };
     // Only Linux has this file.
@@ -76,7 +78,7 @@ pub(crate) fn list(known: &[InterfaceAddress]) -> io::Result<Listing> {
         })
         .collect();
     let local_ips = interfaces.iter().map(|interface| interface.ip()).collect();
-    Ok(Listing { connected, local_ips })
+    Ok(Listing { connected, local_ips, error: None })
 }
 
 fn default_address(ip: IpAddr) -> InterfaceAddress {

@@ -3,7 +3,7 @@
 //! A change counts only after some seconds, so a short outage is not announced to the whole
 //! cluster. An address that comes and goes has to stay longer each time.
 
-use std::{future::pending, mem, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{future::pending, io, mem, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_gossip::{Event, Profile, ProfileError};
 use rumormill_transport_api::{Addr, task::boxed};
@@ -98,6 +98,20 @@ impl Node {
         addrs
     }
 
+    /// Logs that the interfaces cannot be listed. That is one warning, unless `advertise` is the remedy already.
+    fn log_unlisted(&self, error: &io::Error, has_warned: &mut bool) {
+        if *has_warned || !self.0.settings().config.advertise.is_empty() {
+            debug!(%error, "the interfaces of this machine cannot be listed");
+        } else {
+            *has_warned = true;
+            warn!(
+                %error,
+                "the interfaces of this machine cannot be listed, so the node knows only the addresses of default \
+                 routes; set advertise to where others reach it, or allow AF_NETLINK in its sandbox"
+            );
+        }
+    }
+
     /// Takes a poll of the interfaces, and closes the conns at addresses that are lost for good.
     fn use_listing(&self, listing: Listing, addresses: &mut MachineAddresses) {
         let lost = addresses.update(&listing.connected);
@@ -145,6 +159,7 @@ async fn follow_addresses(
     mut events: broadcast::Receiver<Event>,
 ) {
     let mut evidence = Evidence::default();
+    let mut has_warned = false;
     let mut polls = interval(POLL_INTERVAL);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -153,13 +168,13 @@ async fn follow_addresses(
             _ = polls.tick() => {
                 let known = addresses.current().to_vec();
                 // While interfaces are added, the system may take long to answer.
-                match spawn_blocking(move || interfaces::list(&known)).await {
-                    Ok(Ok(listing)) => {
-                        let Some(node) = node.upgrade() else { return };
-                        node.use_listing(listing, &mut addresses);
-                    }
-                    Ok(Err(error)) => debug!(%error, "the interfaces of this machine cannot be read"),
-                    Err(_) => return,
+                let Ok(listed) = spawn_blocking(move || interfaces::list(&known)).await else { return };
+                let Some(node) = node.upgrade() else { return };
+                if let Some(error) = listed.as_ref().map_or_else(Some, |listing| listing.error.as_ref()) {
+                    node.log_unlisted(error, &mut has_warned);
+                }
+                if let Ok(listing) = listed {
+                    node.use_listing(listing, &mut addresses);
                 }
             }
             // If the record lacks the address of the first conn, the node depends on its seed until that changes.

@@ -271,10 +271,8 @@ fn read_interfaces(bound: Bound<'_>) -> Vec<InterfaceAddress> {
     if !bound.has_unspecified() {
         return Vec::new();
     }
-    interfaces::read().unwrap_or_else(|error| {
-        warn!(%error, "the addresses of this machine cannot be read; set advertise to where others reach this node");
-        Vec::new()
-    })
+    // The first poll of the interfaces logs an error.
+    interfaces::read().unwrap_or_default()
 }
 
 /// Warns if every host of the network can become a member.
