@@ -207,7 +207,10 @@ impl HandshakeConn<'_> {
         if channel.is_some() && self.dialled.is_none() {
             // Only the source of datagrams can be dialled in turn.
             let addr = self.is_lossy().then(|| self.info.remote.for_peers());
-            peer.set_address(addr.clone(), endpoint.routes(Vec::from_iter(addr)));
+            // The peer dials from a spare port if a dial of this node holds its listener's, and accepts nothing there.
+            if !addr.as_ref().is_some_and(|addr| peer.is_addressed_at_host_of(addr)) {
+                peer.set_address(addr.clone(), endpoint.routes(Vec::from_iter(addr)));
+            }
         }
         // `session` may be that of the main peer, whose counters and keys a channel must not share.
         let session =

@@ -7,6 +7,7 @@ mod verdicts;
 
 mod blocked;
 mod closed;
+mod crossed_dials;
 mod datagrams;
 mod failover;
 mod half_broken;

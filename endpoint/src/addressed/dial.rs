@@ -20,6 +20,15 @@ impl EndpointInner {
     pub(crate) fn hand_over(&self, from: &Arc<Peer>, to: &Established, link: &Arc<Link>) {
         let Some(addr) = from.address() else { return self.shared.dials.dial_for_all(from) };
         let peer = &to.peer;
+        // Two dials of datagrams that cross become one conn, of either channel. Only the other channel's replay
+        // window shows which of its unacked frames have arrived, so it needs a conn of its own.
+        if !peer.id.is_main()
+            && from.has_retransmits()
+            && from.known_session(to.session.theirs).is_some()
+        {
+            debug!(%addr, "the dial has crossed that of another channel, and is repeated");
+            return self.shared.dials.dial_for_all(from);
+        }
         debug!(%addr, node = %peer.node(), "found a peer at the address");
         // Without channels, the conns to two addresses of a node would replace each other for ever.
         let session = peer.id.is_main().then_some(to.session.theirs.session);

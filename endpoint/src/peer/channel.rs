@@ -9,7 +9,12 @@ use std::{cmp::Reverse, sync::Arc, time::Duration};
 use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::Instant;
 
-use super::{Peer, conns::ConnRole, route::Route, unsent::GiveUp};
+use super::{
+    Peer,
+    conns::ConnRole,
+    route::{Route, host},
+    unsent::GiveUp,
+};
 use crate::{
     conn::link::Link,
     endpoint::error::TransferError,
@@ -49,6 +54,11 @@ impl Peer {
     pub(crate) fn is_channel_to(&self, addr: &Addr) -> bool {
         let state = self.lock();
         !state.is_forgotten && state.address.as_ref() == Some(addr)
+    }
+
+    /// Whether the program has sent over this channel, to any port of the host of `addr`.
+    pub(crate) fn is_addressed_at_host_of(&self, addr: &Addr) -> bool {
+        self.outbox.is_addressed() && self.routes().iter().any(|route| host(route) == host(addr))
     }
 
     /// Turns the channel of a name into that of the IP address of its conn.

@@ -16,7 +16,7 @@ use crate::routes::{
     transports::DialFault,
 };
 
-const NO_ROUTE: DialFault =
+pub(crate) const NO_ROUTE: DialFault =
     DialFault { kind: ErrorKind::NetworkUnreachable, after: Duration::ZERO };
 /// The longest fault that loses nothing.
 const SHORT: Duration = Duration::from_secs(3);

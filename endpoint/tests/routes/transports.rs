@@ -63,6 +63,10 @@ impl NodeTransports {
 
     /// Starts an endpoint over these transports.
     pub(crate) fn start(&self, key: SecretKey, config: Config) -> (Endpoint, Inboxes) {
+        Endpoint::start(self.registry().into(), key, config).expect("a good config")
+    }
+
+    pub(crate) fn registry(&self) -> Registry {
         let factories = self.0.iter().map(|transport| Factory {
             scheme: transport.scheme,
             provider: "this test",
@@ -79,7 +83,7 @@ impl NodeTransports {
             context.extensions.insert(transport.clone());
             registry.configure(transport.scheme, context).expect("nothing is built");
         }
-        Endpoint::start(registry.into(), key, config).expect("a good config")
+        registry
     }
 
     /// Blocks or opens the traffic of one transport.
