@@ -66,7 +66,7 @@ impl RangeAck {
         }
     }
 
-    pub(super) fn new(lane: Lane, counter: u64) -> Self {
+    pub(crate) fn new(lane: Lane, counter: u64) -> Self {
         Self { lane, top: Range::new(counter, counter), lower: Vec::new() }
     }
 

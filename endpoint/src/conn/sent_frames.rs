@@ -5,6 +5,7 @@
 //! gossip repeats itself.
 
 mod bitmap_acks;
+mod foreign_acks;
 mod measurement;
 mod pieces;
 mod recovery;
@@ -25,7 +26,10 @@ use crate::{
         piece::SentPiece,
     },
     handshake::message,
-    peer::{outbox::receipt::Receipt, route::long_losses::Stuck},
+    peer::{
+        outbox::receipt::Receipt,
+        route::long_losses::{ETHERNET_MTU, Stuck},
+    },
     seal::replay_window,
     session::{EncryptedHead, Position, Sequence, SessionKey},
 };
@@ -121,7 +125,7 @@ pub(crate) struct SentFrame {
 }
 
 /// The result of an ack.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct AckOutcome {
     /// The number of messages in each class of which the ack shows for the first time that they
     /// have left this node.
@@ -452,6 +456,9 @@ impl SentFrames {
         timeouts: &AckTimeouts,
         now: Instant,
     ) -> AckOutcome {
+        if self.is_foreign(ack) {
+            return self.on_foreign_ack(ack);
+        }
         let is_lossy = timeouts.probe.is_some();
         let lane = ack.lane();
         let is_far_back =
@@ -464,12 +471,7 @@ impl SentFrames {
         };
         self.is_held_back = false;
         self.end_measurement(ack, is_lossy, now);
-        // Thousands of later frames may be in flight, which this ack does not concern.
-        let of_lane = self.frames.iter().zip(1..).filter(|(frame, _)| frame.lane == lane);
-        let covered = of_lane
-            .take_while(|(frame, _)| frame.counter <= ack.highest())
-            .last()
-            .map_or(0, |(_, end)| end);
+        let covered = self.covered_by(ack);
         let latest = self
             .frames
             .range(..covered)
@@ -485,40 +487,29 @@ impl SentFrames {
             self.measure_round_trip(latest, is_prompt, arrival, now);
         }
         self.largest_acked = self.largest_acked.max(latest.unwrap_or_default());
-        let mut carried = [0; 3];
-        let mut lost = Vec::new();
-        let mut pieces = Vec::new();
+        let mut outcome = AckOutcome::default();
         let mut acked = 0;
-        let mut longest = 0;
         let later = self.frames.len() - covered;
         for _ in 0..covered {
             let Some(mut frame) = self.frames.pop_front() else { break };
             if has_arrived(&frame) {
-                self.on_removed(&frame);
                 self.worked_at = self.worked_at.max(frame.sent);
-                if frame.has_datagram_piece() {
-                    self.pieces_of(lane).on_acked(frame.counter, &mut pieces);
-                } else {
-                    pieces.extend(frame.piece);
-                }
                 acked += frame.flight.len;
-                longest = longest.max(frame.wire_len);
-                // The peer may have the beginning of a batch before the transport has accepted its
-                // end.
-                if !frame.is_carried {
-                    add(&mut carried, &frame);
+                // A bitmap says nothing of a datagram that is far below it.
+                if !is_far_back(&frame) {
+                    outcome.longest = outcome.longest.max(frame.wire_len);
                 }
-                frame.receipts.into_iter().for_each(Receipt::on_acked);
-                frame.bytes.into_iter().for_each(long_buffers::keep);
+                self.on_arrived(frame, &mut outcome);
             } else if frame.is_out_of_range || is_far_back(&frame) {
-                lost.extend(self.on_out_of_range(frame, now));
+                outcome.lost.extend(self.on_out_of_range(frame, now));
             } else {
                 frame.is_reported_missing |= frame.lane == lane;
                 self.frames.push_back(frame);
             }
         }
         self.frames.rotate_left(later);
-        if self.max_packet.is_some_and(|max| longest > max) {
+        // Beyond a router, a frame may exceed the declared packet and still need no fragments.
+        if self.max_packet.is_some_and(|max| outcome.longest > max.max(ETHERNET_MTU)) {
             self.fragments_acked_at = Some(now);
         }
         self.last_ack = Some(now);
@@ -532,7 +523,30 @@ impl SentFrames {
         if self.window.has_losses() && !is_missing(Lane::Heavy) && !is_missing(Lane::Bulk) {
             self.window.on_repaired(now);
         }
-        AckOutcome { carried, lost, pieces, longest }
+        outcome
+    }
+
+    /// Returns how many frames, from the oldest on, an ack may concern. Thousands of later ones may be in flight.
+    fn covered_by(&self, ack: &AnyAck) -> usize {
+        let of_lane = self.frames.iter().zip(1..).filter(|(frame, _)| frame.lane == ack.lane());
+        let covered = of_lane.take_while(|(frame, _)| frame.counter <= ack.highest());
+        covered.last().map_or(0, |(_, end)| end)
+    }
+
+    /// Releases a frame that the peer has, over whichever conn.
+    fn on_arrived(&mut self, frame: SentFrame, outcome: &mut AckOutcome) {
+        self.on_removed(&frame);
+        if frame.has_datagram_piece() {
+            self.pieces_of(frame.lane).on_acked(frame.counter, &mut outcome.pieces);
+        } else {
+            outcome.pieces.extend(frame.piece);
+        }
+        // The peer may have the beginning of a batch before the transport has accepted its end.
+        if !frame.is_carried {
+            add(&mut outcome.carried, &frame);
+        }
+        frame.receipts.into_iter().for_each(Receipt::on_acked);
+        frame.bytes.into_iter().for_each(long_buffers::keep);
     }
 
     /// Measures the time from the frame with this number to its ack.
@@ -782,7 +796,7 @@ const MAX_BYTES: usize = MAX_WINDOW + (16 << 20);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ack::Ack;
+    use crate::ack::{Ack, RangeAck};
 
     const LANE: Lane = Lane::Urgent;
 
@@ -796,6 +810,34 @@ mod tests {
 
     fn ack(highest: u64, seen: u64) -> AnyAck {
         AnyAck::Bitmap(Ack { lane: LANE, highest, seen })
+    }
+
+    /// Returns an ack with ranges that names one frame.
+    pub(super) fn range_ack(lane: Lane, counter: u64) -> AnyAck {
+        AnyAck::Ranges(RangeAck::new(lane, counter))
+    }
+
+    #[test]
+    fn a_frame_that_fits_an_ethernet_packet_does_not_show_that_fragments_pass() {
+        let now = Instant::now();
+        let timeouts = timeouts(Delivery::Datagram);
+        let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, now);
+        sent_frames.use_ack_ranges(1200);
+        for (counter, len, expected) in [(1, 1400, None), (2, 3000, Some(now))] {
+            sent_frames.on_sent(SentFrame::new(Lane::Bulk, counter, vec![0; len].into(), now));
+            sent_frames.on_ack(&range_ack(Lane::Bulk, counter), None, &timeouts, now);
+            assert_eq!(sent_frames.fragments_acked_at, expected, "{len}");
+        }
+    }
+
+    #[test]
+    fn a_datagram_below_the_bitmap_does_not_show_that_its_length_passes() {
+        let now = Instant::now();
+        let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, now);
+        sent_frames.on_sent(SentFrame::new(LANE, 1, vec![0; 3000].into(), now));
+        sent_frames.on_sent(frame(100, now));
+        let outcome = sent_frames.on_ack(&ack(100, 0), None, &timeouts(Delivery::Datagram), now);
+        assert_eq!(outcome.longest, 100);
     }
 
     #[tokio::test(start_paused = true)]
@@ -955,7 +997,7 @@ mod tests {
         let given_up = (1..=350).find_map(|counter| {
             let now = start + Duration::from_millis(10 * counter);
             sent_frames.on_sent(frame(counter, now));
-            sent_frames.on_ack(&ack(counter, 0), None, &timeouts, now);
+            sent_frames.on_ack(&range_ack(LANE, counter), None, &timeouts, now);
             let mut given_up = sent_frames.take_lost(&timeouts, now);
             sent_frames.take_retransmits(now);
             given_up.pop()

@@ -84,7 +84,7 @@ impl LongLosses {
 /// The longest frame that fits a packet on any path.
 pub(super) const MAX_SHORT_LEN: usize = 1200;
 /// A frame of this length fills a packet on the usual paths.
-const ETHERNET_MTU: usize = 1500;
+pub(crate) const ETHERNET_MTU: usize = 1500;
 /// Two streams in a row, of which the second has completed its handshake after the first had stalled; or six
 /// datagrams, which are also lost by chance.
 const SYSTEMATIC_WEIGHT: u32 = 6;
