@@ -56,6 +56,11 @@ impl AnyAck {
         matches!(self, Self::Bitmap(ack) if ack.highest.saturating_sub(counter) > u64::BITS.into())
     }
 
+    /// Whether the lowest frame of a bitmap is missing, so that the gap may go on below it.
+    pub(crate) fn ends_in_gap(&self) -> bool {
+        matches!(self, Self::Bitmap(ack) if ack.seen.leading_zeros() > 0)
+    }
+
     pub(super) fn mark(&mut self, counter: u64) {
         match self {
             Self::Bitmap(ack) => ack.mark(counter),

@@ -465,8 +465,10 @@ impl SentFrames {
             |frame: &SentFrame| is_lossy && frame.lane == lane && ack.is_far_back(frame.counter);
         let has_arrived = |frame: &SentFrame| {
             // A frame that was reported missing has not arrived, even if it is below the range of
-            // the ack by now.
-            let is_doubtful = frame.is_reported_missing || frame.has_datagram_piece();
+            // the ack by now. A burst of losses may be longer than that range.
+            let is_doubtful = frame.is_reported_missing
+                || frame.has_datagram_piece()
+                || (lane != Lane::Urgent && ack.ends_in_gap());
             frame.lane == lane && ack.acks(frame.counter) && !(is_doubtful && is_far_back(frame))
         };
         self.is_held_back = false;
@@ -838,6 +840,21 @@ mod tests {
         sent_frames.on_sent(frame(100, now));
         let outcome = sent_frames.on_ack(&ack(100, 0), None, &timeouts(Delivery::Datagram), now);
         assert_eq!(outcome.longest, 100);
+    }
+
+    #[test]
+    fn a_gap_that_reaches_the_end_of_a_bitmap_is_not_taken_to_end_there() {
+        for (seen, expected) in [(u64::MAX, None), (1, Some(1))] {
+            let now = Instant::now();
+            let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, now);
+            for counter in [1, 100] {
+                sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(counter, now) });
+            }
+            let ack = AnyAck::Bitmap(Ack { lane: Lane::Bulk, highest: 100, seen });
+            sent_frames.on_ack(&ack, None, &timeouts(Delivery::Datagram), now);
+            assert_eq!(sent_frames.oldest(Lane::Bulk), expected);
+            assert_eq!(sent_frames.take_retransmits(now).len(), expected.iter().len());
+        }
     }
 
     #[tokio::test(start_paused = true)]
