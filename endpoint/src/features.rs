@@ -101,6 +101,18 @@ impl Features {
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN
         .difference(Self::IS_CLIENT.union(Self::IS_DEGRADED).union(Self::NO_PLAIN_FRAMES));
+    /// The features of version 0.11, for [`mask_features`](crate::Endpoint::mask_features).
+    #[doc(hidden)]
+    pub const V0_11: Self = Self::V0_10.union(Self::ACK_RANGES).union(Self::DATAGRAM_PROBES);
+    /// The same for version 0.10.
+    #[doc(hidden)]
+    pub const V0_10: Self = Self::V0_9.union(Self::PATH_PROBES);
+    /// The same for version 0.9.
+    #[doc(hidden)]
+    pub const V0_9: Self = Self::REWINDS.with_earlier().difference(Self::PATH_PROBES);
+    /// The same for version 0.4.
+    #[doc(hidden)]
+    pub const V0_4: Self = Self::LARGE_STATE.with_earlier().difference(Self::PATH_PROBES);
     const KNOWN: Self = {
         let mut all = Self::NONE;
         let mut index = 0;
@@ -127,6 +139,16 @@ impl Features {
     #[must_use]
     pub const fn difference(self, other: Self) -> Self {
         Self(self.0 & !other.0)
+    }
+
+    /// Returns the features that are in both sets.
+    pub(crate) const fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
+    /// Returns this feature and all supported ones with lower bits.
+    const fn with_earlier(self) -> Self {
+        Self(self.0 | (self.0 - 1)).intersection(Self::SUPPORTED)
     }
 
     pub(crate) const fn bits(self) -> u64 {
@@ -209,6 +231,12 @@ mod tests {
         assert_eq!(Features::from_bytes(&[]), Features::NONE);
         assert_eq!(Features::from_bytes(&[1, 0, 0, 0x80, 0xff]), Features::PIECES);
         assert_eq!(Features::from_bytes(&[0xff; 100]), Features::KNOWN);
+    }
+
+    #[test]
+    fn older_versions_have_the_features_that_they_were_released_with() {
+        let versions = [Features::V0_4, Features::V0_9, Features::V0_10, Features::V0_11];
+        assert_eq!(versions.map(Features::bits), [0x67ff, 0xef_e7ff, 0xef_efff, 0x6ef_efff]);
     }
 
     #[test]

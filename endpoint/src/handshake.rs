@@ -258,7 +258,7 @@ impl HandshakeConn<'_> {
 
     fn offer(&self) -> Offer {
         let role = self.endpoint.role.get().copied().unwrap_or_default();
-        let mut features = Features::SUPPORTED.union(role);
+        let mut features = self.endpoint.unmasked(Features::SUPPORTED).union(role);
         // The transport may report a proof to the peer, even if it reports none to this side.
         if !self.info.caps.secure {
             features = features.union(Features::NO_PLAIN_FRAMES);
@@ -276,6 +276,7 @@ impl HandshakeConn<'_> {
 
     /// Notes what the authenticated peer has offered. `transcript` is that of a key exchange.
     fn on_offer(&mut self, session: &Session, offer: Offer, transcript: Option<&[u8; 32]>) {
+        let offer = Offer { features: self.endpoint.unmasked(offer.features), ..offer };
         // All handshakes of a session have the same offer, except for what describes their conn.
         let features = offer.features.difference(Features::NO_PLAIN_FRAMES);
         session.offer.get_or_init(|| Offer { features, ..offer });

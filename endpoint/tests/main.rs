@@ -17,3 +17,4 @@ mod scenario;
 mod sealing;
 mod seeds;
 mod vectors;
+mod versions;

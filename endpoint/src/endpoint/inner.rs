@@ -74,6 +74,8 @@ pub(crate) struct EndpointInner {
     pub(crate) us: NodeSession,
     /// What the handshakes of this node state beside the features of its version.
     pub(crate) role: OnceLock<Features>,
+    /// The features of this version that a test has taken away.
+    pub(super) masked_features: OnceLock<Features>,
     pub(crate) cluster: Cluster,
     pub(crate) counters: Arc<EndpointCounters>,
     pub(crate) accept_limiter: Arc<AcceptLimiter>,
@@ -162,6 +164,7 @@ impl EndpointInner {
             }),
             us,
             role: OnceLock::new(),
+            masked_features: OnceLock::new(),
             cluster: Cluster::named(&config.cluster),
             accept_limiter,
             rules_version: AtomicU64::new(0),

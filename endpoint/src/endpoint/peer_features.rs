@@ -3,7 +3,7 @@
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    endpoint::Endpoint,
+    endpoint::{Endpoint, inner::EndpointInner},
     features::{Features, Unsupported},
 };
 
@@ -22,13 +22,23 @@ impl Endpoint {
         self.inner.role.get_or_init(|| Features::IS_CLIENT);
     }
 
+    /// Has the endpoint offer and use only the features in `mask`, as an older version does. This is for tests.
+    /// It changes what is negotiated, and brings back no other behaviour of that version.
+    ///
+    /// # Panics
+    /// If the endpoint has a mask already, or has used its features in a handshake.
+    pub fn mask_features(&self, mask: Features) {
+        let masked = self.inner.masked_features.set(Features::SUPPORTED.difference(mask));
+        assert!(masked.is_ok(), "the features of an endpoint are masked once, before it is used");
+    }
+
     /// Notes the features that a peer advertises for one of its sessions, as a member does in its
     /// record. Does nothing if the peer is not known.
     ///
     /// They count only until a handshake with that session overrules them.
     pub fn set_advertised_features(&self, node: NodeId, session: u64, features: Features) {
         if let Some(peer) = self.inner.peer(node) {
-            peer.set_advertised_features(session, features);
+            peer.set_advertised_features(session, self.inner.unmasked(features));
         }
     }
 
@@ -42,5 +52,12 @@ impl Endpoint {
             Features::NONE => Ok(()),
             missing => Err(Unsupported { node, missing }),
         }
+    }
+}
+
+impl EndpointInner {
+    /// Returns the part of `features` that no [mask](Endpoint::mask_features) hides.
+    pub(crate) fn unmasked(&self, features: Features) -> Features {
+        features.difference(*self.masked_features.get_or_init(Features::default))
     }
 }

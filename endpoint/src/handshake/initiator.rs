@@ -223,7 +223,8 @@ impl HandshakeConn<'_> {
             }
         }
         begin_confirming();
-        let has_channels = answer.offer().features.contains(Features::CHANNELS);
+        let has_channels =
+            self.endpoint.unmasked(answer.offer().features).contains(Features::CHANNELS);
         let channel = expected.and_then(|peer| peer.id.channel()).filter(|_| has_channels);
         let main = expected.filter(|peer| peer.id.is_main());
         let (_turn, session, known) = endpoint.shared_key(main, answer, deadline).await?;

@@ -34,7 +34,7 @@ impl HandshakeConn<'_> {
         let max_frame = self.info.caps.max_message.min(answer.claim.max_frame as usize);
         let is_possible = !self.is_lossy()
             && max_frame >= PROBE.len()
-            && answer.offer().features.contains(Features::PATH_PROBES);
+            && self.endpoint.unmasked(answer.offer().features).contains(Features::PATH_PROBES);
         if self.probe == Probe::None || !is_possible || self.goal.is_obsolete() {
             return Ok(Duration::ZERO);
         }

@@ -65,6 +65,7 @@ impl HandshakeConn<'_> {
         }
         // Without a key exchange, the offer would follow the confirmation.
         let features = offered.or_else(|| self.endpoint.peer(node)?.features()).unwrap_or_default();
+        let features = self.endpoint.unmasked(features);
         let mut trial =
             Trial { node, answer_time, round_trip: None, carries_long: None, loss: None };
         let max_frame = self.info.caps.max_message.min(claim.max_frame as usize);

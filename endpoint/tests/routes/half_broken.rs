@@ -15,7 +15,7 @@ use tokio::{runtime, task::JoinSet, time::Instant};
 
 use self::path::{Fault, OverPath, Path};
 use super::node::{config, millis, pause};
-use crate::{refusals::Warnings, seeds};
+use crate::{refusals::Warnings, seeds, versions};
 
 #[test]
 fn the_only_route_gets_small_packets_until_its_mtu_is_repaired() {
@@ -166,7 +166,7 @@ impl Pair {
             let key = SecretKey::from_bytes(&[seed as u8; 32]);
             let inbox = QueueLimits { messages: 4, bytes: 32 << 20 };
             let (endpoint, mut inboxes) =
-                Endpoint::start(registry, key, Config { inbox, ..config(seed) }).expect("a config");
+                versions::start(registry, key, Config { inbox, ..config(seed) });
             for (scheme, port) in schemes.iter().zip(1..) {
                 let addr = Addr::new(scheme, &format!("{host}:{port}")).expect("an address");
                 endpoint.listen(&addr).await.expect("it is free");

@@ -2,15 +2,18 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill_endpoint::{Class, Config, Dropped, Features, SendError, Signing};
+use rumormill_endpoint::{Class, Config, Dropped, SendError, Signing};
 use rumormill_testkit::rows;
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
 
-use crate::routes::{
-    node::{Arrival, CLASSES, Node, WAIT, close_and_check, config, millis, pause},
-    sizes::two_in,
+use crate::{
+    routes::{
+        node::{Arrival, CLASSES, Node, WAIT, close_and_check, config, millis, pause},
+        sizes::two_in,
+    },
+    versions,
 };
 
 const MB: usize = 1_000_000;
@@ -198,7 +201,7 @@ async fn raising_max_message_needs_no_other_setting() {
     assert_eq!(a.endpoint.peer_features(b.id()), None);
     a.send_long(&b, Class::Bulk, "longest", 34 << 20);
     assert_eq!(b.expect_message(&a, "longest").await.len, 34 << 20);
-    assert_eq!(a.endpoint.peer_features(b.id()), Some(Features::SUPPORTED));
+    assert_eq!(a.endpoint.peer_features(b.id()), Some(versions::features()));
     close_and_check(a, b).await;
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use rumormill_endpoint::{Admission, Class, Config, Signing};
+use rumormill_endpoint::{Admission, Class, Config, Features, Signing};
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 
@@ -10,6 +10,7 @@ use crate::routes::{
     node::{CLASSES, Node, close_and_check, config, millis, pause},
     sizes::two_in,
 };
+use crate::versions;
 
 #[tokio::test(start_paused = true)]
 async fn each_route_is_measured_without_losing_a_message_or_leaving_the_best_one() {
@@ -27,7 +28,8 @@ async fn each_route_is_measured_without_losing_a_message_or_leaving_the_best_one
                 "{report:?}"
             );
             assert!(report.round_trip.is_some_and(|it| (millis(20)..millis(50)).contains(&it)));
-            assert_eq!(report.loss, (addr.scheme() == "udp").then_some(0.0));
+            let echoes = versions::features().contains(Features::DATAGRAM_PROBES);
+            assert_eq!(report.loss, (echoes && addr.scheme() == "udp").then_some(0.0));
             b.expect_message(&a, &label).await;
         }
     }

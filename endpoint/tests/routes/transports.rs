@@ -14,7 +14,7 @@ use rumormill_transport_conformance::{
 };
 use rumormill_transport_mem::{Mem, Network, Settings};
 
-use crate::routes::node::pause;
+use crate::{routes::node::pause, versions};
 
 /// An in-memory transport with another scheme. Each node has a separate host for it, so that the
 /// routes between two nodes can be partitioned one by one.
@@ -63,7 +63,7 @@ impl NodeTransports {
 
     /// Starts an endpoint over these transports.
     pub(crate) fn start(&self, key: SecretKey, config: Config) -> (Endpoint, Inboxes) {
-        Endpoint::start(self.registry().into(), key, config).expect("a good config")
+        versions::start(self.registry().into(), key, config)
     }
 
     pub(crate) fn registry(&self) -> Registry {
