@@ -7,6 +7,7 @@
 use std::{
     fmt,
     future::{Future, poll_fn},
+    ops::RangeInclusive,
     pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
@@ -146,6 +147,10 @@ impl Writer for AnyWriter {
 
     async fn close(&mut self) -> Result<()> {
         self.0.close().await
+    }
+
+    fn packet_range(&self) -> Option<RangeInclusive<usize>> {
+        self.0.packet_range()
     }
 }
 
@@ -299,6 +304,7 @@ trait ErasedWriter: Send {
     fn poll_send(&mut self, cx: &mut Context<'_>, batch: &mut Batch) -> Poll<Result<()>>;
     fn send<'a>(&'a mut self, batch: &'a mut Batch) -> BoxFuture<'a, ()>;
     fn close(&mut self) -> BoxFuture<'_, ()>;
+    fn packet_range(&self) -> Option<RangeInclusive<usize>>;
 }
 
 impl<W: Writer> ErasedWriter for W {
@@ -312,6 +318,10 @@ impl<W: Writer> ErasedWriter for W {
 
     fn close(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(Writer::close(self))
+    }
+
+    fn packet_range(&self) -> Option<RangeInclusive<usize>> {
+        Writer::packet_range(self)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The four traits of the contract, and the request that a dial may send early.
 
-use std::future::Future;
+use std::{future::Future, ops::RangeInclusive};
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
@@ -355,6 +355,20 @@ pub trait Writer: Send + 'static {
     /// # Cancel safety
     /// As for `send`. The next call of `close` resumes the work.
     fn close(&mut self) -> impl Future<Output = Result<()>> + Send;
+
+    /// Returns between which lengths the longest message lies that crosses the path in one packet, if
+    /// only a probe can tell.
+    ///
+    /// The range begins with a length that is safe on every path. It ends with the longest message that
+    /// neither this system nor a router would fragment, as far as the system knows now. So if such a
+    /// message arrives, the path carries packets of that size. An endpoint begins with the safe
+    /// length, and probes the other one. The call may take a few system calls, but must not wait.
+    ///
+    /// The default returns `None`: [`Caps::packet`] of the conn holds without a probe. A writer that
+    /// wraps another one passes its range on, less the bytes that it adds.
+    fn packet_range(&self) -> Option<RangeInclusive<usize>> {
+        None
+    }
 }
 
 /// A request that has the same effect if the peer receives it twice.

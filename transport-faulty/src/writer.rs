@@ -1,6 +1,6 @@
 //! The half of a faulty conn that sends.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, ops::RangeInclusive, sync::Arc};
 
 use rumormill_transport_api::{Batch, Error, Message, Result, Transport, Writer};
 use tokio::select;
@@ -116,6 +116,10 @@ impl<T: Transport> Writer for FaultyWriter<T> {
         let result = self.close_inner().await;
         self.finish();
         result
+    }
+
+    fn packet_range(&self) -> Option<RangeInclusive<usize>> {
+        self.inner.writer.acquire().ok()?.packet_range()
     }
 }
 
