@@ -2,6 +2,7 @@
 
 use std::{
     fmt,
+    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -24,7 +25,7 @@ use crate::{
     cookies::Restarts,
     handshake::{Established, recv_in_time},
     session::{Events, Session},
-    settings::Settings,
+    settings::{Settings, message_in},
 };
 
 /// A DTLS conn.
@@ -284,6 +285,11 @@ impl Writer for DtlsWriter {
         }
         self.phase = Phase::Finished;
         Ok(())
+    }
+
+    fn packet_range(&self) -> Option<RangeInclusive<usize>> {
+        let (safe, max) = self.udp.packet_range()?.into_inner();
+        Some(message_in(safe)..=message_in(max))
     }
 }
 

@@ -28,7 +28,7 @@
 //! # Sizes
 //!
 //! A message has at most 16,384 bytes. Those that are longer than [`Caps::packet`] are fragmented, and lost
-//! with any fragment, as over `udp`.
+//! with any fragment, as over `udp`. An endpoint probes for the packet size of the path in the same way, too.
 //!
 //! # Limits
 //!

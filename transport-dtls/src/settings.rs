@@ -72,9 +72,13 @@ impl Settings {
 
     /// Returns the capabilities of a conn whose path supports packets with records of `packet` bytes.
     pub(crate) fn caps_of(&self, packet: usize) -> Caps {
-        Caps { packet: packet.saturating_sub(RECORD_OVERHEAD).max(1), ..CAPS }
-            .with_max_message(self.udp.max_message)
+        Caps { packet: message_in(packet), ..CAPS }.with_max_message(self.udp.max_message)
     }
+}
+
+/// Returns the length of the longest message in a record of `len` bytes.
+pub(crate) fn message_in(len: usize) -> usize {
+    len.saturating_sub(RECORD_OVERHEAD).max(1)
 }
 
 fn version(options: &Options, key: &str) -> Result<Option<Version>> {

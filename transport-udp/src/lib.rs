@@ -40,11 +40,14 @@
 //! is in the [`Caps`] of each connection. On the loopback and to peers on the same link, it comes from
 //! the MTU that the system reports. To all others, or if the system reports none, it is 1,200
 //! bytes, or less if the system says so. The transport's own value is only the largest that a connection
-//! can have. The MTU is read when the connection is opened, and later changes of the path are not
-//! noticed.
+//! can have. It is set when the connection is opened, and proves nothing about the path.
 //!
-//! The option `packet` of the transport or of a listener sets that size for all peers, up to the MTU of the
-//! first link. Use `packet=8972` for a routed IPv4 network with jumbo frames.
+//! An endpoint therefore begins with 1,200 bytes, and probes the largest size that the system does not fragment:
+//! [`Writer::packet_range`](rumormill_transport_api::Writer::packet_range) has both. That needs Linux, and for
+//! IPv4 the default of `net.ipv4.ip_no_pmtu_disc`.
+//!
+//! The option `packet` of the transport or of a listener sets the size for all peers, up to the MTU of the
+//! first link, and nothing is probed. Use it for a path that carries more than 1,200 bytes, but less than that link.
 //!
 //! # Batches
 //!

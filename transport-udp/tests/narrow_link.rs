@@ -4,7 +4,7 @@
 #![cfg(target_os = "linux")]
 
 use std::{
-    env,
+    env, fs,
     io::{self, BufRead, BufReader, Write},
     process::{Child, Command, Stdio},
 };
@@ -32,6 +32,7 @@ async fn near() {
             let mut conn = dial(&Udp::default(), to).await.expect("there is a way");
             // The fallback does not know the MTU.
             check_packet(&mut conn, 1200).await;
+            assert_eq!(conn.writer.packet_range(), None);
             check_lengths(&mut conn, 1500).await;
             check_batches(&mut conn).await;
         }
@@ -43,11 +44,13 @@ async fn near() {
             let udp = Udp::new(settings);
             let mut conn = dial(&udp, to).await.expect("there is a way");
             check_packet(&mut conn, packet).await;
+            assert_eq!(conn.writer.packet_range(), Some(1200..=packet));
             check_lengths(&mut conn, packet).await;
             check_batches(&mut conn).await;
         }
     }
     check_configured_packet().await;
+    check_range_beyond_router().await;
     check_unreachable(&far.v4).await;
     check_mtu_changes(&far).await;
 }
@@ -67,7 +70,25 @@ async fn check_configured_packet() {
         let udp = (FACTORY.build)(&context).expect("a valid option");
         let conn = udp.dial(&addr("udp://10.8.0.1:9").into()).await.expect("there is a route");
         assert_eq!(conn.info.caps.packet, expected);
+        assert_eq!(conn.writer.packet_range(), (option == "auto").then_some(1200..=1472));
     }
+}
+
+/// Checks that no size is probed that this system or the router would fragment.
+async fn check_range_beyond_router() {
+    let udp = Udp::default();
+    for (to, headers) in [("udp://10.8.2.1:9", 28), ("udp://[fd08::1]:9", 48)] {
+        let mut conn = dial(&udp, &addr(to)).await.expect("there is a route");
+        assert_eq!(conn.writer.packet_range(), Some(1200..=1500 - headers));
+        // The router reports that its next link is narrower.
+        send(&mut conn.writer, &vec![0; 1500 - headers]).await;
+        until(|| conn.writer.packet_range() == Some(1200..=1400 - headers)).await;
+    }
+    let setting = "/proc/sys/net/ipv4/ip_no_pmtu_disc";
+    fs::write(setting, "1").expect("the namespace is this test's own");
+    let conn = dial(&udp, &addr("udp://10.8.0.1:9")).await.expect("there is a route");
+    assert_eq!(conn.writer.packet_range(), Some(1200..=1200));
+    fs::write(setting, "0").expect("it was written before");
 }
 
 async fn check_lengths(conn: &mut UdpConn, packet: usize) {
@@ -197,8 +218,8 @@ fn ip(args: &[&str]) {
 
 const THIS_TEST: &str = "narrow_link::messages_of_any_length_pass_a_narrow_link";
 const SIDE: &str = "RUMORMILL_SIDE_OF_LINK";
-/// Creates the interface `here` with a link to the namespace `there`, and a route through `there`
-/// to an unreachable network.
+/// Creates the interface `here` with a link to the namespace `there`, and routes through `there`
+/// to an unreachable network and to a narrower link.
 const LINK: &str = r#"
 mount -t tmpfs none /run
 ip netns add there
@@ -213,4 +234,11 @@ ip link set here up
 ip netns exec there sh -c 'echo 1 > /proc/sys/net/ipv4/ip_forward'
 ip -n there route add unreachable 10.8.1.0/24
 ip route add 10.8.0.0/16 via 10.9.0.2
+ip -n there link add narrow mtu 1400 type veth peer name beyond
+ip -n there link set narrow up
+ip -n there link set beyond up
+ip -n there route add 10.8.2.0/24 dev narrow
+ip netns exec there sh -c 'echo 1 > /proc/sys/net/ipv6/conf/all/forwarding'
+ip -n there route add fd08::/64 dev narrow
+ip route add fd08::/64 via fd09::2
 "#;

@@ -1,6 +1,9 @@
 //! The two halves of a conn.
 
-use std::{collections::VecDeque, fmt, future::poll_fn, mem, net::SocketAddr, sync::Arc};
+use std::{
+    collections::VecDeque, fmt, future::poll_fn, mem, net::SocketAddr, ops::RangeInclusive,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use quinn_udp::Transmit;
@@ -180,7 +183,7 @@ impl UdpWriter {
     }
 
     fn log_first_long(&mut self, len: usize) {
-        let packet = self.inner.path.packet;
+        let packet = self.inner.path.max_unfragmented;
         if packet < len && !self.has_sent_long {
             self.has_sent_long = true;
             let to = self.inner.remote;
@@ -244,7 +247,7 @@ impl UdpWriter {
             0 => self.inner.socket.max_segments(),
             _ => 1,
         };
-        SegmentLimits { count, packet: self.inner.path.packet }
+        SegmentLimits { count, packet: self.inner.path.max_unfragmented }
     }
 }
 
@@ -262,6 +265,12 @@ impl Writer for UdpWriter {
         self.flush().await?;
         self.phase = Phase::Finished;
         Ok(())
+    }
+
+    fn packet_range(&self) -> Option<RangeInclusive<usize>> {
+        let ConnInner { path, remote, limits, .. } = &*self.inner;
+        let (safe, max) = path.packet_range(*remote)?.into_inner();
+        Some(safe.min(limits.max_message)..=max.min(limits.max_message))
     }
 }
 

@@ -42,6 +42,7 @@ by_system! {
     fn enable_icmp_errors(socket: &Socket, at: SocketAddr) -> io::Result<()>;
     fn interfaces() -> Vec<(IpAddr, IpAddr)>;
     fn is_too_long(error: &io::Error) -> bool;
+    fn lets_routers_fragment(connected: &std::net::UdpSocket) -> bool;
     fn may_be_icmp_error(error: &io::Error) -> bool;
     fn mtu(connected: &std::net::UdpSocket) -> Option<usize>;
     fn read_icmp_errors(socket: &UdpSocket, max: usize, into: &mut Vec<IcmpError>) -> usize;

@@ -2,11 +2,12 @@
 //!
 //! A dial asks for it by connecting a temporary socket, which sends nothing. The packet size is
 //! taken from the kernel only on links of this machine, since beyond a router it knows only the
-//! last report.
+//! last report. Even there a bridge or a tunnel may carry less, which only a probe shows.
 
 use std::{
     io,
     net::{IpAddr, SocketAddr, UdpSocket},
+    ops::RangeInclusive,
 };
 
 use rumormill_transport_api::Caps;
@@ -22,6 +23,10 @@ pub(crate) struct Path {
     pub(crate) local: SocketAddr,
     /// The maximum length of a message that fits into one packet.
     pub(crate) packet: usize,
+    /// The maximum length of a message that this system does not fragment. The path may carry less.
+    pub(crate) max_unfragmented: usize,
+    /// Whether the packet size comes from the MTU, and is neither configured nor unknown.
+    is_from_mtu: bool,
 }
 
 impl Path {
@@ -34,24 +39,48 @@ impl Path {
         remote: SocketAddr,
         configured: Option<usize>,
     ) -> io::Result<Self> {
-        let mut any_port = local;
-        any_port.set_port(0);
-        let probe = UdpSocket::bind(any_port)?;
-        probe.connect(remote)?;
+        let probe = connect(local, remote)?;
         let mut source = canonical(probe.local_addr()?);
         source.set_port(local.port());
-        let packet = match (kernel::mtu(&probe), configured) {
+        let mtu = kernel::mtu(&probe);
+        let packet = match (mtu, configured) {
             (Some(mtu), Some(len)) => len.min(mtu.saturating_sub(headers(remote.ip()))),
             (Some(mtu), None) => packet(mtu, source.ip(), remote.ip()),
             (None, configured) => configured.unwrap_or(SAFE_PACKET_LEN),
         };
-        Ok(Self { local: source, packet })
+        let max_unfragmented = mtu.map_or(packet, |mtu| mtu.saturating_sub(headers(remote.ip())));
+        let is_from_mtu = mtu.is_some() && configured.is_none();
+        Ok(Self { local: source, packet, max_unfragmented, is_from_mtu })
     }
 
     /// Returns a path of which nothing is known.
     pub(crate) fn unknown(local: SocketAddr) -> Self {
-        Self { local, packet: SAFE_PACKET_LEN }
+        let packet = SAFE_PACKET_LEN;
+        Self { local, packet, max_unfragmented: packet, is_from_mtu: false }
     }
+
+    /// Returns the [range](rumormill_transport_api::Writer::packet_range) in which a probe finds the packet size.
+    ///
+    /// It asks the system again: after an ICMP error, that fragments what it has sent whole before.
+    pub(crate) fn packet_range(&self, remote: SocketAddr) -> Option<RangeInclusive<usize>> {
+        if !self.is_from_mtu {
+            return None;
+        }
+        let socket = connect(self.local, remote).ok();
+        let socket = socket.filter(|socket| !kernel::lets_routers_fragment(socket));
+        let mtu = socket.as_ref().and_then(kernel::mtu);
+        let safe = self.packet.min(SAFE_PACKET_LEN);
+        let max = mtu.map_or(safe, |mtu| mtu.saturating_sub(headers(remote.ip())));
+        Some(safe.min(max)..=max)
+    }
+}
+
+/// Returns a temporary socket at the IP address of `local`, for which the system has looked up the route.
+fn connect(mut local: SocketAddr, remote: SocketAddr) -> io::Result<UdpSocket> {
+    local.set_port(0);
+    let socket = UdpSocket::bind(local)?;
+    socket.connect(remote)?;
+    Ok(socket)
 }
 
 /// Whether `ip` is a unicast address of this machine, from which it can send. Datagrams to a

@@ -142,7 +142,7 @@ pub fn packet_size(options: &Options, default: Option<usize>) -> Result<Option<u
 pub const PACKET: OptionSpec = OptionSpec::new(
     "packet",
     "auto",
-    "bytes that cross all paths in one packet, 640 to 65507; auto: 1200 beyond a router",
+    "bytes that cross all paths in one packet, 640 to 65507; auto: 1200, or more if a probe passes",
 );
 
 /// The options that the address of a dial accepts.

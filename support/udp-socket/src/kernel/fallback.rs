@@ -20,6 +20,11 @@ pub(crate) fn mtu(_connected: &UdpSocket) -> Option<usize> {
     None
 }
 
+/// Returns `true`, since don't-fragment is not set.
+pub(crate) fn lets_routers_fragment(_connected: &UdpSocket) -> bool {
+    true
+}
+
 /// Returns no interfaces, since they are unknown.
 pub(crate) fn interfaces() -> Vec<(IpAddr, IpAddr)> {
     Vec::new()

@@ -18,8 +18,8 @@ use nix::{
 };
 use quinn_udp::UdpSocketState;
 use rustix::net::sockopt::{
-    ip_mtu, ip_mtu_discover, ipv6_mtu, ipv6_mtu_discover, set_ip_mtu_discover,
-    set_ipv6_mtu_discover,
+    Ipv4PathMtuDiscovery, ip_mtu, ip_mtu_discover, ipv6_mtu, ipv6_mtu_discover,
+    set_ip_mtu_discover, set_ipv6_mtu_discover,
 };
 
 use tokio::{io::Interest, task::yield_now};
@@ -38,6 +38,13 @@ pub(crate) fn mtu(connected: &UdpSocket) -> Option<usize> {
         SocketAddr::V6(_) => ipv6_mtu(connected),
     };
     usize::try_from(mtu.ok()?).ok()
+}
+
+/// Whether packets within the [`mtu`] leave without don't-fragment, as with `net.ipv4.ip_no_pmtu_disc`. Routers
+/// never fragment IPv6.
+pub(crate) fn lets_routers_fragment(connected: &UdpSocket) -> bool {
+    connected.local_addr().is_ok_and(|local| local.is_ipv4())
+        && !matches!(ip_mtu_discover(connected), Ok(Ipv4PathMtuDiscovery::WANT))
 }
 
 /// Returns the addresses of all interfaces, each with its netmask.
