@@ -14,6 +14,8 @@ pub(crate) mod lanes;
 pub(crate) mod limit;
 pub(crate) mod link;
 mod long_frames;
+mod packet_size;
+mod partial_frames;
 mod read_ahead;
 pub(crate) mod read_loop;
 mod sender;
@@ -132,6 +134,10 @@ async fn run_established(
     let conn = Conn { endpoint, context: &context };
     if context.has_ack_ranges() {
         link.lock().use_ack_ranges(context.max_packet());
+    }
+    if context.is_lossy() {
+        let size = context.packet_size(&writer, Instant::now());
+        link.lock().sent_frames.set_packet_size(size, context.has_fragments());
     }
     conn.begin(role);
     endpoint.stalled.lock().on_conn_opened(&context.session.reassembly);

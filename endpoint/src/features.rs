@@ -98,6 +98,8 @@ impl Features {
     pub const ACK_RANGES: Self = Self(1 << 25);
     /// A listener echoes probes during the handshake of datagrams.
     pub const DATAGRAM_PROBES: Self = Self(1 << 26);
+    /// A frame that is sent again in datagrams may arrive in fragments, so the packet size can follow the path.
+    pub const FRAGMENTS: Self = Self(1 << 27);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN
         .difference(Self::IS_CLIENT.union(Self::IS_DEGRADED).union(Self::NO_PLAIN_FRAMES));
@@ -217,6 +219,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::NO_PLAIN_FRAMES, "no-plain-frames"),
     (Features::ACK_RANGES, "ack-ranges"),
     (Features::DATAGRAM_PROBES, "datagram-probes"),
+    (Features::FRAGMENTS, "fragments"),
 ];
 
 #[cfg(test)]

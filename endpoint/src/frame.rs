@@ -4,6 +4,7 @@
 //! for a length that was not received yet, and payloads are slices of the received frame.
 
 pub(crate) mod encoded_payloads;
+pub mod fragment;
 pub(crate) mod opened_frame;
 pub mod piece;
 

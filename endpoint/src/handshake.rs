@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{Addr, AnyReader, AnyWriter, Info, NodeId, PeerIdentity};
+use rumormill_transport_api::{Addr, AnyReader, AnyWriter, Info, NodeId, PeerIdentity, Writer};
 use tokio::time::{Duration, Instant};
 
 use crate::{
@@ -119,7 +119,8 @@ impl Established {
 
     /// Like [`link`](Self::link), with a scope that the transport does not tell.
     pub(crate) fn link_in(&self, route: Option<Addr>, scope: Scope) -> Arc<Link> {
-        Link::new(self.dialer, &self.info, route, scope, self.handshake_time)
+        let packet = required_packet(&self.info, &self.writer, self.offer.features);
+        Link::new(self.dialer, &self.info, route, scope, self.handshake_time, packet)
     }
 }
 
@@ -328,6 +329,13 @@ impl EndpointInner {
     fn new_session(&self, theirs: NodeSession) -> Option<Arc<Session>> {
         Session::new(&self.cluster, self.us, theirs).map(Arc::new)
     }
+}
+
+/// Returns the length of the packets that a path has to carry, or large messages are lost. A peer before 0.12 sends
+/// those that its transport declares.
+fn required_packet(info: &Info, writer: &AnyWriter, features: Features) -> usize {
+    let range = features.contains(Features::FRAGMENTS).then(|| writer.packet_range()).flatten();
+    range.map_or(info.caps.packet, |range| *range.start())
 }
 
 fn check_expected(expected: Option<&Arc<Peer>>, node: NodeId) -> HandshakeResult<()> {

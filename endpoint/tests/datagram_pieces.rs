@@ -3,7 +3,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use rumormill_endpoint::{Admission, Class, Config, Endpoint, Inbox, Inboxes};
+use rumormill_endpoint::{Admission, Class, Config, Endpoint, Features, Inbox, Inboxes};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Context};
@@ -148,10 +148,11 @@ async fn no_message_needs_more_than_a_packet() {
 }
 
 #[tokio::test]
-async fn the_frames_of_a_dead_stream_hold_nothing_up_on_a_path_without_fragments() {
+async fn the_frames_of_a_dead_stream_to_0_11_hold_nothing_up_on_a_path_without_fragments() {
     let network = Network::new(7);
     let (a, _inboxes) = start(&network, 1);
     let (b, inboxes) = start(&network, 2);
+    b.mask_features(Features::V0_11);
     let at = "udp://127.0.0.1:0?packet=1200".parse().unwrap();
     a.listen(&at).await.unwrap();
     let mut tasks = JoinSet::new();

@@ -5,6 +5,7 @@ mod datagram_pieces;
 mod endpoint;
 mod endpoint_leaks;
 mod hostile;
+mod packet_sizes;
 mod peer_sender;
 mod pool;
 mod pool_leaks;

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Write as _};
 use bytes::Bytes;
 use rumormill_endpoint::{
     Class, Revocations, Ticket,
-    frame::{Frame, Kind, Lane, Payload},
+    frame::{Frame, Kind, Lane, Payload, fragment::Fragment},
     handshake::message::{
         Challenge, HandshakeMessage, Hello, HelloReply, PeerClaims, StatelessReset,
     },
@@ -51,6 +51,7 @@ fn vectors() -> Vec<(&'static str, Bytes)> {
     let ticket = Ticket { node: one.node, name: "one".into(), not_after: 2_000_000_000, serial: 5 };
     let serials = BTreeSet::from([5, 6]);
     let revocations = Revocations { issuer: key(9).node(), version: 1, serials };
+    let fragment = Fragment { id: 7, index: 1, count: 2, bytes: b"or" };
     let encoded = |message: HandshakeMessage| message.encode(0);
     vec![
         ("node 1", Bytes::copy_from_slice(&one.node.0)),
@@ -63,6 +64,7 @@ fn vectors() -> Vec<(&'static str, Bytes)> {
         ("Stale", encoded(HandshakeMessage::Stale(reset.expect("it is long enough")))),
         ("sealed frame", sealed),
         ("plain frame", plain),
+        ("fragment", fragment.encode()),
         ("ticket", ticket.sign(&cluster, &key(9))),
         ("revocations", revocations.sign(&cluster, &key(9))),
     ]

@@ -23,6 +23,7 @@ mod key_watches;
 mod leave;
 mod local_faults;
 mod loopback;
+mod narrow_paths;
 mod no_listener;
 mod node;
 mod one_machine;

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use rumormill_endpoint::{
     ack::{Ack, RangeAck},
-    frame::{Frame, Head, Kind, Lane, piece::Piece, put_payload_head},
+    frame::{Frame, Head, Kind, Lane, fragment::Fragment, piece::Piece, put_payload_head},
 };
 
 /// Decodes a frame with its payloads and acks, and encodes it again.
@@ -14,6 +14,9 @@ pub fn frames(input: &[u8]) {
     let whole = Bytes::copy_from_slice(input);
     piece(whole.clone());
     range_ack(input);
+    if let Ok(Some(fragment)) = Fragment::parse(input) {
+        assert_eq!(fragment.encode(), input, "{fragment:?}");
+    }
     let Ok(frame) = Frame::parse(whole.clone()) else { return };
     let Frame { lane, tag, from, counter, signature, .. } = frame;
     let mut again = BytesMut::new();

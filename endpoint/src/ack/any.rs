@@ -51,6 +51,11 @@ impl AnyAck {
         }
     }
 
+    /// Whether the ack itself reports that the frame with this counter has arrived.
+    pub(crate) fn names(&self, counter: u64) -> bool {
+        self.acks(counter) && !self.is_far_back(counter)
+    }
+
     /// Whether a counter is below a bitmap. Only a stream is sure to have delivered that frame.
     pub(crate) fn is_far_back(&self, counter: u64) -> bool {
         matches!(self, Self::Bitmap(ack) if ack.highest.saturating_sub(counter) > u64::BITS.into())

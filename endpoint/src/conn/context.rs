@@ -2,13 +2,14 @@
 
 use std::sync::{Arc, Once, Weak};
 
-use rumormill_transport_api::{Addr, Delivery, Info, PeerIdentity, sync::Mutex};
-use tokio::runtime::Handle;
+use rumormill_transport_api::{Addr, AnyWriter, Delivery, Info, PeerIdentity, Writer, sync::Mutex};
+use tokio::{runtime::Handle, time::Instant};
 
 use crate::{
     config::Signing,
     conn::{
-        coop::FrameCost, link::Link, read_ahead::Acked, sent_frames::AckTimeouts, shared::Shared,
+        coop::FrameCost, link::Link, packet_size::PacketSize, read_ahead::Acked,
+        sent_frames::AckTimeouts, shared::Shared,
     },
     features::Features,
     frame::Lane,
@@ -79,9 +80,24 @@ impl ConnContext {
         self.is_lossy() && self.offer.features.contains(Features::ACK_RANGES)
     }
 
-    /// Returns the length of the longest datagram that needs no IP fragments. The path has carried a handshake.
+    /// Returns the length of the longest datagram that the transport declares to need no IP fragments. The path has
+    /// carried a handshake.
     pub(crate) fn max_packet(&self) -> usize {
         self.info.caps.packet.max(MAX_HANDSHAKE_MESSAGE).min(self.max_frame)
+    }
+
+    /// Whether these are datagrams to a peer that takes frames in fragments.
+    pub(crate) fn has_fragments(&self) -> bool {
+        self.has_ack_ranges() && self.offer.features.contains(Features::FRAGMENTS)
+    }
+
+    /// Returns the size with which datagrams begin.
+    pub(super) fn packet_size(&self, writer: &AnyWriter, now: Instant) -> PacketSize {
+        let Some(range) = writer.packet_range() else {
+            return PacketSize::fixed(self.max_packet());
+        };
+        let safe = MAX_HANDSHAKE_MESSAGE.max(*range.start()).min(self.max_frame);
+        if self.has_fragments() { PacketSize::probed(safe, now) } else { PacketSize::fixed(safe) }
     }
 
     /// Whether frames open only in the order in which they were sent, and without a gap.

@@ -39,7 +39,7 @@ pub(crate) struct Link {
     route: Option<Addr>,
     scope: Scope,
     delivery: Delivery,
-    max_packet: usize,
+    required_packet: usize,
     state: AtomicU8,
     is_replaced: AtomicBool,
     /// Whether this node has dialled it for a path that drops large packets.
@@ -102,6 +102,7 @@ impl Link {
         route: Option<Addr>,
         scope: Scope,
         handshake_time: Duration,
+        required_packet: usize,
     ) -> Arc<Self> {
         let now = Instant::now();
         let state = ConnState::new(info.caps.delivery, handshake_time, now);
@@ -114,7 +115,7 @@ impl Link {
             route,
             scope,
             delivery: info.caps.delivery,
-            max_packet: info.caps.packet,
+            required_packet,
             state: AtomicU8::new(OPEN),
             is_replaced: AtomicBool::new(false),
             has_small_packets: AtomicBool::new(false),
@@ -167,9 +168,9 @@ impl Link {
         self.delivery
     }
 
-    /// The longest frame that the transport does not fragment.
-    pub(crate) fn max_packet(&self) -> usize {
-        self.max_packet
+    /// The length of the frames that have to pass in one packet, or large messages are lost.
+    pub(crate) fn required_packet(&self) -> usize {
+        self.required_packet
     }
 
     /// Whether to keep this conn if both sides have dialled at once. A conn within the machine

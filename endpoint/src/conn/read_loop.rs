@@ -2,7 +2,7 @@
 
 use std::{
     future::{Future, poll_fn},
-    mem::replace,
+    mem::{replace, take},
     pin::{Pin, pin},
     time::Duration,
 };
@@ -18,6 +18,7 @@ use crate::{
         coop::CoopBudget,
         input_limiter::InputLimiter,
         link::ABORTED,
+        partial_frames::PartialFrames,
         state::ConnState,
     },
     frame::{Frame, Lane, opened_frame::OpenedFrame, piece::MAX_SHORT_MESSAGE},
@@ -80,6 +81,7 @@ impl ConnContext {
             memory: BytesMut::new(),
         };
         let mut arrivals = Arrivals::default();
+        let mut partial_frames = PartialFrames::new(self.max_frame);
         let mut had_due = false;
         let mut narrow_lanes =
             [Lane::Heavy, Lane::Bulk].map(|lane| self.has_ack_ranges().then_some(lane));
@@ -87,7 +89,11 @@ impl ConnContext {
         loop {
             let bytes = arrived.iter().map(Bytes::len).sum();
             self.counters.moved(Direction::In, arrived.len(), bytes);
-            budget.observe(self.peer.outbox.urgent_taken(), Instant::now());
+            let now = Instant::now();
+            budget.observe(self.peer.outbox.urgent_taken(), now);
+            if self.is_lossy() {
+                self.join_fragments(&mut arrived, &mut partial_frames, now);
+            }
             budget.consume(bytes).await;
             if arrived.len() > 1 && !self.peer_relies_on_transport() {
                 decryption.memory.reserve(bytes.min(MAX_MEMORY));
@@ -168,6 +174,23 @@ impl ConnContext {
                 }
             }
         }
+    }
+
+    /// Replaces the fragments among these datagrams by the frames that they complete.
+    fn join_fragments(&self, arrived: &mut Vec<Bytes>, frames: &mut PartialFrames, now: Instant) {
+        frames.expire(now);
+        arrived.retain_mut(|datagram| match frames.add(take(datagram), now) {
+            Ok(Some(whole)) => {
+                *datagram = whole;
+                true
+            }
+            Ok(None) => false,
+            Err(error) => {
+                tracing::trace!(%error, "refused a fragment");
+                self.shared.counters.rejected(Rejected::Malformed);
+                false
+            }
+        });
     }
 
     /// Returns when the peer would have closed the conn as idle, if it were still there.

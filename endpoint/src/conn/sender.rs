@@ -4,6 +4,7 @@
 
 mod fill;
 mod retransmit;
+mod size_probe;
 mod too_large;
 
 use std::{
@@ -47,6 +48,8 @@ pub(super) struct FrameSender<'a> {
     /// The piece among them, if there is one.
     piece: Option<SentPiece>,
     receipts: Vec<Receipt>,
+    /// Whether there was more to send than fits a safe packet.
+    wants_larger_packets: bool,
 }
 
 impl Flush for ConnContext {
@@ -125,6 +128,7 @@ impl<'a> FrameSender<'a> {
             payloads: EncodedPayloads::default(),
             piece: None,
             receipts: Vec::new(),
+            wants_larger_packets: false,
         })
     }
 
@@ -167,6 +171,7 @@ impl<'a> FrameSender<'a> {
         self.send_retransmits(now);
         while let Some(lane) = self.fill(now) {
             self.state.last_message = now;
+            self.note_demand(lane, now);
             let has_acks = self.has_room() && self.add_acks(lane);
             let is_ack_eliciting = !(has_acks && lane == Lane::Urgent);
             self.seal(lane, is_ack_eliciting, now);
@@ -176,6 +181,9 @@ impl<'a> FrameSender<'a> {
         }
         if self.is_lossy() {
             self.watch_too_long(now);
+        }
+        if self.wants_larger_packets {
+            self.probe_packet_size(now);
         }
         // An ack or a probe has a counter, too. The peer's ack of it would cover the older frames that still wait.
         if !self.is_lossy() && self.is_taking_over(self.context.lane) {
@@ -220,7 +228,8 @@ impl<'a> FrameSender<'a> {
         is_needed
     }
 
-    fn seal(&mut self, lane: Lane, is_ack_eliciting: bool, now: Instant) {
+    /// Adds the next frame to the batch. Returns its counter; `None` if the conn is aborted instead.
+    fn seal(&mut self, lane: Lane, is_ack_eliciting: bool, now: Instant) -> Option<u64> {
         let ConnContext { shared, peer, session, link, .. } = self.context;
         debug_assert!(link.held().has(lane) || self.payloads.messages() == [0; 3]);
         let sealer = &session.sealer;
@@ -243,7 +252,8 @@ impl<'a> FrameSender<'a> {
                     shared.counters.uncertain(messages);
                     peer.transfers.fail(|| TransferError::Lost);
                     key.retire();
-                    return link.abort();
+                    link.abort();
+                    return None;
                 };
                 (counter, frame)
             }
@@ -266,6 +276,7 @@ impl<'a> FrameSender<'a> {
             link.expect_ack();
         }
         self.state.batch.push(frame);
+        Some(counter)
     }
 
     /// Whether the transfers to the peer let this conn send bulk messages now.
@@ -305,7 +316,7 @@ impl<'a> FrameSender<'a> {
     fn has_room(&self) -> bool {
         let max_len = match self.context.info.caps.delivery {
             Delivery::Stream => self.context.max_frame,
-            Delivery::Datagram => self.context.max_packet(),
+            Delivery::Datagram => self.packet_size(),
         };
         self.payloads.is_empty()
             || HEAD + self.payloads.len() + self.state.pending_acks.max_len() + SIGNATURE_LEN
@@ -318,7 +329,17 @@ impl<'a> FrameSender<'a> {
         self.is_lossy()
             && self.sealing.is_some()
             && self.context.link.state() != ABORTED
-            && self.state.batch.bytes() + self.context.max_packet() <= Caps::DATAGRAM.max_message
+            && self.state.batch.bytes() + self.packet_size() <= Caps::DATAGRAM.max_message
+    }
+
+    fn packet_size(&self) -> usize {
+        self.state.sent_frames.packet_size().current()
+    }
+
+    /// Returns the room for messages in a datagram of `packet` bytes. A probe may follow them.
+    fn room_in(&self, packet: usize) -> usize {
+        let signature = if self.sealing.is_some() { 0 } else { SIGNATURE_LEN };
+        packet.saturating_sub(HEAD + signature + MESSAGE_HEAD)
     }
 
     /// Whether the conn sends all that it has at once, since it closes. Datagrams would overflow the link, so they

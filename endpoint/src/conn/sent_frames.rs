@@ -7,6 +7,7 @@
 mod bitmap_acks;
 mod foreign_acks;
 mod measurement;
+mod packets;
 mod pieces;
 mod recovery;
 
@@ -19,7 +20,10 @@ use tokio::time::{Duration, Instant};
 use self::{measurement::Measurement, pieces::DatagramPieces};
 use crate::{
     ack::AnyAck,
-    conn::window::{AckTiming, Flight, MAX_WINDOW, SendWindow},
+    conn::{
+        packet_size::PacketSize,
+        window::{AckTiming, Flight, MAX_WINDOW, SendWindow},
+    },
     flow::PROGRESS_TIMEOUT,
     frame::{
         Frame, HEAD, Lane, Payload, Payloads, encoded_payloads::EncodedPayloads, is_plain,
@@ -74,6 +78,9 @@ pub(crate) struct SentFrames {
     /// When a longer frame was last acked, and whether such frames are only lost.
     fragments_acked_at: Option<Instant>,
     loses_fragments: bool,
+    packet_size: PacketSize,
+    /// Whether frames beyond that size leave in fragments of their own, and so need no IP fragments.
+    has_fragments: bool,
 }
 
 /// A sent frame, which may have to be sent again over another conn. Its receiver opens it only
@@ -92,6 +99,8 @@ pub(crate) struct SentFrame {
     pub(crate) is_unopened: bool,
     /// Whether it was sent more than once.
     is_retransmit: bool,
+    /// Whether this conn has sent it in fragments.
+    is_split: bool,
     /// Whether the peer has to ack it.
     is_ack_eliciting: bool,
     /// Whether the peer has acked later frames, but not this one.
@@ -134,7 +143,7 @@ pub(crate) struct AckOutcome {
     pub(crate) lost: Vec<SentFrame>,
     /// The pieces that have arrived, in order.
     pub(crate) pieces: Vec<SentPiece>,
-    /// The length of the longest frame that has arrived.
+    /// The length of the longest frame that has arrived whole.
     pub(crate) longest: usize,
 }
 
@@ -202,6 +211,7 @@ impl SentFrame {
             is_carried: false,
             is_unopened: false,
             is_retransmit: false,
+            is_split: false,
             is_ack_eliciting: false,
             is_reported_missing: false,
             is_out_of_range: false,
@@ -289,7 +299,7 @@ impl SentFrame {
     }
 
     /// Returns the frame as it is sent now over another conn.
-    pub(crate) fn again(self, now: Instant) -> Self {
+    fn again(self, now: Instant) -> Self {
         let is_unopened = false;
         let sent = now;
         let last_sent = now;
@@ -298,6 +308,7 @@ impl SentFrame {
             sent,
             last_sent,
             is_retransmit: true,
+            is_split: false,
             is_lost: false,
             retransmits: 0,
             is_unopened,
@@ -333,6 +344,8 @@ impl SentFrames {
             max_packet: None,
             fragments_acked_at: None,
             loses_fragments: false,
+            packet_size: PacketSize::fixed(usize::MAX),
+            has_fragments: false,
         }
     }
 
@@ -473,6 +486,7 @@ impl SentFrames {
         };
         self.is_held_back = false;
         self.end_measurement(ack, is_lossy, now);
+        self.packet_size.on_ack(ack, now);
         let covered = self.covered_by(ack);
         let latest = self
             .frames
@@ -498,8 +512,12 @@ impl SentFrames {
                 self.worked_at = self.worked_at.max(frame.sent);
                 acked += frame.flight.len;
                 // A bitmap says nothing of a datagram that is far below it.
-                if !is_far_back(&frame) {
-                    outcome.longest = outcome.longest.max(frame.wire_len);
+                if let Some(packet) = frame.packet().filter(|_| !is_far_back(&frame)) {
+                    outcome.longest = outcome.longest.max(packet.len);
+                    // The copy that has arrived may be an earlier one, even that of another conn.
+                    if !frame.is_retransmit {
+                        self.packet_size.on_passed(packet);
+                    }
                 }
                 self.on_arrived(frame, &mut outcome);
             } else if frame.is_out_of_range || is_far_back(&frame) {

@@ -253,7 +253,9 @@ impl<'a> WriteLoop<'a> {
                 frame,
                 if is_urgent { GiveUp::Outdated } else { GiveUp::Undeliverable },
             );
-            self.context.note_lost_frame(frame.wire_len);
+            if let Some(packet) = frame.packet() {
+                self.context.note_lost_frame(packet.len);
+            }
         }
         // A piece never arrives although the conn works.
         if let Some(frame) = lost.iter().find(|frame| frame.piece.is_some())

@@ -228,8 +228,10 @@ impl EndpointInner {
                 ..RouteReport::default()
             };
         };
-        let padding =
-            link.max_packet().min(MAX_PROBE).saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
+        let padding = link
+            .required_packet()
+            .min(MAX_PROBE)
+            .saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
         RouteReport::answered(node, round_trip, Some(self.measure(link, padding).await.is_some()))
     }
 

@@ -21,7 +21,7 @@ use crate::{
     },
     dial::attempt::Goal,
     endpoint::{error::Error, inner::EndpointInner},
-    frame::Frame,
+    frame::{Frame, fragment::is_fragment},
     handshake::{
         message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce},
         offer::Offer,
@@ -331,7 +331,7 @@ impl<'a> HandshakeConn<'a> {
     /// side's was.
     fn keep_frame(&mut self, whole: Bytes) {
         let is_encrypted = || matches!(EncryptedHead::parse(&whole), Ok(Some(_)));
-        if Frame::parse(whole.clone()).is_ok() || is_encrypted() {
+        if Frame::parse(whole.clone()).is_ok() || is_encrypted() || is_fragment(&whole) {
             self.early.push(whole);
         }
     }

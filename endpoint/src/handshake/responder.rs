@@ -21,7 +21,7 @@ use crate::{
     conn::input_limiter::LastFlight,
     endpoint::inner::EndpointInner,
     features::Features,
-    frame::{Frame, Lane},
+    frame::{Frame, Lane, fragment::is_fragment},
     peer::{Peer, session::Session},
     session::{
         EncryptedHead,
@@ -206,8 +206,8 @@ impl HandshakeConn<'_> {
                 .map(|()| None);
         }
         let Some(pending) = pending else {
-            // A late datagram of a handshake that this side has given up.
-            if is_message(&whole) {
+            // A late datagram of a handshake that this side has given up, or of a conn that has ended.
+            if is_message(&whole) || is_fragment(&whole) {
                 return rejected(Rejected::Unexpected);
             }
             return self.send_reset(&whole, deadline).await.map(|()| None);

@@ -14,6 +14,7 @@ use super::{
     initiator::{MAX_HELLOS, check_room, dial_error},
     message::{HandshakeMessage, PeerClaims},
     path_probe::{MAX_PROBE_TIMEOUT, PROBE, PROBE_LEN, datagram_probe, is_probe, number_of_probe},
+    required_packet,
 };
 use crate::{dial::error::DialError, features::Features, stats::Rejected};
 
@@ -70,7 +71,8 @@ impl HandshakeConn<'_> {
             Trial { node, answer_time, round_trip: None, carries_long: None, loss: None };
         let max_frame = self.info.caps.max_message.min(claim.max_frame as usize);
         if self.is_lossy() && features.contains(Features::DATAGRAM_PROBES) {
-            let len = max_frame.min(self.info.caps.packet).min(PROBE_LEN);
+            let len =
+                required_packet(&self.info, &self.writer, features).min(max_frame).min(PROBE_LEN);
             self.probe_datagrams(len, &mut trial).await?;
         } else if !self.is_lossy()
             && features.contains(Features::PATH_PROBES)

@@ -333,7 +333,7 @@ mod tests {
         let [local, remote] = ["tcp://192.0.2.2:2", "tcp://192.0.2.1:1"]
             .map(|addr| addr.parse().expect("an address"));
         let info = Info::new(local, remote, Caps::STREAM);
-        Link::new(NodeId([dialer; 32]), &info, None, scope, handshake_time)
+        Link::new(NodeId([dialer; 32]), &info, None, scope, handshake_time, info.caps.packet)
     }
 
     fn link(dialer: u8) -> Arc<Link> {

@@ -141,9 +141,7 @@ impl FrameSender<'_> {
         // Pieces need their acks.
         let is_unacked = is_closing || sent_frames.is_read_paused();
         if self.is_lossy() {
-            let signature = if self.sealing.is_some() { 0 } else { SIGNATURE_LEN };
-            // A probe may follow the messages.
-            let bytes = self.context.max_packet().saturating_sub(HEAD + signature + MESSAGE_HEAD);
+            let bytes = self.room_in(self.packet_size());
             if !self.cuts_datagrams() {
                 return (caps(fitting, fitting, Pieces::NeedStream), bytes, is_open);
             }
@@ -257,12 +255,13 @@ impl FrameSender<'_> {
     }
 
     /// Moves urgent messages that are longer than `max_len` to the lane of streams.
-    fn divert(&self, max_len: usize) {
+    fn divert(&mut self, max_len: usize) {
         let ConnContext { shared, peer, .. } = self.context;
         let mut displaced = Vec::new();
         if peer.outbox.divert(max_len, &mut displaced) {
             peer.drop_all(&displaced, Dropped::Displaced);
             shared.dials.dial_for(peer, Lane::Heavy);
+            self.wants_larger_packets = true;
         }
     }
 }

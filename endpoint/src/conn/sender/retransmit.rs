@@ -112,9 +112,12 @@ impl FrameSender<'_> {
         if self.is_lossy() && frame.lane == Lane::Bulk {
             self.state.sent_frames.on_taken_over(now);
         }
-        self.state.sent_frames.on_sent(frame.again(now));
+        let fragments = self.state.sent_frames.on_sent_again(frame, now);
         link.expect_ack();
-        self.state.batch.push(bytes);
+        match fragments {
+            Some(fragments) => self.state.batch.extend(fragments),
+            None => self.state.batch.push(bytes),
+        }
     }
 
     fn seal_again(&mut self, frame: &mut SentFrame) -> Result<Bytes, GiveUp> {

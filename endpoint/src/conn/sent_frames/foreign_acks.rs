@@ -19,8 +19,7 @@ impl SentFrames {
         let later = self.frames.len() - covered;
         for _ in 0..covered {
             let Some(frame) = self.frames.pop_front() else { break };
-            let is_named = ack.acks(frame.counter) && !ack.is_far_back(frame.counter);
-            if frame.lane == ack.lane() && is_named {
+            if frame.lane == ack.lane() && ack.names(frame.counter) {
                 self.on_arrived(frame, &mut outcome);
             } else {
                 self.frames.push_back(frame);

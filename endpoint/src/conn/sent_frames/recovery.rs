@@ -22,8 +22,9 @@ impl SentFrames {
             if self.lost_at(&self.frames[index], timeouts).is_none_or(|due| due > now) {
                 continue;
             }
+            let is_urgent = self.frames[index].lane == Lane::Urgent;
+            let is_outdated = is_urgent && !self.deserves_retransmit(&self.frames[index]);
             let frame = &mut self.frames[index];
-            let is_urgent = frame.lane == Lane::Urgent;
             // It may have arrived right behind the frame that passed it, and the peer delays that ack.
             if !is_urgent && self.worked_at < frame.last_sent + MAX_JITTER {
                 frame.last_number = self.sent;
@@ -35,14 +36,18 @@ impl SentFrames {
                 self.window.on_removed(take(&mut frame.flight));
                 self.window.on_lost(frame.last_sent, now);
             }
-            self.loses_fragments |= self.max_packet.is_some_and(|max| frame.wire_len > max)
+            if let Some(packet) = frame.packet() {
+                self.packet_size.on_lost(packet, now);
+            }
+            self.loses_fragments |= !self.has_fragments
+                && self.max_packet.is_some_and(|max| frame.wire_len > max)
                 && frame.retransmits >= MIN_FRAGMENTED_RETRANSMITS
                 && self.fragments_acked_at < Some(frame.sent);
             let is_whole_for_older_peer = self.max_packet.is_none() && frame.piece.is_none();
             let least =
                 if is_whole_for_older_peer { MIN_WHOLE_RETRANSMITS } else { MIN_RETRANSMITS };
             let is_hopeless = frame.retransmits >= least && now - frame.sent >= timeouts.silence;
-            if is_urgent || is_hopeless || frame.bytes.is_none() {
+            if is_outdated || is_hopeless || frame.bytes.is_none() {
                 given_up.extend(self.frames.remove(index).inspect(|frame| self.on_given_up(frame)));
             }
         }
@@ -54,7 +59,7 @@ impl SentFrames {
         take(&mut self.loses_fragments)
     }
 
-    /// Returns the lost frames for which the window has room. A probe has to follow them.
+    /// Returns the datagrams of the lost frames for which the window has room. A probe has to follow them.
     pub(crate) fn take_retransmits(&mut self, now: Instant) -> Vec<Bytes> {
         let mut frames = Vec::new();
         for frame in self.frames.iter_mut().filter(|frame| frame.is_lost) {
@@ -67,7 +72,10 @@ impl SentFrames {
             frame.retransmits = frame.retransmits.saturating_add(1);
             frame.last_sent = now;
             frame.last_number = self.sent;
-            frames.extend(frame.bytes.clone());
+            match self.has_fragments.then(|| frame.split(&self.packet_size)).flatten() {
+                Some(fragments) => frames.extend(fragments),
+                None => frames.extend(frame.bytes.clone()),
+            }
         }
         frames
     }
@@ -104,15 +112,16 @@ impl SentFrames {
     /// Returns from when on a frame is not merely out of order; `None` unless a later one is acked.
     fn lost_at(&self, frame: &SentFrame, timeouts: &AckTimeouts) -> Option<Instant> {
         let max = timeouts.probe?;
-        let wait = match frame.lane {
-            Lane::Urgent => timeouts.silence,
-            Lane::Bulk | Lane::Heavy => {
-                let first = self.window.rtt().latest() * 5 / 4 + MAX_JITTER;
-                // A frame that never arrives holds up the others until it is given up. With this bound its last
-                // copy leaves just after 3 s by default, so a shorter fault loses nothing.
-                let max = (first + GRANULARITY).clamp(max * 3 / 5, max);
-                backed_off(first, frame.retransmits).min(max)
-            }
+        let is_awaited = frame.lane != Lane::Urgent
+            || (frame.is_reported_missing && self.deserves_retransmit(frame));
+        let wait = if is_awaited {
+            let first = self.window.rtt().latest() * 5 / 4 + MAX_JITTER;
+            // A frame that never arrives holds up the others until it is given up. With this bound its last
+            // copy leaves just after 3 s by default, so a shorter fault loses nothing.
+            let max = (first + GRANULARITY).clamp(max * 3 / 5, max);
+            backed_off(first, frame.retransmits).min(max)
+        } else {
+            timeouts.silence
         };
         (!frame.is_lost && frame.last_number < self.largest_acked).then(|| frame.last_sent + wait)
     }

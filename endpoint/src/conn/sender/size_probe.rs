@@ -1,0 +1,45 @@
+//! Sends the probes for a larger [packet size](crate::conn::packet_size).
+
+use rumormill_transport_api::Writer;
+use tokio::time::Instant;
+
+use super::FrameSender;
+use crate::{
+    conn::{context::ConnContext, link::OPEN, packet_size::Packet},
+    frame::{Kind, Lane, PAYLOAD_HEAD},
+};
+
+impl FrameSender<'_> {
+    /// Notes whether the next frame and the message behind it need more than a safe packet.
+    pub(super) fn note_demand(&mut self, lane: Lane, now: Instant) {
+        let size = self.state.sent_frames.packet_size();
+        if self.wants_larger_packets || !size.is_check_due(now) {
+            return;
+        }
+        let outbox = &self.context.peer.outbox;
+        let behind =
+            if outbox.used_lanes().has(lane) { PAYLOAD_HEAD + outbox.next_len(lane) } else { 0 };
+        self.wants_larger_packets =
+            self.piece.is_some() || self.payloads.len() + behind > self.room_in(size.safe());
+    }
+
+    /// Adds a probe to the batch, if the system allows larger packets than the conn uses.
+    pub(super) fn probe_packet_size(&mut self, now: Instant) {
+        let ConnContext { link, lane, max_frame, .. } = self.context;
+        if !self.state.sent_frames.packet_size().is_check_due(now) || link.state() != OPEN {
+            return;
+        }
+        let range = self.state.writer.as_ref().and_then(Writer::packet_range);
+        let limit = range.map_or(0, |range| *range.end()).min(*max_frame);
+        if !self.state.sent_frames.packet_size_mut().check(limit, now) {
+            return;
+        }
+        debug_assert!(self.payloads.is_empty(), "no message travels in the probe");
+        self.payloads.push(lane.classes()[0], Kind::Probe, &vec![0; self.room_in(limit)]);
+        // Nothing waits for its ack, so its loss is neither congestion nor a stall.
+        let Some(counter) = self.seal(*lane, false, now) else { return };
+        let round_trip = self.state.sent_frames.window().rtt().latest();
+        let packet = Packet { len: limit, sent: now };
+        self.state.sent_frames.packet_size_mut().on_probe_sent(*lane, counter, packet, round_trip);
+    }
+}
