@@ -18,7 +18,7 @@ pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
     check_over(programs, release, "tcp://127.0.0.1:0", 120_000)
 }
 
-/// The same over datagrams, whose acks change their format with the rollback.
+/// The same over datagrams, whose acks or packet sizes change with the rollback.
 pub(crate) fn check_datagrams(programs: &Programs, release: &str) -> Outcome {
     // A release before 0.11 sends no message that exceeds a datagram.
     check_over(programs, release, "udp://127.0.0.1:0", 50_000)

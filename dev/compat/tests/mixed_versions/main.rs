@@ -9,6 +9,7 @@ mod admission;
 mod brokers;
 mod clients;
 mod clusters;
+mod datagrams;
 mod long_messages;
 mod protocols;
 mod state;
@@ -215,6 +216,20 @@ mod datagrams_v0_10 {
     #[test]
     fn large_messages_cross_a_cluster_in_which_a_node_is_rolled_back() -> Outcome {
         long_messages::check_datagrams(&Programs::of("0.10")?, "0.10")
+    }
+}
+
+mod datagrams_v0_11 {
+    use crate::{Outcome, datagrams, long_messages, programs::Programs};
+
+    #[test]
+    fn large_messages_cross_a_cluster_in_which_a_node_is_rolled_back() -> Outcome {
+        long_messages::check_datagrams(&Programs::of("0.11")?, "0.11")
+    }
+
+    #[test]
+    fn requests_of_all_sizes_go_on_when_a_node_is_rolled_back_under_load() -> Outcome {
+        datagrams::check(&Programs::of("0.11")?)
     }
 }
 
