@@ -6,7 +6,7 @@
 use std::{future::pending, io, mem, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_gossip::{Event, Profile, ProfileError};
-use rumormill_transport_api::{Addr, task::boxed};
+use rumormill_transport_api::{Addr, LocalFault, task::boxed};
 use tokio::{
     sync::broadcast::{self, error::RecvError},
     task::spawn_blocking,
@@ -100,7 +100,9 @@ impl Node {
 
     /// Logs that the interfaces cannot be listed. That is one warning, unless `advertise` is the remedy already.
     fn log_unlisted(&self, error: &io::Error, has_warned: &mut bool) {
-        if *has_warned || !self.0.settings().config.advertise.is_empty() {
+        // A lack of descriptors passes, and has its own warning.
+        let is_shortage = LocalFault::of(error) == Some(LocalFault::Shortage);
+        if *has_warned || is_shortage || !self.0.settings().config.advertise.is_empty() {
             debug!(%error, "the interfaces of this machine cannot be listed");
         } else {
             *has_warned = true;
