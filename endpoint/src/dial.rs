@@ -271,9 +271,7 @@ impl EndpointInner {
     fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &DialError, began: Instant) {
         self.count_failed_dial(addr, error);
         if let Some(error) = error.of_transport() {
-            // In a large cluster, most members have never been dialled.
-            let expects_route =
-                peer.is_live_member() && peer.with_routes(|routes| routes.is_first_dial(addr));
+            let expects_route = peer.expects_route(addr);
             let dial = FailedDial { expects_route, ..FailedDial::new(addr, error, began) };
             if self.local_faults.on_failed(dial, Instant::now()) {
                 return;

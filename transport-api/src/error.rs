@@ -186,7 +186,7 @@ impl Error {
     }
 
     /// Whether this host cannot send now: a link is down, a route or an address is missing, a rule of its
-    /// firewall refuses the packet, or it is out of buffers or descriptors. That says nothing about the peer, and
+    /// firewall drops the packet, or it is out of buffers or descriptors. That says nothing about the peer, and
     /// is often soon over. Nodes and pools therefore keep dialling for a few seconds.
     ///
     /// It looks at the source of an [`Unreachable`](Self::Unreachable), a [`Cut`](Self::Cut) or a retryable

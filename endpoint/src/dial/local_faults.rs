@@ -8,14 +8,19 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_transport_api::{
-    Addr, Error as TransportError, LogLimiter, sync::Mutex, with_causes,
+    Addr, Error as TransportError, LogLimiter, sync::Mutex, warn_if_descriptors_are_exhausted,
+    with_causes,
 };
 use tokio::time::Instant;
 
 use crate::peer::{route::host, status::problem};
 
 /// The hosts that conns have reached, and the addresses to which this host has lately failed to send.
-pub(crate) struct LocalFaults(Mutex<Tables>);
+pub(crate) struct LocalFaults {
+    tables: Mutex<Tables>,
+    /// After so long without a failure, the next one begins another fault.
+    max_pause: Duration,
+}
 
 struct Tables {
     /// When a conn with each host was last opened.
@@ -48,9 +53,25 @@ impl<'a> FailedDial<'a> {
 }
 
 impl LocalFaults {
+    /// An endpoint dials a failed route only every few seconds, and still has to find that its fault lasts.
+    pub(crate) fn of_endpoint() -> Self {
+        Self::new(LOCAL_FAULT_TIMEOUT)
+    }
+
+    /// A pool dials only for its callers, so it does not see a fault end while none of them waits.
+    pub(crate) fn of_pool() -> Self {
+        Self::new(MAX_FAILURE_AGE)
+    }
+
+    fn new(max_pause: Duration) -> Self {
+        let warnings = LogLimiter::new(1);
+        let tables = Tables { reached: BTreeMap::new(), faults: BTreeMap::new(), warnings };
+        Self { tables: Mutex::new(tables), max_pause }
+    }
+
     /// Notes a conn that either side has dialled.
     pub(crate) fn on_reached(&self, addr: &Addr, now: Instant) {
-        let Tables { reached, faults, .. } = &mut *self.0.lock();
+        let Tables { reached, faults, .. } = &mut *self.tables.lock();
         faults.remove(addr);
         reached.insert(host(addr).into(), now);
         if reached.len() > MAX_HOSTS {
@@ -62,28 +83,34 @@ impl LocalFaults {
     /// Notes a failed dial. Returns whether the failure is excused, and so does not count against the route.
     pub(crate) fn on_failed(&self, dial: FailedDial<'_>, now: Instant) -> bool {
         let FailedDial { addr, error, began, expects_route } = dial;
-        let Tables { reached, faults, warnings } = &mut *self.0.lock();
+        let Tables { reached, faults, warnings } = &mut *self.tables.lock();
         // A dead neighbor is unreachable, too, but the system takes seconds to find that out.
         if !error.is_local_fault() || now - began > MAX_DIAL_TIME {
             faults.remove(addr);
             return false;
         }
         let was_reached = reached.contains_key(host(addr));
-        let known = faults.get(addr).filter(|fault| !fault.is_over(now));
+        let is_current = |fault: &Fault| now - fault.last < self.max_pause;
+        let known = faults.get(addr).copied().filter(is_current);
         let fault = Fault { first: known.map_or(now, |fault| fault.first), last: now };
         if known.is_none() {
             if !was_reached && !expects_route {
                 tracing::debug!(%addr, "the address may never have had a route");
                 return false;
             }
-            faults.retain(|_, fault| !fault.is_over(now));
+            faults.retain(|_, fault| is_current(fault));
             if faults.len() == MAX_FAULTS {
                 tracing::debug!(%addr, "too many addresses have no route, so this one is not waited for");
                 return false;
             }
         }
         faults.insert(addr.clone(), fault);
-        if was_reached && let Some(unlogged) = warnings.admit((), now) {
+        // A dial of a dead neighbor may begin just before the system gives it up, but the next one takes seconds.
+        let is_confirmed = was_reached && now - fault.first >= REDIAL_DELAY;
+        if is_confirmed
+            && !warn_if_descriptors_are_exhausted(error)
+            && let Some(unlogged) = warnings.admit((), now)
+        {
             tracing::warn!(
                 %addr,
                 error = %problem(&with_causes(error)),
@@ -95,7 +122,7 @@ impl LocalFaults {
 
     /// Whether a dial of `addr` has just failed on a fault that may soon be over.
     pub(crate) fn is_passing(&self, addr: &Addr, now: Instant) -> bool {
-        self.0.lock().faults.get(addr).is_some_and(|fault| fault.is_passing(now))
+        self.tables.lock().faults.get(addr).is_some_and(|fault| fault.is_passing(now))
     }
 
     /// Returns the delay before the next dial of `addr`, if its fault is passing and there is time for one.
@@ -109,21 +136,9 @@ impl LocalFaults {
     }
 }
 
-impl Default for LocalFaults {
-    fn default() -> Self {
-        let warnings = LogLimiter::new(1);
-        Self(Mutex::new(Tables { reached: BTreeMap::new(), faults: BTreeMap::new(), warnings }))
-    }
-}
-
 impl Fault {
     fn is_passing(self, now: Instant) -> bool {
         now - self.first < LOCAL_FAULT_TIMEOUT && now - self.last < MAX_FAILURE_AGE
-    }
-
-    /// Whether a further failure would begin another fault.
-    fn is_over(self, now: Instant) -> bool {
-        now - self.last >= LOCAL_FAULT_TIMEOUT
     }
 }
 
@@ -158,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_fault_that_lasts_is_not_excused_but_a_later_one_is() {
-        let (faults, start) = (LocalFaults::default(), Instant::now());
+        let (faults, start) = (LocalFaults::of_endpoint(), Instant::now());
         faults.on_reached(&addr(0), start);
         let excused = [0, 1, 3, 4, 6, 9, 13, 16, 17]
             .map(|seconds| fail(&faults, &addr(0), false, start + Duration::from_secs(seconds)));
@@ -167,7 +182,7 @@ mod tests {
 
     #[test]
     fn an_expected_route_is_waited_for_but_not_excused() {
-        let (faults, now) = (LocalFaults::default(), Instant::now());
+        let (faults, now) = (LocalFaults::of_endpoint(), Instant::now());
         assert!(!fail(&faults, &addr(0), false, now) && !faults.is_passing(&addr(0), now));
         assert!(!fail(&faults, &addr(0), true, now) && faults.is_passing(&addr(0), now));
         assert!(!faults.is_passing(&addr(0), now + MAX_FAILURE_AGE));
@@ -175,7 +190,7 @@ mod tests {
 
     #[test]
     fn old_hosts_and_faults_give_way_to_new_ones() {
-        let (faults, start) = (LocalFaults::default(), Instant::now());
+        let (faults, start) = (LocalFaults::of_endpoint(), Instant::now());
         for number in 0..=MAX_HOSTS {
             faults.on_reached(&addr(number), start + Duration::from_micros(number as u64));
         }

@@ -195,7 +195,7 @@ impl EndpointInner {
             answered_hellos: AnsweredHellos::default(),
             dial_retries: Mutex::default(),
             dial_failed_at: Mutex::default(),
-            local_faults: LocalFaults::default(),
+            local_faults: LocalFaults::of_endpoint(),
             request_retries: Mutex::default(),
             rng: Mutex::new(rng),
         }

@@ -1,5 +1,6 @@
 //! What tells a peer that is slow from one that is gone, and so decides how much a dial of it is worth.
 
+use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::Instant;
 
 use super::{Peer, Presence, conns::ConnRole};
@@ -30,6 +31,19 @@ impl Peer {
     pub(crate) fn has_program_work(&self) -> bool {
         let presence = self.lock().membership.as_ref().map(|membership| membership.presence);
         presence.is_none_or(|presence| presence == Presence::Live && self.has_bulk_work())
+    }
+
+    /// Whether a member should be reachable once this host has a network, although no dial has led to it yet. In a
+    /// large cluster, most members have never been dialled. Others were heard through a relay.
+    pub(crate) fn expects_route(&self, addr: &Addr) -> bool {
+        if !self.is_live_member() {
+            return false;
+        }
+        let state = self.lock();
+        let routes = &state.routes;
+        let has_worked =
+            routes.has_worked(Delivery::Stream) || routes.has_worked(Delivery::Datagram);
+        !has_worked && (routes.may_accept(addr) || state.last_heard.is_some())
     }
 
     /// Notes that a listener has accepted a dial, whose handshake is still to come.

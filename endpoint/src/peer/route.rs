@@ -275,10 +275,9 @@ impl Routes {
         self.of(delivery).any(|route| route.health.has_worked())
     }
 
-    /// Whether no route has led to the peer yet, and no dial of this address has failed.
-    pub(crate) fn is_first_dial(&self, addr: &Addr) -> bool {
-        !self.any(RouteHealth::has_worked)
-            && self.list.iter().any(|route| route.addr == *addr && route.health.may_accept())
+    /// Whether the last dial of this address has not failed.
+    pub(crate) fn may_accept(&self, addr: &Addr) -> bool {
+        self.list.iter().any(|route| route.addr == *addr && route.health.may_accept())
     }
 
     /// Whether any route with this delivery is known to lead to the peer.

@@ -43,7 +43,7 @@ impl Dialer {
             transports,
             retry,
             budget: Mutex::default(),
-            local_faults: LocalFaults::default(),
+            local_faults: LocalFaults::of_pool(),
             rng: Mutex::new(rng),
         }
     }

@@ -2,14 +2,15 @@
 
 use std::{io::ErrorKind, time::Duration};
 
+use bytes::Bytes;
 use rumormill_endpoint::{
-    Class, Config, Event,
+    Class, Config, Event, Presence,
     pool::{Error as PoolError, Idempotency},
 };
 use rumormill_transport_api::Target;
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::Network;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::routes::{
     node::{CLASSES, LONG, Node, config, millis, pause},
@@ -56,6 +57,10 @@ async fn without_route<T>(node: &Node, work: impl Future<Output = T>) -> T {
         set_fault(node, None);
     };
     tokio::join!(work, repair).0
+}
+
+fn set_live(at: &Node, member: &Node) {
+    at.endpoint.set_member(member.id(), Presence::Live, member.endpoint.session(), Bytes::new());
 }
 
 async fn time_to_fail(from: &Node, to: &Node) -> Duration {
@@ -146,6 +151,12 @@ async fn a_pool_waits_only_for_an_address_that_it_has_reached() {
     for round in 0..12 {
         assert!(has_arrived(without_route(&one, request()).await), "round {round}");
     }
+
+    // No dial shows that the first of these faults has ended.
+    without_route(&one, pool.request(&target, "?", Idempotency::Once, SHORT)).await.unwrap_err();
+    pause(millis(1500)).await;
+    assert!(has_arrived(without_route(&one, request()).await));
+
     set_fault(&one, Some(NO_ROUTE));
     assert!((SHORT..2 * SHORT).contains(&time_to_fail().await));
 }
@@ -158,6 +169,42 @@ async fn a_transfer_waits_for_its_stream_beside_open_datagrams() {
     let transfer = one.endpoint.transfer(other.id(), None, ["transferred"], LONG);
     without_route(&one, transfer).await.unwrap();
     assert_eq!(other.expect_message(&one, "transferred").await.scheme, "tcp");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_call_to_a_live_member_outlasts_a_short_fault() {
+    let (one, other) = strangers(&["udp", "tcp"]).await;
+    set_live(&one, &other);
+    without_route(&one, one.request(&other, "first")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_without_a_route_is_waited_for_again_only_if_it_was_heard_in_another_way() {
+    let (one, other) = strangers(&["udp", "tcp"]).await;
+    one.endpoint.set_peer_addrs(other.id(), vec![other.at[1].clone()]).unwrap();
+    set_live(&one, &other);
+    set_fault(&one, Some(NO_ROUTE));
+    time_to_fail(&one, &other).await;
+    pause(IDLE).await;
+    assert!(time_to_fail(&one, &other).await < 2 * ATTEMPTS);
+
+    // These datagrams come from another host than the route has, as a relayed conn does.
+    other.send(&one, Class::Control, "heard");
+    one.expect_message(&other, "heard").await;
+    other.set_traffic("udp", Traffic::Blackholed);
+    one.set_traffic("udp", Traffic::Blackholed);
+    pause(6 * IDLE).await;
+    without_route(&one, one.request(&other, "later")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn gossip_learns_at_once_that_a_member_cannot_be_dialled() {
+    let (one, other) = quiet_peers(&["udp", "tcp"]).await;
+    set_live(&one, &other);
+    set_fault(&one, Some(NO_ROUTE));
+    let mut events = one.endpoint.events();
+    one.send(&other, Class::Control, "probe");
+    assert_eq!(timeout(ATTEMPTS, events.recv()).await, Ok(Ok(Event::Unreachable(other.id()))));
 }
 
 #[tokio::test(start_paused = true)]
