@@ -181,6 +181,23 @@ async fn a_path_without_ip_fragments_takes_over_from_a_blocked_stream() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_frame_of_a_blocked_stream_holds_up_no_later_calls_behind_a_short_queue() {
+    // Such a frame has 43 fragments.
+    for (max_fragments, does_arrive) in [(12, true), (1, false)] {
+        let pair = Pair::start(Setup { has_stream: true, reply_len: 8, ..Setup::default() }).await;
+        pair.call(50_000, 1, 10, 100 * MS).await;
+        pair.path.lock().max_fragments = max_fragments;
+        pair.streams.partition_both("client", "server");
+        let later = async {
+            pause(3000 * MS).await;
+            pair.call(50_000, 1, 50, 100 * MS).await
+        };
+        let (in_flight, later) = tokio::join!(pair.call(50_000, 1, 3, 100 * MS), later);
+        assert_eq!((in_flight == 0, later), (does_arrive, 0), "{max_fragments}");
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Setup {
     seed: u64,
@@ -225,7 +242,13 @@ impl Pair {
         let [network, streams] = [(); 2].map(|()| Network::new(setup.seed));
         [&network, &streams].iter().for_each(|network| network.set_default_link(link()));
         let range = setup.has_range.then_some(SAFE..=FULL);
-        let path = Path { limit: FULL, declared: setup.declared, range, sent: Vec::new() };
+        let path = Path {
+            limit: FULL,
+            max_fragments: usize::MAX,
+            declared: setup.declared,
+            range,
+            sent: Vec::new(),
+        };
         let path = Arc::new(Mutex::new(path));
         let start = async |host: &str, seed: u64, features| {
             let config = Config {

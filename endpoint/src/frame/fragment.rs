@@ -50,7 +50,9 @@ impl<'a> Fragment<'a> {
 
     /// Returns the fragments of a frame for datagrams of `packet` bytes; `None` if it would need too many.
     pub(crate) fn split(frame: &'a [u8], id: u64, packet: usize) -> Option<Vec<Bytes>> {
-        let parts = frame.chunks(packet - FRAGMENT_HEAD);
+        // The peer's limit of frames bounds `packet`.
+        let room = packet.checked_sub(FRAGMENT_HEAD).filter(|room| *room > 0)?;
+        let parts = frame.chunks(room);
         let count = u8::try_from(parts.len()).ok()?;
         let encode = |(index, bytes)| Self { id, index, count, bytes }.encode();
         Some((0..count).zip(parts).map(encode).collect())
@@ -77,6 +79,10 @@ mod tests {
         assert_eq!(Fragment::parse(documented), Ok(Some(last)));
         let count = |len| Fragment::split(&vec![0; len], 7, FRAGMENT_HEAD + 1).map(|all| all.len());
         assert_eq!([count(255), count(256)], [Some(255), None]);
+        assert_eq!(
+            [0, FRAGMENT_HEAD].map(|packet| Fragment::split(b"or", 7, packet)),
+            [None, None]
+        );
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use bytes::Bytes;
+use rumormill_endpoint::frame::fragment::Fragment;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Batch, Caps, Conn, Listener,
     Result, Target, Transport, Writer, sync::Mutex,
@@ -13,6 +14,8 @@ use rumormill_transport_api::{
 pub(super) struct Path {
     /// The longest datagram that passes.
     pub(super) limit: usize,
+    /// How many fragments of one burst pass, as behind a short queue.
+    pub(super) max_fragments: usize,
     /// The packet size of the conns.
     pub(super) declared: usize,
     /// What their writers report.
@@ -88,7 +91,14 @@ impl Writer for OverPath<AnyWriter> {
         batch.clear();
         {
             let mut path = self.path.lock();
-            batch.extend(datagrams.iter().filter(|it| it.len() <= path.limit).cloned());
+            let mut fragments = 0;
+            for datagram in datagrams.iter().filter(|datagram| datagram.len() <= path.limit) {
+                let is_fragment = matches!(Fragment::parse(datagram), Ok(Some(_)));
+                fragments += usize::from(is_fragment);
+                if !is_fragment || fragments <= path.max_fragments {
+                    batch.push(datagram.clone());
+                }
+            }
             path.sent.extend(datagrams);
         }
         self.inner.send(batch).await

@@ -50,8 +50,12 @@ impl SentFrame {
     ///
     /// They always have the safe size, so the peer can combine those of all retransmits.
     pub(super) fn split(&mut self, size: &PacketSize) -> Option<Vec<Bytes>> {
-        let bytes = self.bytes.as_ref().filter(|it| self.is_split || it.len() > size.current())?;
-        let fragments = Fragment::split(bytes, self.number, size.safe())?;
+        self.is_split = false;
+        let bytes = self.bytes.as_ref().filter(|bytes| bytes.len() > size.current())?;
+        let mut fragments = Fragment::split(bytes, self.number, size.safe())?;
+        // A short queue drops the end of each burst. So the retransmits begin at 1/2, 1/4, 3/4 of the frame, and so on.
+        let first = (usize::from(self.retransmits.reverse_bits()) * fragments.len()) >> u8::BITS;
+        fragments.rotate_left(first);
         self.is_split = true;
         Some(fragments)
     }

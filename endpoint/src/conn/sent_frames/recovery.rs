@@ -9,7 +9,10 @@ use bytes::Bytes;
 use tokio::time::{Duration, Instant};
 
 use super::{AckTimeouts, SentFrame, SentFrames};
-use crate::{ack::MAX_ACK_DELAY, conn::window::GRANULARITY, frame::Lane};
+use crate::{
+    ack::MAX_ACK_DELAY, conn::window::GRANULARITY, frame::Lane,
+    peer::route::long_losses::ETHERNET_MTU,
+};
 
 impl SentFrames {
     /// Marks the frames that are lost. Removes and returns those that are not sent again.
@@ -39,10 +42,12 @@ impl SentFrames {
             if let Some(packet) = frame.packet() {
                 self.packet_size.on_lost(packet, now);
             }
-            self.loses_fragments |= !self.has_fragments
-                && self.max_packet.is_some_and(|max| frame.wire_len > max)
-                && frame.retransmits >= MIN_FRAGMENTED_RETRANSMITS
-                && self.fragments_acked_at < Some(frame.sent);
+            // The fragments of a stream's frame may not pass either, and must not hold up newer messages for long.
+            let least = if self.has_fragments { ETHERNET_MTU } else { 0 };
+            self.loses_fragments |=
+                self.max_packet.is_some_and(|max| frame.wire_len > max.max(least))
+                    && frame.retransmits >= MIN_FRAGMENTED_RETRANSMITS
+                    && self.fragments_acked_at < Some(frame.sent);
             let is_whole_for_older_peer = self.max_packet.is_none() && frame.piece.is_none();
             let least =
                 if is_whole_for_older_peer { MIN_WHOLE_RETRANSMITS } else { MIN_RETRANSMITS };
@@ -136,7 +141,7 @@ fn backed_off(wait: Duration, attempts: u8) -> Duration {
 const MIN_RETRANSMITS: u8 = 13;
 /// The same for whole messages to a peer before 0.11, which may need many IP fragments.
 const MIN_WHOLE_RETRANSMITS: u8 = 3;
-/// How often a frame that needs IP fragments is sent again before the path is taken to drop them.
+/// How often a frame that needs fragments is sent again before the path is taken to drop them.
 const MIN_FRAGMENTED_RETRANSMITS: u8 = 5;
 
 /// By how much a datagram may fall behind later ones on a path with a short round trip.
