@@ -79,8 +79,15 @@ impl Path {
 fn connect(mut local: SocketAddr, remote: SocketAddr) -> io::Result<UdpSocket> {
     local.set_port(0);
     let socket = UdpSocket::bind(local)?;
-    socket.connect(remote)?;
-    Ok(socket)
+    let Err(error) = socket.connect(remote) else { return Ok(socket) };
+    // A broadcast address gives the same error as a prohibited route, but no later dial can succeed.
+    if error.kind() == io::ErrorKind::PermissionDenied
+        && socket.set_broadcast(true).is_ok()
+        && socket.connect(remote).is_ok()
+    {
+        return Err(io::Error::new(error.kind(), "it is the broadcast address of a network"));
+    }
+    Err(error)
 }
 
 /// Whether `ip` is a unicast address of this machine, from which it can send. Datagrams to a

@@ -184,6 +184,7 @@ fn route(socket: Arc<Socket>, remote: SocketAddr) -> io::Result<Route> {
     let path = match Path::find(socket.local(), remote, socket.packet) {
         Ok(path) => path,
         Err(error) if LocalFault::of(&error) == Some(LocalFault::NoRoute) => return Err(error),
+        Err(error) if error.kind() == Kind::PermissionDenied => return Err(error),
         // Without a descriptor for the lookup, the bound address has to do.
         Err(_) => Path::unknown(socket.local()),
     };
