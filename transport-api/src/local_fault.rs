@@ -50,7 +50,7 @@ mod tests {
     use crate::{Addr, Error};
 
     fn of_dial(code: i32) -> Error {
-        let addr: Addr = "tcp://10.0.0.1:7946".parse().unwrap();
+        let addr: Addr = "tcp://10.0.0.1:7946".parse().expect("it is an address");
         Error::of_dial(&addr, io::Error::from_raw_os_error(code))
     }
 

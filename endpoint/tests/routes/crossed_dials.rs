@@ -1,4 +1,5 @@
 //! Tests of two endpoints that send datagrams to each other's addresses, and both dial after an outage.
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
 //! Tests of dials that fail because this host cannot send, and of the failures that only look like that.
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::{io::ErrorKind, time::Duration};
 
