@@ -1,7 +1,5 @@
 //! Accepts the conns of a listener.
 
-pub(crate) mod limit;
-
 use std::sync::Arc;
 
 use rumormill_transport_api::{
@@ -9,7 +7,7 @@ use rumormill_transport_api::{
 };
 use tokio::sync::Semaphore;
 
-use crate::{conn::run_connection, endpoint::inner::EndpointInner, handshake};
+use crate::{conn::run_connection, handshake, shared::inner::EndpointInner};
 
 /// Accepts conns until the endpoint is closed or the listener ends.
 pub(crate) fn accept_conns(

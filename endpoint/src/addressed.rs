@@ -4,10 +4,7 @@
 //! like any peer. That dial accepts any admitted node, so a restart, a new key and a move need no case of
 //! their own.
 
-mod dial;
-mod expiry;
 pub(crate) mod inbox;
-mod name;
 
 use std::sync::Arc;
 
@@ -17,14 +14,15 @@ use rumormill_transport_api::{Addr, AddrUse, Caps, Delivery, NodeId, Transport};
 use tokio::sync::broadcast;
 
 use crate::{
-    endpoint::{
-        Endpoint,
+    endpoint::Endpoint,
+    error::{Error, SendError, SendToError},
+    frame::{HEAD, Lane, PAYLOAD_HEAD, Payload},
+    limits::queue::OVERHEAD,
+    peer::{Peer, channel::CLASS},
+    shared::{
         address_table::UnreachableAddr,
-        error::{Error, SendError, SendToError},
         inner::{EndpointInner, MAX_EVENTS},
     },
-    frame::{Class, HEAD, Lane, PAYLOAD_HEAD, Payload},
-    peer::{Peer, outbox::OVERHEAD},
 };
 
 /// Messages to addresses.
@@ -161,5 +159,4 @@ fn node_of(addr: &Addr) -> Option<NodeId> {
     (addr.scheme() == NODE_SCHEME).then(|| addr.rest().parse().ok())?
 }
 
-const CLASS: Class = Class::Gossip;
 const NODE_SCHEME: &str = "node";

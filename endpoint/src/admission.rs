@@ -16,7 +16,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     frame::{Malformed, VERSION, array},
-    handshake::message::MAX_TICKET,
+    handshake_message::MAX_TICKET,
     seal::Cluster,
 };
 

@@ -11,8 +11,9 @@ use crate::{
     addressed::inbox::AddressedInbox,
     admission::{Admission, Ticket, Tickets, secret::Secret},
     config::Config,
-    endpoint::{Endpoint, error::Error},
-    peer::outbox::OVERHEAD,
+    endpoint::Endpoint,
+    error::Error,
+    limits::queue::OVERHEAD,
     seal::Cluster,
 };
 

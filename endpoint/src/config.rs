@@ -7,10 +7,11 @@ use rumormill_transport_api::Timeouts;
 
 use crate::{
     admission::Admission,
-    dial::{policy::DialPolicy, retry::Retry},
-    endpoint::clock::Clock,
-    peer::outbox::{OVERHEAD, QueueLimits},
+    clock::Clock,
+    connect::policy::DialPolicy,
+    limits::queue::{OVERHEAD, QueueLimits},
     pool,
+    retry::Retry,
 };
 
 /// The configuration of an endpoint.

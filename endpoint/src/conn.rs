@@ -7,25 +7,14 @@ pub(crate) mod context;
 pub(crate) mod coop;
 mod delivery;
 mod handover;
-pub(crate) mod headroom;
 pub(crate) mod in_use;
 pub(crate) mod input_limiter;
-pub(crate) mod lanes;
-pub(crate) mod limit;
-pub(crate) mod link;
 mod long_frames;
-mod packet_size;
 mod partial_frames;
 mod read_ahead;
 pub(crate) mod read_loop;
 mod sender;
-pub(crate) mod sent_frames;
-pub(crate) mod shared;
 mod stall;
-mod state;
-pub(crate) mod unflushed;
-mod wakeups;
-pub(crate) mod window;
 pub(crate) mod write_loop;
 
 use std::{
@@ -45,27 +34,26 @@ use tokio::{
 use tracing::Instrument;
 
 use crate::{
-    accept::limit::AcceptPermit,
     conn::{
         context::{CloseReason, ConnContext},
-        headroom::Origin,
         input_limiter::InputLimiter,
-        limit::{Permit, Place},
-        link::{Link, OPEN, Scope},
-        sent_frames::AckTimeouts,
-        wakeups::Part,
         write_loop::WriteLoop,
     },
-    endpoint::inner::EndpointInner,
     features::Features,
     frame::Lane,
     handshake::Established,
+    limits::{
+        accept::AcceptPermit,
+        conn::{Permit, Place},
+    },
+    link::{Link, OPEN, Scope, sent_frames::AckTimeouts, wakeups::Part},
     peer::{
         conns::{ConnRole, Declined},
         route::health::Failure,
         unsent::GiveUp,
         watch::StreamEnd,
     },
+    shared::{headroom::Origin, inner::EndpointInner},
     stats::{
         Rejected,
         transport::{ConnFailure, Opened},

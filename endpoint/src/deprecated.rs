@@ -174,6 +174,14 @@ pub mod hello {
     pub const MAX_GREETING: usize = MAX_HANDSHAKE_MESSAGE;
 }
 
+/// What [`flow`](crate::flow) had before the crate's root got it.
+pub(crate) mod flow {
+    /// [`PeerReport`](crate::PeerReport).
+    #[doc(hidden)]
+    #[deprecated(note = "moved to the root of the crate")]
+    pub type PeerReport = crate::PeerReport;
+}
+
 /// What [`pool`](crate::pool) had under other names.
 pub(crate) mod pool {
     /// [`Idempotency`](crate::pool::Idempotency).

@@ -2,41 +2,31 @@
 
 pub(crate) mod attempt;
 pub(crate) mod budget;
-pub(crate) mod check;
+mod channel;
 pub(crate) mod connector;
-pub(crate) mod error;
-pub(crate) mod local_faults;
-pub(crate) mod open;
-pub(crate) mod policy;
-pub(crate) mod race;
-pub(crate) mod requests;
-pub(crate) mod retry;
-pub(crate) mod route_test;
+mod name;
 
-use std::{sync::Arc, time::Duration};
+use std::{io::ErrorKind, sync::Arc, time::Duration};
 
 use rumormill_transport_api::{
-    Addr, AddrUse, End, Error as TransportError, Expect, Target, Transport, task::BoxFuture,
+    Addr, End, Error as TransportError, Expect, Target, Transport, task::BoxFuture,
 };
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    conn::limit::LimitReached,
-    dial::{
-        attempt::Goal,
-        error::DialError,
+    connect::{
         local_faults::FailedDial,
         open::open_conn,
         policy::DialDenied,
         race::{ATTEMPT_DELAY, Race},
-        retry::{Retry, repeat},
     },
-    endpoint::{
-        error::{Error, NoPeer},
-        inner::EndpointInner,
+    error::{
+        Error, NoPeer,
+        dial::{DialError, dial_problem},
     },
     frame::Lane,
-    handshake::{self, Established, conn::HandshakeConn},
+    handshake::{self, Established, conn::HandshakeConn, goal::Goal},
+    limits::conn::LimitReached,
     peer::{
         Peer,
         conns::ConnRole,
@@ -44,8 +34,9 @@ use crate::{
             Stranger,
             health::{DialPlan, Failure},
         },
-        status::dial_problem,
     },
+    retry::{Retry, repeat},
+    shared::inner::EndpointInner,
     stats::transport::Latency,
 };
 
@@ -55,18 +46,6 @@ impl EndpointInner {
     pub(crate) fn may_dial(&self, addr: &Addr) -> Result<(), DialDenied> {
         let Ok(transport) = self.transport(addr) else { return Ok(()) };
         self.config.reach.check(addr, &transport)
-    }
-
-    /// Returns the address at which a peer was reached, for later dials. It has no options, so that of a
-    /// program, which would start without its arguments, is left out.
-    pub(crate) fn reached_at(&self, addr: &Addr) -> Vec<Addr> {
-        let addr = addr.clone().without_options();
-        let checked = self.transport(&addr).map(|it| it.check_addr(&addr, AddrUse::DialReceived));
-        if matches!(checked, Ok(Err(TransportError::Unsupported { .. }))) {
-            vec![]
-        } else {
-            vec![addr]
-        }
     }
 
     /// Opens a conn to `addr` and runs the handshake. The peer must be `expected` if that is given.
@@ -266,6 +245,17 @@ impl EndpointInner {
         self.counters.links.failed_dials.add(1);
         self.counters.transports.counters(addr.scheme()).failed(error);
         tracing::debug!(%addr, problem = %dial_problem(error), "a dial has failed");
+    }
+
+    /// Whether a dial has failed because no process listens at `addr`.
+    pub(crate) fn is_refusal(&self, addr: &Addr, error: &DialError) -> bool {
+        // Plug-ins that are older than `Error::no_listener` report a missing socket file only by its kind.
+        let is_missing = matches!(
+            error.of_transport(),
+            Some(TransportError::Unreachable { source, .. }) if source.kind() == ErrorKind::NotFound
+        );
+        error.is_no_listener()
+            || (is_missing && self.transport(addr).is_ok_and(|it| it.caps().local_only))
     }
 
     fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &DialError, began: Instant) {

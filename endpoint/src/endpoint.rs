@@ -9,22 +9,17 @@ pub(crate) mod peer_sender;
 
 mod transfer;
 
-pub(crate) mod address_table;
-pub(crate) mod admit;
+mod admit;
 mod attach;
 mod awaited;
-pub(crate) mod clock;
-pub(crate) mod error;
+pub(crate) mod check;
 mod flows;
-pub(crate) mod inner;
 mod local_ips;
 mod member_conns;
 pub(crate) mod members;
 mod peer_features;
-mod peer_table;
+pub(crate) mod route_test;
 mod simulation;
-mod task_gate;
-pub(crate) mod tasks;
 mod watched;
 
 use std::{
@@ -47,25 +42,22 @@ use tokio::{
 use crate::{
     accept::accept_conns,
     admission::{Admission, Denied, Ticket, refusal_log::RecentRefusal},
+    clock::{Clock, saturating_add},
     config::Config,
     conn::{in_use::InUse, run_connection},
-    dial::{connector::run_connector, policy::DialDenied, retry::Retry},
-    endpoint::{
-        clock::{Clock, saturating_add},
-        error::Error,
-        inner::{EndpointInner, Event},
-    },
+    connect::policy::DialDenied,
+    dial::connector::run_connector,
+    error::{Error, dial::problem},
     frame::{Class, Lane},
     handshake::Established,
     inbox::{self, Inbox},
     peer::{
-        MAX_EXCLUDED, Peer,
-        conns::ConnRole,
-        status::{PeerStatus, problem},
-        unsent::GiveUp,
+        MAX_EXCLUDED, Peer, conns::ConnRole, status::PeerStatus, unsent::GiveUp,
         verdict::RouteVerdict,
     },
     pool::Pool,
+    retry::Retry,
+    shared::inner::{EndpointInner, Event},
     stats::{Dropped, EndpointCounters, Snapshot},
 };
 

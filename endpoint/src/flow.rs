@@ -3,16 +3,17 @@
 //! Only the endpoint knows whether a message is queued, in flight, acked or given up. A layer that guessed
 //! that by a timer would send a second copy just when the link is full.
 
+pub(crate) mod queued;
+pub(crate) mod receipt;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{sync::Notify, time::Instant};
 
 #[doc(hidden)]
-pub use crate::peer::{
-    outbox::receipt::{Receipt, Tracker},
-    report::PeerReport,
-};
+pub use self::receipt::{Receipt, Tracker};
+pub use crate::deprecated::flow::*;
 
 /// Messages to a peer that keep their order, and take turns with those of other flows. It is not on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,7 +5,7 @@
 
 pub(crate) mod encoded_payloads;
 pub mod fragment;
-pub(crate) mod opened_frame;
+pub(crate) mod message_batch;
 pub mod piece;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};

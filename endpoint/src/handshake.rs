@@ -13,15 +13,18 @@
 //! Known peers could do without a handshake. It costs one round trip of a long-lived connection,
 //! and reaches a restarted peer without losing a message.
 
-pub(crate) mod answered;
 pub(crate) mod conn;
 mod initiator;
-pub mod message;
-pub(crate) mod offer;
 pub(crate) mod path_probe;
 pub mod refusal_message;
 mod responder;
 pub(crate) mod trial;
+
+/// The handshake messages, which are the only ones that are not sealed.
+pub mod message {
+    pub use crate::handshake_message::*;
+}
+pub(crate) mod goal;
 
 use std::sync::Arc;
 
@@ -31,29 +34,21 @@ use rumormill_transport_api::{Addr, AnyReader, AnyWriter, Info, NodeId, PeerIden
 use tokio::time::{Duration, Instant};
 
 use crate::{
-    accept::limit::AcceptPermit,
     admission::{RulesVersion, turns::Turn},
-    conn::{
-        input_limiter::LastFlight,
-        limit::Permit,
-        link::{Link, Scope},
-    },
-    dial::race::begin_confirming,
-    endpoint::inner::{EndpointInner, Event},
+    connect::race::begin_confirming,
     features::Features,
     frame::{Frame, HEAD, Kind, Lane, PAYLOAD_HEAD, Payload, piece::MAX_SHORT_MESSAGE},
-    handshake::{
-        conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected},
-        message::{Nonce, PeerClaims},
-        offer::Offer,
+    handshake::conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected},
+    handshake_message::{
+        Nonce, PeerClaims,
+        offer::{ChannelId, Offer},
     },
-    peer::{
-        Peer,
-        id::{ChannelId, PeerId},
-        session::Session,
-    },
+    limits::{accept::AcceptPermit, conn::Permit},
+    link::{Link, Scope},
+    peer::{Peer, id::PeerId, session::Session},
     seal::NodeSession,
     session::{Sequence, SessionKey},
+    shared::inner::{EndpointInner, Event},
     stats::Rejected,
 };
 
@@ -95,6 +90,16 @@ pub(crate) struct Established {
     pub(crate) permits: (Permit, Option<AcceptPermit>),
     /// Keeps other processes with the dialer's invitation waiting until the conn ends.
     _turn: Option<Arc<Turn>>,
+}
+
+/// The last messages of a handshake over datagrams. They may arrive again long after its end.
+pub(crate) struct LastFlight {
+    /// The nonce of the dialer's Hello.
+    pub(crate) hello: Nonce,
+    /// The frame that has authenticated the dialer.
+    pub(crate) confirm: Bytes,
+    /// The reply to that frame. If the frame arrives again, the reply got lost.
+    pub(crate) reply: Bytes,
 }
 
 /// The result of a successful handshake.

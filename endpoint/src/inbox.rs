@@ -1,6 +1,5 @@
 //! The inboxes: queues of received messages that the application has not taken yet.
 
-pub(crate) mod message_batch;
 pub(crate) mod overflow;
 pub(crate) mod reassembly;
 mod waiters;
@@ -27,14 +26,18 @@ use tokio::{
 };
 
 use crate::{
-    conn::limit::Place,
-    frame::Class,
-    inbox::{
+    frame::{
+        Class,
         message_batch::{Message, MessageBatch, MessageRef},
+    },
+    inbox::{
         overflow::{Overflow, Reservation},
         waiters::{Space, Waiter, Waiters},
     },
-    peer::outbox::{OVERHEAD, QueueLimits},
+    limits::{
+        conn::Place,
+        queue::{OVERHEAD, QueueLimits},
+    },
     stats::EndpointCounters,
 };
 
@@ -518,7 +521,10 @@ mod tests {
     use std::task::{Context, Waker};
 
     use super::*;
-    use crate::frame::{Kind, Lane, encoded_payloads::EncodedPayloads, opened_frame::OpenedFrame};
+    use crate::{
+        frame::{Kind, Lane, encoded_payloads::EncodedPayloads},
+        opened_frame::OpenedFrame,
+    };
 
     /// Returns requests without contents, whose ids begin with `first`.
     fn messages(first: u64, count: usize) -> MessageBatch {

@@ -54,36 +54,47 @@ mod builder;
 
 mod addressed;
 
-mod config;
 mod endpoint;
-mod features;
-mod restraint;
-
-mod admission;
-mod peer;
+#[doc(hidden)]
+pub mod named;
 
 mod accept;
 mod conn;
 mod dial;
 #[doc(hidden)]
-pub mod flow;
-#[doc(hidden)]
 pub mod handshake;
+mod shared;
 
+mod config;
 mod inbox;
-#[doc(hidden)]
-pub mod named;
+mod link;
+mod peer;
 pub mod pool;
+
+mod admission;
+mod connect;
+mod error;
+#[doc(hidden)]
+pub mod flow;
+mod limits;
+#[doc(hidden)]
+pub mod session;
 mod stats;
+mod tasks;
 
 #[doc(hidden)]
 pub mod ack;
 #[doc(hidden)]
 pub mod frame;
+mod handshake_message;
+mod opened_frame;
 #[doc(hidden)]
 pub mod seal;
-#[doc(hidden)]
-pub mod session;
+
+mod clock;
+mod features;
+mod restraint;
+mod retry;
 
 mod deprecated;
 
@@ -99,47 +110,44 @@ pub use admission::{
     secret::Secret,
 };
 pub use builder::{AdmitBy, EndpointBuilder};
+pub use clock::{Clock, SystemClock};
 pub use config::{Config, Signing};
+pub use connect::policy::{DialDenied, DialPolicy};
 pub use deprecated::*;
+pub use endpoint::{
+    CloseReport, Endpoint, Inboxes, PeerInfo,
+    peer_sender::{PeerSender, TrySendError},
+};
 #[doc(hidden)]
-pub use dial::{
+pub use endpoint::{
     check::{Evidence, Identify, Liveness},
     route_test::RouteReport,
 };
-pub use dial::{
-    policy::{DialDenied, DialPolicy},
-    retry::{Jitter, Retry, RetryBudget},
-};
-pub use endpoint::{
-    CloseReport, Endpoint, Inboxes, PeerInfo,
-    address_table::UnreachableAddr,
-    clock::{Clock, SystemClock},
-    error::{Error, RequestError, RequestFailure, SendError, SendToError, TransferError},
-    inner::Event,
-    peer_sender::{PeerSender, TrySendError},
-};
+pub use error::{Error, RequestError, RequestFailure, SendError, SendToError, TransferError};
 pub use features::Features;
 #[doc(hidden)]
 pub use features::Unsupported;
 #[doc(inline)]
-pub use frame::Class;
-pub use inbox::{
-    Inbox,
+pub use frame::{
+    Class,
     message_batch::{Message, MessageBatch, MessageRef},
 };
+pub use inbox::Inbox;
+pub use limits::queue::QueueLimits;
 #[doc(hidden)]
-pub use peer::Presence;
+pub use peer::{Presence, report::PeerReport};
 pub use peer::{
-    outbox::QueueLimits,
     status::PeerStatus,
     verdict::{FailedTransport, RouteFault, RouteVerdict},
 };
 pub use pool::{Pool, PooledConn};
 #[doc(hidden)]
 pub use restraint::Restraint;
+pub use retry::{Jitter, Retry, RetryBudget};
 pub use rumormill_transport_api::{IpNetwork, IpNetworkError};
 #[doc(inline)]
 pub use seal::Cluster;
+pub use shared::{address_table::UnreachableAddr, inner::Event};
 pub use stats::{
     ClassSnapshot, Dropped, LinksSnapshot, Rejected, Snapshot,
     transport::{ConnFailure, DialFailure, TransportSnapshot},

@@ -13,12 +13,8 @@ use rumormill_transport_api::{Delivery, NodeId};
 use tokio::{runtime::Handle, time::Instant};
 
 use crate::{
-    endpoint::{
-        Endpoint,
-        error::{RequestFailure, SendError},
-        inner::EndpointInner,
-        members::end_requests_after_leave,
-    },
+    endpoint::{Endpoint, members::end_requests_after_leave},
+    error::{RequestFailure, SendError},
     features::Features,
     flow::{Flow, FlowStatus, SIGNALS},
     frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload, REPLY_DROPPED},
@@ -27,10 +23,11 @@ use crate::{
         outbox::Outbox,
         requests::{Attempt, OutcomeReceiver, Progress},
     },
+    shared::inner::EndpointInner,
     stats::Dropped,
 };
 
-pub use crate::{conn::unflushed::Unflushed, inbox::NamedReceiver};
+pub use crate::{inbox::NamedReceiver, link::unflushed::Unflushed};
 
 /// Sends the payloads of named protocols to one peer, in the queue of its bulk messages.
 #[derive(Clone)]

@@ -44,20 +44,17 @@ use rumormill_transport_api::{
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
-    conn::{
-        link::{DRAINING, Link, Scope},
-        sent_frames::SentFrame,
-    },
-    dial::retry::{Retry, RetryBudget},
-    endpoint::error::RequestFailure,
+    error::RequestFailure,
     features::Features,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
     inbox::Backlog,
+    limits::queue::QueueLimits,
+    link::{DRAINING, Link, Scope, sent_frames::SentFrame},
     peer::{
         conns::{ConnRole, Declined, PeerConns},
         id::PeerId,
         lost_replies::LostReplies,
-        outbox::{Outbox, QueueLimits},
+        outbox::Outbox,
         pause::Pause,
         requests::{RefusedReplies, Requests},
         retransmits::Retransmits,
@@ -66,6 +63,7 @@ use crate::{
         status::PeerStatus,
         watch::Watch,
     },
+    retry::{Retry, RetryBudget},
     seal::{Cluster, NodeSession},
     stats::EndpointCounters,
 };

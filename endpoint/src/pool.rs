@@ -83,13 +83,13 @@ use tokio::{
 };
 
 use crate::{
-    conn::limit::ConnLimiter,
-    dial::retry::Retry,
+    limits::conn::ConnLimiter,
     pool::{
         dialer::Dialer,
         inner::{Dial, PoolInner, deadline_after},
         pooled_conn::RequestFailure,
     },
+    retry::Retry,
     stats::transport::{TransportSnapshot, TransportStats},
 };
 

@@ -21,10 +21,8 @@ use rumormill_transport_api::sync::Mutex;
 pub use crate::deprecated::seal::*;
 
 use crate::{
-    frame::{
-        Frame, Head, Lane, Malformed, Payload, Tag, encoded_payloads::EncodedPayloads,
-        opened_frame::OpenedFrame,
-    },
+    frame::{Frame, Head, Lane, Malformed, Payload, Tag, encoded_payloads::EncodedPayloads},
+    opened_frame::OpenedFrame,
     seal::replay_window::{ReplayError, ReplayWindow},
 };
 

@@ -12,7 +12,9 @@ mod ring;
 mod schedule;
 mod sequence;
 
-pub use key::{EncryptedHead, Moment, SessionKey};
+pub use key::{EncryptedHead, SessionKey};
 pub(crate) use ring::{CachedKey, KeyRing};
 pub use schedule::Cipher;
 pub(crate) use sequence::{Position, Sequence};
+
+pub use crate::clock::Moment;

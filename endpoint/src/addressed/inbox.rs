@@ -7,9 +7,7 @@ use rumormill_transport_api::{Addr, AddrUse, Delivery, NodeId, Transport};
 
 use super::addr_of;
 use crate::{
-    conn::link::Link,
-    endpoint::{Inboxes, inner::EndpointInner},
-    inbox::message_batch::Message,
+    endpoint::Inboxes, frame::message_batch::Message, link::Link, shared::inner::EndpointInner,
 };
 
 /// The received messages of an endpoint that was started by its [builder](crate::Endpoint::builder).

@@ -7,17 +7,16 @@ use tokio::{runtime::Handle, time::Instant};
 
 use crate::{
     config::Signing,
-    conn::{
-        coop::FrameCost, link::Link, packet_size::PacketSize, read_ahead::Acked,
-        sent_frames::AckTimeouts, shared::Shared,
-    },
+    conn::{coop::FrameCost, read_ahead::Acked},
     features::Features,
     frame::Lane,
-    handshake::{message::MAX_HANDSHAKE_MESSAGE, offer::Offer},
+    handshake_message::{MAX_HANDSHAKE_MESSAGE, offer::Offer},
     inbox::overflow::Reservation,
+    link::{Link, packet_size::PacketSize, sent_frames::AckTimeouts},
     peer::{Peer, session::Session},
     seal::Require,
     session::{Sequence, SessionKey},
+    shared::Shared,
     stats::transport::{ConnFailure, TransportCounters},
 };
 

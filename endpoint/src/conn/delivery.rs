@@ -11,13 +11,14 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     conn::context::ConnContext,
-    endpoint::error::RequestFailure,
+    error::RequestFailure,
     features::Features,
     frame::{
         Class, INBOX_CANCEL, INBOX_PAUSE, INBOX_RESUME, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST,
-        NO_INBOX, REPLY_DROPPED, opened_frame::OpenedFrame, piece::Piece,
+        NO_INBOX, REPLY_DROPPED, message_batch::MessageBatch, piece::Piece,
     },
-    inbox::{message_batch::MessageBatch, reassembly::Reassembled},
+    inbox::reassembly::Reassembled,
+    opened_frame::OpenedFrame,
     peer::RequestOutcome,
     stats::{Rejected, transport::Latency},
 };

@@ -9,12 +9,8 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use crate::{
-    conn::{context::ConnContext, sent_frames::Unacked},
-    endpoint::error::TransferError,
-    features::Features,
-    frame::Lane,
-    peer::unsent::GiveUp,
-    seal::replay_window,
+    conn::context::ConnContext, error::TransferError, features::Features, frame::Lane,
+    link::sent_frames::Unacked, peer::unsent::GiveUp, seal::replay_window,
 };
 
 impl ConnContext {

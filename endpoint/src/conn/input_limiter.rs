@@ -7,8 +7,10 @@ use rumormill_transport_api::{Delivery, Info, Rate, RateUsage};
 use tokio::time::Instant;
 
 use crate::{
-    frame::{Frame, opened_frame::OpenedFrame},
-    handshake::message::Nonce,
+    frame::Frame,
+    handshake::LastFlight,
+    handshake_message::Nonce,
+    opened_frame::OpenedFrame,
     seal::{OpenError, Opener, Require},
     stats::Rejected,
 };
@@ -25,16 +27,6 @@ pub(crate) struct InputLimiter {
     /// When a frame was last opened, over datagrams.
     opened: Option<Instant>,
     last_flight: Option<LastFlight>,
-}
-
-/// The last messages of a handshake over datagrams. They may arrive again long after its end.
-pub(crate) struct LastFlight {
-    /// The nonce of the dialer's Hello.
-    pub(crate) hello: Nonce,
-    /// The frame that has authenticated the dialer.
-    pub(crate) confirm: Bytes,
-    /// The reply to that frame. If the frame arrives again, the reply got lost.
-    pub(crate) reply: Bytes,
 }
 
 impl InputLimiter {

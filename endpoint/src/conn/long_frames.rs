@@ -3,10 +3,7 @@
 use rumormill_transport_api::Addr;
 use tokio::time::Instant;
 
-use crate::{
-    conn::{context::ConnContext, shared::Shared},
-    peer::Peer,
-};
+use crate::{conn::context::ConnContext, peer::Peer, shared::Shared};
 
 impl ConnContext {
     /// Notes the frames that have held up a stream that hands a lane over.

@@ -18,11 +18,13 @@ use tokio::{
 };
 
 use crate::{
-    conn::{context::ConnContext, limit::Place, shared::Shared},
+    conn::context::ConnContext,
     features::Features,
-    frame::{Class, INBOX_PAUSE, INBOX_RESUME, Lane},
-    inbox::{Room, SLOW_INTERVAL, Undelivered, message_batch::MessageBatch, overflow::Reservation},
+    frame::{Class, INBOX_PAUSE, INBOX_RESUME, Lane, message_batch::MessageBatch},
+    inbox::{Room, SLOW_INTERVAL, Undelivered, overflow::Reservation},
+    limits::conn::Place,
     peer::{Peer, pause::PAUSE_TIMEOUT},
+    shared::Shared,
 };
 
 impl ConnContext {

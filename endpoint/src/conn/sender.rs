@@ -18,20 +18,21 @@ use rumormill_transport_api::{Caps, Delivery, Writer};
 use tokio::time::Instant;
 
 use crate::{
-    conn::{
-        context::ConnContext,
-        link::{ABORTED, DRAINING, Flush, FlushIf, OPEN, Scope},
+    conn::context::ConnContext,
+    error::TransferError,
+    flow::receipt::Receipt,
+    frame::{
+        Class, HEAD, Kind, Lane, MESSAGE_HEAD, encoded_payloads::EncodedPayloads, piece::SentPiece,
+    },
+    link::{
+        ABORTED, DRAINING, Flush, FlushIf, OPEN, Scope,
         sent_frames::{NextAction, SentFrame},
         state::{ConnState, Write},
         unflushed::MAX_FLUSHED_BYTES,
     },
-    dial::requests::DialReason,
-    endpoint::error::TransferError,
-    frame::{
-        Class, HEAD, Kind, Lane, MESSAGE_HEAD, encoded_payloads::EncodedPayloads, piece::SentPiece,
-    },
-    peer::{conns::ConnRole, outbox::receipt::Receipt},
+    peer::conns::ConnRole,
     session::{Sequence, SessionKey},
+    shared::dial_requests::DialReason,
     stats::transport::Direction,
 };
 

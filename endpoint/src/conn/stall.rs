@@ -10,15 +10,12 @@ use rumormill_transport_api::Addr;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    conn::{
-        context::ConnContext,
-        link::{Link, Scope},
-        shared::Shared,
-    },
-    dial::requests::DialReason,
+    conn::context::ConnContext,
     features::Features,
     flow::PROGRESS_TIMEOUT,
+    link::{Link, Scope},
     peer::{Peer, conns::ConnRole, route::health::Stall},
+    shared::{Shared, dial_requests::DialReason},
 };
 
 impl ConnContext {

@@ -22,12 +22,14 @@ use crate::{
     conn::{
         context::{CloseReason, ConnContext},
         coop::CoopBudget,
-        link::{ABORTED, DRAINING, OPEN},
         sender::FrameSender,
+    },
+    frame::Lane,
+    link::{
+        ABORTED, DRAINING, OPEN,
         sent_frames::NextAction,
         state::{ConnState, Write},
     },
-    frame::Lane,
     peer::{conns::ConnRole, unsent::GiveUp},
     stats::{Dropped, transport::ConnFailure},
 };

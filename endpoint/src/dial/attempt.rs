@@ -6,14 +6,10 @@ use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    conn::link::Link,
-    dial::error::DialError,
-    endpoint::{
-        error::{Error, NoPeer},
-        inner::EndpointInner,
-    },
+    error::{Error, NoPeer, dial::DialError},
     handshake::{
         Established,
+        goal::Goal,
         path_probe::{MAX_PROBE_TIMEOUT, PROBE_LEN},
     },
     peer::{
@@ -21,37 +17,8 @@ use crate::{
         conns::ConnRole,
         route::health::{DialPlan, Failure, Need, Probe},
     },
+    shared::inner::EndpointInner,
 };
-
-/// What a dial is for.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Goal<'a> {
-    AnyRoute,
-    /// The ack of this conn has been overdue since that time, and may still come.
-    Replacement {
-        of: &'a Link,
-        since: Instant,
-    },
-    /// Another conn carries the messages, so the dial is given up at this time.
-    BetterRoute {
-        until: Instant,
-    },
-}
-
-impl Goal<'_> {
-    /// Whether no new conn is needed any more.
-    pub(crate) fn is_obsolete(self) -> bool {
-        let Self::Replacement { of: link, since } = self else { return false };
-        !link.lanes().is_empty() && link.lock().sent_frames.last_ack() >= Some(since)
-    }
-
-    pub(super) fn deadline(self) -> Option<Instant> {
-        match self {
-            Self::AnyRoute | Self::Replacement { .. } => None,
-            Self::BetterRoute { until } => Some(until),
-        }
-    }
-}
 
 impl EndpointInner {
     /// Dials a single address. If its path turns out to drop large packets, dials it again with small ones.

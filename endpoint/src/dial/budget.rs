@@ -9,14 +9,10 @@ use rumormill_transport_api::Addr;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    dial::attempt::Goal,
-    endpoint::inner::EndpointInner,
-    handshake::Established,
+    handshake::{Established, goal::Goal},
     peer::{Peer, conns::ConnRole},
+    shared::inner::EndpointInner,
 };
-
-/// The dials that have a turn at a time. A further one fails if it gets none within the timeout of a dial.
-pub(crate) const MAX_DOUBTFUL_DIALS: usize = 4;
 
 impl EndpointInner {
     /// Like [`dial_fastest`](Self::dial_fastest), but waits for a turn while the peer is in doubt.

@@ -11,25 +11,23 @@ use tokio::{
 use tracing::Instrument;
 
 use crate::{
+    clock::wait,
     conn::run_connection,
-    dial::{
-        attempt::Goal,
-        local_faults::REDIAL_DELAY,
-        requests::{DialReason, DialRequest},
-        retry::RetryBudget,
-    },
-    endpoint::{
-        error::TransferError,
-        inner::{EndpointInner, Event},
-    },
+    connect::local_faults::REDIAL_DELAY,
+    error::TransferError,
     frame::Lane,
-    handshake::Established,
+    handshake::{Established, goal::Goal},
     peer::{
         Peer,
         conns::ConnRole,
         outbox::QueuePositions,
         route::health::{RouteHealth, search_delay},
         unsent::GiveUp,
+    },
+    retry::RetryBudget,
+    shared::{
+        dial_requests::{DialReason, DialRequest},
+        inner::{EndpointInner, Event},
     },
     stats::Dropped,
 };
@@ -581,11 +579,3 @@ const DIAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// replies in other handshakes have lately taken.
 const MIN_UNREPORTED: Duration = Duration::from_millis(500);
 const UNREPORTED_ROUND_TRIPS: u32 = 3;
-
-/// Sleeps before an attempt. No other function of an endpoint waits for time alone.
-#[expect(clippy::disallowed_methods, reason = "a retry waits before it tries again")]
-pub(crate) async fn wait(delay: Duration) {
-    if !delay.is_zero() {
-        tokio::time::sleep(delay).await;
-    }
-}

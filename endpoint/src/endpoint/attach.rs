@@ -6,11 +6,16 @@ use rumormill_transport_api::{Addr, AnyConn, NodeId, task::BoxFuture};
 use tokio::time::Instant;
 
 use crate::{
-    conn::{limit::LimitReached, link::Scope, run_connection},
-    endpoint::{Endpoint, clock::saturating_add, error::Error, inner::EndpointInner},
+    clock::saturating_add,
+    conn::run_connection,
+    endpoint::Endpoint,
+    error::Error,
     frame::Lane,
     handshake::{self, Established, conn::HandshakeConn},
+    limits::conn::LimitReached,
+    link::Scope,
     peer::conns::ConnRole,
+    shared::inner::EndpointInner,
 };
 
 /// For the relays of gossip.

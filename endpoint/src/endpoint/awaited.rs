@@ -10,8 +10,8 @@ use tokio::time::timeout;
 use tracing::{Instrument, debug};
 
 use crate::{
-    endpoint::inner::EndpointInner,
     peer::{Peer, conns::ConnRole},
+    shared::inner::EndpointInner,
 };
 
 impl EndpointInner {

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    endpoint::{Endpoint, error::SendError},
+    endpoint::Endpoint,
+    error::SendError,
     flow::{Arriving, Flow, Receipt},
     frame::{Class, Lane, Payload},
     peer::report::PeerReport,

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 use rumormill_transport_api::HostPort;
 
 use crate::{
-    conn::link::{Link, Scope},
     endpoint::Endpoint,
+    link::{Link, Scope},
     peer::Peer,
 };
 

@@ -11,11 +11,14 @@ use rumormill_transport_api::{NodeId, task::BoxFuture};
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    conn::{in_use::InUse, link::Scope},
-    dial::{attempt::Goal, requests::DialReason},
-    endpoint::{Endpoint, PeerInfo, error::RequestFailure, inner::EndpointInner},
+    conn::in_use::InUse,
+    endpoint::{Endpoint, PeerInfo},
+    error::RequestFailure,
+    handshake::goal::Goal,
+    link::Scope,
     peer::{Membership, Peer, Presence, conns::ConnRole},
     restraint::Restraint,
+    shared::{dial_requests::DialReason, inner::EndpointInner},
 };
 
 /// For gossip and clients.

@@ -3,7 +3,7 @@
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    endpoint::{Endpoint, inner::EndpointInner},
+    endpoint::Endpoint,
     features::{Features, Unsupported},
 };
 
@@ -52,12 +52,5 @@ impl Endpoint {
             Features::NONE => Ok(()),
             missing => Err(Unsupported { node, missing }),
         }
-    }
-}
-
-impl EndpointInner {
-    /// Returns the part of `features` that no [mask](Endpoint::mask_features) hides.
-    pub(crate) fn unmasked(&self, features: Features) -> Features {
-        features.difference(*self.masked_features.get_or_init(Features::default))
     }
 }

@@ -6,13 +6,15 @@ use bytes::Bytes;
 use rumormill_transport_api::{Batch, Delivery, NodeId};
 
 use crate::{
-    endpoint::{Endpoint, error::SendError, inner::EndpointInner},
+    endpoint::Endpoint,
+    error::SendError,
     flow::Flow,
     frame::{Class, Lane, Payload},
     peer::{
         Peer,
         outbox::{Outbox, Pushed},
     },
+    shared::inner::EndpointInner,
 };
 
 /// Sends messages of [`Class::Bulk`] to one peer.

@@ -11,20 +11,17 @@ use rumormill_transport_api::{Delivery, NodeId};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
-    conn::sent_frames::AckTimeouts,
-    endpoint::{
-        Endpoint,
-        clock::saturating_add,
-        error::{RequestError, RequestFailure, SendError},
-        inner::EndpointInner,
-    },
+    clock::saturating_add,
+    endpoint::Endpoint,
+    error::{RequestError, RequestFailure, SendError},
     flow::Flow,
-    frame::{Class, INBOX_CANCEL, Kind, Lane, Payload, REPLY_DROPPED},
-    inbox::message_batch::Message,
+    frame::{Class, INBOX_CANCEL, Kind, Lane, Payload, REPLY_DROPPED, message_batch::Message},
+    link::sent_frames::AckTimeouts,
     peer::{
         Peer,
         requests::{Attempt, OutcomeReceiver, Progress},
     },
+    shared::inner::EndpointInner,
 };
 
 /// Requests and replies.

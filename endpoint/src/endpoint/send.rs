@@ -4,7 +4,8 @@ use bytes::Bytes;
 use rumormill_transport_api::{Caps, Delivery, NodeId};
 
 use crate::{
-    endpoint::{Endpoint, error::SendError},
+    endpoint::Endpoint,
+    error::SendError,
     frame::{Class, Kind, Lane, Payload},
 };
 

@@ -10,18 +10,15 @@ use rumormill_transport_api::{Addr, AddrUse, Delivery, NodeId, Transport};
 use tokio::time::timeout;
 
 use crate::{
-    endpoint::{
-        Endpoint,
-        error::{Error, SendError, TransferError},
-        inner::EndpointInner,
+    endpoint::Endpoint,
+    error::{Error, SendError, TransferError},
+    flow::{
+        TRANSFERS,
+        receipt::{Outcome, Receipt},
     },
-    flow::TRANSFERS,
     frame::{Class, Lane, Payload},
-    peer::{
-        Peer,
-        id::PeerId,
-        outbox::receipt::{Outcome, Receipt},
-    },
+    peer::{Peer, id::PeerId},
+    shared::inner::EndpointInner,
 };
 
 /// Acked transfers.

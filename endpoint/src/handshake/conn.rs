@@ -19,20 +19,17 @@ use crate::{
         refusal::{Refusal, RefusalReason},
         turns::Turn,
     },
-    dial::attempt::Goal,
-    endpoint::{error::Error, inner::EndpointInner},
+    error::Error,
     frame::{Frame, fragment::is_fragment},
-    handshake::{
-        message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce},
-        offer::Offer,
-        refusal_message::RefusalMessage,
-    },
+    handshake::{goal::Goal, refusal_message::RefusalMessage},
+    handshake_message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce, offer::Offer},
     peer::route::health::Probe,
     seal::NodeSession,
     session::{
         EncryptedHead, Sequence,
         exchange::{ExchangeError, KeyAnswer},
     },
+    shared::inner::EndpointInner,
     stats::Rejected,
 };
 

@@ -14,26 +14,25 @@ use super::{
     conn::{
         CanRead, Claimed, HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected,
     },
-    is_confirmed,
-    message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce},
-    offer::{Offer, ask_for_offer},
-    offer_in,
+    is_confirmed, offer_in,
 };
 use crate::{
     admission::refusal::RefusalReason,
-    conn::limit::Permit,
-    dial::{error::DialError, race::begin_confirming},
-    endpoint::{
-        error::{Error, NoPeer},
-        inner::EndpointInner,
-    },
+    connect::race::begin_confirming,
+    error::{Error, NoPeer, dial::DialError},
     features::Features,
     frame::{Frame, Lane},
+    handshake_message::{
+        HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce,
+        offer::{Offer, ask_for_offer},
+    },
+    limits::conn::Permit,
     peer::{Peer, conns::ConnRole, session::Session},
     session::{
         SessionKey,
         exchange::{DialerExchange, KeyAnswer, is_marked},
     },
+    shared::inner::EndpointInner,
     stats::Rejected,
 };
 

@@ -15,9 +15,9 @@ use tracing::debug;
 
 use super::conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected};
 use crate::{
-    dial::attempt::Goal,
     features::Features,
     frame::VERSION,
+    handshake::goal::Goal,
     peer::{Peer, route::health::Probe},
     session::exchange::KeyAnswer,
     stats::Rejected,

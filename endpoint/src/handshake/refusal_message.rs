@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crate::{
     admission::refusal::RefusalReason,
     frame::{VERSION, array},
-    handshake::message::Nonce,
+    handshake_message::Nonce,
 };
 
 /// A message about a refusal.
@@ -84,7 +84,7 @@ const MAX_LEN: usize = 27;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{admission::Denied, handshake::message::HandshakeMessage};
+    use crate::{admission::Denied, handshake_message::HandshakeMessage};
 
     #[test]
     fn refusals_are_read_as_written_and_are_no_other_message() {

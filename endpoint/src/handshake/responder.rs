@@ -12,21 +12,21 @@ use super::{
     conn::{
         CanRead, Claimed, HandshakeConn, HandshakeError, HandshakeResult, parse_message, rejected,
     },
-    message::{HandshakeMessage, Hello, HelloReply, Nonce, StatelessReset, reset_token},
     offer_in,
     path_probe::{is_probe, number_of_probe},
 };
 use crate::{
-    accept::limit::source_of,
-    conn::input_limiter::LastFlight,
-    endpoint::inner::EndpointInner,
     features::Features,
     frame::{Frame, Lane, fragment::is_fragment},
+    handshake::LastFlight,
+    handshake_message::{HandshakeMessage, Hello, HelloReply, Nonce, StatelessReset, reset_token},
+    limits::accept::source_of,
     peer::{Peer, session::Session},
     session::{
         EncryptedHead,
         exchange::{Confirmed, ExchangeError, ListenerExchange, is_marked, is_message},
     },
+    shared::inner::EndpointInner,
     stats::Rejected,
 };
 

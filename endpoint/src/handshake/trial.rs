@@ -12,11 +12,15 @@ use tokio::time::Instant;
 use super::{
     conn::{HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected},
     initiator::{MAX_HELLOS, check_room, dial_error},
-    message::{HandshakeMessage, PeerClaims},
     path_probe::{MAX_PROBE_TIMEOUT, PROBE, PROBE_LEN, datagram_probe, is_probe, number_of_probe},
     required_packet,
 };
-use crate::{dial::error::DialError, features::Features, stats::Rejected};
+use crate::{
+    error::dial::DialError,
+    features::Features,
+    handshake_message::{HandshakeMessage, PeerClaims},
+    stats::Rejected,
+};
 
 /// What a trial has measured.
 #[derive(Debug)]

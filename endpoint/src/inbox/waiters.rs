@@ -8,7 +8,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use tokio::sync::Notify;
 
-use crate::peer::outbox::QueueLimits;
+use crate::limits::queue::QueueLimits;
 
 /// Each conn and each backlog has at most one entry.
 #[derive(Debug, Default)]

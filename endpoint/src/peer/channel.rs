@@ -9,16 +9,12 @@ use std::{cmp::Reverse, sync::Arc, time::Duration};
 use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::Instant;
 
-use super::{
-    Peer,
-    conns::ConnRole,
-    route::{Route, host},
-    unsent::GiveUp,
-};
+use super::{Peer, conns::ConnRole, route::Route, unsent::GiveUp};
 use crate::{
-    conn::link::Link,
-    endpoint::error::TransferError,
-    frame::{Lane, Payload},
+    connect::host,
+    error::TransferError,
+    frame::{Class, Lane, Payload},
+    link::Link,
     seal::NodeSession,
     stats::Dropped,
 };
@@ -163,3 +159,5 @@ impl Peer {
         self.substitute_unroutable();
     }
 }
+
+pub(crate) const CLASS: Class = Class::Gossip;

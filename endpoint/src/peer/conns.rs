@@ -8,11 +8,8 @@ use std::sync::Arc;
 use rumormill_transport_api::Delivery;
 
 use crate::{
-    conn::{
-        lanes::Lanes,
-        link::{Link, Scope},
-    },
     frame::Lane,
+    link::{Link, Scope, lanes::Lanes},
 };
 
 /// The role of a conn to a peer: each role carries its own lane.

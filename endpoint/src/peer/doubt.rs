@@ -4,7 +4,7 @@ use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::Instant;
 
 use super::{Peer, Presence, conns::ConnRole};
-use crate::{conn::link::Scope, frame::Lane};
+use crate::{frame::Lane, link::Scope};
 
 impl Peer {
     /// Whether the peer is a member that is suspected or gone.

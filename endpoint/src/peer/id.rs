@@ -1,8 +1,10 @@
 //! What a peer stands for: a node, or one address of `send_to`.
 
-use std::{cmp::Ordering, num::NonZeroU64};
+use std::cmp::Ordering;
 
 use rumormill_transport_api::NodeId;
+
+use crate::handshake_message::offer::ChannelId;
 
 /// Identifies a [`Peer`](super::Peer). It never changes: when another node answers at the address of a channel,
 /// a new peer takes its messages.
@@ -15,9 +17,6 @@ pub(crate) enum PeerId {
     /// A channel at whose address no node has answered yet. It has no session and no conn.
     Unanswered(ChannelId),
 }
-
-/// Identifies a channel between two nodes. The node that first dials it draws the id at random.
-pub(crate) type ChannelId = NonZeroU64;
 
 impl PeerId {
     /// Returns the peer of a handshake, which may name a channel.

@@ -15,8 +15,11 @@ use bytes::Bytes;
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::time::Instant;
 
-use super::{Peer, outbox::OVERHEAD};
-use crate::frame::{Kind, Payload, REPLY_DROPPED};
+use super::Peer;
+use crate::{
+    frame::{Kind, Payload, REPLY_DROPPED},
+    limits::queue::OVERHEAD,
+};
 
 /// The lost replies to all peers.
 #[derive(Debug, Default)]

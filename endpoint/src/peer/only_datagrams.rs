@@ -9,7 +9,7 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 use rumormill_transport_api::Delivery;
 
 use super::{Peer, PeerState, conns::ConnRole};
-use crate::conn::link::Link;
+use crate::link::Link;
 
 impl Peer {
     /// Returns the length of the longest call or reply while only datagrams lead to the peer; otherwise the

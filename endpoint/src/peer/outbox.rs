@@ -3,8 +3,6 @@
 mod addressed;
 pub(crate) mod long;
 mod queue;
-pub(crate) mod queued;
-pub(crate) mod receipt;
 
 use std::{
     ops::{Index, IndexMut},
@@ -25,21 +23,18 @@ use tokio::{
     time::{Duration, Instant},
 };
 
-use self::{
-    queue::{MAX_COPIED_MESSAGE, Queue},
-    queued::Queued,
-    receipt::Receipt,
-};
+use self::queue::{MAX_COPIED_MESSAGE, Queue};
 use crate::{
-    conn::{
+    error::SendError,
+    flow::{Flow, queued::Queued, receipt::Receipt},
+    frame::{Class, Kind, Lane, PAYLOAD_HEAD, Payload, piece::MAX_SHORT_MESSAGE},
+    limits::queue::{OVERHEAD, QueueLimits},
+    link::{
+        Link,
         lanes::{AtomicLanes, Lanes},
-        link::Link,
         unflushed::Unflushed,
         window::SendWindow,
     },
-    endpoint::error::SendError,
-    flow::Flow,
-    frame::{Class, Kind, Lane, PAYLOAD_HEAD, Payload, piece::MAX_SHORT_MESSAGE},
 };
 
 /// The queues of messages to one peer: one for each class, and one for urgent messages that are too
@@ -72,15 +67,6 @@ pub(crate) struct Outbox {
 struct Queues {
     all: [Queue; 4],
     conns: Vec<Arc<Link>>,
-}
-
-/// The limits of one queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueueLimits {
-    /// The maximum number of messages.
-    pub messages: usize,
-    /// The maximum number of bytes. Each message counts for 64 bytes more than its length.
-    pub bytes: usize,
 }
 
 /// What [`Outbox::take`] may take.
@@ -597,8 +583,6 @@ const MAX_AHEAD: usize = 1 << 20;
 const MIN_WORTHWHILE_BYTES: usize = 96 << 10;
 /// The index of the queue for urgent messages that are too long for packets.
 const URGENT_STREAM: usize = 3;
-/// The cost of a message beyond its length, so that empty ones are not free.
-pub(crate) const OVERHEAD: usize = 64;
 
 #[cfg(test)]
 mod tests {

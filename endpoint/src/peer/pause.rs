@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{config::OUTBOX_MESSAGES, endpoint::error::SendError, peer::outbox::QueueLimits};
+use crate::{config::OUTBOX_MESSAGES, error::SendError, limits::queue::QueueLimits};
 
 /// Whether a peer has asked for a pause of the messages to its inbox.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use rumormill_transport_api::sync::Mutex;
 use tokio::{sync::oneshot, time::Instant};
 
-use crate::endpoint::error::RequestFailure;
+use crate::error::RequestFailure;
 
 /// The requests to a peer that wait for their replies, by id.
 #[derive(Debug, Default)]

@@ -6,8 +6,9 @@ use std::{
 };
 
 use crate::{
-    conn::{context::ConnContext, sent_frames::SentFrame},
+    conn::context::ConnContext,
     frame::{Lane, Payload},
+    link::sent_frames::SentFrame,
     peer::session::Session,
 };
 

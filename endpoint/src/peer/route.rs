@@ -16,7 +16,10 @@ use rumormill_transport_api::{Addr, Caps, Delivery};
 use tokio::time::Instant;
 
 use self::health::{Failure, RouteHealth};
-use crate::{dial::error::DialError, endpoint::error::NoPeer};
+use crate::{
+    connect::host,
+    error::{NoPeer, dial::DialError},
+};
 
 /// A route to a peer: an address, and what is known of it.
 #[derive(Clone, Debug)]
@@ -500,10 +503,6 @@ impl Routes {
     fn is_on_other_host(&self) -> bool {
         self.list.iter().any(|route| route.is_own && route.locality == Locality::OtherHost)
     }
-}
-
-pub(crate) fn host(addr: &Addr) -> &str {
-    addr.rest().rsplit_once(':').map_or_else(|| addr.rest(), |(host, _)| host)
 }
 
 /// The shortest pause for an address that a [`Stranger`] has taken.

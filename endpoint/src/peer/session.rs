@@ -12,7 +12,7 @@ use rumormill_identity::PublicKey;
 use rumormill_transport_api::sync::Mutex;
 
 use crate::{
-    handshake::offer::Offer,
+    handshake_message::offer::Offer,
     inbox::reassembly::Reassembly,
     seal::{Cluster, NodeSession, Opener, Sealer},
     session::KeyRing,

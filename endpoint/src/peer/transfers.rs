@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use rumormill_transport_api::sync::Mutex;
 use tokio::sync::oneshot;
 
-use crate::endpoint::error::TransferError;
+use crate::error::TransferError;
 
 /// The transfers to one peer. Each belongs to a pending call of the program.
 #[derive(Debug, Default)]

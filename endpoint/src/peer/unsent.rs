@@ -4,9 +4,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::{
-    conn::sent_frames::SentFrame,
-    endpoint::error::{SendError, TransferError},
+    error::{SendError, TransferError},
     frame::{Class, Kind, Lane, Payload},
+    link::sent_frames::SentFrame,
     peer::{Peer, RequestOutcome, outbox::long::GivenUp, retransmits::Retransmit},
     stats::Dropped,
 };

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::{Peer, conns::ConnRole, route::failing::MIN_FAULT_TIME};
 use crate::{
-    conn::link::{Link, Scope},
     frame::Lane,
+    link::{Link, Scope},
 };
 
 /// Which transports carry the traffic to a peer, and which have failed.

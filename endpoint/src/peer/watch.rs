@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{Peer, PeerState};
 use crate::{
-    conn::link::{Link, Scope},
+    link::{Link, Scope},
     peer::conns::ConnRole,
 };
 

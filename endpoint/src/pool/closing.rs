@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    conn::limit::{ConnLimiter, IdleSlot},
+    limits::conn::{ConnLimiter, IdleSlot},
     pool::open_conn::OpenConn,
 };
 

@@ -11,12 +11,12 @@ use rumormill_transport_api::{
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    dial::{
+    connect::{
         local_faults::{FailedDial, LocalFaults},
         open::open_conn,
-        retry::{Retry, RetryBudget},
     },
     pool::{error::Error, open_conn::OpenConn},
+    retry::{Retry, RetryBudget},
     stats::transport::{DialFailure, Latency, TransportStats},
 };
 

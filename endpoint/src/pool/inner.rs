@@ -19,9 +19,8 @@ use tokio::{
 };
 
 use crate::{
-    conn::limit::{ConnLimiter, IdlePool, IdleSlot, LimitReached},
-    dial::retry::repeat,
-    endpoint::clock::saturating_add,
+    clock::saturating_add,
+    limits::conn::{ConnLimiter, IdlePool, IdleSlot, LimitReached},
     pool::{
         Limits,
         closing::Closing,
@@ -32,6 +31,7 @@ use crate::{
         permits::{Permits, Turn},
         stats::{Ended, Snapshot},
     },
+    retry::repeat,
     stats::transport::Direction,
 };
 

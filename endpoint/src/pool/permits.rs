@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    conn::limit::{ConnLimiter, Permit},
+    limits::conn::{ConnLimiter, Permit},
     pool::{Limits, error::Error, idle::TargetId},
 };
 

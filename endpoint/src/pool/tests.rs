@@ -7,7 +7,7 @@ use rumormill_transport_api::{
 use rumormill_transport_mem::Network;
 
 use super::*;
-use crate::conn::limit::{Evictable, Permit};
+use crate::limits::conn::{Evictable, Permit};
 
 const SECOND: Duration = Duration::from_secs(1);
 

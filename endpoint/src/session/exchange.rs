@@ -22,13 +22,14 @@ use ring::{
 use rumormill_identity::{PublicKey, SIGNATURE_LEN, SecretKey, Side};
 
 use super::{
-    key::{Moment, SessionKey},
+    key::SessionKey,
     schedule::{Cipher, Secrets, transcript},
 };
 use crate::{
+    clock::Moment,
     frame::{Lane, Malformed, Tag, VERSION, array},
-    handshake::{
-        message::{Hello, MAX_HANDSHAKE_MESSAGE, Nonce, PeerClaims},
+    handshake_message::{
+        Hello, MAX_HANDSHAKE_MESSAGE, Nonce, PeerClaims,
         offer::{Offer, asks_for_offer},
     },
     seal::Cluster,

@@ -20,6 +20,7 @@ use super::{
     sequence::Position,
 };
 use crate::{
+    clock::Moment,
     frame::{
         Lane, Malformed, Payload, Payloads, Tag, VERSION, array,
         encoded_payloads::{EncodedPayloads, UnsealedFrame},
@@ -51,15 +52,6 @@ struct Half {
     iv: [u8; NONCE_LEN],
     frames: AtomicU64,
     bytes: AtomicU64,
-}
-
-/// A time by two clocks, which part when a machine has slept or was restored from a snapshot.
-#[derive(Clone, Copy, Debug)]
-pub struct Moment {
-    /// The monotonic clock.
-    pub monotonic: Instant,
-    /// The time since 1970 by the system clock.
-    pub unix: Duration,
 }
 
 /// The head of an encrypted frame. It is authenticated, but not encrypted.

@@ -15,8 +15,8 @@ use std::{
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::key::{Moment, SessionKey};
-use crate::frame::Tag;
+use super::key::SessionKey;
+use crate::{clock::Moment, frame::Tag};
 
 /// The keys that two sessions have agreed on. Both may begin exchanges at the same time, and each
 /// key is valid, so they need not agree on an order.

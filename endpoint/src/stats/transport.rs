@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Counter, Error as TransportError, Histogram, sync::Mutex};
 
-use crate::{dial::error::DialError, endpoint::error::Error};
+use crate::error::{Error, dial::DialError};
 
 /// The live counters of all transports. The set of transports is fixed at the start. Clones share
 /// the counters.

@@ -5,18 +5,19 @@ use tokio::time::Instant;
 
 use super::FrameSender;
 use crate::{
-    conn::{context::ConnContext, lanes::Lanes},
+    conn::context::ConnContext,
     features::Features,
+    flow::queued::Queued,
     frame::{
         HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, MESSAGE_HEAD, PAYLOAD_HEAD, Payload,
         encoded_payloads::EncodedPayloads,
         piece::{DATAGRAM_PIECE_HEAD, MAX_SHORT_MESSAGE, PIECE_HEAD},
     },
+    link::lanes::Lanes,
     peer::{
         outbox::{
             Passing, Room,
             long::{ConnCaps, Pieces, Turn},
-            queued::Queued,
         },
         unsent::GiveUp,
     },

@@ -7,8 +7,9 @@ use tokio::time::Instant;
 
 use super::FrameSender;
 use crate::{
-    conn::{context::ConnContext, sent_frames::SentFrame},
+    conn::context::ConnContext,
     frame::{Lane, piece::MAX_SHORT_MESSAGE},
+    link::sent_frames::SentFrame,
     peer::{retransmits::Retransmit, unsent::GiveUp},
 };
 

@@ -1,12 +1,13 @@
-//! Sends the probes for a larger [packet size](crate::conn::packet_size).
+//! Sends the probes for a larger [packet size](crate::link::packet_size).
 
 use rumormill_transport_api::Writer;
 use tokio::time::Instant;
 
 use super::FrameSender;
 use crate::{
-    conn::{context::ConnContext, link::OPEN, packet_size::Packet},
+    conn::context::ConnContext,
     frame::{Kind, Lane, PAYLOAD_HEAD},
+    link::{OPEN, packet_size::Packet},
 };
 
 impl FrameSender<'_> {

@@ -12,11 +12,12 @@ use bytes::Bytes;
 use rumormill_transport_api::{Caps, Delivery};
 use tokio::time::Instant;
 
-use super::{MAX_AHEAD, OVERHEAD, Outbox, Pushed, Queue, URGENT_STREAM};
+use super::{MAX_AHEAD, Outbox, Pushed, Queue, URGENT_STREAM};
 use crate::{
-    endpoint::error::SendError,
+    error::SendError,
     flow::Flow,
     frame::{Class, Lane, Payload},
+    limits::queue::OVERHEAD,
 };
 
 /// How long the messages of a queue wait. Only a conn finds them late, so the time of a first dial does not count.

@@ -8,18 +8,18 @@ use bytes::Bytes;
 use tokio::time::{Duration, Instant};
 
 use super::{
-    Outbox, Passing, Queue, QueueLimits,
+    Outbox, Passing, Queue,
     addressed::{ADDRESSED, Lateness, PASSING},
     queues_of,
-    receipt::Receipt,
 };
 use crate::{
-    flow::{Flow, TRANSFERS},
+    flow::{Flow, TRANSFERS, receipt::Receipt},
     frame::{
         Kind, Lane, NAMED_REQUEST, Payload,
         piece::{MAX_SHORT_MESSAGE, PieceOf, SentPiece},
     },
     inbox::reassembly::STALL_TIMEOUT,
+    limits::queue::QueueLimits,
 };
 
 /// The long messages of a queue, in order. Each is kept until its last piece is acked, so that another

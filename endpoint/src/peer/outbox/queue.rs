@@ -11,19 +11,18 @@ use bytes::Bytes;
 use rumormill_transport_api::Delivery;
 
 use super::{
-    OVERHEAD, QueueLimits, Room,
+    Room,
     addressed::{ADDRESSED, Lateness, PASSING},
     cost,
     long::LongMessages,
-    queued::Queued,
-    receipt::Receipt,
 };
 use crate::{
-    flow::{Flow, SIGNALS},
+    flow::{Flow, SIGNALS, queued::Queued, receipt::Receipt},
     frame::{
         Class, Kind, NAMED_MESSAGE, PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads,
         piece::MAX_SHORT_MESSAGE,
     },
+    limits::queue::{OVERHEAD, QueueLimits},
 };
 
 /// The messages of one class.

@@ -17,10 +17,10 @@ use tokio::time::Instant;
 
 use super::{
     failing::Failing,
-    long_losses::{LongLosses, MAX_SHORT_LEN, Stuck},
+    long_losses::{LongLosses, MAX_SHORT_LEN},
     stall_warning::StallWarning,
 };
-use crate::dial::retry::Retry;
+use crate::{link::Stuck, retry::Retry};
 
 /// What the dials and conns of a route have shown.
 #[derive(Clone, Debug, Default)]

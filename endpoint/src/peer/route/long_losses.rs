@@ -8,6 +8,8 @@ use std::time::Duration;
 use rumormill_transport_api::{Delivery, Rate};
 use tokio::time::Instant;
 
+use crate::link::{ETHERNET_MTU, Stuck};
+
 /// The long frames that a route has not delivered, since it last delivered one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LongLosses {
@@ -17,16 +19,6 @@ pub(crate) struct LongLosses {
     proving_len: usize,
     /// When the ack of the last stream that was counted became overdue.
     last_overdue: Option<Instant>,
-}
-
-/// A stream that ends while its ack is overdue.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Stuck {
-    /// The length of its longest unacked frame.
-    pub(crate) len: usize,
-    /// When its handshake or its last acked frame got through.
-    pub(crate) worked_at: Instant,
-    pub(crate) overdue_at: Instant,
 }
 
 /// The warnings about all peers together.
@@ -83,8 +75,6 @@ impl LongLosses {
 
 /// The longest frame that fits a packet on any path.
 pub(super) const MAX_SHORT_LEN: usize = 1200;
-/// A frame of this length fills a packet on the usual paths.
-pub(crate) const ETHERNET_MTU: usize = 1500;
 /// Two streams in a row, of which the second has completed its handshake after the first had stalled; or six
 /// datagrams, which are also lost by chance.
 const SYSTEMATIC_WEIGHT: u32 = 6;

@@ -9,7 +9,7 @@ use super::*;
 use crate::{
     features::Features,
     frame::{Class, Payload, encoded_payloads::EncodedPayloads},
-    handshake::offer::ask_for_offer,
+    handshake_message::offer::ask_for_offer,
     seal::{NodeSession, OpenError},
     session::Sequence,
 };
