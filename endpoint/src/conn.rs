@@ -49,6 +49,7 @@ use crate::{
     link::{Link, OPEN, Scope, sent_frames::AckTimeouts, wakeups::Part},
     peer::{
         conns::{ConnRole, Declined},
+        retransmits::Holder,
         route::health::Failure,
         unsent::GiveUp,
         watch::StreamEnd,
@@ -95,6 +96,8 @@ async fn run_established(
     let role = ConnRole::of_conn(info.caps.delivery, lane);
     let counters = endpoint.counters.transports.counters(info.remote.scheme());
     let peer = &peer;
+    let features = established.offer.features;
+    let holder = Arc::new(Holder { link: link.clone(), session: session.clone(), features });
     let context = Arc::new(ConnContext {
         shared: endpoint.shared.clone(),
         peer: peer.clone(),
@@ -110,6 +113,7 @@ async fn run_established(
         accepts_streams: endpoint.accepts_streams(),
         runtime: Handle::current(),
         link: link.clone(),
+        holder,
         via: Arc::new(info.remote.clone()),
         counters: counters.clone(),
         ack_timeouts: AckTimeouts::of(info.caps.delivery, endpoint.config.timeouts),

@@ -13,7 +13,7 @@ use crate::{
     handshake_message::{MAX_HANDSHAKE_MESSAGE, offer::Offer},
     inbox::overflow::Reservation,
     link::{Link, packet_size::PacketSize, sent_frames::AckTimeouts},
-    peer::{Peer, session::Session},
+    peer::{Peer, retransmits::Holder, session::Session},
     seal::Require,
     session::{Sequence, SessionKey},
     shared::Shared,
@@ -46,6 +46,8 @@ pub(crate) struct ConnContext {
     pub(crate) runtime: Handle,
     pub(crate) info: Info,
     pub(crate) link: Arc<Link>,
+    /// Stands for the conn in the lanes that it [holds](super::handover).
+    pub(crate) holder: Arc<Holder>,
     /// [`Info::remote`], shared by all messages of the conn.
     pub(crate) via: Arc<Addr>,
     pub(crate) counters: Arc<TransportCounters>,

@@ -9,21 +9,26 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use crate::{
-    conn::context::ConnContext, error::TransferError, features::Features, frame::Lane,
-    link::sent_frames::Unacked, peer::unsent::GiveUp, seal::replay_window,
+    conn::context::ConnContext,
+    error::TransferError,
+    features::Features,
+    frame::Lane,
+    link::sent_frames::{AckTimeouts, Unacked},
+    peer::{retransmits::Holder, unsent::GiveUp},
+    seal::replay_window,
 };
 
 impl ConnContext {
     /// Makes this conn the holder of the lanes that it should carry. The caller must hold no lock of a conn.
-    pub(super) fn take_over_lanes(self: &Arc<Self>) {
-        let Self { shared, peer, link, .. } = &**self;
+    pub(super) fn take_over_lanes(&self) {
+        let Self { shared, peer, link, holder, .. } = self;
         for lane in Lane::ALL {
             while link.lanes().has(lane) && !link.held().has(lane) {
                 let mut state = link.lock();
-                let claimed = peer.retransmits().claim(lane, self);
+                let claimed = peer.retransmits().claim(lane, holder);
                 if let Err(former) = claimed {
                     drop(state);
-                    former.hand_over(lane);
+                    self.hand_over(&former, lane);
                 } else {
                     state.holder_ids[lane as usize] = shared.next_request_id();
                     link.hold(lane);
@@ -34,17 +39,18 @@ impl ConnContext {
 
     /// Hands over all lanes. The caller must hold no lock of a conn.
     pub(super) fn hand_over_all(&self) {
-        Lane::ALL.into_iter().for_each(|lane| self.hand_over(lane));
+        Lane::ALL.into_iter().for_each(|lane| self.hand_over(&self.holder, lane));
     }
 
-    /// Leaves a lane and its unacked frames to the next conn, if this one holds it.
-    fn hand_over(&self, lane: Lane) {
-        let Self { peer, session, link, offer, ack_timeouts, .. } = self;
+    /// Leaves a lane and its unacked frames to the next conn, if `holder` holds it.
+    fn hand_over(&self, holder: &Holder, lane: Lane) {
+        let Self { shared, peer, .. } = self;
+        let Holder { link, session, features } = holder;
         if !link.held().has(lane) {
             return;
         }
-        self.note_stall();
-        self.note_stuck_frames();
+        self.note_stall(holder);
+        self.note_stuck_frames(link);
         // Frames are sealed under this lock, so none can get between the last one and the release.
         let mut state = link.lock();
         if !link.held().has(lane) {
@@ -52,14 +58,15 @@ impl ConnContext {
         }
         // Before 0.8, which has brought this feature, a receiver drops the acked frame that waits for its inbox.
         if lane == Lane::Bulk
-            && !offer.features.contains(Features::JOINS)
+            && !features.contains(Features::JOINS)
             && state.sent_frames.is_bulk_ack_repeated()
         {
             tracing::debug!("the conn of an older receiver has ended while its inbox was full");
             peer.transfers.fail(|| TransferError::Lost);
         }
+        let ack_timeouts = AckTimeouts::of(link.delivery(), shared.config.timeouts);
         let Unacked { retransmits, lost } =
-            state.sent_frames.take_unacked(lane, ack_timeouts, Instant::now());
+            state.sent_frames.take_unacked(lane, &ack_timeouts, Instant::now());
         peer.give_up_frames(&lost, GiveUp::Outdated);
         for piece in retransmits.iter().filter(|it| it.is_unopened).filter_map(|it| it.piece) {
             peer.outbox.on_piece_unopened(lane, piece);

@@ -1,16 +1,15 @@
 //! Reports what becomes of the long frames of a conn, and [warns](crate::peer::route::long_losses) if none arrives.
 
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::Instant;
 
-use crate::{conn::context::ConnContext, peer::Peer, shared::Shared};
+use crate::{conn::context::ConnContext, link::Link, peer::Peer, shared::Shared};
 
 impl ConnContext {
     /// Notes the frames that have held up a stream that hands a lane over.
-    pub(crate) fn note_stuck_frames(&self) {
-        let link = &self.link;
+    pub(crate) fn note_stuck_frames(&self, link: &Link) {
         let stuck = link.lock().sent_frames.stuck(Instant::now());
-        let Some(stuck) = stuck.filter(|_| !self.is_lossy()) else { return };
+        let Some(stuck) = stuck.filter(|_| link.delivery() == Delivery::Stream) else { return };
         let is_systematic =
             self.peer.with_health(link.addr(), |health| health.on_stuck(stuck, Instant::now()));
         // Two pauses look the same, so a path probe has to confirm this if it can.

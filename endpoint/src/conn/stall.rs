@@ -6,7 +6,7 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     features::Features,
     flow::PROGRESS_TIMEOUT,
     link::{Link, Scope},
-    peer::{Peer, conns::ConnRole, route::health::Stall},
+    peer::{Peer, conns::ConnRole, retransmits::Holder, route::health::Stall},
     shared::{Shared, dial_requests::DialReason},
 };
 
@@ -40,8 +40,9 @@ impl ConnContext {
     }
 
     /// Blames the route of a stream that hands a lane over, if it was silent while the peer answered.
-    pub(super) fn note_stall(&self) {
-        let Self { peer, link, .. } = self;
+    pub(super) fn note_stall(&self, holder: &Holder) {
+        let peer = &self.peer;
+        let Holder { link, session, .. } = holder;
         let now = Instant::now();
         let overdue_at = {
             let state = link.lock();
@@ -52,8 +53,9 @@ impl ConnContext {
             };
             expected.max(state.pending_acks.last_busy()) + PROGRESS_TIMEOUT
         };
-        let is_direct_stream = !self.is_lossy() && link.scope() != Scope::Relayed;
-        let is_same_session = peer.live_session() == Some(self.session.theirs.session);
+        let is_direct_stream =
+            link.delivery() == Delivery::Stream && link.scope() != Scope::Relayed;
+        let is_same_session = peer.live_session() == Some(session.theirs.session);
         if overdue_at > now || !is_direct_stream || !is_same_session {
             return;
         }

@@ -6,9 +6,9 @@ use std::{
 };
 
 use crate::{
-    conn::context::ConnContext,
+    features::Features,
     frame::{Lane, Payload},
-    link::sent_frames::SentFrame,
+    link::{Link, sent_frames::SentFrame},
     peer::session::Session,
 };
 
@@ -20,7 +20,17 @@ use crate::{
 pub(crate) struct Retransmits {
     /// For each lane, in the order of their counters.
     waiting: [VecDeque<Retransmit>; 3],
-    holders: [Weak<ConnContext>; 3],
+    holders: [Weak<Holder>; 3],
+}
+
+/// What the next conn needs to take a lane over from this one.
+#[derive(Debug)]
+pub(crate) struct Holder {
+    pub(crate) link: Arc<Link>,
+    /// The session for which its frames are sealed.
+    pub(crate) session: Arc<Session>,
+    /// What the peer has stated in its handshake.
+    pub(crate) features: Features,
 }
 
 /// An unacked frame that a conn has handed over.
@@ -49,7 +59,7 @@ impl Retransmit {
 }
 
 impl Retransmits {
-    pub(crate) fn holder(&self, lane: Lane) -> Option<Arc<ConnContext>> {
+    pub(crate) fn holder(&self, lane: Lane) -> Option<Arc<Holder>> {
         self.holders[lane as usize].upgrade()
     }
 
@@ -57,11 +67,7 @@ impl Retransmits {
     ///
     /// # Errors
     /// The conn that has to hand the lane over first.
-    pub(crate) fn claim(
-        &mut self,
-        lane: Lane,
-        conn: &Arc<ConnContext>,
-    ) -> Result<(), Arc<ConnContext>> {
+    pub(crate) fn claim(&mut self, lane: Lane, conn: &Arc<Holder>) -> Result<(), Arc<Holder>> {
         if let Some(former) = self.holder(lane) {
             debug_assert!(!Arc::ptr_eq(&former, conn), "a conn claims a lane that it holds");
             return Err(former);
