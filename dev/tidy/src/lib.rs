@@ -2,6 +2,7 @@
 
 mod finding;
 pub mod growth;
+pub mod imports;
 pub mod markdown;
 pub mod modules;
 pub mod shape;

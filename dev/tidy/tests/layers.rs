@@ -1,7 +1,7 @@
 //! Checks that dependencies only point to lower layers, and that each external crate has a reason.
 
 use cargo_metadata::{Dependency, DependencyKind, MetadataCommand, Package};
-use rumormill_tidy::tree;
+use rumormill_tidy::{assert_clean, imports, tree};
 
 /// The released crates by rank, the lowest first. The examples and the tools are above all of them.
 const LAYERS: &[&str] = &[
@@ -41,6 +41,14 @@ fn dependencies_only_go_down() {
             assert_ne!(to, "transport-conformance", "{from}: the test kit is for tests");
         }
     }
+}
+
+#[test]
+fn the_modules_of_the_endpoint_import_only_from_lower_layers() {
+    let page = tree::text("ARCHITECTURE.md");
+    let layers = imports::layers(&page, "The modules of `endpoint/src/`");
+    let files = tree::files("rs");
+    assert_clean(files.iter().flat_map(|file| imports::upward(file, "endpoint/src/", &layers)));
 }
 
 /// Other crates take an `AnyTransport`, and branch on `Caps`.
