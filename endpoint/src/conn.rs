@@ -90,7 +90,7 @@ async fn run_established(
         endpoint.counters.rejected(Rejected::Crowded);
         tracing::debug!("closed a conn: the peer has too many");
         // Without this, the peer would be dialled again at once.
-        peer.count_failure();
+        peer.on_hung_up();
         return endpoint.ended(&peer);
     };
     let role = ConnRole::of_conn(info.caps.delivery, lane);
@@ -166,7 +166,7 @@ async fn run_established(
     // without a pause. Nor may an attacker that sees the frames cause that with stateless resets.
     let may_dial = !endpoint.tasks.is_closed() || peer.outbox.is_addressed();
     if since.elapsed() < MIN_STABLE_LIFETIME && !link.is_replaced() && may_dial {
-        peer.count_failure();
+        peer.on_hung_up();
     }
     if let CloseReason::Broken(why) = reason {
         conn.on_broken(why);

@@ -4,6 +4,7 @@ pub(crate) mod attempt;
 pub(crate) mod budget;
 mod channel;
 pub(crate) mod connector;
+mod facts;
 mod name;
 
 use std::{io::ErrorKind, sync::Arc, time::Duration};

@@ -51,10 +51,7 @@ use crate::{
     frame::{Class, Lane},
     handshake::Established,
     inbox::{self, Inbox},
-    peer::{
-        MAX_EXCLUDED, Peer, conns::ConnRole, status::PeerStatus, unsent::GiveUp,
-        verdict::RouteVerdict,
-    },
+    peer::{MAX_EXCLUDED, Peer, status::PeerStatus, unsent::GiveUp, verdict::RouteVerdict},
     pool::Pool,
     retry::Retry,
     shared::inner::{EndpointInner, Event},
@@ -227,7 +224,7 @@ impl Endpoint {
         let bulk = inbox(Class::Bulk);
         let accepting = Arc::new(Semaphore::new(config.max_accepted));
         let senders = [control.0, gossip.0, bulk.0];
-        let (dial_requests, requests) = mpsc::channel(max_dial_requests(&config));
+        let (dial_requests, requests) = mpsc::channel(1);
         let inner = EndpointInner::new(registry, key, config, counters, senders, dial_requests);
         let inner = Arc::new(inner);
         inner.tasks.spawn(run_connector(inner.clone(), requests));
@@ -559,11 +556,6 @@ fn check(config: &Config) -> Result<(), Error> {
         }
         _ => Ok(()),
     }
-}
-
-/// Each peer may be dialled for each role, and for each role a better route may be searched.
-fn max_dial_requests(config: &Config) -> usize {
-    config.max_peers.saturating_mul(2 * ConnRole::ALL.len()).clamp(1, Semaphore::MAX_PERMITS)
 }
 
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);

@@ -2,6 +2,8 @@
 
 pub(crate) mod channel;
 pub(crate) mod conns;
+pub(crate) mod dialer;
+mod dialling;
 mod doubt;
 mod features;
 mod flow_status;
@@ -27,15 +29,13 @@ use std::{
     sync::{
         Arc,
         atomic::{
-            AtomicBool, AtomicU32, AtomicU64, AtomicUsize,
+            AtomicBool, AtomicU64, AtomicUsize,
             Ordering::{Relaxed, SeqCst},
         },
     },
-    time::Duration,
 };
 
 use bytes::Bytes;
-use rand::Rng;
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::{
     Addr, Delivery, NodeId,
@@ -52,6 +52,7 @@ use crate::{
     link::{DRAINING, Link, Scope, sent_frames::SentFrame},
     peer::{
         conns::{ConnRole, Declined, PeerConns},
+        dialer::{Dialer, Event},
         id::PeerId,
         lost_replies::LostReplies,
         outbox::Outbox,
@@ -63,7 +64,6 @@ use crate::{
         status::PeerStatus,
         watch::Watch,
     },
-    retry::{Retry, RetryBudget},
     seal::{Cluster, NodeSession},
     stats::EndpointCounters,
 };
@@ -87,8 +87,6 @@ pub enum Presence {
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) id: PeerId,
-    /// Pays for the retries of a channel or of bulk messages, so that a dead address takes none from others.
-    pub(crate) retry_budget: Mutex<RetryBudget>,
     pub(crate) outbox: Outbox,
     pub(crate) counters: Arc<EndpointCounters>,
     /// All peers of a node share them, since a reply may take another channel than its request.
@@ -112,16 +110,12 @@ pub(crate) struct Peer {
     retransmits: Mutex<Retransmits>,
     /// False only if there are none, which spares each frame that lock.
     may_have_retransmits: AtomicBool,
-    /// Failed attempts to reach the peer, in a row; an attempt tries all routes.
-    failures: AtomicU32,
     /// Whether this node has asked for the peer, instead of only accepting it.
     is_wanted: AtomicBool,
     /// The length of the longest message that any known route can carry.
     max_message: AtomicUsize,
     /// The length of the longest call that the only conn can carry, if no stream can come.
     max_call: AtomicUsize,
-    /// Whether a dial was not requested because too many others were.
-    has_missed_dial: AtomicBool,
     /// Whether its membership is [`Presence::Left`], for calls to read without the lock.
     is_reported_left: AtomicBool,
     /// The bits of its features while it is connected, and otherwise 0.
@@ -146,14 +140,8 @@ struct PeerState {
     last_heard: Option<Instant>,
     /// When the peer was last added or found, or a conn or the dials to it have ended.
     last_used: Option<Instant>,
-    /// When a listener at one of its addresses last accepted a dial.
-    accepted_at: Option<Instant>,
-    /// When a handshake over datagrams last got a reply, and so more time.
-    dial_extended_at: Option<Instant>,
     /// Until when a handshake that is under way may bring a new stream.
     stream_expected_until: Option<Instant>,
-    /// When a conn was closed last because it had no usable key.
-    key_lost_at: Option<Instant>,
     /// The session in which the peer was authenticated.
     session: Option<Arc<Session>>,
     /// The session that a node at the peer's address claims. Frames are sealed for it until it is
@@ -163,6 +151,7 @@ struct PeerState {
     /// its counters began anew, frames that were opened before would be opened again.
     former: VecDeque<Arc<Session>>,
     conns: PeerConns,
+    dialer: Dialer,
     /// Whether a stream has led to the peer, which may then come again in the same way.
     has_had_stream: bool,
     answers_probes: bool,
@@ -224,7 +213,6 @@ impl Peer {
     ) -> Self {
         Self {
             id,
-            retry_budget: Mutex::default(),
             outbox: Outbox::new(limits),
             counters,
             state: Mutex::new(PeerState { session, ..PeerState::default() }),
@@ -241,11 +229,9 @@ impl Peer {
             inbox_turn: Arc::default(),
             retransmits: Mutex::default(),
             may_have_retransmits: AtomicBool::new(false),
-            failures: AtomicU32::new(0),
             is_wanted: AtomicBool::new(false),
             max_message: AtomicUsize::new(usize::MAX),
             max_call: AtomicUsize::new(usize::MAX),
-            has_missed_dial: AtomicBool::new(false),
             is_reported_left: AtomicBool::new(false),
             connected_features: AtomicU64::new(0),
             awaits_long_ack: AtomicBool::new(false),
@@ -297,23 +283,6 @@ impl Peer {
         }
     }
 
-    /// Waits until the addresses of the peer change. Cancel-safe.
-    pub(crate) async fn routes_changed(&self) {
-        self.routes_changed.notified().await;
-    }
-
-    /// Returns how long messages wait for a dial while other conns are open: a few round trips, and
-    /// longer if a route with this delivery is known to work.
-    pub(crate) fn dial_head_start(&self, delivery: Delivery) -> Duration {
-        let state = self.lock();
-        let is_working = state.routes.is_working(delivery);
-        let links: Vec<Arc<Link>> = state.conns.links().cloned().collect();
-        drop(state);
-        let round_trip = links.iter().filter_map(|link| link.health().1).min();
-        let head_start = (round_trip.unwrap_or_default() * 4).clamp(MIN_HEAD_START, MAX_HEAD_START);
-        if is_working { 4 * head_start } else { head_start }
-    }
-
     /// Replaces the advertised addresses that are never dialled, each with the reason.
     pub(crate) fn set_excluded(&self, excluded: Vec<(Addr, Box<str>)>) {
         self.lock().excluded = excluded;
@@ -348,14 +317,6 @@ impl Peer {
             lacks_streams,
             drops_long_packets,
         }
-    }
-
-    pub(crate) fn key_lost_at(&self) -> Option<Instant> {
-        self.lock().key_lost_at
-    }
-
-    pub(crate) fn set_key_lost_at(&self, now: Instant) {
-        self.lock().key_lost_at = Some(now);
     }
 
     /// Notes that the conn of `link` has ended.
@@ -400,18 +361,6 @@ impl Peer {
     fn update_max_message(&self, routes: &Routes) {
         let message = |frame: usize| frame.saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
         self.max_message.store(routes.max_frame().map_or(usize::MAX, message), Relaxed);
-    }
-
-    /// Notes that a dial could not be requested, so that the next message requests it again.
-    pub(crate) fn miss_dial(&self) {
-        self.has_missed_dial.store(true, Relaxed);
-    }
-
-    /// Whether a message that was queued has to request a dial. One that was queued behind others
-    /// need not, since the first of them did.
-    pub(crate) fn must_dial(&self, is_first: bool) -> bool {
-        is_first
-            || (self.has_missed_dial.load(Relaxed) && self.has_missed_dial.swap(false, Relaxed))
     }
 
     /// Reads or changes the conns of the peer.
@@ -668,46 +617,6 @@ impl Peer {
         }
     }
 
-    /// Returns the role to dial for `lane`, if a conn is needed, and marks it as being dialled.
-    pub(crate) fn begin_dialling(&self, lane: Lane) -> Option<ConnRole> {
-        if !self.id.is_main() {
-            // It has one transport, so no dial has to find out which kind of conn it gets.
-            self.substitute_unroutable();
-        }
-        let mut state = self.lock();
-        if state.is_forgotten { None } else { state.conns.begin_dialling(lane) }
-    }
-
-    /// Returns the routes that are better for `role` than the one of its conn; none if no conn
-    /// carries its lane.
-    pub(crate) fn better_routes(&self, role: ConnRole) -> Vec<Addr> {
-        let answers_probes = self.answers_probes();
-        let state = self.lock();
-        if state.is_forgotten || !self.id.is_main() || !state.conns.carries(role.lane()) {
-            return Vec::new();
-        }
-        let routes = &state.routes;
-        let delivery = role.delivery();
-        match state.conns.link(role).map(|link| (link.route(), link.scope())) {
-            // Any direct route is better than a relayed conn, whichever side has dialled that.
-            None | Some((_, Scope::Relayed)) => routes.better_than(None, delivery),
-            Some((Some(route), _)) => {
-                let mut better = routes.better_than(Some(route), delivery);
-                // Its own path may carry full packets again.
-                if answers_probes && state.conns.link(role).is_some_and(|it| it.has_small_packets())
-                {
-                    better.push(route.clone());
-                }
-                better
-            }
-            // The peer has chosen the route, in its own order of preference. If each side insisted
-            // on its order, they would replace each other's conns for ever; only routes within the
-            // machine come first for both.
-            Some((None, Scope::Network)) => routes.local(delivery),
-            Some((None, Scope::Machine)) => Vec::new(),
-        }
-    }
-
     /// Whether `role` has a conn of its own that is not relayed.
     pub(crate) fn has_direct_conn(&self, role: ConnRole) -> bool {
         self.lock().conns.link(role).is_some_and(|link| link.scope() != Scope::Relayed)
@@ -724,12 +633,6 @@ impl Peer {
         !state.routes.has_working() && is_kept()
     }
 
-    /// Whether anything is queued that a conn of `role` is dialled for.
-    pub(crate) fn waits_for(&self, role: ConnRole) -> bool {
-        let waiting: Vec<Lane> = self.lock().conns.waiting_for(role).collect();
-        waiting.into_iter().any(|lane| self.has_work(lane))
-    }
-
     /// Whether the peer was removed.
     pub(crate) fn is_forgotten(&self) -> bool {
         self.lock().is_forgotten
@@ -741,6 +644,7 @@ impl Peer {
         self.outbox.close();
         let mut state = self.lock();
         state.is_forgotten = true;
+        state.dialer.handle(Event::Removed, Instant::now());
         state.conns.clear().for_each(drop);
         self.update_connected_features(&state);
         state.open.iter().for_each(|link| link.abort());
@@ -765,36 +669,6 @@ impl Peer {
     pub(crate) fn drain_conn(&self, link: &Link) {
         let needs_acks = self.outbox.is_addressed() || link.delivery() == Delivery::Datagram;
         if needs_acks { link.wake() } else { link.drain() }
-    }
-
-    /// Returns how long to wait after the peer could not be reached, so that frequent sends do not
-    /// cause frequent dials.
-    pub(crate) fn cool_down(&self, retry: &Retry, rng: &mut impl Rng) -> Duration {
-        cool_down(retry, self.failures.load(Relaxed), rng)
-    }
-
-    /// Whether no route was found in the last attempt.
-    pub(crate) fn has_failed(&self) -> bool {
-        self.failures.load(Relaxed) > 0 && !self.lock().routes.has_working()
-    }
-
-    pub(crate) fn count_failure(&self) {
-        self.failures.fetch_add(1, Relaxed);
-        self.mark_used();
-    }
-
-    pub(crate) fn on_dial_extended(&self) {
-        self.lock().dial_extended_at = Some(Instant::now());
-    }
-
-    pub(crate) fn was_dial_extended_since(&self, since: Instant) -> bool {
-        self.lock().dial_extended_at >= Some(since)
-    }
-
-    pub(crate) fn reset_failures(&self) {
-        self.failures.store(0, Relaxed);
-        self.has_logged_loss.store(false, Relaxed);
-        *self.retry_budget.lock() = RetryBudget::default();
     }
 
     /// Resolves a request, if it is still pending. Returns when it was sent.
@@ -838,22 +712,12 @@ impl Membership {
     }
 }
 
-/// Returns how long to wait before the next dials, after so many rounds of attempts have failed.
-pub(crate) fn cool_down(retry: &Retry, failures: u32, rng: &mut impl Rng) -> Duration {
-    Retry { cap: retry.cap.min(MAX_COOL_DOWN), ..*retry }.wait(failures, rng)
-}
-
 /// The maximum number of conns of a peer. Three are in use; more exist only while others close.
 const MAX_CONNS: usize = 16;
 /// The maximum number of excluded addresses that are kept for a peer.
 pub(crate) const MAX_EXCLUDED: usize = 16;
 /// The number of earlier sessions that are kept. Only the holder of the peer's key can start one.
 const MAX_FORMER: usize = 16;
-/// The range of [`dial_head_start`](Peer::dial_head_start) if no route is known to work.
-const MIN_HEAD_START: Duration = Duration::from_millis(100);
-const MAX_HEAD_START: Duration = Duration::from_millis(250);
-/// The longest cool-down after a peer could not be reached.
-const MAX_COOL_DOWN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

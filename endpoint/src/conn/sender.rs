@@ -30,9 +30,8 @@ use crate::{
         state::{ConnState, Write},
         unflushed::MAX_FLUSHED_BYTES,
     },
-    peer::conns::ConnRole,
+    peer::{conns::ConnRole, dialer::DialReason},
     session::{Sequence, SessionKey},
-    shared::dial_requests::DialReason,
     stats::transport::Direction,
 };
 
@@ -291,12 +290,12 @@ impl<'a> FrameSender<'a> {
             return true;
         }
         // Datagrams keep no order. The end of the dial wakes this conn.
-        if peer.with_conns(|conns| conns.is_dialling(ConnRole::Bulk)) {
+        if peer.is_dialling(ConnRole::Bulk) {
             return false;
         }
         // A stream that was reset says nothing about the next one.
         if !shared.tasks.is_closed() && peer.with_routes(|routes| routes.may_accept_stream()) {
-            if peer.with_conns(|conns| conns.begin_dialling_role(ConnRole::Bulk)) {
+            if peer.with_conns(|conns| conns.link(ConnRole::Bulk).is_none()) {
                 tracing::debug!("a transfer waits for a new stream");
                 shared.dials.request_dial(peer, ConnRole::Bulk, DialReason::Transfer);
             }

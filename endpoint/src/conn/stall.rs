@@ -14,8 +14,8 @@ use crate::{
     features::Features,
     flow::PROGRESS_TIMEOUT,
     link::{Link, Scope},
-    peer::{Peer, conns::ConnRole, retransmits::Holder, route::health::Stall},
-    shared::{Shared, dial_requests::DialReason},
+    peer::{Peer, conns::ConnRole, dialer::DialReason, retransmits::Holder, route::health::Stall},
+    shared::Shared,
 };
 
 impl ConnContext {

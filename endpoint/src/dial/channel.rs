@@ -83,13 +83,13 @@ impl EndpointInner {
     }
 
     /// Reports that all attempts to dial the address of a channel have failed.
-    pub(crate) fn report_unreachable(&self, peer: &Peer, addr: Addr) {
+    pub(crate) fn report_unreachable(&self, peer: &Peer, addr: Addr, is_news: bool) {
         // Only a close and the limit of conns fail a dial without a problem of its route.
         let other =
             if self.tasks.is_closed() { "the endpoint is closed" } else { "max_conns are open" };
         let failure = peer.status().failures.pop();
         let problem = failure.map_or_else(|| other.into(), |(_, problem)| problem);
-        if !peer.has_failed() {
+        if is_news {
             info!(%addr, %problem, "no peer at the address");
         }
         if let Some(subscribers) = self.unreachable_addrs.get() {

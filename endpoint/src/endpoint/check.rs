@@ -10,8 +10,8 @@ use crate::{
     endpoint::Endpoint,
     error::dial::DialError,
     link::{Link, Scope},
-    peer::{Peer, conns::ConnRole, watch::StreamEnd},
-    shared::{dial_requests::DialReason, inner::EndpointInner},
+    peer::{Peer, conns::ConnRole, dialer::DialReason, watch::StreamEnd},
+    shared::inner::EndpointInner,
 };
 
 /// The result of [`Endpoint::check_peer_with`].

@@ -16,9 +16,9 @@ use crate::{
     error::RequestFailure,
     handshake::goal::Goal,
     link::Scope,
-    peer::{Membership, Peer, Presence, conns::ConnRole},
+    peer::{Membership, Peer, Presence, conns::ConnRole, dialer::DialReason},
     restraint::Restraint,
-    shared::{dial_requests::DialReason, inner::EndpointInner},
+    shared::inner::EndpointInner,
 };
 
 /// For gossip and clients.

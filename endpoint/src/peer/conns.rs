@@ -23,7 +23,7 @@ pub(crate) enum ConnRole {
     Bulk,
 }
 
-/// The conns of a peer by role, and which of them are being dialled.
+/// The conns of a peer by role.
 ///
 /// A role that no route can serve is substituted: the conn of another role carries its lane. Each change sets the
 /// [lanes](Link::lanes) of all conns.
@@ -35,8 +35,6 @@ struct ConnSlot {
     current: Option<Arc<Link>>,
     /// The scope and the window of the last conn that was withdrawn.
     last_window: Option<(Scope, usize)>,
-    is_dialling: bool,
-    is_restoring: bool,
     is_substituted: bool,
 }
 
@@ -238,47 +236,13 @@ impl PeerConns {
         self.assign_lanes();
     }
 
-    /// Returns the role to dial for `lane`, unless a conn carries it or is being dialled; marks it
-    /// as being dialled.
-    pub(crate) fn begin_dialling(&mut self, lane: Lane) -> Option<ConnRole> {
+    /// Returns the role to dial for `lane`, unless a conn carries it.
+    pub(crate) fn role_to_dial(&self, lane: Lane) -> Option<ConnRole> {
         if self.carries(lane) {
             return None;
         }
         let role = self.dialled_for(lane);
-        self.begin_dialling_role(role).then_some(role)
-    }
-
-    /// Marks a role as being dialled. Returns false if it has a conn or is being dialled already.
-    pub(crate) fn begin_dialling_role(&mut self, role: ConnRole) -> bool {
-        let slot = &mut self.0[role as usize];
-        let must_dial = slot.current.is_none() && !slot.is_dialling;
-        slot.is_dialling |= must_dial;
-        must_dial
-    }
-
-    pub(crate) fn end_dialling(&mut self, role: ConnRole) {
-        self.0[role as usize].is_dialling = false;
-        self.wake_all();
-    }
-
-    pub(crate) fn is_dialling(&self, role: ConnRole) -> bool {
-        self.0[role as usize].is_dialling
-    }
-
-    /// Returns the lanes whose own conn is being dialled. Messages that are too long for a
-    /// substitute wait for it.
-    pub(crate) fn awaited(&self) -> Lanes {
-        Lanes::matching(|lane| self.is_dialling(ConnRole::of(lane)))
-    }
-
-    /// Returns whether the caller shall look for a better route, and marks the role so that no
-    /// other task does.
-    pub(crate) fn begin_restoring(&mut self, role: ConnRole) -> bool {
-        !std::mem::replace(&mut self.0[role as usize].is_restoring, true)
-    }
-
-    pub(crate) fn end_restoring(&mut self, role: ConnRole) {
-        self.0[role as usize].is_restoring = false;
+        self.link(role).is_none().then_some(role)
     }
 
     /// Returns the lanes that wait for a conn of `role`.
@@ -371,8 +335,7 @@ mod tests {
         let (mut conns, packets) = (PeerConns::default(), link(1));
         conns.offer(ConnRole::Packets, &packets).unwrap();
         assert_eq!(served(&packets), [Lane::Urgent], "a stream may still come");
-        assert_eq!(conns.begin_dialling(Lane::Bulk), Some(ConnRole::Bulk));
-        assert_eq!(conns.begin_dialling(Lane::Bulk), None, "it is under way");
+        assert_eq!(conns.role_to_dial(Lane::Bulk), Some(ConnRole::Bulk));
         conns.set_substituted(ConnRole::Bulk);
         conns.set_substituted(ConnRole::UrgentStream);
         assert_eq!(served(&packets), [Lane::Urgent, Lane::Heavy, Lane::Bulk]);
@@ -381,14 +344,14 @@ mod tests {
         assert_eq!(served(&bulk), [Lane::Heavy, Lane::Bulk]);
         assert_eq!(served(&packets), [Lane::Urgent]);
         conns.withdraw(&packets, 0);
-        assert_eq!(conns.begin_dialling(Lane::Urgent), Some(ConnRole::Packets));
+        assert_eq!(conns.role_to_dial(Lane::Urgent), Some(ConnRole::Packets));
     }
 
     #[tokio::test]
     async fn a_substituted_role_has_the_other_kind_dialled() {
         let mut conns = PeerConns::default();
         conns.set_substituted(ConnRole::Packets);
-        assert_eq!(conns.begin_dialling(Lane::Urgent), Some(ConnRole::UrgentStream));
+        assert_eq!(conns.role_to_dial(Lane::Urgent), Some(ConnRole::UrgentStream));
         assert_eq!(conns.waiting_for(ConnRole::UrgentStream).count(), 2);
         assert_eq!(conns.waiting_for(ConnRole::Packets).count(), 0);
         let stream = link(1);
@@ -402,7 +365,7 @@ mod tests {
         let (mut conns, bulk) = (PeerConns::default(), link(1));
         conns.offer(ConnRole::Bulk, &bulk).unwrap();
         conns.set_substituted(ConnRole::Packets);
-        assert_eq!(conns.begin_dialling(Lane::Urgent), Some(ConnRole::UrgentStream));
+        assert_eq!(conns.role_to_dial(Lane::Urgent), Some(ConnRole::UrgentStream));
         assert_eq!(served(&bulk), [Lane::Bulk]);
         conns.set_substituted(ConnRole::UrgentStream);
         assert_eq!(served(&bulk), [Lane::Urgent, Lane::Heavy, Lane::Bulk]);

@@ -46,25 +46,22 @@ impl Peer {
         !has_worked && (routes.may_accept(addr) || state.last_heard.is_some())
     }
 
-    /// Notes that a listener has accepted a dial, whose handshake is still to come.
-    pub(crate) fn on_dial_accepted(&self) {
-        self.lock().accepted_at = Some(Instant::now());
-    }
-
     pub(crate) fn has_accepted_since(&self, since: Instant) -> bool {
-        self.lock().accepted_at >= Some(since)
+        self.lock().dialer.has_accepted_since(since)
     }
 
-    /// Whether `role` has a direct stream that has opened since that time. If the peer has dialled it, only an ack
-    /// shows that it carries the frames that have stalled here.
     pub(crate) fn has_new_stream(&self, role: ConnRole, since: Instant) -> bool {
-        let link = self.with_conns(|conns| conns.link(role).cloned());
-        link.is_some_and(|link| {
-            role != ConnRole::Packets
-                && link.scope() != Scope::Relayed
-                && link.since() > since
-                && (link.route().is_some() || link.lock().sent_frames.last_ack().is_some())
-        })
+        self.working_stream_since(role) > Some(since)
+    }
+
+    /// Returns when the direct stream of `role` has opened. If the peer has dialled it, only an ack shows that it
+    /// carries the frames that have stalled here.
+    pub(crate) fn working_stream_since(&self, role: ConnRole) -> Option<Instant> {
+        let link = self.with_conns(|conns| conns.link(role).cloned())?;
+        let works = role != ConnRole::Packets
+            && link.scope() != Scope::Relayed
+            && (link.route().is_some() || link.lock().sent_frames.last_ack().is_some());
+        works.then(|| link.since())
     }
 
     /// Notes that the peer takes part in the handshake of a stream, which should be in use by this time.

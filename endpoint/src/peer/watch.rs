@@ -5,22 +5,19 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_transport_api::{Delivery, backoff_delay};
+use rumormill_transport_api::Delivery;
 use tokio::time::Instant;
 
 use super::{Peer, PeerState};
 use crate::{
     link::{Link, Scope},
-    peer::conns::ConnRole,
+    peer::{conns::ConnRole, dialer::Event},
 };
 
 /// Whether a peer is watched, and how its last stream has ended.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     is_watched: bool,
-    is_dialling: bool,
-    /// The dials since a stream has lasted, and when the last one began.
-    dials: Option<(u32, Instant)>,
     last_end: Option<(StreamEnd, Instant)>,
 }
 
@@ -58,29 +55,17 @@ impl Peer {
         (at.elapsed() < END_TIMEOUT).then_some(end)
     }
 
-    pub(crate) fn end_watch_dial(&self) {
-        self.lock().watch.is_dialling = false;
-    }
-
-    /// Returns the role to dial, if a watched peer lacks its stream and the back-off is over.
-    pub(crate) fn begin_watch_dial(&self, now: Instant) -> Option<ConnRole> {
+    /// Returns the role to dial, if a watched peer lacks its stream.
+    pub(crate) fn check_watch(&self, now: Instant) -> Option<ConnRole> {
         let mut state = self.lock();
-        if !state.watch.is_watched || state.watch.is_dialling {
+        if !state.watch.is_watched {
             return None;
         }
         if state.dialled_stream().is_some() {
-            state.watch.dials.take_if(|(_, last)| now - *last >= MIN_STABLE_LIFETIME);
+            state.dialer.handle(Event::WatchedOverStream, now);
             return None;
         }
-        let role = state.role_to_watch()?;
-        let (count, last) = state.watch.dials.unwrap_or((0, now));
-        let delay = |earlier| backoff_delay(MIN_BACKOFF, MAX_BACKOFF, earlier);
-        if now < last + count.checked_sub(2).map_or(Duration::ZERO, delay) {
-            return None;
-        }
-        state.watch.dials = Some((count.saturating_add(1), now));
-        state.watch.is_dialling = true;
-        Some(role)
+        state.role_to_watch()
     }
 }
 
@@ -93,8 +78,8 @@ impl PeerState {
     /// Returns a role without a conn. A stream of the peer is replaced only to prove a route, or two
     /// nodes that watch each other would do so for ever.
     fn role_to_watch(&self) -> Option<ConnRole> {
-        let is_dialling = STREAM_ROLES.into_iter().any(|role| self.conns.is_dialling(role));
-        if self.is_forgotten || is_dialling || !self.routes.has(Delivery::Stream) {
+        let is_dialling = STREAM_ROLES.into_iter().any(|role| self.dialer.is_awaited(role));
+        if is_dialling || !self.routes.has(Delivery::Stream) {
             return None;
         }
         let free = STREAM_ROLES.into_iter().find(|role| self.conns.link(*role).is_none());
@@ -104,10 +89,5 @@ impl PeerState {
 }
 
 const STREAM_ROLES: [ConnRole; 2] = [ConnRole::UrgentStream, ConnRole::Bulk];
-/// The delay before the third dial in a row. It doubles with each further one.
-const MIN_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// How long a stream has to last to end the back-off.
-const MIN_STABLE_LIFETIME: Duration = Duration::from_secs(5);
 /// How long the end of a stream explains a refusal.
 const END_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Asks the connector for conns. Nothing here waits or dials.
+//! Asks the dialers of peers for conns, and passes their new jobs to the connector. Nothing here waits or dials.
 
 use std::sync::Arc;
 
@@ -8,49 +8,30 @@ use tokio::{sync::mpsc, time::Instant};
 use crate::{
     clock::Moment,
     frame::Lane,
-    peer::{Peer, conns::ConnRole, session::Session},
+    peer::{
+        Peer,
+        conns::ConnRole,
+        dialer::{DialReason, JobId},
+        session::Session,
+    },
     tasks::Tasks,
 };
 
 /// The sending side of the connector's queue.
 pub(crate) struct DialRequests {
-    sender: mpsc::WeakSender<DialRequest>,
+    /// The jobs that have no task yet. A peer has only a few, and those of removed peers give way.
+    new_jobs: Mutex<Vec<(Arc<Peer>, JobId)>>,
+    /// Wakes the connector.
+    sender: mpsc::WeakSender<()>,
     /// Keeps the connector running until the close.
-    open: Mutex<Option<mpsc::Sender<DialRequest>>>,
+    open: Mutex<Option<mpsc::Sender<()>>>,
     tasks: Arc<Tasks>,
 }
 
-/// A request to dial a peer, which the connector handles.
-pub(crate) struct DialRequest {
-    pub(crate) peer: Arc<Peer>,
-    pub(crate) role: ConnRole,
-    pub(crate) reason: DialReason,
-}
-
-/// Why a peer is dialled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DialReason {
-    /// Messages wait, and no conn carries them.
-    NoConn,
-    /// There may be a better route than that of the current conn.
-    BetterRoute,
-    /// The session key has to be renewed soon.
-    NewKey,
-    /// The peer has dialled this node, and some of its addresses were never dialled.
-    UntriedRoutes,
-    /// The current conns may be dead, or lead to an earlier session of the peer.
-    Doubt,
-    /// The ack of the current conn has been overdue since this time.
-    Overdue(Instant),
-    /// The peer is watched, and this node has dialled no stream to it.
-    Watch,
-    /// Datagrams have replaced a stream, but cannot carry a transfer.
-    Transfer,
-}
-
 impl DialRequests {
-    pub(crate) fn new(sender: mpsc::Sender<DialRequest>, tasks: Arc<Tasks>) -> Self {
-        Self { sender: sender.downgrade(), open: Mutex::new(Some(sender)), tasks }
+    pub(crate) fn new(sender: mpsc::Sender<()>, tasks: Arc<Tasks>) -> Self {
+        let open = Mutex::new(Some(sender.clone()));
+        Self { new_jobs: Mutex::default(), sender: sender.downgrade(), open, tasks }
     }
 
     /// Lets the connector end once nothing [keeps it](Self::keep_connector).
@@ -61,6 +42,10 @@ impl DialRequests {
     /// Returns a guard that keeps the connector running during a close.
     pub(crate) fn keep_connector(&self) -> impl Sized + use<> {
         self.sender.upgrade()
+    }
+
+    pub(crate) fn take_new_jobs(&self) -> Vec<(Arc<Peer>, JobId)> {
+        std::mem::take(&mut self.new_jobs.lock())
     }
 
     /// Requests a conn that replaces the one of `role`, so that its handshake agrees on a new session
@@ -79,7 +64,7 @@ impl DialRequests {
 
     /// Requests a conn for `lane`, unless there is one or it is being dialled.
     pub(crate) fn dial_for(&self, peer: &Arc<Peer>, lane: Lane) {
-        if let Some(role) = peer.begin_dialling(lane) {
+        if let Some(role) = peer.role_to_dial(lane) {
             self.request_dial(peer, role, DialReason::NoConn);
         }
     }
@@ -95,41 +80,41 @@ impl DialRequests {
 
     /// Requests a better route for `role`, if there may be one.
     pub(crate) fn restore_if_worse(&self, peer: &Arc<Peer>, role: ConnRole) {
-        let is_worse = !peer.better_routes(role).is_empty();
-        if is_worse && peer.with_conns(|conns| conns.begin_restoring(role)) {
+        if !peer.better_routes(role).is_empty() {
             self.request_dial(peer, role, DialReason::BetterRoute);
         }
     }
 
     /// Requests a dial of the addresses that were never dialled, if there are any.
     pub(crate) fn try_untried_routes(&self, peer: &Arc<Peer>, role: ConnRole) {
-        let has_untried = peer.with_routes(|routes| !routes.untried(role.delivery()).is_empty());
-        if has_untried && peer.with_conns(|conns| conns.begin_restoring(role)) {
+        if peer.with_routes(|routes| !routes.untried(role.delivery()).is_empty()) {
             self.request_dial(peer, role, DialReason::UntriedRoutes);
         }
     }
 
-    /// Queues a dial for the connector. A closed endpoint dials only for the last messages of `send_to`.
+    /// Requests a job of the peer's dialer. A closed endpoint dials only for the last messages of `send_to`.
     pub(crate) fn request_dial(&self, peer: &Arc<Peer>, role: ConnRole, reason: DialReason) {
         if self.tasks.is_closed() && !(reason == DialReason::NoConn && peer.has_unsent_addressed())
         {
             return;
         }
-        let request = DialRequest { peer: peer.clone(), role, reason };
-        if self.sender.upgrade().is_some_and(|sender| sender.try_send(request).is_err()) {
-            // Only requests for removed peers can have filled the queue. The next message asks again.
-            peer.miss_dial();
-            if reason == DialReason::Watch {
-                peer.end_watch_dial();
-            }
-            peer.with_conns(|conns| match reason {
-                DialReason::NoConn | DialReason::Transfer => conns.end_dialling(role),
-                DialReason::BetterRoute | DialReason::UntriedRoutes => conns.end_restoring(role),
-                DialReason::NewKey
-                | DialReason::Doubt
-                | DialReason::Overdue(_)
-                | DialReason::Watch => (),
-            });
+        let Some(sender) = self.sender.upgrade() else { return };
+        // Any new conn ends a doubt, even one of the other kind.
+        let needs_other = matches!(reason, DialReason::Doubt | DialReason::Overdue(_))
+            && !peer.with_routes(|routes| routes.has(role.delivery()));
+        let role = if needs_other { role.substitute() } else { role };
+        let Some(job) = peer.with_dialer(|dialer| dialer.request(role, reason, Instant::now()))
+        else {
+            return;
+        };
+        let mut new_jobs = self.new_jobs.lock();
+        if new_jobs.len() == new_jobs.capacity() {
+            new_jobs.retain(|(peer, _)| !peer.is_forgotten());
+            let living = new_jobs.len();
+            new_jobs.reserve(living);
         }
+        new_jobs.push((peer.clone(), job));
+        // An error means that the connector is woken already.
+        sender.try_send(()).ok();
     }
 }

@@ -33,6 +33,7 @@ use crate::{
     limits::{accept::AcceptLimiter, conn::ConnLimiter},
     peer::{
         Peer,
+        dialer::retries::SharedRetries,
         id::PeerId,
         route::{Route, long_losses},
         session::Session,
@@ -45,7 +46,7 @@ use crate::{
         Shared,
         address_table::{AddressTable, UnreachableAddr},
         answered_hellos::AnsweredHellos,
-        dial_requests::{DialRequest, DialRequests},
+        dial_requests::DialRequests,
         headroom::{Counts, Headroom},
     },
     stats::EndpointCounters,
@@ -96,9 +97,7 @@ pub(crate) struct EndpointInner {
     /// The turns to dial a member that is suspected or gone.
     pub(crate) doubtful_dials: Semaphore,
     pub(crate) answered_hellos: AnsweredHellos,
-    pub(crate) dial_retries: Mutex<RetryBudget>,
-    /// When a dial last needed one of those retries.
-    pub(crate) dial_failed_at: Mutex<Option<Instant>>,
+    pub(crate) dial_retries: Mutex<SharedRetries>,
     pub(crate) local_faults: LocalFaults,
     /// The retries of idempotent requests, which the dials of dead peers must not use up.
     pub(crate) request_retries: Mutex<RetryBudget>,
@@ -112,7 +111,7 @@ impl EndpointInner {
         config: Config,
         counters: Arc<EndpointCounters>,
         inboxes: [Arc<inbox::InboxSender>; 3],
-        dial_requests: mpsc::Sender<DialRequest>,
+        dial_requests: mpsc::Sender<()>,
     ) -> Self {
         let config = Arc::new(config);
         let conn_limiter = ConnLimiter::new(config.max_conns);
@@ -186,7 +185,6 @@ impl EndpointInner {
             doubtful_dials: Semaphore::new(MAX_DOUBTFUL_DIALS),
             answered_hellos: AnsweredHellos::default(),
             dial_retries: Mutex::default(),
-            dial_failed_at: Mutex::default(),
             local_faults: LocalFaults::of_endpoint(),
             request_retries: Mutex::default(),
             rng: Mutex::new(rng),

@@ -61,7 +61,8 @@ impl Shared {
         if displaced > 0 {
             self.counters.dropped(class, Dropped::Displaced, displaced);
         }
-        if unflushed.is_none() && peer.must_dial(is_first) {
+        // A message behind others needs no request, since the first of them has made one.
+        if unflushed.is_none() && is_first {
             self.dials.dial_for(peer, lane);
         }
         Ok(unflushed.filter(|_| queued <= MAX_FLUSHED_BYTES).unwrap_or_default())

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use crate::{
-    peer::{Peer, watch::StreamEnd},
-    shared::{dial_requests::DialReason, inner::EndpointInner},
+    peer::{Peer, dialer::DialReason, watch::StreamEnd},
+    shared::inner::EndpointInner,
 };
 
 impl EndpointInner {
@@ -27,7 +27,7 @@ impl EndpointInner {
 
     pub(crate) fn dial_watched(&self, peer: &Arc<Peer>) {
         let has_room = self.conn_limiter.has_room() && !self.conn_limiter.is_crowded();
-        if has_room && let Some(role) = peer.begin_watch_dial(Instant::now()) {
+        if has_room && let Some(role) = peer.check_watch(Instant::now()) {
             self.shared.dials.request_dial(peer, role, DialReason::Watch);
         }
     }

@@ -15,6 +15,7 @@ use crate::{
     },
     link::lanes::Lanes,
     peer::{
+        conns::ConnRole,
         outbox::{
             Passing, Room,
             long::{ConnCaps, Pieces, Turn},
@@ -181,10 +182,10 @@ impl FrameSender<'_> {
         if !self.is_lossy() || self.cuts_datagrams() {
             return lanes;
         }
-        let awaited = peer.with_conns(|conns| conns.awaited());
         let max_len = self.max_message();
         Lanes::matching(|lane| {
-            lanes.has(lane) && !(awaited.has(lane) && peer.outbox.next_len(lane) > max_len)
+            lanes.has(lane)
+                && !(peer.is_dialling(ConnRole::of(lane)) && peer.outbox.next_len(lane) > max_len)
         })
     }
 
