@@ -196,7 +196,7 @@ impl EndpointInner {
         // After an outage, both sides have several dials under way, and each new stream would get all unacked frames
         // again. While the peer accepts no dial, this one goes on, so that its failure is noted.
         let is_late = || peer.has_accepted_since(began) && peer.has_new_stream(role, began);
-        let is_harmful = || leaves_route() || is_late();
+        let is_harmful = || peer.is_dial_cancelled(role) || leaves_route() || is_late();
         loop {
             match waiting.next() {
                 Some(addr) => race.start(addr, self.attempt(addr, peer, role, goal)),

@@ -52,7 +52,7 @@ use crate::{
     link::{DRAINING, Link, Scope, sent_frames::SentFrame},
     peer::{
         conns::{ConnRole, Declined, PeerConns},
-        dialer::{Dialer, Event},
+        dialer::{DialEvent, Dialer},
         id::PeerId,
         lost_replies::LostReplies,
         outbox::Outbox,
@@ -120,8 +120,7 @@ pub(crate) struct Peer {
     is_reported_left: AtomicBool,
     /// The bits of its features while it is connected, and otherwise 0.
     connected_features: AtomicU64,
-    routes_changed: Notify,
-    /// Notified when its conns change, or a doubt about it ends.
+    /// Notified when its conns, routes or dials change, or a doubt about it ends.
     changed: Notify,
     /// Held while a dialled conn agrees on a session key, which others can then use.
     pub(crate) exchange: tokio::sync::Mutex<()>,
@@ -235,7 +234,6 @@ impl Peer {
             is_reported_left: AtomicBool::new(false),
             connected_features: AtomicU64::new(0),
             awaits_long_ack: AtomicBool::new(false),
-            routes_changed: Notify::new(),
             changed: Notify::new(),
             exchange: tokio::sync::Mutex::default(),
             confirmations: Default::default(),
@@ -279,7 +277,8 @@ impl Peer {
         // Members announce themselves again and again, mostly with the same addresses.
         if before != state.routes.addrs() {
             state.conns.clear_substituted();
-            self.routes_changed.notify_waiters();
+            state.dialer.handle(DialEvent::RoutesChanged, Instant::now());
+            self.wake_jobs();
         }
     }
 
@@ -644,7 +643,7 @@ impl Peer {
         self.outbox.close();
         let mut state = self.lock();
         state.is_forgotten = true;
-        state.dialer.handle(Event::Removed, Instant::now());
+        state.dialer.handle(DialEvent::Removed, Instant::now());
         state.conns.clear().for_each(drop);
         self.update_connected_features(&state);
         state.open.iter().for_each(|link| link.abort());
@@ -681,7 +680,7 @@ impl Peer {
     }
 
     fn on_conns_changed(&self, state: &mut PeerState) {
-        self.changed.notify_waiters();
+        self.wake_jobs();
         self.lift_call_limit(state);
         self.update_connected_features(state);
         let roles = [ConnRole::UrgentStream, ConnRole::Bulk, ConnRole::Packets];

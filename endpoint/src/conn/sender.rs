@@ -116,8 +116,9 @@ impl<'a> FrameSender<'a> {
             let now = shared.config.clock.moment_at(now);
             let key = sealing.insert(session.keys.sealing(own, &mut state.key, now)?);
             let renews_key = *is_dialled && link.scope() != Scope::Relayed;
-            if renews_key && key.is_due(now) {
-                shared.dials.renew_key(peer, session, ConnRole::of(*lane), now);
+            // The handshake of a new conn agrees on the next key, which all conns to the peer then use.
+            if renews_key && key.is_due(now) && session.keys.begin_renewal(now.monotonic) {
+                shared.dials.request_dial(peer, ConnRole::of(*lane), DialReason::NewKey);
             }
         }
         Some(Self {

@@ -30,7 +30,7 @@ use crate::{
         sent_frames::NextAction,
         state::{ConnState, Write},
     },
-    peer::{conns::ConnRole, dialer::Event, unsent::GiveUp},
+    peer::{conns::ConnRole, dialer::DialEvent, unsent::GiveUp},
     stats::{Dropped, transport::ConnFailure},
 };
 
@@ -149,7 +149,7 @@ impl<'a> WriteLoop<'a> {
         }
         let Some(sender) = FrameSender::new(context, state, self.budget.max_frame(), now) else {
             tracing::debug!("a new session key has to be agreed on");
-            peer.on_dial_event(Event::KeyLost);
+            peer.on_dial_event(DialEvent::KeyLost);
             return Next::End(CloseReason::LocallyClosed);
         };
         match (sender.send(action, now), link.state()) {

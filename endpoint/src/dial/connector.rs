@@ -2,9 +2,9 @@
 
 use std::{pin::pin, sync::Arc};
 
-use rumormill_transport_api::{Addr, task::BoxFuture};
+use rumormill_transport_api::Addr;
 use tokio::{
-    sync::{SemaphorePermit, mpsc},
+    sync::mpsc,
     time::{Instant, sleep_until},
 };
 use tracing::Instrument;
@@ -17,7 +17,7 @@ use crate::{
     peer::{
         Peer,
         conns::ConnRole,
-        dialer::{Action, DialReason, Event as DialEvent, Input, JobId, Wake},
+        dialer::{Action, DialEvent, DialReason, JobId, input::Input},
         outbox::QueuePositions,
         route::health::RouteHealth,
         unsent::GiveUp,
@@ -32,9 +32,8 @@ pub(crate) async fn run_connector(endpoint: Arc<EndpointInner>, mut signals: mps
     while signals.recv().await.is_some() {
         for (peer, job) in endpoint.shared.dials.take_new_jobs() {
             let span = peer.span();
-            endpoint
-                .tasks
-                .spawn_until_aborted(run_job(endpoint.clone(), peer, job).instrument(span));
+            let task = run_job(endpoint.clone(), peer, job);
+            endpoint.tasks.spawn_until_aborted(task.instrument(span));
         }
     }
 }
@@ -46,47 +45,47 @@ async fn run_job(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, job: JobId) {
         // Messages that are too long for a substitute have waited for this job.
         peer.with_conns(|conns| conns.wake_all());
     }
-    if let Some((established, addr)) = dialled {
-        if job.reason == DialReason::BetterRoute {
-            peer.with_health(&addr, RouteHealth::on_restored);
-        }
-        endpoint.run_dialled(*established, addr, job.role).await;
-    } else if job.reason.has_waiting() {
+    let Some((established, addr)) = dialled else {
+        peer.wake_jobs();
         // A message may have been queued after the last poll, while this job still covered it; or another role has
         // to be dialled.
-        endpoint.shared.dials.dial_for_all(&peer);
+        if job.reason.has_waiting() {
+            endpoint.shared.dials.dial_for_all(&peer);
+        }
+        return;
+    };
+    if job.reason == DialReason::BetterRoute {
+        peer.with_health(&addr, RouteHealth::on_restored);
     }
-}
-
-/// How the part of a job that takes time has ended.
-enum Progress<'a> {
-    /// A channel has its turn to dial.
-    Prepared(Option<SemaphorePermit<'a>>),
-    Dialled(Option<(Box<Established>, Addr)>),
+    // The conn offers itself in its first poll. A job that has joined this dial would dial again if it ended sooner.
+    let conn = endpoint.run_dialled(*established, addr, job.role);
+    tokio::join!(biased; conn, async { peer.wake_jobs() });
 }
 
 impl EndpointInner {
     async fn drive(&self, peer: &Arc<Peer>, job: JobId) -> Option<(Box<Established>, Addr)> {
         let role = job.role;
+        let dials = &self.shared.dials;
         let mut attempted = peer.outbox.positions();
-        let mut turn = None;
-        let mut running: Option<BoxFuture<'_, Progress<'_>>> = None;
+        let mut dial = None;
         let mut last_turn = pin!((job.reason == DialReason::NoConn).then(|| self.last_turn(peer)));
         loop {
             // A change from here on is not missed.
             let changed = peer.changed();
-            let routes_changed = peer.routes_changed();
             match self.poll_job(peer, job) {
-                Action::BeginAttempt { with_substitute } => {
+                Action::Dial => {
                     attempted = peer.outbox.positions();
-                    if with_substitute {
-                        self.shared.dials.request_dial(peer, role.substitute(), DialReason::Doubt);
-                    }
-                    running = Some(Box::pin(self.prepare(peer)));
+                    dial = Some(Box::pin(self.dial_job(peer, job)));
                 }
-                Action::Dial => running = Some(Box::pin(self.dial_job(peer, job, turn.take()))),
+                Action::Cancel => peer.wake_jobs(),
                 Action::Substitute { may_be_dialled } => {
-                    self.substitute(peer, role, may_be_dialled)
+                    if peer.with_conns(|conns| conns.substitute(role, may_be_dialled)) {
+                        dials.restore_if_worse(peer, role);
+                        dials.restore_if_worse(peer, role.substitute());
+                    }
+                }
+                Action::DialSubstitute => {
+                    dials.request_dial(peer, role.substitute(), DialReason::Doubt)
                 }
                 Action::ReportStuck => self.report_stuck(peer),
                 Action::Reroute => {
@@ -94,34 +93,26 @@ impl EndpointInner {
                     self.reroute(peer, role);
                 }
                 Action::CountRetry => self.counters.links.retries.add(1),
-                Action::GiveUp { is_news } => self.give_up(peer, role, &attempted, is_news),
-                Action::GiveUpAll { is_news } => {
-                    self.give_up(peer, role, &peer.outbox.positions(), is_news)
+                Action::GiveUp { drops_all, is_news } => {
+                    let until = if drops_all { &peer.outbox.positions() } else { &attempted };
+                    self.give_up(peer, role, until, is_news);
                 }
                 Action::FailTransfers => peer.transfers.fail(|| TransferError::NoStream),
                 Action::End => return None,
-                // Cancel-safe: the futures that make progress outlive this wait.
-                Action::Wait(deadline, wake) => tokio::select! {
+                // Cancel-safe: the dial and the wait for the last turn outlive this.
+                Action::Wait(deadline) => tokio::select! {
                     biased;
                     () = self.tasks.closed(), if job.reason != DialReason::NoConn => (),
-                    Some(progress) = if_some(running.as_mut()) => {
-                        running = None;
-                        match progress {
-                            Progress::Prepared(permit) => {
-                                turn = permit;
-                                peer.on_dial_event(DialEvent::Prepared(job));
-                            }
-                            Progress::Dialled(None) => peer.on_dial_event(DialEvent::DialFailed(job)),
-                            Progress::Dialled(dialled) => {
-                                peer.on_dial_event(DialEvent::Connected(job));
-                                return dialled;
-                            }
+                    Some(dialled) = if_some(dial.as_mut()) => {
+                        if let Some((established, addr)) = dialled {
+                            peer.on_dial_event(DialEvent::Connected(job));
+                            return Some((Box::new(established), addr));
                         }
+                        dial = None;
+                        peer.on_dial_event(DialEvent::Failed(job));
+                        peer.wake_jobs();
                     }
-                    () = changed, if wake == Wake::Conns => (),
-                    () = routes_changed, if wake == Wake::Routes => {
-                        peer.on_dial_event(DialEvent::RoutesChanged(job));
-                    }
+                    () = changed => (),
                     Some(()) = if_some(deadline.map(sleep_until)) => (),
                     Some(()) = if_some(last_turn.as_mut().as_pin_mut()) => {
                         last_turn.set(None);
@@ -133,44 +124,34 @@ impl EndpointInner {
     }
 
     fn poll_job(&self, peer: &Peer, job: JobId) -> Action {
+        let facts = &self.facts(peer, job.role);
         let now = Instant::now();
-        let facts = &self.facts(peer, job, now);
         let rng = &mut self.rng();
         let shared_retries = &mut self.dial_retries.lock();
-        peer.with_dialer(|dialer| dialer.poll(job, &mut Input { facts, now, rng, shared_retries }))
-    }
-
-    /// Waits for the turn of a channel, and looks up its address. A main peer needs neither.
-    async fn prepare(&self, peer: &Peer) -> Progress<'_> {
-        let Some(addr) = peer.address() else { return Progress::Prepared(None) };
-        // Each attempt queues again, so dead addresses delay a living one, but never keep it out.
-        let turn = self.address_dials.acquire().await.ok();
-        self.update_routes(peer, addr).await;
-        Progress::Prepared(turn)
+        peer.with_dialer(|dialer, routes, conns| {
+            dialer.poll(job, &mut Input { facts, routes, conns, now, rng, shared_retries })
+        })
     }
 
     /// Dials the addresses that suit the reason of a job. A new conn replaces the one of its role.
-    async fn dial_job(
-        &self,
-        peer: &Arc<Peer>,
-        job: JobId,
-        _turn: Option<SemaphorePermit<'_>>,
-    ) -> Progress<'_> {
+    async fn dial_job(&self, peer: &Arc<Peer>, job: JobId) -> Option<(Established, Addr)> {
+        let mut _turn = None;
+        if let Some(addr) = peer.address().filter(|_| job.reason == DialReason::NoConn) {
+            // Each attempt queues again, so dead addresses delay a living one, but never keep it out.
+            _turn = self.address_dials.acquire().await.ok();
+            self.update_routes(peer, addr).await;
+        }
         let now = Instant::now();
         let link = peer.with_conns(|conns| conns.link(job.role).cloned());
         let addrs = peer.addrs_to_dial(job, link.as_ref().and_then(|link| link.route()), now);
-        // Only a replacement may keep the state of a conn that has ended.
-        let link = link.filter(|_| matches!(job.reason, DialReason::Overdue(_)));
+        // All better routes together get the time of one dial.
+        let until = now + self.config.timeouts.dial;
         let goal = match (job.reason, &link) {
             (DialReason::Overdue(since), Some(of)) => Goal::Replacement { of, since },
-            // All together get the time of one dial.
-            (DialReason::BetterRoute, _) => {
-                Goal::BetterRoute { until: now + self.config.timeouts.dial }
-            }
+            (DialReason::BetterRoute, _) => Goal::BetterRoute { until },
             _ => Goal::AnyRoute,
         };
-        let dialled = self.dial_in_turn(&addrs, peer, job.role, goal).await;
-        Progress::Dialled(dialled.map(|(established, addr)| (Box::new(established), addr)))
+        self.dial_in_turn(&addrs, peer, job.role, goal).await
     }
 
     /// Waits until the endpoint is closed, and a channel has had a turn since.
@@ -179,32 +160,6 @@ impl EndpointInner {
         if peer.address().is_some() {
             // A living address must not spend its last time in the queue behind dead ones.
             drop(self.address_dials.acquire().await);
-        }
-    }
-
-    /// Lets another role be the substitute for `role`, if it has a conn or may be dialled.
-    fn substitute(&self, peer: &Arc<Peer>, role: ConnRole, may_be_dialled: bool) {
-        let other = role.substitute();
-        let mut is_new = false;
-        let can = peer.with_conns(|conns| {
-            is_new = !conns.is_substituted(role);
-            let may_come = may_be_dialled && !conns.is_substituted(other);
-            if !may_come && conns.links().next().is_none() {
-                return false;
-            }
-            conns.set_substituted(role);
-            // Without that role, there is still a conn of the third one.
-            if !may_come && !conns.carries(role.lane()) {
-                conns.set_substituted(other);
-            }
-            true
-        });
-        if can {
-            if is_new {
-                tracing::debug!(?role, "other conns carry the messages for now");
-            }
-            self.shared.dials.restore_if_worse(peer, role);
-            self.shared.dials.restore_if_worse(peer, other);
         }
     }
 

@@ -27,7 +27,7 @@ use crate::{
         offer::{Offer, ask_for_offer},
     },
     limits::conn::Permit,
-    peer::{Peer, conns::ConnRole, dialer::Event, session::Session},
+    peer::{Peer, conns::ConnRole, dialer::DialEvent, session::Session},
     session::{
         SessionKey,
         exchange::{DialerExchange, KeyAnswer, is_marked},
@@ -123,7 +123,7 @@ impl HandshakeConn<'_> {
             hellos.next().ok_or(HandshakeError::Silent)?;
             // Over datagrams, only the cookie shows that there is a listener.
             if let Some(peer) = expected.filter(|_| !self.is_lossy() || hello.cookie.is_some()) {
-                peer.on_dial_event(Event::DialAccepted);
+                peer.on_dial_event(DialEvent::Accepted);
             }
             let request = self.encode_hello(&hello);
             let is_reply = |conn: &Self, reply: &ListenerReply| conn.is_reply_to(reply, &nonce);
@@ -131,7 +131,7 @@ impl HandshakeConn<'_> {
             // Delays of seconds end a conn of datagrams, and its three round trips would never fit one
             // timeout. The dials of a known peer have a second limit, of twice that.
             if let Some(peer) = expected.filter(|_| self.is_lossy()) {
-                peer.on_dial_event(Event::DialExtended);
+                peer.on_dial_event(DialEvent::Extended);
                 deadline = deadline.max(Instant::now() + self.endpoint.config.timeouts.dial);
             }
             let message = match reply {

@@ -226,6 +226,29 @@ impl PeerConns {
         self.on_change();
     }
 
+    /// Whether another role has a conn, or can get one.
+    pub(crate) fn can_substitute(&self, role: ConnRole, may_be_dialled: bool) -> bool {
+        self.links().next().is_some() || (may_be_dialled && !self.is_substituted(role.substitute()))
+    }
+
+    /// Lets another role carry the lane of `role`. Returns whether one [can](Self::can_substitute).
+    pub(crate) fn substitute(&mut self, role: ConnRole, may_be_dialled: bool) -> bool {
+        if !self.can_substitute(role, may_be_dialled) {
+            return false;
+        }
+        if !self.is_substituted(role) {
+            tracing::debug!(?role, "other conns carry the messages for now");
+        }
+        let other = role.substitute();
+        let may_come = may_be_dialled && !self.is_substituted(other);
+        self.set_substituted(role);
+        // Without that role, there is still a conn of the third one.
+        if !may_come && !self.carries(role.lane()) {
+            self.set_substituted(other);
+        }
+        true
+    }
+
     pub(crate) fn is_substituted(&self, role: ConnRole) -> bool {
         self.0[role as usize].is_substituted
     }

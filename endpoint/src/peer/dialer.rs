@@ -1,6 +1,6 @@
 //! Decides when a peer is dialled, when it is tried again, and when its messages are given up. Pure.
 //!
-//! Each reason for a dial becomes a *job*. A driver [polls](Dialer::poll) the job with the present [`Facts`], does
+//! Each reason for a dial becomes a *job*. A driver [polls](Dialer::poll) the job with the present [`Input`], does
 //! what the returned [`Action`] says, and polls again. Nothing here reads a clock, waits or takes a lock.
 //!
 //! | reason | its job |
@@ -9,35 +9,40 @@
 //! | `BetterRoute` | dials with a back-off, as long as there is a better route |
 //! | `Transfer` | dials once after the cool-down, and otherwise fails the transfers |
 //! | all others | dials once |
+//!
+//! Each role has one dial at a time, since each new conn would replace the last one and get its unacked frames. A
+//! further reason joins that dial. But a dial can hang for seconds, so an urgent reason cancels one that is not
+//! urgent, or whose addresses are out of date.
 
 mod delivery;
-pub(crate) mod facts;
-pub(crate) mod retries;
+pub(crate) mod input;
+#[cfg(test)]
+mod tests;
 
-use std::time::Duration;
+use std::{mem::discriminant, time::Duration};
 
-use rand::rngs::StdRng;
 use rumormill_transport_api::backoff_delay;
 use tokio::time::Instant;
+use tracing::debug;
 
-use self::{
-    delivery::Bridge,
-    facts::{Better, Facts},
-    retries::SharedRetries,
+use self::{delivery::Bridge, input::Input};
+use super::{
+    conns::ConnRole,
+    route::{Routes, health::search_delay},
 };
 use crate::{
+    clock::saturating_add,
     connect::local_faults::REDIAL_DELAY,
-    peer::{conns::ConnRole, route::health::search_delay},
     retry::{Retry, RetryBudget},
 };
 
 /// The jobs that dial one peer, and what earlier dials have left.
 #[derive(Debug, Default)]
 pub(crate) struct Dialer {
-    jobs: Vec<Job>,
-    last_id: u32,
+    /// At most one for each role and reason.
+    jobs: Vec<(JobId, Job)>,
     /// How often in a row messages were given up or a conn has ended at once.
-    failures: u32,
+    give_ups: u32,
     /// Pays for the retries of a channel or of bulk messages, so that a dead address takes none from others.
     budget: RetryBudget,
     /// The dials of a watched peer since its stream has lasted, and when the last one began.
@@ -45,7 +50,7 @@ pub(crate) struct Dialer {
     accepted_at: Option<Instant>,
     extended_at: Option<Instant>,
     key_lost_at: Option<Instant>,
-    is_closed: bool,
+    is_removed: bool,
 }
 
 /// Why a peer is dialled.
@@ -69,21 +74,24 @@ pub(crate) enum DialReason {
     Transfer,
 }
 
-/// Names a job, and says what it dials.
+/// Names a job of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JobId {
-    number: u32,
     pub(crate) role: ConnRole,
     pub(crate) reason: DialReason,
 }
 
 /// What has happened to a peer, or to one of its jobs.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Event {
+pub(crate) enum DialEvent {
     /// A listener has accepted a dial, whose handshake is still to come.
-    DialAccepted,
+    Accepted,
     /// A handshake over datagrams has got a reply, and so more time.
-    DialExtended,
+    Extended,
+    /// The dial of this job has opened a conn.
+    Connected(JobId),
+    /// It has failed, or has ended after it was cancelled.
+    Failed(JobId),
     /// A conn is in use, or the peer has returned.
     Reached,
     /// A conn has ended just after its handshake.
@@ -92,72 +100,50 @@ pub(crate) enum Event {
     KeyLost,
     /// A watched peer has its stream.
     WatchedOverStream,
-    /// The peer was removed.
-    Removed,
-    /// The preparation of an [attempt](Action::BeginAttempt) has ended.
-    Prepared(JobId),
-    /// The dial of this job has opened a conn.
-    Connected(JobId),
-    DialFailed(JobId),
-    /// The addresses of the peer have changed while this job [waited](Wake::Routes) for that.
-    RoutesChanged(JobId),
+    RoutesChanged,
     /// The endpoint is closed, and the time for the last dials of this job begins.
     Closing(JobId),
+    Removed,
 }
 
 /// What the driver of a job has to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Note which messages are queued, and look up the address of a channel. Perhaps request the other kind of conn.
-    BeginAttempt {
-        with_substitute: bool,
-    },
     Dial,
+    /// Wake the job whose dial [is cancelled](Dialer::is_cancelled).
+    Cancel,
     /// Let other roles carry the lane. Those without a conn count only if they may be dialled.
     Substitute {
         may_be_dialled: bool,
     },
+    /// Request a dial of the other kind of conn.
+    DialSubstitute,
     /// Report that messages wait in vain, so that gossip asks a relay.
     ReportStuck,
     /// Report that, too, and move the messages to a better peer of the same node.
     Reroute,
     CountRetry,
-    /// Drop the messages that have had an attempt. It is news unless the peer had failed before.
+    /// Drop the messages that were queued at the last dial, or all. It is news unless the peer had failed before.
     GiveUp {
-        is_news: bool,
-    },
-    /// Drop all messages, since the time of a close is over.
-    GiveUpAll {
+        drops_all: bool,
         is_news: bool,
     },
     FailTransfers,
-    /// Poll again at the deadline, or after an event of this job.
-    Wait(Option<Instant>, Wake),
-    /// The job is over, and its dial is cancelled.
+    /// Poll again at the deadline, or when the conns, routes or dials of the peer change.
+    Wait(Option<Instant>),
+    /// The job is over. Drop its dial, if it has one.
     End,
 }
 
-/// Which changes of the peer end a [wait](Action::Wait) early.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wake {
-    Never,
-    Conns,
-    Routes,
-}
-
-/// All that a poll reads or uses up beside the dialer.
-pub(crate) struct Input<'a> {
-    pub(crate) facts: &'a Facts,
-    pub(crate) now: Instant,
-    pub(crate) rng: &'a mut StdRng,
-    pub(crate) shared_retries: &'a mut SharedRetries,
-}
-
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Job {
-    id: JobId,
     stage: Stage,
+    /// When the stage begins.
+    due: Option<Instant>,
     attempt: u32,
+    /// Whether the addresses of the peer have changed since its dial began.
+    is_outdated: bool,
+    is_cancelled: bool,
     /// Set during an attempt for waiting messages.
     bridge: Option<Bridge>,
     /// Whether its attempts have begun after the close.
@@ -166,18 +152,18 @@ struct Job {
 }
 
 /// How far a job has come. Only that for waiting messages passes all stages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
+    #[default]
     New,
     Substituted,
-    CoolDown(Instant),
+    CooledDown,
     Scheduling,
-    Backoff(Instant),
-    /// The pause during a fault of this host.
-    AwaitingRoute(Instant),
-    Preparing,
-    Prepared,
-    /// Its dial runs since this time.
+    BackedOff,
+    /// It has paused for a fault of this host.
+    AwaitedRoute,
+    /// It dials as soon as its role has no other dial.
+    Ready,
     Dialling(Instant),
     /// The dial that began at this time has failed.
     Failed(Instant),
@@ -186,178 +172,197 @@ enum Stage {
 }
 
 impl DialReason {
-    /// Whether the program or gossip has messages that wait for this dial.
+    /// Whether messages wait for this dial.
     pub(crate) fn has_waiting(self) -> bool {
         matches!(self, Self::NoConn | Self::Transfer)
     }
 
-    fn is_search(self) -> bool {
-        matches!(self, Self::BetterRoute | Self::UntriedRoutes)
+    pub(crate) fn is_doubt(self) -> bool {
+        matches!(self, Self::Doubt | Self::Overdue(_))
+    }
+
+    fn is_urgent(self) -> bool {
+        self.has_waiting() || self.is_doubt()
     }
 }
 
 impl JobId {
-    /// Whether this job makes a further one needless.
-    fn covers(self, role: ConnRole, reason: DialReason) -> bool {
-        match reason {
-            DialReason::NoConn | DialReason::Transfer => {
-                self.role == role && self.reason.has_waiting()
-            }
-            DialReason::BetterRoute | DialReason::UntriedRoutes => {
-                self.role == role && self.reason.is_search()
-            }
-            DialReason::Watch => self.reason == reason,
-            DialReason::NewKey | DialReason::Doubt | DialReason::Overdue(_) => false,
-        }
+    /// Whether this job makes another one needless.
+    fn covers(self, other: Self) -> bool {
+        let is_search =
+            |reason| matches!(reason, DialReason::BetterRoute | DialReason::UntriedRoutes);
+        let is_alike = discriminant(&self.reason) == discriminant(&other.reason)
+            || (self.reason.has_waiting() && other.reason.has_waiting())
+            || (is_search(self.reason) && is_search(other.reason));
+        // One stream is enough to watch a peer.
+        is_alike && (self.role == other.role || self.reason == DialReason::Watch)
     }
 }
 
 impl Dialer {
-    /// Adds a job, unless another one covers it. The caller has to start its driver.
+    /// Adds a job, unless another one covers it. Returns whether the caller has to start a driver for it.
     #[must_use]
-    pub(crate) fn request(
-        &mut self,
-        role: ConnRole,
-        reason: DialReason,
-        now: Instant,
-    ) -> Option<JobId> {
-        let is_covered = self.jobs.iter().any(|job| job.id.covers(role, reason));
-        if self.is_closed
-            || is_covered
-            || (reason == DialReason::Watch && !self.count_watch_dial(now))
-        {
-            return None;
+    pub(crate) fn request(&mut self, id: JobId, now: Instant) -> bool {
+        let is_new = !self.is_removed
+            && !self.jobs.iter().any(|(known, _)| known.covers(id))
+            && (id.reason != DialReason::Watch || self.count_watch_dial(now));
+        if is_new {
+            self.jobs.push((id, Job::default()));
         }
-        self.last_id = self.last_id.wrapping_add(1);
-        let id = JobId { number: self.last_id, role, reason };
-        self.jobs.push(Job {
-            id,
-            stage: Stage::New,
-            attempt: 0,
-            bridge: None,
-            is_last_round: false,
-            closing_since: None,
-        });
-        Some(id)
+        is_new
     }
 
-    pub(crate) fn handle(&mut self, event: Event, now: Instant) {
+    pub(crate) fn handle(&mut self, event: DialEvent, now: Instant) {
         match event {
-            Event::DialAccepted => self.accepted_at = Some(now),
-            Event::DialExtended => self.extended_at = Some(now),
-            Event::KeyLost => self.key_lost_at = Some(now),
-            Event::Reached => {
-                self.failures = 0;
+            DialEvent::Accepted => self.accepted_at = Some(now),
+            DialEvent::Extended => self.extended_at = Some(now),
+            DialEvent::Connected(id) => {
+                self.remove(id);
+                // The jobs that have waited for this dial need none of their own.
+                for (other, job) in &mut self.jobs {
+                    if other.role == id.role && job.stage == Stage::Ready {
+                        job.stage = Stage::Done;
+                    }
+                }
+            }
+            DialEvent::Failed(id) => {
+                let job = self.job(id);
+                job.stage = match job.stage {
+                    // It had old addresses, so it is no attempt.
+                    _ if job.is_cancelled && id.reason.is_urgent() => Stage::Ready,
+                    Stage::Dialling(began) => Stage::Failed(began),
+                    stage => unreachable!("invariant: only a dial fails, but the job is {stage:?}"),
+                };
+            }
+            DialEvent::Reached => {
+                self.give_ups = 0;
                 self.budget = RetryBudget::default();
             }
-            Event::HungUp => self.failures = self.failures.saturating_add(1),
-            Event::WatchedOverStream => {
+            DialEvent::HungUp => self.give_ups = self.give_ups.saturating_add(1),
+            DialEvent::KeyLost => self.key_lost_at = Some(now),
+            DialEvent::WatchedOverStream => {
                 self.watch_dials.take_if(|(_, last)| now - *last >= MIN_STABLE_LIFETIME);
             }
-            Event::Removed => self.is_closed = true,
-            Event::Prepared(id) => self.update(id, |job| job.stage = Stage::Prepared),
-            Event::Connected(id) => self.remove(id),
-            Event::DialFailed(id) => self.update(id, |job| {
-                debug_assert!(matches!(job.stage, Stage::Dialling(_)), "no dial of {job:?} runs");
-                if let Stage::Dialling(began) = job.stage {
-                    job.stage = Stage::Failed(began);
+            DialEvent::RoutesChanged => {
+                for (id, job) in &mut self.jobs {
+                    job.is_outdated = true;
+                    // New addresses are tried soon.
+                    if id.reason == DialReason::BetterRoute && job.stage == Stage::BackedOff {
+                        *job = Job::default();
+                    }
                 }
-            }),
-            // New addresses are tried soon.
-            Event::RoutesChanged(id) => self.update(id, |job| {
-                job.attempt = 0;
-                job.stage = Stage::New;
-            }),
-            Event::Closing(id) => self.update(id, |job| job.closing_since = Some(now)),
+            }
+            DialEvent::Closing(id) => self.job(id).closing_since = Some(now),
+            DialEvent::Removed => self.is_removed = true,
         }
     }
 
-    /// Returns the next action of a job. Each one may change the facts, so the next poll needs new ones.
+    /// Returns the next action of a job. Each one may change the input, so the next poll needs a new one.
     pub(crate) fn poll(&mut self, id: JobId, input: &mut Input<'_>) -> Action {
-        let Some(mut job) = self.jobs.iter().copied().find(|job| job.id == id) else {
-            return Action::End;
-        };
+        let mut job = *self.job(id);
         let action = loop {
-            let action = match id.reason {
-                _ if job.stage == Stage::Done => Some(Action::End),
-                DialReason::NoConn => self.deliver(&mut job, input),
-                DialReason::Transfer => self.dial_for_transfers(&mut job, input),
-                // A close must not wait for the others.
-                _ if input.facts.is_closed => Some(Action::End),
-                DialReason::BetterRoute => self.search(&mut job, input),
-                _ => job.dial_once(input.now),
-            };
-            if let Some(action) = action {
-                break action;
+            match self.step(id, &mut job, input) {
+                Some(Action::Wait(deadline)) => {
+                    break self.wait_or_give_up(&mut job, deadline, input);
+                }
+                Some(action) => break action,
+                None => (),
             }
         };
+        *self.job(id) = job;
         if action == Action::End {
             self.remove(id);
-        } else {
-            self.update(id, |known| *known = job);
         }
         action
     }
 
     /// Whether messages wait for a dial of `role`.
     pub(crate) fn is_awaited(&self, role: ConnRole) -> bool {
-        self.jobs.iter().any(|job| job.id.covers(role, DialReason::NoConn))
+        self.jobs.iter().any(|(id, _)| id.role == role && id.reason.has_waiting())
     }
 
-    /// Whether messages were given up or a conn has ended at once, since the peer was last reached.
-    pub(crate) fn has_failures(&self) -> bool {
-        self.failures > 0
+    /// Whether the dial of `role` has to end as soon as that is safe.
+    pub(crate) fn is_cancelled(&self, role: ConnRole) -> bool {
+        self.jobs.iter().any(|(id, job)| id.role == role && job.is_dialling() && job.is_cancelled)
+    }
+
+    /// Whether messages were given up or a conn has ended at once, and no route has worked since.
+    pub(crate) fn has_failed(&self, routes: &Routes) -> bool {
+        self.give_ups > 0 && !routes.has_working()
     }
 
     pub(crate) fn has_accepted_since(&self, since: Instant) -> bool {
         self.accepted_at >= Some(since)
     }
 
-    fn search(&self, job: &mut Job, input: &mut Input<'_>) -> Option<Action> {
-        let Input { facts, now, .. } = *input;
-        match job.stage {
-            Stage::Dialling(_) => Some(Action::Wait(None, Wake::Never)),
-            Stage::Backoff(until) if now < until => Some(Action::Wait(Some(until), Wake::Routes)),
-            Stage::Backoff(_) => match facts.better {
-                Better::None => Some(Action::End),
-                // A better route is not worth evicting the conn of another peer.
-                Better::Usable if facts.has_room && !self.is_awaited(job.id.role) => job.dial(now),
-                Better::Usable | Better::Avoided => job.enter(Stage::New),
-            },
-            _ => {
-                job.attempt += 1;
-                let delay = search_delay(job.attempt, facts.own.has_worked, input.rng);
-                job.enter(Stage::Backoff(now + delay))
+    /// Takes one step of a job. Returns `None` if the next one can follow at once.
+    fn step(&mut self, id: JobId, job: &mut Job, input: &mut Input<'_>) -> Option<Action> {
+        use DialReason::{BetterRoute, NoConn, Transfer};
+        let Input { facts, routes, conns, now, .. } = *input;
+        let lacks_stream = conns.role_for(id.role.lane()) == Some(ConnRole::Packets);
+        match (id.reason, job.stage) {
+            (_, Stage::Done) => Some(Action::End),
+            _ if self.is_removed => Some(Action::End),
+            (Transfer, _) if facts.is_closed && lacks_stream => {
+                job.then(Stage::Done, Action::FailTransfers)
             }
+            // A close waits only for the dials of its last messages.
+            (reason, _) if facts.is_closed && reason != NoConn => Some(Action::End),
+            _ if job.due > Some(now) => Some(Action::Wait(job.due)),
+            (NoConn, _) => self.deliver(id, job, input),
+            (_, Stage::Ready) => self.dial(id, job, now),
+            (_, Stage::Dialling(_)) => Some(Action::Wait(None)),
+            (BetterRoute, Stage::BackedOff) if !facts.has_better_route => Some(Action::End),
+            // A better route is not worth evicting the conn of another peer.
+            (BetterRoute, Stage::BackedOff) if facts.has_room && !self.is_awaited(id.role) => {
+                job.enter(Stage::Ready)
+            }
+            (BetterRoute, _) => {
+                job.attempt += 1;
+                let has_worked = routes.has_worked(id.role.delivery());
+                job.pause(search_delay(job.attempt, has_worked, input.rng), Stage::BackedOff, now)
+            }
+            (Transfer, Stage::New) => job.pause(self.cool_down(input), Stage::Ready, now),
+            // The transfers request another job when this one has ended.
+            (Transfer, Stage::Failed(_)) if lacks_stream && facts.awaits_route() => {
+                job.pause(REDIAL_DELAY, Stage::AwaitedRoute, now)
+            }
+            (Transfer, Stage::Failed(_)) if lacks_stream => {
+                job.then(Stage::Done, Action::FailTransfers)
+            }
+            (_, Stage::New) => job.enter(Stage::Ready),
+            _ => Some(Action::End),
         }
     }
 
-    /// Dials a stream for the transfers that wait while datagrams carry their lane. They fail without one.
-    fn dial_for_transfers(&self, job: &mut Job, input: &mut Input<'_>) -> Option<Action> {
-        let Input { facts, now, .. } = *input;
-        match job.stage {
-            Stage::AwaitingRoute(until) if now < until && !facts.is_closed => {
-                Some(Action::Wait(Some(until), Wake::Never))
-            }
-            // The transfers request another dial when this one has ended.
-            Stage::AwaitingRoute(_) => Some(Action::End),
-            Stage::Failed(_) if !facts.is_carried_by_datagrams => Some(Action::End),
-            Stage::Failed(_) if facts.awaits_route() => {
-                job.enter(Stage::AwaitingRoute(now + REDIAL_DELAY))
-            }
-            Stage::Failed(_) => job.finish(Action::FailTransfers),
-            _ if facts.is_closed => job.enter(Stage::Failed(now)),
-            Stage::New => job.enter(Stage::CoolDown(now + self.cool_down(input))),
-            Stage::CoolDown(until) if now < until => Some(Action::Wait(Some(until), Wake::Never)),
-            _ => job.dial_once(now),
+    /// Starts the dial of a job, unless its role has one.
+    fn dial(&mut self, id: JobId, job: &mut Job, now: Instant) -> Option<Action> {
+        let running =
+            self.jobs.iter_mut().find(|(other, job)| other.role == id.role && job.is_dialling());
+        let Some((other, running)) = running else {
+            job.is_outdated = false;
+            job.is_cancelled = false;
+            return job.then(Stage::Dialling(now), Action::Dial);
+        };
+        let must_yield = running.is_outdated || !other.reason.is_urgent();
+        if id.reason.is_urgent() && must_yield && !running.is_cancelled {
+            debug!(?id, cancelled = ?other.reason, "a dial gives way to a further reason");
+            running.is_cancelled = true;
+            return Some(Action::Cancel);
         }
+        // Messages are not given up for the failure of a dial that began before them.
+        if id.reason.has_waiting() || (id.reason.is_doubt() && !other.reason.is_urgent()) {
+            return Some(Action::Wait(None));
+        }
+        debug!(?id, running = ?other.reason, "a further reason joins a dial");
+        job.enter(Stage::Failed(now))
     }
 
     /// Returns how long to wait after the peer could not be reached, so that frequent sends do not cause frequent
     /// dials.
     fn cool_down(&self, input: &mut Input<'_>) -> Duration {
         let retry = input.facts.retry;
-        Retry { cap: retry.cap.min(MAX_COOL_DOWN), ..retry }.wait(self.failures, input.rng)
+        Retry { cap: retry.cap.min(MAX_COOL_DOWN), ..retry }.wait(self.give_ups, input.rng)
     }
 
     /// Counts a dial of a watched peer. Returns false during its back-off.
@@ -371,40 +376,39 @@ impl Dialer {
         is_due
     }
 
-    fn update(&mut self, id: JobId, change: impl FnOnce(&mut Job)) {
-        self.jobs.iter_mut().find(|job| job.id == id).map(change);
+    fn job(&mut self, id: JobId) -> &mut Job {
+        let found = self.jobs.iter_mut().find(|(known, _)| *known == id);
+        &mut found.expect("invariant: a job stays until its driver ends it").1
     }
 
     fn remove(&mut self, id: JobId) {
-        self.jobs.retain(|job| job.id != id);
+        self.jobs.retain(|(known, _)| *known != id);
         // Most peers have no job for most of the time.
         self.jobs.shrink_to_fit();
     }
 }
 
-/// Each of these is a step, which returns `None` if the next one can follow at once.
 impl Job {
+    fn is_dialling(&self) -> bool {
+        matches!(self.stage, Stage::Dialling(_))
+    }
+
+    /// Goes on with a stage at once.
     fn enter(&mut self, stage: Stage) -> Option<Action> {
         self.stage = stage;
         None
     }
 
-    fn finish(&mut self, action: Action) -> Option<Action> {
-        self.stage = Stage::Done;
+    /// Goes on with a stage after a delay.
+    fn pause(&mut self, delay: Duration, stage: Stage, now: Instant) -> Option<Action> {
+        self.due = Some(saturating_add(now, delay));
+        self.enter(stage)
+    }
+
+    /// Goes on with a stage after an action.
+    fn then(&mut self, stage: Stage, action: Action) -> Option<Action> {
+        self.stage = stage;
         Some(action)
-    }
-
-    fn dial(&mut self, now: Instant) -> Option<Action> {
-        self.stage = Stage::Dialling(now);
-        Some(Action::Dial)
-    }
-
-    fn dial_once(&mut self, now: Instant) -> Option<Action> {
-        match self.stage {
-            Stage::Dialling(_) => Some(Action::Wait(None, Wake::Never)),
-            Stage::Failed(_) => Some(Action::End),
-            _ => self.dial(now),
-        }
     }
 }
 

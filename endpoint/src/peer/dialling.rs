@@ -9,9 +9,10 @@ use rumormill_transport_api::{Addr, Delivery};
 use tokio::{sync::futures::Notified, time::Instant};
 
 use super::{
-    Peer,
-    conns::ConnRole,
-    dialer::{DialReason, Dialer, Event, JobId},
+    Peer, PeerState,
+    conns::{ConnRole, PeerConns},
+    dialer::{DialEvent, DialReason, Dialer, JobId},
+    route::Routes,
 };
 use crate::{
     frame::Lane,
@@ -19,29 +20,35 @@ use crate::{
 };
 
 impl Peer {
-    pub(crate) fn with_dialer<R>(&self, f: impl FnOnce(&mut Dialer) -> R) -> R {
-        f(&mut self.lock().dialer)
+    pub(crate) fn request_job(&self, role: ConnRole, reason: DialReason) -> Option<JobId> {
+        let PeerState { dialer, routes, .. } = &mut *self.lock();
+        // Any new conn ends a doubt, even one of the other kind.
+        let needs_other = reason.is_doubt() && !routes.has(role.delivery());
+        let id = JobId { role: if needs_other { role.substitute() } else { role }, reason };
+        dialer.request(id, Instant::now()).then_some(id)
     }
 
-    pub(crate) fn on_dial_event(&self, event: Event) {
+    pub(crate) fn with_dialer<R>(
+        &self,
+        f: impl FnOnce(&mut Dialer, &Routes, &PeerConns) -> R,
+    ) -> R {
+        let PeerState { dialer, routes, conns, .. } = &mut *self.lock();
+        f(dialer, routes, conns)
+    }
+
+    pub(crate) fn on_dial_event(&self, event: DialEvent) {
         self.lock().dialer.handle(event, Instant::now());
     }
 
     /// Notes a conn that has ended at once, so that the peer is not dialled again without a pause.
     pub(crate) fn on_hung_up(&self) {
-        self.on_dial_event(Event::HungUp);
+        self.on_dial_event(DialEvent::HungUp);
         self.mark_used();
     }
 
     pub(crate) fn reset_failures(&self) {
-        self.on_dial_event(Event::Reached);
+        self.on_dial_event(DialEvent::Reached);
         self.has_logged_loss.store(false, Relaxed);
-    }
-
-    /// Whether no route was found in the last attempt.
-    pub(crate) fn has_failed(&self) -> bool {
-        let state = self.lock();
-        state.dialer.has_failures() && !state.routes.has_working()
     }
 
     /// Whether messages wait for a dial of `role`.
@@ -49,12 +56,16 @@ impl Peer {
         self.lock().dialer.is_awaited(role)
     }
 
-    /// Waits until the addresses of the peer change after this call. Cancel-safe.
-    pub(crate) fn routes_changed(&self) -> Notified<'_> {
-        self.routes_changed.notified()
+    /// Whether the dial of `role` has to give way to another reason.
+    pub(crate) fn is_dial_cancelled(&self, role: ConnRole) -> bool {
+        self.lock().dialer.is_cancelled(role)
     }
 
-    /// Waits until its conns change after this call, or a doubt about it ends. Cancel-safe.
+    pub(crate) fn wake_jobs(&self) {
+        self.changed.notify_waiters();
+    }
+
+    /// Waits until its conns, routes or dials change after this call, or a doubt about it ends. Cancel-safe.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changed.notified()
     }
@@ -98,7 +109,15 @@ impl Peer {
             DialReason::NoConn | DialReason::Transfer => {
                 self.with_routes(|it| it.to_try(delivery, now))
             }
-            DialReason::BetterRoute => self.usable_better_routes(job.role, now),
+            DialReason::BetterRoute => {
+                let has_conn = self.has_direct_conn(job.role);
+                let mut better = self.better_routes(job.role);
+                // Any stream that delivers is better than none.
+                better.retain(|addr| {
+                    !self.with_health(addr, |it| it.is_avoided(now) && (has_conn || it.is_unfit()))
+                });
+                better
+            }
             // If that works, the peer's own conn need not be kept alive any more.
             DialReason::UntriedRoutes => self.with_routes(|it| it.untried(delivery)),
             DialReason::NewKey => Vec::from_iter(current.cloned()),
@@ -114,17 +133,6 @@ impl Peer {
                 addrs
             }),
         }
-    }
-
-    /// Returns the [better routes](Self::better_routes) that are not avoided now.
-    pub(crate) fn usable_better_routes(&self, role: ConnRole, now: Instant) -> Vec<Addr> {
-        let has_conn = self.has_direct_conn(role);
-        let mut better = self.better_routes(role);
-        // Any stream that delivers is better than none.
-        better.retain(|addr| {
-            !self.with_health(addr, |it| it.is_avoided(now) && (has_conn || it.is_unfit()))
-        });
-        better
     }
 
     /// Returns the routes that are better for `role` than the one of its conn; none if no conn

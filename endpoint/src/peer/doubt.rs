@@ -17,7 +17,7 @@ impl Peer {
         if was_in_doubt && !is_in_doubt {
             // The dials have failed while it was away, so the next one needs neither a pause nor a relay.
             self.reset_failures();
-            self.changed.notify_waiters();
+            self.wake_jobs();
         }
     }
 
@@ -77,7 +77,7 @@ impl Peer {
     /// Waits for a condition on the conns of the peer, or for the end of a doubt. Cancel-safe.
     pub(crate) async fn until(&self, condition: impl Fn(&Self) -> bool) {
         loop {
-            let changed = self.changed.notified();
+            let changed = self.changed();
             if condition(self) {
                 return;
             }

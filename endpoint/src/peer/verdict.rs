@@ -91,14 +91,14 @@ impl FailedTransport {
 
 impl Peer {
     pub(crate) fn verdict(&self, now: Instant) -> RouteVerdict {
-        let has_failed = self.has_failed();
         let state = self.lock();
         let has_addrs = state.routes.len() > 0 || !state.excluded.is_empty();
         let conns = &state.conns;
         let routes = &state.routes;
         if conns.links().next().is_none() {
             // A member that only dials has no conn until either side needs one.
-            let is_lost = routes.have_all_failed() && (has_addrs || has_failed);
+            let is_lost =
+                routes.have_all_failed() && (has_addrs || state.dialer.has_failed(routes));
             let fault = is_lost.then_some(RouteFault::Unreachable);
             let has_timed_out = is_lost && routes.any(|health| health.has_timed_out());
             return RouteVerdict { fault, has_timed_out, ..RouteVerdict::default() };

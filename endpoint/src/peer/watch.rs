@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{Peer, PeerState};
 use crate::{
     link::{Link, Scope},
-    peer::{conns::ConnRole, dialer::Event},
+    peer::{conns::ConnRole, dialer::DialEvent},
 };
 
 /// Whether a peer is watched, and how its last stream has ended.
@@ -62,7 +62,7 @@ impl Peer {
             return None;
         }
         if state.dialled_stream().is_some() {
-            state.dialer.handle(Event::WatchedOverStream, now);
+            state.dialer.handle(DialEvent::WatchedOverStream, now);
             return None;
         }
         state.role_to_watch()

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use rumormill_transport_api::sync::Mutex;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::sync::mpsc;
 
 use crate::{
-    clock::Moment,
     frame::Lane,
     peer::{
         Peer,
         conns::ConnRole,
         dialer::{DialReason, JobId},
-        session::Session,
     },
     tasks::Tasks,
 };
@@ -46,20 +44,6 @@ impl DialRequests {
 
     pub(crate) fn take_new_jobs(&self) -> Vec<(Arc<Peer>, JobId)> {
         std::mem::take(&mut self.new_jobs.lock())
-    }
-
-    /// Requests a conn that replaces the one of `role`, so that its handshake agrees on a new session
-    /// key. All other conns to the peer use that key, too.
-    pub(crate) fn renew_key(
-        &self,
-        peer: &Arc<Peer>,
-        session: &Session,
-        role: ConnRole,
-        now: Moment,
-    ) {
-        if session.keys.begin_renewal(now.monotonic) {
-            self.request_dial(peer, role, DialReason::NewKey);
-        }
     }
 
     /// Requests a conn for `lane`, unless there is one or it is being dialled.
@@ -99,14 +83,7 @@ impl DialRequests {
             return;
         }
         let Some(sender) = self.sender.upgrade() else { return };
-        // Any new conn ends a doubt, even one of the other kind.
-        let needs_other = matches!(reason, DialReason::Doubt | DialReason::Overdue(_))
-            && !peer.with_routes(|routes| routes.has(role.delivery()));
-        let role = if needs_other { role.substitute() } else { role };
-        let Some(job) = peer.with_dialer(|dialer| dialer.request(role, reason, Instant::now()))
-        else {
-            return;
-        };
+        let Some(job) = peer.request_job(role, reason) else { return };
         let mut new_jobs = self.new_jobs.lock();
         if new_jobs.len() == new_jobs.capacity() {
             new_jobs.retain(|(peer, _)| !peer.is_forgotten());

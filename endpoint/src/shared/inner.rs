@@ -33,13 +33,12 @@ use crate::{
     limits::{accept::AcceptLimiter, conn::ConnLimiter},
     peer::{
         Peer,
-        dialer::retries::SharedRetries,
         id::PeerId,
         route::{Route, long_losses},
         session::Session,
     },
     pool::{Pool, dialer::Dialer},
-    retry::RetryBudget,
+    retry::{RetryBudget, SharedRetries},
     seal::{Cluster, NodeSession},
     session::exchange,
     shared::{
