@@ -188,8 +188,6 @@ impl EndpointInner {
         role: ConnRole,
         goal: Goal<'_>,
     ) -> Option<(Established, Addr)> {
-        let mut race = Race::new();
-        let mut waiting = addrs.iter();
         let began = Instant::now();
         // Traffic would move to another route, and need a further dial to return.
         let leaves_route = || addrs.len() > 1 && goal.is_obsolete();
@@ -197,28 +195,16 @@ impl EndpointInner {
         // again. While the peer accepts no dial, this one goes on, so that its failure is noted.
         let is_late = || peer.has_accepted_since(began) && peer.has_new_stream(role, began);
         let is_harmful = || peer.is_dial_cancelled(role) || leaves_route() || is_late();
-        loop {
-            match waiting.next() {
-                Some(addr) => race.start(addr, self.attempt(addr, peer, role, goal)),
-                None if race.is_empty() => return None,
-                None => (),
-            }
-            // Conns of other peers are not evicted for more than one attempt.
-            let may_start = waiting.len() > 0 && self.conn_limiter.has_room();
-            let next_start = may_start.then(|| Instant::now() + ATTEMPT_DELAY);
-            let Ok(ended) = race.next_ended_unless(next_start, is_harmful).await else {
-                tracing::debug!(?role, "another conn works, so the dial is given up");
-                return None;
-            };
-            match ended {
-                Some((addr, Ok(established))) => {
-                    self.dialled(peer, addr, &established, &race);
-                    return Some((established, addr.clone()));
-                }
-                Some((addr, Err(error))) => self.dial_failed(peer, addr, &error, began),
-                None => (),
-            }
-        }
+        // Conns of other peers are not evicted for more than one attempt.
+        let head_start = || self.conn_limiter.has_room().then_some(ATTEMPT_DELAY);
+        let attempts = addrs.iter().map(|addr| (addr, self.attempt(addr, peer, role, goal)));
+        Race::staggered(attempts, head_start, is_harmful, |addr, dialled, race| {
+            let failed = |error: &DialError| self.dial_failed(peer, addr, error, began);
+            let established = dialled.inspect_err(failed).ok()?;
+            self.dialled(peer, addr, &established, race);
+            Some((established, addr.clone()))
+        })
+        .await
     }
 
     /// Notes that `addr` leads to the peer, and that the addresses that were dialled before and

@@ -46,6 +46,33 @@ impl<'a, K, T> Race<'a, K, T> {
         Self(Vec::new())
     }
 
+    /// Starts these attempts one by one, until `on_ended` returns a result for one of them, or the race is
+    /// [obsolete](Self::next_ended_unless). Each gets a head start, or without one all the time that it takes.
+    pub(crate) async fn staggered<R>(
+        mut waiting: impl ExactSizeIterator<Item = (K, impl Future<Output = T> + Send + 'a)>,
+        head_start: impl Fn() -> Option<Duration>,
+        is_obsolete: impl Fn() -> bool,
+        mut on_ended: impl FnMut(K, T, &Self) -> Option<R>,
+    ) -> Option<R> {
+        let mut race = Self::new();
+        loop {
+            match waiting.next() {
+                Some((key, attempt)) => race.start(key, attempt),
+                None if race.is_empty() => return None,
+                None => (),
+            }
+            let delay = head_start().filter(|_| waiting.len() > 0);
+            let next_start = delay.map(|delay| Instant::now() + delay);
+            let Ok(ended) = race.next_ended_unless(next_start, &is_obsolete).await else {
+                tracing::debug!("a dial is given up, since another conn or dial replaces it");
+                return None;
+            };
+            if let Some(result) = ended.and_then(|(key, output)| on_ended(key, output, &race)) {
+                return Some(result);
+            }
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -112,21 +112,11 @@ impl Endpoint {
     pub async fn any_accepts(&self, nodes: &[NodeId], timeout: Duration) -> bool {
         let peers: Vec<_> = nodes.iter().filter_map(|node| self.inner.peer(*node)).collect();
         let until = Instant::now() + timeout.saturating_mul(DIAL_TIMEOUTS);
-        let mut waiting = peers.iter();
-        let mut race = Race::new();
-        loop {
-            match waiting.next() {
-                Some(peer) => {
-                    race.start((), self.inner.accepts_dial(peer, Identify::Never, timeout, until));
-                }
-                None if race.is_empty() => return false,
-                None => (),
-            }
-            let next_start = (waiting.len() > 0).then(|| Instant::now() + timeout);
-            if race.next_ended(next_start).await == Some(((), true)) {
-                return true;
-            }
-        }
+        let dial = |peer| ((), self.inner.accepts_dial(peer, Identify::Never, timeout, until));
+        let on_ended = |(), accepts: bool, _: &_| accepts.then_some(());
+        Race::staggered(peers.iter().map(dial), || Some(timeout), || false, on_ended)
+            .await
+            .is_some()
     }
 
     /// Whether one of these addresses of this node refuses a stream within `timeout`, as behind a firewall

@@ -185,22 +185,16 @@ impl EndpointInner {
     /// Tests the addresses of one transport, each with a head start, until one leads to the member. If none does,
     /// returns the first one.
     async fn test_any(self: &Arc<Self>, addrs: &[Addr], member: NodeId) -> (Addr, RouteReport) {
-        let mut race = Race::new();
-        let mut waiting = addrs.iter();
+        let tests = addrs.iter().map(|addr| (addr, self.test_route(addr, Some(member))));
         let mut first = RouteReport::default();
-        loop {
-            match waiting.next() {
-                Some(addr) => race.start(addr, self.test_route(addr, Some(member))),
-                None if race.is_empty() => return (addrs[0].clone(), first),
-                None => (),
+        let on_ended = |addr: &Addr, report: RouteReport, _: &_| {
+            if *addr == addrs[0] {
+                first = report.clone();
             }
-            let next_start = (waiting.len() > 0).then(|| Instant::now() + ATTEMPT_DELAY);
-            match race.next_ended(next_start).await {
-                Some((addr, report)) if report.node.is_some() => return (addr.clone(), report),
-                Some((addr, report)) if *addr == addrs[0] => first = report,
-                Some(_) | None => (),
-            }
-        }
+            report.node.map(|_| (addr.clone(), report))
+        };
+        let found = Race::staggered(tests, || Some(ATTEMPT_DELAY), || false, on_ended).await;
+        found.unwrap_or_else(|| (addrs[0].clone(), first))
     }
 
     async fn run_trial(&self, addr: &Addr, member: Option<NodeId>) -> Result<Trial, DialError> {
