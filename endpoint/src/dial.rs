@@ -31,10 +31,7 @@ use crate::{
     peer::{
         Peer,
         conns::ConnRole,
-        route::{
-            Stranger,
-            health::{DialPlan, Failure},
-        },
+        route::health::{DialPlan, Failure},
     },
     retry::{Retry, repeat},
     shared::inner::EndpointInner,
@@ -254,33 +251,17 @@ impl EndpointInner {
                 return;
             }
         }
-        let failure = match error {
-            // A reached limit of conns says nothing about the route.
-            DialError::Other(Error::Busy { .. }) => return,
-            DialError::Other(Error::Timeout { .. }) => Failure::Timeout,
-            DialError::Other(error) if error.is_not_admitted() => Failure::Refusal,
-            _ => Failure::Dial,
-        };
-        let problem = dial_problem(error);
-        peer.on_dial_failed(addr, &problem);
-        // A lost probe is noted already.
-        if !error.is(NoPeer::ProbeLost) {
-            if peer.id.is_main()
-                && peer.with_routes(|routes| routes.works(addr))
-                && self.is_refusal(addr, error)
-            {
-                self.report_lost(peer);
-            }
-            let stranger = Stranger::of(error);
-            let peers = self.peer_count();
-            let mut rng = self.rng();
-            peer.with_routes(|routes| {
-                routes.on_failure(addr, failure, problem, Instant::now(), &mut *rng);
-                routes.set_stranger(addr, stranger, peers, Instant::now(), &mut *rng);
-                if error.is_other_node() {
-                    routes.on_other_node(addr);
-                }
-            });
+        // A reached limit of conns says nothing about the route.
+        if matches!(error, DialError::Other(Error::Busy { .. })) {
+            return;
         }
+        let had_worked = peer.id.is_main() && peer.with_routes(|routes| routes.works(addr));
+        if had_worked && self.is_refusal(addr, error) {
+            self.report_lost(peer);
+        }
+        let heard = peer.links().iter().map(|link| link.health().0).max();
+        let peers = self.peer_count();
+        let rng = &mut *self.rng();
+        peer.with_routes(|it| it.on_dial_failed(addr, error, heard, peers, Instant::now(), rng));
     }
 }

@@ -61,7 +61,6 @@ use crate::{
         retransmits::Retransmits,
         route::{Route, Routes, health::RouteHealth},
         session::Session,
-        status::PeerStatus,
         watch::Watch,
     },
     seal::{Cluster, NodeSession},
@@ -287,37 +286,6 @@ impl Peer {
         self.lock().excluded = excluded;
     }
 
-    /// Returns how the peer is reached now, or why it is not.
-    pub(crate) fn status(&self) -> PeerStatus {
-        let state = self.lock();
-        let links: Vec<Arc<Link>> = state.conns.links().cloned().collect();
-        let is_refused = state.routes.is_refused();
-        let lacks_streams = [ConnRole::UrgentStream, ConnRole::Bulk].into_iter().all(|role| {
-            let routes = &state.routes;
-            let delivery = role.delivery();
-            state.conns.link(role).is_none() && routes.has(delivery) && !routes.may_work(delivery)
-        });
-        let failures = state.routes.problems().chain(state.excluded.iter().cloned()).collect();
-        let drops_long_packets =
-            state.routes.any(|health| health.loses_long_frames(Instant::now()));
-        let earlier = state.last_heard;
-        drop(state);
-        let health: Vec<_> = links.iter().map(|link| link.health()).collect();
-        let last_heard = health.iter().map(|(heard, _)| *heard).max().max(earlier);
-        let best = links.iter().min_by_key(|link| link.scope());
-        PeerStatus {
-            route: best.map(|link| link.remote().clone()),
-            is_relayed: best.is_some_and(|link| link.scope() == Scope::Relayed),
-            round_trip: health.iter().filter_map(|(_, round_trip)| *round_trip).min(),
-            last_heard: last_heard.map(|heard| heard.elapsed()),
-            failures,
-            is_refused,
-            is_stalled: links.iter().any(|link| link.is_stalled()),
-            lacks_streams,
-            drops_long_packets,
-        }
-    }
-
     /// Notes that the conn of `link` has ended.
     pub(crate) fn withdraw(&self, link: &Arc<Link>) {
         let (heard, _) = link.health();
@@ -365,6 +333,11 @@ impl Peer {
     /// Reads or changes the conns of the peer.
     pub(crate) fn with_conns<R>(&self, f: impl FnOnce(&mut PeerConns) -> R) -> R {
         f(&mut self.lock().conns)
+    }
+
+    /// Returns the conns that are in use.
+    pub(crate) fn links(&self) -> Vec<Arc<Link>> {
+        self.lock().conns.links().cloned().collect()
     }
 
     /// The unacked frames of closed conns.

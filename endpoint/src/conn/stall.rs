@@ -59,7 +59,7 @@ impl ConnContext {
         if overdue_at > now || !is_direct_stream || !is_same_session {
             return;
         }
-        let links: Vec<_> = peer.with_conns(|conns| conns.links().cloned().collect());
+        let links = peer.links();
         let has_answered = |other: &&Arc<Link>| other.lock().sent_frames.worked_at() >= overdue_at;
         let Some(other) = links.iter().filter(has_answered).max_by_key(|it| it.since()) else {
             return;
@@ -72,13 +72,9 @@ impl ConnContext {
                 unacked: sent.window().unacked(),
             }
         };
-        if peer.with_health(link.addr(), |health| health.on_stalled(stall, now)) {
-            tracing::debug!(stalled = %link.addr(), answers_at = %other.addr(), "replacing a stalled conn");
-        }
+        tracing::debug!(stalled = %link.addr(), answers_at = %other.addr(), "replacing a stalled conn");
         let is_isolated = !link.is_stalled() && !self.shared.outages.lock().is_recent(now);
-        if peer.with_health(link.addr(), |health| {
-            health.stall_warning.on_stalled(link.since(), is_isolated, now)
-        }) {
+        if peer.with_health(link.addr(), |health| health.on_stalled(stall, is_isolated, now)) {
             self.shared.warn_of_stall(peer, link.addr(), "has done that before");
         }
     }
@@ -124,7 +120,7 @@ impl ConnContext {
         // A peer that reads nothing repeats its last ack.
         let has_acked = || link.lock().sent_frames.last_ack() >= Some(since);
         let others = || {
-            let mut links: Vec<_> = peer.with_conns(|conns| conns.links().cloned().collect());
+            let mut links = peer.links();
             links.retain(|other| !Arc::ptr_eq(other, link));
             links
         };

@@ -41,7 +41,7 @@ async fn keep_connected(endpoint: Arc<EndpointInner>, peer: Arc<Peer>) {
 
 /// Probes the conns to a peer, or dials it if there is none.
 async fn reach(endpoint: &Arc<EndpointInner>, peer: &Arc<Peer>) {
-    let links: Vec<_> = peer.with_conns(|conns| conns.links().cloned().collect());
+    let links = peer.links();
     // A conn that awaits an ack is being tested already.
     links.iter().filter(|link| link.lock().sent_frames.is_settled()).for_each(|link| link.probe());
     let is_dialling = ConnRole::ALL.into_iter().any(|role| peer.is_dialling(role));

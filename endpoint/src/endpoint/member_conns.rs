@@ -20,7 +20,7 @@ impl Endpoint {
             Ok(HostPort::Socket(remote)) => !own_ips.contains(&remote.ip()),
             _ => true,
         };
-        let links = self.live_members().flat_map(|peer| links(&peer)).filter(is_remote);
+        let links = self.live_members().flat_map(|peer| peer.links()).filter(is_remote);
         links.filter_map(|link| own_ips.iter().copied().find(|ip| link.is_at(&[*ip]))).collect()
     }
 
@@ -30,7 +30,7 @@ impl Endpoint {
         let mut relayed = 0;
         let mut direct = 0;
         for peer in self.live_members() {
-            match links(&peer).iter().map(|link| link.scope()).min() {
+            match peer.links().iter().map(|link| link.scope()).min() {
                 Some(Scope::Relayed) => relayed += 1,
                 Some(Scope::Machine | Scope::Network) => direct += 1,
                 // Its conns were closed because they were idle.
@@ -44,8 +44,4 @@ impl Endpoint {
     fn live_members(&self) -> impl Iterator<Item = Arc<Peer>> {
         self.inner.peers().into_iter().filter(|peer| peer.is_live_member())
     }
-}
-
-fn links(peer: &Peer) -> Vec<Arc<Link>> {
-    peer.with_conns(|conns| conns.links().cloned().collect())
 }

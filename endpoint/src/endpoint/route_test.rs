@@ -209,7 +209,7 @@ impl EndpointInner {
 
     fn links_to(&self, node: NodeId) -> Vec<Arc<Link>> {
         let peer = self.peer(node);
-        peer.map_or_else(Vec::new, |peer| peer.with_conns(|conns| conns.links().cloned().collect()))
+        peer.map_or_else(Vec::new, |peer| peer.links())
     }
 
     /// Sends a short probe on an open conn, and then one that fills a packet, or several of a stream.

@@ -25,7 +25,7 @@ impl PeerReport {
     /// Returns the shortest recent round trip on any conn; `None` if none was measured.
     pub fn min_round_trip(&self) -> Option<Duration> {
         let peer = self.0.as_ref()?;
-        let links: Vec<_> = peer.with_conns(|conns| conns.links().cloned().collect());
+        let links = peer.links();
         links.iter().filter_map(|link| link.health().1).min()
     }
 
@@ -64,7 +64,7 @@ impl PeerReport {
 impl Peer {
     /// Returns when a full conn has last made progress, in either direction.
     pub(crate) fn backlog_moved_at(&self) -> Option<Instant> {
-        let links: Vec<_> = self.with_conns(|conns| conns.links().cloned().collect());
+        let links = self.links();
         let moved = links.iter().filter_map(|link| {
             let state = link.lock();
             state.pending_acks.last_backlog().max(state.sent_frames.backlog_acked_at())

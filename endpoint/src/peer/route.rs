@@ -58,14 +58,6 @@ pub(crate) enum Locality {
     ThisNode,
 }
 
-/// A node that answers at the address of a peer, and counts each dial as a refusal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stranger {
-    OtherCluster,
-    /// Its cluster has the same name. It may also be the peer, while issuers or secrets are changed.
-    OtherIssuer,
-}
-
 #[derive(Clone, Copy, Debug)]
 struct Taken {
     since: Instant,
@@ -121,17 +113,6 @@ impl Route {
     /// Returns why it does not lead to the peer; `None` if it does, or was not tried.
     fn problem(&self) -> Option<&str> {
         self.caps.as_ref().map_or_else(|unusable| Some(&**unusable), |_| self.health.problem())
-    }
-}
-
-impl Stranger {
-    /// Returns the stranger that a failed dial has met, if any.
-    pub(crate) fn of(error: &DialError) -> Option<Self> {
-        if error.is(NoPeer::OtherCluster) {
-            Some(Self::OtherCluster)
-        } else {
-            error.is_other_issuer().then_some(Self::OtherIssuer)
-        }
     }
 }
 
@@ -431,20 +412,28 @@ impl Routes {
         listed.chain([&mut self.unlisted]).for_each(event);
     }
 
-    /// Notes whether a failed dial has met a stranger. The pause grows with the number of `peers`, each
-    /// of which dials that address, too. So the stranger gets a dial in about five minutes, from all together.
-    pub(crate) fn set_stranger(
+    /// Notes a failed dial. `heard` is when the peer was last heard on a conn that is open.
+    ///
+    /// A *stranger* at the address counts each dial as a refusal, so the address gets a pause. That grows with the
+    /// number of `peers`, each of which dials it, too. So the stranger gets a dial in about five minutes, from all
+    /// together.
+    pub(crate) fn on_dial_failed(
         &mut self,
         addr: &Addr,
-        stranger: Option<Stranger>,
+        error: &DialError,
+        heard: Option<Instant>,
         peers: usize,
         now: Instant,
         rng: &mut impl Rng,
     ) {
         let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) else { return };
+        route.health.on_dial_failed(error, heard, now, rng);
+        route.has_led_elsewhere |= error.is_other_node();
+        let is_other_cluster = error.is(NoPeer::OtherCluster);
         let since = route.taken.map_or(now, |taken| taken.since);
-        route.taken = stranger.map(|stranger| {
-            let is_sure = stranger == Stranger::OtherCluster || now - since >= OTHER_ISSUER_TIMEOUT;
+        route.taken = (is_other_cluster || error.is_other_issuer()).then(|| {
+            // A node with another issuer may also be the peer, while issuers or secrets are changed.
+            let is_sure = is_other_cluster || now - since >= OTHER_ISSUER_TIMEOUT;
             let spread = MAX_PAUSE_PER_PEER.mul_f64(peers as f64 * rng.random::<f64>());
             let pause = if is_sure { MIN_PAUSE + spread } else { Duration::ZERO };
             Taken { since, paused_until: now + pause }
@@ -505,7 +494,7 @@ impl Routes {
     }
 }
 
-/// The shortest pause for an address that a [`Stranger`] has taken.
+/// The shortest pause for an address that a stranger has taken.
 const MIN_PAUSE: Duration = Duration::from_secs(60);
 /// What each known peer adds to that pause, at most.
 const MAX_PAUSE_PER_PEER: Duration = Duration::from_secs(600);

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, Delivery};
+use tokio::time::Instant;
+
+use super::{Peer, PeerState};
+use crate::link::Scope;
 
 /// How a peer is reached now, or why it is not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,4 +32,44 @@ pub struct PeerStatus {
     pub lacks_streams: bool,
     /// Whether long messages are lost again and again while short ones arrive, as on a path with a wrong MTU.
     pub drops_long_packets: bool,
+}
+
+impl Peer {
+    /// Returns how the peer is reached now, or why it is not.
+    pub(crate) fn status(&self) -> PeerStatus {
+        let state = self.lock();
+        let links: Vec<_> = state.conns.links().cloned().collect();
+        let is_refused = state.routes.is_refused();
+        let lacks_streams = state.lacks_streams();
+        let failures = state.routes.problems().chain(state.excluded.iter().cloned()).collect();
+        let drops_long_packets = state.drops_long_packets(Instant::now());
+        let earlier = state.last_heard;
+        drop(state);
+        let health: Vec<_> = links.iter().map(|link| link.health()).collect();
+        let last_heard = health.iter().map(|(heard, _)| *heard).max().max(earlier);
+        let best = links.iter().min_by_key(|link| link.scope());
+        PeerStatus {
+            route: best.map(|link| link.remote().clone()),
+            is_relayed: best.is_some_and(|link| link.scope() == Scope::Relayed),
+            round_trip: health.iter().filter_map(|(_, round_trip)| *round_trip).min(),
+            last_heard: last_heard.map(|heard| heard.elapsed()),
+            failures,
+            is_refused,
+            is_stalled: links.iter().any(|link| link.is_stalled()),
+            lacks_streams,
+            drops_long_packets,
+        }
+    }
+}
+
+/// The facts that the status shows at once, and the [verdict](super::verdict) when they last.
+impl PeerState {
+    pub(super) fn lacks_streams(&self) -> bool {
+        let has_stream = self.conns.links().any(|link| link.delivery() == Delivery::Stream);
+        !has_stream && self.routes.has(Delivery::Stream) && !self.routes.may_work(Delivery::Stream)
+    }
+
+    pub(super) fn drops_long_packets(&self, now: Instant) -> bool {
+        self.routes.any(|health| health.loses_long_frames(now))
+    }
 }

@@ -104,7 +104,9 @@ impl Peer {
             return RouteVerdict { fault, has_timed_out, ..RouteVerdict::default() };
         }
         let link_for = |lane| conns.link(conns.role_for(lane)?);
-        let packets = conns.link(ConnRole::Packets).filter(|_| !routes.may_work(Delivery::Stream));
+        let packets = conns
+            .link(ConnRole::Packets)
+            .filter(|_| state.lacks_streams() || !routes.has(Delivery::Stream));
         let calls = link_for(Lane::Bulk).or_else(|| conns.link(ConnRole::UrgentStream)).or(packets);
         let relayed = calls.filter(|link| link.scope() == Scope::Relayed);
 
@@ -127,21 +129,11 @@ impl Peer {
             relay: relayed.and_then(|link| link.remote().rest().parse().ok()),
             lacks_streams: fault.is_some()
                 && calls.is_some_and(|link| link.delivery() == Delivery::Datagram),
-            has_wrong_mtu: routes.any(|health| health.loses_long_frames(now))
+            has_wrong_mtu: state.drops_long_packets(now)
                 || conns.links().any(|link| link.has_small_packets()),
             has_timed_out: false,
             is_clear: fault.is_none() && relayed.is_none() && routes.doubted_schemes().all(is_open),
             failed,
-        }
-    }
-
-    /// Notes a failed dial as evidence against its route, if the peer is connected on another one.
-    pub(crate) fn on_dial_failed(&self, addr: &Addr, reason: &str) {
-        let links: Vec<_> = self.with_conns(|conns| conns.links().cloned().collect());
-        if let Some(heard) = links.iter().map(|link| link.health().0).max() {
-            self.with_health(addr, |health| {
-                health.failing.on_failed(reason, heard, Instant::now())
-            });
         }
     }
 }

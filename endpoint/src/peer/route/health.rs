@@ -20,7 +20,14 @@ use super::{
     long_losses::{LongLosses, MAX_SHORT_LEN},
     stall_warning::StallWarning,
 };
-use crate::{link::Stuck, retry::Retry};
+use crate::{
+    error::{
+        Error, NoPeer,
+        dial::{DialError, dial_problem},
+    },
+    link::Stuck,
+    retry::Retry,
+};
 
 /// What the dials and conns of a route have shown.
 #[derive(Clone, Debug, Default)]
@@ -43,7 +50,7 @@ pub(crate) struct RouteHealth {
     long_losses: LongLosses,
     has_warned_of_mtu: bool,
     pub(crate) stall_warning: StallWarning,
-    pub(crate) failing: Failing,
+    pub(super) failing: Failing,
 }
 
 /// How a route is dialled.
@@ -132,6 +139,28 @@ impl RouteHealth {
         self.down_until = None;
     }
 
+    /// Notes a failed dial. It is evidence for an operator only if the peer is `heard` on another route.
+    pub(super) fn on_dial_failed(
+        &mut self,
+        error: &DialError,
+        heard: Option<Instant>,
+        now: Instant,
+        rng: &mut impl Rng,
+    ) {
+        let problem = dial_problem(error);
+        if let Some(heard) = heard {
+            self.failing.on_failed(&problem, heard, now);
+        }
+        let failure = match error {
+            // The dial has noted that, since the route may still work with small packets.
+            _ if error.is(NoPeer::ProbeLost) => return,
+            DialError::Other(Error::Timeout { .. }) => Failure::Timeout,
+            DialError::Other(error) if error.is_not_admitted() => Failure::Refusal,
+            _ => Failure::Dial,
+        };
+        self.on_failed(failure, problem, now, rng);
+    }
+
     /// Notes a failure and its reason. Other routes are preferred for a while.
     pub(crate) fn on_failed(
         &mut self,
@@ -212,8 +241,8 @@ impl RouteHealth {
         self.overdue_at.take_if(|at| *at == overdue_at);
     }
 
-    /// Notes a stall. Returns whether it is the first in a while.
-    pub(crate) fn on_stalled(&mut self, stall: Stall, now: Instant) -> bool {
+    /// Notes a stall, which is isolated if no outage explains it. Returns whether to warn of it.
+    pub(crate) fn on_stalled(&mut self, stall: Stall, is_isolated: bool, now: Instant) -> bool {
         self.overdue_at = Some(now);
         let known = self.stalls.filter(|_| self.has_stalled(now));
         let mut stalls = known.unwrap_or_else(|| Series::new(now));
@@ -222,16 +251,15 @@ impl RouteHealth {
         // Such a path would fail a handshake too, so a dial will show its repair.
         let is_blocked =
             stall.unacked <= MAX_SHORT_LEN && stall.worked_at >= stall.opened + MIN_WORKING_TIME;
-        if known.is_some() && (is_same_outage || is_blocked) {
-            return false;
+        if known.is_none() || !(is_same_outage || is_blocked) {
+            // A single stall may be that of one flow, which a NAT has forgotten.
+            if let Some(earlier) = stalls.count.checked_sub(1) {
+                self.avoid(MIN_AVOIDANCE, earlier, now);
+            }
+            stalls.add(now);
+            self.stalls = Some(stalls);
         }
-        // A single stall may be that of one flow, which a NAT has forgotten.
-        if let Some(earlier) = stalls.count.checked_sub(1) {
-            self.avoid(MIN_AVOIDANCE, earlier, now);
-        }
-        stalls.add(now);
-        self.stalls = Some(stalls);
-        known.is_none()
+        self.stall_warning.on_stalled(stall.opened, is_isolated, now)
     }
 
     /// Notes that traffic returns from a worse route. If it stalls again, that is no sign of a slow link.

@@ -81,11 +81,12 @@ fn a_route_is_avoided_once_a_new_conn_has_stalled_too() {
     let start = Instant::now();
     let at = |seconds: u32| start + SECOND * seconds;
     let opened_at = |seconds| Stall { opened: at(seconds), worked_at: at(seconds), unacked: 0 };
-    assert!(health.on_stalled(opened_at(0), at(2)));
-    assert!(!health.on_stalled(opened_at(1), at(3)));
+    health.on_stalled(opened_at(0), true, at(2));
+    health.on_stalled(opened_at(1), true, at(3));
     assert!(!health.is_avoided(at(3)), "one outage has stopped both");
     health.on_failed(Failure::Race, "slow".into(), at(3), &mut StdRng::seed_from_u64(7));
-    health.on_stalled(opened_at(4), at(6));
+    health.on_stalled(opened_at(4), true, at(6));
     assert_eq!(seconds(at(6), |now| health.is_avoided(now)), 60);
-    assert!(health.on_stalled(opened_at(300), at(302)) && !health.is_avoided(at(302)));
+    health.on_stalled(opened_at(300), true, at(302));
+    assert!(health.has_stalled(at(302)) && !health.is_avoided(at(302)));
 }
