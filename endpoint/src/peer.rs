@@ -60,7 +60,7 @@ use crate::{
         requests::{RefusedReplies, Requests},
         retransmits::Retransmits,
         route::{Route, Routes, health::RouteHealth},
-        session::Session,
+        session::{Session, Sessions},
         watch::Watch,
     },
     seal::{Cluster, NodeSession},
@@ -138,20 +138,9 @@ struct PeerState {
     last_heard: Option<Instant>,
     /// When the peer was last added or found, or a conn or the dials to it have ended.
     last_used: Option<Instant>,
-    /// Until when a handshake that is under way may bring a new stream.
-    stream_expected_until: Option<Instant>,
-    /// The session in which the peer was authenticated.
-    session: Option<Arc<Session>>,
-    /// The session that a node at the peer's address claims. Frames are sealed for it until it is
-    /// verified.
-    candidate: Option<Arc<Session>>,
-    /// Earlier sessions of the peer, the latest last. An old process of the peer may still run: if
-    /// its counters began anew, frames that were opened before would be opened again.
-    former: VecDeque<Arc<Session>>,
+    sessions: Sessions,
     conns: PeerConns,
     dialer: Dialer,
-    /// Whether a stream has led to the peer, which may then come again in the same way.
-    has_had_stream: bool,
     answers_probes: bool,
     /// The features that the peer advertises, and for which of its sessions.
     advertised_features: Option<(u64, Features)>,
@@ -179,27 +168,6 @@ pub(crate) struct Membership {
     pub(crate) ticket: Bytes,
 }
 
-impl PeerState {
-    fn known(&self, theirs: NodeSession) -> Option<Arc<Session>> {
-        let known = [&self.session, &self.candidate].into_iter().flatten().chain(&self.former);
-        known.into_iter().find(|session| session.theirs == theirs).cloned()
-    }
-
-    /// Replaces the current session, and keeps the counters of the one before. Returns the session
-    /// to continue with: the known one, if the peer was in it before.
-    fn supersede(&mut self, session: Arc<Session>, counter_floor: u64) -> Arc<Session> {
-        let former = self.former.iter().position(|former| former.theirs == session.theirs);
-        let session = former.and_then(|index| self.former.remove(index)).unwrap_or(session);
-        session.sealer.skip_to(counter_floor);
-        self.former.extend(self.session.replace(session.clone()));
-        if self.former.len() > MAX_FORMER {
-            self.former.pop_front();
-        }
-        self.candidate = None;
-        session
-    }
-}
-
 impl Peer {
     /// Creates a peer. `session` is the one that it had when it was removed, if any.
     pub(crate) fn new(
@@ -209,11 +177,12 @@ impl Peer {
         lost_replies: Arc<LostReplies>,
         session: Option<Arc<Session>>,
     ) -> Self {
+        let sessions = Sessions { current: session, ..Sessions::default() };
         Self {
             id,
             outbox: Outbox::new(limits),
             counters,
-            state: Mutex::new(PeerState { session, ..PeerState::default() }),
+            state: Mutex::new(PeerState { sessions, ..PeerState::default() }),
             requests: Arc::default(),
             senders: Arc::default(),
             refused_replies: RefusedReplies::default(),
@@ -294,7 +263,7 @@ impl Peer {
         state.last_heard = state.last_heard.max(Some(heard));
         state.last_used = Some(Instant::now());
         state.conns.withdraw(link, window);
-        self.on_conns_changed(&mut state);
+        self.on_conns_changed(&state);
         if !state.conns.carries(Lane::Bulk) {
             self.outbox.follow(None);
         }
@@ -474,7 +443,12 @@ impl Peer {
         };
         if state.is_forgotten {
             Some(RequestFailure::PeerRemoved)
-        } else if state.session.as_ref().is_some_and(|known| known.theirs.session != session) {
+        } else if state
+            .sessions
+            .current
+            .as_ref()
+            .is_some_and(|known| known.theirs.session != session)
+        {
             Some(RequestFailure::PeerRestarted)
         } else {
             state.membership.as_ref().is_some_and(has_failed).then_some(RequestFailure::PeerFailed)
@@ -494,7 +468,8 @@ impl Peer {
     /// Returns the id of the session in which the peer was authenticated on a conn that is open.
     pub(crate) fn live_session(&self) -> Option<u64> {
         let state = self.lock();
-        let session = state.session.as_ref().filter(|_| state.conns.links().next().is_some());
+        let session =
+            state.sessions.current.as_ref().filter(|_| state.conns.links().next().is_some());
         session.map(|session| session.theirs.session)
     }
 
@@ -507,24 +482,22 @@ impl Peer {
         theirs: NodeSession,
     ) -> Option<Arc<Session>> {
         let mut state = self.lock();
-        if let Some(known) = state.known(theirs) {
+        if let Some(known) = state.sessions.known(theirs) {
             return Some(known);
         }
         let candidate = Arc::new(Session::new(cluster, ours, theirs)?);
-        state.candidate = Some(candidate.clone());
+        state.sessions.candidate = Some(candidate.clone());
         Some(candidate)
     }
 
     /// Deletes the session keys that are over.
     pub(crate) fn expire_keys(&self, now: Instant) {
-        let state = self.lock();
-        let sessions = [&state.session, &state.candidate].into_iter().flatten();
-        sessions.chain(&state.former).for_each(|session| session.keys.expire(now));
+        self.lock().sessions.all().for_each(|session| session.keys.expire(now));
     }
 
     /// Returns the session of `theirs`, if it is known.
     pub(crate) fn known_session(&self, theirs: NodeSession) -> Option<Arc<Session>> {
-        self.lock().known(theirs)
+        self.lock().sessions.known(theirs)
     }
 
     /// Makes `session`, which was just verified, the current one. Returns the session to continue
@@ -539,7 +512,7 @@ impl Peer {
         if state.is_forgotten {
             return None;
         }
-        Some(match &state.session {
+        Some(match &state.sessions.current {
             Some(known) if known.theirs == session.theirs => (known.clone(), false),
             before => {
                 let is_another = before.is_some();
@@ -547,7 +520,7 @@ impl Peer {
                     state.conns.clear().for_each(|link| link.abort());
                     self.update_connected_features(&state);
                 }
-                (state.supersede(session, counter_floor), is_another)
+                (state.sessions.supersede(session, counter_floor), is_another)
             }
         })
     }
@@ -563,10 +536,7 @@ impl Peer {
         if state.is_forgotten {
             return Err(Declined);
         }
-        if role.delivery() == Delivery::Stream {
-            state.stream_expected_until = None;
-        }
-        state.conns.offer(role, link).inspect(|_| self.on_conns_changed(&mut state))
+        state.conns.offer(role, link).inspect(|_| self.on_conns_changed(&state))
     }
 
     /// Removes a relayed conn that is not needed any more, and that no direct stream would ever replace.
@@ -575,7 +545,7 @@ impl Peer {
         if state.routes.has(ConnRole::UrgentStream.delivery()) {
             return None;
         }
-        state.conns.take_bypassed_relay().inspect(|_| self.on_conns_changed(&mut state))
+        state.conns.take_bypassed_relay().inspect(|_| self.on_conns_changed(&state))
     }
 
     /// Marks the roles that no known route can serve as substituted, so that other conns carry
@@ -620,8 +590,8 @@ impl Peer {
         state.conns.clear().for_each(drop);
         self.update_connected_features(&state);
         state.open.iter().for_each(|link| link.abort());
-        state.candidate = None;
-        (state.session.take(), std::mem::take(&mut state.former))
+        let Sessions { current, former, .. } = std::mem::take(&mut state.sessions);
+        (current, former)
     }
 
     /// Aborts the conns that use one of these IP addresses of this machine.
@@ -652,9 +622,10 @@ impl Peer {
         self.lock().membership.as_ref().map(|membership| membership.ticket.clone())
     }
 
-    fn on_conns_changed(&self, state: &mut PeerState) {
+    fn on_conns_changed(&self, state: &PeerState) {
         self.wake_jobs();
-        self.lift_call_limit(state);
+        // The limit of calls holds only for the conn that has set it.
+        self.max_call.store(usize::MAX, Relaxed);
         self.update_connected_features(state);
         let roles = [ConnRole::UrgentStream, ConnRole::Bulk, ConnRole::Packets];
         if let Some(role) = roles.into_iter().find(|role| state.conns.link(*role).is_some()) {
@@ -688,8 +659,6 @@ impl Membership {
 const MAX_CONNS: usize = 16;
 /// The maximum number of excluded addresses that are kept for a peer.
 pub(crate) const MAX_EXCLUDED: usize = 16;
-/// The number of earlier sessions that are kept. Only the holder of the peer's key can start one.
-const MAX_FORMER: usize = 16;
 
 #[cfg(test)]
 mod tests {
@@ -718,6 +687,6 @@ mod tests {
         let (back, _) = peer.adopt(fresh.expect("it is a key"), 0).expect("it is not forgotten");
         assert!(Arc::ptr_eq(&first, &back));
         (3..=30).for_each(|session| _ = enter(session));
-        assert_eq!(peer.lock().former.len(), MAX_FORMER);
+        assert_eq!(peer.lock().sessions.former.len(), session::MAX_FORMER);
     }
 }

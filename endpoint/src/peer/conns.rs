@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use rumormill_transport_api::Delivery;
+use tokio::time::Instant;
 
 use crate::{
     frame::Lane,
@@ -28,7 +29,13 @@ pub(crate) enum ConnRole {
 /// A role that no route can serve is substituted: the conn of another role carries its lane. Each change sets the
 /// [lanes](Link::lanes) of all conns.
 #[derive(Debug, Default)]
-pub(crate) struct PeerConns([ConnSlot; 3]);
+pub(crate) struct PeerConns {
+    slots: [ConnSlot; 3],
+    /// Whether a stream has led to the peer, which may then come again in the same way.
+    pub(super) has_had_stream: bool,
+    /// Until when a handshake that is under way may bring a new stream.
+    pub(super) stream_expected_until: Option<Instant>,
+}
 
 #[derive(Debug, Default)]
 struct ConnSlot {
@@ -125,11 +132,11 @@ impl PeerConns {
     }
 
     pub(crate) fn link(&self, role: ConnRole) -> Option<&Arc<Link>> {
-        self.0[role as usize].current.as_ref()
+        self.slots[role as usize].current.as_ref()
     }
 
     pub(crate) fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
-        self.0.iter().filter_map(|slot| slot.current.as_ref())
+        self.slots.iter().filter_map(|slot| slot.current.as_ref())
     }
 
     /// Returns the conn that can carry most messages, if it is not relayed.
@@ -143,7 +150,7 @@ impl PeerConns {
     pub(crate) fn clear(&mut self) -> impl Iterator<Item = Arc<Link>> {
         self.clear_substituted();
         self.links().for_each(|link| link.set_lanes(Lanes::default()));
-        self.0.iter_mut().filter_map(|slot| slot.current.take())
+        self.slots.iter_mut().filter_map(|slot| slot.current.take())
     }
 
     /// Makes `link` the conn of `role`, unless the current one has precedence. Returns the one that
@@ -157,7 +164,11 @@ impl PeerConns {
         role: ConnRole,
         link: &Arc<Link>,
     ) -> Result<Option<Arc<Link>>, Declined> {
-        let slot = &mut self.0[role as usize];
+        if role.delivery() == Delivery::Stream {
+            self.has_had_stream = true;
+            self.stream_expected_until = None;
+        }
+        let slot = &mut self.slots[role as usize];
         if let Some(current) = &slot.current
             && current.precedes(link)
             && current.is_unknown_to(link)
@@ -179,7 +190,7 @@ impl PeerConns {
         let direct = self.link(ConnRole::Packets)?.clone();
         let is_bypassed =
             |link: &mut Arc<Link>| link.scope() == Scope::Relayed && direct.has_overtaken(link);
-        let relayed = self.0[ConnRole::UrgentStream as usize].current.take_if(is_bypassed)?;
+        let relayed = self.slots[ConnRole::UrgentStream as usize].current.take_if(is_bypassed)?;
         relayed.set_lanes(Lanes::default());
         relayed.mark_replaced();
         self.on_change();
@@ -192,7 +203,7 @@ impl PeerConns {
         if !self.links().any(|current| Arc::ptr_eq(current, link)) {
             return None;
         }
-        let slot = &mut self.0[ConnRole::of(lane) as usize];
+        let slot = &mut self.slots[ConnRole::of(lane) as usize];
         let is_dead = |current: &mut Arc<Link>| !Arc::ptr_eq(current, link) && !current.is_young();
         let dead = slot.current.take_if(is_dead)?;
         dead.set_lanes(Lanes::default());
@@ -203,7 +214,7 @@ impl PeerConns {
 
     /// Removes `link`, which has ended or is about to.
     pub(crate) fn withdraw(&mut self, link: &Arc<Link>, window: usize) {
-        for slot in &mut self.0 {
+        for slot in &mut self.slots {
             if slot.current.take_if(|current| Arc::ptr_eq(current, link)).is_some() {
                 slot.last_window = Some((link.scope(), window));
             }
@@ -217,12 +228,12 @@ impl PeerConns {
     }
 
     pub(crate) fn last_window(&self, role: ConnRole) -> Option<(Scope, usize)> {
-        self.0[role as usize].last_window
+        self.slots[role as usize].last_window
     }
 
     /// Lets the conns of other roles carry the lane of `role`.
     pub(crate) fn set_substituted(&mut self, role: ConnRole) {
-        self.0[role as usize].is_substituted = true;
+        self.slots[role as usize].is_substituted = true;
         self.on_change();
     }
 
@@ -250,12 +261,12 @@ impl PeerConns {
     }
 
     pub(crate) fn is_substituted(&self, role: ConnRole) -> bool {
-        self.0[role as usize].is_substituted
+        self.slots[role as usize].is_substituted
     }
 
     /// Ends all substitutions.
     pub(crate) fn clear_substituted(&mut self) {
-        self.0.iter_mut().for_each(|slot| slot.is_substituted = false);
+        self.slots.iter_mut().for_each(|slot| slot.is_substituted = false);
         self.assign_lanes();
     }
 

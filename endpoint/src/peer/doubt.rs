@@ -66,12 +66,12 @@ impl Peer {
 
     /// Notes that the peer takes part in the handshake of a stream, which should be in use by this time.
     pub(crate) fn expect_stream_until(&self, until: Instant) {
-        let mut state = self.lock();
-        state.stream_expected_until = state.stream_expected_until.max(Some(until));
+        let conns = &mut self.lock().conns;
+        conns.stream_expected_until = conns.stream_expected_until.max(Some(until));
     }
 
     pub(crate) fn expects_stream(&self) -> bool {
-        self.lock().stream_expected_until > Some(Instant::now())
+        self.lock().conns.stream_expected_until > Some(Instant::now())
     }
 
     /// Waits for a condition on the conns of the peer, or for the end of a doubt. Cancel-safe.

@@ -21,7 +21,7 @@ impl Peer {
         }
         let state = self.lock();
         let is_connected = state.conns.links().next().is_some();
-        let stated = state.session.as_ref().and_then(|session| {
+        let stated = state.sessions.current.as_ref().and_then(|session| {
             let is_current = |(id, _)| id == session.theirs.session;
             let offer = session.offer.get()?;
             (is_connected || state.advertised_features.is_none_or(is_current))
@@ -76,7 +76,8 @@ impl Peer {
             && (features.contains(Features::WINDOWS) || state.routes.has(Delivery::Stream));
         let carried = if is_unbounded { usize::MAX } else { self.max_message() };
         // Without a conn, the peer may have restarted with another limit.
-        let offer = state.session.as_ref().filter(|_| is_connected).and_then(|it| it.offer.get());
+        let offer =
+            state.sessions.current.as_ref().filter(|_| is_connected).and_then(|it| it.offer.get());
         offer.map_or(carried, |offer| offer.max_message.min(carried))
     }
 }
@@ -84,7 +85,8 @@ impl Peer {
 impl PeerState {
     /// Returns the features of the last handshake while there is a conn, and none otherwise.
     fn connected_features(&self) -> Features {
-        let session = self.session.as_ref().filter(|_| self.conns.links().next().is_some());
+        let session =
+            self.sessions.current.as_ref().filter(|_| self.conns.links().next().is_some());
         let offer = session.and_then(|session| session.offer.get());
         offer.map_or(Features::NONE, |offer| offer.features)
     }

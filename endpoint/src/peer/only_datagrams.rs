@@ -8,7 +8,7 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use rumormill_transport_api::Delivery;
 
-use super::{Peer, PeerState, conns::ConnRole};
+use super::Peer;
 use crate::link::Link;
 
 impl Peer {
@@ -25,15 +25,8 @@ impl Peer {
         if !state.conns.links().map(Arc::as_ptr).eq([Arc::as_ptr(link)]) {
             return false;
         }
-        let is_limited = !state.routes.has(Delivery::Stream) && !state.has_had_stream;
+        let is_limited = !state.routes.has(Delivery::Stream) && !state.conns.has_had_stream;
         self.max_call.store(if is_limited { max_len } else { usize::MAX }, Relaxed);
         is_limited
-    }
-
-    /// Lifts the limit after a conn has come or gone.
-    pub(super) fn lift_call_limit(&self, state: &mut PeerState) {
-        let roles = [ConnRole::UrgentStream, ConnRole::Bulk];
-        state.has_had_stream |= roles.into_iter().any(|role| state.conns.link(role).is_some());
-        self.max_call.store(usize::MAX, Relaxed);
     }
 }

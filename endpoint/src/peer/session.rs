@@ -6,7 +6,10 @@
 //! while: a peer that returns to one continues its counters. All connections share the counters of
 //! a session, so none is used twice.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, OnceLock},
+};
 
 use rumormill_identity::PublicKey;
 use rumormill_transport_api::sync::Mutex;
@@ -33,6 +36,19 @@ pub(crate) struct Session {
     pub(crate) opening_bulk: Mutex<()>,
 }
 
+/// The sessions of a peer that are remembered.
+#[derive(Debug, Default)]
+pub(super) struct Sessions {
+    /// The session in which the peer was authenticated.
+    pub(super) current: Option<Arc<Session>>,
+    /// The session that a node at the peer's address claims. Frames are sealed for it until it is
+    /// verified.
+    pub(super) candidate: Option<Arc<Session>>,
+    /// Earlier sessions of the peer, the latest last. An old process of the peer may still run: if
+    /// its counters began anew, frames that were opened before would be opened again.
+    pub(super) former: VecDeque<Arc<Session>>,
+}
+
 impl Session {
     /// Returns `None` if the peer's id is not a valid public key.
     pub(crate) fn new(cluster: &Cluster, ours: NodeSession, theirs: NodeSession) -> Option<Self> {
@@ -49,3 +65,30 @@ impl Session {
         })
     }
 }
+
+impl Sessions {
+    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Session>> {
+        self.current.iter().chain(&self.candidate).chain(&self.former)
+    }
+
+    pub(super) fn known(&self, theirs: NodeSession) -> Option<Arc<Session>> {
+        self.all().find(|session| session.theirs == theirs).cloned()
+    }
+
+    /// Replaces the current session, and keeps the counters of the one before. Returns the session
+    /// to continue with: the known one, if the peer was in it before.
+    pub(super) fn supersede(&mut self, session: Arc<Session>, counter_floor: u64) -> Arc<Session> {
+        let former = self.former.iter().position(|former| former.theirs == session.theirs);
+        let session = former.and_then(|index| self.former.remove(index)).unwrap_or(session);
+        session.sealer.skip_to(counter_floor);
+        self.former.extend(self.current.replace(session.clone()));
+        if self.former.len() > MAX_FORMER {
+            self.former.pop_front();
+        }
+        self.candidate = None;
+        session
+    }
+}
+
+/// The number of earlier sessions that are kept. Only the holder of the peer's key can start one.
+pub(super) const MAX_FORMER: usize = 16;
