@@ -4,7 +4,6 @@ pub(crate) mod attempt;
 pub(crate) mod budget;
 mod channel;
 pub(crate) mod connector;
-mod facts;
 mod name;
 
 use std::{io::ErrorKind, sync::Arc, time::Duration};
@@ -47,25 +46,27 @@ impl EndpointInner {
     }
 
     /// Opens a conn to `addr` and runs the handshake. The peer must be `expected` if that is given.
+    ///
+    /// This bypasses the peer's [dialer](crate::peer::dialer), so each caller says why it has to.
     pub(crate) fn connect<'a>(
         &'a self,
         addr: &'a Addr,
         expected: Option<&'a Arc<Peer>>,
-        lane: Lane,
+        deadline: Instant,
     ) -> BoxFuture<'a, Result<Established, DialError>> {
-        self.connect_as_planned(addr, expected, lane, DialPlan::default(), Goal::AnyRoute)
+        let plan = DialPlan::default();
+        Box::pin(self.dial_and_authenticate(
+            addr,
+            expected,
+            Lane::Urgent,
+            plan,
+            Goal::AnyRoute,
+            deadline,
+        ))
     }
 
-    fn connect_as_planned<'a>(
-        &'a self,
-        addr: &'a Addr,
-        expected: Option<&'a Arc<Peer>>,
-        lane: Lane,
-        plan: DialPlan,
-        goal: Goal<'a>,
-    ) -> BoxFuture<'a, Result<Established, DialError>> {
-        let deadline = Instant::now() + self.dial_timeout();
-        Box::pin(self.dial_and_authenticate(addr, expected, lane, plan, goal, deadline))
+    pub(crate) fn dial_deadline(&self) -> Instant {
+        Instant::now() + self.dial_timeout()
     }
 
     fn dial_timeout(&self) -> Duration {
@@ -79,27 +80,16 @@ impl EndpointInner {
         retry: Retry,
     ) -> BoxFuture<'a, Result<Established, DialError>> {
         let deadline = Instant::now() + self.config.timeouts.dial;
-        let dial = move |addr: Addr| async move {
-            self.dial_and_authenticate(
-                &addr,
-                None,
-                Lane::Urgent,
-                DialPlan::default(),
-                Goal::AnyRoute,
-                deadline,
-            )
-            .await
-        };
         let attempt = move || async move {
             let began = Instant::now();
-            let dialled = dial(addr.clone()).await;
+            let dialled = self.connect(addr, None, deadline).await;
             if let Some(error) = dialled.as_ref().err().and_then(DialError::of_transport) {
                 self.local_faults.on_failed(FailedDial::new(addr, error, began), Instant::now());
             }
             if dialled.as_ref().is_err_and(|error| error.is(NoPeer::OwnNode)) {
                 // That is only one of the addresses of a name.
                 for other in self.look_up(addr).await.unwrap_or_default() {
-                    if let Ok(established) = dial(other).await {
+                    if let Ok(established) = self.connect(&other, None, deadline).await {
                         return Ok(established);
                     }
                 }

@@ -72,8 +72,10 @@ impl EndpointInner {
     ) -> Result<Established, DialError> {
         tracing::debug!(%addr, ?role, ?plan, "dialling");
         let began = Instant::now();
-        let dialled =
-            self.connect_as_planned(addr, Some(peer), role.handshake_lane(), plan, goal).await;
+        let lane = role.handshake_lane();
+        let dial =
+            self.dial_and_authenticate(addr, Some(peer), lane, plan, goal, self.dial_deadline());
+        let dialled = Box::pin(dial).await;
         if dialled.as_ref().is_err_and(|error| error.is(NoPeer::ProbeLost)) {
             self.on_probe_lost(addr, peer, plan, began);
         } else if let Ok(Established { has_passed_probe, .. }) = &dialled

@@ -24,13 +24,21 @@ impl EndpointInner {
         goal: Goal<'_>,
     ) -> Option<(Established, Addr)> {
         let mut _turn = None;
-        let is_exempt = |peer: &Peer| !peer.is_in_doubt() || peer.has_bulk_work();
-        if !is_exempt(peer) && !addrs.is_empty() {
+        let is_exempt = || !peer.is_in_doubt() || peer.has_bulk_work();
+        if !is_exempt() && !addrs.is_empty() {
             let deadline =
                 goal.deadline().unwrap_or_else(|| Instant::now() + self.config.timeouts.dial);
+            let exempted = async {
+                // A change between the check and the wait is not missed.
+                let mut changed = peer.changed();
+                while !is_exempt() && !peer.is_dial_cancelled(role) {
+                    changed.await;
+                    changed = peer.changed();
+                }
+            };
             tokio::select! {
                 biased;
-                () = peer.until(|peer| is_exempt(peer) || peer.is_dial_cancelled(role)) => (),
+                () = exempted => (),
                 turn = timeout_at(deadline, self.doubtful_dials.acquire()) => {
                     // A call may have come meanwhile, and must not fail without a dial.
                     if turn.is_err() && !peer.has_bulk_work() {

@@ -1,6 +1,6 @@
 //! Runs the jobs of the [dialers](crate::peer::dialer): it waits, dials and gives up as they say.
 
-use std::{pin::pin, sync::Arc};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use rumormill_transport_api::Addr;
 use tokio::{
@@ -17,7 +17,10 @@ use crate::{
     peer::{
         Peer,
         conns::ConnRole,
-        dialer::{Action, DialEvent, DialReason, JobId, input::Input},
+        dialer::{
+            Action, DialEvent, DialReason, JobId,
+            input::{Facts, Input},
+        },
         outbox::QueuePositions,
         route::health::RouteHealth,
         unsent::GiveUp,
@@ -133,6 +136,31 @@ impl EndpointInner {
         })
     }
 
+    fn facts(&self, peer: &Peer, role: ConnRole) -> Facts {
+        let slowdown = self.shared.slowdown_for(peer);
+        let round_trips = *self.handshake_round_trip.lock() * UNREPORTED_ROUND_TRIPS;
+        Facts {
+            is_closed: self.tasks.is_closed(),
+            is_channel: !peer.id.is_main(),
+            has_room: self.conn_limiter.has_room(),
+            has_waiting: peer.waits_for(role),
+            has_bulk_work: peer.transfers.is_active() || peer.has_bulk_work(),
+            has_program_work: peer.has_program_work(),
+            stream_since: peer.working_stream_since(role),
+            has_passing_fault: self.has_passing_fault(peer),
+            has_better_route: !peer.better_routes(role).is_empty(),
+            retry: self.config.retry,
+            dial_timeout: self.config.timeouts.dial,
+            slowdown: self.shared.restraint().slowdown,
+            head_start: peer.dial_head_start(role.delivery()) * slowdown,
+            unreported: round_trips.max(MIN_UNREPORTED * slowdown),
+        }
+    }
+
+    fn has_passing_fault(&self, peer: &Peer) -> bool {
+        peer.routes().iter().any(|addr| self.local_faults.is_passing(addr, Instant::now()))
+    }
+
     /// Dials the addresses that suit the reason of a job. A new conn replaces the one of its role.
     async fn dial_job(&self, peer: &Arc<Peer>, job: JobId) -> Option<(Established, Addr)> {
         let mut _turn = None;
@@ -230,3 +258,8 @@ impl EndpointInner {
 async fn if_some<F: Future>(future: Option<F>) -> Option<F::Output> {
     Some(future?.await)
 }
+
+/// How long a dial may take before the peer is reported as stuck: this time, and so many times what
+/// replies in other handshakes have lately taken.
+const MIN_UNREPORTED: Duration = Duration::from_millis(500);
+const UNREPORTED_ROUND_TRIPS: u32 = 3;

@@ -101,13 +101,14 @@ impl EndpointInner {
         if found.is_empty() || self.conn_limiter.is_crowded() {
             return;
         }
-        // The dials need only the id and the addresses of a channel. No message waits for them.
+        // The dials need only the id and the addresses of a channel. No message waits for them, and the channel
+        // is removed at once, so they are no jobs of its dialer.
         let Ok(channel) = self.new_channel(name) else { return };
         self.remove_channel(&channel);
         channel.set_routes(self.routes(found.clone()));
         let mut race = Race::new();
         for addr in &found {
-            race.start(addr.clone(), self.connect(addr, Some(&channel), Lane::Urgent));
+            race.start(addr.clone(), self.connect(addr, Some(&channel), self.dial_deadline()));
         }
         while !race.is_empty()
             && let Some((addr, dialled)) = race.next_ended(None).await

@@ -323,7 +323,8 @@ impl EndpointInner {
         addr: &Addr,
         role: ConnRole,
     ) -> Result<(), DialError> {
-        let connected = self.connect(addr, Some(peer), role.handshake_lane()).await;
+        // Not a job of the dialer: a check needs the result of this very address, and cannot wait for another dial.
+        let connected = self.connect(addr, Some(peer), self.dial_deadline()).await;
         if connected.as_ref().is_err_and(DialError::is_other_node) {
             peer.with_routes(|routes| routes.on_other_node(addr));
         }

@@ -143,6 +143,9 @@ impl Endpoint {
 
 impl EndpointInner {
     /// Dials a peer at all its addresses, unless it is connected. Returns whether it is connected now.
+    ///
+    /// This is no job of the dialer. Its caller has a back-off of its own, needs the result, and ends the dial by
+    /// dropping it. And it must not queue behind the dials of other members that are gone.
     pub(super) async fn search(self: &Arc<Self>, peer: &Arc<Peer>) -> bool {
         for role in [ConnRole::UrgentStream, ConnRole::Packets] {
             if peer.is_connected() || self.tasks.is_closed() {

@@ -171,7 +171,8 @@ impl EndpointInner {
         if peer.as_ref().is_some_and(|peer| peer.with_conns(|conns| conns.link(role).is_some())) {
             return None;
         }
-        let established = self.connect(addr, peer.as_ref(), Lane::Urgent).await.ok()?;
+        // Not a job of the dialer, which would choose among all routes and count a failure against this one.
+        let established = self.connect(addr, peer.as_ref(), self.dial_deadline()).await.ok()?;
         established.peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
         let link = established.link(Some(addr.clone().without_options()));
         let endpoint = self.clone();

@@ -1,9 +1,6 @@
 //! Connects a peer with its [dialer](super::dialer): which role needs a conn, and which addresses a job dials.
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_transport_api::{Addr, Delivery};
 use tokio::{sync::futures::Notified, time::Instant};
@@ -14,10 +11,7 @@ use super::{
     dialer::{DialEvent, DialReason, Dialer, JobId},
     route::Routes,
 };
-use crate::{
-    frame::Lane,
-    link::{Link, Scope},
-};
+use crate::{frame::Lane, link::Scope};
 
 impl Peer {
     pub(crate) fn request_job(&self, role: ConnRole, reason: DialReason) -> Option<JobId> {
@@ -88,11 +82,8 @@ impl Peer {
     /// Returns how long messages wait for a dial while other conns are open: a few round trips, and
     /// longer if a route with this delivery is known to work.
     pub(crate) fn dial_head_start(&self, delivery: Delivery) -> Duration {
-        let state = self.lock();
-        let is_working = state.routes.is_working(delivery);
-        let links: Vec<Arc<Link>> = state.conns.links().cloned().collect();
-        drop(state);
-        let round_trip = links.iter().filter_map(|link| link.health().1).min();
+        let is_working = self.lock().routes.is_working(delivery);
+        let round_trip = self.links().iter().filter_map(|link| link.health().1).min();
         let head_start = (round_trip.unwrap_or_default() * 4).clamp(MIN_HEAD_START, MAX_HEAD_START);
         if is_working { 4 * head_start } else { head_start }
     }

@@ -73,15 +73,4 @@ impl Peer {
     pub(crate) fn expects_stream(&self) -> bool {
         self.lock().conns.stream_expected_until > Some(Instant::now())
     }
-
-    /// Waits for a condition on the conns of the peer, or for the end of a doubt. Cancel-safe.
-    pub(crate) async fn until(&self, condition: impl Fn(&Self) -> bool) {
-        loop {
-            let changed = self.changed();
-            if condition(self) {
-                return;
-            }
-            changed.await;
-        }
-    }
 }
