@@ -12,7 +12,7 @@ use rumormill_endpoint::{
 };
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
-use rumormill_testkit::quick_or_full;
+use rumormill_testkit::{Warnings, quick_or_full};
 use rumormill_transport_api::{
     Addr, AnyTransport, Context, Delivery, Factory, Transport, Writer, sync::Mutex,
 };
@@ -23,12 +23,11 @@ use tokio::{
 };
 
 use self::path::{OverPath, Path, SCHEME};
-use crate::refusals::Warnings;
 
 #[tokio::test(start_paused = true)]
 async fn a_narrow_path_fails_no_call_and_costs_only_a_few_probes() {
     for limit in [1232, 1422, FULL - 9] {
-        let warnings = Warnings::begin();
+        let warnings = Warnings::capture();
         let pair = Pair::start(Setup::default()).await;
         pair.path.lock().limit = limit;
         for len in [200, 1300, 5000] {
@@ -79,7 +78,7 @@ async fn a_conn_whose_messages_fit_sends_no_probe() {
 async fn a_path_that_becomes_narrower_loses_no_message() {
     let loads = [(Class::Bulk, 200), (Class::Bulk, 1300), (Class::Bulk, 5000)];
     for seed in 0..quick_or_full(2, 10) {
-        let warnings = Warnings::begin();
+        let warnings = Warnings::capture();
         let pair = Pair::start(Setup { seed, ..Setup::default() }).await;
         pair.network.set_default_link(Link { loss: 0.02 * seed as f64, ..link() });
         for (class, len) in loads {
@@ -91,7 +90,7 @@ async fn a_path_that_becomes_narrower_loses_no_message() {
 
 #[tokio::test(start_paused = true)]
 async fn a_path_that_becomes_narrower_loses_no_urgent_message_either() {
-    let warnings = Warnings::begin();
+    let warnings = Warnings::capture();
     let pair = Pair::start(Setup::default()).await;
     for len in [200, 1300] {
         pair.check_narrowing(Class::Gossip, len).await;

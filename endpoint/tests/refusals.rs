@@ -1,10 +1,8 @@
 //! Nodes that refuse each other tell the reason: to the other node, and to their operators.
 
 use std::{
-    cell::RefCell,
-    fmt::{Debug, Write},
     sync::{
-        Arc, Once,
+        Arc,
         atomic::{AtomicI64, Ordering::Relaxed},
     },
     time::Duration,
@@ -16,85 +14,23 @@ use rumormill_endpoint::{
 };
 use rumormill_identity::{PublicKey, SecretKey};
 use rumormill_registry::Registry;
+use rumormill_testkit::Warnings;
 use rumormill_transport_api::Addr;
 use tokio::time::{interval, timeout};
-use tracing::{
-    Event, Level, Metadata, Subscriber,
-    field::{Field, Visit},
-    span::{Attributes, Id, Record},
-};
 
 const CLUSTER: &str = "refusals";
 const DAY: i64 = 24 * 3600;
 
-thread_local! {
-    /// The warnings of this thread, on which a test has all of its tasks. `None` in other tests.
-    static WARNINGS: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
-}
-
-pub(crate) struct Warnings;
-
-struct Line(String);
-
-impl Warnings {
-    pub(crate) fn begin() -> Self {
-        static INIT: Once = Once::new();
-        INIT.call_once(|| {
-            tracing::subscriber::set_global_default(Self).expect("the only subscriber");
-        });
-        WARNINGS.set(Some(Vec::new()));
-        Self
-    }
-
-    pub(crate) fn all(&self) -> Vec<String> {
-        WARNINGS.with_borrow(Clone::clone).unwrap_or_default()
-    }
-
-    /// Waits until a warning has all of these parts, and returns it.
-    async fn expect(&self, parts: &[&str]) -> String {
-        let found = async {
-            let mut ticks = interval(Duration::from_millis(5));
-            loop {
-                ticks.tick().await;
-                let has_all = |line: &String| parts.iter().all(|part| line.contains(part));
-                if let Some(line) = self.all().into_iter().find(has_all) {
-                    return line;
-                }
-            }
-        };
-        let found = timeout(Duration::from_secs(20), found).await;
-        found.unwrap_or_else(|_| panic!("no warning has {parts:?}: {:#?}", self.all()))
-    }
-}
-
-impl Subscriber for Warnings {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() <= Level::WARN
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        let mut line = Line(String::new());
-        event.record(&mut line);
-        WARNINGS.with_borrow_mut(|warnings| warnings.as_mut().map(|lines| lines.push(line.0)));
-    }
-
-    fn new_span(&self, _: &Attributes<'_>) -> Id {
-        Id::from_u64(1)
-    }
-
-    fn record(&self, _: &Id, _: &Record<'_>) {}
-
-    fn record_follows_from(&self, _: &Id, _: &Id) {}
-
-    fn enter(&self, _: &Id) {}
-
-    fn exit(&self, _: &Id) {}
-}
-
-impl Visit for Line {
-    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        write!(self.0, "{}={value:?} ", field.name()).expect("text");
-    }
+/// Waits until a warning has all of these parts.
+async fn expect(warnings: &Warnings, parts: &[&str]) {
+    let found = async {
+        let mut ticks = interval(Duration::from_millis(5));
+        while warnings.find(parts).is_empty() {
+            ticks.tick().await;
+        }
+    };
+    let found = timeout(Duration::from_secs(20), found).await;
+    found.unwrap_or_else(|_| panic!("no warning has {parts:?}: {:#?}", warnings.all()));
 }
 
 fn key(seed: u8) -> SecretKey {
@@ -142,7 +78,7 @@ async fn refusal(dialer: &Endpoint, addr: &Addr) -> Refusal {
 /// The clock of the listener is 25 hours ahead, so that it takes the ticket for expired.
 async fn both_sides_name_the_clocks(at: &str) {
     static AHEAD: AtomicI64 = AtomicI64::new(25 * 3600);
-    let warnings = Warnings::begin();
+    let warnings = Warnings::capture();
     let (listener, _inboxes) = start(1, config(1, Clock::monotonic().with_step(&AHEAD)));
     let (dialer, _others) = start(2, config(2, Clock::monotonic()));
     let addr = listen(&listener, at).await;
@@ -159,7 +95,8 @@ async fn both_sides_name_the_clocks(at: &str) {
     );
     assert!(text.contains("25 h ahead of this machine's"), "{text}");
     let node = dialer.node().to_string();
-    warnings.expect(&["refused a node", &node, "has expired", "25 h behind this machine's"]).await;
+    expect(&warnings, &["refused a node", &node, "has expired", "25 h behind this machine's"])
+        .await;
 }
 
 #[tokio::test]
@@ -182,7 +119,7 @@ async fn both_sides_name_the_clocks_over_udp() {
 async fn a_refused_listener_learns_the_reason() {
     static BEHIND: AtomicI64 = AtomicI64::new(-3 * DAY);
     for at in ["tcp://127.0.0.1:0", "udp://127.0.0.1:0"] {
-        let warnings = Warnings::begin();
+        let warnings = Warnings::capture();
         // Only the dialer's clock is right, and the ticket of the listener is two days old.
         let listening = config(1, Clock::monotonic().with_step(&BEHIND));
         let not_after = Clock::monotonic().unix_seconds() - 2 * DAY.unsigned_abs();
@@ -195,31 +132,31 @@ async fn a_refused_listener_learns_the_reason() {
         let error = dialer.connect(&addr).await.expect_err("it is refused");
         assert!(matches!(error, Error::Denied { why: Denied::Expired, .. }), "{error:?}");
         let node = listener.node().to_string();
-        warnings.expect(&["refused a node", &node, "3 days behind this machine's"]).await;
+        expect(&warnings, &["refused a node", &node, "3 days behind this machine's"]).await;
         let refused = ["a peer refuses this node", "has expired", "3 days ahead of this machine's"];
-        warnings.expect(&refused).await;
+        expect(&warnings, &refused).await;
     }
 }
 
 #[tokio::test]
 async fn each_reason_is_told_with_what_to_do() {
-    let warnings = Warnings::begin();
+    let warnings = Warnings::capture();
     let listed = Admission::Nodes(Arc::new([key(3).node()].into()));
     let (listener, _inboxes) = start(1, Config::new(CLUSTER, listed));
     let addr = listen(&listener, "tcp://127.0.0.1:0").await;
     let (dialer, _others) = start(2, Config::new(CLUSTER, Admission::Open));
     let unlisted = refusal(&dialer, &addr).await;
     assert_eq!(unlisted.why, RefusalReason::Denied(Denied::NotListed));
-    warnings.expect(&["refused a node", "not on the list"]).await;
+    expect(&warnings, &["refused a node", "not on the list"]).await;
     let (foreigner, _others) = start(4, Config::new("another", Admission::Open));
     let error = foreigner.connect(&addr).await.expect_err("another cluster");
     assert!(matches!(error, Error::NoPeer { .. }), "{error:?}");
     assert!(error.to_string().contains("it is of another cluster"), "{error}");
-    warnings.expect(&["refused a node", "of another cluster"]).await;
+    expect(&warnings, &["refused a node", "of another cluster"]).await;
     let (clone, _others) = start(1, Config::new(CLUSTER, Admission::Open));
     let error = clone.connect(&addr).await.expect_err("another process with the key");
     assert!(error.to_string().contains("another process uses the key"), "{error}");
-    warnings.expect(&["refused a node", "another process has its key"]).await;
+    expect(&warnings, &["refused a node", "another process has its key"]).await;
     let before = warnings.all().len();
     let error = listener.connect(&addr).await.expect_err("itself");
     assert!(error.is_own_node(), "{error:?}");

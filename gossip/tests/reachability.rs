@@ -1,10 +1,6 @@
 //! What a node logs about members that it cannot reach.
 
-use std::{
-    fmt::{Debug, Write},
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use rumormill_endpoint::{
     Admission, Config as EndpointConfig, DialPolicy, Endpoint, Inbox, Inboxes,
@@ -12,14 +8,10 @@ use rumormill_endpoint::{
 use rumormill_gossip::{Config, Gossip, MemberInfo, Profile, pack};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
+use rumormill_testkit::Warnings;
 use rumormill_transport_api::{Addr, Context, Factory, NodeId};
 use rumormill_transport_mem::Network;
 use tokio::time::{Instant, sleep_until, timeout};
-use tracing::{
-    Event, Level, Metadata, Subscriber,
-    field::{Field, Visit},
-    span,
-};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -82,8 +74,7 @@ async fn pass(time: Duration) {
 
 #[tokio::test(start_paused = true)]
 async fn a_live_member_out_of_reach_is_told_once_with_the_setting_and_again_when_it_is_reached() {
-    let (network, log) = (Network::new(7), Warnings::default());
-    let _guard = tracing::subscriber::set_default(log.clone());
+    let (network, log) = (Network::new(7), Warnings::capture());
     let alice = Node::start(&network, "alice", false).await;
     let bob = Node::start(&network, "bob", true).await;
     let carol = Node::start(&network, "carol", true).await;
@@ -121,8 +112,7 @@ async fn a_live_member_out_of_reach_is_told_once_with_the_setting_and_again_when
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_only_datagrams_reach_is_reported_once() {
-    let (network, log) = (Network::new(7), Warnings::default());
-    let _guard = tracing::subscriber::set_default(log.clone());
+    let (network, log) = (Network::new(7), Warnings::capture());
     let alice = Node::start_as(&network, "alice", false, "datagram").await;
     let bob = Node::start_as(&network, "bob", false, "datagram").await;
     bob.gossip.join(&alice.addr).await.expect("alice is a member");
@@ -141,8 +131,7 @@ async fn a_member_that_only_datagrams_reach_is_reported_once() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_dial_of_a_member_that_is_no_neighbor_causes_no_warning() {
     let network = Network::new(7);
-    let log = Warnings::default();
-    let _guard = tracing::subscriber::set_default(log.clone());
+    let log = Warnings::capture();
     let mut nodes = Vec::new();
     for name in ('a'..='z').chain('0'..='9') {
         nodes.push(Node::start(&network, &name.to_string(), false).await);
@@ -161,49 +150,4 @@ async fn a_failed_dial_of_a_member_that_is_no_neighbor_causes_no_warning() {
     network.heal_both(from.addr.rest(), to.addr.rest());
     pass(Duration::from_secs(40)).await;
     assert_eq!(log.find(&["cannot reach it"]), [""; 0]);
-}
-
-/// A subscriber that keeps warnings as text.
-#[derive(Clone, Default)]
-struct Warnings(Arc<Mutex<Vec<String>>>);
-
-struct Line(String);
-
-impl Warnings {
-    /// The warnings with all of these texts.
-    fn find(&self, texts: &[&str]) -> Vec<String> {
-        let lines = self.0.lock().expect("no test panics with it");
-        let has_all = |line: &&String| texts.iter().all(|text| line.contains(text));
-        lines.iter().filter(has_all).cloned().collect()
-    }
-}
-
-impl Visit for Line {
-    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        write!(self.0, "{field}={value:?} ").expect("a string has room");
-    }
-}
-
-impl Subscriber for Warnings {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() <= Level::WARN
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-
-    fn event(&self, event: &Event<'_>) {
-        let mut line = Line(String::new());
-        event.record(&mut line);
-        self.0.lock().expect("no test panics with it").push(line.0);
-    }
-
-    fn enter(&self, _: &span::Id) {}
-
-    fn exit(&self, _: &span::Id) {}
 }

@@ -16,10 +16,9 @@ use rumormill_identity::{
     Expiring, Timestamp, read_certificates,
     tls::{AuthorityFiles, CertificateFiles, CertificatePaths, NamedServer},
 };
-use rumormill_testkit::{Authority, Certificate, soon, until};
+use rumormill_testkit::{Authority, Certificate, Warnings, soon, until};
 use tempfile::TempDir;
 use tokio::{runtime::Builder, time::Instant};
-use tracing::{Event, Level, Metadata, Subscriber, span};
 
 /// A certificate in a folder of its own.
 struct Fixture {
@@ -51,29 +50,6 @@ impl Fixture {
     fn is_current(&self) -> bool {
         self.files.get() == read_certificates(&self.folder.path().join("cert.pem")).unwrap()
     }
-}
-
-/// Counts warnings.
-#[derive(Default)]
-struct Warnings(AtomicUsize);
-
-impl Subscriber for Warnings {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() == Level::WARN
-    }
-
-    fn event(&self, _: &Event<'_>) {
-        self.0.fetch_add(1, SeqCst);
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-    fn enter(&self, _: &span::Id) {}
-    fn exit(&self, _: &span::Id) {}
 }
 
 #[test]
@@ -125,16 +101,13 @@ fn a_reload_that_hangs_stops_nothing_else() {
 
 #[tokio::test]
 async fn a_reload_that_hangs_is_logged_without_a_dial() {
-    // With a single subscriber, tracing disables an event that a thread of another test reaches first.
-    let _second = tracing::Dispatch::new(Warnings::default());
     let (_release, released) = mpsc::sync_channel::<()>(0);
     let hung = Fixture::new(move || _ = released.recv());
-    let warnings = Arc::new(Warnings::default());
-    let _log = tracing::subscriber::set_default(warnings.clone());
+    let warnings = Warnings::capture();
     hung.renew();
-    until(|| hung.files.check_expiry().is_some() && warnings.0.load(SeqCst) > 0).await;
+    until(|| hung.files.check_expiry().is_some() && !warnings.all().is_empty()).await;
     hung.files.check_expiry();
-    assert_eq!(warnings.0.load(SeqCst), 1);
+    assert_eq!(warnings.all().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,10 +122,7 @@ async fn a_dial_gets_new_files_at_once_with_a_paused_clock() {
 
 #[tokio::test]
 async fn unusable_files_are_parsed_and_logged_once() {
-    // With a single subscriber, tracing disables an event that a thread of another test reaches first.
-    let _second = tracing::Dispatch::new(Warnings::default());
-    let warnings = Arc::new(Warnings::default());
-    let _log = tracing::subscriber::set_default(warnings.clone());
+    let warnings = Warnings::capture();
     let (reloaded, reloads) = mpsc::sync_channel(8);
     let fixture = Fixture::new(move || reloaded.send(()).unwrap());
     let before = fixture.files.get();
@@ -162,7 +132,7 @@ async fn unusable_files_are_parsed_and_logged_once() {
         fixture.files.catch_up().await;
     }
     assert_eq!(reloads.try_iter().count(), 1);
-    assert_eq!(warnings.0.load(SeqCst), 1);
+    assert_eq!(warnings.all().len(), 1);
     assert_eq!(fixture.files.get(), before);
     fixture.renew();
     until(|| fixture.is_current()).await;

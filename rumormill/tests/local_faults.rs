@@ -5,10 +5,8 @@
 use std::{process::Command, time::Duration};
 
 use rumormill::{Secret, endpoint::Endpoint};
-use rumormill_testkit::{in_namespaces, soon, until};
+use rumormill_testkit::{Warnings, in_namespaces, soon, until};
 use tokio::{runtime::Builder, task::JoinSet};
-
-use crate::warnings::Warnings;
 
 #[test]
 fn messages_outlast_a_missing_route() {

@@ -48,4 +48,3 @@ mod topic_restarts;
 mod topics;
 mod transport_options;
 mod updates;
-mod warnings;

@@ -22,7 +22,7 @@ mod work;
 
 use std::{env, ops::Range, panic::catch_unwind, time::Duration};
 
-use rumormill_testkit::quick_or_full;
+use rumormill_testkit::{Warnings, quick_or_full};
 use tokio::{
     runtime,
     task::JoinSet,
@@ -32,7 +32,7 @@ use tokio::{
 use self::{
     day::{Day, Episode},
     hosts::Hosts,
-    warnings::Warnings,
+    warnings::take_false,
     work::{Kind, Work},
 };
 
@@ -83,7 +83,7 @@ async fn run(day: &Day) -> Vec<String> {
         pause(RECOVERY_TIMEOUT / 2).await;
         usual = time_probes(&hosts, &mut violations).await;
     }
-    violations.extend(warnings.take_false(None));
+    violations.extend(take_false(&warnings, None));
 
     for (number, episode) in day.episodes.iter().enumerate() {
         let mut found = run_episode(&mut hosts, episode).await;
@@ -94,13 +94,13 @@ async fn run(day: &Day) -> Vec<String> {
                 found.push(format!("{kind:?} took {time:?} afterwards, and {usual:?} before"));
             }
         }
-        found.extend(warnings.take_false(Some(episode.trouble)));
+        found.extend(take_false(&warnings, Some(episode.trouble)));
         let trouble = episode.trouble;
         violations
             .extend(found.iter().map(|text| format!("episode {number}, {trouble:?}: {text}")));
     }
     let mut found = day.update.run(day, &mut hosts).await;
-    found.extend(warnings.take_false(day.update.trouble));
+    found.extend(take_false(&warnings, day.update.trouble));
     if !found.is_empty() {
         violations.push(format!("{:?}:\n    {}", day.update, found.join("\n    ")));
     }

@@ -1,4 +1,5 @@
-//! What the tests of all crates share: skipping, waiting, quick and full runs, certificates and network namespaces.
+//! What the tests of all crates share: skipping, waiting, quick and full runs, warnings, certificates and network
+//! namespaces.
 //!
 //! It depends on no other crate of the workspace, so that the tests of each of them can use it.
 
@@ -8,6 +9,7 @@ mod extent;
 mod namespaces;
 mod skip;
 mod wait;
+mod warnings;
 
 #[cfg(feature = "certificates")]
 pub use crate::certificates::{Authority, Certificate, KeyType};
@@ -16,4 +18,5 @@ pub use crate::{
     namespaces::in_namespaces,
     skip::skip,
     wait::{Wait, soon, until},
+    warnings::Warnings,
 };

@@ -4,7 +4,7 @@ use std::{net::Ipv4Addr, ops::Range, time::Duration};
 
 use rumormill_endpoint::{AddressedInbox, Class, Endpoint, SendError, TransferError};
 use rumormill_identity::SecretKey;
-use rumormill_testkit::{quick_or_full, soon, until};
+use rumormill_testkit::{Warnings, quick_or_full, soon, until};
 use rumormill_transport_api::{Addr, NodeId};
 use rumormill_transport_mem::Network;
 use tokio::time::{Instant, timeout};
@@ -15,7 +15,6 @@ use super::{
     links::{RECEIVER, SECOND, on, pass},
     recv, start,
 };
-use crate::refusals::Warnings;
 
 async fn push_state(
     endpoint: &Endpoint,
@@ -245,7 +244,7 @@ async fn datagrams_carry_no_transfer() {
 
 #[tokio::test(start_paused = true)]
 async fn dropped_bulk_messages_are_logged_once() {
-    let warnings = Warnings::begin();
+    let warnings = Warnings::capture();
     let Pair { sender, receiver, inbox: _inbox } = Pair::on(&network(2, QUICK)).await;
     pass(100 * SECOND).await;
     for _ in 0..3 {

@@ -8,14 +8,14 @@ use bytes::{Buf, Bytes};
 use rumormill_endpoint::{Class, Config, Endpoint, QueueLimits};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
-use rumormill_testkit::quick_or_full;
+use rumormill_testkit::{Warnings, quick_or_full};
 use rumormill_transport_api::{Addr, AnyTransport, Context, Factory, PathFault, sync::Mutex};
 use rumormill_transport_mem::{Link, Mem, Network, Settings};
 use tokio::{runtime, task::JoinSet, time::Instant};
 
 use self::path::{Fault, OverPath, Path};
 use super::node::{config, millis, pause};
-use crate::{refusals::Warnings, seeds, versions};
+use crate::{seeds, versions};
 
 #[test]
 fn the_only_route_gets_small_packets_until_its_mtu_is_repaired() {
@@ -71,7 +71,7 @@ fn a_paused_peer_is_not_blamed_on_its_route() {
     // After a long pause, one dial of each route begins.
     for (length, pauses, max_dials) in [(300, 20, 0), (1500, 4, 0), (2500, 1, 1)] {
         for_seeds(&["tcp", "quic"], async |pair| {
-            let warnings = Warnings::begin();
+            let warnings = Warnings::capture();
             let before = pair.dials();
             let conns = pair.client.snapshot().links.dialled;
             let pausing = async {
@@ -94,7 +94,7 @@ fn a_paused_peer_is_not_blamed_on_its_route() {
 #[test]
 fn short_outages_cause_no_warning_and_a_route_that_stalls_again_does() {
     for_seeds(&["quic"], async |pair| {
-        let warnings = Warnings::begin();
+        let warnings = Warnings::capture();
         pair.network.set_retransmission_backoff(true);
         for _ in 0..5 {
             let outage = async {
@@ -107,7 +107,7 @@ fn short_outages_cause_no_warning_and_a_route_that_stalls_again_does() {
         assert_eq!(warnings.all(), [""; 0]);
     });
     for_seeds(&["tcp", "quic"], async |pair| {
-        let warnings = Warnings::begin();
+        let warnings = Warnings::capture();
         pair.path.lock().fault = Fault::Filter;
         pair.expect_calls(LARGE_REQUESTS, 15, 10, DEADLINE).await;
         assert!(warnings.all().iter().any(|line| line.contains("has stalled")));
@@ -228,7 +228,7 @@ impl Pair {
     }
 
     async fn check_small_mtu(&self, sizes: Sizes) {
-        let warnings = Warnings::begin();
+        let warnings = Warnings::capture();
         self.path.lock().fault = Fault::SmallMtu;
         self.expect_calls(sizes, 4, 20, FAILOVER).await;
         let before = self.dials();

@@ -5,9 +5,10 @@ use rumormill::{
     identity::SecretKey,
     testing::{Cluster, Transports},
 };
+use rumormill_testkit::Warnings;
 use tokio::time::{Instant, sleep_until};
 
-use super::{SECOND, warnings::Warnings};
+use super::{SECOND, warnings::take_false};
 use crate::seeds::shifted;
 
 #[tokio::test(start_paused = true)]
@@ -20,7 +21,7 @@ async fn an_orderly_update_that_includes_the_seeds_logs_no_warning() {
     }
     sleep_until(Instant::now() + 20 * SECOND).await;
     // The first node had no seed to join.
-    warnings.take_false(None);
+    take_false(&warnings, None);
     // The nodes keep their keys in the first update, and get new ones in the second.
     for generation in 0..2 {
         for pair in [[0, 1], [2, 3], [4, 5]] {
@@ -33,7 +34,7 @@ async fn an_orderly_update_that_includes_the_seeds_logs_no_warning() {
         }
     }
     sleep_until(Instant::now() + 150 * SECOND).await;
-    assert_eq!(warnings.take_false(None), [""; 0]);
+    assert_eq!(take_false(&warnings, None), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -42,7 +43,7 @@ async fn a_node_whose_seeds_are_all_down_warns_of_each_and_guesses_no_cause() {
     let cluster = Cluster::new(shifted(1));
     let _node = start(&cluster, 3, 0).await;
     sleep_until(Instant::now() + 8 * SECOND).await;
-    let lines = warnings.take_false(None);
+    let lines = take_false(&warnings, None);
     for seed in SEEDS {
         assert!(lines.iter().any(|line| line.contains(seed)), "{lines:?}");
     }
@@ -79,7 +80,7 @@ async fn a_firewall_before_several_members_is_one_warning_and_a_sum() {
         cluster.network().partition_both("n0", name);
     }
     sleep_until(Instant::now() + 100 * SECOND).await;
-    let lines = warnings.take_false(None);
+    let lines = take_false(&warnings, None);
     let count = |text| lines.iter().filter(|line| line.contains(text)).count();
     // One of each of the four nodes.
     assert_eq!(count("this node cannot reach it"), 4, "{lines:#?}");
@@ -99,7 +100,7 @@ async fn a_mark_that_cannot_be_compared_is_one_warning() {
     let node = cluster.start_with("a", |node| node.serve(pay)).await.unwrap();
     for (request, count) in [("same", 0), ("converted", 1), ("converted", 0)] {
         assert!(!node.call_bytes(node.id(), "pay/1", request).await.unwrap_err().may_have_run());
-        let lines = warnings.take_false(None);
+        let lines = take_false(&warnings, None);
         assert_eq!(lines.len(), count, "{lines:?}");
         assert!(lines.iter().all(|it| it.contains("Call::is_unavailable") && it.contains("pay/1")));
     }

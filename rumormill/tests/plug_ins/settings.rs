@@ -5,12 +5,12 @@ use rumormill::{
     endpoint::DialPolicy,
     transport::{AddrInfo, Caps, HostPort, with_causes},
 };
+use rumormill_testkit::Warnings;
 
 use super::{
     host_behind_proxy, key_with_hosts,
     transport::{Describe, PlugIn},
 };
-use crate::warnings::Warnings;
 
 #[test]
 fn reach_judges_each_host_in_an_address() {

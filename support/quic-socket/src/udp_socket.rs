@@ -197,14 +197,13 @@ const MAX_FAILURE_KINDS: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use tracing::{Event, Metadata, Subscriber, span};
+    use rumormill_testkit::Warnings;
 
     use super::*;
 
     #[tokio::test]
     async fn a_failure_to_send_is_logged_once_and_ends_nothing() {
-        let warnings = Warnings::default();
-        let _guard = tracing::subscriber::set_default(warnings.clone());
+        let warnings = Warnings::capture();
         let socket =
             UdpSocket::new(std::net::UdpSocket::bind("127.0.0.1:0").unwrap(), 1200, drop).unwrap();
         socket.io.writable().await.unwrap();
@@ -215,7 +214,7 @@ mod tests {
             Transmit { destination, ecn: None, contents, segment_size: None, src_ip: None };
         for _ in 0..3 {
             socket.try_send(&transmit).unwrap();
-            assert_eq!(warnings.0.load(Relaxed), 1);
+            assert_eq!(warnings.all().len(), 1);
         }
     }
 
@@ -273,31 +272,5 @@ mod tests {
             let len = rumormill_testkit::soon(receiver.recv(&mut packet)).await.unwrap();
             assert_eq!(packet[..len], [*expected]);
         }
-    }
-
-    /// A subscriber that counts warnings.
-    #[derive(Clone, Default)]
-    struct Warnings(Arc<AtomicUsize>);
-
-    impl Subscriber for Warnings {
-        fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-            *metadata.level() == tracing::Level::WARN
-        }
-
-        fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-            span::Id::from_u64(1)
-        }
-
-        fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-
-        fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-
-        fn event(&self, _: &Event<'_>) {
-            self.0.fetch_add(1, Relaxed);
-        }
-
-        fn enter(&self, _: &span::Id) {}
-
-        fn exit(&self, _: &span::Id) {}
     }
 }
