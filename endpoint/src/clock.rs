@@ -134,14 +134,6 @@ pub(crate) fn saturating_add(from: Instant, by: Duration) -> Instant {
     from + by.min(DECADE)
 }
 
-/// Sleeps before an attempt. No other function of an endpoint waits for time alone.
-#[expect(clippy::disallowed_methods, reason = "a retry waits before it tries again")]
-pub(crate) async fn wait(delay: Duration) {
-    if !delay.is_zero() {
-        tokio::time::sleep(delay).await;
-    }
-}
-
 /// An eighth of the time for which an ack may wait.
 const TICK: Duration = Duration::from_millis(32);
 /// The difference of two clocks that agree.

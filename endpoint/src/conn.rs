@@ -49,6 +49,7 @@ use crate::{
     link::{Link, OPEN, Scope, sent_frames::AckTimeouts, wakeups::Part},
     peer::{
         conns::{ConnRole, Declined},
+        dialer::DialEvent,
         retransmits::Holder,
         route::health::Failure,
         unsent::GiveUp,
@@ -90,14 +91,13 @@ async fn run_established(
         endpoint.counters.rejected(Rejected::Crowded);
         tracing::debug!("closed a conn: the peer has too many");
         // Without this, the peer would be dialled again at once.
-        peer.on_hung_up();
+        peer.on_dial_event(DialEvent::HungUp);
         return endpoint.ended(&peer);
     };
     let role = ConnRole::of_conn(info.caps.delivery, lane);
     let counters = endpoint.counters.transports.counters(info.remote.scheme());
     let peer = &peer;
-    let features = established.offer.features;
-    let holder = Arc::new(Holder { link: link.clone(), session: session.clone(), features });
+    let holder = Arc::new(Holder { link: link.clone(), session: session.clone() });
     let context = Arc::new(ConnContext {
         shared: endpoint.shared.clone(),
         peer: peer.clone(),
@@ -166,7 +166,7 @@ async fn run_established(
     // without a pause. Nor may an attacker that sees the frames cause that with stateless resets.
     let may_dial = !endpoint.tasks.is_closed() || peer.outbox.is_addressed();
     if since.elapsed() < MIN_STABLE_LIFETIME && !link.is_replaced() && may_dial {
-        peer.on_hung_up();
+        peer.on_dial_event(DialEvent::HungUp);
     }
     if let CloseReason::Broken(why) = reason {
         conn.on_broken(why);

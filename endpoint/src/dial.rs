@@ -65,6 +65,7 @@ impl EndpointInner {
         ))
     }
 
+    /// Returns when a dial that begins now times out.
     pub(crate) fn dial_deadline(&self) -> Instant {
         Instant::now() + self.dial_timeout()
     }
@@ -178,8 +179,8 @@ impl EndpointInner {
         let began = Instant::now();
         // Traffic would move to another route, and need a further dial to return.
         let leaves_route = || addrs.len() > 1 && goal.is_obsolete();
-        // After an outage, both sides have several dials under way, and each new stream would get all unacked frames
-        // again. While the peer accepts no dial, this one goes on, so that its failure is noted.
+        // After an outage, both sides dial, and each new stream would get all unacked frames again.
+        // While the peer accepts no dial, this one goes on, so that its failure is noted.
         let is_late = || peer.has_accepted_since(began) && peer.has_new_stream(role, began);
         let is_harmful = || peer.is_dial_cancelled(role) || leaves_route() || is_late();
         // Conns of other peers are not evicted for more than one attempt.
@@ -188,30 +189,19 @@ impl EndpointInner {
         Race::staggered(attempts, head_start, is_harmful, |addr, dialled, race| {
             let failed = |error: &DialError| self.dial_failed(peer, addr, error, began);
             let established = dialled.inspect_err(failed).ok()?;
-            self.dialled(peer, addr, &established, race);
+            // The addresses that were dialled before and have not answered yet are worse.
+            for (slow, after) in race.running().filter(|(_, after)| *after >= ATTEMPT_DELAY) {
+                let after = Duration::from_millis(after.as_millis() as u64);
+                let problem = format!("no answer within {after:?}, and {addr} was quicker").into();
+                let rng = &mut *self.rng();
+                peer.with_routes(|it| {
+                    it.on_failure(slow, Failure::Race, problem, Instant::now(), rng)
+                });
+            }
+            established.peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
             Some((established, addr.clone()))
         })
         .await
-    }
-
-    /// Notes that `addr` leads to the peer, and that the addresses that were dialled before and
-    /// have not answered yet are worse.
-    fn dialled<T>(
-        &self,
-        peer: &Peer,
-        addr: &Addr,
-        established: &Established,
-        race: &Race<'_, &Addr, T>,
-    ) {
-        let mut rng = self.rng();
-        peer.with_routes(|routes| {
-            for (slow, after) in race.running().filter(|(_, after)| *after >= ATTEMPT_DELAY) {
-                let after = Duration::from_millis(after.as_millis() as u64);
-                let problem = format!("no answer within {after:?}, and {addr} was quicker");
-                routes.on_failure(slow, Failure::Race, problem.into(), Instant::now(), &mut *rng);
-            }
-        });
-        established.peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
     }
 
     /// Counts and logs a failed dial.

@@ -45,7 +45,7 @@ impl ConnContext {
     /// Leaves a lane and its unacked frames to the next conn, if `holder` holds it.
     fn hand_over(&self, holder: &Holder, lane: Lane) {
         let Self { shared, peer, .. } = self;
-        let Holder { link, session, features } = holder;
+        let Holder { link, session } = holder;
         if !link.held().has(lane) {
             return;
         }
@@ -58,7 +58,7 @@ impl ConnContext {
         }
         // Before 0.8, which has brought this feature, a receiver drops the acked frame that waits for its inbox.
         if lane == Lane::Bulk
-            && !features.contains(Features::JOINS)
+            && !session.offer.get().is_some_and(|it| it.features.contains(Features::JOINS))
             && state.sent_frames.is_bulk_ack_repeated()
         {
             tracing::debug!("the conn of an older receiver has ended while its inbox was full");

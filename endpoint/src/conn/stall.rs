@@ -42,7 +42,7 @@ impl ConnContext {
     /// Blames the route of a stream that hands a lane over, if it was silent while the peer answered.
     pub(super) fn note_stall(&self, holder: &Holder) {
         let peer = &self.peer;
-        let Holder { link, session, .. } = holder;
+        let Holder { link, session } = holder;
         let now = Instant::now();
         let overdue_at = {
             let state = link.lock();

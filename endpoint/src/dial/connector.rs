@@ -17,10 +17,7 @@ use crate::{
     peer::{
         Peer,
         conns::ConnRole,
-        dialer::{
-            Action, DialEvent, DialReason, JobId,
-            input::{Facts, Input},
-        },
+        dialer::{Action, DialEvent, DialReason, Facts, Input, JobId},
         outbox::QueuePositions,
         route::health::RouteHealth,
         unsent::GiveUp,
@@ -139,6 +136,7 @@ impl EndpointInner {
     fn facts(&self, peer: &Peer, role: ConnRole) -> Facts {
         let slowdown = self.shared.slowdown_for(peer);
         let round_trips = *self.handshake_round_trip.lock() * UNREPORTED_ROUND_TRIPS;
+        let is_passing = |addr| self.local_faults.is_passing(addr, Instant::now());
         Facts {
             is_closed: self.tasks.is_closed(),
             is_channel: !peer.id.is_main(),
@@ -147,7 +145,7 @@ impl EndpointInner {
             has_bulk_work: peer.transfers.is_active() || peer.has_bulk_work(),
             has_program_work: peer.has_program_work(),
             stream_since: peer.working_stream_since(role),
-            has_passing_fault: self.has_passing_fault(peer),
+            has_passing_fault: peer.routes().iter().any(is_passing),
             has_better_route: !peer.better_routes(role).is_empty(),
             retry: self.config.retry,
             dial_timeout: self.config.timeouts.dial,
@@ -155,10 +153,6 @@ impl EndpointInner {
             head_start: peer.dial_head_start(role.delivery()) * slowdown,
             unreported: round_trips.max(MIN_UNREPORTED * slowdown),
         }
-    }
-
-    fn has_passing_fault(&self, peer: &Peer) -> bool {
-        peer.routes().iter().any(|addr| self.local_faults.is_passing(addr, Instant::now()))
     }
 
     /// Dials the addresses that suit the reason of a job. A new conn replaces the one of its role.
@@ -169,17 +163,20 @@ impl EndpointInner {
             _turn = self.address_dials.acquire().await.ok();
             self.update_routes(peer, addr).await;
         }
-        let now = Instant::now();
         let link = peer.with_conns(|conns| conns.link(job.role).cloned());
-        let addrs = peer.addrs_to_dial(job, link.as_ref().and_then(|link| link.route()), now);
-        // All better routes together get the time of one dial.
-        let until = now + self.config.timeouts.dial;
+        let addrs = peer.addrs_to_dial(job, link.as_deref());
+        if addrs.is_empty() {
+            return None;
+        }
+        // No job waits longer for its turn, and all better routes together get no more time.
+        let until = Instant::now() + self.config.timeouts.dial;
         let goal = match (job.reason, &link) {
             (DialReason::Overdue(since), Some(of)) => Goal::Replacement { of, since },
             (DialReason::BetterRoute, _) => Goal::BetterRoute { until },
             _ => Goal::AnyRoute,
         };
-        self.dial_in_turn(&addrs, peer, job.role, goal).await
+        let _doubtful_turn = self.take_turn(peer, job.role, until).await.ok()?;
+        self.dial_fastest(&addrs, peer, job.role, goal).await
     }
 
     /// Waits until the endpoint is closed, and a channel has had a turn since.
@@ -225,9 +222,7 @@ impl EndpointInner {
     fn give_up(&self, peer: &Peer, role: ConnRole, until: &QueuePositions, is_news: bool) {
         if let Some(addr) = peer.address() {
             self.report_unreachable(peer, addr, is_news);
-        } else if let Some(node) = peer.id.node().filter(|_| is_news)
-            && !self.has_passing_fault(peer)
-        {
+        } else if let Some(node) = peer.id.node().filter(|_| is_news) {
             let failures = peer.status().failures;
             tracing::info!(%node, ?failures, "no route leads to the peer");
         }

@@ -3,11 +3,10 @@
 use std::{convert::Infallible, future::pending, sync::Arc};
 
 use rumormill_transport_api::{Addr, HostPort, Transport, race, task::BoxFuture};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 
 use crate::{
-    clock::wait,
     connect::race::Race,
     error::NoPeer,
     frame::Lane,
@@ -67,7 +66,7 @@ impl EndpointInner {
             let mut useless = Vec::new();
             let mut checked = link.since();
             loop {
-                wait(interval).await;
+                sleep_until(Instant::now() + interval).await;
                 let last_message = link.lock().last_message;
                 let is_used = last_message > std::mem::replace(&mut checked, last_message);
                 if self.address_table.read().has_link(&name, link) {

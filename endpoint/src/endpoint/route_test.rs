@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::{Addr, Delivery, NodeId, Target, Transport, task::BoxFuture};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tracing::debug;
 
 use crate::{
@@ -245,7 +245,7 @@ impl EndpointInner {
                 Ok(Ok(round_trip)) => return Some(round_trip),
                 // The probe of another test has replaced this one, and needs its time.
                 Ok(Err(_)) => {
-                    crate::clock::wait(wait).await;
+                    sleep_until(Instant::now() + wait).await;
                     round_trip = send();
                 }
                 Err(_) if round < ROUNDS && link.delivery() == Delivery::Datagram => {

@@ -15,7 +15,7 @@
 //! urgent, or whose addresses are out of date.
 
 mod delivery;
-pub(crate) mod input;
+mod input;
 #[cfg(test)]
 mod tests;
 
@@ -25,7 +25,8 @@ use rumormill_transport_api::backoff_delay;
 use tokio::time::Instant;
 use tracing::debug;
 
-use self::{delivery::Bridge, input::Input};
+use self::delivery::Bridge;
+pub(crate) use self::input::{Facts, Input};
 use super::{
     conns::ConnRole,
     route::{Routes, health::search_delay},
@@ -134,6 +135,9 @@ pub(crate) enum Action {
     /// The job is over. Drop its dial, if it has one.
     End,
 }
+
+/// The result of one step of a job: an action, or `None` if the next step can follow at once.
+type Step = Option<Action>;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Job {
@@ -263,7 +267,7 @@ impl Dialer {
         let action = loop {
             match self.step(id, &mut job, input) {
                 Some(Action::Wait(deadline)) => {
-                    break self.wait_or_give_up(&mut job, deadline, input);
+                    break self.limit_wait(&mut job, deadline, input);
                 }
                 Some(action) => break action,
                 None => (),
@@ -295,8 +299,8 @@ impl Dialer {
         self.accepted_at >= Some(since)
     }
 
-    /// Takes one step of a job. Returns `None` if the next one can follow at once.
-    fn step(&mut self, id: JobId, job: &mut Job, input: &mut Input<'_>) -> Option<Action> {
+    /// Takes one step of a job.
+    fn step(&mut self, id: JobId, job: &mut Job, input: &mut Input<'_>) -> Step {
         use DialReason::{BetterRoute, NoConn, Transfer};
         let Input { facts, routes, conns, now, .. } = *input;
         let lacks_stream = conns.role_for(id.role.lane()) == Some(ConnRole::Packets);
@@ -336,7 +340,7 @@ impl Dialer {
     }
 
     /// Starts the dial of a job, unless its role has one.
-    fn dial(&mut self, id: JobId, job: &mut Job, now: Instant) -> Option<Action> {
+    fn dial(&mut self, id: JobId, job: &mut Job, now: Instant) -> Step {
         let running =
             self.jobs.iter_mut().find(|(other, job)| other.role == id.role && job.is_dialling());
         let Some((other, running)) = running else {
@@ -394,19 +398,19 @@ impl Job {
     }
 
     /// Goes on with a stage at once.
-    fn enter(&mut self, stage: Stage) -> Option<Action> {
+    fn enter(&mut self, stage: Stage) -> Step {
         self.stage = stage;
         None
     }
 
     /// Goes on with a stage after a delay.
-    fn pause(&mut self, delay: Duration, stage: Stage, now: Instant) -> Option<Action> {
+    fn pause(&mut self, delay: Duration, stage: Stage, now: Instant) -> Step {
         self.due = Some(saturating_add(now, delay));
         self.enter(stage)
     }
 
     /// Goes on with a stage after an action.
-    fn then(&mut self, stage: Stage, action: Action) -> Option<Action> {
+    fn then(&mut self, stage: Stage, action: Action) -> Step {
         self.stage = stage;
         Some(action)
     }

@@ -11,7 +11,10 @@ use super::{
     dialer::{DialEvent, DialReason, Dialer, JobId},
     route::Routes,
 };
-use crate::{frame::Lane, link::Scope};
+use crate::{
+    frame::Lane,
+    link::{Link, Scope},
+};
 
 impl Peer {
     pub(crate) fn request_job(&self, role: ConnRole, reason: DialReason) -> Option<JobId> {
@@ -32,12 +35,6 @@ impl Peer {
 
     pub(crate) fn on_dial_event(&self, event: DialEvent) {
         self.lock().dialer.handle(event, Instant::now());
-    }
-
-    /// Notes a conn that has ended at once, so that the peer is not dialled again without a pause.
-    pub(crate) fn on_hung_up(&self) {
-        self.on_dial_event(DialEvent::HungUp);
-        self.mark_used();
     }
 
     pub(crate) fn reset_failures(&self) {
@@ -88,14 +85,11 @@ impl Peer {
         if is_working { 4 * head_start } else { head_start }
     }
 
-    /// Returns the addresses for a dial of this job, the best first. `current` is the route of its role's conn.
-    pub(crate) fn addrs_to_dial(
-        &self,
-        job: JobId,
-        current: Option<&Addr>,
-        now: Instant,
-    ) -> Vec<Addr> {
+    /// Returns the addresses for a dial of this job, the best first. `link` is the conn that it would replace.
+    pub(crate) fn addrs_to_dial(&self, job: JobId, link: Option<&Link>) -> Vec<Addr> {
+        let now = Instant::now();
         let delivery = job.role.delivery();
+        let current = link.and_then(Link::route);
         match job.reason {
             DialReason::NoConn | DialReason::Transfer => {
                 self.with_routes(|it| it.to_try(delivery, now))

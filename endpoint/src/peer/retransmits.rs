@@ -6,7 +6,6 @@ use std::{
 };
 
 use crate::{
-    features::Features,
     frame::{Lane, Payload},
     link::{Link, sent_frames::SentFrame},
     peer::session::Session,
@@ -29,8 +28,6 @@ pub(crate) struct Holder {
     pub(crate) link: Arc<Link>,
     /// The session for which its frames are sealed.
     pub(crate) session: Arc<Session>,
-    /// What the peer has stated in its handshake.
-    pub(crate) features: Features,
 }
 
 /// An unacked frame that a conn has handed over.

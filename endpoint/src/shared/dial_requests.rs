@@ -84,11 +84,11 @@ impl DialRequests {
         }
         let Some(sender) = self.sender.upgrade() else { return };
         let Some(job) = peer.request_job(role, reason) else { return };
-        let mut new_jobs = self.new_jobs.lock();
+        let new_jobs = &mut *self.new_jobs.lock();
         if new_jobs.len() == new_jobs.capacity() {
             new_jobs.retain(|(peer, _)| !peer.is_forgotten());
-            let living = new_jobs.len();
-            new_jobs.reserve(living);
+            // Otherwise a queue that is full of living peers would be searched for each further job.
+            new_jobs.reserve(new_jobs.len());
         }
         new_jobs.push((peer.clone(), job));
         // An error means that the connector is woken already.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Action, Dialer, Job, JobId, Stage, input::Input};
+use super::{Action, Dialer, Input, Job, JobId, Stage, Step};
 use crate::connect::local_faults::REDIAL_DELAY;
 
 /// Looks after the messages while an attempt takes longer than usual. Open conns of other roles carry them meanwhile.
@@ -26,13 +26,8 @@ enum BridgeState {
 }
 
 impl Dialer {
-    /// Takes one step of the job. Returns `None` if the next one can follow at once.
-    pub(super) fn deliver(
-        &mut self,
-        id: JobId,
-        job: &mut Job,
-        input: &mut Input<'_>,
-    ) -> Option<Action> {
+    /// Takes one step of the job.
+    pub(super) fn deliver(&mut self, id: JobId, job: &mut Job, input: &mut Input<'_>) -> Step {
         let Input { facts, routes, conns, now, .. } = *input;
         let own = id.role.delivery();
         let other = id.role.substitute().delivery();
@@ -96,8 +91,9 @@ impl Dialer {
         }
     }
 
-    /// Limits a wait to the time that a close leaves: all attempts together get that of one dial.
-    pub(super) fn wait_or_give_up(
+    /// Limits a wait to the time that a close leaves: all attempts together get that of one dial. Then it
+    /// gives up.
+    pub(super) fn limit_wait(
         &mut self,
         job: &mut Job,
         deadline: Option<Instant>,
@@ -114,7 +110,7 @@ impl Dialer {
     }
 
     /// Begins the back-off before the next attempt, or gives up.
-    fn schedule(&mut self, job: &mut Job, input: &mut Input<'_>) -> Option<Action> {
+    fn schedule(&mut self, job: &mut Job, input: &mut Input<'_>) -> Step {
         let has_routes = input.routes.len() > 0;
         // A peer without addresses is not dialled. It must not use up the retry budget of the others.
         if let Some(delay) = input.facts.retry.delay(job.attempt, input.rng)
@@ -158,13 +154,15 @@ impl Dialer {
     }
 
     fn give_up(&mut self, job: &mut Job, drops_all: bool, input: &Input<'_>) -> Action {
-        let is_news = !self.has_failed(input.routes);
+        // Gossip that is dropped during a fault of this host says nothing about the peer.
+        let is_excused = input.facts.has_passing_fault && !input.facts.is_channel;
+        let is_news = !self.has_failed(input.routes) && !is_excused;
         self.give_ups = self.give_ups.saturating_add(1);
         job.stage = Stage::Done;
         Action::GiveUp { drops_all, is_news }
     }
 
-    fn bridge(&self, id: JobId, job: &mut Job, input: &Input<'_>) -> Option<Action> {
+    fn bridge(&self, id: JobId, job: &mut Job, input: &Input<'_>) -> Step {
         let Input { facts, conns, now, .. } = *input;
         let Bridge { since, report_at, state } =
             job.bridge.as_mut().expect("invariant: an attempt has a bridge");

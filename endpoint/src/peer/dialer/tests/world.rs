@@ -12,10 +12,7 @@ use crate::{
     link::{Link, Scope},
     peer::{
         conns::{ConnRole, PeerConns},
-        dialer::{
-            Action, DialEvent, DialReason, Dialer, JobId,
-            input::{Facts, Input},
-        },
+        dialer::{Action, DialEvent, DialReason, Dialer, Facts, Input, JobId},
         route::{Route, Routes, health::Failure},
     },
     retry::SharedRetries,
