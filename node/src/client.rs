@@ -155,7 +155,12 @@ impl Client {
 
     /// Ends the client for all its handles. Calls and streams that are under way fail, their handlers see that
     /// their caller has gone, and the conns are closed within a second. If the future is dropped, they are cut at once.
+    ///
+    /// Before that, it waits up to a second for dropped streams that still send their flushed bytes. The client
+    /// stays open if the future is dropped during this wait.
     pub async fn close(&self) {
+        let finished = self.0.parts.protocols.finish_dropped_streams();
+        timeout(CLOSE_TIMEOUT, finished).await.unwrap_or_default();
         self.0.tasks.lock().abort_all();
         self.0.parts.close(FollowError::Closed).await;
         self.0.state_lock.lock().take();

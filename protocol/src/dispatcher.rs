@@ -217,12 +217,18 @@ impl Dispatcher {
     }
 
     pub(crate) fn stats(&self) -> Stats {
+        let abandoned_streams = self.streams.abandoned();
         let served = self.served.read();
         let served = served.iter().map(|(name, served)| match &served.handler {
             Handler::Calls(service) => (name.clone(), service.stats()),
             Handler::Streams(slots, _) => (name.clone(), slots.stats()),
         });
-        Stats { served: served.collect(), called: self.called.stats(), ..self.stats.lock().clone() }
+        Stats {
+            served: served.collect(),
+            called: self.called.stats(),
+            abandoned_streams,
+            ..self.stats.lock().clone()
+        }
     }
 
     /// Handles a request of another node or of this one. Never waits.

@@ -144,6 +144,14 @@ impl Protocols {
         has_ended
     }
 
+    /// Waits until the streams that were dropped so far have sent their flushed bytes. A client does that before
+    /// it closes, since it has no drain. Cancel-safe.
+    pub async fn finish_dropped_streams(&self) {
+        for stream in self.0.streams.lingering() {
+            stream.ended().await;
+        }
+    }
+
     /// Fails the calls that this node has under way, and tells their handlers. A client does that before it
     /// closes, since no member reports its end.
     pub fn cancel_calls(&self) {

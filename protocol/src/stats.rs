@@ -21,6 +21,8 @@ pub struct Stats {
     pub malformed: u64,
     /// Calls and opens of this node that have ended with an error, by reason.
     pub errors: BTreeMap<ErrorKind, u64>,
+    /// Streams that were dropped, and have then ended before the peer acked all flushed bytes.
+    pub abandoned_streams: u64,
 }
 
 /// The counters of a protocol that this node serves.

@@ -19,6 +19,7 @@ use std::{
 
 use rumormill_transport_api::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tracing::debug;
 
 use self::{driver::Driver, slots::Slot};
 use crate::{
@@ -41,6 +42,10 @@ use crate::{
 /// `shutdown` ends the writing direction, and returns once the other node has all bytes. A stream that
 /// is dropped before is reset, so a reader gets the end of the stream only if it is complete. Errors
 /// are [`io::Error`]s that wrap an [`Error`].
+///
+/// Bytes that were written before a `flush` arrive before that reset: the reader gets them, and then
+/// [`ConnectionReset`](io::ErrorKind::ConnectionReset). A flush never waits. Instead, the dropped stream goes on
+/// sending, at most one window and for at most a minute, while its node runs. A leave waits for that.
 pub struct Stream {
     pub(crate) driver: Arc<Driver>,
     peer: NodeId,
@@ -68,6 +73,11 @@ impl Stream {
         let held = slot.clone();
         dispatcher.tasks.spawn(async move {
             running.run(peer.session).await;
+            if running.is_lingering() {
+                let error = running.state.lock().error;
+                debug!(peer = %peer.node, ?error, "a dropped stream has ended before its bytes were acked");
+                table.count_abandoned();
+            }
             if let Some(slot) = held.filter(|_| running.has_failed()) {
                 slot.orphan();
             }
@@ -227,8 +237,10 @@ impl AsyncWrite for Stream {
         Poll::Ready(Ok(len))
     }
 
-    /// Does nothing, since written bytes are sent without it.
+    /// Has the written bytes arrive even if the stream is dropped. It does not wait for their ack, which would
+    /// cost each message a round trip.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.driver.state.lock().send.flush();
         Poll::Ready(Ok(()))
     }
 

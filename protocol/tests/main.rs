@@ -4,6 +4,7 @@
 mod balancing;
 mod calls;
 mod drain;
+mod dropped_streams;
 mod flushing;
 mod gone_callers;
 mod inbox;

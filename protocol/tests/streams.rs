@@ -16,7 +16,7 @@ use tokio::{
 use crate::peer::{MS, Peer, SECOND, echo, network, pair, pause};
 
 /// Opens a stream, and returns both of its ends.
-async fn open(from: &Peer, to: &Peer) -> (Stream, Stream) {
+pub(crate) async fn open(from: &Peer, to: &Peer) -> (Stream, Stream) {
     let (sender, mut accepted) = mpsc::channel(1);
     let accept = async |sender: mpsc::Sender<Stream>, stream| sender.send(stream).await.unwrap();
     to.serve(Protocol::streams("ends/1", sender, accept));

@@ -12,6 +12,7 @@ mod deep_values;
 mod degraded;
 mod dependencies;
 mod distant_members;
+mod dropped_streams;
 mod event_loops;
 mod failures;
 mod features;

@@ -190,6 +190,8 @@ pub(crate) const PROTOCOLS: &[Family<rumormill_protocol::Stats>] = families! { |
         [("unknown", stats.unknown), ("malformed", stats.malformed)];
     /// Calls and streams of this node that got no reply of their handler.
     Counter "rumormill_protocol_call_errors_total" ["reason"] => by_variant(&stats.errors);
+    /// Streams that were dropped, and have then ended before the peer acked all flushed bytes.
+    Counter "rumormill_protocol_streams_abandoned_total" => stats.abandoned_streams;
     /// Calls and opens of this node, each once for all its attempts: ok, failed with the handler's error,
     /// cancelled, or the kind of another error.
     Counter "rumormill_caller_calls_total" ["protocol", "outcome"] => by_called(stats, call_outcomes);

@@ -1,4 +1,8 @@
 //! The state of an open stream, and the task that sends its pieces and probes.
+//!
+//! A dropped stream lingers, as a closed socket does, until its peer has acked the flushed bytes. Only then is it
+//! reset, since a reset could overtake a lost piece. The writer never gets ahead of the peer's window, so that
+//! window bounds these bytes, and their ack does not wait for the reader.
 
 use std::{pin::pin, sync::Arc, task::Waker, time::Duration};
 
@@ -150,6 +154,12 @@ impl Driver {
         state.error.is_some() && !(state.send.is_done() && state.recv.is_complete())
     }
 
+    /// Whether the stream was dropped, and the peer has not acked all bytes that were flushed or shut down.
+    pub(crate) fn is_lingering(&self) -> bool {
+        let state = self.state.lock();
+        state.is_dropped && !state.send.is_delivered()
+    }
+
     /// Waits until the stream is over. Cancel-safe.
     pub(crate) async fn ended(&self) {
         let ended = self.ended.notified();
@@ -234,8 +244,8 @@ impl Driver {
         self.control.notify_one();
     }
 
-    /// Runs until both directions have ended, or the stream has failed or was dropped. It belongs to one
-    /// session of the peer, and fails when that ends.
+    /// Runs until both directions have ended, the stream has failed, or it was dropped and has lingered. It
+    /// belongs to one session of the peer, and fails when that ends.
     pub(crate) async fn run(&self, session: u64) {
         let heard = self.state.lock().last_heard;
         let failure = tokio::select! {
@@ -294,16 +304,27 @@ impl Driver {
 
     async fn control_loop(&self) -> Result<(), ErrorKind> {
         let mut timer = pin!(sleep_until(Instant::now()));
+        let mut linger_end = None;
         loop {
             let probe = {
                 let mut state = self.state.lock();
                 if state.is_over() {
                     return Ok(());
                 }
-                let probe = state.take_probe(Instant::now())?;
+                let now = Instant::now();
+                let probe = state.take_probe(now)?;
+                let mut due = state.probe_at();
+                if state.is_dropped {
+                    // A peer that answers probes could otherwise keep a stream that has no owner for ever.
+                    let linger_end = *linger_end.get_or_insert(now + LINGER_TIMEOUT);
+                    if now >= linger_end {
+                        return Err(ErrorKind::Timeout);
+                    }
+                    due = due.min(linger_end);
+                }
                 // A timer that is early costs less than one for each piece.
-                if state.probe_at() < timer.deadline() || timer.is_elapsed() {
-                    state.wakes_at = state.probe_at();
+                if due < timer.deadline() || timer.is_elapsed() {
+                    state.wakes_at = due;
                     timer.as_mut().reset(state.wakes_at);
                 }
                 probe
@@ -380,10 +401,9 @@ impl State {
     }
 
     fn is_over(&self) -> bool {
-        let is_unread = self.is_dropped || self.recv.is_complete();
         self.error.is_some()
-            || (self.send.is_done() && is_unread)
-            || (self.is_dropped && !self.send.is_shut_down())
+            || (self.send.is_done() && self.recv.is_complete())
+            || (self.is_dropped && self.send.is_delivered())
     }
 
     fn probe_at(&self) -> Instant {
@@ -418,3 +438,5 @@ const MAX_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// An idle stream asks this often whether its peer still has it, since a reset can be lost.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a dropped stream goes on sending. It is then reset, and counted.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(60);

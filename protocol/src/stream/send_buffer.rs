@@ -34,6 +34,7 @@ pub(crate) struct SendBuffer {
     missing: usize,
     /// Positions in the stream. `sent` and `acked` count its end, too.
     written: u64,
+    flushed: u64,
     sent: u64,
     acked: u64,
     limit: u64,
@@ -75,6 +76,7 @@ impl SendBuffer {
             spare: Vec::new(),
             missing: 0,
             written: 0,
+            flushed: 0,
             sent: 0,
             acked: 0,
             limit: INITIAL_WINDOW,
@@ -118,6 +120,16 @@ impl SendBuffer {
     /// Whether a writer that waits should go on. It then writes several pieces.
     pub(crate) fn has_room(&self) -> bool {
         self.room() > 0 && self.unsent.len() <= UNSENT_PIECES / 2
+    }
+
+    /// Marks the bytes so far as those that have to arrive even if the stream is dropped.
+    pub(crate) fn flush(&mut self) {
+        self.flushed = self.written;
+    }
+
+    /// Whether the peer has what a flush or a shutdown has promised it.
+    pub(crate) fn is_delivered(&self) -> bool {
+        if self.is_shut_down { self.is_done() } else { self.acked >= self.flushed }
     }
 
     pub(crate) fn shut_down(&mut self) {

@@ -38,6 +38,8 @@ struct State {
     ended: VecDeque<(NodeId, u64, Message)>,
     /// The opens that were refused last. A repetition that is under way must not run a handler after all.
     refused: VecDeque<(NodeId, u64, Bytes)>,
+    /// How many dropped streams have failed while they lingered.
+    abandoned: u64,
 }
 
 impl StreamTable {
@@ -109,6 +111,21 @@ impl StreamTable {
     pub(crate) fn reply_for_ended(&self, peer: NodeId, id: u64) -> Message {
         let last = self.state.lock().last_message(peer, id).cloned();
         last.unwrap_or(Message::Reset { stream: id ^ 1, received: 0 })
+    }
+
+    /// Returns the streams that were dropped, and still send.
+    pub(crate) fn lingering(&self) -> Vec<Arc<Driver>> {
+        let state = self.state.lock();
+        let all = state.peers.values().flat_map(|(_, streams)| streams.values());
+        all.filter(|driver| driver.is_lingering()).cloned().collect()
+    }
+
+    pub(crate) fn count_abandoned(&self) {
+        self.state.lock().abandoned += 1;
+    }
+
+    pub(crate) fn abandoned(&self) -> u64 {
+        self.state.lock().abandoned
     }
 
     /// Fails all streams, and queues their resets now: the endpoint may close before their tasks run again.

@@ -1,0 +1,125 @@
+//! Streams that are flushed and then dropped without a shutdown, as libraries for sockets do.
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use std::{io, num::NonZeroU64, time::Duration};
+
+use rumormill_protocol::{Protocol, Stream};
+use rumormill_transport_mem::Link;
+use tokio::{
+    io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, split},
+    time::{Instant, timeout},
+};
+
+use crate::{
+    peer::{MS, SECOND, network, pair},
+    streams::open,
+};
+
+#[tokio::test(start_paused = true)]
+async fn flushed_bytes_arrive_before_the_reset() {
+    for (delivery, loss) in [("stream", 0.0), ("datagram", 0.0), ("datagram", 0.2)] {
+        let network = network();
+        network.set_default_link(Link { loss, reorder: loss, ..network.link("h1", "h2") });
+        let (a, b) = pair(&network, delivery).await;
+        // The last length exceeds each window.
+        for (opener, len) in [(&b, 7), (&a, 0), (&a, 7), (&a, 256 << 10), (&a, 9 << 20)] {
+            let (from, to) = open(opener, &b).await;
+            tokio::join!(write_and_drop(from, len), read_to_reset(to, len));
+        }
+        assert_eq!(a.protocols.stats().abandoned_streams, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn flushed_bytes_arrive_from_the_half_of_a_handler_that_returns() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(Protocol::streams("bye/1", (), async |(), stream| {
+        let (_reader, writer) = split(stream);
+        write_and_drop(writer, 100_000).await;
+    }));
+    read_to_reset(a.protocols.open(b.id, "bye/1").await.unwrap(), 100_000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_waits_for_no_ack_and_a_dropped_stream_for_no_reader() {
+    let (a, b) = pair(&network(), "stream").await;
+    let (from, to) = open(&a, &b).await;
+    let (closed, start) = (from.closed(), Instant::now());
+    write_and_drop(from, 1000).await;
+    assert_eq!(start.elapsed(), Duration::ZERO);
+    timeout(10 * MS, closed).await.unwrap();
+    read_to_reset(to, 1000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_that_are_dropped_at_both_ends_do_not_wait_for_each_other() {
+    let (a, b) = pair(&network(), "stream").await;
+    let (from, to) = open(&a, &b).await;
+    let closed = (from.closed(), to.closed());
+    tokio::join!(write_and_drop(from, 1000), write_and_drop(to, 1000));
+    timeout(10 * MS, async { tokio::join!(closed.0, closed.1) }).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn bytes_that_were_not_flushed_do_not_delay_the_reset() {
+    let (a, b) = pair(&network(), "stream").await;
+    let (mut from, _to) = open(&a, &b).await;
+    from.write_all(b"cancelled").await.unwrap();
+    let closed = from.closed();
+    drop(from);
+    timeout(MS, closed).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_waits_for_flushed_bytes_through_an_outage() {
+    let network = network();
+    let (a, b) = pair(&network, "datagram").await;
+    let (from, to) = open(&a, &b).await;
+    network.partition_both("h1", "h2");
+    write_and_drop(from, 1000).await;
+    assert!(!a.protocols.drain(Instant::now() + 3 * SECOND).await);
+    network.heal_both("h1", "h2");
+    assert!(a.protocols.drain(Instant::now() + 30 * SECOND).await);
+    a.protocols.close();
+    read_to_reset(to, 1000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_stream_gives_up_after_a_minute_even_if_its_peer_replies() {
+    let network = network();
+    let (a, b) = pair(&network, "stream").await;
+    let mut streams = Vec::new();
+    for _ in 0..100 {
+        streams.push(open(&a, &b).await);
+    }
+    // The link needs 80 s for all their bytes.
+    let bandwidth = NonZeroU64::new(20_000);
+    network.set_default_link(Link { bandwidth, ..network.link("h1", "h2") });
+    let (writers, _readers): (Vec<_>, Vec<_>) = streams.into_iter().unzip();
+    for writer in writers {
+        write_and_drop(writer, 16_000).await;
+    }
+    let start = Instant::now();
+    a.protocols.finish_dropped_streams().await;
+    assert_eq!(start.elapsed().as_secs(), 60);
+    assert!(a.protocols.drain(Instant::now() + MS).await);
+    assert!(a.protocols.stats().abandoned_streams > 0);
+}
+
+fn bytes(len: usize) -> Vec<u8> {
+    let mut bytes = (0..=250).collect::<Vec<u8>>().repeat(len / 251 + 1);
+    bytes.truncate(len);
+    bytes
+}
+
+async fn write_and_drop(mut writer: impl AsyncWrite + Unpin, len: usize) {
+    writer.write_all(&bytes(len)).await.unwrap();
+    writer.flush().await.unwrap();
+}
+
+async fn read_to_reset(mut stream: Stream, len: usize) {
+    let mut received = Vec::new();
+    let end = timeout(3600 * SECOND, stream.read_to_end(&mut received)).await.unwrap();
+    assert!(received == bytes(len), "{} of {len} bytes", received.len());
+    assert_eq!(end.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+}
