@@ -57,6 +57,10 @@ impl AnyTransport {
     }
 }
 
+#[deny(
+    clippy::missing_trait_methods,
+    reason = "a default would hide the method of the erased type"
+)]
 impl Transport for AnyTransport {
     type Reader = AnyReader;
     type Writer = AnyWriter;
@@ -100,6 +104,10 @@ impl Transport for AnyTransport {
     }
 }
 
+#[deny(
+    clippy::missing_trait_methods,
+    reason = "a default would hide the method of the erased type"
+)]
 impl Listener for AnyListener {
     type Reader = AnyReader;
     type Writer = AnyWriter;
@@ -115,6 +123,10 @@ impl Listener for AnyListener {
 
 // Cancel-safe: where a future is dropped after a poll, its reader or writer has what it did, and the next
 // call resumes it.
+#[deny(
+    clippy::missing_trait_methods,
+    reason = "a default would hide the method of the erased type"
+)]
 impl Reader for AnyReader {
     async fn recv(&mut self, into: &mut Vec<Bytes>) -> Result<()> {
         if self.0.wakes_after_drop() {
@@ -137,6 +149,10 @@ impl Reader for AnyReader {
     }
 }
 
+#[deny(
+    clippy::missing_trait_methods,
+    reason = "a default would hide the method of the erased type"
+)]
 impl Writer for AnyWriter {
     async fn send(&mut self, batch: &mut Batch) -> Result<()> {
         match poll_fn(|cx| Poll::Ready(self.0.poll_send(cx, batch))).await {

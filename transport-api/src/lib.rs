@@ -53,6 +53,7 @@
 //!
 //! | job | items |
 //! |---|---|
+//! | a transport that wraps another one | [`Wrapper`] |
 //! | messages over a byte stream | [`FrameReader`], [`FrameWriter`], [`Framing`] |
 //! | hosts and IP addresses | [`HostPort`], [`race`], [`IpNetwork`], [`canonical`], [`source_of`] |
 //! | socket options that a system may refuse | [`request_option`], [`request_buffer_size`] |
@@ -220,6 +221,7 @@ mod received;
 
 mod erased;
 mod factory;
+mod wrapper;
 
 mod parts;
 mod primitives;
@@ -269,6 +271,7 @@ pub use parts::{
 };
 #[doc(hidden)]
 pub use parts::{dial_ports, frame::poll_write_each, option_table};
+pub use wrapper::Wrapper;
 
 // Tools that all crates share.
 #[doc(hidden)]

@@ -4,3 +4,4 @@ mod dial_ports;
 mod frame;
 mod handshakes;
 mod serve;
+mod wrapper;

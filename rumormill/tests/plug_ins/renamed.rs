@@ -13,7 +13,14 @@ use rumormill_testkit::soon;
 use rumormill_transport_tcp::FACTORY as TCP;
 use rumormill_transport_ws::{FACTORY as WS, wss::FACTORY as WSS};
 
-use super::wrapper::build;
+use super::wrapper::Versioned;
+
+#[test]
+fn the_guide_shows_the_whole_wrapper() {
+    let file = include_str!("wrapper.rs");
+    let code = file[file.find("use ").unwrap()..].replace("pub(super)", "pub");
+    assert!(include_str!("../../../docs/guide/transports.md").contains(&code), "{code}");
+}
 
 #[test]
 fn they_accept_and_refuse_the_same_addresses() {
@@ -162,9 +169,21 @@ fn registry() -> Registry {
         TCP,
         WS,
         WSS,
-        Factory { scheme: "x-tcp", build: |context| build("x-tcp", &TCP, context), ..TCP },
-        Factory { scheme: "x-ws", build: |context| build("x-ws", &WS, context), ..WS },
-        Factory { scheme: "x-wss", build: |context| build("x-wss", &WSS, context), ..WSS },
+        Factory {
+            scheme: "x-tcp",
+            build: |context| TCP.build_wrapped("x-tcp", Versioned, context),
+            ..TCP
+        },
+        Factory {
+            scheme: "x-ws",
+            build: |context| WS.build_wrapped("x-ws", Versioned, context),
+            ..WS
+        },
+        Factory {
+            scheme: "x-wss",
+            build: |context| WSS.build_wrapped("x-wss", Versioned, context),
+            ..WSS
+        },
     ];
     Registry::of(factories).unwrap()
 }
