@@ -69,7 +69,7 @@ pub(crate) async fn stopped_readers_stop_writers(fixture: Fixture) -> Applicable
     let mut sent = 0;
     let mut stalled = Batch::default();
     while sent * len < MAX_IN_FLIGHT_BYTES {
-        stalled = [message(sent as u64, len)].into_iter().collect();
+        stalled = [incompressible_message(sent as u64, len)].into_iter().collect();
         sent += 1;
         match timeout(STALL_TIMEOUT, dialer.writer.send(&mut stalled)).await {
             Ok(accepted) => accepted.expect("sending"),
@@ -83,9 +83,24 @@ pub(crate) async fn stopped_readers_stop_writers(fixture: Fixture) -> Applicable
     assert!(stalled.is_empty(), "a stalled send left its message in the batch");
     let resume = send(&mut dialer.writer, None::<Bytes>);
     let ((), arrived) = tokio::join!(resume, recv_count(&mut accepted.reader, sent));
-    let expected: Vec<Bytes> = (0..sent as u64).map(|n| message(n, len)).collect();
+    let expected: Vec<Bytes> = (0..sent as u64).map(|n| incompressible_message(n, len)).collect();
     assert!(arrived == expected, "{}", difference(&arrived, &expected));
     Applicable::Yes
+}
+
+/// Creates a message that takes its whole length in the buffers of a transport that compresses, even if that
+/// remembers earlier messages.
+fn incompressible_message(number: u64, len: usize) -> Bytes {
+    // SplitMix64. In an unoptimised build, the generators of `rand` take many seconds for all these bytes.
+    let mut message = vec![0; len.next_multiple_of(8)];
+    for (word, index) in message.as_chunks_mut().0.iter_mut().zip(number << 32..) {
+        let mut bits = (index + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        *word = (bits ^ (bits >> 31)).to_le_bytes();
+    }
+    message.truncate(len);
+    message.into()
 }
 
 pub(crate) async fn a_thousand_conns_echo(mut fixture: Fixture) -> Applicable {

@@ -33,6 +33,7 @@ pub(crate) struct Pipe {
     listeners: Arc<Mutex<BTreeMap<String, mpsc::Sender<Incoming>>>>,
     dials: Arc<AtomicU64>,
     defect: Option<Defect>,
+    capacity: usize,
 }
 
 /// The listener's end of a conn that was dialled.
@@ -48,7 +49,12 @@ pub(crate) type Ends = Join<DuplexStream, DuplexStream>;
 
 impl Pipe {
     pub(crate) fn new(defect: Option<Defect>) -> Self {
-        Self { listeners: Arc::default(), dials: Arc::default(), defect }
+        Self { listeners: Arc::default(), dials: Arc::default(), defect, capacity: 64 << 10 }
+    }
+
+    /// Sets how many bytes each direction of a conn buffers.
+    pub(crate) fn with_capacity(self, capacity: usize) -> Self {
+        Self { capacity, ..self }
     }
 
     fn listeners(&self) -> MutexGuard<'_, BTreeMap<String, mpsc::Sender<Incoming>>> {
@@ -60,7 +66,7 @@ impl Pipe {
     }
 
     fn capacity(&self) -> usize {
-        if self.has(Defect::NeverWaits) { 1 << 30 } else { 64 << 10 }
+        if self.has(Defect::NeverWaits) { 1 << 30 } else { self.capacity }
     }
 
     fn streams(&self) -> (Ends, Ends) {
