@@ -28,6 +28,15 @@ pub(crate) fn is_keepalive(spec: &OptionSpec) -> bool {
     spec.name == "keepalive" && spec.default == "30s"
 }
 
+/// Returns the other spelling of an option that released transports spell in two ways.
+pub(crate) fn other_spelling(key: &str) -> Option<&'static str> {
+    match key {
+        "keepalive" => Some("keep_alive"),
+        "keep_alive" => Some("keepalive"),
+        _ => None,
+    }
+}
+
 fn released_syntax(scheme: &str) -> Option<AddrSyntax> {
     match scheme {
         "ws" => Some(AddrSyntax::Url { default_port: 80 }),

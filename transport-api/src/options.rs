@@ -17,6 +17,9 @@ use crate::{
 /// A transport converts them to a struct when it is built, and options in an address override that
 /// struct for one dial or listener. Call [`check`](Self::check) first, so that a misspelt key is an
 /// error.
+///
+/// `keepalive` and `keep_alive` are two spellings of one key: each finds and replaces the other. Only
+/// [`iter`](Self::iter) and errors show which one was written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Options(BTreeMap<String, String>);
 
@@ -64,12 +67,19 @@ impl Options {
 
     /// Not generic, so that the code of the map is compiled only here.
     fn set(&mut self, key: String, value: String) -> Option<String> {
-        self.0.insert(key, value)
+        let replaced = compat::other_spelling(&key).and_then(|other| self.0.remove(other));
+        self.0.insert(key, value).or(replaced)
     }
 
     /// Returns the value of `key`, if it is set.
     pub fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(String::as_str)
+        self.0.get(self.spelling(key)).map(String::as_str)
+    }
+
+    /// Returns `key` as it was written, or unchanged if it is not set.
+    #[doc(hidden)]
+    pub fn spelling<'a>(&self, key: &'a str) -> &'a str {
+        compat::other_spelling(key).filter(|other| self.0.contains_key(*other)).unwrap_or(key)
     }
 
     /// Returns an iterator over all options, ordered by key.
@@ -88,7 +98,7 @@ impl Options {
     /// [`Error::Option`] that names the first unknown key, the most similar known key and all known
     /// keys.
     pub fn check(&self, specs: &[OptionSpec]) -> Result<()> {
-        let known = |key: &str| specs.iter().any(|spec| spec.name == key);
+        let known = |key: &str| specs.iter().any(|spec| self.spelling(spec.name) == key);
         match self.0.keys().find(|key| !known(key)) {
             Some(key) => Err(unknown_key(key, specs)),
             None => Ok(()),
@@ -182,7 +192,7 @@ impl Options {
     /// Returns the error for a value of `key` that is out of range. `instead` says what to write.
     pub fn out_of_range(&self, key: &str, instead: &str) -> Error {
         let text = excerpt(self.get(key).unwrap_or_default());
-        Error::option(key, format!("is '{text}', which is out of range; {instead}"))
+        Error::option(self.spelling(key), format!("is '{text}', which is out of range; {instead}"))
     }
 
     fn check_range<N>(
@@ -199,7 +209,8 @@ impl Options {
                 let text = self.get(key).unwrap_or_default();
                 let min = range.start();
                 let max = range.end();
-                Err(Error::option(key, format!("is '{text}', which is not within {min} and {max}")))
+                let problem = format!("is '{text}', which is not within {min} and {max}");
+                Err(Error::option(self.spelling(key), problem))
             }
             value => Ok(value),
         }
@@ -219,7 +230,7 @@ impl Options {
         }
         let shown = excerpt(text);
         Err(Error::option(
-            key,
+            self.spelling(key),
             match problem(text) {
                 Some(problem) => format!("is '{shown}', which {problem}"),
                 None => format!("is '{shown}', not {wanted}"),
@@ -319,6 +330,25 @@ mod tests {
         }
         let texts = [0, 65_507, 10 << 20].map(Options::format_size);
         assert_eq!(texts, ["0B", "65507B", "10MiB"]);
+    }
+
+    #[test]
+    fn both_spellings_of_keepalive_are_one_key() {
+        for (declared, written) in [("keepalive", "keep_alive"), ("keep_alive", "keepalive")] {
+            let mut options: Options = [(declared, "1s")].into_iter().collect();
+            assert_eq!(options.insert(written, "5").as_deref(), Some("1s"));
+            assert_eq!(options.iter().collect::<Vec<_>>(), [(written, "5")]);
+            assert_eq!(options.get(declared), Some("5"));
+            options.check(&[OptionSpec::new(declared, "", "")]).unwrap();
+            options.check(&[]).unwrap_err();
+            for error in [
+                options.duration(declared).unwrap_err(),
+                options.number(declared, 0..=1).unwrap_err(),
+                options.out_of_range(declared, "write less"),
+            ] {
+                assert!(error.to_string().starts_with(&format!("option '{written}' is '5'")));
+            }
+        }
     }
 
     #[test]

@@ -49,6 +49,8 @@ pub struct Settings {
     /// [`idle`](Self::idle) counts as a third, so that keep-alives prevent the timeout. Each side sends
     /// them, so this holds for the shorter timeout of both sides. `None`: this side sends none. If its
     /// timeout is the shorter one, connections whose conns are silent for so long are cut.
+    ///
+    /// Its option is `keepalive`, as for other transports.
     pub keep_alive: Option<Duration>,
     /// The largest UDP payload in bytes that the discovery of the path MTU tries, 1,200 to 9,000.
     /// At 1,200 there is no discovery.
@@ -90,7 +92,7 @@ rumormill_transport_api::option_table! {
         handshake = "5s", Time(HANDSHAKE), "how long a handshake may take, 100ms to 1m";
         handshakes = "1024", Number(2..=65_536), "handshakes under way at a listener, 2 to 65536";
         idle = "30s", Time(IDLE), "silence that ends a connection, 1s to 1h";
-        keep_alive = "10s", TimeOrNever(KEEP_ALIVE),
+        keep_alive as "keepalive" = "10s", TimeOrNever(KEEP_ALIVE),
             "silence before a keep-alive, at most idle / 3; 0s: none";
         ..[Framing::MAX_MESSAGE];
         mtu = "1452", Number(MTU), "the largest UDP payload to try, 1200 to 9000 bytes";

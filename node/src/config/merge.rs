@@ -117,7 +117,19 @@ impl<'a, K: ConfigKind> Merger<'a, K> {
                 return self.refuse(&entry, Fault::Malformed { takes });
             }
         };
-        self.draft.transports().entry(scheme.into()).or_default().insert(option, text);
+        let options = self.draft.transports().entry(scheme.into()).or_default();
+        let spelling = options.spelling(&option);
+        let earlier = self.locations.get(&key::option_path(scheme, spelling));
+        let layer = entry.location.order.0;
+        // An option is overridden under either spelling. Within a file or the environment, no order says by which.
+        if spelling != option
+            && layer != Layer::Flags
+            && earlier.is_some_and(|earlier| earlier.location.order.0 == layer)
+        {
+            let path = key::key_excerpt(&entry.path);
+            return self.diagnostics.push(&entry.location, path, None, Fault::Duplicate);
+        }
+        options.insert(option, text);
         self.locations
             .insert(entry.path, KeyLocation { location: entry.location, items: entry.items });
     }

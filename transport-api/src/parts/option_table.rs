@@ -12,9 +12,9 @@ use crate::{Error, OptionSpec, Options, Result};
 
 /// Derives the default, the options, their parser and the clamp of a struct of settings from one table.
 ///
-/// A row is `field = "default", parser, "description";`, and the option has the name of the field. A row
-/// that begins with `..` lists options that other code parses. The defaults of fields without a row come
-/// first, behind the name of the struct.
+/// A row is `field = "default", parser, "description";`, and the option has the name of the field, unless
+/// the row begins with `field as "name"`. A row that begins with `..` lists options that other code parses.
+/// The defaults of fields without a row come first, behind the name of the struct.
 ///
 /// The struct gets `Default`, the constant, and two private methods. `with_rows` overrides the fields
 /// that have a row, and ignores other keys. `clamped` moves them into their ranges.
@@ -54,7 +54,10 @@ macro_rules! option_table {
         $(#[$attribute:meta])*
         $visibility:vis const $specs:ident = [
             $(..$first_specs:expr;)*
-            $($field:ident = $default:expr, $parser:expr, $doc:expr; $(..$next_specs:expr;)*)*
+            $(
+                $field:ident $(as $name:literal)? = $default:expr, $parser:expr, $doc:expr;
+                $(..$next_specs:expr;)*
+            )*
         ];
     ) => {
         impl Default for $settings {
@@ -72,7 +75,7 @@ macro_rules! option_table {
                 const LISTS: &[&[$crate::OptionSpec]] = &[
                     $(&$first_specs,)*
                     $(
-                        &[$crate::OptionSpec::new(stringify!($field), $default, $doc)],
+                        &[$crate::OptionSpec::new([$($name,)? stringify!($field)][0], $default, $doc)],
                         $(&$next_specs,)*
                     )*
                 ];
@@ -81,7 +84,7 @@ macro_rules! option_table {
 
             fn with_rows(mut self, options: &$crate::Options) -> $crate::Result<Self> {
                 $(
-                    let key = stringify!($field);
+                    let key = [$($name,)? stringify!($field)][0];
                     if let Some(value) = $crate::option_table::Parser::parse($parser, options, key)? {
                         self.$field = value;
                     }

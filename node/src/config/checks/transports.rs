@@ -252,7 +252,7 @@ impl<K: ConfigKind> Checks<'_, K> {
 /// Returns the one of `options` that an error is about.
 fn named_option<'a>(error: &Error, options: &'a Options) -> Option<&'a str> {
     let Error::Option { key, .. } = error else { return None };
-    options.iter().map(|(name, _)| name).find(|name| *excerpt(name) == **key)
+    options.iter().map(|(name, _)| name).find(|name| excerpt(name) == options.spelling(key))
 }
 
 fn without(options: &Options, name: &str) -> Options {
