@@ -7,6 +7,13 @@ use crate::{Addr, AddrInfo, AddrUse, HostPort, Result};
 /// A transport has one as a constant. It [parses](Self::parse) addresses with it in `dial`, `listen` and
 /// `check_addr`, and [describes](Self::describe) them in `describe_addr`. These methods ignore the scheme.
 ///
+/// In two cases, a node can misread the path although the transport has declared a syntax:
+///
+/// - The scheme is that of one of our transports, or contains `+ws`, `+wss` or `+wt`. The node then assumes that
+///   transport's syntax when it replaces or resolves the host. If your syntax differs, choose another scheme.
+/// - The address has no port, and its path looks like `/a@b:c`. The node takes it for `KEY@host:port`. Write the
+///   port to avoid that.
+///
 /// ```
 /// # mod rumormill { pub use rumormill_transport_api as transport; }
 /// use rumormill::transport::{AddrSyntax, AddrUse};
