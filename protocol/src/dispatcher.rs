@@ -35,7 +35,7 @@ use crate::{
     stream::{
         Stream,
         driver::Opening,
-        slots::{Slot, Slots},
+        slots::{HandlerSlot, Slots},
         table::StreamTable,
     },
     tasks::{Tasks, TrackedStream},
@@ -84,7 +84,7 @@ pub(crate) enum Handler {
 struct Admitted {
     id: u64,
     link: Link,
-    slot: Arc<Slot>,
+    slot: Arc<HandlerSlot>,
     tracked: Option<Arc<TrackedStream>>,
 }
 

@@ -21,7 +21,7 @@ use rumormill_transport_api::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tracing::debug;
 
-use self::{driver::Driver, slots::Slot};
+use self::{driver::Driver, slots::HandlerSlot};
 use crate::{
     caller::Caller,
     dispatcher::Dispatcher,
@@ -52,7 +52,7 @@ pub struct Stream {
     protocol: Box<str>,
     metadata: Metadata,
     pub(crate) tasks: Arc<Tasks>,
-    slot: Option<Arc<Slot>>,
+    slot: Option<Arc<HandlerSlot>>,
     earlier_hand_overs: u32,
 }
 
@@ -65,12 +65,12 @@ impl Stream {
         driver: Arc<Driver>,
         protocol: &str,
         metadata: Metadata,
-        slot: Option<Arc<Slot>>,
+        slot: Option<Arc<HandlerSlot>>,
         tracked: Option<Arc<TrackedStream>>,
     ) -> Self {
         let table = dispatcher.streams.clone();
         let running = driver.clone();
-        let held = slot.clone();
+        let held = slot.as_ref().map(|slot| slot.0.clone());
         dispatcher.tasks.spawn(async move {
             running.run(peer.session).await;
             if running.is_lingering() {
@@ -153,7 +153,7 @@ impl Stream {
     /// The opener, from which the handler's own requests can [inherit](crate::PendingCall::inherit) the metadata.
     /// At the opener, it is a caller that has gone.
     pub fn caller(&self) -> Caller {
-        let handler = self.slot.as_deref().map(Slot::handler).unwrap_or_default();
+        let handler = self.slot.as_ref().map(|slot| slot.handler()).unwrap_or_default();
         Caller {
             node: self.peer,
             deadline: None,

@@ -7,11 +7,12 @@ use rumormill_protocol::{Protocol, Stream};
 use rumormill_transport_mem::Link;
 use tokio::{
     io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, split},
+    sync::mpsc,
     time::{Instant, timeout},
 };
 
 use crate::{
-    peer::{MS, SECOND, network, pair},
+    peer::{MS, Peer, SECOND, network, pair, pause},
     streams::open,
 };
 
@@ -82,6 +83,40 @@ async fn a_drain_waits_for_flushed_bytes_through_an_outage() {
     assert!(a.protocols.drain(Instant::now() + 30 * SECOND).await);
     a.protocols.close();
     read_to_reset(to, 1000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_has_returned_keeps_no_other_caller_out() {
+    let network = network();
+    let (a, b) = pair(&network, "stream").await;
+    let other = Peer::start(&network, 3, "stream").await;
+    other.add(&b);
+    b.add(&other);
+    let greet = async |(), stream| {
+        pause(10 * MS).await;
+        write_and_drop(stream, 1000).await;
+    };
+    b.serve(Protocol::streams("greet/1", (), greet).concurrency(1));
+    let cut_off = a.protocols.open(b.id, "greet/1").await.unwrap();
+    network.partition_both("h1", "h2");
+    pause(SECOND).await;
+    read_to_reset(other.protocols.open(b.id, "greet/1").await.unwrap(), 1000).await;
+    network.heal_both("h1", "h2");
+    read_to_reset(cut_off, 1000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_is_not_cancelled_for_dropping_its_stream() {
+    let (a, b) = pair(&network(), "stream").await;
+    let (sender, mut finished) = mpsc::channel(1);
+    let greet = async |sender: mpsc::Sender<()>, stream| {
+        write_and_drop(stream, 1000).await;
+        pause(SECOND).await;
+        sender.send(()).await.unwrap();
+    };
+    b.serve(Protocol::streams("greet/1", sender, greet).cancel_with_caller());
+    read_to_reset(a.protocols.open(b.id, "greet/1").await.unwrap(), 1000).await;
+    timeout(2 * SECOND, finished.recv()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

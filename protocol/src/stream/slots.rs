@@ -1,6 +1,6 @@
 //! The limit of the streams that one protocol accepts.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
 use rumormill_transport_api::sync::Mutex;
 use tokio::time::Instant;
@@ -25,6 +25,12 @@ pub(crate) struct Slots {
 /// Counts a stream until it is dropped.
 pub(crate) struct Slot(Arc<Slots>, Key);
 
+/// The slot of a stream, as its handler and its handle share it.
+///
+/// Once both are gone, a stream that still sends is an orphan. So a caller that does not ack keeps no other one
+/// out, and the number of its streams is still bounded.
+pub(crate) struct HandlerSlot(pub(super) Arc<Slot>);
+
 impl Slots {
     pub(crate) fn new(max: usize, cancellation: Cancellation, tasks: Arc<Tasks>) -> Arc<Self> {
         let handlers = Handlers::new(max, max - max / 4, MIN_ORPHAN_TIME);
@@ -45,13 +51,13 @@ impl Slots {
         from: Origin,
         id: u64,
         metadata: &Metadata,
-    ) -> Option<Slot> {
+    ) -> Option<HandlerSlot> {
         let (handlers, _) = &mut *self.state.lock();
         let now = Instant::now();
         let has_room = handlers.has_room_for_stream(from, now) && handlers.make_room(now);
         let key = has_room.then(|| handlers.add(from, id))?;
         handlers.metadata(key)?.clone_from(metadata);
-        Some(Slot(self.clone(), key))
+        Some(HandlerSlot(Arc::new(Slot(self.clone(), key))))
     }
 
     pub(crate) fn count(&self, status: Status) {
@@ -73,7 +79,7 @@ impl Slot {
         self.0.count(status);
     }
 
-    /// Notes that the stream has failed, so that its handler has no caller any more.
+    /// Notes that the stream has failed, or that its handler has ended. It then counts only for its own caller.
     pub(crate) fn orphan(&self) {
         self.0.state.lock().0.orphan(self.1, Instant::now());
     }
@@ -89,6 +95,20 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.0.state.lock().0.remove(self.1);
+    }
+}
+
+impl Deref for HandlerSlot {
+    type Target = Slot;
+
+    fn deref(&self) -> &Slot {
+        &self.0
+    }
+}
+
+impl Drop for HandlerSlot {
+    fn drop(&mut self) {
+        self.orphan();
     }
 }
 
