@@ -134,18 +134,19 @@ impl Protocols {
             loop {
                 let idle = tasks.idle.notified();
                 if self.unfinished_calls() == 0 && tasks.awaited_streams() == 0 {
-                    return;
+                    break;
                 }
                 idle.await;
             }
+            // A handler may have opened a stream during the drain, and relies on its flush.
+            self.finish_dropped_streams().await;
         };
         let has_ended = timeout_at(until, tasks.until_closed(drained)).await.is_ok();
         self.0.services().iter().for_each(|service| service.refuse_queued());
         has_ended
     }
 
-    /// Waits until the streams that were dropped so far have sent their flushed bytes. A client does that before
-    /// it closes, since it has no drain. Cancel-safe.
+    /// Waits until the streams that the program has dropped so far have sent their flushed bytes. Cancel-safe.
     pub async fn finish_dropped_streams(&self) {
         for stream in self.0.streams.lingering() {
             stream.ended().await;

@@ -69,6 +69,7 @@ impl Stream {
         tracked: Option<Arc<TrackedStream>>,
     ) -> Self {
         let table = dispatcher.streams.clone();
+        driver.state.lock().is_tracked = tracked.is_some();
         let running = driver.clone();
         let held = slot.as_ref().map(|slot| slot.0.clone());
         dispatcher.tasks.spawn(async move {
@@ -237,8 +238,8 @@ impl AsyncWrite for Stream {
         Poll::Ready(Ok(len))
     }
 
-    /// Has the written bytes arrive even if the stream is dropped. It does not wait for their ack, which would
-    /// cost each message a round trip.
+    /// Marks the written bytes, so that they are sent even if the stream is dropped. It does not wait for their
+    /// ack, which would cost each message a round trip.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.driver.state.lock().send.flush();
         Poll::Ready(Ok(()))

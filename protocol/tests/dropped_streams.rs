@@ -86,6 +86,40 @@ async fn a_drain_waits_for_flushed_bytes_through_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drain_waits_for_a_stream_that_a_handler_opens_and_drops_meanwhile() {
+    let (a, b) = pair(&network(), "stream").await;
+    let (_from, to) = open(&b, &a).await;
+    let hand_over = async {
+        to.draining().await;
+        let (from, reader) = open(&a, &b).await;
+        write_and_drop(from, 1000).await;
+        drop(to);
+        reader
+    };
+    let leave = async {
+        assert!(a.protocols.drain(Instant::now() + SECOND).await);
+        assert_eq!(a.protocols.unfinished_streams(), 0);
+        a.protocols.close();
+    };
+    read_to_reset(tokio::join!(hand_over, leave).0, 1000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_dropped_streams_of_reserved_protocols_are_neither_awaited_nor_counted() {
+    let network = network();
+    let (a, b) = pair(&network, "stream").await;
+    let hold = async |(), stream: Stream| stream.closed().await;
+    b.serve(Protocol::streams("rumormill/hold/1", (), hold).reserved());
+    let from = a.protocols.open(b.id, "rumormill/hold/1").await.unwrap();
+    let closed = from.closed();
+    network.partition_both("h1", "h2");
+    write_and_drop(from, 1000).await;
+    timeout(MS, a.protocols.finish_dropped_streams()).await.unwrap();
+    closed.await;
+    assert_eq!(a.protocols.stats().abandoned_streams, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_handler_that_has_returned_keeps_no_other_caller_out() {
     let network = network();
     let (a, b) = pair(&network, "stream").await;

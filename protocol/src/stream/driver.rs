@@ -54,6 +54,8 @@ pub(super) struct State {
     pub(super) recv: RecvBuffer,
     pub(super) error: Option<ErrorKind>,
     pub(super) is_dropped: bool,
+    /// Whether the stream is one of the program. No leave or close waits for those of rumormill.
+    pub(super) is_tracked: bool,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
     /// The memory that the window has reserved.
@@ -85,6 +87,7 @@ impl Driver {
             recv: RecvBuffer::new(),
             error: None,
             is_dropped: false,
+            is_tracked: false,
             reader: None,
             writer: None,
             grown: Vec::new(),
@@ -154,10 +157,10 @@ impl Driver {
         state.error.is_some() && !(state.send.is_done() && state.recv.is_complete())
     }
 
-    /// Whether the stream was dropped, and the peer has not acked all bytes that were flushed or shut down.
+    /// Whether the program has dropped the stream, and the peer has not acked all that was flushed or shut down.
     pub(crate) fn is_lingering(&self) -> bool {
         let state = self.state.lock();
-        state.is_dropped && !state.send.is_delivered()
+        state.is_tracked && state.is_dropped && !state.send.is_delivered()
     }
 
     /// Waits until the stream is over. Cancel-safe.
