@@ -13,7 +13,7 @@ mod redial;
 mod search;
 mod wire;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, mem, sync::Arc, time::Duration};
 
 use rumormill_endpoint::Endpoint;
 #[cfg(feature = "typed")]
@@ -21,7 +21,7 @@ use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{PendingCall, PendingOpen, Protocols, ServiceClient};
 use rumormill_state::{MemberChanges, Mirror, Owners, Placement, Selector, View};
 use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
-use tokio::{sync::Notify, task::JoinSet, time::timeout};
+use tokio::{runtime::Handle, sync::Notify, task::JoinSet, time::timeout};
 use tracing::{Instrument, debug_span, error};
 
 use self::{
@@ -156,11 +156,14 @@ impl Client {
     /// Ends the client for all its handles. Calls and streams that are under way fail, their handlers see that
     /// their caller has gone, and the conns are closed within a second. If the future is dropped, they are cut at once.
     ///
-    /// Before that, it waits up to a second for dropped streams that still send their flushed bytes. The client
-    /// stays open if the future is dropped during this wait.
+    /// Before that, it waits up to a second for dropped streams that still send their flushed bytes.
     pub async fn close(&self) {
+        let runtime = Handle::current();
+        let cut = CutOnDrop(&self.0, &runtime);
         let finished = self.0.parts.protocols.finish_dropped_streams();
         timeout(CLOSE_TIMEOUT, finished).await.unwrap_or_default();
+        // From here on, the close of the endpoint cuts the conns if it is dropped.
+        mem::forget(cut);
         self.0.tasks.lock().abort_all();
         self.0.parts.close(FollowError::Closed).await;
         self.0.state_lock.lock().take();
@@ -256,6 +259,19 @@ impl Parts {
 impl Drop for Inner {
     fn drop(&mut self) {
         self.parts.end(FollowError::Closed);
+    }
+}
+
+/// Ends a client whose `close` is dropped while it waits for streams.
+struct CutOnDrop<'a>(&'a Inner, &'a Handle);
+
+impl Drop for CutOnDrop<'_> {
+    fn drop(&mut self) {
+        let Self(inner, runtime) = self;
+        inner.tasks.lock().abort_all();
+        inner.parts.end(FollowError::Closed);
+        let endpoint = inner.parts.endpoint.clone();
+        runtime.spawn(boxed(async move { drop(endpoint.close(Duration::ZERO).await) }));
     }
 }
 

@@ -2,10 +2,10 @@
 #![cfg(all(feature = "default", feature = "testing"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::io::ErrorKind;
+use std::{future::ready, io::ErrorKind};
 
 use rumormill::{Admission, Node, Preset, Protocol, Stream, testing::Cluster};
-use rumormill_testkit::soon;
+use rumormill_testkit::{soon, until};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::mpsc,
@@ -45,6 +45,24 @@ async fn flushed_bytes_arrive_from_a_client_that_closes_and_a_node_that_leaves()
     write_and_drop(writer.open(reader.id(), "sink/1").await.unwrap(), 1 << 20).await;
     writer.leave().await;
     assert_eq!(soon(received.recv()).await, Some(1 << 20));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_ends_even_if_its_close_is_dropped_while_it_waits() {
+    let mut cluster = Cluster::new(1);
+    let (sink, _received) = sink();
+    let reader = cluster.start("reader").await.unwrap();
+    reader.serve(sink).unwrap();
+    let client = cluster.client("client").await.unwrap();
+    write_and_drop(client.open(reader.id(), "sink/1").await.unwrap(), 7).await;
+    tokio::select! {
+        biased;
+        () = client.close() => panic!("the close has not waited"),
+        () = ready(()) => (),
+    }
+    let error = client.open(reader.id(), "sink/1").await.unwrap_err();
+    assert_eq!(error.kind(), rumormill::protocol::ErrorKind::Closed);
+    until(|| reader.endpoint().live_session(client.id()).is_none()).await;
 }
 
 /// Returns a protocol, and the number of bytes that each of its streams has had before its reset.
