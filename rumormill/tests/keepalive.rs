@@ -68,3 +68,23 @@ fn one_spelling_overrides_the_other_but_not_in_the_same_place() {
     let twice = "tcp://127.0.0.1:1?keepalive=5s&keep_alive=7s".parse::<Addr>();
     assert!(twice.expect_err("it is ambiguous").to_string().contains("twice"));
 }
+
+#[test]
+fn a_change_of_value_and_spelling_is_one_difference() {
+    let settings = |name: &str, value: &str| {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("node.toml");
+        let text =
+            format!("node.cluster = 'c'\nadmission = 'open'\ntransports.quic.{name} = '{value}'");
+        fs::write(&file, text).expect("a file");
+        let sources = Sources { file: Some(file), ..Sources::default() };
+        sources
+            .load(&rumormill::registry().expect("transports"))
+            .expect("it is valid")
+            .to_settings()
+    };
+    let old = settings("keep_alive", "5s");
+    assert!(old.change_to(&settings("keepalive", "5s")).is_empty());
+    let refused = old.change_to(&settings("keepalive", "6s")).into_live().expect_err("a restart");
+    assert_eq!(refused.keys, ["transports.quic.keepalive".into()]);
+}

@@ -123,7 +123,10 @@ fn transport_differences(old: &Transports, new: &Transports) -> Vec<Difference> 
     let all = [old, new].into_iter().flatten();
     let names =
         all.flat_map(|(scheme, options)| options.iter().map(move |(name, _)| (scheme, name)));
-    let names: BTreeSet<_> = names.collect();
+    // An option that is spelled in two ways is listed once, as the new configuration has it.
+    let names: BTreeSet<_> = names
+        .map(|(scheme, name)| (scheme, new.get(scheme).map_or(name, |new| new.spelling(name))))
+        .collect();
     let differences = names.into_iter().map(|(scheme, name)| Difference {
         key: key::option_path(scheme, name).into(),
         from: value(old, scheme, name),
