@@ -25,8 +25,9 @@ use crate::{AnyTransport, Context, Factory, Info, Result, Target};
 /// translates addresses, keeps the [rules of the contract](crate#three-rules), and forwards everything else:
 /// back-pressure, early requests, redials, packet sizes, and the checks of addresses.
 ///
-/// Each conn gets a clone of the wrapper. After [`on_conn`](Self::on_conn), its reader gets a clone of that clone.
-/// So a plain field is the state of one direction, and what all conns share belongs in an `Arc`.
+/// Each conn gets a clone of the wrapper, so state that all conns share belongs in an `Arc`. After
+/// [`on_conn`](Self::on_conn), that clone is cloned again for the reader. The request of a dial has been encoded by
+/// then, so `encode` and `decode` each need fields of their own, such as `sent` and `received`.
 ///
 /// A node encrypts its messages before a wrapper sees them, unless the inner transport is
 /// [`secure`](crate::Caps::secure). To delay or split messages, implement [`Transport`](crate::Transport) instead.

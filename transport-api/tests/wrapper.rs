@@ -78,6 +78,39 @@ async fn each_message_passes_the_hooks_and_the_limits_leave_room_for_them() {
 }
 
 #[tokio::test]
+async fn each_direction_keeps_its_state_after_the_request_of_a_dial() {
+    /// Puts a digit before each message.
+    #[derive(Clone, Default)]
+    struct Numbered {
+        sent: u8,
+        received: u8,
+    }
+    impl Wrapper for Numbered {
+        const OVERHEAD: usize = 1;
+
+        fn encode(&mut self, message: Bytes) -> Bytes {
+            self.sent += 1;
+            [&[b'0' + self.sent], &message[..]].concat().into()
+        }
+
+        fn decode(&mut self, message: Bytes, _max_len: usize) -> Result<Bytes> {
+            self.received += 1;
+            assert_eq!(message[0], b'0' + self.received);
+            Ok(message.slice(1..))
+        }
+    }
+
+    let (inner, _, transport) = wrap(Numbered::default(), Caps::STREAM, &["1one", "2two"]);
+    let mut conn = transport.dial_with_request(&target(), Idempotent::new("get")).await.unwrap();
+    conn.writer.send(&mut Batch::from_iter(["put"])).await.unwrap();
+    assert_eq!(
+        *inner.calls.lock(),
+        ["dial_with_request inner://a false b\"1get\"", "send b\"2put\""]
+    );
+    assert_eq!(recv(&mut conn).await.unwrap(), ["one", "two"]);
+}
+
+#[tokio::test]
 async fn a_damaged_message_ends_a_stream_but_only_drops_a_datagram() {
     let incoming = ["!one", "damaged", "!two"];
     let (_, _, transport) = wrap(Marked, Caps::STREAM, &incoming);
