@@ -5,7 +5,7 @@ use rumormill_tidy::{assert_clean, imports, tree};
 
 /// The released crates by rank, the lowest first. The examples and the tools are above all of them.
 const LAYERS: &[&str] = &[
-    "transport-api codec socket-file named-pipe child-process",
+    "transport-api codec compression socket-file named-pipe child-process",
     "identity transport-faulty",
     "quic-socket tcp-socket udp-socket web-listener",
     "discovery registry transport-conformance transport-dtls transport-mem transport-pipe \
