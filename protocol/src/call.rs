@@ -3,6 +3,7 @@
 use std::{borrow::Cow, fmt, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use rumormill_compression::Compression;
 use rumormill_endpoint::{
     RequestFailure,
     named::{NamedKind, NamedSender, OpenRequest, Unflushed},
@@ -12,10 +13,11 @@ use tokio::{
     sync::oneshot,
     time::{Instant, sleep_until, timeout_at},
 };
-use tracing::{Instrument, Span, field::Empty, info_span};
+use tracing::{Instrument, Span, debug, field::Empty, info_span};
 
 use crate::{
     caller::Caller,
+    compression::expand_reply,
     dispatcher::Dispatcher,
     error::{CallError, Cause, ErrorKind, Failure},
     handlers::Origin,
@@ -184,20 +186,27 @@ impl<T, E> EncodedCall<T, E> {
         let metadata = self.metadata_for(to, queueing);
         let span = info_span!("call", protocol = &**name, %to, call = Empty);
         let explain = |kind| explain(dispatcher, to, kind);
-        let reply = match request {
-            Ok(request) if metadata.is_empty() => {
+        let compressed =
+            request.as_ref().ok().and_then(|request| self.compress(to, request, &metadata));
+        let reply = match (request, compressed) {
+            (Ok(plain), Some(compressed)) => {
+                let exchange = self.exchange_compressed(to, compressed, plain, &metadata, deadline);
+                Box::pin(exchange.instrument(span)).await.map_err(explain)
+            }
+            (Ok(request), None) if metadata.is_empty() => {
                 let exchange = exchange(dispatcher, to, name, request, deadline);
                 exchange.instrument(span).await.map_err(explain)
             }
-            Ok(request) => {
+            (Ok(request), None) => {
                 let exchange =
                     exchange_with_metadata(dispatcher, to, name, request, &metadata, deadline);
                 // Boxed, so that calls without metadata have no larger future.
                 Box::pin(exchange.instrument(span)).await.map_err(explain)
             }
-            Err(failure) => Err(failure),
+            (Err(failure), _) => Err(failure),
         };
-        let decoded = reply.and_then(|reply| decode_reply(reply, self.decode));
+        let decoded =
+            reply.and_then(|reply| decode_reply(reply, dispatcher.max_message, self.decode));
         let result = decoded.inspect_err(|failure| {
             // A call that has asked not to be queued expects this answer.
             if failure.kind != ErrorKind::Busy || queueing == Queueing::Allowed {
@@ -205,6 +214,42 @@ impl<T, E> EncodedCall<T, E> {
             }
         });
         result.map_err(|failure| failure.at(to, name))?.map_err(CallError::Failed)
+    }
+
+    /// Returns the compressed request with its metadata, if the program has chosen that and it pays.
+    fn compress(&self, to: NodeId, request: &[u8], metadata: &Metadata) -> Option<Vec<u8>> {
+        let compression = self.dispatcher.tasks.compression.get(&self.name);
+        if compression == Compression::Off {
+            return None;
+        }
+        let link = self.dispatcher.link_for_request(to, &self.name).ok()?;
+        let Link::Remote(sender) = &link else { return None };
+        // A request that is too long has to fail as it does without compression, or at an older node.
+        if link.lacks_compression() || !sender.carries(Request::len_with(request, metadata)) {
+            return None;
+        }
+        Request::compress(request, metadata, compression)
+    }
+
+    /// Sends a compressed request. If the node turns out to be older, as after a rollback, it has not understood the
+    /// request, and gets the plain one.
+    async fn exchange_compressed(
+        &self,
+        to: NodeId,
+        compressed: Vec<u8>,
+        plain: Vec<u8>,
+        metadata: &Metadata,
+        deadline: Instant,
+    ) -> Result<(Status, Bytes), ErrorKind> {
+        let Self { dispatcher, name, .. } = self;
+        let reply = exchange(dispatcher, to, name, compressed, deadline).await?;
+        // A node that waits for its workers replies `Busy` to unknown protocols.
+        let is_refused = matches!(reply.0, Status::UnknownProtocol | Status::Busy);
+        if is_refused && dispatcher.link(to).is_ok_and(|link| link.lacks_compression()) {
+            debug!("the node is too old for a compressed request; sending the plain one");
+            return exchange_with_metadata(dispatcher, to, name, plain, metadata, deadline).await;
+        }
+        Ok(reply)
     }
 
     /// Returns the metadata of an attempt. If they have no room, or the node is older, it may be queued anyway.
@@ -219,11 +264,16 @@ impl<T, E> EncodedCall<T, E> {
     }
 }
 
-/// Returns what a handler has returned, or why it has not.
+/// Returns what a handler has returned, or why it has not. A compressed reply may expand to `max_len` bytes.
 pub(crate) fn decode_reply<T, E>(
-    (status, body): (Status, Bytes),
+    reply: (Status, Bytes),
+    max_len: usize,
     (decode_value, decode_error): (Decode<T>, Decode<E>),
 ) -> Result<Result<T, E>, Failure> {
+    let (status, body) = match reply {
+        (Status::Compressed, compressed) => expand_reply(&compressed, max_len)?,
+        reply => reply,
+    };
     let decoded = match status {
         Status::Ok => decode_value(body).map(Ok),
         Status::Failed => decode_error(body).map(Err),

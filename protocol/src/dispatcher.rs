@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_compression::Compression;
 use rumormill_endpoint::{
     Endpoint,
     named::{NamedKind, NamedReceiver},
@@ -25,6 +26,7 @@ use tracing::{Instrument, info_span};
 
 use crate::{
     called::Called,
+    compression::Body,
     error::{ErrorKind, ServeError},
     handlers::Origin,
     interceptor::{self, Incoming, Interceptor},
@@ -51,6 +53,8 @@ pub(crate) struct Dispatcher {
     /// Weak, so that handles of protocols do not keep a node running.
     endpoint: Weak<Endpoint>,
     this: Weak<Self>,
+    /// The length to which a request or a reply may expand.
+    pub(crate) max_message: usize,
     served: RwLock<BTreeMap<Box<str>, Arc<Served>>>,
     pub(crate) streams: Arc<StreamTable>,
     /// The program's protocols of calls, including those that are not served any more but still have work.
@@ -102,6 +106,7 @@ impl Dispatcher {
             node: endpoint.node(),
             endpoint: Arc::downgrade(endpoint),
             this: this.clone(),
+            max_message: endpoint.max_message(),
             served: RwLock::default(),
             streams: Arc::new(StreamTable::new()),
             services: Mutex::default(),
@@ -241,7 +246,19 @@ impl Dispatcher {
             (RequestKind::Open, _) => return self.open(from, served, request, reply_to),
             (RequestKind::Call, Some(served @ Served { handler: Handler::Calls(service), .. })) => {
                 let Some(refusal) = self.refusal(served, from.node, &request.metadata) else {
-                    let Request { id, metadata, body, timeout, .. } = request;
+                    let Request { id, metadata, body, timeout, is_compressed, .. } = request;
+                    let body = match Body::new(body, is_compressed, self.max_message) {
+                        Ok(body) => body,
+                        Err(refusal) => {
+                            service.count(Status::InvalidRequest);
+                            return reply_to.send_now(refusal);
+                        }
+                    };
+                    // Decided now, while the features of the peer are those of the session that has called.
+                    let reply_compression = match &reply_to {
+                        ReplyTo::Local(_) => Compression::Off,
+                        ReplyTo::Remote(sender, _) => self.tasks.compression.for_peer(name, sender),
+                    };
                     let arrival = Instant::now();
                     let deadline = arrival + timeout;
                     let job = Job {
@@ -252,6 +269,7 @@ impl Dispatcher {
                         arrival,
                         deadline,
                         reply_to,
+                        reply_compression,
                         may_queue,
                         earlier_hand_overs: self.tasks.hand_overs(),
                     };

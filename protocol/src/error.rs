@@ -263,7 +263,9 @@ impl ErrorKind {
             Status::Panicked => Self::Panicked,
             Status::Unavailable => Self::Unavailable,
             Status::UnknownProtocol => Self::UnknownProtocol,
-            Status::Ok | Status::Failed | Status::InvalidReply => Self::InvalidReply,
+            Status::Ok | Status::Failed | Status::InvalidReply | Status::Compressed => {
+                Self::InvalidReply
+            }
         }
     }
 

@@ -26,6 +26,7 @@ mod protocols;
 
 mod call;
 mod caller;
+mod compression;
 mod forwarded;
 mod interceptor;
 #[cfg(feature = "typed")]
@@ -73,6 +74,7 @@ pub use protocols::Protocols;
 pub use query::{Query, QuorumError};
 #[cfg(feature = "typed")]
 pub use rumormill_codec::{Codec, CodecError, LimitedCodec};
+pub use rumormill_compression::Compression;
 #[cfg(feature = "tower")]
 pub use service_client::ServiceDiscover;
 #[doc(hidden)]

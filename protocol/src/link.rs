@@ -103,6 +103,11 @@ impl Link {
         matches!(self, Self::Remote(sender) if sender.lacks(Features::BALANCING))
     }
 
+    /// Whether the other node is known to run a version that expands nothing.
+    pub(crate) fn lacks_compression(&self) -> bool {
+        matches!(self, Self::Remote(sender) if sender.lacks(Features::COMPRESSION))
+    }
+
     /// Whether the other node may take back the window of an idle stream.
     pub(crate) fn takes_windows_back(&self) -> bool {
         !matches!(self, Self::Remote(sender) if sender.lacks(Features::WINDOWS))

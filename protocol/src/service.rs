@@ -14,6 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_compression::Compression;
 use rumormill_transport_api::{
     NodeId,
     sync::{Mutex, MutexGuard},
@@ -25,6 +26,7 @@ use self::{pace::Pace, queue::FairQueue, turns::Turns};
 use crate::{
     call_queue::Timed,
     caller::{Caller, Registration, WeakProtocol},
+    compression::Body,
     handlers::{Cancellation, Handlers, Key, Origin, Phase},
     link::ReplyTo,
     metadata::{Metadata, Propagation},
@@ -62,10 +64,11 @@ pub(crate) struct Job {
     pub(crate) from: Origin,
     pub(crate) id: u64,
     pub(crate) metadata: Metadata,
-    pub(crate) body: Bytes,
+    pub(crate) body: Body,
     pub(crate) arrival: Instant,
     pub(crate) deadline: Instant,
     pub(crate) reply_to: ReplyTo,
+    pub(crate) reply_compression: Compression,
     pub(crate) may_queue: bool,
     pub(crate) earlier_hand_overs: u32,
 }
@@ -159,13 +162,13 @@ impl Service {
             return self.start(state, [(key, job)]);
         }
         // A short body would keep the whole frame in which it arrived.
-        if job.body.len() < MAX_COPIED_BODY {
-            job.body = Bytes::copy_from_slice(&job.body);
+        if job.body.bytes.len() < MAX_COPIED_BODY {
+            job.body.bytes = Bytes::copy_from_slice(&job.body.bytes);
         }
         // Calls that wait only for a thread are within the concurrency, and take no room of the queue.
         let unused = if is_ready { state.handlers.unused() } else { 0 };
         state.queue.set_max_len(self.limits.queue.saturating_add(unused));
-        let cost = job.body.len() + job.metadata.encoded().len() + CALL_OVERHEAD;
+        let cost = job.body.cost() + job.metadata.encoded().len() + CALL_OVERHEAD;
         self.shed(&mut state, from, job.arrival);
         let refused = state.queue.push(from, job.id, job, cost);
         Self::refuse(state, refused);

@@ -89,7 +89,7 @@ impl ProtocolStats {
             Status::Busy | Status::UnknownProtocol => &mut self.busy,
             Status::Unavailable => &mut self.unavailable,
             Status::Denied => &mut self.denied,
-            Status::InvalidRequest | Status::InvalidReply => &mut self.invalid,
+            Status::InvalidRequest | Status::InvalidReply | Status::Compressed => &mut self.invalid,
         } += 1;
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod item;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use rumormill_compression::Compression;
 use rumormill_transport_api::long_buffers;
 
 use crate::metadata::Metadata;
@@ -25,6 +26,8 @@ pub(crate) struct Request {
     pub(crate) name: Bytes,
     /// The body of a call, or the id of a stream.
     pub(crate) body: Bytes,
+    /// Whether the body of a call is compressed.
+    pub(crate) is_compressed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +51,8 @@ pub(crate) enum Status {
     Aborted = 8,
     /// Only to a node with the feature `BALANCING`.
     Unavailable = 9,
+    /// Only to a node with the feature `COMPRESSION`. The body expands to another status and its body.
+    Compressed = 10,
 }
 
 /// A message that expects no reply.
@@ -144,6 +149,22 @@ impl Request {
         [numbers, &[0], &len, metadata.encoded(), name_and_body].concat()
     }
 
+    /// Returns the length of what [`with_metadata`](Self::with_metadata) returns.
+    pub(crate) fn len_with(encoded: &[u8], metadata: &Metadata) -> usize {
+        encoded.len() + if metadata.is_empty() { 0 } else { 3 + metadata.encoded().len() }
+    }
+
+    /// Returns an encoded call with metadata and a compressed body; `None` if compression does not pay.
+    pub(crate) fn compress(
+        encoded: &[u8],
+        metadata: &Metadata,
+        compression: Compression,
+    ) -> Option<Vec<u8>> {
+        let name_len = usize::from(encoded[REQUEST_HEAD - 1]);
+        let (head, body) = encoded.split_at(REQUEST_HEAD + name_len);
+        compression.compress(&mark_compressed(&Self::with_metadata(head, metadata)), body)
+    }
+
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
         let id = bytes.try_get_u64().ok()?;
         let kind = match bytes.try_get_u8().ok()? {
@@ -152,8 +173,13 @@ impl Request {
             _ => return None,
         };
         let timeout = Duration::from_millis(bytes.try_get_u32().ok()?.into());
+        let is_compressed = kind == RequestKind::Call && bytes.starts_with(COMPRESSED_MARK);
+        if is_compressed {
+            bytes.advance(COMPRESSED_MARK.len());
+        }
         let name = take_name(&mut bytes)?;
-        let request = Self { id, kind, timeout, metadata: Metadata::new(), name, body: bytes };
+        let metadata = Metadata::new();
+        let request = Self { id, kind, timeout, metadata, name, body: bytes, is_compressed };
         if request.name.is_empty() {
             return Some(request.unwrap_metadata().unwrap_or(request));
         }
@@ -174,7 +200,7 @@ impl Request {
 impl Status {
     /// Returns a reply without a body.
     pub(crate) fn encode(self) -> Bytes {
-        Bytes::from_static(&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9][self as usize..=self as usize])
+        Bytes::from_static(&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10][self as usize..=self as usize])
     }
 
     pub(crate) fn with_body(self, body: &[u8]) -> Bytes {
@@ -289,10 +315,16 @@ pub fn recode(bytes: &Bytes) -> [Option<Bytes>; 3] {
         let mut encoded = Request::head(request.kind, &request.name, request.body.len());
         encoded.extend_from_slice(&request.body);
         Request::stamp(&mut encoded, request.id, request.timeout);
-        Request::with_metadata(&encoded, &request.metadata).into()
+        let encoded = Request::with_metadata(&encoded, &request.metadata);
+        if request.is_compressed { mark_compressed(&encoded) } else { encoded }.into()
     });
     let reply = Status::decode(bytes.clone()).map(|(status, body)| status.with_body(&body));
     [request, reply, Message::decode(bytes.clone()).map(|message| message.encode())]
+}
+
+fn mark_compressed(encoded: &[u8]) -> Vec<u8> {
+    let (numbers, rest) = encoded.split_at(REQUEST_HEAD - 1);
+    [numbers, COMPRESSED_MARK, rest].concat()
 }
 
 fn take_name(bytes: &mut Bytes) -> Option<Bytes> {
@@ -303,6 +335,9 @@ fn take_name(bytes: &mut Bytes) -> Option<Bytes> {
 /// The length of a [`Message::Data`] without its bytes.
 pub(crate) const DATA_HEAD: usize = 18;
 const REQUEST_HEAD: usize = 14;
+/// To an older node, this is an empty name and an impossible length of metadata. It replies that it does not know the
+/// protocol, whereas it would ignore another kind of request, and let its caller wait.
+const COMPRESSED_MARK: &[u8] = &[0, 0xff, 0xff];
 
 const CANCEL: u8 = 0;
 const DATA: u8 = 1;
@@ -314,7 +349,7 @@ const BLOCKED: u8 = 2;
 const NO_ACK: u8 = 4;
 const IDLE: u8 = 8;
 
-const STATUSES: [Status; 10] = [
+const STATUSES: [Status; 11] = [
     Status::Ok,
     Status::Failed,
     Status::UnknownProtocol,
@@ -325,6 +360,7 @@ const STATUSES: [Status; 10] = [
     Status::InvalidReply,
     Status::Aborted,
     Status::Unavailable,
+    Status::Compressed,
 ];
 
 #[cfg(test)]
@@ -343,7 +379,11 @@ mod tests {
         let ack = Ack { received: 256, gap_end: 258, limit: 1 << 18 };
         let mut metadata = Metadata::new();
         metadata.insert("k", "v").unwrap();
+        let compressed = b"\0\0\0\x1b\x2fab\x02\0\x01\x50cdefg";
+        let compressed_reply = b"\0\0\0\x1c\x3f\0ab\x02\0\x01\x50cdefg";
         let vectors = [
+            (0, mark_compressed(&request(RequestKind::Call, compressed)).into()),
+            (1, Status::Compressed.with_body(compressed_reply)),
             (0, Request::with_metadata(&request(RequestKind::Call, b"hi"), &metadata).into()),
             (1, Status::InvalidRequest.with_body(b"why")),
             (1, Status::Unavailable.with_body(b"why")),

@@ -3,6 +3,8 @@
 #[cfg(feature = "typed")]
 mod balancing;
 mod calls;
+#[cfg(feature = "compression")]
+mod compression;
 mod drain;
 mod dropped_streams;
 mod flushing;

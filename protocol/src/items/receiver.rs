@@ -26,7 +26,7 @@ use crate::{
     stream::Stream,
     wire::{
         Status,
-        item::{self, Malformed},
+        item::{self, MAX_ITEM, Malformed},
     },
 };
 
@@ -157,7 +157,7 @@ impl<T, E> Items<T, E> {
         let reply = ready!(poll_reply(stream, &mut self.buffer, cx));
         let request = self.request.take();
         let last = match reply {
-            Ok(Some(reply)) => match decode_reply(reply, self.decode) {
+            Ok(Some(reply)) => match decode_reply(reply, 1 + MAX_ITEM, self.decode) {
                 Ok(Ok(item)) => return Poll::Ready(Some(Ok(item))),
                 Ok(Err(error)) => Some(Ok(error)),
                 Err(failure) => Some(Err(failure)),

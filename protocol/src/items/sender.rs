@@ -3,6 +3,7 @@
 use std::{fmt, io, marker::PhantomData, pin::pin, sync::Arc};
 
 use rumormill_codec::LimitedCodec;
+use rumormill_compression::Compression;
 use rumormill_transport_api::NodeId;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
@@ -14,6 +15,7 @@ use super::{MAX_REQUEST, StreamCall};
 use crate::{
     caller::Caller,
     error::{CallError, Cause, Error, ErrorKind, Failure},
+    link::Link,
     metadata::Metadata,
     protocol::Protocol,
     service::task::catch_panic,
@@ -40,6 +42,7 @@ pub struct ItemSender<T> {
 
 struct Writer {
     stream: Stream,
+    compression: Compression,
     /// The frame that was begun last, and how much of it the stream has taken.
     frame: Vec<u8>,
     written: usize,
@@ -139,7 +142,7 @@ impl Writer {
 
     async fn write(&mut self, frame: Vec<u8>) -> io::Result<()> {
         self.flush().await?;
-        self.frame = frame;
+        self.frame = item::compress(frame, self.compression);
         self.flush().await
     }
 
@@ -179,7 +182,18 @@ where
     let caller = stream.caller();
     let metadata = stream.metadata().clone();
     let tasks = stream.tasks.clone();
-    let writer = Writer { stream, frame: Vec::new(), written: 0, has_sent: false, refused: None };
+    let compression = match &stream.driver.link {
+        Link::Local(..) => Compression::Off,
+        Link::Remote(sender) => tasks.compression.for_peer(C::NAME, sender),
+    };
+    let writer = Writer {
+        stream,
+        compression,
+        frame: Vec::new(),
+        written: 0,
+        has_sent: false,
+        refused: None,
+    };
     let writer = Arc::new(Mutex::new(Some(writer)));
     let items = ItemSender {
         writer: writer.clone(),

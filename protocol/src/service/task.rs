@@ -7,7 +7,7 @@
 
 use std::{
     convert::Infallible,
-    future::{pending, poll_fn},
+    future::{pending, poll_fn, ready},
     mem::{replace, take},
     panic::{AssertUnwindSafe, catch_unwind},
     pin::pin,
@@ -24,8 +24,8 @@ use tracing::{Instrument, Span, info_span, warn};
 
 use super::{Dropped, Job, Service};
 use crate::{
-    caller::Caller, error::ErrorKind, handlers::Key, link::ReplyTo, send_queue::Queued,
-    wire::Status,
+    caller::Caller, compression::compress_reply, error::ErrorKind, handlers::Key, link::ReplyTo,
+    send_queue::Queued, wire::Status,
 };
 
 impl Service {
@@ -120,7 +120,10 @@ impl Service {
             earlier_hand_overs: job.earlier_hand_overs,
         };
         let polled = without_panic(&self.name, || {
-            let mut handling = (self.handler)(caller, take(&mut job.body));
+            let mut handling = match take(&mut job.body).expand() {
+                Ok(body) => (self.handler)(caller, body),
+                Err(refusal) => Box::pin(ready(refusal)),
+            };
             (handling.as_mut().poll(cx), handling)
         });
         let start = replace(now, Instant::now());
@@ -209,20 +212,25 @@ impl Service {
         [start, end]: [Instant; 2],
         unflushed: &mut Unflushed,
     ) {
-        let Job { from, arrival, deadline, reply_to, .. } = job;
+        let Job { from, arrival, deadline, reply_to, reply_compression, .. } = job;
         let reply = reply.map(|reply| reply_to.compatible(reply));
         let reply = reply.map(|reply| match reply_to.too_long(reply.len()) {
             Some(cause) => Status::InvalidReply.with_body(cause.as_bytes()),
             None => reply,
         });
+        // The limit above applies to the plain reply, but the link carries the compressed one.
+        let reply = reply.map(|reply| {
+            let status = Status::of_reply(&reply).unwrap_or(Status::InvalidReply);
+            (status, compress_reply(reply, reply_compression))
+        });
         let status = match &reply {
-            Ok(reply) => Ok((Status::of_reply(reply).unwrap_or(Status::InvalidReply), reply.len())),
+            Ok((status, reply)) => Ok((*status, reply.len())),
             Err(dropped) => Err(*dropped),
         };
         if status == Err(Dropped::Cancelled) {
             reply_to.report_dropped();
         }
-        let unsent = reply.ok().and_then(|reply| {
+        let unsent = reply.ok().and_then(|(_, reply)| {
             reply_to.send(reply, &self.tasks.send_queues, arrival..deadline, unflushed)
         });
         let mut state = self.state.lock();

@@ -28,7 +28,7 @@ use crate::{
 
 /// What a stream's handle, its driver and the read loop share.
 pub(crate) struct Driver {
-    link: Link,
+    pub(crate) link: Link,
     /// The id of the stream at its peer.
     remote_id: u64,
     peer: Arc<PeerStreams>,

@@ -1,6 +1,8 @@
 //! The frames on a stream of items: the length of a body, a status, and the body.
 
 use bytes::{Buf, Bytes, BytesMut};
+#[cfg(feature = "typed")]
+use rumormill_compression::Compression;
 
 use super::Status;
 
@@ -20,6 +22,14 @@ pub(crate) fn seal(mut frame: Vec<u8>) -> Vec<u8> {
     let len = (frame.len() - HEAD) as u32;
     frame[..4].copy_from_slice(&len.to_be_bytes());
     frame
+}
+
+/// Returns a frame, which is compressed if that pays.
+#[cfg(feature = "typed")]
+pub(crate) fn compress(frame: Vec<u8>, compression: Compression) -> Vec<u8> {
+    let head = [0, 0, 0, 0, Status::Compressed as u8];
+    let status_and_body = frame.get(4..).unwrap_or_default();
+    compression.compress(&head, status_and_body).map_or(frame, seal)
 }
 
 /// Returns the status of the frame with which `bytes` begin.

@@ -1,0 +1,226 @@
+//! Compressed requests, replies and items.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rumormill_endpoint::{
+    Endpoint, Features,
+    named::{NamedKind, NamedReceiver},
+};
+use rumormill_protocol::{CallError, Caller, Compression, ErrorKind, Protocol};
+use rumormill_transport_api::NodeId;
+use tokio::task::JoinSet;
+
+use crate::peer::{MS, Peer, SECOND, echo, network, pair, pause};
+
+const NAME: &str = "echo/1";
+const LEN: usize = 40_000;
+const MAX_MESSAGE: usize = 10 << 20;
+
+/// Replies to each request with what a function returns for it.
+struct RawServer(Arc<Endpoint>, fn(&[u8]) -> Vec<u8>);
+
+impl NamedReceiver for RawServer {
+    fn on_request(&self, from: NodeId, _: u64, request: Bytes) {
+        let id = u64::from_be_bytes(*request.first_chunk().expect("a request has an id"));
+        let sender = self.0.named_sender(from).expect("the caller is known");
+        sender.send_or_drop(NamedKind::Reply(id), self.1(&request).into());
+    }
+
+    fn on_message(&self, _: NodeId, _: Bytes) {}
+}
+
+fn serve_raw(peer: &Peer, reply: fn(&[u8]) -> Vec<u8>) -> Arc<RawServer> {
+    let server = Arc::new(RawServer(peer.endpoint.clone(), reply));
+    peer.endpoint.set_named_receiver(Arc::<RawServer>::downgrade(&server));
+    server
+}
+
+fn text() -> Bytes {
+    "0123456789".repeat(LEN / 10).into()
+}
+
+fn sent_bytes(peer: &Peer) -> usize {
+    peer.endpoint.snapshot().carriers.iter().map(|transport| transport.bytes_out as usize).sum()
+}
+
+/// Returns whether each peer has sent much less than the text during some work.
+async fn who_compresses(peers: [&Peer; 2], work: impl Future<Output = ()>) -> [bool; 2] {
+    let earlier = peers.map(sent_bytes);
+    work.await;
+    [0, 1].map(|index| sent_bytes(peers[index]) - earlier[index] < LEN / 4)
+}
+
+async fn check_echo(a: &Peer, b: &Peer) {
+    assert!(a.protocols.call_bytes(b.id, NAME, text()).await == Ok(text()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_node_compresses_what_it_sends_once_it_is_turned_on() {
+    for delivery in ["stream", "datagram"] {
+        let (a, b) = pair(&network(), delivery).await;
+        b.serve(echo(NAME, MS));
+        a.protocols.set_compression("other/1", Compression::Lz4);
+        assert_eq!(who_compresses([&a, &b], check_echo(&a, &b)).await, [false, false]);
+        a.protocols.set_compression(NAME, Compression::Lz4);
+        assert_eq!(who_compresses([&a, &b], check_echo(&a, &b)).await, [true, false]);
+        b.protocols.set_compression(NAME, Compression::Lz4);
+        assert_eq!(who_compresses([&a, &b], check_echo(&a, &b)).await, [true, true]);
+        a.protocols.set_compression(NAME, Compression::Off);
+        assert_eq!(who_compresses([&a, &b], check_echo(&a, &b)).await, [false, true]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn metadata_and_errors_of_handlers_pass_beside_a_compressed_body() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(Protocol::bytes(NAME, (), async |(), caller: Caller, request| {
+        assert_eq!(caller.metadata().get("tenant"), Some("acme"));
+        Err(request)
+    }));
+    a.protocols.set_compression(NAME, Compression::Lz4);
+    b.protocols.set_compression(NAME, Compression::Lz4);
+    let call = async {
+        let result = a.protocols.call_bytes(b.id, NAME, text()).metadata("tenant", "acme").await;
+        assert!(result == Err(CallError::Failed(text())));
+    };
+    assert_eq!(who_compresses([&a, &b], call).await, [true, true]);
+    assert_eq!(b.protocols.stats().served[NAME].failed, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_node_gets_plain_requests_and_replies() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.endpoint.mask_features(Features::V0_11);
+    a.serve(echo(NAME, MS));
+    b.serve(echo(NAME, MS));
+    a.protocols.set_compression(NAME, Compression::Lz4);
+    assert_eq!(who_compresses([&a, &b], check_echo(&b, &a)).await, [false, false]);
+    assert_eq!(who_compresses([&a, &b], check_echo(&a, &b)).await, [false, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_was_compressed_before_a_rollback_is_sent_again_plain() {
+    // Version 0.11 finds an empty name. It does not know that protocol, or is busy while it waits for its workers.
+    let unknown = |request: &[u8]| if request[13] == 0 { vec![2] } else { plain_echo(request) };
+    let busy = |request: &[u8]| if request[13] == 0 { vec![3] } else { plain_echo(request) };
+    for reply in [unknown, busy] {
+        let (a, b) = pair(&network(), "stream").await;
+        b.endpoint.mask_features(Features::V0_11);
+        let _server = serve_raw(&b, reply);
+        a.endpoint.set_advertised_features(b.id, 1, Features::SUPPORTED);
+        a.protocols.set_compression(NAME, Compression::Lz4);
+        check_echo(&a, &b).await;
+    }
+}
+
+fn plain_echo(request: &[u8]) -> Vec<u8> {
+    [&[0], &request[14 + NAME.len()..]].concat()
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_longer_message_passes_than_without_compression() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(Protocol::bytes(NAME, (), async |(), _, _| Ok(vec![0; MAX_MESSAGE].into())));
+    a.protocols.set_compression(NAME, Compression::Lz4);
+    b.protocols.set_compression(NAME, Compression::Lz4);
+    let error = a.protocols.call_bytes(b.id, NAME, vec![0; MAX_MESSAGE]).await.unwrap_err();
+    assert_eq!(error.kind(), Some(ErrorKind::TooLarge));
+    let error = a.protocols.call_bytes(b.id, NAME, "").await.unwrap_err();
+    assert_eq!(error.kind(), Some(ErrorKind::InvalidReply));
+    assert!(error.to_string().contains("raise endpoint.max_message"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_queue_of_a_protocol_counts_expanded_bytes() {
+    let (a, b) = pair(&network(), "stream").await;
+    let slow = async |(), _, _| {
+        pause(SECOND).await;
+        Ok(Bytes::new())
+    };
+    b.serve(Protocol::bytes(NAME, (), slow).concurrency(1));
+    a.protocols.set_compression(NAME, Compression::Lz4);
+    let call = |_| a.protocols.call_bytes(b.id, NAME, vec![0; 9 << 20]).timeout(600 * SECOND);
+    let calls: JoinSet<_> = (0..10).map(call).map(IntoFuture::into_future).collect();
+    let errors = calls.join_all().await.into_iter().filter_map(|result| result.err()?.kind());
+    // One runs, and seven fit into 64 MiB.
+    assert_eq!(errors.collect::<Vec<_>>(), [ErrorKind::Busy; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_or_oversized_request_is_refused_with_its_cause() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(echo(NAME, MS));
+    let sender = a.endpoint.named_sender(b.id).unwrap();
+    let cases: [(&[u8], &str); 3] = [
+        (b"\0\0", "damaged"),
+        (b"\0\0\0\x09\x10a\x07\0\x00", "damaged"),
+        (b"\0\xa0\0\x01\x10a", "expands to 10485761 bytes, and 10485760 are the limit"),
+    ];
+    for (body, cause) in cases {
+        let mut open = sender.open_request();
+        let head = b"\0\0\0\x07\xd0\0\xff\xff\x06echo/1";
+        let request = [&open.id().to_be_bytes()[..], head, body].concat();
+        sender.try_send(NamedKind::Request, request.into()).unwrap();
+        let reply = open.reply().await.unwrap();
+        assert!(reply[0] == 5 && String::from_utf8_lossy(&reply).contains(cause), "{reply:?}");
+    }
+    assert_eq!(b.protocols.stats().served[NAME].invalid, 3);
+    check_echo(&a, &b).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_oversized_or_nested_reply_is_invalid() {
+    let (a, b) = pair(&network(), "stream").await;
+    let _server = serve_raw(&b, |request| request[14 + NAME.len()..].to_vec());
+    let cases: [(&[u8], &str); 4] = [
+        (b"\x0a\0\0\0\x09\x10a", "damaged"),
+        (b"\x0a\0\xa0\0\x01\x10a", "10485760 are the limit"),
+        (b"\x0a\0\0\0\0\0", ""),
+        (b"\x0a\0\0\0\x07\x70\x0a\0\0\0\x01\x10\0", ""),
+    ];
+    for (reply, cause) in cases {
+        let error = a.protocols.call_bytes(b.id, NAME, reply).await.unwrap_err();
+        assert_eq!(error.kind(), Some(ErrorKind::InvalidReply));
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}
+
+#[cfg(feature = "typed")]
+#[tokio::test(start_paused = true)]
+async fn items_are_compressed_unless_their_caller_is_older() {
+    use rumormill_protocol::{ItemSender, StreamCall};
+
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Repeat(usize);
+
+    impl StreamCall for Repeat {
+        const NAME: &str = "repeat/1";
+        type Item = String;
+        type Error = String;
+    }
+
+    async fn repeat(
+        (): (),
+        Repeat(len): Repeat,
+        items: ItemSender<String>,
+    ) -> Result<(), CallError<String>> {
+        items.send(&"a".repeat(len)).await?;
+        items.send(&"short".into()).await?;
+        Err(CallError::Failed("b".repeat(len)))
+    }
+
+    for (features, is_compressed) in [(Features::SUPPORTED, true), (Features::V0_11, false)] {
+        let (a, b) = pair(&network(), "stream").await;
+        a.endpoint.mask_features(features);
+        b.serve(Protocol::stream_calls((), repeat));
+        b.protocols.set_compression(Repeat::NAME, Compression::Lz4);
+        let call = async {
+            let mut items = a.protocols.call_stream(b.id, Repeat(LEN)).await.unwrap();
+            assert!(items.next().await == Some(Ok("a".repeat(LEN))));
+            assert!(items.next().await == Some(Ok("short".into())));
+            assert!(items.next().await == Some(Err(CallError::Failed("b".repeat(LEN)))));
+        };
+        assert_eq!(who_compresses([&a, &b], call).await[1], is_compressed);
+    }
+}
