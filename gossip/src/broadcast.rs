@@ -16,7 +16,7 @@ use crate::signed::batch::Batch;
 
 /// The approximate memory of a batch.
 fn cost(batch: &Batch) -> usize {
-    batch.whole.len() + OVERHEAD
+    batch.whole.len() + batch.parts.as_ref().map_or(0, |parts| parts.len()) + OVERHEAD
 }
 
 /// The approximate memory of a batch besides its bytes.

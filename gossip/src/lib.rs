@@ -116,6 +116,7 @@ pub use members::{
     member::{MemberInfo, MemberStatus},
 };
 pub use output::Event;
+pub use rumormill_compression::Compression;
 pub use signed::{
     batch::MAX_TOPIC_NAME,
     record::{

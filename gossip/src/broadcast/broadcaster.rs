@@ -33,7 +33,13 @@ use crate::{
         broadcaster::legacy::Legacy,
         rumors::RumorState,
         topics::Delivery,
-        tree::{Tree, ring::has_tree, wire::TreeMessage, zones::Scope},
+        tree::{
+            Tree,
+            compressed::{Expanded, is_compressed},
+            ring::has_tree,
+            wire::TreeMessage,
+            zones::Scope,
+        },
     },
     config::Config,
     counters::{BroadcastCounters, Counters},
@@ -276,8 +282,14 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         bytes: &[u8],
         rng: &mut dyn Rng,
     ) {
-        let message = match TreeMessage::read(bytes) {
-            Ok(message) => message,
+        let expanded = is_compressed(bytes).then(|| Expanded::new(bytes));
+        let read = match &expanded {
+            None => TreeMessage::read(bytes).map(|message| (message, bytes)),
+            Some(Ok(expanded)) => expanded.read().map(|message| (message, &*expanded.whole)),
+            Some(Err(error)) => Err(*error),
+        };
+        let (message, bytes) = match read {
+            Ok(read) => read,
             Err(error) => {
                 debug!(%from, len = bytes.len(), %error, "dropped a message");
                 self.counters.malformed += 1;

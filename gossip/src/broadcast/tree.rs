@@ -19,6 +19,7 @@
 //!   [topics](crate::broadcast::topics) can also cause a gap, but those of one member hide none.
 
 pub(crate) mod children;
+pub(crate) mod compressed;
 pub(crate) mod copies;
 pub(crate) mod direct;
 pub(crate) mod early;

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_compression::Compression;
 use rumormill_transport_api::excerpt;
 
 use crate::{
@@ -43,6 +44,7 @@ use crate::{
 pub struct Topic {
     name: Bytes,
     hub: Arc<TopicHub>,
+    compression: Compression,
 }
 
 /// Why a topic cannot be used, or a message was not published. Nothing was sent.
@@ -91,7 +93,7 @@ impl Gossip {
             return Err(TopicError::InvalidName { name: excerpt(name).into() });
         }
         let name = Bytes::copy_from_slice(name.as_bytes());
-        Ok(Topic { name, hub: Arc::clone(&self.topics) })
+        Ok(Topic { name, hub: Arc::clone(&self.topics), compression: Compression::Off })
     }
 
     /// Waits until this node knows how far the topics of the members that it has joined have come, for a
@@ -116,6 +118,26 @@ impl Topic {
         str::from_utf8(&self.name).expect("invariant: the name is ASCII")
     }
 
+    /// Sets whether the messages that this handle publishes are compressed. Subscribers and forwarders need no
+    /// setting, and may be of any version. [`Compression`] says why it is off by default.
+    ///
+    /// ```
+    /// # mod rumormill { pub use rumormill_gossip::Compression; }
+    /// # #[cfg(feature = "compression")]
+    /// # async fn example(node: rumormill_gossip::Gossip) -> Result<(), Box<dyn std::error::Error>> {
+    /// use rumormill::Compression;
+    ///
+    /// let reports = node.topic("reports/1")?.compression(Compression::Lz4);
+    /// reports.publish("all is well\n".repeat(1000)).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn compression(mut self, compression: Compression) -> Self {
+        self.compression = compression;
+        self
+    }
+
     /// Publishes a message. Waits while the node has used up its quota, which all its topics share, and
     /// while its uplink is full: the links to all members that it sends to have a backlog. It never waits for
     /// a subscriber. For a single member that cannot keep up, it waits for up to 16 round trips, since that
@@ -127,7 +149,10 @@ impl Topic {
     /// # Cancel safety
     /// Dropping the future leaves open whether the message was published.
     pub async fn publish(&self, message: impl Into<Bytes>) -> Result<(), TopicError> {
-        self.hub.queue.push(Entry::new(self.name.clone(), message.into())).await
+        let Self { name, hub, compression } = self;
+        hub.queue
+            .push(Entry { topic: name.clone(), payload: message.into(), compression: *compression })
+            .await
     }
 
     /// Subscribes to the messages that arrive from now on.

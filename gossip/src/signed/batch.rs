@@ -4,6 +4,7 @@
 //! So a rumor that is signed singly is a batch, too, and the only kind that older members can read.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use rumormill_compression::Compression;
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::{
     NodeId,
@@ -14,6 +15,7 @@ use crate::{
     encoding::{Malformed, short_slice},
     signed::{
         accusation::{ShortId, short_id},
+        parts,
         rumor::{FORMAT, HEAD, MAX_RUMOR, RUMOR_OVERHEAD, RUMOR_UPDATE, Rumor, RumorId},
         signer::{ClusterSigner, Signer},
     },
@@ -44,6 +46,8 @@ pub(crate) struct Batch {
     pub(crate) last: u64,
     /// Its encoding.
     pub(crate) whole: Bytes,
+    /// The shorter [parts] that expand to its encoding, if its origin has compressed it.
+    pub(crate) parts: Option<Bytes>,
     pub(crate) proof: Proof,
 }
 
@@ -62,6 +66,8 @@ pub(crate) struct RawBatch<'a> {
     pub(crate) by: ShortId,
     pub(crate) last: u64,
     pub(crate) whole: &'a [u8],
+    /// The [parts] in which it has arrived, if it was compressed.
+    pub(crate) parts: Option<&'a [u8]>,
     kind: Kind,
     epoch: u64,
     first: u64,
@@ -73,6 +79,7 @@ pub(crate) struct RawBatch<'a> {
 pub struct Entry {
     pub(crate) topic: Bytes,
     pub(crate) payload: Bytes,
+    pub(crate) compression: Compression,
 }
 
 /// A topic message as it is encoded in a batch.
@@ -117,7 +124,7 @@ impl Batch {
     ) -> Self {
         let kind = if id.sequence == Sequence::Topics { Kind::Topics } else { Kind::Rumors };
         let mut body = BytesMut::with_capacity(entries.iter().map(Entry::max_len).sum());
-        for Entry { topic, payload } in entries {
+        for Entry { topic, payload, .. } in entries {
             if kind == Kind::Topics {
                 body.put_u8(topic.len() as u8);
                 body.put_slice(topic);
@@ -134,14 +141,21 @@ impl Batch {
         whole.put_slice(&body);
         whole.put_slice(&signer.sign(Purpose::Rumor, &signed_bytes(kind, id, &body)));
         let last = id.first + entries.len() as u64 - 1;
-        Self { id, last, whole: whole.freeze(), proof: Proof::Signature }
+        let parts = (kind == Kind::Topics).then(|| parts::compress(&whole, entries)).flatten();
+        Self { id, last, whole: whole.freeze(), parts, proof: Proof::Signature }
     }
 
     /// Returns a rumor that is signed singly as a batch.
     pub(crate) fn single(rumor: &Rumor) -> Self {
         let RumorId { origin, epoch, number } = rumor.id();
         let id = BatchId { sequence: Sequence::Rumors, origin, epoch, first: number };
-        Self { id, last: number, whole: rumor.whole().clone(), proof: Proof::Signature }
+        Self {
+            id,
+            last: number,
+            whole: rumor.whole().clone(),
+            parts: None,
+            proof: Proof::Signature,
+        }
     }
 
     /// Whether its signature is valid. This verifies it, whatever the proof is.
@@ -187,6 +201,12 @@ impl Batch {
     }
 }
 
+impl AsRef<[u8]> for Batch {
+    fn as_ref(&self) -> &[u8] {
+        &self.whole
+    }
+}
+
 impl<'a> RawBatch<'a> {
     /// Reads a batch without verifying it.
     pub(crate) fn read(rest: &mut &'a [u8]) -> Result<Self, Malformed> {
@@ -204,7 +224,7 @@ impl<'a> RawBatch<'a> {
         // The number after the last one exists, too.
         let end = first.checked_add(count).filter(|_| first > 0).ok_or(Malformed::Unknown)?;
         let whole = &start[..start.len() - rest.len()];
-        Ok(Self { by, last: end - 1, whole, kind, epoch, first })
+        Ok(Self { by, last: end - 1, whole, parts: None, kind, epoch, first })
     }
 
     pub(crate) fn id(&self, origin: NodeId) -> BatchId {
@@ -225,14 +245,15 @@ impl<'a> RawBatch<'a> {
     /// Returns a copy of the batch, whose origin the caller has proved.
     pub(crate) fn to_batch(self, origin: NodeId, proof: Proof) -> Batch {
         let whole = Bytes::copy_from_slice(self.whole);
-        Batch { id: self.id(origin), last: self.last, whole, proof }
+        let parts = self.parts.map(Bytes::copy_from_slice);
+        Batch { id: self.id(origin), last: self.last, whole, parts, proof }
     }
 }
 
 impl Entry {
     /// Creates a message of a topic whose name was checked.
     pub fn new(topic: Bytes, payload: Bytes) -> Self {
-        Self { topic, payload }
+        Self { topic, payload, compression: Compression::Off }
     }
 
     /// Its bytes in a batch, at most.

@@ -2,6 +2,8 @@
 
 mod network;
 
+#[cfg(feature = "compression")]
+mod compression;
 mod crashes;
 mod degradation;
 mod fan_out;

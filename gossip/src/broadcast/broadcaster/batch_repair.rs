@@ -287,9 +287,8 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     }
 
     fn send_repair(&mut self, to: NodeId, page: Vec<Batch>, now: Time) {
-        let (ids, batches): (Vec<_>, _) =
-            page.into_iter().map(|batch| (batch.id, batch.whole)).unzip();
-        self.send_batches(to, Reason::Repair, &ids, &TreeMessage::Batches(batches), now);
+        let ids: Vec<_> = page.iter().map(|batch| batch.id).collect();
+        self.send_batches(to, Reason::Repair, &ids, &TreeMessage::Batches(page), now);
     }
 
     fn requested(

@@ -167,8 +167,9 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 && batch.whole.len() <= MAX_RETRANSMITTED;
             if is_repeated && self.tree.ring.contains(to) && self.members.table.is_alive(to) {
                 let bound = self.tree.ring.bound(after);
-                let forward = TreeMessage::Forward { token, bound, batch: batch.whole };
-                self.send_batches(to, Reason::Forward, &[batch.id], &forward, now);
+                let id = batch.id;
+                let forward = TreeMessage::Forward { token, bound, batch };
+                self.send_batches(to, Reason::Forward, &[id], &forward, now);
             }
         }
     }
@@ -215,7 +216,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             if id.sequence == Sequence::Topics && id.origin == self.node() {
                 self.tree.copies.add_own_receiver(to, id);
             }
-            let batch = batch.whole.clone();
+            let batch = batch.clone();
             let forward = match scope {
                 Scope::All => TreeMessage::Forward { token, bound, batch },
                 Scope::Zone(_) => TreeMessage::ZoneForward { token, bound, batch },

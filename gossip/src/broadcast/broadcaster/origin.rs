@@ -56,7 +56,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         let lowered = self.gossip_quota();
         let (epoch, number) = self.rumors.reserve_number(payload.len(), lowered, now)?;
         if self.is_tree_enough() {
-            let entry = Entry { topic: Bytes::new(), payload };
+            let entry = Entry::new(Bytes::new(), payload);
             self.enqueue(Sequence::Rumors, entry, (epoch, number), now);
             self.sign_due(now);
         } else {
@@ -101,7 +101,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         let batches: Vec<Batch> = kept.cloned().collect();
         self.tree.topics.rename(epoch);
         for batch in batches {
-            let entry = |(topic, rumor): (Bytes, Rumor)| Entry { topic, payload: rumor.bytes };
+            let entry = |(topic, rumor): (Bytes, Rumor)| Entry::new(topic, rumor.bytes);
             let entries: Vec<Entry> = batch.entries().map(entry).collect();
             let batch = Batch::sign(BatchId { epoch, ..batch.id }, &entries, self.signer);
             self.tree.topics.accept_own(batch.clone(), now);

@@ -6,18 +6,17 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use rumormill_endpoint::flow::FlowStatus;
+use rumormill_endpoint::{Features, flow::FlowStatus};
 use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{
         broadcaster::{Broadcasting, forwarder::MAX_RETRANSMITTED},
-        tree::{copies::Reason, direct::MAX_LOCAL_ROUND_TRIP, wire::TreeMessage},
+        tree::{compressed, copies::Reason, direct::MAX_LOCAL_ROUND_TRIP, wire::TreeMessage},
     },
     output::{Output, Via},
     signed::{
-        batch::{BatchId, Sequence},
+        batch::{Batch, BatchId, Sequence},
         signer::Signer,
     },
     time::Time,
@@ -144,10 +143,14 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         to: NodeId,
         reason: Reason,
         ids: &[BatchId],
-        message: &TreeMessage<Bytes>,
+        message: &TreeMessage<Batch>,
         now: Time,
     ) {
-        let bytes = message.encode();
+        let bytes = if self.has_feature(to, Features::COMPRESSION) {
+            compressed::encode(message)
+        } else {
+            message.encode()
+        };
         let watch = || self.tree.copies.watch(to, reason, ids, bytes.len(), now);
         let receipt = self.members.conns.keeps_receipts().then(watch);
         self.outbox.emit_with_receipt(Output::Send { to, via: Via::Stream, bytes }, receipt);

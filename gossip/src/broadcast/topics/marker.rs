@@ -44,6 +44,6 @@ impl Marker {
                 payload.put_u64(last);
             }
         }
-        Entry { topic: Bytes::new(), payload: payload.freeze() }
+        Entry::new(Bytes::new(), payload.freeze())
     }
 }

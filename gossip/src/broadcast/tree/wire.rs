@@ -6,7 +6,10 @@ use rumormill_endpoint::{Features, flow::Flow};
 use rumormill_transport_api::cursor::array;
 
 use crate::{
-    broadcast::{topics::marker::Marker, tree::summary::Summary},
+    broadcast::{
+        topics::marker::Marker,
+        tree::{compressed::Expanded, summary::Summary},
+    },
     encoding::{Malformed, end},
     message::lists::{DigestEntry, ListItem, Watermark, put_all, read_all},
     signed::{
@@ -61,23 +64,25 @@ pub(crate) struct WantedRange {
 pub(crate) const FORWARDS: Flow = Flow::named(b"forwards");
 const REPAIR: Flow = Flow::named(b"repair");
 
-const FORMAT: u8 = 1;
-const FORWARD: u8 = 48;
+pub(super) const FORMAT: u8 = 1;
+pub(super) const FORWARD: u8 = 48;
 const ACK: u8 = 49;
 const REQUEST: u8 = 50;
-const BATCHES: u8 = 51;
+pub(super) const BATCHES: u8 = 51;
 const DIGEST: u8 = 52;
 const DIGEST_REPLY: u8 = 53;
 const WATERMARKS_REQUEST: u8 = 54;
 const WATERMARKS: u8 = 55;
-const ZONE_FORWARD: u8 = 56;
+pub(super) const ZONE_FORWARD: u8 = 56;
 const PENDING: u8 = 57;
 const DATED_REQUEST: u8 = 58;
 const CLOCK: u8 = 59;
 const SUMMARY: u8 = 60;
+/// Precedes another kind, in a message whose batches are [compressed](super::compressed).
+pub(super) const COMPRESSED: u8 = 61;
 
 pub(crate) fn is_tree_message(whole: &[u8]) -> bool {
-    matches!(whole, [FORMAT, FORWARD..=SUMMARY, ..])
+    matches!(whole, [FORMAT, FORWARD..=COMPRESSED, ..])
 }
 
 /// The feature that the receiver of a message needs, if that is one of the tree.
@@ -87,6 +92,7 @@ pub(crate) fn required_feature(whole: &[u8]) -> Option<Features> {
         [FORMAT, PENDING, ..] => Some(Features::WINDOWS),
         [FORMAT, DATED_REQUEST | CLOCK, ..] => Some(Features::DATED_WATERMARKS),
         [FORMAT, SUMMARY, ..] => Some(Features::SUMMARIES),
+        [FORMAT, COMPRESSED, ..] => Some(Features::COMPRESSION),
         _ => is_tree_message(whole).then_some(Features::TREE),
     }
 }
@@ -94,8 +100,10 @@ pub(crate) fn required_feature(whole: &[u8]) -> Option<Features> {
 /// The flow of a message. Membership and acks do not wait behind batches, nor repair behind new ones.
 pub(crate) fn flow_of(whole: &[u8]) -> Flow {
     match whole {
-        [FORMAT, FORWARD | ZONE_FORWARD, ..] => FORWARDS,
-        [FORMAT, BATCHES, ..] => REPAIR,
+        [FORMAT, FORWARD | ZONE_FORWARD, ..] | [FORMAT, COMPRESSED, FORWARD | ZONE_FORWARD, ..] => {
+            FORWARDS
+        }
+        [FORMAT, BATCHES, ..] | [FORMAT, COMPRESSED, BATCHES, ..] => REPAIR,
         _ => Flow::DEFAULT,
     }
 }
@@ -103,6 +111,10 @@ pub(crate) fn flow_of(whole: &[u8]) -> Flow {
 /// Decodes a message of the tree, and encodes it again. For fuzz targets.
 #[doc(hidden)]
 pub fn recode_tree_message(whole: &[u8]) -> Option<Bytes> {
+    // Other parts expand to the same message, so a compressed one need only be decoded.
+    if let Ok(expanded) = Expanded::new(whole) {
+        return expanded.read().ok().map(|_| Bytes::copy_from_slice(whole));
+    }
     let message = TreeMessage::read(whole).ok()?;
     if let TreeMessage::Batches(batches) = &message {
         // Markers are passed on as they are, so they need only be decoded.
@@ -239,7 +251,7 @@ mod tests {
     fn vectors() -> Vec<(&'static str, Bytes)> {
         let signer = ClusterSigner::new(SecretKey::from_bytes(&[1; 32]), "test");
         let (origin, epoch) = (signer.node(), 0x0102);
-        let entries = ["a", "bc"].map(|text| Entry { topic: "t".into(), payload: text.into() });
+        let entries = ["a", "bc"].map(|text| Entry::new("t".into(), text.into()));
         let batch = |sequence| {
             Batch::sign(BatchId { sequence, origin, epoch, first: 3 }, &entries, &signer).whole
         };
@@ -298,6 +310,29 @@ mod tests {
             assert_eq!(recode_tree_message(&whole), Some(whole));
         }
         assert!(lacking.is_empty(), "the page lacks {lacking:#?}");
+    }
+
+    #[test]
+    fn the_compressed_forward_of_the_reference_expands_to_a_forward() {
+        let signer = ClusterSigner::new(SecretKey::from_bytes(&[1; 32]), "test");
+        let id =
+            BatchId { sequence: Sequence::Topics, origin: signer.node(), epoch: 0x0102, first: 3 };
+        let batch =
+            Batch::sign(id, &[Entry::new("t".into(), "a".repeat(26).into())], &signer).whole;
+        let (head, rest) = batch.split_at(29);
+        let body = b"\0\0\0\x20\x7f\x01t\0\0\0\x1aa\x01\0\x01\x50aaaaa";
+        let plain = TreeMessage::Forward { token: 7, bound: 9, batch: &batch }.encode();
+        let mut whole = [&[FORMAT, COMPRESSED], &plain[1..2 + FORWARD_OVERHEAD]].concat();
+        for (kind, part) in [(0, head), (1, body), (0, &rest[32..])] {
+            whole.put_u8(kind);
+            whole.put_u32(part.len() as u32);
+            whole.put_slice(part);
+        }
+        assert_eq!(Expanded::new(&whole).unwrap().whole, plain);
+        assert_eq!(flow_of(&whole), FORWARDS);
+        let hex: String = whole.iter().map(|byte| format!("{byte:02x}")).collect();
+        let page = include_str!("../../../../docs/reference/wire.md");
+        assert!(page.contains(&format!("compressed forward: {hex}\n")), "{hex}");
     }
 
     #[test]

@@ -67,7 +67,7 @@ impl World {
 }
 
 pub(super) fn entry() -> Entry {
-    Entry { topic: "topic".into(), payload: vec![7; 256].into() }
+    Entry::new("topic".into(), vec![7; 256].into())
 }
 
 #[test]
