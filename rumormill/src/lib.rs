@@ -205,14 +205,15 @@
 //!
 //! # Features
 //!
-//! Each transport is a cargo feature, and so is each layer. All but `dtls` and `testing` are on by default, and a
-//! feature that is off is not compiled.
+//! Each transport is a cargo feature, and so is each layer. All but `compression`, `dtls` and `testing` are on by
+//! default, and a feature that is off is not compiled.
 //!
 //! | feature | adds |
 //! |---|---|
 //! | `endpoint` | the module [`endpoint`]: encrypted messages, the pool and retries; with `keys` |
 //! | `node` | [`Node`], with the layers below it: `gossip` (membership) and `endpoint` |
 //! | `typed`, `tower` | calls and topics with serde types; calls as a `tower::Service`, and services as a `Discover` |
+//! | `compression` | `Compression::Lz4`, for calls, items and topics |
 //! | `testing` | the module `testing`: a cluster in virtual time, for the tests of a program |
 //! | `discover-file`, `discover-exec`, `discover-srv`, `discover-kubernetes`, `discover-mdns` | a source of addresses to join: see [`discovery`] |
 //! | `broker`, `nats`, `nats-tls` | the broker; its listener for NATS clients; TLS for that |
@@ -266,6 +267,9 @@ pub use rumormill_endpoint::Secret;
 #[cfg(feature = "gossip")]
 #[doc(inline)]
 pub use rumormill_gossip as gossip;
+#[cfg(feature = "gossip")]
+#[doc(no_inline)]
+pub use rumormill_gossip::Compression;
 #[cfg(feature = "keys")]
 #[doc(inline)]
 pub use rumormill_identity as identity;

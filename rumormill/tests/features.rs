@@ -75,6 +75,22 @@ const OTHER_SYSTEM: &str = if cfg!(unix) { "pipe" } else { "unix" };
 
 /// Every other feature of this crate.
 const LAYERS: &[&str] = &[
-    "default", "admin", "broker", "cli", "demo", "endpoint", "gossip", "identity", "keys", "nats",
-    "nats-tls", "node", "serde", "stream", "testing", "tower", "typed",
+    "default",
+    "admin",
+    "broker",
+    "cli",
+    "compression",
+    "demo",
+    "endpoint",
+    "gossip",
+    "identity",
+    "keys",
+    "nats",
+    "nats-tls",
+    "node",
+    "serde",
+    "stream",
+    "testing",
+    "tower",
+    "typed",
 ];

@@ -7,6 +7,7 @@ mod builder;
 mod certificates;
 mod change_transport;
 mod clients;
+mod compression;
 mod cut_off;
 mod deep_values;
 mod degraded;

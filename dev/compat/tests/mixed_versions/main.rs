@@ -9,6 +9,7 @@ mod admission;
 mod brokers;
 mod clients;
 mod clusters;
+mod compression;
 mod datagrams;
 mod long_messages;
 mod protocols;
@@ -230,6 +231,15 @@ mod datagrams_v0_11 {
     #[test]
     fn requests_of_all_sizes_go_on_when_a_node_is_rolled_back_under_load() -> Outcome {
         datagrams::check(&Programs::of("0.11")?)
+    }
+}
+
+mod compression_v0_11 {
+    use crate::{Outcome, compression, programs::Programs};
+
+    #[test]
+    fn it_is_turned_on_node_by_node_and_a_node_is_rolled_back_under_load() -> Outcome {
+        compression::check(&Programs::of("0.11")?)
     }
 }
 

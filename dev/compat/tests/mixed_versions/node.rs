@@ -99,6 +99,11 @@ impl Node {
         Process::start(client, &[arguments, &["--admin", &self.admin]].concat())
     }
 
+    /// Starts a command of this node's version with exactly these arguments.
+    pub(crate) fn own_command(&self, arguments: &[&str]) -> Outcome<Process> {
+        Process::start(self.programs.path(self.version), arguments)
+    }
+
     /// Runs a command of the other version that asks this node. Returns what it prints.
     pub(crate) fn ask(&self, arguments: &[&str]) -> Outcome<String> {
         Ok(self.command(arguments)?.finish()?.join("\n"))
