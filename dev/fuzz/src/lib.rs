@@ -11,6 +11,7 @@ mod certificates;
 mod client_hellos;
 mod client_lists;
 mod codecs;
+mod compression;
 mod discovery;
 mod endpoints;
 mod frames;
@@ -38,6 +39,7 @@ pub use certificates::certificates;
 pub use client_hellos::client_hellos;
 pub use client_lists::client_lists;
 pub use codecs::codecs;
+pub use compression::compression;
 pub use discovery::discovery;
 pub use endpoints::endpoints;
 pub use frames::frames;
@@ -73,6 +75,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "client_hellos", run: client_hellos },
     Target { name: "client_lists", run: client_lists },
     Target { name: "codecs", run: codecs },
+    Target { name: "compression", run: compression },
     Target { name: "discovery", run: discovery },
     Target { name: "endpoints", run: endpoints },
     Target { name: "frames", run: frames },

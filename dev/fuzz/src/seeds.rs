@@ -39,6 +39,9 @@ pub fn seeds() -> Vec<Seed> {
         if name == "signed message" {
             add("signed_messages", name, bytes.clone());
         }
+        if name == "compressed bytes" {
+            add("compression", name, bytes.clone());
+        }
         if name.starts_with("codec ") {
             add("codecs", name, bytes.clone());
         }
