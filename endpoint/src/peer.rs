@@ -587,6 +587,7 @@ impl Peer {
         let mut state = self.lock();
         state.is_forgotten = true;
         state.dialer.handle(DialEvent::Removed, Instant::now());
+        self.wake_jobs();
         state.conns.clear().for_each(drop);
         self.update_connected_features(&state);
         state.open.iter().for_each(|link| link.abort());

@@ -291,7 +291,7 @@ impl<'a> FrameSender<'a> {
             return true;
         }
         // Datagrams keep no order. The end of the dial wakes this conn.
-        if peer.is_dialling(ConnRole::Bulk) {
+        if peer.awaits_dial(ConnRole::Bulk) {
             return false;
         }
         // A stream that was reset says nothing about the next one.

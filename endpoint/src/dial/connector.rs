@@ -41,7 +41,7 @@ pub(crate) async fn run_connector(endpoint: Arc<EndpointInner>, mut signals: mps
 /// Drives a job to its end, and then runs the conn that it has opened.
 async fn run_job(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, job: JobId) {
     let dialled = endpoint.drive(&peer, job).await;
-    if job.reason.has_waiting() {
+    if job.reason.is_for_messages() {
         // Messages that are too long for a substitute have waited for this job.
         peer.with_conns(|conns| conns.wake_all());
     }
@@ -49,7 +49,7 @@ async fn run_job(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, job: JobId) {
         peer.wake_jobs();
         // A message may have been queued after the last poll, while this job still covered it; or another role has
         // to be dialled.
-        if job.reason.has_waiting() {
+        if job.reason.is_for_messages() {
             endpoint.shared.dials.dial_for_all(&peer);
         }
         return;

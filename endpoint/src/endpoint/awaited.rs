@@ -44,7 +44,7 @@ async fn reach(endpoint: &Arc<EndpointInner>, peer: &Arc<Peer>) {
     let links = peer.links();
     // A conn that awaits an ack is being tested already.
     links.iter().filter(|link| link.lock().sent_frames.is_settled()).for_each(|link| link.probe());
-    let is_dialling = ConnRole::ALL.into_iter().any(|role| peer.is_dialling(role));
+    let is_dialling = ConnRole::ALL.into_iter().any(|role| peer.awaits_dial(role));
     if links.is_empty() && !is_dialling {
         debug!("dialling a peer that owes a reply");
         if !endpoint.search(peer).await {

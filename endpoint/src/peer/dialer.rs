@@ -10,9 +10,9 @@
 //! | `Transfer` | dials once after the cool-down, and otherwise fails the transfers |
 //! | all others | dials once |
 //!
-//! Each role has one dial at a time, since each new conn would replace the last one and get its unacked frames. A
-//! further reason joins that dial. But a dial can hang for seconds, so an urgent reason cancels one that is not
-//! urgent, or whose addresses are out of date.
+//! Each role has one dial at a time, since each new conn would replace the last one and get its unacked frames.
+//! A reason that can wait joins the running dial. Messages and doubts cancel it instead, and dial again: a dial that
+//! began during an outage has backed off, or has old addresses, and hangs for seconds after the peer is back.
 
 mod delivery;
 mod input;
@@ -37,7 +37,7 @@ use crate::{
     retry::{Retry, RetryBudget},
 };
 
-/// The jobs that dial one peer, and what earlier dials have left.
+/// The jobs that dial one peer, and the history that their decisions need.
 #[derive(Debug, Default)]
 pub(crate) struct Dialer {
     /// At most one for each role and reason.
@@ -124,7 +124,7 @@ pub(crate) enum Action {
     /// Report that, too, and move the messages to a better peer of the same node.
     Reroute,
     CountRetry,
-    /// Drop the messages that were queued at the last dial, or all. It is news unless the peer had failed before.
+    /// Drop the messages that were queued at the last dial, or all. A first failure is news for the log.
     GiveUp {
         drops_all: bool,
         is_news: bool,
@@ -145,9 +145,9 @@ struct Job {
     /// When the stage begins.
     due: Option<Instant>,
     attempt: u32,
-    /// Whether the addresses of the peer have changed since its dial began.
-    is_outdated: bool,
     is_cancelled: bool,
+    /// Whether a dial of this attempt was cancelled before.
+    is_restarted: bool,
     /// Set during an attempt for waiting messages.
     bridge: Option<Bridge>,
     /// Whether its attempts have begun after the close.
@@ -169,7 +169,7 @@ enum Stage {
     /// It dials as soon as its role has no other dial.
     Ready,
     Dialling(Instant),
-    /// The dial that began at this time has failed.
+    /// The dial that began at this time has failed, or the job has joined another one then.
     Failed(Instant),
     Rerouted,
     Done,
@@ -177,16 +177,12 @@ enum Stage {
 
 impl DialReason {
     /// Whether messages wait for this dial.
-    pub(crate) fn has_waiting(self) -> bool {
+    pub(crate) fn is_for_messages(self) -> bool {
         matches!(self, Self::NoConn | Self::Transfer)
     }
 
     pub(crate) fn is_doubt(self) -> bool {
         matches!(self, Self::Doubt | Self::Overdue(_))
-    }
-
-    fn is_urgent(self) -> bool {
-        self.has_waiting() || self.is_doubt()
     }
 }
 
@@ -196,7 +192,7 @@ impl JobId {
         let is_search =
             |reason| matches!(reason, DialReason::BetterRoute | DialReason::UntriedRoutes);
         let is_alike = discriminant(&self.reason) == discriminant(&other.reason)
-            || (self.reason.has_waiting() && other.reason.has_waiting())
+            || (self.reason.is_for_messages() && other.reason.is_for_messages())
             || (is_search(self.reason) && is_search(other.reason));
         // One stream is enough to watch a peer.
         is_alike && (self.role == other.role || self.reason == DialReason::Watch)
@@ -231,12 +227,10 @@ impl Dialer {
             }
             DialEvent::Failed(id) => {
                 let job = self.job(id);
-                job.stage = match job.stage {
-                    // It had old addresses, so it is no attempt.
-                    _ if job.is_cancelled && id.reason.is_urgent() => Stage::Ready,
-                    Stage::Dialling(began) => Stage::Failed(began),
-                    stage => unreachable!("invariant: only a dial fails, but the job is {stage:?}"),
-                };
+                let Stage::Dialling(began) = job.stage else { unreachable!("invariant: it dials") };
+                // A cancelled dial is no attempt to deliver messages.
+                job.is_restarted = job.is_cancelled && id.reason.is_for_messages();
+                job.stage = if job.is_restarted { Stage::Ready } else { Stage::Failed(began) };
             }
             DialEvent::Reached => {
                 self.give_ups = 0;
@@ -249,7 +243,6 @@ impl Dialer {
             }
             DialEvent::RoutesChanged => {
                 for (id, job) in &mut self.jobs {
-                    job.is_outdated = true;
                     // New addresses are tried soon.
                     if id.reason == DialReason::BetterRoute && job.stage == Stage::BackedOff {
                         *job = Job::default();
@@ -282,7 +275,7 @@ impl Dialer {
 
     /// Whether messages wait for a dial of `role`.
     pub(crate) fn is_awaited(&self, role: ConnRole) -> bool {
-        self.jobs.iter().any(|(id, _)| id.role == role && id.reason.has_waiting())
+        self.jobs.iter().any(|(id, _)| id.role == role && id.reason.is_for_messages())
     }
 
     /// Whether the dial of `role` has to end as soon as that is safe.
@@ -327,7 +320,7 @@ impl Dialer {
                 job.pause(search_delay(job.attempt, has_worked, input.rng), Stage::BackedOff, now)
             }
             (Transfer, Stage::New) => job.pause(self.cool_down(input), Stage::Ready, now),
-            // The transfers request another job when this one has ended.
+            // When this job has ended, the conn that holds up the transfers requests another one.
             (Transfer, Stage::Failed(_)) if lacks_stream && facts.awaits_route() => {
                 job.pause(REDIAL_DELAY, Stage::AwaitedRoute, now)
             }
@@ -344,18 +337,19 @@ impl Dialer {
         let running =
             self.jobs.iter_mut().find(|(other, job)| other.role == id.role && job.is_dialling());
         let Some((other, running)) = running else {
-            job.is_outdated = false;
             job.is_cancelled = false;
             return job.then(Stage::Dialling(now), Action::Dial);
         };
-        let must_yield = running.is_outdated || !other.reason.is_urgent();
-        if id.reason.is_urgent() && must_yield && !running.is_cancelled {
+        // Repeated doubts must not keep a slow dial for messages from its end.
+        let replaces =
+            id.reason.is_for_messages() || (id.reason.is_doubt() && !running.is_restarted);
+        if replaces && !running.is_cancelled {
             debug!(?id, cancelled = ?other.reason, "a dial gives way to a further reason");
             running.is_cancelled = true;
             return Some(Action::Cancel);
         }
-        // Messages are not given up for the failure of a dial that began before them.
-        if id.reason.has_waiting() || (id.reason.is_doubt() && !other.reason.is_urgent()) {
+        // A job for messages dials again by itself.
+        if replaces && !other.reason.is_for_messages() {
             return Some(Action::Wait(None));
         }
         debug!(?id, running = ?other.reason, "a further reason joins a dial");

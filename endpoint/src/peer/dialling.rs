@@ -43,7 +43,7 @@ impl Peer {
     }
 
     /// Whether messages wait for a dial of `role`.
-    pub(crate) fn is_dialling(&self, role: ConnRole) -> bool {
+    pub(crate) fn awaits_dial(&self, role: ConnRole) -> bool {
         self.lock().dialer.is_awaited(role)
     }
 

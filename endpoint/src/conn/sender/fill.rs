@@ -185,7 +185,7 @@ impl FrameSender<'_> {
         let max_len = self.max_message();
         Lanes::matching(|lane| {
             lanes.has(lane)
-                && !(peer.is_dialling(ConnRole::of(lane)) && peer.outbox.next_len(lane) > max_len)
+                && !(peer.awaits_dial(ConnRole::of(lane)) && peer.outbox.next_len(lane) > max_len)
         })
     }
 

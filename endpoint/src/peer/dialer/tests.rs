@@ -5,6 +5,7 @@ mod world;
 use std::time::Duration;
 
 use rand::{RngExt, seq::IndexedRandom};
+use tokio::time::Instant;
 
 use self::world::{DIAL_TIMEOUT, Network, World};
 use super::{Action, DialReason};
@@ -106,23 +107,36 @@ fn a_close_leaves_only_the_last_messages_the_time_of_a_dial() {
 }
 
 #[test]
-fn a_doubt_joins_the_dial_for_messages() {
+fn a_reason_that_can_wait_joins_the_running_dial() {
     let mut world = World::new(0);
     world.network = Network::Silent;
     world.queue(Lane::Bulk);
-    world.request(ConnRole::Bulk, DialReason::Doubt);
+    world.request(ConnRole::Bulk, DialReason::Watch);
     assert_eq!(world.count(|action| action == Action::Dial), 1);
     assert_eq!(world.jobs().count(), 1);
 }
 
 #[test]
-fn messages_do_not_wait_for_a_hanging_dial_that_is_not_urgent() {
+fn messages_do_not_wait_for_a_dial_that_began_during_an_outage() {
+    for reason in [DialReason::Watch, DialReason::Doubt, DialReason::Overdue(Instant::now())] {
+        let mut world = World::new(0);
+        world.network = Network::Silent;
+        world.request(ConnRole::Bulk, reason);
+        world.network = Network::Up;
+        world.queue(Lane::Bulk);
+        world.pass(millis(50));
+        assert!(!world.is_waiting(Lane::Bulk), "they wait for {reason:?}");
+    }
+}
+
+#[test]
+fn repeated_doubts_restart_a_dial_for_messages_only_once() {
     let mut world = World::new(0);
-    world.network = Network::Silent;
-    world.request(ConnRole::Bulk, DialReason::Watch);
-    world.network = Network::Up;
     world.queue(Lane::Bulk);
-    world.pass(millis(50));
+    for _ in 0..4 {
+        world.pass(millis(10));
+        world.request(ConnRole::Bulk, DialReason::Doubt);
+    }
     assert!(!world.is_waiting(Lane::Bulk));
 }
 

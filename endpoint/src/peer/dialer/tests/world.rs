@@ -145,7 +145,7 @@ impl World {
 
     /// Whether a job for messages has a deadline, or a dial of its role runs.
     pub(super) fn will_go_on(&self) -> bool {
-        let mut waiting = self.drivers.iter().filter(|driver| driver.job.reason.has_waiting());
+        let mut waiting = self.drivers.iter().filter(|driver| driver.job.reason.is_for_messages());
         waiting.any(|driver| driver.deadline.is_some() || self.dials_of(driver.job.role) > 0)
     }
 
@@ -224,7 +224,7 @@ impl World {
             }
             Action::End => {
                 self.drivers.remove(index);
-                if job.reason.has_waiting() {
+                if job.reason.is_for_messages() {
                     self.dial_for_all();
                 }
             }
