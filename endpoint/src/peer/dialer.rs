@@ -11,8 +11,9 @@
 //! | all others | dials once |
 //!
 //! Each role has one dial at a time, since each new conn would replace the last one and get its unacked frames.
-//! A reason that can wait joins the running dial. Messages and doubts cancel it instead, and dial again: a dial that
-//! began during an outage has backed off, or has old addresses, and hangs for seconds after the peer is back.
+//! A further reason joins that dial, which then begins again, once: a dial that began during an outage has backed
+//! off or has old addresses, and hangs for seconds after the peer is back. Messages replace the running dial with
+//! their own, and so does a doubt if the running one can wait.
 
 mod delivery;
 mod input;
@@ -146,7 +147,7 @@ struct Job {
     due: Option<Instant>,
     attempt: u32,
     is_cancelled: bool,
-    /// Whether a dial of this attempt was cancelled before.
+    /// Whether a dial of this attempt was cancelled in order to begin again.
     is_restarted: bool,
     /// Set during an attempt for waiting messages.
     bridge: Option<Bridge>,
@@ -228,8 +229,7 @@ impl Dialer {
             DialEvent::Failed(id) => {
                 let job = self.job(id);
                 let Stage::Dialling(began) = job.stage else { unreachable!("invariant: it dials") };
-                // A cancelled dial is no attempt to deliver messages.
-                job.is_restarted = job.is_cancelled && id.reason.is_for_messages();
+                job.is_restarted &= job.is_cancelled;
                 job.stage = if job.is_restarted { Stage::Ready } else { Stage::Failed(began) };
             }
             DialEvent::Reached => {
@@ -340,16 +340,17 @@ impl Dialer {
             job.is_cancelled = false;
             return job.then(Stage::Dialling(now), Action::Dial);
         };
-        // Repeated doubts must not keep a slow dial for messages from its end.
-        let replaces =
-            id.reason.is_for_messages() || (id.reason.is_doubt() && !running.is_restarted);
-        if replaces && !running.is_cancelled {
-            debug!(?id, cancelled = ?other.reason, "a dial gives way to a further reason");
+        let may_wait = !other.reason.is_for_messages() && !other.reason.is_doubt();
+        let takes_over = id.reason.is_for_messages() || (id.reason.is_doubt() && may_wait);
+        // Only once, or repeated reasons could keep a slow dial from its end.
+        let restarts = !takes_over && !may_wait && !running.is_restarted;
+        if (takes_over || restarts) && !running.is_cancelled {
+            debug!(?id, running = ?other.reason, restarts, "a further reason cancels a dial");
             running.is_cancelled = true;
+            running.is_restarted = restarts;
             return Some(Action::Cancel);
         }
-        // A job for messages dials again by itself.
-        if replaces && !other.reason.is_for_messages() {
+        if takes_over {
             return Some(Action::Wait(None));
         }
         debug!(?id, running = ?other.reason, "a further reason joins a dial");

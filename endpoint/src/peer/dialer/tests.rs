@@ -107,13 +107,17 @@ fn a_close_leaves_only_the_last_messages_the_time_of_a_dial() {
 }
 
 #[test]
-fn a_reason_that_can_wait_joins_the_running_dial() {
-    let mut world = World::new(0);
-    world.network = Network::Silent;
-    world.queue(Lane::Bulk);
-    world.request(ConnRole::Bulk, DialReason::Watch);
-    assert_eq!(world.count(|action| action == Action::Dial), 1);
-    assert_eq!(world.jobs().count(), 1);
+fn a_further_reason_joins_a_hanging_dial_and_restarts_it() {
+    for reason in [DialReason::Watch, DialReason::NewKey, DialReason::Doubt] {
+        let mut world = World::new(0);
+        world.network = Network::Silent;
+        world.request(ConnRole::Bulk, DialReason::Overdue(world.now));
+        world.network = Network::Up;
+        world.request(ConnRole::Bulk, reason);
+        assert_eq!(world.jobs().count(), 1);
+        world.pass(millis(50));
+        assert_eq!(world.jobs().count(), 0, "the dial still hangs after {reason:?}");
+    }
 }
 
 #[test]
