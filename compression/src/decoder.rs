@@ -1,8 +1,7 @@
 //! Expands compressed bytes.
 //!
 //! A cargo feature never changes what a node accepts, so each build has this decoder, and it uses no library.
-//! Its buffer grows with what the block yields, while `lz4_flex` needs one of the claimed length in advance. The fuzz
-//! target `compression` compares the two.
+//! The fuzz target `compression` compares it with that of `lz4_flex`.
 //!
 //! A [block](https://github.com/lz4/lz4/blob/dev/doc/lz4_Block_format.md) is a series of *literals*, which are
 //! copied from the block, and *matches*, which repeat earlier output. It ends with literals.
@@ -41,7 +40,7 @@ pub fn expanded_len(compressed: &[u8], max: usize) -> Result<usize, ExpandError>
 #[doc(hidden)]
 pub fn expand(compressed: &[u8], max: usize, into: &mut Vec<u8>) -> Result<(), ExpandError> {
     let (len, block) = split(compressed, max)?;
-    into.reserve(len.min(block.len().saturating_mul(MAX_RESERVED_RATIO)));
+    into.reserve(len.min(block.len().saturating_mul(MAX_RATIO)));
     decode(block, len, into).ok_or(ExpandError::Damaged)
 }
 
@@ -98,8 +97,8 @@ fn repeat(bytes: &mut Vec<u8>, offset: usize, mut len: usize) {
 
 /// A token counts the length of a match from here.
 const MIN_MATCH: usize = 4;
-/// The bytes that are reserved in advance for each byte of a block. Beyond that, the buffer grows as it fills.
-const MAX_RESERVED_RATIO: usize = 16;
+/// No byte of a block yields more bytes than this.
+const MAX_RATIO: usize = 255;
 
 #[cfg(test)]
 mod tests {
@@ -127,7 +126,17 @@ mod tests {
         assert_eq!(expand(VECTOR, 26, &mut into), Err(ExpandError::TooLarge { len: 27, max: 26 }));
         assert_eq!(into.capacity(), 0);
         assert_eq!(expand(b"\x7f\0\0\0\x10a", usize::MAX, &mut into), Err(ExpandError::Damaged));
-        assert!(into.capacity() < 100);
+        assert!(into.capacity() <= 2 * MAX_RATIO);
+    }
+
+    #[test]
+    fn the_buffer_is_no_larger_than_the_expansion() {
+        // A literal, a match of 19 + 40 × 255 bytes, and a literal.
+        let len = 10_221;
+        let block = [&b"\x1fa\x01\0"[..], &[0xff; 40], b"\0\x10b"].concat();
+        let mut into = Vec::new();
+        expand(&[&u32::to_be_bytes(len as u32), &block[..]].concat(), len, &mut into).unwrap();
+        assert_eq!((into.len(), into.capacity()), (len, len));
     }
 
     #[test]
