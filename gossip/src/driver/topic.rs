@@ -119,7 +119,8 @@ impl Topic {
     }
 
     /// Sets whether the messages that this handle publishes are compressed. Subscribers and forwarders need no
-    /// setting, and may be of any version. [`Compression`] says why it is off by default.
+    /// setting. While any member is older than version 0.12, nothing is compressed. [`Compression`] says why it is off
+    /// by default.
     ///
     /// ```
     /// # mod rumormill { pub use rumormill_gossip::Compression; }

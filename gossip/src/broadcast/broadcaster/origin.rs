@@ -3,6 +3,7 @@
 use std::{mem::take, time::Duration};
 
 use bytes::Bytes;
+use rumormill_compression::Compression;
 use rumormill_transport_api::NodeId;
 use tracing::warn;
 
@@ -28,7 +29,10 @@ use crate::{
 impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     /// Numbers topic messages, and sends them now or with the next batch.
     pub(crate) fn publish(&mut self, now: Time, entries: impl IntoIterator<Item = Entry>) {
-        for entry in entries {
+        for mut entry in entries {
+            if entry.compression != Compression::Off && !self.may_compress() {
+                entry.compression = Compression::Off;
+            }
             let id = self.tree.topics.next_number();
             self.tree.counters.topic_published += 1;
             self.enqueue(Sequence::Topics, entry, id, now);
@@ -121,6 +125,13 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 self.sign_pending(sequence, now);
             }
         }
+    }
+
+    /// Whether all members expand batches. Publishers go as fast as the shortest queue allows, so on a slow uplink
+    /// a member that got plain copies beside compressed ones would fall behind without end.
+    fn may_compress(&mut self) -> bool {
+        self.refresh_ring();
+        self.tree.ring.has_compression
     }
 
     fn enqueue(&mut self, sequence: Sequence, entry: Entry, id: (u64, u64), now: Time) {

@@ -29,6 +29,8 @@ pub(crate) struct Ring {
     children: Vec<NodeId>,
     /// Whether a batch was passed on, so that there are conns to children.
     pub(crate) has_carried_batch: bool,
+    /// Whether all members have the feature `COMPRESSION`.
+    pub(crate) has_compression: bool,
     /// Whether all members have the feature `FAN_OUT`.
     pub(crate) has_fan_out: bool,
     /// Whether all members have the feature `HIGH_QUOTA`.
@@ -69,6 +71,7 @@ impl Ring {
             older: Vec::new(),
             children: Vec::new(),
             has_carried_batch: false,
+            has_compression: true,
             has_fan_out: true,
             has_high_quota: true,
             has_joins: true,
@@ -130,17 +133,19 @@ impl Ring {
         }
         let mut members = Vec::new();
         let mut older = Vec::new();
+        self.has_compression = true;
         self.has_fan_out = true;
         self.has_high_quota = true;
         self.has_joins = true;
         self.has_zones = false;
         for record in live {
-            self.has_joins &= unpack_features(&record.addresses).contains(Features::JOINS);
+            let features = unpack_features(&record.addresses);
+            self.has_compression &= features.contains(Features::COMPRESSION);
+            self.has_joins &= features.contains(Features::JOINS);
             if has_tree(record) {
                 members.push(record.node);
                 self.has_fan_out &= has_fan_out(record);
-                self.has_high_quota &=
-                    unpack_features(&record.addresses).contains(Features::HIGH_QUOTA);
+                self.has_high_quota &= features.contains(Features::HIGH_QUOTA);
                 self.has_zones |= unpack_zone(&record.addresses) != Zone::NONE;
             } else {
                 older.push(record.node);
