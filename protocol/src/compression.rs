@@ -32,6 +32,8 @@ impl Protocols {
     /// Sets whether this node compresses what it sends in the protocol `name`: its requests as a caller, and its
     /// replies and items as a server. That applies to the calls that begin from now on, however they are made.
     ///
+    /// The name is not checked, since a caller does not know which protocols others serve. A misspelt one has no effect.
+    ///
     /// Other nodes need no setting, and may be of any version. [`Compression`] says why it is off by default.
     ///
     /// ```
