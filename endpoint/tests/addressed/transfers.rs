@@ -252,7 +252,7 @@ async fn dropped_bulk_messages_are_logged_once() {
         until(|| sender.snapshot().class(Class::Bulk).in_flight() == 0).await;
     }
     let expected =
-        format!("message=dropped bulk messages node={} why=Unreachable ", receiver.node());
+        format!(" message=dropped bulk messages node={} why=Unreachable", receiver.node());
     assert_eq!(warnings.all(), [expected]);
 }
 
