@@ -31,7 +31,7 @@ impl Endpoint {
     ///
     /// The message leaves over a conn that was dialled to this address, or that came from it. Without one,
     /// the endpoint dials the address, and retries as [`Config::retry`] says. The message has
-    /// [`Class::Gossip`]: it arrives at most once, and displaces the oldest ones if the queue is full.
+    /// [`Class::Gossip`](crate::Class::Gossip): it arrives at most once, and displaces the oldest ones if the queue is full.
     /// [`wait_for_room`](Self::wait_for_room) avoids that. `Ok` does not mean that it arrives:
     /// [`snapshot`](Self::snapshot) counts what is dropped, and
     /// [`unreachable_addrs`](Self::unreachable_addrs) reports failed dials.

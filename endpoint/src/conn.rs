@@ -1,6 +1,6 @@
 //! A conn to an authenticated peer, from its handshake to its end.
 //!
-//! This file reports its beginning and its end to the endpoint. The modules know only the [shared](shared::Shared)
+//! This file reports its beginning and its end to the endpoint. The modules know only the [shared](crate::shared::Shared)
 //! part of that.
 
 pub(crate) mod context;

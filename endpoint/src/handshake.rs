@@ -14,17 +14,12 @@
 //! and reaches a restarted peer without losing a message.
 
 pub(crate) mod conn;
+pub(crate) mod goal;
 mod initiator;
 pub(crate) mod path_probe;
 pub mod refusal_message;
 mod responder;
 pub(crate) mod trial;
-
-/// The handshake messages, which are the only ones that are not sealed.
-pub mod message {
-    pub use crate::handshake_message::*;
-}
-pub(crate) mod goal;
 
 use std::sync::Arc;
 
@@ -52,6 +47,7 @@ use crate::{
     stats::Rejected,
 };
 
+pub use crate::handshake_message as message;
 pub(crate) use initiator::initiate;
 pub(crate) use responder::respond;
 

@@ -86,7 +86,8 @@ mod tasks;
 pub mod ack;
 #[doc(hidden)]
 pub mod frame;
-mod handshake_message;
+#[doc(hidden)]
+pub mod handshake_message;
 mod opened_frame;
 #[doc(hidden)]
 pub mod seal;

@@ -56,7 +56,7 @@ pub(crate) struct Link {
     is_stalled: AtomicBool,
     /// The lanes that it carries now. The peer sets them when its conns change.
     lanes: AtomicLanes,
-    /// The lanes that it has [taken over](super::handover). They change only under its lock.
+    /// The lanes that it has taken over. They change only under its lock.
     held: AtomicLanes,
     ack_awaited: Notify,
     aborted: Notify,

@@ -1,4 +1,5 @@
-//! What the conns of an endpoint share.
+//! What the tasks of an endpoint share. The conns know only [`Shared`]; the other tasks have all of
+//! [`EndpointInner`](inner::EndpointInner), with its tables.
 
 pub(crate) mod address_table;
 pub(crate) mod admit;

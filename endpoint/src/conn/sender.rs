@@ -1,6 +1,6 @@
 //! Seals the next frames of a conn and writes them, under the lock of its state.
 //!
-//! The write loop does that, and so does a sender that [flushes](super::unflushed) its messages.
+//! The write loop does that, and so does a sender that [flushes](crate::link::unflushed) its messages.
 
 mod fill;
 mod retransmit;

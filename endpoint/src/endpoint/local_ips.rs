@@ -1,4 +1,4 @@
-//! Sets the IP addresses of this host, by which [routes that lead back](crate::shared::local_ips) are recognized.
+//! Sets the IP addresses of this host, by which routes that lead back to it are recognized.
 
 use std::{collections::BTreeSet, net::IpAddr};
 

@@ -229,6 +229,7 @@ impl Dialer {
             DialEvent::Failed(id) => {
                 let job = self.job(id);
                 let Stage::Dialling(began) = job.stage else { unreachable!("invariant: it dials") };
+                // A dial that begins again is no further attempt.
                 job.is_restarted &= job.is_cancelled;
                 job.stage = if job.is_restarted { Stage::Ready } else { Stage::Failed(began) };
             }
@@ -259,9 +260,7 @@ impl Dialer {
         let mut job = *self.job(id);
         let action = loop {
             match self.step(id, &mut job, input) {
-                Some(Action::Wait(deadline)) => {
-                    break self.limit_wait(&mut job, deadline, input);
-                }
+                Some(Action::Wait(deadline)) => break self.limit_wait(&mut job, deadline, input),
                 Some(action) => break action,
                 None => (),
             }

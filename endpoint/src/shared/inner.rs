@@ -195,7 +195,7 @@ impl EndpointInner {
         self.config.signing != Signing::Always
     }
 
-    /// Returns the part of `features` that no [mask](Endpoint::mask_features) hides.
+    /// Returns the part of `features` that no [mask](crate::Endpoint::mask_features) hides.
     pub(crate) fn unmasked(&self, features: Features) -> Features {
         features.difference(*self.masked_features.get_or_init(Features::default))
     }
