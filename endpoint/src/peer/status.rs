@@ -28,9 +28,10 @@ pub struct PeerStatus {
     /// Whether an ack is overdue, and the peer answers on none of its conns.
     pub is_stalled: bool,
     /// Whether the last dials of all its addresses for streams have failed, and no stream is open.
-    /// Datagrams may reach it all the same, but longer messages do not.
+    /// Datagrams may still reach the peer. They then carry calls and large messages, too, but no transfer.
     pub lacks_streams: bool,
-    /// Whether long messages are lost again and again while short ones arrive, as on a path with a wrong MTU.
+    /// Whether large messages are lost again and again while small ones arrive, as on a path with a wrong MTU.
+    /// It is cleared once large messages arrive on that route again, even if that takes small TCP packets.
     pub drops_long_packets: bool,
 }
 
