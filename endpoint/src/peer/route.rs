@@ -343,6 +343,7 @@ impl Routes {
 
     /// Notes that a route leads to the peer, over a conn with these capabilities.
     pub(crate) fn on_success(&mut self, addr: &Addr, caps: Caps) {
+        self.on_transport_worked(addr.scheme());
         if let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) {
             route.health.on_dialled();
             route.taken = None;

@@ -68,7 +68,7 @@ pub enum RouteFault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FailedTransport {
-    /// One of its addresses; one that has worked before, if there is any.
+    /// One of its addresses; one that has worked before, or else one whose host another transport reaches.
     pub addr: Addr,
     /// Why that address has failed.
     pub reason: Box<str>,
@@ -112,7 +112,8 @@ impl Peer {
 
         // One direction is enough, so a conn that the peer has dialled counts.
         let is_open = |scheme: &str| conns.links().any(|link| link.addr().scheme() == scheme);
-        let mut failed = routes.failed_transports(now);
+        let reached: Vec<_> = conns.links().map(|link| link.addr()).collect();
+        let mut failed = routes.failed_transports(&reached, now);
         failed.retain(|transport| !is_open(transport.scheme()));
         let is_lasting =
             |link: &Arc<Link>| !failed.is_empty() || now - link.since() >= MIN_FAULT_TIME;

@@ -35,6 +35,23 @@ async fn a_blocked_transport_is_named_until_it_works_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_transport_counts_as_failed_once_one_of_those_that_were_blocked_works() {
+    for seconds in [40, 70, 130] {
+        let (a, b) = two_in(&Network::new(7), &["udp", "tcp", "quic"]).await;
+        let set = |traffic| {
+            for scheme in ["udp", "tcp"] {
+                [&a, &b].iter().for_each(|node| node.set_traffic(scheme, traffic));
+            }
+        };
+        set(Traffic::Blackholed);
+        assert_eq!(talk(&a, &b, seconds).await.pop().expect("a verdict").failed.len(), 2);
+        set(Traffic::Open);
+        let failed = Vec::from_iter(talk(&a, &b, 90).await.iter().map(|it| it.failed.len()));
+        assert!(!failed.contains(&1) && failed.ends_with(&[0]), "{seconds}: {failed:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn short_outages_and_a_transport_that_is_not_needed_are_no_fault() {
     let schemes = ["udp", "tcp", "quic"];
     let (a, b) = two_in(&Network::new(7), &schemes).await;

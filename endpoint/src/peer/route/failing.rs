@@ -43,8 +43,13 @@ impl Failing {
     /// Returns why the dials fail, if they have done so for a while.
     pub(crate) fn lasting(&self, now: Instant) -> Option<&str> {
         let dials = self.0.as_ref()?;
-        let is_lasting = dials.count >= MIN_DIALS && dials.last - dials.first >= MIN_FAULT_TIME;
-        (is_lasting && now - dials.last < EVIDENCE_TIMEOUT).then_some(&dials.reason)
+        (self.has_lasted() && now - dials.last < EVIDENCE_TIMEOUT).then_some(&dials.reason)
+    }
+
+    /// Whether the dials have failed for a while, however long ago.
+    pub(crate) fn has_lasted(&self) -> bool {
+        let Some(dials) = &self.0 else { return false };
+        dials.count >= MIN_DIALS && dials.last - dials.first >= MIN_FAULT_TIME
     }
 }
 

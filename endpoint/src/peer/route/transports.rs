@@ -2,18 +2,27 @@
 
 use rumormill_transport_api::Addr;
 use tokio::time::Instant;
+use tracing::debug;
 
 use super::{Route, Routes};
-use crate::peer::verdict::FailedTransport;
+use crate::{connect::host, peer::verdict::FailedTransport};
 
 impl Routes {
-    /// Returns the transports of which each route has a lasting fault.
-    pub(crate) fn failed_transports(&self, now: Instant) -> Vec<FailedTransport> {
+    /// Returns the transports of which each route has a lasting fault. Open conns lead to the addresses in
+    /// `reached`.
+    pub(crate) fn failed_transports(
+        &self,
+        reached: &[&Addr],
+        now: Instant,
+    ) -> Vec<FailedTransport> {
         let failed = |routes: Vec<&Route>| {
             let faults = routes.iter().map(|route| route.health.lasting_fault(now));
             let faults: Vec<_> = faults.collect::<Option<_>>()?;
             // A host also advertises addresses in networks that this node never reaches.
-            let index = routes.iter().position(|route| route.health.has_worked()).unwrap_or(0);
+            let is_reached =
+                |route: &&Route| reached.iter().any(|addr| host(addr) == host(&route.addr));
+            let worked = routes.iter().position(|route| route.health.has_worked());
+            let index = worked.or_else(|| routes.iter().position(is_reached)).unwrap_or(0);
             Some(FailedTransport { addr: routes[index].addr.clone(), reason: faults[index].into() })
         };
         self.by_transport().into_iter().filter_map(failed).collect()
@@ -45,7 +54,20 @@ impl Routes {
 
     /// Notes that a conn of this transport has begun, whichever side has dialled it.
     pub(crate) fn on_transport_worked(&mut self, scheme: &str) {
-        let routes = self.list.iter_mut().filter(|route| route.addr.scheme() == scheme);
+        let has_failed = |routes: &Vec<&Route>| {
+            routes[0].addr.scheme() == scheme
+                && routes.iter().all(|route| route.health.failing.has_lasted())
+        };
+        // One repair often opens all transports, and the others are dialled only after their back-off.
+        let is_repaired = self.by_transport().iter().any(has_failed);
+        if is_repaired {
+            debug!(
+                scheme,
+                "a failed transport works again, so the faults of others are out of date"
+            );
+        }
+        let routes =
+            self.list.iter_mut().filter(|route| is_repaired || route.addr.scheme() == scheme);
         routes.for_each(|route| route.health.failing.clear());
     }
 
