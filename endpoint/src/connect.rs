@@ -4,6 +4,7 @@ pub(crate) mod local_faults;
 pub(crate) mod open;
 pub(crate) mod policy;
 pub(crate) mod race;
+pub(crate) mod tested_addrs;
 
 use rumormill_transport_api::Addr;
 

@@ -141,6 +141,9 @@ impl EndpointInner {
         let busy = |LimitReached { limit }| Error::Busy { limit };
         let permit = self.conn_limiter.acquire(deadline).await.map_err(busy)?;
         let dialling = async {
+            if let Some(conn) = self.tested_addrs.open_in_turn(&transport, &target).await {
+                return Ok(conn);
+            }
             match open_conn(&transport, &target, plan.fault).await {
                 // The transport knows no node ids, or a proxy decrypts. The handshake then proves the node,
                 // and frames are encrypted unless the conn has a proof of that very node.

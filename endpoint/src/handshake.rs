@@ -14,6 +14,7 @@
 //! and reaches a restarted peer without losing a message.
 
 pub(crate) mod conn;
+pub(crate) mod datagram_probes;
 pub(crate) mod goal;
 mod initiator;
 pub(crate) mod path_probe;

@@ -69,10 +69,11 @@ fn run_as(version: &str) {
 
 const VERSION: &str = "RUMORMILL_TEST_VERSION";
 /// The tests of what only a feature makes possible.
-const NEEDS: [(Features, &str); 13] = [
+const NEEDS: [(Features, &str); 14] = [
     (Features::ACK_RANGES, "a_close_waits_for_the_acks_of_datagrams"),
     (Features::ACK_RANGES, "hundreds_of_lost_frames_are_all_sent_again"),
     (Features::DATAGRAM_PROBES, "a_peer_that_only_signs_is_measured_too"),
+    (Features::DATAGRAM_PROBES, "a_loss_of_half_or_of_twice_the_limit"),
     (Features::DATAGRAM_PROBES, "the_loss_of_datagrams_is_measured"),
     (Features::PATH_PROBES, "a_test_replaces_no_conn_on_either_side"),
     (Features::PATH_PROBES, "each_route_is_measured"),
@@ -85,4 +86,5 @@ const NEEDS: [(Features, &str); 13] = [
     (Features::WINDOWS, "only_the_large_frame_of_a_blocked_stream"),
 ];
 /// These take real time, and their endpoints have no mask.
-const OVER_SOCKETS: [&str; 3] = ["::sockets::", "::namespaces::", "drops_full_packets"];
+const OVER_SOCKETS: [&str; 4] =
+    ["::sockets::", "::namespaces::", "drops_full_packets", "over_dtls"];

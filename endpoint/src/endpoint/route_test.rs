@@ -1,20 +1,21 @@
 //! Tests routes for an operator, and leaves the conns in use alone.
 //!
 //! An open conn can outlive a rule of a firewall, or work around a wrong MTU. So each test dials again, and runs a
-//! [trial](crate::handshake::trial). An open conn is only probed for what no trial can show: a peer that cannot be
-//! dialled, and an older one, which echoes no probes. Peers of all versions ack such a probe without reading it.
+//! [trial](crate::handshake::trial). An open conn is only probed for what no trial can show: see [`conns`].
+
+mod conns;
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{Addr, Delivery, NodeId, Target, Transport, task::BoxFuture};
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use rumormill_transport_api::{Addr, NodeId, Target, task::BoxFuture};
+use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
+use self::conns::OwnConn;
 use crate::{
-    conn::run_connection,
     connect::{
-        open::open_new_flow,
+        host,
+        open::{open_conn, open_new_flow},
         race::{ATTEMPT_DELAY, Race},
     },
     endpoint::Endpoint,
@@ -22,13 +23,12 @@ use crate::{
         Error, NoPeer,
         dial::{DialError, dial_problem},
     },
-    frame::{HEAD, Lane, PAYLOAD_HEAD},
     handshake::{
         conn::HandshakeConn,
+        datagram_probes::{Loss, MAX_FURTHER_TRIALS, Probes},
         trial::{self, Trial},
     },
     link::Link,
-    peer::conns::ConnRole,
     shared::inner::EndpointInner,
 };
 
@@ -49,6 +49,17 @@ pub struct RouteReport {
     pub loss: Option<f64>,
     /// Why the test has failed, if it has.
     pub problem: Option<Box<str>>,
+    /// Whether datagrams pass from the socket of this node's listener, as its traffic does, but not from a new one.
+    pub only_own_socket: bool,
+}
+
+/// The socket from which a trial over datagrams is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    /// The trial is a new flow, and no other dial has to wait for it.
+    NewSocket,
+    /// The trial passes the same firewalls as the node's traffic.
+    Listener,
 }
 
 #[doc(hidden)]
@@ -69,9 +80,13 @@ impl Endpoint {
         addrs: &'a [Addr],
         member: NodeId,
     ) -> BoxFuture<'a, Vec<RouteReport>> {
-        Box::pin(all_in_order(
-            addrs.iter().map(move |addr| self.test_route(addr, Some(member))).collect(),
-        ))
+        Box::pin(async move {
+            let tests = addrs.iter().map(|addr| self.test_route(addr, Some(member)));
+            let reports = all_in_order(tests.collect()).await;
+            let mut tests: Vec<_> = addrs.iter().cloned().zip(reports).collect();
+            discount_open_flows(&mut tests);
+            tests.into_iter().map(|(_, report)| report).collect()
+        })
     }
 
     /// Tests each transport that a member advertises and this node would dial. Returns the best address of each
@@ -83,10 +98,18 @@ impl Endpoint {
             // The dial of some addresses starts a program.
             transports
                 .retain(|addrs| addrs.iter().all(|addr| !self.inner.reached_at(addr).is_empty()));
-            all_in_order(
-                transports.iter().map(|addrs| self.inner.test_any(addrs, member)).collect(),
-            )
-            .await
+            let tests = transports.iter().map(|addrs| self.inner.test_any(addrs, member));
+            let tests = all_in_order(tests.collect()).await;
+            // A host also advertises addresses in networks that this node never reaches. Their failure says nothing.
+            let passed = tests.iter().flatten().filter(|(_, report)| report.node.is_some());
+            let mut reached: Vec<_> = passed.map(|(addr, _)| addr.clone()).collect();
+            reached.extend(peer.links().iter().map(|link| link.addr().clone()));
+            let is_reached = |addr: &Addr| reached.iter().any(|other| host(other) == host(addr));
+            let best =
+                |tests: Vec<(Addr, _)>| tests.into_iter().min_by_key(|(addr, _)| !is_reached(addr));
+            let mut tests: Vec<_> = tests.into_iter().filter_map(best).collect();
+            discount_open_flows(&mut tests);
+            tests
         })
     }
 
@@ -110,14 +133,18 @@ impl RouteReport {
         Self { connects, problem: Some(dial_problem(error)), ..Self::default() }
     }
 
+    fn unanswered(problem: &str) -> Self {
+        Self { problem: Some(problem.into()), ..Self::default() }
+    }
+
     fn answered(node: NodeId, round_trip: Duration, carries_long: Option<bool>) -> Self {
         Self {
             connects: true,
             node: Some(node),
             round_trip: Some(round_trip),
             carries_long,
-            loss: None,
             problem: (carries_long == Some(false)).then(|| NoPeer::ProbeLost.text().into()),
+            ..Self::default()
         }
     }
 }
@@ -128,133 +155,137 @@ impl EndpointInner {
         if member.is_some_and(|node| !is_route(node))
             && let Err(denied) = self.may_dial(addr)
         {
-            return RouteReport {
-                problem: Some(denied.to_string().into()),
-                ..RouteReport::default()
-            };
+            return RouteReport::unanswered(&denied.to_string());
         }
-        let mut trial = self.run_trial(addr, member).await;
+        match self.own_conn(addr, member).await {
+            OwnConn::Works(link, node) => self.test_beside(&link, addr, node).await,
+            OwnConn::Fails(report) => report,
+            OwnConn::Missing => self.test_by_trial(addr, member).await,
+        }
+    }
+
+    /// Tests a route on which `link` works. A trial from a new socket shows its loss, and whether new flows pass.
+    async fn test_beside(self: &Arc<Self>, link: &Link, addr: &Addr, node: NodeId) -> RouteReport {
+        // The peer has just answered. Behind a firewall for other ports, the test of each member waits this long.
+        let after = self.config.timeouts.dial / 2;
+        match self.run_trial(addr, Some(node), Source::NewSocket, Probes::first(), after).await {
+            Ok(trial) if trial.carries_long == Some(true) => self.complete(addr, trial).await,
+            // A few lost packets look like a wrong MTU, and an older peer echoes no probe.
+            Ok(_) => self.test_by_trial(addr, Some(node)).await,
+            Err(error) => {
+                debug!(%addr, ?error, "only the listener's socket reaches a peer");
+                RouteReport { only_own_socket: true, ..self.test_conn(link, node).await }
+            }
+        }
+    }
+
+    async fn test_by_trial(self: &Arc<Self>, addr: &Addr, member: Option<NodeId>) -> RouteReport {
+        let after = self.config.timeouts.dial;
+        let run = |source| self.run_trial(addr, member, source, Probes::first(), after);
         // A few lost packets or a pause of the peer look like a firewall or a wrong MTU.
-        if matches!(
-            trial,
-            Err(DialError::Other(Error::Timeout { .. }))
-                | Ok(Trial { carries_long: Some(false), .. })
-        ) {
-            debug!(%addr, ?trial, "the test of a route is repeated");
-            trial = self.run_trial(addr, member).await;
-        }
-        let Trial { node, answer_time, round_trip, carries_long, loss } = match trial {
-            Ok(trial) => trial,
-            Err(error) => return RouteReport::failed(&error),
+        let trial = match run(Source::NewSocket).await {
+            Err(DialError::Other(Error::Timeout { .. })) => {
+                debug!(%addr, "a test has timed out, and is repeated as the node would dial");
+                run(Source::Listener).await
+            }
+            Ok(Trial { carries_long: Some(false), .. }) => {
+                debug!(%addr, "a test has lost its large probes, and is repeated");
+                run(Source::NewSocket).await
+            }
+            trial => trial,
         };
+        match trial {
+            Ok(trial) => self.complete(addr, trial).await,
+            Err(error) => RouteReport::failed(&error),
+        }
+    }
+
+    /// Measures what a trial has left open.
+    async fn complete(self: &Arc<Self>, addr: &Addr, trial: Trial) -> RouteReport {
+        let Trial { node, answer_time, round_trip, carries_long, mut loss } = trial;
         if carries_long.is_none()
             && let Some(link) = self.conn_of_transport(addr, node).await
         {
             debug!(%addr, "the peer echoes no probe in a handshake, so an open conn is probed");
             return self.test_conn(&link, node).await;
         }
+        let after = self.config.timeouts.dial;
+        for _ in 0..MAX_FURTHER_TRIALS {
+            let Some(known) = loss.filter(|loss| loss.needs_more_probes()) else { break };
+            debug!(%addr, ?known, "further probes make the loss of a route more exact");
+            let trial =
+                self.run_trial(addr, Some(node), Source::NewSocket, Probes::further(), after);
+            let Ok(Trial { loss: Some(further), .. }) = trial.await else { break };
+            loss = Some(known + further);
+        }
         RouteReport {
-            loss,
+            loss: loss.map(Loss::share),
             ..RouteReport::answered(node, round_trip.unwrap_or(answer_time), carries_long)
         }
     }
 
-    /// Returns an open conn over the transport of `addr`. Dials one if that replaces no other conn.
-    async fn conn_of_transport(self: &Arc<Self>, addr: &Addr, node: NodeId) -> Option<Arc<Link>> {
-        let links = self.links_to(node);
-        if let Some(link) = links.iter().find(|link| link.addr().scheme() == addr.scheme()) {
-            return Some(link.clone());
-        }
-        let delivery = self.transport(addr).ok()?.caps().delivery;
-        let role = ConnRole::of_conn(delivery, Lane::Urgent);
-        let peer = self.peer(node);
-        if peer.as_ref().is_some_and(|peer| peer.with_conns(|conns| conns.link(role).is_some())) {
-            return None;
-        }
-        // Not a job of the dialer, which would choose among all routes and count a failure against this one.
-        let established = self.connect(addr, peer.as_ref(), self.dial_deadline()).await.ok()?;
-        established.peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
-        let link = established.link(Some(addr.clone().without_options()));
-        let endpoint = self.clone();
-        let running = link.clone();
-        self.tasks.spawn(async move {
-            run_connection(&endpoint, &running, Lane::Urgent, established).await
-        });
-        Some(link)
-    }
-
-    /// Tests the addresses of one transport, each with a head start, until one leads to the member. If none does,
-    /// returns the first one.
-    async fn test_any(self: &Arc<Self>, addrs: &[Addr], member: NodeId) -> (Addr, RouteReport) {
+    /// Tests the addresses of one transport, each with a head start, until one leads to the member. Returns that
+    /// one, or else all of them in their order.
+    async fn test_any(
+        self: &Arc<Self>,
+        addrs: &[Addr],
+        member: NodeId,
+    ) -> Vec<(Addr, RouteReport)> {
         let tests = addrs.iter().map(|addr| (addr, self.test_route(addr, Some(member))));
-        let mut first = RouteReport::default();
+        let mut failed = Vec::new();
         let on_ended = |addr: &Addr, report: RouteReport, _: &_| {
-            if *addr == addrs[0] {
-                first = report.clone();
+            if report.node.is_some() {
+                return Some(vec![(addr.clone(), report)]);
             }
-            report.node.map(|_| (addr.clone(), report))
+            failed.push((addr.clone(), report));
+            None
         };
         let found = Race::staggered(tests, || Some(ATTEMPT_DELAY), || false, on_ended).await;
-        found.unwrap_or_else(|| (addrs[0].clone(), first))
+        failed.sort_by_key(|(failed, _)| addrs.iter().position(|addr| addr == failed));
+        found.unwrap_or(failed)
     }
 
-    async fn run_trial(&self, addr: &Addr, member: Option<NodeId>) -> Result<Trial, DialError> {
+    /// Runs a trial whose listener has to answer within `after`.
+    async fn run_trial(
+        &self,
+        addr: &Addr,
+        member: Option<NodeId>,
+        source: Source,
+        probes: Probes,
+        after: Duration,
+    ) -> Result<Trial, DialError> {
         let transport = self.transport(addr)?;
-        let after = self.config.timeouts.dial;
         let deadline = Instant::now() + after;
-        let dialled =
-            timeout_at(deadline, open_new_flow(&transport, &Target::new(addr.clone()))).await;
-        let conn = dialled.map_err(|_| Error::Timeout { addr: addr.clone(), after })??;
-        trial::run(HandshakeConn::new(self, conn), addr, member, deadline).await
-    }
-
-    fn links_to(&self, node: NodeId) -> Vec<Arc<Link>> {
-        let peer = self.peer(node);
-        peer.map_or_else(Vec::new, |peer| peer.links())
-    }
-
-    /// Sends a short probe on an open conn, and then one that fills a packet, or several of a stream.
-    async fn test_conn(&self, link: &Link, node: NodeId) -> RouteReport {
-        let Some(round_trip) = self.measure(link, 0).await else {
-            let problem = Some("the connection is open, but nothing is acked on it".into());
-            return RouteReport {
-                connects: true,
-                node: Some(node),
-                problem,
-                ..RouteReport::default()
-            };
-        };
-        let padding = link
-            .required_packet()
-            .min(MAX_PROBE)
-            .saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
-        RouteReport::answered(node, round_trip, Some(self.measure(link, padding).await.is_some()))
-    }
-
-    /// Returns the time until a probe on an open conn had its ack; `None` if none came.
-    async fn measure(&self, link: &Link, padding: usize) -> Option<Duration> {
-        let send = || {
-            let round_trip = link.lock().sent_frames.measure(padding);
-            link.wake();
-            round_trip
-        };
-        let wait = self.config.timeouts.read / ROUNDS;
-        let mut round_trip = send();
-        for round in 1..=ROUNDS {
-            match timeout(wait, &mut round_trip).await {
-                Ok(Ok(round_trip)) => return Some(round_trip),
-                // The probe of another test has replaced this one, and needs its time.
-                Ok(Err(_)) => {
-                    sleep_until(Instant::now() + wait).await;
-                    round_trip = send();
-                }
-                Err(_) if round < ROUNDS && link.delivery() == Delivery::Datagram => {
-                    round_trip = send()
-                }
-                Err(_) => (),
+        let mut target = Target::new(addr.clone());
+        let dialling = async {
+            target.from = self.own_socket_towards(addr).filter(|_| source == Source::Listener);
+            if target.from.is_some() {
+                open_conn(&transport, &target, None).await
+            } else {
+                open_new_flow(&transport, &target).await
             }
+        };
+        let dialled = timeout_at(deadline, dialling).await;
+        let conn = dialled.map_err(|_| Error::Timeout { addr: addr.clone(), after })??;
+        trial::run(HandshakeConn::new(self, conn), addr, member, probes, deadline).await
+    }
+}
+
+/// Takes a route that passes only from the listener's socket for failed, if no new flow reaches its host at all.
+///
+/// Alone, such a route looks the same behind a firewall that admits only the nodes' ports, and behind one that
+/// keeps only the open flows. A failure of another transport points to the second one.
+fn discount_open_flows(tests: &mut [(Addr, RouteReport)]) {
+    if tests.iter().any(|(_, report)| report.node.is_some() && !report.only_own_socket) {
+        return;
+    }
+    let failed: Vec<_> =
+        tests.iter().filter(|(_, report)| !report.connects).map(|(addr, _)| addr.clone()).collect();
+    for (addr, report) in tests.iter_mut().filter(|(_, report)| report.only_own_socket) {
+        if failed.iter().any(|other| other.scheme() != addr.scheme() && host(other) == host(addr)) {
+            *report =
+                RouteReport::unanswered("no answer to a new flow, but an open connection works");
         }
-        None
     }
 }
 
@@ -269,8 +300,3 @@ async fn all_in_order<T>(futures: Vec<impl Future<Output = T> + Send>) -> Vec<T>
     ended.sort_by_key(|(index, _)| *index);
     ended.into_iter().map(|(_, output)| output).collect()
 }
-
-/// The longest frame with a probe. On a stream, it fills packets of any usual MTU.
-const MAX_PROBE: usize = 16 << 10;
-/// The parts of the read timeout. Over datagrams, each has a probe of its own.
-const ROUNDS: u32 = 4;

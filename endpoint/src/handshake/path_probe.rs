@@ -99,16 +99,17 @@ pub(super) fn is_probe(message: &[u8]) -> bool {
 }
 
 /// Returns the probe for datagrams with this number and length.
-pub(super) fn datagram_probe(number: u8, len: usize) -> Bytes {
-    let mut probe = vec![VERSION, KIND, number];
+pub(super) fn datagram_probe(number: u16, len: usize) -> Bytes {
+    let mut probe = [[VERSION, KIND], number.to_le_bytes()].concat();
     probe.resize(len.max(probe.len()), 0);
     probe.into()
 }
 
 /// Returns the number of a probe for datagrams; `None` for another message.
-pub(super) fn number_of_probe(message: &[u8]) -> Option<u8> {
-    match message {
-        [VERSION, KIND, number, ..] => Some(*number),
+pub(super) fn number_of_probe(message: &[u8]) -> Option<u16> {
+    match *message {
+        [VERSION, KIND, low] => Some(low.into()),
+        [VERSION, KIND, low, high, ..] => Some(u16::from_le_bytes([low, high])),
         _ => None,
     }
 }

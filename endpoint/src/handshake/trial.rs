@@ -8,9 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::time::Instant;
+use tracing::debug;
 
 use super::{
     conn::{HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected},
+    datagram_probes::{Loss, Probes},
     initiator::{MAX_HELLOS, check_room, dial_error},
     path_probe::{MAX_PROBE_TIMEOUT, PROBE, PROBE_LEN, datagram_probe, is_probe, number_of_probe},
     required_packet,
@@ -33,33 +35,30 @@ pub(crate) struct Trial {
     pub(crate) round_trip: Option<Duration>,
     /// Whether a probe that fills packets has come back; `None` if the listener echoes none.
     pub(crate) carries_long: Option<bool>,
-    /// The share of small datagrams that have not come back.
-    pub(crate) loss: Option<f64>,
+    /// The small datagrams that have not come back.
+    pub(crate) loss: Option<Loss>,
 }
 
-/// Runs a trial with the node that was dialled at `addr`. It must be `expected` if that is given.
+/// Runs a trial with the node that was dialled at `addr`. It must be `expected` if that is given. Over
+/// datagrams, it sends these `probes`.
 pub(crate) async fn run(
     mut conn: HandshakeConn<'_>,
     addr: &Addr,
     expected: Option<NodeId>,
+    probes: Probes,
     deadline: Instant,
 ) -> Result<Trial, DialError> {
     check_room(&conn, addr)?;
-    let trial = conn.run_trial(expected, deadline).await;
+    let trial = conn.run_trial(expected, probes, deadline).await;
     let after = conn.endpoint.config.timeouts.dial;
     trial.map_err(|error| dial_error(addr, conn.with_refusal(error), after))
-}
-
-impl Trial {
-    fn on_echo(&mut self, sent: Instant) {
-        self.round_trip = Some(sent.elapsed().min(self.round_trip.unwrap_or(Duration::MAX)));
-    }
 }
 
 impl HandshakeConn<'_> {
     async fn run_trial(
         &mut self,
         expected: Option<NodeId>,
+        probes: Probes,
         deadline: Instant,
     ) -> HandshakeResult<Trial> {
         let (claim, offered, answer_time) = self.exchange_claims(deadline).await?;
@@ -77,7 +76,10 @@ impl HandshakeConn<'_> {
         if self.is_lossy() && features.contains(Features::DATAGRAM_PROBES) {
             let len =
                 required_packet(&self.info, &self.writer, features).min(max_frame).min(PROBE_LEN);
-            self.probe_datagrams(len, &mut trial).await?;
+            let probes = self.probe_datagrams(probes, len).await?;
+            trial.round_trip = probes.round_trip();
+            trial.carries_long = Some(probes.has_large_echo());
+            trial.loss = Some(probes.loss());
         } else if !self.is_lossy()
             && features.contains(Features::PATH_PROBES)
             && max_frame >= PROBE_LEN
@@ -128,68 +130,66 @@ impl HandshakeConn<'_> {
                 Ok(_) => (),
             }
             trial.carries_long = Some(true);
-            trial.on_echo(sent);
+            trial.round_trip = Some(sent.elapsed().min(trial.round_trip.unwrap_or(Duration::MAX)));
         }
         Ok(())
     }
 
-    /// Sends many small probes, and among them a few of `long_len` bytes.
-    async fn probe_datagrams(&mut self, long_len: usize, trial: &mut Trial) -> HandshakeResult<()> {
-        // When each probe was sent, until it is back.
-        let mut in_flight = Vec::new();
-        for number in 0..DATAGRAM_PROBES {
-            let probe = datagram_probe(number, if is_long(number) { long_len } else { 0 });
+    /// Sends the probes of a sample, of which the large ones have `large_len` bytes.
+    async fn probe_datagrams(
+        &mut self,
+        mut probes: Probes,
+        large_len: usize,
+    ) -> HandshakeResult<Probes> {
+        while let Some((number, is_large)) = probes.next(Instant::now()) {
+            let probe = datagram_probe(number, if is_large { large_len } else { 0 });
             self.send(probe, Instant::now() + MAX_PROBE_TIMEOUT).await?;
-            in_flight.push(Some(Instant::now()));
-            if in_flight.len() % MAX_BURST == 0 {
-                self.read_echoes(&mut in_flight, BURST_TIMEOUT, trial).await?;
+            if !probes.is_at_end_of_burst() {
+                continue;
+            }
+            self.read_echoes(&mut probes, BURST_TIMEOUT, |probes| probes.in_flight() == 0).await?;
+            // The queue of a listener that pauses would overflow, which looks like a loss.
+            let has_room = |probes: &Probes| probes.in_flight() < MAX_IN_FLIGHT;
+            self.read_echoes(&mut probes, ECHO_TIMEOUT, has_room).await?;
+            if !has_room(&probes) {
+                debug!("the listener echoes no more probes");
+                return Ok(probes);
             }
         }
-        self.read_echoes(&mut in_flight, ECHO_TIMEOUT, trial).await?;
-        let share_lost = |of_long: bool| {
-            let probes = (0..).zip(&in_flight).filter(|(number, _)| is_long(*number) == of_long);
-            let lost = probes.clone().filter(|(_, sent)| sent.is_some()).count();
-            lost as f64 / probes.count() as f64
-        };
-        trial.carries_long = Some(share_lost(true) < 1.0);
-        trial.loss = Some(share_lost(false));
-        Ok(())
+        self.read_echoes(&mut probes, ECHO_TIMEOUT, Probes::has_echo_of_last_burst).await?;
+        let reordering = MIN_REORDER_TIMEOUT + probes.round_trip().unwrap_or_default();
+        self.read_echoes(&mut probes, reordering, Probes::has_all_echoes).await?;
+        Ok(probes)
     }
 
-    /// Reads until all probes are back, or for `timeout`.
+    /// Reads until `is_enough`, or for `timeout`.
     async fn read_echoes(
         &mut self,
-        in_flight: &mut [Option<Instant>],
+        probes: &mut Probes,
         timeout: Duration,
-        trial: &mut Trial,
+        is_enough: impl Fn(&Probes) -> bool,
     ) -> HandshakeResult<()> {
         let deadline = Instant::now() + timeout;
-        while in_flight.iter().any(Option::is_some) {
+        while !is_enough(probes) {
             let echo = match self.next(deadline).await {
                 Err(HandshakeError::Silent) => break,
                 echo => echo?,
             };
-            // Anything else is a duplicate, or a late message of the handshake.
-            let probe =
-                number_of_probe(&echo).and_then(|number| in_flight.get_mut(usize::from(number)));
-            if let Some(sent) = probe.and_then(Option::take) {
-                trial.on_echo(sent);
+            // Anything else is a late message of the handshake.
+            if let Some(number) = number_of_probe(&echo) {
+                probes.on_echo(number, Instant::now());
             }
         }
         Ok(())
     }
 }
 
-fn is_long(number: u8) -> bool {
-    number % 32 == 16
-}
-
 /// The first one may wait for the congestion window, or for the listener's key exchange.
 const STREAM_PROBES: usize = 2;
-/// Enough to tell 10 % loss from none, and within the bytes that a listener takes in a handshake.
-const DATAGRAM_PROBES: u8 = 128;
-/// After so many probes, the next ones wait for their echoes, or for this time.
-const MAX_BURST: usize = 8;
+/// After each burst, the next probes wait for its echo, or for this time.
 const BURST_TIMEOUT: Duration = Duration::from_millis(10);
-/// A later echo counts as lost.
+const MAX_IN_FLIGHT: usize = 128;
+/// A trial ends if no echo comes for this long.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
+/// An echo that later ones have overtaken by this time and a round trip counts as lost.
+const MIN_REORDER_TIMEOUT: Duration = Duration::from_millis(50);

@@ -24,7 +24,7 @@ use tokio::{
 use crate::{
     admission::{Admission, refusal_log::RefusalLog, turns::Turns, verified::VerifiedTickets},
     config::{Config, Signing},
-    connect::local_faults::LocalFaults,
+    connect::{local_faults::LocalFaults, tested_addrs::TestedAddrs},
     error::{Error, RequestFailure, dial::dial_problem},
     features::Features,
     flow::GossipFlows,
@@ -98,6 +98,7 @@ pub(crate) struct EndpointInner {
     pub(crate) answered_hellos: AnsweredHellos,
     pub(crate) dial_retries: Mutex<SharedRetries>,
     pub(crate) local_faults: LocalFaults,
+    pub(crate) tested_addrs: TestedAddrs,
     /// The retries of idempotent requests, which the dials of dead peers must not use up.
     pub(crate) request_retries: Mutex<RetryBudget>,
     rng: Mutex<StdRng>,
@@ -185,6 +186,7 @@ impl EndpointInner {
             answered_hellos: AnsweredHellos::default(),
             dial_retries: Mutex::default(),
             local_faults: LocalFaults::of_endpoint(),
+            tested_addrs: TestedAddrs::default(),
             request_retries: Mutex::default(),
             rng: Mutex::new(rng),
         }

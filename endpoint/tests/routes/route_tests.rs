@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use rumormill_endpoint::{Admission, Class, Config, Features, Signing};
+use rumormill_endpoint::{Admission, Class, Config, Endpoint, Features, Signing};
+use rumormill_identity::SecretKey;
+use rumormill_registry::Registry;
+use rumormill_transport_api::Factory;
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 
@@ -87,6 +90,26 @@ async fn the_loss_of_datagrams_is_measured_in_either_direction() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_loss_of_half_or_of_twice_the_limit_is_measured_on_its_side_of_it() {
+    for (loss, latency) in [(0.01, 0), (0.01, 75), (0.04, 0), (0.04, 75)] {
+        let network = Network::new(crate::seeds::requested().unwrap_or(7));
+        let link = Link { latency: millis(latency), ..Link::default() };
+        network.set_default_link(link);
+        let (a, b) = two_in(&network, &["udp"]).await;
+        network.set_link("a-udp", "b-udp", Link { loss, ..link });
+        let mut wrong = Vec::new();
+        for _ in 0..40 {
+            let report = a.endpoint.test_route(&b.at[0], Some(b.id())).await;
+            if report.loss.is_none_or(|measured| (measured >= 0.02) != (loss >= 0.02)) {
+                wrong.push(report);
+            }
+        }
+        // One test in 160 loses none of its first probes on the worse path, and ends.
+        assert!(wrong.len() <= if loss < 0.02 { 1 } else { 3 }, "{loss}: {wrong:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_route_passes_although_its_peer_has_just_dialled_a_conn_with_precedence() {
     for is_swapped in [false, true] {
         let (a, b) = two_in(&Network::new(7), &["tcp"]).await;
@@ -115,22 +138,23 @@ async fn a_blocked_route_and_a_refusal_are_told_apart() {
     }
 }
 
+#[tokio::test]
+async fn a_route_over_dtls_is_measured() {
+    let start = || start_with([rumormill_transport_dtls::FACTORY]);
+    let (a, b) = (start(), start());
+    let addr = b.listen(&"dtls://127.0.0.1:0".parse().expect("an address")).await.expect("a port");
+    let report = a.test_route(&addr, None).await;
+    assert_eq!((report.node, report.carries_long), (Some(b.node()), Some(true)), "{report:?}");
+    assert!(report.loss.is_some(), "{report:?}");
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn a_path_that_drops_full_packets_passes_only_the_short_probe() {
-    use rumormill_endpoint::Endpoint;
-    use rumormill_identity::SecretKey;
-    use rumormill_registry::Registry;
-
     const NETWORK: &str = "PATH=$PATH:/usr/sbin
         ip link set lo up mtu 1500
         echo 'table ip t { chain c { type filter hook input priority 0; meta length > 1000 drop; }; }' | nft -f -";
-    let start = || {
-        let factories = [rumormill_transport_udp::FACTORY, rumormill_transport_tcp::FACTORY];
-        let config = Config::new("mtu", Admission::Open);
-        let registry = Registry::of(factories).expect("two schemes");
-        Endpoint::start(registry.into(), SecretKey::generate(), config).expect("a config").0
-    };
+    let start = || start_with([rumormill_transport_udp::FACTORY, rumormill_transport_tcp::FACTORY]);
     let test = async |addr: &str| {
         let (a, b) = (start(), start());
         let addr = b.listen(&addr.parse().expect("an address")).await.expect("a free port");
@@ -141,4 +165,13 @@ fn a_path_that_drops_full_packets_passes_only_the_short_probe() {
         let both = async { tokio::join!(test("udp://127.0.0.1:0"), test("tcp://127.0.0.1:0")) };
         tokio::runtime::Runtime::new().expect("a runtime").block_on(both);
     });
+}
+
+/// Starts an endpoint with real sockets.
+fn start_with(factories: impl IntoIterator<Item = Factory>) -> Endpoint {
+    let key = SecretKey::generate();
+    let registry = Registry::of(factories).expect("distinct schemes");
+    let registry = registry.with_credentials(key.credentials().into());
+    let config = Config::new("routes", Admission::Open);
+    Endpoint::start(registry.into(), key, config).expect("a config").0
 }
