@@ -325,7 +325,15 @@ impl ClusterState {
         if node == self.driver.node {
             return Some(self.local());
         }
-        self.driver.peek(|replica| replica.view().get(node)?.summary.clone())
+        self.driver.peek(|replica| replica.known_summary(node))
+    }
+
+    /// Asks the live members whose state has not arrived for it, and waits until [`known_state`](Self::known_state)
+    /// has their replies. Unlike a view, this causes no traffic between other members. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn look(&self) {
+        self.driver.with(|replica, _| replica.look());
+        self.driver.until(Replica::has_looked).await;
     }
 
     /// As [`known_state`](Self::known_state), but also for another member that has failed in the last minutes.

@@ -452,7 +452,7 @@ impl Driver {
         let is_long = match call.step {
             Step::Pull { max_len, .. } => return self.pull(to, request, max_len as usize).await,
             Step::Push(push) => push.is_long(),
-            Step::Sum => false,
+            Step::Sum | Step::Look { .. } => false,
             Step::Versions | Step::Fetch | Step::Ask => self.peek(Replica::expects_long_states),
         };
         // These follow a message of the member, unless it is the first fetch, which uses a stream.

@@ -7,6 +7,7 @@
 //! the state, and `pull.rs` brings the rest.
 
 mod degraded;
+mod look;
 mod members;
 mod pull;
 mod push;
@@ -31,6 +32,7 @@ use crate::{
     replica::{
         entry::{Large, Whole},
         incoming::Incoming,
+        look::Looks,
         pull::Pull,
         push::OpenPushes,
         repair::Repair,
@@ -93,6 +95,7 @@ pub(crate) struct Replica {
     ring: Ring,
     /// The live members whose state is missing, each with how often it was asked in vain.
     missing: BTreeMap<NodeId, u8>,
+    looks: Looks,
     /// The live members whose large state is behind their summary.
     pulls: BTreeMap<NodeId, Pull>,
     store: Store,
@@ -120,6 +123,10 @@ pub(crate) enum Step {
     Fetch,
     /// A fetch of a missing state from its member.
     Ask,
+    /// The question whether this start of a member has a state.
+    Look {
+        epoch: u64,
+    },
     /// A pull of the large state of a member, whose reply has at most `max_len` bytes.
     Pull {
         of: NodeId,
@@ -168,6 +175,7 @@ impl Replica {
             degraded: degraded::Degraded::default(),
             ring: Ring::new(own, [].into_iter()),
             missing: BTreeMap::new(),
+            looks: Looks::new(),
             pulls: BTreeMap::new(),
             store: Store::new(MAX_ALL_STATES),
             repair: Repair::default(),
@@ -338,6 +346,7 @@ impl Replica {
         match (call.step, reply) {
             (Step::Push(push), reply) => self.on_pushed(push, reply.as_ref()),
             (Step::Pull { of, .. }, reply) => self.on_pulled(now, call.to, of, reply),
+            (Step::Look { epoch }, reply) => self.on_looked(now, call.to, epoch, reply),
             (Step::Sum, Some(Message::Ranges(sums))) => self.on_ranges(now, call.to, &sums),
             (_, Some(Message::States { has_more, states })) => {
                 self.on_states(now, call, has_more, states);

@@ -93,7 +93,18 @@ pub(super) async fn within(
 /// Waits for the tags before members are shown. An operator also has to see a node that cannot join, and members
 /// whose tags do not arrive, so this never fails.
 pub(super) async fn wait_for_tags(node: &Node) {
-    if node.has_joined() && timeout(SYNC_TIMEOUT, SyncedMembers::of(node).view()).await.is_err() {
+    let looking = async {
+        let (_, mut members) = node.gossip().watch_records();
+        let join_status = node.join_status();
+        // As in `SyncedMembers::view`, which would have all members exchange their states.
+        tokio::select! {
+            biased;
+            () = join_status.first_round() => (),
+            _ = members.wait_for(|all| all.iter().any(|member| member.status().is_live())) => (),
+        }
+        node.state().look().await;
+    };
+    if node.has_joined() && timeout(SYNC_TIMEOUT, looking).await.is_err() {
         debug!("the members are listed although some have no tags yet");
     }
 }

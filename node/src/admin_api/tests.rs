@@ -131,6 +131,23 @@ async fn the_routes_are_listed_without_starting_an_exchange_of_states() {
     }
 }
 
+#[tokio::test]
+async fn looking_at_the_members_makes_none_of_them_send_a_state() {
+    let fixture = Fixture::with(3).await;
+    let mut stream = fixture.client.follow("/events").await.unwrap();
+    let snapshot = event(next_event(&mut stream).await.unwrap());
+    for members in [&snapshot["members"], &fixture.client.get_json("/members").await.unwrap()] {
+        let members = members.as_array().unwrap();
+        assert!(members.len() == 4 && members.iter().all(|it| it["readiness"] == "ready"));
+    }
+    for path in ["/status", "/metrics"] {
+        fixture.client.get(path).await.unwrap();
+    }
+    for node in fixture.peers.iter().chain([&fixture.node]) {
+        assert_eq!(node.state().stats().signed, 0, "{}", node.name());
+    }
+}
+
 /// Returns how a made-up member is reached: directly, through a relay, not at all, or perhaps.
 fn reach(id: NodeId) -> MemberReach {
     let mut peer = PeerStatus::default();

@@ -135,7 +135,7 @@ impl StatusEvents {
             let name = find(&self.members.borrow(), node)
                 .filter(|member| member.status().is_live())
                 .map(|member| member.name.clone());
-            if let Some(name) = name.filter(|_| self.state.known_state(node).is_none()) {
+            if let Some(name) = name.filter(|_| self.state.last_state(node).is_none()) {
                 let readiness =
                     if new.contains(&node) { Readiness::Degraded } else { Readiness::Ready };
                 self.report(node, &name, Tags::default(), readiness);

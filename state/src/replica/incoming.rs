@@ -64,7 +64,7 @@ impl Incoming {
             Step::Versions => self.ranges.take().map(|(_, start)| start),
             Step::Fetch => self.fetched.take().map(|(_, start)| start),
             Step::Ask => self.asked.remove(&call.to),
-            Step::Sum | Step::Push(_) | Step::Pull { .. } => None,
+            Step::Sum | Step::Push(_) | Step::Pull { .. } | Step::Look { .. } => None,
         }
     }
 

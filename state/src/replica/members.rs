@@ -111,6 +111,7 @@ impl Replica {
         self.plan_pull(now, node);
         if !is_missing {
             self.has_view_changed |= self.missing.remove(&node).is_some();
+            self.looks.remove(&node);
         } else if !self.missing.contains_key(&node) {
             self.schedule_asks(now);
             self.missing.insert(node, 0);
@@ -122,6 +123,7 @@ impl Replica {
         let others = self.view.iter().filter(|member| member.kind == MemberKind::Remote);
         self.ring.set_members(others.map(Member::id));
         for &node in changed {
+            self.looks.remove(&node);
             // The head of this node has to have the epoch of its record.
             self.has_unsigned |= node == self.own && self.store.get(node).is_some();
             if self.view.get(node).is_none() && self.view.departed(node).is_none() {

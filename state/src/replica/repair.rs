@@ -272,7 +272,7 @@ impl Replica {
                 let pause = self.count_failed_ask(now, call.to, has_more);
                 self.repair.next_asks = self.repair.next_asks.max(Some(now + pause));
             }
-            Step::Fetch | Step::Push(_) | Step::Pull { .. } => (),
+            Step::Fetch | Step::Push(_) | Step::Pull { .. } | Step::Look { .. } => (),
         }
         for (from, head, delta) in self.incoming.take_deltas() {
             let node = head.node;

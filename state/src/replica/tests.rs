@@ -1,6 +1,7 @@
 //! Replicas on a simulated network with loss, partitions and restarts, and against hostile input.
 
 mod large;
+mod looks;
 
 use std::{collections::BTreeMap, time::Duration};
 

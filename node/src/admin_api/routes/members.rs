@@ -29,7 +29,7 @@ pub(super) async fn list(request: Request<'_>) -> Reply {
     handler.page(|| json_response(&members_json::of_node(&node, &handler.log))).await
 }
 
-/// Unlike [`list`], this does not ask for tags. The first request for them has all members exchange their states.
+/// Unlike [`list`], this does not wait for tags, so it asks no member for them.
 pub(super) async fn routes(request: Request<'_>) -> Reply {
     let node = request.node()?;
     let handler = request.handler;
