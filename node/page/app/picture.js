@@ -181,9 +181,13 @@ function dotSize(members) {
   return members <= MAX_LABELS ? 7 : members <= MAX_SPOKES ? 4.5 : 2;
 }
 
-/** @param {string} name */
+/**
+ * Leaves out the middle of a long name, since the names of pods differ at their end.
+ * @param {string} name
+ */
 function shortened(name) {
-  return name.length <= 16 ? name : `${name.slice(0, 15)}…`;
+  const characters = [...name];
+  return characters.length <= 16 ? name : `${characters.slice(0, 7).join("")}…${characters.slice(-8).join("")}`;
 }
 
 /**

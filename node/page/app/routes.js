@@ -67,7 +67,7 @@ function causes({ routes, through }) {
  */
 function enumerate(names) {
   const shown = names.length > MAX_NAMES + 1 ? [...names.slice(0, MAX_NAMES), `${count(names.length - MAX_NAMES)} more`] : names;
-  return shown.length < 2 ? shown.join("") : `${shown.slice(0, -1).join(", ")} and ${shown.slice(-1).join("")}`;
+  return new Intl.ListFormat("en-GB").format(shown);
 }
 
 const RELAY = "relay";

@@ -173,6 +173,24 @@ test("members on a fallback are flagged, with one line for each cause", { skip: 
   await mock.stop();
 });
 
+test("the names of pods keep their end", { skip: SKIP }, async () => {
+  const mock = new Mock();
+  const pods = ["x2k9p", "7hq4d", "zt5mw"];
+  const name = (/** @type {string} */ pod) => `checkout-service-of-the-european-shop-7d9f8b6c54-${pod}`;
+  mock.members = pods.map((pod, index) => member(index, { name: name(pod) }));
+  const { page } = await open(browser, await mock.start());
+  for (const pod of pods) await page.locator("#picture text").filter({ hasText: new RegExp(`….*${pod}$`) }).waitFor();
+  const cells = page.locator("#members-rows .name");
+  await cells.nth(2).waitFor();
+  for (const width of [1280, 360]) {
+    await page.setViewportSize({ width, height: 800 });
+    const hidden = await cells.evaluateAll((all) => all.map((cell) => cell.scrollWidth - cell.clientWidth));
+    assert.deepEqual(hidden, [0, 0, 0], `${width} pixels`);
+  }
+  await page.close();
+  await mock.stop();
+});
+
 test("lost jobs and a failed join need attention", { skip: SKIP }, async () => {
   const mock = new Mock();
   const { page, problems } = await open(browser, await mock.start());
