@@ -9,6 +9,8 @@ pub(crate) mod columns;
 pub(crate) mod event_text;
 pub(crate) mod line_queue;
 pub(crate) mod log;
+#[cfg(feature = "admin")]
+pub(crate) mod names;
 pub(crate) mod quantity;
 mod repeats;
 pub(crate) mod terminal;

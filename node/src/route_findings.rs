@@ -25,6 +25,10 @@ pub(crate) enum FindingKind {
     Unreachable = 3,
     /// A new dial has worked but lost its large packets, or the verdict has a wrong MTU.
     WrongMtu = 4,
+    /// No new dial has led to the member, but an open conn works. The reason is the address at its other end.
+    Open = 5,
+    /// A new dial has worked, but too many of its datagrams were lost. The reason is their share.
+    PacketLoss = 6,
 }
 
 pub(crate) fn encode(findings: &[Finding]) -> Bytes {
@@ -45,7 +49,7 @@ pub(crate) fn encode(findings: &[Finding]) -> Bytes {
 /// Returns `None` if the reply is malformed. Kinds of later versions are skipped.
 #[cfg(any(feature = "admin", test))]
 pub(crate) fn decode(mut rest: &[u8]) -> Option<Vec<Finding>> {
-    use FindingKind::{Failed, Passed, Relayed, Unreachable, WrongMtu};
+    use FindingKind::{Failed, Open, PacketLoss, Passed, Relayed, Unreachable, WrongMtu};
     let mut findings = Vec::new();
     while !rest.is_empty() && findings.len() < MAX_FINDINGS {
         let node = NodeId(rest.split_off(..size_of::<NodeId>())?.try_into().ok()?);
@@ -56,7 +60,7 @@ pub(crate) fn decode(mut rest: &[u8]) -> Option<Vec<Finding>> {
         };
         let scheme = text()?;
         let reason = text()?;
-        let kind = [Passed, Failed, Relayed, Unreachable, WrongMtu]
+        let kind = [Passed, Failed, Relayed, Unreachable, WrongMtu, Open, PacketLoss]
             .into_iter()
             .find(|kind| *kind as u8 == number);
         findings.extend(kind.map(|kind| Finding { node, kind, scheme, reason }));
@@ -67,6 +71,8 @@ pub(crate) fn decode(mut rest: &[u8]) -> Option<Vec<Finding>> {
 pub(crate) const PROTOCOL: &str = "rumormill/routes/1";
 /// The members that one request can have tested. Further ones are ignored.
 pub(crate) const MAX_TESTED: usize = 4;
+/// The share of lost datagrams from which a route has a fault.
+pub(crate) const MIN_LOSS: f64 = 0.02;
 /// Further findings are left out.
 const MAX_FINDINGS: usize = 1024;
 

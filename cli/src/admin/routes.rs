@@ -1,6 +1,8 @@
 //! Has a running node test its routes to all members, to one, or to an address, for `rumormill ping`.
 
 mod conclusions;
+mod evidence;
+mod fault;
 mod survey;
 mod table;
 
@@ -54,7 +56,7 @@ pub(crate) async fn run_all(admin: &AdminArgs, echo: &EchoArgs) -> Result<ExitCo
     echo.repetitions().ok_or(Error::EchoOptions)?;
     let survey = Survey::run(&admin.client()?.with_deadline(DEADLINE)).await?;
     let faults = conclusions::faults(&survey);
-    let notes = conclusions::notes(&survey);
+    let notes = conclusions::notes(&survey, &faults);
     if admin.json {
         let Survey { own, members, .. } = &survey;
         print_json(

@@ -17,7 +17,8 @@ use crate::{
     Result, admin,
     output::{
         self,
-        columns::{GAP, Style, align, display_width, escape},
+        columns::{Style, escape},
+        names::align_beside,
         timestamp,
     },
     signals::Signals,
@@ -161,15 +162,8 @@ fn table(topics: &[Topic], rates: &Rates, heads: [&str; 2], style: Style) -> Vec
         let numbers = numbers.map(|number| style.number(number));
         [escape(name), routing].into_iter().chain(numbers).collect()
     });
-    let mut rows: Vec<Vec<String>> =
-        [head.map(String::from).to_vec()].into_iter().chain(rows).collect();
-    // Names take the columns that the numbers leave.
-    let names: Vec<_> = rows.iter_mut().map(|row| row.remove(0)).collect();
-    let lines = align(&rows, 1);
-    let used = lines.iter().map(|line| display_width(line)).max().unwrap_or_default() + GAP.len();
-    let room = style.width().saturating_sub(used).max(MIN_NAME_WIDTH);
-    let rows = names.iter().zip(lines).map(|(name, line)| vec![style.text(name, room), line]);
-    align(&rows.collect::<Vec<_>>(), 2)
+    let rows = [head.map(String::from).to_vec()].into_iter().chain(rows).collect();
+    align_beside(rows, 2, MIN_NAME_WIDTH, style)
 }
 
 /// Returns the published and the delivered messages.
@@ -190,6 +184,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::output::columns::display_width;
 
     fn topics(messages: u64) -> Vec<Topic> {
         let traffic = |messages: u64| json!({ "messages": messages });
@@ -210,7 +205,7 @@ mod tests {
             let lines = table(&topics(1_100), &rates(), RATES, Style::Terminal(width));
             assert!(lines.iter().all(|line| display_width(line) <= width), "{lines:#?}");
             assert!(
-                lines[2].contains("…  fanout*  10,000    500    4,500  113,456 "),
+                lines[2].contains("x  fanout*  10,000    500    4,500  113,456 "),
                 "{lines:#?}"
             );
             assert!(lines[1].starts_with("b\\u{1b} ") && lines[1].ends_with(" 0"), "{lines:#?}");

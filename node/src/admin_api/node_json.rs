@@ -64,6 +64,7 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         issuers: node.admitter().count_by_issuer(&live),
         permissive: operator.settings().permissive_admission,
         rumors_lost: metrics.gossip.rumors_lost,
+        joining: !node.has_joined() || node.join_status().misses_cluster(&others),
         join_attempts: operator.join_attempts().iter().map(join_attempt).collect(),
         sources: operator.sources().into_iter().map(source).collect(),
         last_reload: operator

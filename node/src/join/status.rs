@@ -43,6 +43,7 @@ pub struct JoinAttempt {
 struct Attempt {
     at: SystemTime,
     outcome: Result<NodeId, Reason>,
+    leads_to_itself: bool,
 }
 
 #[derive(Debug)]
@@ -55,10 +56,14 @@ struct Attempts {
     limiter: LogLimiter<(Addr, String, bool)>,
 }
 
+fn have_left(members: &[MemberInfo]) -> bool {
+    !members.is_empty() && members.iter().all(|member| member.standing == MemberStatus::Left)
+}
+
 impl JoinStatus {
     /// Returns the last attempt at each address, the latest first.
     pub(crate) fn last_attempts(&self) -> Vec<JoinAttempt> {
-        let report = |(address, Attempt { at, outcome }): (&Addr, &Attempt)| JoinAttempt {
+        let report = |(address, Attempt { at, outcome, .. }): (&Addr, &Attempt)| JoinAttempt {
             address: address.clone(),
             at: *at,
             outcome: outcome.as_ref().copied().map_err(|reason| reason.explained(address).into()),
@@ -82,6 +87,15 @@ impl JoinStatus {
         // Another cluster may have taken one address, while the seed at another is only late.
         reasons().any(Reason::is_denial)
             || (reasons().any(Reason::is_other_cluster) && !reasons().any(Reason::is_unanswered))
+    }
+
+    /// Whether the node is alone among `members` against its will: it is refused, or an address does not answer.
+    /// A node that only remembers members counts as joined even then.
+    #[cfg(feature = "admin")]
+    pub(crate) fn misses_cluster(&self, members: &[MemberInfo]) -> bool {
+        let has_failed = |attempt: &Attempt| attempt.outcome.is_err() && !attempt.leads_to_itself;
+        let is_left_out = is_alone(members) && !have_left(members);
+        self.is_cut_off() || (is_left_out && self.attempts().by_address.values().any(has_failed))
     }
 
     /// Waits until the node has tried each address once, including those that it only remembers. Cancel-safe.
@@ -146,8 +160,7 @@ impl JoinStatus {
     /// in each update, so they are warnings only if the node has no live member, and not because all have left.
     /// A port that accepts only TCP is always a warning, since the cluster may have split.
     pub(super) fn log_failures(&self, members: &[MemberInfo]) {
-        let have_left =
-            !members.is_empty() && members.iter().all(|it| it.standing == MemberStatus::Left);
+        let have_left = have_left(members);
         let is_warning = is_alone(members) && !have_left;
         let Attempts { by_address, unlogged, limiter } = &mut *self.attempts();
         for addr in std::mem::take(unlogged) {
@@ -173,7 +186,11 @@ impl JoinStatus {
     /// Notes that `address` leads to this node itself, which is no fault.
     pub(super) fn leads_to_itself(&self, address: &Addr, reason: Reason) {
         debug!(addr = %address, "the address leads to this node itself");
-        self.attempts().record(address, Err(reason));
+        let mut attempts = self.attempts();
+        attempts.record(address, Err(reason));
+        if let Some(attempt) = attempts.by_address.get_mut(address) {
+            attempt.leads_to_itself = true;
+        }
     }
 
     /// Forgets the attempts at addresses that are not configured any more.
@@ -204,7 +221,7 @@ impl Default for JoinStatus {
 
 impl Attempts {
     fn record(&mut self, address: &Addr, outcome: Result<NodeId, Reason>) {
-        let attempt = Attempt { at: SystemTime::now(), outcome };
+        let attempt = Attempt { at: SystemTime::now(), outcome, leads_to_itself: false };
         self.by_address.insert(address.clone(), attempt);
         while self.by_address.len() > MAX_ATTEMPTS {
             let oldest = self.by_address.iter().min_by_key(|(_, attempt)| attempt.at);

@@ -68,6 +68,9 @@ pub struct Status {
     pub refusals: Vec<Refusal>,
     /// Rumors that were reported in gaps.
     pub rumors_lost: u64,
+    /// Whether the node tries to join its cluster, and has not succeeded. The field is missing otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub joining: bool,
     /// The last attempt at each address to join, the latest first.
     pub join_attempts: Vec<JoinAttempt>,
     /// The sources of addresses to join. The field is missing if there are none.

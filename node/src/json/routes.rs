@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::route_findings::{MAX_TESTED, MIN_LOSS};
+
 /// Which transports carry the traffic to a member, and which have failed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -56,6 +58,9 @@ pub struct RouteTest {
     pub loss: Option<f64>,
     /// Why the test has failed, if it has.
     pub problem: Option<String>,
+    /// Whether datagrams pass from the node's own port, as its traffic does, but not from another one. The loss is
+    /// not measured then.
+    pub only_own_socket: bool,
 }
 
 /// What another member reports on its own routes.
@@ -78,10 +83,25 @@ pub struct RouteFindings {
 pub struct RouteFinding {
     /// The id of that other member.
     pub node: String,
-    /// `passed` or `failed` for one transport, `relayed` or `unreachable` for all, and `wrong_mtu` for either.
+    /// `passed`, `failed` or `packet_loss` for one transport, `relayed` or `unreachable` for all, and `wrong_mtu` for
+    /// either. `open` means that no new dial works, but an open connection does.
     pub result: String,
     /// The scheme of the transport.
     pub transport: Option<String>,
-    /// Why it has failed, in the words of the reporting member.
+    /// Why it has failed, in the words of the reporting member. For `open`, the address at the other end.
     pub reason: Option<String>,
+}
+
+impl RouteTest {
+    /// Whether so many datagrams were lost that the route has a fault.
+    #[doc(hidden)]
+    pub fn is_lossy(&self) -> bool {
+        self.loss.is_some_and(|loss| loss >= MIN_LOSS)
+    }
+}
+
+impl RouteFindings {
+    /// The members that one request can have tested.
+    #[doc(hidden)]
+    pub const MAX_TESTED: usize = MAX_TESTED;
 }

@@ -6,15 +6,15 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_endpoint::{Endpoint, RouteFault, RouteVerdict};
+use rumormill_endpoint::{Endpoint, RouteFault, RouteReport, RouteVerdict};
 use rumormill_gossip::{Gossip, MemberInfo};
 use rumormill_protocol::{Protocol, Protocols};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::task::JoinSet;
 
 use crate::{
     member_lookup::find,
-    route_findings::{Finding, FindingKind, MAX_TESTED, PROTOCOL, encode},
+    route_findings::{Finding, FindingKind, MAX_TESTED, MIN_LOSS, PROTOCOL, encode},
 };
 
 /// Returns the verdicts that have a fault, of the live ones among `members`.
@@ -70,27 +70,9 @@ async fn findings(
     request: &[u8],
 ) -> Vec<Finding> {
     let requested = request.as_chunks().0.iter().take(MAX_TESTED).map(|id| NodeId(*id));
-    let test = |node| {
-        let endpoint = endpoint.clone();
-        async move { (node, endpoint.test_transports(node).await) }
-    };
-    let tests: JoinSet<_> = requested.filter(|node| is_live(members, *node)).map(test).collect();
-    let mut findings = Vec::new();
-    for (node, reports) in tests.join_all().await {
-        findings.extend(reports.into_iter().map(|(addr, report)| {
-            let kind = match (report.node, report.carries_long) {
-                (None, _) => FindingKind::Failed,
-                (Some(_), Some(false)) => FindingKind::WrongMtu,
-                (Some(_), _) => FindingKind::Passed,
-            };
-            Finding {
-                node,
-                kind,
-                scheme: addr.scheme().into(),
-                reason: report.problem.unwrap_or_default(),
-            }
-        }));
-    }
+    let tested = requested.filter(|node| is_live(members, *node));
+    let tests: JoinSet<_> = tested.map(|node| test(endpoint.clone(), node)).collect();
+    let mut findings = tests.join_all().await.concat();
     let live = members.iter().filter(|member| member.status().is_live());
     for (node, verdict) in live.filter_map(|it| Some((it.node, endpoint.route_verdict(it.node)?))) {
         let of_member =
@@ -101,10 +83,42 @@ async fn findings(
             Some(RouteFault::Unreachable) => findings.push(of_member(FindingKind::Unreachable)),
             _ => findings.extend(verdict.failed.into_iter().map(|failed| Finding {
                 scheme: failed.scheme().into(),
-                reason: failed.reason,
+                reason: format!("{}: {}", failed.addr, failed.reason).into(),
                 ..of_member(FindingKind::Failed)
             })),
         }
+    }
+    findings
+}
+
+/// Tests each transport to a member, and an open conn if none leads to it.
+async fn test(endpoint: Arc<Endpoint>, node: NodeId) -> Vec<Finding> {
+    let finding = |addr: &Addr, kind, reason: String| Finding {
+        node,
+        kind,
+        scheme: addr.scheme().into(),
+        reason: reason.into(),
+    };
+    let tests = endpoint.test_transports(node).await;
+    let mut findings = Vec::new();
+    for (addr, RouteReport { node, carries_long, loss, problem, .. }) in &tests {
+        let kind = match (node, carries_long) {
+            (None, _) => FindingKind::Failed,
+            (Some(_), Some(false)) => FindingKind::WrongMtu,
+            (Some(_), _) => FindingKind::Passed,
+        };
+        let reason = problem.as_ref().map(|problem| format!("{addr}: {problem}"));
+        findings.push(finding(addr, kind, reason.unwrap_or_default()));
+        if let Some(loss) = loss.filter(|loss| *loss >= MIN_LOSS) {
+            findings.push(finding(addr, FindingKind::PacketLoss, format!("{:.0} %", loss * 100.0)));
+        }
+    }
+    if tests.iter().all(|(_, report)| report.node.is_none())
+        && let Some((addr, report)) = endpoint.test_open_conn(node).await
+        && report.round_trip.is_some()
+        && addr.scheme() != RELAY
+    {
+        findings.push(finding(&addr, FindingKind::Open, addr.to_string()));
     }
     findings
 }

@@ -3,10 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 
 use rumormill_node::json::{AddressFailure, Member, Routes};
+use rumormill_transport_api::NodeId;
 
 use crate::{
     admin::member_names::{enumerate, label},
-    output::columns::{GAP, Style, align, cut, display_width, escape, wrap},
+    output::{
+        columns::{GAP, Style, align, cut, display_width, escape, wrap},
+        names::shorten,
+    },
 };
 
 /// Formats members as a table. A pipe gets whole values. A terminal gets what fits, and below it a
@@ -210,15 +214,22 @@ fn fit(rows: &[Row], style: Style) -> Vec<String> {
     if width(&rows) <= style.width() {
         return align(&rows, HEADS.len());
     }
+    // A relay may have no row of its own.
+    let relay = |row: &[String]| row[3].strip_prefix("through ").map(String::from);
+    let relays = rows.iter().filter_map(|row| relay(row));
+    let short = shorten(rows.iter().map(|row| row[2].clone()).chain(relays), MAX_NAME_WIDTH);
     for row in &mut rows {
         row[1] = style.id(&row[1]);
-        row[3] = cut(&row[3], "through ".len() + MAX_NAME_WIDTH);
+        row[3] = match relay(row).filter(|relay| relay.parse::<NodeId>().is_err()) {
+            Some(relay) => format!("through {}", short[&relay]),
+            None => cut(&row[3], "through ".len() + MAX_NAME_WIDTH),
+        };
     }
     let without_addresses: Vec<_> =
         rows.iter().map(|row| row[..HEADS.len() - 1].to_vec()).collect();
     let needed = width(&without_addresses) + GAP.len() + MIN_ADDRESS_WIDTH;
     if style.width() < needed {
-        rows.iter_mut().for_each(|row| row[2] = cut(&row[2], MAX_NAME_WIDTH));
+        rows.iter_mut().for_each(|row| row[2] = short[&row[2]].clone());
     }
     let addresses: Vec<_> = rows.iter_mut().filter_map(Vec::pop).collect();
     let lines = align(&rows, HEADS.len());
@@ -299,7 +310,7 @@ mod tests {
             assert_eq!(lines[0].contains("ADDRESSES"), width == 200);
         }
         let lines = table(&members.iter().collect::<Vec<_>>(), &names, Style::Terminal(100));
-        assert!(lines[2].contains("日本語…  "), "{lines:#?}");
+        assert!(lines[2].contains("…語日本語  "), "{lines:#?}");
         assert!(lines[1].starts_with("alive*     node1qyqszqgp…  us "), "{lines:#?}");
         assert!(lines[2].contains("  udp           0.4ms  0s     2h"), "{lines:#?}");
         assert!(lines[3].contains("  through db-1  "), "{lines:#?}");
@@ -319,7 +330,7 @@ mod tests {
         // Names stay whole while there is room for them beside short ids.
         let short = format!("alive   node1qyqszqgp…  {name}  through node1qyqszqgpqy…  ");
         assert!(line(213).starts_with(&short) && line(213).ends_with("tcp://10.0.0.1:7946"));
-        assert!(line(80).starts_with("alive   node1qyqszqgp…  a-name-of-more-…  "));
+        assert!(line(80).starts_with("alive   node1qyqszqgp…  a-name-…-letters  "));
     }
 
     #[test]
@@ -341,6 +352,23 @@ mod tests {
         );
         let note = "tcp does not reach b and c\\u{1b} (tcp://b:1: refused); check the firewalls";
         assert!(lines.len() == 5 && lines[4].starts_with(note), "{lines:#?}");
+    }
+
+    #[test]
+    fn pods_and_their_relays_can_be_told_apart() {
+        let pod = |end: &str| format!("checkout-service-7d9f8b6c54-{end}");
+        let member = |end: &str| -> Member {
+            let member = json!({ "node": ID, "name": pod(end), "standing": "alive",
+                "reachable": true, "transport": "relay", "through": "node1relay" });
+            from_value(member).unwrap()
+        };
+        let relay = pod("zt5mw");
+        let names = HashMap::from([("node1relay", &*relay)]);
+        let lines = table(&[&member("x2k9p"), &member("7hq4d")], &names, Style::Terminal(80));
+        for (line, end) in lines[1..].iter().zip(["x2k9p", "7hq4d"]) {
+            let cells = format!("  checkou…54-{end}  through checkou…54-zt5mw");
+            assert!(line.contains(&cells), "{lines:#?}");
+        }
     }
 
     #[test]

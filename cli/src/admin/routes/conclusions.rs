@@ -1,60 +1,39 @@
 //! Draws the conclusions of `ping --all`. Pure.
 //!
-//! One cause shows between many pairs of members, so pairs with the same fault share a sentence.
+//! One cause shows between many pairs of members, so pairs with the same fault share a sentence. The node that runs
+//! the tests is a member like any other here, so each node names the same cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rumormill_node::json::{Member, RouteFinding, RouteTest};
-use rumormill_transport_api::{Addr, HostPort};
-use serde::Serialize;
+use rumormill_node::json::{Member, Status};
 
-use super::survey::{Survey, Surveyed};
-use crate::{
-    admin::member_names::{enumerate, label},
-    output::quantity::counted,
+use super::{
+    evidence::{Evidence, Transports},
+    fault::{Fault, Kind, names, names_of},
+    survey::{Survey, Surveyed},
 };
-
-/// A fault of the routes from some members to others, which are given by their ids.
-#[derive(Debug, Serialize)]
-pub(super) struct Fault {
-    kind: Kind,
-    from: Vec<String>,
-    to: Vec<String>,
-    transports: Vec<String>,
-    /// The fault and its remedy, with the names of the members. It is not escaped.
-    pub(super) text: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum Kind {
-    NoConnection,
-    Relayed,
-    Unreachable,
-    LargeMessages,
-    PacketLoss,
-    Unanswered,
-    Failed,
-}
-
-/// The ids of the member that dials and of the other one.
-type Pair<'a> = (&'a str, &'a str);
-
-/// What all members have found.
-#[derive(Default)]
-struct Evidence<'a> {
-    /// The transports that each fault concerns, each with a detail for the sentence.
-    faults: BTreeMap<(Pair<'a>, Kind), BTreeMap<&'a str, String>>,
-    /// The transports over which a new dial has worked.
-    passed: BTreeSet<(Pair<'a>, &'a str)>,
-}
+use crate::{admin::member_names::enumerate, output::quantity::counted};
 
 /// Returns the faults, those of single members first.
 pub(super) fn faults(survey: &Survey) -> Vec<Fault> {
+    let own = &*survey.own.node;
+    let of_members = |kind, members: &[&Member], text| {
+        let to: Vec<_> = members.iter().map(|member| &*member.node).collect();
+        Fault { text, ..Fault::new(kind, &[own], &to, &[]) }
+    };
+    let mut faults = Vec::new();
+    if survey.status.joining && survey.members.is_empty() {
+        faults.push(of_members(Kind::NotJoined, &[], why_not_joined(&survey.status)));
+    }
     let mut evidence = Evidence::of(survey);
-    let mut faults: Vec<_> =
-        survey.members.iter().filter_map(|to| evidence.take_missed_by_all(survey, to)).collect();
-    faults.extend(evidence.into_faults(survey));
+    // This node comes last: if all fail to reach each other, its own tests have shown the most.
+    for member in survey.all().skip(1).chain([&survey.own]) {
+        faults.extend(take_missed_by_all(survey, &mut evidence, &member.node));
+        for kind in LOSSES {
+            faults.extend(take_loss_on_all_routes(survey, &mut evidence, &member.node, kind));
+        }
+    }
+    faults.extend(of_pairs(survey, &evidence));
     let mut silent = BTreeMap::<_, Vec<_>>::new();
     for Surveyed { member, report, .. } in &survey.members {
         if report.outcome == "unanswered" {
@@ -62,48 +41,65 @@ pub(super) fn faults(survey: &Survey) -> Vec<Fault> {
         }
     }
     for (problem, members) in silent {
-        let text = format!("{} did not answer: {problem}", names(&members));
-        faults.push(Fault::of_members(Kind::Unanswered, survey, &members, text));
+        let text = format!("{} did not answer: {problem}", names(members.iter().copied()));
+        faults.push(of_members(Kind::Unanswered, &members, text));
     }
     if !survey.failed.is_empty() {
         let members: Vec<_> = survey.failed.iter().collect();
         let verb = if members.len() == 1 { "has" } else { "have" };
         let remedy =
             "`rumormill ping NAME` tests a failed member, and `rumormill forget` removes one";
-        let text = format!("{} {verb} failed; {remedy}", names(&members));
-        faults.push(Fault::of_members(Kind::Failed, survey, &members, text));
+        let text = format!("{} {verb} failed; {remedy}", names(&survey.failed));
+        faults.push(of_members(Kind::Failed, &members, text));
     }
     faults
 }
 
-/// Returns what is no fault, but limits the result.
-pub(super) fn notes(survey: &Survey) -> Vec<String> {
-    let with = |holds: fn(&Surveyed) -> bool| {
+/// Returns what is no fault, but limits the result or explains one of the `faults`.
+pub(super) fn notes(survey: &Survey, faults: &[Fault]) -> Vec<String> {
+    let with = |holds: &dyn Fn(&Surveyed) -> bool| {
         survey.members.iter().filter(|it| holds(it)).map(|it| &it.member).collect()
     };
+    let is_missed = |member: &Member| faults.iter().any(|fault| fault.to.contains(&member.node));
     let is_returning = |it: &Surveyed| {
         it.member.routes.as_ref().is_some_and(|routes| routes.fault.is_some())
             && !it.tests.is_empty()
             && it.tests.iter().all(|test| !test.indirect && test.problem.is_none())
+            && !is_missed(&it.member)
+            && !is_missed(&survey.own)
     };
-    let notes: [(_, Vec<_>); 3] = [
+    let notes: [(_, Vec<_>); 4] = [
         (
             "older than 0.11, so without packet loss and their own routes",
-            with(|it| it.report.outcome == "older"),
+            with(&|it| it.report.outcome == "older"),
         ),
         ("left or restarted during the test", survey.changed.iter().collect()),
         (
             "new dials work, but traffic has not returned to the usual routes yet",
-            with(is_returning),
+            with(&is_returning),
+        ),
+        (
+            "datagrams pass only from this node's own port, so their loss is not measured",
+            with(&|it| it.tests.iter().any(|test| test.only_own_socket)),
         ),
     ];
     let notes = notes.into_iter().filter(|(_, members)| !members.is_empty());
     let mut notes: Vec<_> =
-        notes.map(|(what, members)| format!("{what}: {}", names(&members))).collect();
+        notes.map(|(what, members)| format!("{what}: {}", names(members))).collect();
     let mut tests =
         survey.members.iter().flat_map(|it| &it.tests).filter(|it| it.admitted).peekable();
-    if tests.peek().is_some() && tests.all(|test| test.loss.is_none()) {
+    if tests.peek().is_some() && tests.all(|test| test.loss.is_none() && !test.only_own_socket) {
         notes.push("the packet loss was not measured, which needs a transport of datagrams".into());
+    }
+    let is_inbound = |fault: &&Fault| {
+        fault.kind == Kind::NoConnection && fault.at.as_ref() == Some(&survey.own.node)
+    };
+    if let Some(fault) = faults.iter().find(is_inbound)
+        && survey.members.iter().flat_map(|it| &it.tests).all(|test| test.admitted)
+    {
+        let from = names_of(survey, &fault.from);
+        let own = names([&survey.own]);
+        notes.push(format!("this node reaches the others, but {from} cannot reach {own}"));
     }
     notes
 }
@@ -119,228 +115,107 @@ pub(super) fn no_fault(survey: &Survey) -> String {
     }
 }
 
-pub(super) fn is_lossy(test: &RouteTest) -> bool {
-    test.loss.is_some_and(|loss| loss >= MIN_LOSS)
+fn why_not_joined(status: &Status) -> String {
+    let attempts = status.join_attempts.iter().map(|it| (&it.address, &it.reason));
+    let sources = status.sources.iter().map(|it| (&it.source, &it.problem));
+    let failed = attempts.chain(sources).filter_map(|(at, why)| Some((at, why.as_ref()?)));
+    let failed: Vec<_> = failed.map(|(at, why)| format!("{at} ({why})")).collect();
+    if failed.is_empty() {
+        return "this node has not joined yet; `rumormill status` shows its attempts".into();
+    }
+    format!("this node cannot join its cluster at {}", enumerate(failed.iter().map(String::as_str)))
 }
 
-pub(super) fn scheme(address: &str) -> &str {
-    address.split_once("://").map_or(address, |(scheme, _)| scheme)
+/// Takes out the transports over which several members have dialled one, and none with success.
+fn take_missed_by_all(survey: &Survey, evidence: &mut Evidence<'_>, member: &str) -> Option<Fault> {
+    let missed = evidence.missed_by_all(member);
+    let (first, from) = missed.first_key_value()?;
+    // The words of this node are the most recent, and have the address even if other members are older.
+    let dialer = from.iter().find(|id| **id == survey.own.node).unwrap_or(&from[0]);
+    let (_, transports) = evidence
+        .faults
+        .iter()
+        .find(|((pair, kind), _)| *pair == (*dialer, member) && *kind == Kind::NoConnection)?;
+    let detail = transports.get(first)?.clone();
+    // The member's own dials over them usually fail for the same cause.
+    evidence.remove(member, Kind::NoConnection, |transport| missed.contains_key(transport));
+    let transports: Vec<_> = missed.keys().copied().collect();
+    let fault = Fault::new(Kind::NoConnection, from, &[member], &transports);
+    let fault = Fault { at: Some(member.into()), ..fault };
+    Some(fault.described(survey, &detail, &evidence.sources_of(member)))
 }
 
-impl<'a> Evidence<'a> {
-    fn of(survey: &'a Survey) -> Self {
-        let mut evidence = Self::default();
-        for Surveyed { member, tests, report } in &survey.members {
-            let pair = (&*survey.own.node, &*member.node);
-            tests.iter().for_each(|test| evidence.add_test(pair, test));
-            if member.routes.as_ref().is_some_and(|it| it.fault.as_deref() == Some("relayed")) {
-                evidence.add(pair, Kind::Relayed, "", String::new());
-            }
-            // A member may know others that this node has seen fail or leave.
-            let known = report.findings.iter().filter(|it| survey.member(&it.node).is_some());
-            known.for_each(|finding| evidence.add_finding(&member.node, finding));
-        }
-        let Self { faults, passed } = &mut evidence;
-        // A dial that works now shows that a verdict is out of date.
-        faults.retain(|(pair, kind), transports| {
-            match kind {
-                Kind::NoConnection => transports.retain(|it, _| !passed.contains(&(*pair, *it))),
-                Kind::LargeMessages if passed.iter().any(|(it, _)| it == pair) => {
-                    _ = transports.remove("")
-                }
-                Kind::Relayed | Kind::Unreachable => {
-                    return passed.iter().all(|(it, _)| it != pair);
-                }
-                _ => (),
-            }
-            !transports.is_empty()
-        });
-        evidence
+/// Takes out a loss that each tested route of a member has. The sentence names the routes that this node has tested.
+fn take_loss_on_all_routes(
+    survey: &Survey,
+    evidence: &mut Evidence<'_>,
+    member: &str,
+    kind: Kind,
+) -> Option<Fault> {
+    if !evidence.is_on_all_routes(member, kind) {
+        return None;
     }
-
-    fn add_test(&mut self, pair: Pair<'a>, test: &'a RouteTest) {
-        let transport = scheme(&test.address);
-        if !test.admitted {
-            let problem = test.problem.as_deref().unwrap_or_default();
-            return self.add(
-                pair,
-                Kind::NoConnection,
-                transport,
-                format!("{}: {problem}", test.address),
-            );
-        }
-        if !test.indirect {
-            self.passed.insert((pair, transport));
-        }
-        if test.long_messages == Some(false) {
-            self.add(pair, Kind::LargeMessages, transport, String::new());
-        }
-        if let Some(loss) = test.loss.filter(|_| is_lossy(test)) {
-            self.add(pair, Kind::PacketLoss, transport, format!("{:3.0} %", loss * 100.0));
-        }
-    }
-
-    fn add_finding(&mut self, from: &'a str, finding: &'a RouteFinding) {
-        let pair = (from, &*finding.node);
-        let transport = finding.transport.as_deref().unwrap_or_default();
-        let reason = finding.reason.clone().unwrap_or_default();
-        match &*finding.result {
-            "passed" => _ = self.passed.insert((pair, transport)),
-            "failed" => self.add(pair, Kind::NoConnection, transport, reason),
-            "wrong_mtu" => self.add(pair, Kind::LargeMessages, transport, String::new()),
-            "relayed" => self.add(pair, Kind::Relayed, "", reason),
-            "unreachable" => self.add(pair, Kind::Unreachable, "", reason),
-            _ => (),
-        }
-    }
-
-    fn add(&mut self, pair: Pair<'a>, kind: Kind, transport: &'a str, detail: String) {
-        self.faults.entry((pair, kind)).or_default().entry(transport).or_insert(detail);
-    }
-
-    /// Takes out the transports over which this node and others have dialled a member, and none with success.
-    fn take_missed_by_all(&mut self, survey: &'a Survey, to: &'a Surveyed) -> Option<Fault> {
-        let id = &*to.member.node;
-        let mut missed = self.faults.get(&((&*survey.own.node, id), Kind::NoConnection))?.clone();
-        let dialers = |transport: &str| -> Vec<String> {
-            let faults = self.faults.iter().filter(|(((_, other), kind), transports)| {
-                *other == id && *kind == Kind::NoConnection && transports.contains_key(transport)
-            });
-            faults.map(|(((from, _), _), _)| (*from).into()).collect()
-        };
-        let has_passed = |transport: &str| {
-            self.passed.iter().any(|((_, other), it)| (*other, *it) == (id, transport))
-        };
-        missed.retain(|transport, _| dialers(transport).len() > 1 && !has_passed(transport));
-        let (first, detail) = missed.first_key_value()?;
-        let from = dialers(first);
-        // The member's own dials over them usually fail for the same cause.
-        self.faults.retain(|((one, other), kind), transports| {
-            if *kind == Kind::NoConnection && (*one == id || *other == id) {
-                transports.retain(|transport, _| !missed.contains_key(transport));
-            }
-            !transports.is_empty()
-        });
-        let transports: Vec<String> = missed.keys().map(|transport| (*transport).into()).collect();
-        let share = match survey.members.len() {
-            all if from.len() < all => format!(", as far as {} of {all} have tried", from.len()),
-            _ => String::new(),
-        };
-        let text = format!(
-            "no member reaches {} over {} ({detail}){share}; {}",
-            names(&[&to.member]),
-            transports.join(" or "),
-            remedy(to),
-        );
-        Some(Fault { kind: Kind::NoConnection, from, to: vec![id.into()], transports, text })
-    }
-
-    fn into_faults(self, survey: &Survey) -> Vec<Fault> {
-        let mut by_target = BTreeMap::<_, (Vec<&str>, &str)>::new();
-        for (((from, to), kind), transports) in &self.faults {
-            let has = |kind| self.faults.contains_key(&((*from, *to), kind));
-            // These say more.
-            if *kind == Kind::NoConnection && (has(Kind::Relayed) || has(Kind::Unreachable)) {
-                continue;
-            }
-            // A probe and its echo test both directions, so one of them is enough.
-            let is_second = *to == survey.own.node || (*from != survey.own.node && from > to);
-            if *kind == Kind::LargeMessages
-                && is_second
-                && self.faults.contains_key(&((*to, *from), *kind))
-            {
-                continue;
-            }
-            let schemes: Vec<_> = transports.keys().copied().filter(|it| !it.is_empty()).collect();
-            let (dialers, detail) = by_target.entry((*kind, schemes, *to)).or_default();
-            dialers.push(from);
-            // Of losses, that is the highest.
-            *detail = transports.values().map(String::as_str).fold(*detail, Ord::max);
-        }
-        let mut by_dialers = BTreeMap::<_, (Vec<&str>, &str)>::new();
-        for ((kind, schemes, to), (dialers, new)) in by_target {
-            let (targets, detail) = by_dialers.entry((kind, schemes, dialers)).or_default();
-            targets.push(to);
-            *detail = new.max(*detail);
-        }
-        let owned = |texts: Vec<&str>| texts.into_iter().map(String::from).collect();
-        let faults = by_dialers.into_iter().map(|((kind, transports, from), (to, detail))| {
-            let mut fault = Fault {
-                kind,
-                from: owned(from),
-                to: owned(to),
-                transports: owned(transports),
-                text: String::new(),
-            };
-            fault.text = fault.describe(survey, detail.trim());
-            fault
-        });
-        faults.collect()
-    }
+    let own = &*survey.own.node;
+    let tested = evidence.faults.iter().filter(|(((from, to), other), _)| {
+        *other == kind && *from == own && (*from == member || *to == member)
+    });
+    let (to, found): (Vec<_>, Vec<_>) = tested.map(|(((_, to), _), found)| (*to, found)).unzip();
+    let detail = found.iter().map(|found| detail_of(found)).reduce(higher)?.to_owned();
+    let transports: BTreeSet<_> = found.into_iter().flat_map(schemes).collect();
+    let fault = Fault::new(kind, &[own], &to, &Vec::from_iter(transports));
+    evidence.remove(member, kind, |_| true);
+    Some(Fault { at: Some(member.into()), ..fault }.described(survey, &detail, &[]))
 }
 
-impl Fault {
-    fn of_members(kind: Kind, survey: &Survey, members: &[&Member], text: String) -> Self {
-        let to = members.iter().map(|member| member.node.clone()).collect();
-        Self { kind, from: vec![survey.own.node.clone()], to, transports: Vec::new(), text }
-    }
-
-    fn describe(&self, survey: &Survey, detail: &str) -> String {
-        let [from, to] = [&self.from, &self.to].map(|ids| {
-            names(&survey.all().filter(|member| ids.contains(&member.node)).collect::<Vec<_>>())
-        });
-        let over = match &self.transports[..] {
-            [] => String::new(),
-            transports => format!(" over {}", transports.join(" or ")),
-        };
-        let firewalls = "check the firewalls between them";
-        match self.kind {
-            Kind::NoConnection => {
-                format!(
-                    "{from} cannot reach {to}{over} ({detail}); check the address and the firewalls"
-                )
-            }
-            Kind::Relayed => format!("{from} can reach {to} only through a relay; {firewalls}"),
-            Kind::LargeMessages => format!(
-                "large messages are lost on the way from {from} to {to}{over}, or back; check the MTU of the path, and let ICMP pass"
-            ),
-            Kind::PacketLoss => format!(
-                "the packet loss from {from} to {to} and back is up to {detail}{over}; check the links between them"
-            ),
-            Kind::Unreachable | Kind::Unanswered | Kind::Failed => {
-                format!("{from} cannot reach {to} at all; {firewalls}")
-            }
+/// Returns the faults that no single member explains.
+fn of_pairs(survey: &Survey, evidence: &Evidence<'_>) -> Vec<Fault> {
+    let mut by_target = BTreeMap::<_, (Vec<&str>, &str)>::new();
+    for (((from, to), kind), transports) in &evidence.faults {
+        let has = |kind| evidence.faults.contains_key(&((*from, *to), kind));
+        // These say more.
+        if *kind == Kind::NoConnection && (has(Kind::Relayed) || has(Kind::Unreachable)) {
+            continue;
         }
+        // A probe and its echo test both directions, so one of them is enough.
+        let is_second = *to == survey.own.node || (*from != survey.own.node && from > to);
+        if LOSSES.contains(kind)
+            && is_second
+            && evidence.faults.contains_key(&((*to, *from), *kind))
+        {
+            continue;
+        }
+        let (dialers, detail) = by_target.entry((*kind, schemes(transports), *to)).or_default();
+        dialers.push(from);
+        *detail = higher(detail, detail_of(transports));
     }
+    let mut by_dialers = BTreeMap::<_, (Vec<&str>, &str)>::new();
+    for ((kind, schemes, to), (dialers, new)) in by_target {
+        let (targets, detail) = by_dialers.entry((kind, schemes, dialers)).or_default();
+        targets.push(to);
+        *detail = higher(detail, new);
+    }
+    let faults = by_dialers.into_iter().map(|((kind, transports, from), (to, detail))| {
+        let sources = evidence.sources_of(to[0]);
+        Fault::new(kind, &from, &to, &transports).described(survey, detail, &sources)
+    });
+    faults.collect()
 }
 
-/// Returns what to do about a member that the others fail to dial.
-fn remedy(Surveyed { member, tests, .. }: &Surveyed) -> String {
-    let ip = |address: &String| match HostPort::parse(&address.parse::<Addr>().ok()?) {
-        Ok(HostPort::Socket(socket)) => Some(socket.ip()),
-        _ => None,
-    };
-    let open = tests.iter().find(|test| test.indirect && test.round_trip_seconds.is_some());
-    match open.and_then(|test| ip(&test.address)) {
-        Some(source) if member.addresses.iter().all(|address| ip(address) != Some(source)) => {
-            format!(
-                "it connects from {source}, which it does not advertise, so check its advertise"
-            )
-        }
-        Some(_) => {
-            "an open connection still works, so check that its firewall accepts inbound connections"
-                .into()
-        }
-        None => "check its firewall".into(),
-    }
+fn schemes<'a>(transports: &Transports<'a>) -> Vec<&'a str> {
+    transports.keys().copied().filter(|scheme| !scheme.is_empty()).collect()
 }
 
-fn names(members: &[&Member]) -> String {
-    enumerate(members.iter().map(|member| label(&member.name, &member.node)))
+fn detail_of<'a>(transports: &'a Transports<'_>) -> &'a str {
+    transports.values().map(String::as_str).fold("", higher)
 }
 
-/// Less loss is within the error of the test.
-const MIN_LOSS: f64 = 0.02;
+/// Returns the higher of two losses, or of other details the one that says more.
+fn higher<'a>(one: &'a str, other: &'a str) -> &'a str {
+    std::cmp::max_by_key(one, other, |detail| (detail.len(), *detail))
+}
+
+/// The faults that a test finds on its way there or back.
+const LOSSES: [Kind; 2] = [Kind::LargeMessages, Kind::PacketLoss];
 
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use rumormill_node::{
     admin::Client,
-    json::{Member, RouteFindings, RouteTest},
+    json::{Member, RouteFindings, RouteTest, Status},
 };
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -20,6 +20,8 @@ use crate::{
 pub(super) struct Survey {
     /// The node that has run the tests.
     pub(super) own: Member,
+    /// Its status before the tests.
+    pub(super) status: Status,
     /// The other live members, by name.
     pub(super) members: Vec<Surveyed>,
     /// The members that have failed, and that no other node has replaced.
@@ -39,9 +41,11 @@ pub(super) struct Surveyed {
 
 impl Survey {
     pub(super) async fn run(client: &Client) -> Result<Self> {
+        // First, so that a node which joins in between is not listed without its members.
+        let status = client.get_as("/status").await?;
         let mut listed = members(client).await?;
         listed.sort_by(|one, other| natural_order::compare(&one.name, &other.name));
-        let mut survey = Self::default();
+        let mut survey = Self { status, ..Self::default() };
         for member in listed {
             match &*member.status {
                 _ if member.is_self => survey.own = member,
@@ -75,24 +79,32 @@ impl Survey {
         self.all().find(|member| member.node == node)
     }
 
-    /// Asks each member for its faults. A few also dial this node, and the members that it has missed, which shows
-    /// whose fault that is.
+    /// Asks each member for its faults.
     async fn ask_members(&mut self, client: &Client) -> Result<()> {
         let missed = self.members.iter().filter(|it| it.is_missed());
         let missed: Vec<_> = missed.map(|it| it.member.node.clone()).collect();
-        let wanted: Vec<_> = [&self.own.node].into_iter().chain(&missed).cloned().collect();
-        let mut witnesses: Vec<_> = self.members.iter().collect();
-        witnesses.sort_by_key(|it| it.is_missed());
-        witnesses.truncate(MAX_WITNESSES);
-        let calls = self.members.iter().map(|Surveyed { member, .. }| {
-            let is_witness = witnesses.iter().any(|it| it.member.node == member.node);
-            let others = wanted.iter().filter(|node| is_witness && **node != member.node);
-            let tested = others.take(MAX_TESTED).cloned().collect();
-            ask(client.clone(), member.node.clone(), tested, missed.clone())
+        let calls = self.members.iter().zip(self.repeated_tests()).map(|(it, tested)| {
+            ask(client.clone(), it.member.node.clone(), tested, missed.clone())
         });
         let reports = run_bounded("asked", calls.collect()).await?;
         self.members.iter_mut().zip(reports).for_each(|(member, report)| member.report = report);
         Ok(())
+    }
+
+    /// Returns whom each member is to test. A few test this node, and the members to which its routes have a
+    /// fault, which shows whose fault that is.
+    fn repeated_tests(&self) -> Vec<Vec<String>> {
+        let mut by_health: Vec<_> = self.members.iter().collect();
+        by_health.sort_by_key(|it| (it.is_missed(), it.has_fault()));
+        let witnesses = &by_health[..by_health.len().min(MAX_WITNESSES)];
+        let faulty = by_health.iter().rev().filter(|it| it.has_fault()).map(|it| &it.member);
+        let wanted: Vec<_> = [&self.own].into_iter().chain(faulty).map(|it| &it.node).collect();
+        let tested_by = |Surveyed { member, .. }: &Surveyed| {
+            let is_witness = witnesses.iter().any(|it| it.member.node == member.node);
+            let others = wanted.iter().copied().filter(|node| is_witness && **node != member.node);
+            others.take(RouteFindings::MAX_TESTED).cloned().collect()
+        };
+        self.members.iter().map(tested_by).collect()
     }
 }
 
@@ -100,6 +112,11 @@ impl Surveyed {
     /// Whether a dial over one of its transports has failed.
     fn is_missed(&self) -> bool {
         self.tests.iter().any(|test| !test.admitted)
+    }
+
+    fn has_fault(&self) -> bool {
+        let loses = |test: &RouteTest| test.long_messages == Some(false) || test.is_lossy();
+        self.is_missed() || self.tests.iter().any(loses)
     }
 }
 
@@ -132,7 +149,7 @@ async fn ask(
     let mut doubted: Vec<_> = report.findings.iter().map(|finding| finding.node.clone()).collect();
     doubted.retain(|other| !missed.contains(other) && !tested.contains(other) && *other != node);
     doubted.dedup();
-    doubted.truncate(MAX_TESTED);
+    doubted.truncate(RouteFindings::MAX_TESTED);
     // The node refuses ids that a faulty member has made up.
     if !doubted.is_empty()
         && let Ok(confirmed) = request(&doubted).await
@@ -187,8 +204,6 @@ impl Drop for Progress {
 
 /// The members that are tested or asked at a time. The admin API runs 16 such requests.
 const MAX_REQUESTS: usize = 12;
-/// The members that repeat the dials which have failed here.
+/// The members that repeat the tests which have found a fault here.
 const MAX_WITNESSES: usize = 8;
-/// How many members another one tests for one request.
-const MAX_TESTED: usize = 4;
 const PROGRESS_WIDTH: usize = 30;

@@ -2,11 +2,11 @@
 
 use rumormill_node::json::RouteTest;
 
-use super::{
-    conclusions::{is_lossy, scheme},
-    survey::Surveyed,
+use super::{evidence::scheme, survey::Surveyed};
+use crate::output::{
+    columns::{Style, align, escape, wrap},
+    names::align_beside,
 };
-use crate::output::columns::{Style, align, escape, wrap};
 
 /// Formats a table of the routes to one member, and below it the problem of each.
 pub(super) fn of_routes(routes: &[RouteTest], style: Style) -> Vec<String> {
@@ -26,7 +26,9 @@ pub(super) fn of_routes(routes: &[RouteTest], style: Style) -> Vec<String> {
         let indirect = route
             .indirect
             .then_some("the member has dialled this connection, or another one relays it");
-        for note in indirect.into_iter().chain(route.problem.as_deref()) {
+        let own_port =
+            route.only_own_socket.then_some("datagrams pass only from this node's own port");
+        for note in [indirect, own_port, route.problem.as_deref()].into_iter().flatten() {
             lines.extend(wrap("", &format!("{}: {note}", route.address), style.width()));
         }
     }
@@ -38,11 +40,8 @@ pub(super) fn of_members(members: &[Surveyed], style: Style) -> Vec<String> {
     let head = ["MEMBER", "TRANSPORT", "RTT MS", "LOSS", "LARGE MESSAGES", "RESULT"];
     let mut rows = Vec::new();
     for Surveyed { member, tests, .. } in members {
-        let name = if member.name.is_empty() {
-            style.id(&member.node)
-        } else {
-            style.text(&member.name, MAX_NAME_WIDTH)
-        };
+        let name =
+            if member.name.is_empty() { style.id(&member.node) } else { escape(&member.name) };
         if tests.is_empty() {
             rows.push([&*name, "-", "-", "-", "-", "only dials"].map(String::from));
         }
@@ -52,7 +51,11 @@ pub(super) fn of_members(members: &[Surveyed], style: Style) -> Vec<String> {
             [name.clone(), transport, round_trip(test), loss(test), large, result(test).into()]
         }));
     }
-    if rows.is_empty() { Vec::new() } else { aligned(head, rows) }
+    if rows.is_empty() {
+        return Vec::new();
+    }
+    let rows = [head.map(String::from)].into_iter().chain(rows).map(Vec::from).collect();
+    align_beside(rows, head.len(), MIN_NAME_WIDTH, style)
 }
 
 fn result(test: &RouteTest) -> &'static str {
@@ -61,7 +64,7 @@ fn result(test: &RouteTest) -> &'static str {
         RouteTest { admitted: false, .. } => "REFUSED",
         RouteTest { round_trip_seconds: None, .. } => "NO REPLY",
         RouteTest { long_messages: Some(false), .. } => "WRONG MTU",
-        _ if is_lossy(test) => "PACKET LOSS",
+        _ if test.is_lossy() => "PACKET LOSS",
         RouteTest { indirect: true, .. } if scheme(&test.address) == "relay" => {
             "ok, through a relay"
         }
@@ -89,5 +92,5 @@ fn loss(test: &RouteTest) -> String {
     test.loss.map_or_else(|| "-".into(), |loss| format!("{:.0}%", loss * 100.0))
 }
 
-/// The columns of a name on a terminal.
-const MAX_NAME_WIDTH: usize = 24;
+/// The columns of a name on a narrow terminal. The longest result fits 80 columns beside it.
+const MIN_NAME_WIDTH: usize = 10;

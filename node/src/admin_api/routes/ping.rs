@@ -1,9 +1,13 @@
 //! The routes that test how the node reaches a member or an address, and ask how other members do.
 
+use std::time::Duration;
+
 use hyper::StatusCode;
 use rumormill_endpoint::RouteReport;
 use rumormill_protocol::{CallError, ErrorKind};
 use rumormill_transport_api::{Addr, NodeId};
+use tokio::time::{Instant, sleep_until};
+use tracing::debug;
 
 use super::{Reply, Request};
 use crate::{
@@ -61,15 +65,25 @@ pub(super) async fn findings(mut request: Request<'_>) -> Reply {
         return Err(HttpError::bad_request(format!("test takes at most {MAX_TESTED} members")));
     }
     let timeouts = node.settings().config.endpoint.timeouts;
-    // A test that fails is repeated once.
-    let attempts = if tested.is_empty() { 1 } else { 3 };
-    let call = node.call_bytes(of, route_findings::PROTOCOL, tested.concat());
+    // A test that fails is repeated once, and then an open conn is tested.
+    let attempts = if tested.is_empty() { 1 } else { 4 };
+    let known_by = Instant::now() + timeouts.dial;
+    let reply = loop {
+        let call = node.call_bytes(of, route_findings::PROTOCOL, tested.concat());
+        match call.timeout((timeouts.dial + timeouts.read) * attempts).await {
+            Err(error) if error.kind() == Some(ErrorKind::Denied) && Instant::now() < known_by => {
+                debug!(member = %of, "a member has not heard of this node's join yet");
+                sleep_until(Instant::now() + DENIED_DELAY).await;
+            }
+            reply => break reply,
+        }
+    };
     let without_answer = |outcome: &str, problem: String| json::RouteFindings {
         outcome: outcome.into(),
         problem: Some(problem),
         findings: Vec::new(),
     };
-    let reply = match call.timeout((timeouts.dial + timeouts.read) * attempts).await {
+    let reply = match reply {
         Ok(reply) => match route_findings::decode(&reply) {
             Some(findings) => json::RouteFindings {
                 outcome: "answered".into(),
@@ -124,6 +138,7 @@ fn route_test((addr, report): (Addr, RouteReport)) -> json::RouteTest {
         long_messages: report.carries_long,
         loss: report.loss,
         problem: report.problem.map(Into::into),
+        only_own_socket: report.only_own_socket,
     }
 }
 
@@ -134,6 +149,8 @@ fn route_finding(Finding { node, kind, scheme, reason }: Finding) -> json::Route
         FindingKind::Relayed => "relayed",
         FindingKind::Unreachable => "unreachable",
         FindingKind::WrongMtu => "wrong_mtu",
+        FindingKind::Open => "open",
+        FindingKind::PacketLoss => "packet_loss",
     };
     let unless_empty = |text: Box<str>| (!text.is_empty()).then(|| text.into());
     json::RouteFinding {
@@ -143,3 +160,6 @@ fn route_finding(Finding { node, kind, scheme, reason }: Finding) -> json::Route
         reason: unless_empty(reason),
     }
 }
+
+/// The pause before a member is asked again that serves only the members that it knows.
+const DENIED_DELAY: Duration = Duration::from_millis(200);

@@ -81,9 +81,58 @@ fn an_older_member_is_no_fault_but_a_silent_one_is() {
     survey.members[0].report.outcome = "older".into();
     assert_eq!(texts(&survey), [""; 0]);
     assert!(
-        matches!(&notes(&survey)[..], [note] if note.starts_with("older") && note.ends_with(": n2"))
+        matches!(&notes(&survey, &[])[..], [note] if note.starts_with("older") && note.ends_with(": n2"))
     );
     survey.members[1].report =
         from_value(json!({ "outcome": "unanswered", "problem": "late" })).unwrap();
     assert_eq!(texts(&survey), ["n3 did not answer: late"]);
+}
+
+#[test]
+fn a_node_that_no_member_reaches_names_its_own_address() {
+    let mut survey = healthy(3);
+    survey.own.advertised = Some(vec!["tcp://10.9.9.9:1".into()]);
+    let reason = "tcp://10.9.9.9:1: no answer";
+    for number in [2, 3] {
+        let failed =
+            json!({ "node": "n1", "result": "failed", "transport": "tcp", "reason": reason });
+        report(&mut survey, number, failed);
+    }
+    let missed = format!("no member reaches n1 over tcp ({reason})");
+    assert_eq!(texts(&survey), [format!("{missed}; check its firewall")]);
+    report(&mut survey, 2, json!({ "node": "n1", "result": "open", "reason": "tcp://10.0.0.1:5" }));
+    let remedy = "it connects from 10.0.0.1, which it does not advertise, so check its advertise";
+    assert_eq!(texts(&survey), [format!("{missed}; {remedy}")]);
+    assert_eq!(
+        notes(&survey, &faults(&survey)),
+        ["this node reaches the others, but n2 and n3 cannot reach n1"]
+    );
+}
+
+#[test]
+fn a_loss_is_laid_to_a_member_only_if_each_of_its_tested_routes_has_it() {
+    let at = |lossy: &[usize], of_witness: &[&str]| {
+        let mut survey = healthy(4);
+        for number in lossy {
+            survey.members[number - 2].tests[1].loss = Some(0.1);
+        }
+        for result in of_witness {
+            report(&mut survey, 2, json!({ "node": "n3", "result": result, "transport": "udp" }));
+        }
+        Vec::from_iter(faults(&survey).into_iter().map(|fault| fault.at.unwrap_or_default()))
+    };
+    assert_eq!(at(&[2, 3, 4], &["passed"]), ["n1"]);
+    assert_eq!(at(&[3], &["passed", "packet_loss"]), ["n3"]);
+    assert_eq!(at(&[3], &["passed"]), [""]);
+    assert_eq!(at(&[3, 4], &[]), [""]);
+}
+
+#[test]
+fn a_node_that_is_alone_has_a_fault_only_while_it_tries_to_join() {
+    let mut survey = healthy(1);
+    let attempts = json!([{ "address": "tcp://10.0.0.2:1", "reason": "refused" }]);
+    survey.status = from_value(json!({ "join_attempts": attempts })).unwrap();
+    assert_eq!(texts(&survey), [""; 0]);
+    survey.status.joining = true;
+    assert_eq!(texts(&survey), ["this node cannot join its cluster at tcp://10.0.0.2:1 (refused)"]);
 }

@@ -1,0 +1,153 @@
+//! What the tests of a node and the reports of its members show about each pair of members. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rumormill_node::json::{RouteFinding, RouteTest};
+
+use super::{
+    fault::Kind,
+    survey::{Survey, Surveyed},
+};
+
+/// The ids of the member that dials and of the other one.
+pub(super) type Pair<'a> = (&'a str, &'a str);
+
+/// The transports that a fault concerns, each with a detail for its sentence. An empty one stands for any.
+pub(super) type Transports<'a> = BTreeMap<&'a str, String>;
+
+/// What all members have found.
+#[derive(Default)]
+pub(super) struct Evidence<'a> {
+    pub(super) faults: BTreeMap<(Pair<'a>, Kind), Transports<'a>>,
+    /// The transports over which a new dial has worked.
+    passed: BTreeSet<(Pair<'a>, &'a str)>,
+    /// The addresses from which a member has open conns, although no new dial has led to it.
+    sources: BTreeSet<(&'a str, &'a str)>,
+}
+
+impl<'a> Evidence<'a> {
+    pub(super) fn of(survey: &'a Survey) -> Self {
+        let mut evidence = Self::default();
+        for Surveyed { member, tests, report } in &survey.members {
+            let pair = (&*survey.own.node, &*member.node);
+            tests.iter().for_each(|test| evidence.add_test(pair, test));
+            if member.routes.as_ref().is_some_and(|it| it.fault.as_deref() == Some("relayed")) {
+                evidence.add(pair, Kind::Relayed, "", String::new());
+            }
+            // A member may know others that this node has seen fail or leave.
+            let known = report.findings.iter().filter(|it| survey.member(&it.node).is_some());
+            known.for_each(|finding| evidence.add_finding(&member.node, finding));
+        }
+        let Self { faults, passed, .. } = &mut evidence;
+        // A dial that works now shows that a verdict is out of date.
+        faults.retain(|(pair, kind), transports| {
+            match kind {
+                Kind::NoConnection => transports.retain(|it, _| !passed.contains(&(*pair, *it))),
+                Kind::LargeMessages if passed.iter().any(|(it, _)| it == pair) => {
+                    _ = transports.remove("")
+                }
+                Kind::Relayed | Kind::Unreachable => {
+                    return passed.iter().all(|(it, _)| it != pair);
+                }
+                _ => (),
+            }
+            !transports.is_empty()
+        });
+        evidence
+    }
+
+    /// Returns the transports over which several members have dialled this one, and none with success. Each has
+    /// those members.
+    pub(super) fn missed_by_all(&self, member: &str) -> BTreeMap<&'a str, Vec<&'a str>> {
+        let mut missed = BTreeMap::<_, Vec<_>>::new();
+        for (((from, to), kind), transports) in &self.faults {
+            if *to == member && *kind == Kind::NoConnection {
+                transports.keys().for_each(|it| missed.entry(*it).or_default().push(*from));
+            }
+        }
+        let has_passed = |transport: &str| {
+            self.passed.iter().any(|((_, to), passed)| (*to, *passed) == (member, transport))
+        };
+        missed.retain(|transport, dialers| dialers.len() > 1 && !has_passed(transport));
+        missed
+    }
+
+    /// Whether each tested route of a member has this fault, in one direction or the other, and they are several.
+    pub(super) fn is_on_all_routes(&self, member: &str, kind: Kind) -> bool {
+        let mut partners = BTreeSet::new();
+        let mut affected = BTreeSet::new();
+        for ((pair, _), transports) in self.faults.iter().filter(|((_, it), _)| *it == kind) {
+            if let Some(partner) = partner(*pair, member) {
+                partners.insert(partner);
+                affected.extend(transports.keys().copied());
+            }
+        }
+        let passed = self.passed.iter().filter(|(_, transport)| affected.contains(transport));
+        let mut tested = passed.filter_map(|(pair, _)| partner(*pair, member));
+        partners.len() > 1 && tested.all(|partner| partners.contains(partner))
+    }
+
+    /// Removes a fault from the routes from and to a member, for the transports that `is_explained`.
+    pub(super) fn remove(&mut self, member: &str, kind: Kind, is_explained: impl Fn(&str) -> bool) {
+        self.faults.retain(|(pair, other), transports| {
+            if *other == kind && partner(*pair, member).is_some() {
+                transports.retain(|transport, _| !is_explained(transport));
+            }
+            !transports.is_empty()
+        });
+    }
+
+    /// Returns the addresses from which a member has open conns, although no new dial has led to it.
+    pub(super) fn sources_of(&self, member: &str) -> Vec<&'a str> {
+        self.sources.iter().filter(|(of, _)| *of == member).map(|(_, source)| *source).collect()
+    }
+
+    fn add_test(&mut self, pair: Pair<'a>, test: &'a RouteTest) {
+        let transport = scheme(&test.address);
+        if !test.admitted {
+            let detail =
+                format!("{}: {}", test.address, test.problem.as_deref().unwrap_or_default());
+            return self.add(pair, Kind::NoConnection, transport, detail);
+        }
+        if !test.indirect {
+            self.passed.insert((pair, transport));
+        } else if test.round_trip_seconds.is_some() {
+            self.sources.insert((pair.1, &test.address));
+        }
+        if test.long_messages == Some(false) {
+            self.add(pair, Kind::LargeMessages, transport, String::new());
+        }
+        if let Some(loss) = test.loss.filter(|_| test.is_lossy()) {
+            self.add(pair, Kind::PacketLoss, transport, format!("{:.0} %", loss * 100.0));
+        }
+    }
+
+    fn add_finding(&mut self, from: &'a str, finding: &'a RouteFinding) {
+        let pair = (from, &*finding.node);
+        let transport = finding.transport.as_deref().unwrap_or_default();
+        let reason = finding.reason.as_deref().unwrap_or_default();
+        match &*finding.result {
+            "passed" => _ = self.passed.insert((pair, transport)),
+            "open" => _ = self.sources.insert((pair.1, reason)),
+            "failed" => self.add(pair, Kind::NoConnection, transport, reason.into()),
+            "wrong_mtu" => self.add(pair, Kind::LargeMessages, transport, String::new()),
+            "packet_loss" => self.add(pair, Kind::PacketLoss, transport, reason.into()),
+            "relayed" => self.add(pair, Kind::Relayed, "", reason.into()),
+            "unreachable" => self.add(pair, Kind::Unreachable, "", reason.into()),
+            _ => (),
+        }
+    }
+
+    fn add(&mut self, pair: Pair<'a>, kind: Kind, transport: &'a str, detail: String) {
+        self.faults.entry((pair, kind)).or_default().entry(transport).or_insert(detail);
+    }
+}
+
+pub(super) fn scheme(address: &str) -> &str {
+    address.split_once("://").map_or(address, |(scheme, _)| scheme)
+}
+
+/// Returns the other one of a pair that has `member`.
+fn partner<'a>((from, to): Pair<'a>, member: &str) -> Option<&'a str> {
+    [(from, to), (to, from)].into_iter().find(|(one, _)| *one == member).map(|(_, other)| other)
+}
