@@ -25,7 +25,7 @@ use crate::{
     },
     handshake::{
         conn::HandshakeConn,
-        datagram_probes::{Loss, MAX_FURTHER_TRIALS, Probes},
+        datagram_probes::{FURTHER_TRIALS, Loss, Probes},
         trial::{self, Trial},
     },
     link::Link,
@@ -186,7 +186,14 @@ impl EndpointInner {
         let trial = match run(Source::NewSocket).await {
             Err(DialError::Other(Error::Timeout { .. })) => {
                 debug!(%addr, "a test has timed out, and is repeated as the node would dial");
-                run(Source::Listener).await
+                match run(Source::Listener).await {
+                    // The further probes that make a loss exact need new sockets.
+                    Ok(trial) if self.own_socket_towards(addr).is_some() => {
+                        let report = self.complete(addr, Trial { loss: None, ..trial }).await;
+                        return RouteReport { only_own_socket: true, ..report };
+                    }
+                    trial => trial,
+                }
             }
             Ok(Trial { carries_long: Some(false), .. }) => {
                 debug!(%addr, "a test has lost its large probes, and is repeated");
@@ -209,14 +216,14 @@ impl EndpointInner {
             debug!(%addr, "the peer echoes no probe in a handshake, so an open conn is probed");
             return self.test_conn(&link, node).await;
         }
-        let after = self.config.timeouts.dial;
-        for _ in 0..MAX_FURTHER_TRIALS {
-            let Some(known) = loss.filter(|loss| loss.needs_more_probes()) else { break };
+        if let Some(known) = loss.as_mut().filter(|loss| loss.needs_more_probes()) {
             debug!(%addr, ?known, "further probes make the loss of a route more exact");
-            let trial =
-                self.run_trial(addr, Some(node), Source::NewSocket, Probes::further(), after);
-            let Ok(Trial { loss: Some(further), .. }) = trial.await else { break };
-            loss = Some(known + further);
+            let after = self.config.timeouts.dial;
+            let run =
+                |_| self.run_trial(addr, Some(node), Source::NewSocket, Probes::further(), after);
+            let trials = all_in_order((0..FURTHER_TRIALS).map(run).collect()).await;
+            let further = trials.into_iter().filter_map(|trial| trial.ok()?.loss);
+            *known = further.fold(*known, |sum, loss| sum + loss);
         }
         RouteReport {
             loss: loss.map(Loss::share),

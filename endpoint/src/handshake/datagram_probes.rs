@@ -14,6 +14,7 @@ pub(crate) struct Probes {
     /// The number of the probes up to the last one that is back.
     settled: usize,
     round_trip: Option<Duration>,
+    slowest: Duration,
 }
 
 /// How many small probes were lost.
@@ -26,7 +27,14 @@ pub(crate) struct Loss {
 impl Probes {
     /// Returns enough probes to tell 10 % loss from none, and among them a few large ones.
     pub(crate) fn first() -> Self {
-        Self { count: 128, has_large: true, sent: Vec::new(), settled: 0, round_trip: None }
+        Self {
+            count: 128,
+            has_large: true,
+            sent: Vec::new(),
+            settled: 0,
+            round_trip: None,
+            slowest: Duration::ZERO,
+        }
     }
 
     /// Returns many small probes, which make a [`Loss`] more exact.
@@ -46,6 +54,7 @@ impl Probes {
         // Otherwise it is a duplicate.
         if let Some(sent) = self.sent.get_mut(number).and_then(Option::take) {
             self.settled = self.settled.max(number + 1);
+            self.slowest = self.slowest.max(now - sent);
             self.round_trip = Some((now - sent).min(self.round_trip.unwrap_or(Duration::MAX)));
         }
     }
@@ -74,6 +83,11 @@ impl Probes {
     /// Returns the shortest time from a probe to its echo.
     pub(super) fn round_trip(&self) -> Option<Duration> {
         self.round_trip
+    }
+
+    /// Returns the longest time from a probe to its echo.
+    pub(super) fn slowest(&self) -> Duration {
+        self.slowest
     }
 
     /// Counts a probe as lost only if a later one is back, since the listener may have paused or ended the trial.
@@ -111,8 +125,8 @@ impl Add for Loss {
     }
 }
 
-/// How often [`Probes::further`] are sent at most.
-pub(crate) const MAX_FURTHER_TRIALS: usize = 3;
+/// The trials that send [`Probes::further`].
+pub(crate) const FURTHER_TRIALS: usize = 3;
 const MAX_BURST: usize = 8;
 const MIN_CLEAR_LOSSES: usize = 8;
 const MIN_CLEAR_SHARE: f64 = 0.06;

@@ -157,7 +157,7 @@ impl HandshakeConn<'_> {
             }
         }
         self.read_echoes(&mut probes, ECHO_TIMEOUT, Probes::has_echo_of_last_burst).await?;
-        let reordering = MIN_REORDER_TIMEOUT + probes.round_trip().unwrap_or_default();
+        let reordering = ECHO_TIMEOUT.min(MIN_REORDER_TIMEOUT + 2 * probes.slowest());
         self.read_echoes(&mut probes, reordering, Probes::has_all_echoes).await?;
         Ok(probes)
     }
@@ -191,5 +191,5 @@ const BURST_TIMEOUT: Duration = Duration::from_millis(10);
 const MAX_IN_FLIGHT: usize = 128;
 /// A trial ends if no echo comes for this long.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
-/// An echo that later ones have overtaken by this time and a round trip counts as lost.
+/// An echo that later ones have overtaken by this time and twice the longest round trip counts as lost.
 const MIN_REORDER_TIMEOUT: Duration = Duration::from_millis(50);

@@ -110,6 +110,16 @@ async fn a_loss_of_half_or_of_twice_the_limit_is_measured_on_its_side_of_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_loss_of_datagrams_is_measured_as_none_on_a_path_that_reorders_them() {
+    let network = Network::new(crate::seeds::requested().unwrap_or(7));
+    network.set_default_link(Link { latency: millis(20), jitter: millis(120), ..Link::default() });
+    let (a, b) = two_in(&network, &["udp"]).await;
+    for _ in 0..20 {
+        assert_eq!(a.endpoint.test_route(&b.at[0], Some(b.id())).await.loss, Some(0.0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_route_passes_although_its_peer_has_just_dialled_a_conn_with_precedence() {
     for is_swapped in [false, true] {
         let (a, b) = two_in(&Network::new(7), &["tcp"]).await;

@@ -9,7 +9,7 @@
 use std::{sync::Arc, time::Duration};
 
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{Addr, Delivery, End, NodeId, Transport};
+use rumormill_transport_api::{Addr, Delivery, End, HostPort, NodeId, Transport};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 
@@ -43,7 +43,16 @@ impl EndpointInner {
         if self.own_socket_towards(addr).is_none() {
             return OwnConn::Missing;
         }
-        let link_of = |peer: &Peer| peer.links().into_iter().find(|link| link.leads_to(addr));
+        // A conn that the peer has dialled has no name. If the lookup fails, the dial has the reason.
+        let resolved = timeout(self.config.timeouts.dial, HostPort::resolve_to_dial(addr)).await;
+        let resolved = resolved.ok().and_then(Result::ok).unwrap_or_default();
+        let is_resolved = |remote: &Addr| {
+            let remote = HostPort::parse(remote).ok().filter(|_| remote.scheme() == addr.scheme());
+            matches!(remote, Some(HostPort::Socket(socket)) if resolved.contains(&socket))
+        };
+        let link_of = |peer: &Peer| {
+            peer.links().into_iter().find(|link| link.leads_to(addr) || is_resolved(link.remote()))
+        };
         let peer = match member {
             Some(node) => self.peer(node),
             None => self.peers().into_iter().find(|peer| link_of(peer).is_some()),
@@ -59,12 +68,26 @@ impl EndpointInner {
             debug!(%addr, "a conn has ended during its test");
         }
         let _testing = self.tested_addrs.begin(addr);
-        let mut dialled = self.dial_unless_in_use(addr, Some(&peer)).await;
-        // A few lost packets or a pause of the peer look like a firewall.
-        if matches!(dialled, Err(DialError::Other(Error::Timeout { .. }))) {
-            dialled = self.dial_unless_in_use(addr, Some(&peer)).await;
-        }
-        // The peer may have dialled meanwhile, and its conn may have precedence.
+        let dialling = async {
+            match self.dial_unless_in_use(addr, Some(&peer)).await {
+                // A few lost packets or a pause of the peer look like a firewall.
+                Err(DialError::Other(Error::Timeout { .. })) => {
+                    self.dial_unless_in_use(addr, Some(&peer)).await
+                }
+                dialled => dialled,
+            }
+        };
+        // The dial waits for the socket, which a handshake of either side may have and then keep.
+        let opened = async {
+            while link_of(&peer).is_none() {
+                sleep_until(Instant::now() + POLL_INTERVAL).await;
+            }
+        };
+        let dialled = tokio::select! {
+            biased;
+            dialled = dialling => dialled,
+            () = opened => Ok(None),
+        };
         match (link_of(&peer), dialled) {
             (Some(link), _) | (None, Ok(Some(link))) => OwnConn::Works(link, peer.node()),
             (None, Ok(None)) => OwnConn::Missing,
@@ -157,6 +180,7 @@ impl EndpointInner {
     }
 }
 
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 const NO_ACK: &str = "the connection is open, but nothing is acked on it";
 /// The longest frame with a probe. On a stream, it fills packets of any usual MTU.
 const MAX_PROBE: usize = 16 << 10;
