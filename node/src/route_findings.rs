@@ -29,6 +29,8 @@ pub(crate) enum FindingKind {
     Open = 5,
     /// A new dial has worked, but too many of its datagrams were lost. The reason is their share.
     PacketLoss = 6,
+    /// The transport works only from the socket of the node's listener. The reason is the address.
+    OwnSocket = 7,
 }
 
 pub(crate) fn encode(findings: &[Finding]) -> Bytes {
@@ -49,7 +51,9 @@ pub(crate) fn encode(findings: &[Finding]) -> Bytes {
 /// Returns `None` if the reply is malformed. Kinds of later versions are skipped.
 #[cfg(any(feature = "admin", test))]
 pub(crate) fn decode(mut rest: &[u8]) -> Option<Vec<Finding>> {
-    use FindingKind::{Failed, Open, PacketLoss, Passed, Relayed, Unreachable, WrongMtu};
+    use FindingKind::{
+        Failed, Open, OwnSocket, PacketLoss, Passed, Relayed, Unreachable, WrongMtu,
+    };
     let mut findings = Vec::new();
     while !rest.is_empty() && findings.len() < MAX_FINDINGS {
         let node = NodeId(rest.split_off(..size_of::<NodeId>())?.try_into().ok()?);
@@ -60,7 +64,7 @@ pub(crate) fn decode(mut rest: &[u8]) -> Option<Vec<Finding>> {
         };
         let scheme = text()?;
         let reason = text()?;
-        let kind = [Passed, Failed, Relayed, Unreachable, WrongMtu, Open, PacketLoss]
+        let kind = [Passed, Failed, Relayed, Unreachable, WrongMtu, Open, PacketLoss, OwnSocket]
             .into_iter()
             .find(|kind| *kind as u8 == number);
         findings.extend(kind.map(|kind| Finding { node, kind, scheme, reason }));

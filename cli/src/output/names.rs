@@ -33,13 +33,13 @@ pub(crate) fn shorten(
         // The columns before the gap, beginning with half of them.
         let mut starts: Vec<_> = (0..width).collect();
         starts.sort_by_key(|start| start.abs_diff((width - 1) / 2));
-        for start in starts {
+        for start in [None].into_iter().chain(starts.into_iter().map(Some)) {
+            // A host name ends with a domain that many have.
+            let usual = |name: &str| if name.contains('.') { width - 1 } else { (width - 1) / 2 };
+            let short = |name: &str| with_gap(name, start.unwrap_or_else(|| usual(name)), width);
             let mut seen = BTreeSet::new();
-            if names.iter().all(|name| seen.insert(with_gap(name, start, width))) {
-                return names
-                    .iter()
-                    .map(|name| (name.clone(), with_gap(name, start, width)))
-                    .collect();
+            if names.iter().all(|name| seen.insert(short(name))) {
+                return names.iter().map(|name| (name.clone(), short(name))).collect();
             }
         }
     }
@@ -72,7 +72,8 @@ mod tests {
         let pods = ["checkout-7d9f8b6c54-x2k9p", "checkout-7d9f8b6c54-7hq4d", "db"];
         assert_eq!(short(&pods, 12), ["check…-x2k9p", "check…-7hq4d", "db"]);
         let hosts = ["ip-10-0-1-17.eu.compute.internal", "ip-10-0-1-23.eu.compute.internal"];
-        assert_eq!(short(&hosts, 16), ["ip-10-0-1-1…rnal", "ip-10-0-1-2…rnal"]);
+        assert_eq!(short(&hosts, 16), ["ip-10-0-1-17.eu…", "ip-10-0-1-23.eu…"]);
+        assert_eq!(short(&[pods[0], hosts[0]], 14), ["checko…4-x2k9p", "ip-10-0-1-17.…"]);
         assert_eq!(short(&hosts, 8), ["ip-10-0-1-1…", "ip-10-0-1-2…"]);
         assert_eq!(short(&["日本語日本語"], 8), ["日…本語"]);
         assert_eq!(short(&pods, usize::MAX), pods);

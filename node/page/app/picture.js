@@ -182,12 +182,15 @@ function dotSize(members) {
 }
 
 /**
- * Leaves out the middle of a long name, since the names of pods differ at their end.
+ * Leaves out the domain of a long name, or else its middle, since the names of pods differ at their end.
  * @param {string} name
  */
 function shortened(name) {
   const characters = [...name];
-  return characters.length <= 16 ? name : `${characters.slice(0, 7).join("")}…${characters.slice(-8).join("")}`;
+  if (characters.length <= 16) return name;
+  const host = characters.includes(".") ? characters.slice(0, characters.indexOf(".")) : characters;
+  if (host.length < 16) return `${characters.slice(0, 15).join("")}…`;
+  return `${host.slice(0, 7).join("")}…${host.slice(-8).join("")}`;
 }
 
 /**

@@ -173,19 +173,20 @@ test("members on a fallback are flagged, with one line for each cause", { skip: 
   await mock.stop();
 });
 
-test("the names of pods keep their end", { skip: SKIP }, async () => {
+test("the names of pods keep their end, and those of hosts their start", { skip: SKIP }, async () => {
   const mock = new Mock();
   const pods = ["x2k9p", "7hq4d", "zt5mw"];
   const name = (/** @type {string} */ pod) => `checkout-service-of-the-european-shop-7d9f8b6c54-${pod}`;
-  mock.members = pods.map((pod, index) => member(index, { name: name(pod) }));
+  mock.members = [...pods.map(name), "ip-10-0-1-17.ec2.internal"].map((name, index) => member(index, { name }));
   const { page } = await open(browser, await mock.start());
   for (const pod of pods) await page.locator("#picture text").filter({ hasText: new RegExp(`….*${pod}$`) }).waitFor();
+  await page.locator("#picture text").filter({ hasText: "ip-10-0-1-17" }).waitFor();
   const cells = page.locator("#members-rows .name");
-  await cells.nth(2).waitFor();
+  await cells.nth(3).waitFor();
   for (const width of [1280, 360]) {
     await page.setViewportSize({ width, height: 800 });
     const hidden = await cells.evaluateAll((all) => all.map((cell) => cell.scrollWidth - cell.clientWidth));
-    assert.deepEqual(hidden, [0, 0, 0], `${width} pixels`);
+    assert.deepEqual(hidden, [0, 0, 0, 0], `${width} pixels`);
   }
   await page.close();
   await mock.stop();

@@ -93,7 +93,12 @@ impl JoinStatus {
     /// A node that only remembers members counts as joined even then.
     #[cfg(feature = "admin")]
     pub(crate) fn misses_cluster(&self, members: &[MemberInfo]) -> bool {
-        let has_failed = |attempt: &Attempt| attempt.outcome.is_err() && !attempt.leads_to_itself;
+        let has_failed = |attempt: &Attempt| match &attempt.outcome {
+            // The network works, and the member may have left before this node's restart.
+            Err(Reason::Join(JoinError::Endpoint(error))) if error.is_no_listener() => false,
+            Err(_) => !attempt.leads_to_itself,
+            Ok(_) => false,
+        };
         let is_left_out = is_alone(members) && !have_left(members);
         self.is_cut_off() || (is_left_out && self.attempts().by_address.values().any(has_failed))
     }

@@ -83,8 +83,8 @@ pub struct RouteFindings {
 pub struct RouteFinding {
     /// The id of that other member.
     pub node: String,
-    /// `passed`, `failed` or `packet_loss` for one transport, `relayed` or `unreachable` for all, and `wrong_mtu` for
-    /// either. `open` means that no new dial works, but an open connection does.
+    /// `passed`, `failed`, `packet_loss` or `only_own_socket` for one transport, `relayed` or `unreachable` for all,
+    /// and `wrong_mtu` for either. `open` means that no new dial works, but an open connection does.
     pub result: String,
     /// The scheme of the transport.
     pub transport: Option<String>,

@@ -101,7 +101,7 @@ async fn test(endpoint: Arc<Endpoint>, node: NodeId) -> Vec<Finding> {
     };
     let tests = endpoint.test_transports(node).await;
     let mut findings = Vec::new();
-    for (addr, RouteReport { node, carries_long, loss, problem, .. }) in &tests {
+    for (addr, RouteReport { node, carries_long, loss, problem, only_own_socket, .. }) in &tests {
         let kind = match (node, carries_long) {
             (None, _) => FindingKind::Failed,
             (Some(_), Some(false)) => FindingKind::WrongMtu,
@@ -109,6 +109,9 @@ async fn test(endpoint: Arc<Endpoint>, node: NodeId) -> Vec<Finding> {
         };
         let reason = problem.as_ref().map(|problem| format!("{addr}: {problem}"));
         findings.push(finding(addr, kind, reason.unwrap_or_default()));
+        if *only_own_socket {
+            findings.push(finding(addr, FindingKind::OwnSocket, addr.to_string()));
+        }
         if let Some(loss) = loss.filter(|loss| *loss >= MIN_LOSS) {
             findings.push(finding(addr, FindingKind::PacketLoss, format!("{:.0} %", loss * 100.0)));
         }

@@ -155,6 +155,17 @@ fn a_firewall_that_admits_only_the_port_of_nodes_is_no_fault() {
 }
 
 #[test]
+fn a_closed_udp_port_is_found_although_the_flows_of_its_host_pass() {
+    let rules = "rule 3 'ct state established accept'; rule 3 'ip protocol udp drop'";
+    with_cluster(rules, "", |hosts, _nodes| {
+        for other in [1, 2] {
+            hosts.wait_for_member(3, other, |member| member["routes"]["probes"] == "udp");
+        }
+        assert_all_find(hosts, &["no member reaches n3 over udp (", "; check its firewall"]);
+    });
+}
+
+#[test]
 fn a_node_that_cannot_join_names_its_seed() {
     Hosts::with(2, "lan; rule 1 'ip saddr 10.0.0.2 drop'", |hosts| {
         let [seed, joiner] = [1, 2].map(|host| hosts.start(host, "--join 10.0.0.1"));

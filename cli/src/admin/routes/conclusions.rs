@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rumormill_node::json::{Member, Status};
+use rumormill_node::json::{Member, RouteTest, Status};
 
 use super::{
     evidence::{Evidence, Transports},
@@ -79,16 +79,17 @@ pub(super) fn notes(survey: &Survey, faults: &[Fault]) -> Vec<String> {
             with(&is_returning),
         ),
         (
-            "datagrams pass only from this node's own port, so their loss is not measured",
-            with(&|it| it.tests.iter().any(|test| test.only_own_socket)),
+            "datagrams pass only from this node's own port, so their loss is not measured; a firewall admits only the nodes' port, or only open flows",
+            with(&|it| it.tests.iter().any(|test| test.only_own_socket) && !is_missed(&it.member)),
         ),
     ];
     let notes = notes.into_iter().filter(|(_, members)| !members.is_empty());
     let mut notes: Vec<_> =
         notes.map(|(what, members)| format!("{what}: {}", names(members))).collect();
-    let mut tests =
-        survey.members.iter().flat_map(|it| &it.tests).filter(|it| it.admitted).peekable();
-    if tests.peek().is_some() && tests.all(|test| test.loss.is_none() && !test.only_own_socket) {
+    let mut tests = survey.members.iter().flat_map(|it| &it.tests).peekable();
+    let hides_loss =
+        |test: &RouteTest| test.admitted && test.loss.is_none() && !test.only_own_socket;
+    if tests.peek().is_some() && tests.all(hides_loss) {
         notes.push("the packet loss was not measured, which needs a transport of datagrams".into());
     }
     let is_inbound = |fault: &&Fault| {

@@ -21,6 +21,8 @@ pub(super) struct Evidence<'a> {
     pub(super) faults: BTreeMap<(Pair<'a>, Kind), Transports<'a>>,
     /// The transports over which a new dial has worked.
     passed: BTreeSet<(Pair<'a>, &'a str)>,
+    /// Those of them that have worked only from the dialer's own port, each with the address.
+    own_port: BTreeMap<(Pair<'a>, &'a str), &'a str>,
     /// The addresses from which a member has open conns, although no new dial has led to it.
     sources: BTreeSet<(&'a str, &'a str)>,
 }
@@ -38,6 +40,7 @@ impl<'a> Evidence<'a> {
             let known = report.findings.iter().filter(|it| survey.member(&it.node).is_some());
             known.for_each(|finding| evidence.add_finding(&member.node, finding));
         }
+        evidence.add_closed_ports();
         let Self { faults, passed, .. } = &mut evidence;
         // A dial that works now shows that a verdict is out of date.
         faults.retain(|(pair, kind), transports| {
@@ -82,7 +85,9 @@ impl<'a> Evidence<'a> {
                 affected.extend(transports.keys().copied());
             }
         }
-        let passed = self.passed.iter().filter(|(_, transport)| affected.contains(transport));
+        let is_measured = |test| kind != Kind::PacketLoss || !self.own_port.contains_key(test);
+        let passed =
+            self.passed.iter().filter(|test| affected.contains(test.1) && is_measured(*test));
         let mut tested = passed.filter_map(|(pair, _)| partner(*pair, member));
         partners.len() > 1 && tested.all(|partner| partners.contains(partner))
     }
@@ -102,6 +107,35 @@ impl<'a> Evidence<'a> {
         self.sources.iter().filter(|(of, _)| *of == member).map(|(_, source)| *source).collect()
     }
 
+    /// Takes a route that works only from the dialer's own port for failed, if the member's port is closed.
+    ///
+    /// A firewall that admits only the nodes' port stops each flow from a new port of its host. One with a closed port
+    /// lets those out, and stops the flows to its host, but for those that the member has opened itself.
+    fn add_closed_ports(&mut self) {
+        let from_new_port = |holds: &dyn Fn(Pair<'_>) -> bool, transport: &str| {
+            let mut passed = self.passed.iter().filter(|test| !self.own_port.contains_key(*test));
+            passed.any(|(pair, passed)| *passed == transport && holds(*pair))
+        };
+        let is_closed = |member: &str, transport: &str| {
+            let has_failed = self.faults.iter().any(|(((_, to), kind), transports)| {
+                *to == member && *kind == Kind::NoConnection && transports.contains_key(transport)
+            });
+            let is_dialer = |from: &str| self.own_port.contains_key(&((from, member), transport));
+            !from_new_port(&|(_, to)| to == member, transport)
+                && from_new_port(&|(from, _)| is_dialer(from), transport)
+                && (has_failed || from_new_port(&|(from, _)| from == member, transport))
+        };
+        let closed =
+            self.own_port.iter().filter(|(((_, to), transport), _)| is_closed(to, transport));
+        let closed: Vec<_> = closed.map(|(test, address)| (*test, *address)).collect();
+        for ((pair, transport), address) in closed {
+            self.passed.remove(&(pair, transport));
+            let detail =
+                format!("{address}: no answer to a new flow, but an open connection works");
+            self.add(pair, Kind::NoConnection, transport, detail);
+        }
+    }
+
     fn add_test(&mut self, pair: Pair<'a>, test: &'a RouteTest) {
         let transport = scheme(&test.address);
         if !test.admitted {
@@ -113,6 +147,9 @@ impl<'a> Evidence<'a> {
             self.passed.insert((pair, transport));
         } else if test.round_trip_seconds.is_some() {
             self.sources.insert((pair.1, &test.address));
+        }
+        if test.only_own_socket {
+            self.own_port.insert((pair, transport), &test.address);
         }
         if test.long_messages == Some(false) {
             self.add(pair, Kind::LargeMessages, transport, String::new());
@@ -128,6 +165,7 @@ impl<'a> Evidence<'a> {
         let reason = finding.reason.as_deref().unwrap_or_default();
         match &*finding.result {
             "passed" => _ = self.passed.insert((pair, transport)),
+            "only_own_socket" => _ = self.own_port.insert((pair, transport), reason),
             "open" => _ = self.sources.insert((pair.1, reason)),
             "failed" => self.add(pair, Kind::NoConnection, transport, reason.into()),
             "wrong_mtu" => self.add(pair, Kind::LargeMessages, transport, String::new()),

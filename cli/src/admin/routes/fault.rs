@@ -112,7 +112,10 @@ fn remedy(member: &Member, sources: &[&str]) -> Option<String> {
     let first = sources.first()?;
     let advertised = member.advertised.as_ref().unwrap_or(&member.addresses);
     let is_advertised = |address: &String| ip(address).is_some_and(|ip| sources.contains(&ip));
-    Some(if advertised.iter().any(is_advertised) {
+    let is_name = |address: &String| matches!(host_port(address), Some(HostPort::Name { .. }));
+    Some(if advertised.iter().any(is_name) {
+        format!("it connects from {first}, so check its firewall, and the name in its advertise")
+    } else if advertised.iter().any(is_advertised) {
         "an open connection still works, so check that its firewall accepts inbound connections"
             .into()
     } else {
@@ -121,8 +124,12 @@ fn remedy(member: &Member, sources: &[&str]) -> Option<String> {
 }
 
 fn ip(address: &str) -> Option<IpAddr> {
-    match HostPort::parse(&address.parse::<Addr>().ok()?) {
-        Ok(HostPort::Socket(socket)) => Some(socket.ip()),
+    match host_port(address)? {
+        HostPort::Socket(socket) => Some(socket.ip()),
         _ => None,
     }
+}
+
+fn host_port(address: &str) -> Option<HostPort> {
+    HostPort::parse(&address.parse::<Addr>().ok()?).ok()
 }

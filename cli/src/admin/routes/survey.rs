@@ -84,7 +84,10 @@ impl Survey {
         let missed = self.members.iter().filter(|it| it.is_missed());
         let missed: Vec<_> = missed.map(|it| it.member.node.clone()).collect();
         let calls = self.members.iter().zip(self.repeated_tests()).map(|(it, tested)| {
-            ask(client.clone(), it.member.node.clone(), tested, missed.clone())
+            let others = self.members.iter().filter(|other| other.member.node != it.member.node);
+            let control = others.min_by_key(|other| (other.has_fault(), other.needs_own_port()));
+            let control = control.map(|other| other.member.node.clone());
+            ask(client.clone(), it.member.node.clone(), tested, missed.clone(), control)
         });
         let reports = run_bounded("asked", calls.collect()).await?;
         self.members.iter_mut().zip(reports).for_each(|(member, report)| member.report = report);
@@ -95,12 +98,22 @@ impl Survey {
     /// fault, which shows whose fault that is.
     fn repeated_tests(&self) -> Vec<Vec<String>> {
         let mut by_health: Vec<_> = self.members.iter().collect();
-        by_health.sort_by_key(|it| (it.is_missed(), it.has_fault()));
+        // If no new socket of this node works, its own firewall admits only the nodes' port.
+        let mut tests = self.members.iter().flat_map(|it| &it.tests);
+        let has_new_sockets = tests.any(|test| test.loss.is_some());
+        let may_be_closed = |it: &Surveyed| has_new_sockets && it.needs_own_port();
+        by_health.sort_by_key(|it| (it.is_missed(), it.has_fault(), may_be_closed(it)));
         let witnesses = &by_health[..by_health.len().min(MAX_WITNESSES)];
-        let faulty = by_health.iter().rev().filter(|it| it.has_fault()).map(|it| &it.member);
-        let wanted: Vec<_> = [&self.own].into_iter().chain(faulty).map(|it| &it.node).collect();
-        let tested_by = |Surveyed { member, .. }: &Surveyed| {
+        let faulty = by_health.iter().rev().filter(|it| it.has_fault() || may_be_closed(it));
+        let wanted: Vec<_> =
+            [&self.own].into_iter().chain(faulty.map(|it| &it.member)).map(|it| &it.node).collect();
+        let tested_by = |surveyed: &Surveyed| {
+            let member = &surveyed.member;
             let is_witness = witnesses.iter().any(|it| it.member.node == member.node);
+            if !is_witness && may_be_closed(surveyed) {
+                // That shows whether its own new sockets work.
+                return vec![self.own.node.clone()];
+            }
             let others = wanted.iter().copied().filter(|node| is_witness && **node != member.node);
             others.take(RouteFindings::MAX_TESTED).cloned().collect()
         };
@@ -112,6 +125,10 @@ impl Surveyed {
     /// Whether a dial over one of its transports has failed.
     fn is_missed(&self) -> bool {
         self.tests.iter().any(|test| !test.admitted)
+    }
+
+    fn needs_own_port(&self) -> bool {
+        self.tests.iter().any(|test| test.only_own_socket)
     }
 
     fn has_fault(&self) -> bool {
@@ -130,11 +147,13 @@ async fn test(client: Client, node: String) -> Result<Vec<RouteTest>> {
 }
 
 /// Asks a member for its faults, and has it test the members in `tested`. This node cannot dial those in `missed`.
+/// The member also tests `control` if that has to show whether its new sockets work.
 async fn ask(
     client: Client,
     node: String,
     tested: Vec<String>,
     missed: Vec<String>,
+    control: Option<String>,
 ) -> Result<RouteFindings> {
     let request = async |tested: &[String]| {
         let path = format!(
@@ -147,6 +166,9 @@ async fn ask(
     let mut report = request(&tested).await?;
     // A verdict outlasts the repair of its fault until the member's next dial, so a test has to confirm it.
     let mut doubted: Vec<_> = report.findings.iter().map(|finding| finding.node.clone()).collect();
+    if report.findings.iter().any(|finding| finding.result == "only_own_socket") {
+        doubted.splice(..0, control);
+    }
     doubted.retain(|other| !missed.contains(other) && !tested.contains(other) && *other != node);
     doubted.dedup();
     doubted.truncate(RouteFindings::MAX_TESTED);

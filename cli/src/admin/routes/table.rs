@@ -68,7 +68,9 @@ fn result(test: &RouteTest) -> &'static str {
         RouteTest { indirect: true, .. } if scheme(&test.address) == "relay" => {
             "ok, through a relay"
         }
-        RouteTest { indirect: true, .. } => "ok, on an open connection",
+        RouteTest { indirect: true, .. } | RouteTest { only_own_socket: true, .. } => {
+            "ok, on an open connection"
+        }
         _ => "ok",
     }
 }

@@ -151,6 +151,7 @@ fn route_finding(Finding { node, kind, scheme, reason }: Finding) -> json::Route
         FindingKind::WrongMtu => "wrong_mtu",
         FindingKind::Open => "open",
         FindingKind::PacketLoss => "packet_loss",
+        FindingKind::OwnSocket => "only_own_socket",
     };
     let unless_empty = |text: Box<str>| (!text.is_empty()).then(|| text.into());
     json::RouteFinding {

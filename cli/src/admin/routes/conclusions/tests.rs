@@ -136,3 +136,33 @@ fn a_node_that_is_alone_has_a_fault_only_while_it_tries_to_join() {
     survey.status.joining = true;
     assert_eq!(texts(&survey), ["this node cannot join its cluster at tcp://10.0.0.2:1 (refused)"]);
 }
+
+#[test]
+fn a_closed_port_is_told_from_a_firewall_that_admits_only_the_port_of_nodes() {
+    // Takes the pairs between which udp passes only from the dialer's own port.
+    let with = |needs_own_port: fn(usize, usize) -> bool| {
+        let mut survey = healthy(3);
+        for to in [2, 3] {
+            survey.members[to - 2].tests[1].only_own_socket = needs_own_port(1, to);
+        }
+        for (from, to) in [(2, 1), (2, 3), (3, 1), (3, 2)] {
+            let own_port = needs_own_port(from, to).then_some("only_own_socket");
+            for result in own_port.into_iter().chain(["passed"]) {
+                let finding =
+                    json!({ "node": format!("n{to}"), "result": result, "transport": "udp" });
+                report(&mut survey, from, finding);
+            }
+        }
+        Vec::from_iter(faults(&survey).into_iter().map(|fault| fault.at.unwrap_or_default()))
+    };
+    assert_eq!(with(|_, to| to == 3), ["n3"]);
+    assert_eq!(with(|_, to| to == 1), ["n1"]);
+    let stateless: [fn(usize, usize) -> bool; 5] = [
+        |_, _| true,
+        |from, _| from == 1,
+        |from, _| from == 3,
+        |from, _| from != 3,
+        |from, to| from == 3 || to == 3,
+    ];
+    assert!(stateless.into_iter().all(|firewall| with(firewall).is_empty()));
+}
