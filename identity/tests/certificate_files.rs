@@ -18,7 +18,7 @@ use rumormill_identity::{
 };
 use rumormill_testkit::{Authority, Certificate, Warnings, soon, until};
 use tempfile::TempDir;
-use tokio::{runtime::Builder, time::Instant};
+use tokio::runtime::Builder;
 
 /// A certificate in a folder of its own.
 struct Fixture {
@@ -95,7 +95,7 @@ fn a_reload_that_hangs_stops_nothing_else() {
         until(|| other.is_current()).await;
     });
     drop(runtime);
-    assert_eq!(threads.load(SeqCst), 1, "the dials share one blocking task");
+    assert_eq!(threads.load(SeqCst), 0, "a dial takes no blocking thread");
     drop(hung);
 }
 
@@ -108,16 +108,6 @@ async fn a_reload_that_hangs_is_logged_without_a_dial() {
     until(|| hung.files.check_expiry().is_some() && !warnings.all().is_empty()).await;
     hung.files.check_expiry();
     assert_eq!(warnings.all().len(), 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_dial_gets_new_files_at_once_with_a_paused_clock() {
-    let fixture = Fixture::new(|| ());
-    let start = Instant::now();
-    fixture.renew();
-    soon(fixture.files.catch_up()).await;
-    assert!(fixture.is_current());
-    assert_eq!(start.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test]

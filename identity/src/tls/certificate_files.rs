@@ -14,7 +14,7 @@ use std::{
 };
 
 use rumormill_transport_api::{Credentials, Error, NodeId, Result, sync::Mutex, with_causes};
-use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+use tokio::{sync::watch, time::timeout};
 use zeroize::Zeroizing;
 
 use self::reloader::Reloader;
@@ -56,20 +56,12 @@ struct State<T> {
     warning: ExpiryWarning,
     /// The result of the latest change of the files.
     renewal: Option<Result<()>>,
-    /// The thread takes this before its next check, and drops it afterwards.
-    next_check: Check,
+    /// Dials subscribe to this. The thread takes it before its next check, and drops it afterwards, which wakes them.
+    next_check: watch::Sender<()>,
     /// When the running check began. `None` between checks, and once it has counted as a failure.
     checking_since: Option<Instant>,
     /// Whether the running check is overdue. Dials then do not wait for it.
     is_stalled: bool,
-}
-
-/// The dials that wait for one check of the files. Dropping it wakes them.
-#[derive(Default)]
-struct Check {
-    dials: watch::Sender<()>,
-    /// Ends the blocking task, after the dials were woken.
-    blocking_task: Option<mpsc::SyncSender<()>>,
 }
 
 /// A file that could not be read, with the option that names it.
@@ -105,7 +97,7 @@ impl<T: Clone + Send + 'static> CertificateFiles<T> {
             dates: credentials.and_then(|credentials| validity(&credentials.chain)),
             warning: ExpiryWarning::default(),
             renewal: None,
-            next_check: Check::default(),
+            next_check: watch::Sender::default(),
             checking_since: None,
             is_stalled: false,
         });
@@ -198,18 +190,6 @@ impl CertificatePaths {
     /// The file that logs name.
     fn first(&self) -> &Path {
         self.all().next().unwrap_or_else(|| Path::new(""))
-    }
-}
-
-impl Check {
-    fn subscribe(&mut self) -> watch::Receiver<()> {
-        // A paused clock would jump to the timeout of a dial at once, but not while a blocking task runs.
-        self.blocking_task.get_or_insert_with(|| {
-            let (end, ended) = mpsc::sync_channel(0);
-            spawn_blocking(move || ended.recv_timeout(CATCH_UP_TIMEOUT));
-            end
-        });
-        self.dials.subscribe()
     }
 }
 

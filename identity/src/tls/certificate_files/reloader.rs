@@ -82,7 +82,7 @@ impl<T: Send + 'static> Reloader<T> {
         let versions: Vec<_> = self.shared.paths.all().map(FileVersion::of).collect();
         // A renewal writes several files, so a change is read once it has lasted for two checks. A dial
         // cannot wait that long.
-        let may_read = versions == self.seen || check.dials.receiver_count() > 0;
+        let may_read = versions == self.seen || check.receiver_count() > 0;
         self.seen = versions;
         if may_read && (self.seen != self.read || self.is_retry_due()) {
             self.reload();
