@@ -119,6 +119,10 @@ async fn a_url_without_a_port_accepts_no_node_of_unknown_key() {
 async fn a_renewal_that_has_failed_is_read_again() {
     use std::{fs, os::unix::fs::PermissionsExt};
 
+    use rumormill_testkit::{Warnings, until};
+
+    let warnings = Warnings::capture();
+    let set_mode = |key, mode| fs::set_permissions(key, fs::Permissions::from_mode(mode)).unwrap();
     let directory = tempfile::tempdir().unwrap();
     Certificate::self_signed("localhost").write(directory.path());
     let (files, (_, alice)) = (directory.path().display(), node());
@@ -128,14 +132,22 @@ async fn a_renewal_that_has_failed_is_read_again() {
     let socket = listener.addr().rest().parse().unwrap();
     let target = Target::new(addr.with_host("localhost:1").unwrap().resolved_to(socket).unwrap());
     tokio::spawn(async move { while listener.accept().await.is_ok() {} });
-    Certificate::self_signed("localhost").write(directory.path());
-    let at: Addr = format!("wss://127.0.0.1:0{options}").parse().unwrap();
-    for (mode, is_usable) in [(0o644, false), (0o600, true)] {
-        fs::set_permissions(directory.path().join("key.pem"), fs::Permissions::from_mode(mode))
-            .unwrap();
-        assert_eq!(alice.check_files(&at, AddrUse::Listen).is_ok(), is_usable);
-        soon(async { while alice.dial(&target).await.is_ok() != is_usable {} }).await;
+
+    // The key is never usable before its mode is corrected, however slow this test is.
+    let staged = tempfile::tempdir_in(directory.path()).unwrap();
+    Certificate::self_signed("localhost").write(staged.path());
+    set_mode(staged.path().join("key.pem"), 0o644);
+    for name in ["key.pem", "cert.pem"] {
+        fs::rename(staged.path().join(name), directory.path().join(name)).unwrap();
     }
+    until(|| !warnings.find(&["the earlier certificate stays in use"]).is_empty()).await;
+    let at: Addr = format!("wss://127.0.0.1:0{options}").parse().unwrap();
+    assert!(alice.check_files(&at, AddrUse::Listen).is_err());
+    assert!(soon(alice.dial(&target)).await.is_err(), "the dialer trusts only the new certificate");
+
+    set_mode(directory.path().join("key.pem"), 0o600);
+    alice.check_files(&at, AddrUse::Listen).unwrap();
+    soon(async { while alice.dial(&target).await.is_err() {} }).await;
 }
 
 #[tokio::test]
