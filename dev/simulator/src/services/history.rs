@@ -168,6 +168,8 @@ pub(super) struct ServiceCall {
     pub(super) runs: Vec<NodeIndex>,
     /// When it ended, and the node that has replied.
     pub(super) result: Option<(Duration, Result<NodeIndex, ErrorKind>)>,
+    /// The member that the error names, if that is `Lost`.
+    pub(super) lost_to: Option<NodeIndex>,
 }
 
 /// The opens that a handler cannot tell apart, since it runs before any byte has arrived.

@@ -20,12 +20,11 @@ pub(super) fn succeed_in_calm(history: &History) -> Verdict {
     })
 }
 
-/// Any node may have been the target of the last attempt.
+/// The fault has to concern the member that the error names.
 pub(super) fn lost_have_a_cause(history: &History) -> Verdict {
     all(history, |call| {
         let Some((at, result)) = call.result else { return true };
-        let mut targets = history.processes.keys();
-        targets.any(|to| !history.is_needless_loss(call.from, to.node_index, at, result.err()))
+        call.lost_to.is_none_or(|to| !history.is_needless_loss(call.from, to, at, result.err()))
     })
 }
 

@@ -80,7 +80,11 @@ const OF_PROTOCOLS: &[Defect] = &[
         call(history).results[0].1 = Err(ErrorKind::Lost);
     }),
     ("lost service calls have a cause", |history| {
+        let from = service_call(history).from.node_index;
         history.faults = FaultLog::default();
+        // The fault of a third node is no cause.
+        history.faults.add(Duration::ZERO, &Step::Leave((from + 1) % 3));
+        service_call(history).lost_to = Some((from + 2) % 3);
         fail_service_call(history, ErrorKind::Lost);
     }),
     ("lost opens have a cause", |history| {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::{RngExt, rngs::StdRng};
-use rumormill::{Call, Caller, Never, Protocol, Selector};
+use rumormill::{Call, CallError, Caller, Never, Protocol, Selector, protocol::ErrorKind};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -65,11 +65,18 @@ fn begin<const IDEMPOTENT: bool>(workload: &Workload, rng: &mut StdRng) {
         must_succeed,
         runs: Vec::new(),
         result: None,
+        lost_to: None,
     };
     run.history().service_calls.push(recorded);
     let call = call.timeout(timeout).into_future();
     tokio::spawn(async move {
-        let result = call.await.map_err(|error| {
+        let result = call.await;
+        if let Err(CallError::Other(error)) = &result
+            && error.kind() == ErrorKind::Lost
+        {
+            run.history().service_calls[number].lost_to = Some(run.index(error.node()));
+        }
+        let result = result.map_err(|error| {
             error.kind().expect("invariant: only the handler's error has no kind")
         });
         run.history().service_calls[number].result = Some((run.now(), result));
