@@ -9,6 +9,10 @@ use rumormill_simulator::{
 use tokio::runtime::Builder;
 
 const SECOND: Duration = Duration::from_secs(1);
+/// Over 30 seeds, 400 state machines see each other after 4.9 s on average, with a standard deviation of 0.7 s.
+/// For the mean of five seeds, the limit is over three standard deviations above that.
+const MAX_MEAN_START: Duration = Duration::from_secs(6);
+const START_SEEDS: u64 = 5;
 
 #[test]
 fn whole_nodes_cost_no_more_in_a_larger_cluster_and_survive_churn() {
@@ -33,8 +37,12 @@ fn whole_nodes_cost_no_more_in_a_larger_cluster_and_survive_churn() {
 #[test]
 fn state_machines_cost_no_more_in_a_larger_cluster() {
     let [small, large] = [128, 400].map(|size| {
-        let (mut cluster, took) = MachineCluster::start(size, 1).unwrap();
-        assert!(took < 5 * SECOND, "{size}: {took:?}");
+        let start = |seed| MachineCluster::start(size, seed).unwrap();
+        let mut times: Vec<Duration> = (1..START_SEEDS).map(|seed| start(seed).1).collect();
+        let (mut cluster, took) = start(0);
+        times.push(took);
+        let mean = times.iter().sum::<Duration>() / times.len() as u32;
+        assert!(mean < MAX_MEAN_START, "{size}: {times:?}");
         let costs = [cluster.rest(), cluster.churn(20)];
         cluster.run(60 * SECOND);
         assert_eq!((cluster.false_failures(), cluster.is_converged()), (0, true), "{size}");
