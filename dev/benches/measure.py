@@ -26,15 +26,6 @@ ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/reference/performance.md"
 README = ROOT / "README.md"
 SUMMARY_HEAD = "| summary |"
-# The page has each figure once, so it omits the rows that summary.py measures. These are their first cells, by table.
-IN_SUMMARY = {
-    "`kill -9`, until all have dropped it": ["tcp and udp | 10", "serf | 10"],
-    "100 nodes": ["all start", "a third is cut off"],
-    "a broadcast among 100 nodes": ["at rest"],
-    "calls/s over tcp": ["1 caller, 64 B", "4 callers, 1 MB"],
-    "a process for each node": ["all of 32 nodes publish, 200 a second | median latency, ms"],
-    "case": ["tcp/own-1KiB | tokio, buffered by hand", "tcp/own-1KiB | rumormill, endpoint with `send_to`"],
-}
 COMMAND = re.compile(r"`\$ ([^`]+)`(, measured on .*)?")
 HEADING = re.compile(r"^(`\$ (?!machine`).*`, measured on \S+ with version \S+)(?: on (.*))?:$", re.MULTILINE)
 PROCESSOR = re.compile(r"^\| processor \| (.*) \|$", re.MULTILINE)
@@ -133,7 +124,7 @@ def measure(command: str, built: list[Path], baseline: Path | None) -> list[str]
         text, code = run(command, built, baseline)
     except (OSError, subprocess.CalledProcessError) as error:
         return [f"it has not run: {error}"]
-    tables = [without_summary_rows(table) for table in tables_of(text) if "÷ baseline" not in table]
+    tables = [table for table in tables_of(text) if "÷ baseline" not in table]
     if code not in (0, EXIT_FAULT) or not tables:
         return [f"it has failed with the exit code {code}, and keeps its former tables"]
     PAGE.write_text(replace_output(PAGE.read_text(), command, tables))
@@ -146,12 +137,6 @@ def measure(command: str, built: list[Path], baseline: Path | None) -> list[str]
 def tables_of(text: str) -> list[str]:
     groups = groupby(text.splitlines(), key=lambda line: line.startswith("|"))
     return ["\n".join(lines) for is_table, lines in groups if is_table]
-
-
-def without_summary_rows(table: str) -> str:
-    title = table.split("|")[1].strip()
-    omitted = tuple(f"| {row} |" for row in IN_SUMMARY.get(title, []))
-    return "\n".join(line for line in table.splitlines() if not line.startswith(omitted))
 
 
 def command_in(paragraph: str) -> str | None:
