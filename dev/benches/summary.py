@@ -32,10 +32,10 @@ INSIDE = "RUMORMILL_SUMMARY_INSIDE"
 OURS = "rumormill"
 # The program that each part needs. A part is a method of `Summary`.
 PARTS = {
-    "broadcast": "rumormill",
     "kill": "rumormill",
-    "zone": "rumormill",
     "memory": "rumormill",
+    "broadcast": "rumormill",
+    "zone": "rumormill",
     "messages": "transports",
     "calls": "calls",
     "topic": "broadcast",
