@@ -1,5 +1,5 @@
 //! Nodes whose interface has an MTU of 1,500, on a path that silently drops shorter packets.
-#![cfg(target_os = "linux")]
+#![cfg(all(feature = "default", target_os = "linux"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::{process::Command, time::Duration};
