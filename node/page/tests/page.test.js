@@ -177,7 +177,7 @@ test("the names of pods keep their end, and those of hosts their start", { skip:
   const mock = new Mock();
   const pods = ["x2k9p", "7hq4d", "zt5mw"];
   const name = (/** @type {string} */ pod) => `checkout-service-of-the-european-shop-7d9f8b6c54-${pod}`;
-  mock.members = [...pods.map(name), "ip-10-0-1-17.ec2.internal"].map((name, index) => member(index, { name }));
+  mock.members = [...pods.map(name), "ip-10-0-1-17.ec2.internal"].map((text, index) => member(index, { name: text }));
   const { page } = await open(browser, await mock.start());
   for (const pod of pods) await page.locator("#picture text").filter({ hasText: new RegExp(`….*${pod}$`) }).waitFor();
   await page.locator("#picture text").filter({ hasText: "ip-10-0-1-17" }).waitFor();
