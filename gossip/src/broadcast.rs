@@ -10,6 +10,7 @@ pub(crate) mod topics;
 pub(crate) mod tree;
 
 pub(crate) mod quota;
+pub(crate) mod quota_config;
 pub(crate) mod watermarks;
 
 use crate::signed::batch::Batch;

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::signed::{batch::FORWARD_OVERHEAD, rumor::MAX_RUMOR};
+use crate::{
+    broadcast::quota_config::{HIGH_QUOTA, QuotaValues},
+    signed::{batch::FORWARD_OVERHEAD, rumor::MAX_RUMOR},
+};
 
 /// The configuration of membership and rumors. All nodes of a cluster should have the same values.
 ///
@@ -116,22 +119,6 @@ pub struct Dissemination {
     pub pull_timeout: Duration,
 }
 
-/// The default quota of some versions.
-#[derive(Clone, Copy)]
-struct DefaultQuota {
-    per_second: usize,
-    burst: usize,
-    bytes_per_second: usize,
-}
-
-const HIGH_QUOTA: DefaultQuota =
-    DefaultQuota { per_second: 120_000, burst: 120_000, bytes_per_second: 48 << 20 };
-/// That of 0.3 and 0.4.
-const LOW_QUOTA: DefaultQuota =
-    DefaultQuota { per_second: 5000, burst: 5000, bytes_per_second: 4 << 20 };
-/// That of 0.1 and 0.2.
-const GOSSIP_QUOTA: DefaultQuota =
-    DefaultQuota { per_second: 100, burst: 200, bytes_per_second: 1 << 20 };
 /// Two seconds of the default quota. A node has three such backlogs, which together must fit a container of 512 MB.
 const MAX_BACKLOG_BYTES: usize = 96 << 20;
 
@@ -154,47 +141,16 @@ impl Dissemination {
         self.kept
     }
 
-    /// Whether this node accepts what an origin with the default quota publishes.
-    pub(crate) fn has_high_quota(&self) -> bool {
-        self.per_second >= HIGH_QUOTA.per_second
-            && self.burst >= HIGH_QUOTA.burst
-            && self.bytes_per_second >= HIGH_QUOTA.bytes_per_second
-    }
-
-    /// Returns the configuration for rumors, and for topics while a member lacks the feature `HIGH_QUOTA`.
-    pub(crate) fn with_low_quota(&self) -> Self {
-        self.lowered(HIGH_QUOTA, LOW_QUOTA)
-    }
-
-    /// Returns the highest quota of topics. One value below its default lowers the other defaults, too.
-    pub(crate) fn for_topics(&self) -> Self {
-        if self.has_high_quota() { self.clone() } else { self.with_low_quota() }
-    }
-
-    /// Returns the configuration for rumors that are gossiped.
-    pub(crate) fn without_tree(&self) -> Self {
-        self.with_low_quota().lowered(LOW_QUOTA, GOSSIP_QUOTA)
-    }
-
-    fn lowered(&self, from: DefaultQuota, to: DefaultQuota) -> Self {
-        let lowered = |value, from, to| if value == from { to } else { value };
-        Self {
-            per_second: lowered(self.per_second, from.per_second, to.per_second),
-            burst: lowered(self.burst, from.burst, to.burst),
-            bytes_per_second: lowered(
-                self.bytes_per_second,
-                from.bytes_per_second,
-                to.bytes_per_second,
-            ),
-            ..self.clone()
-        }
+    pub(crate) fn quota(&self) -> QuotaValues {
+        let Self { per_second, burst, bytes_per_second, .. } = *self;
+        QuotaValues { per_second, burst, bytes_per_second }
     }
 
     /// Bytes of topic messages that are kept for a few seconds, at most: by their origin for repair, by a
     /// member behind missing ones, and for all subscribers of a node. A node that has lowered `kept_bytes` wants to
     /// save memory, and one that has lowered its quota needs no more.
     pub(crate) fn max_backlog(&self) -> usize {
-        if self.kept_bytes < Self::default().kept_bytes || !self.has_high_quota() {
+        if self.kept_bytes < Self::default().kept_bytes || !self.quota().is_high() {
             self.kept_bytes
         } else {
             self.kept_bytes.max(MAX_BACKLOG_BYTES)

@@ -97,6 +97,8 @@ mod time;
 
 mod deprecated;
 
+#[doc(hidden)]
+pub use broadcast::quota_config::ChosenQuota;
 pub use config::{Config, Dissemination, Lifeguard};
 pub use counters::{BroadcastCounters, Counters, RelayCounters};
 pub use deprecated::*;

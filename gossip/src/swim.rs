@@ -25,7 +25,10 @@ use rumormill_endpoint::flow::Receipt;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    broadcast::broadcaster::Broadcaster,
+    broadcast::{
+        broadcaster::Broadcaster,
+        quota_config::{ChosenQuota, QuotaConfig},
+    },
     config::Config,
     conns::{Conns, Unreported},
     counters::Counters,
@@ -142,6 +145,18 @@ impl<S: Signer> Swim<S> {
         now: Time,
         rng: &mut impl Rng,
     ) -> Result<Self, ProfileError> {
+        let quota = QuotaConfig::new(&config.rumors, ChosenQuota::default());
+        Self::new_with_quota(config, quota, signer, start, now, rng)
+    }
+
+    pub(crate) fn new_with_quota(
+        config: Config,
+        quota: QuotaConfig,
+        signer: S,
+        start: Start,
+        now: Time,
+        rng: &mut impl Rng,
+    ) -> Result<Self, ProfileError> {
         start.profile.check()?;
         let profile = with_quota(start.profile, &config);
         let signer = ClusterSigner::new(signer, &start.cluster);
@@ -161,7 +176,7 @@ impl<S: Signer> Swim<S> {
             starvation: Starvation::default(),
             crashes: crash::Crashes::default(),
             degradation: degradation::Degradation::new(&config),
-            broadcaster: Broadcaster::new(&config, &own, now, rng),
+            broadcaster: Broadcaster::new(&config, quota, &own, now, rng),
             zone: Zone::NONE,
             incident_log: incidents::IncidentLog::default(),
             leave: None,
@@ -432,7 +447,7 @@ impl<S: Signer + ?Sized> Swim<S> {
 /// Returns the profile for a node's records. Origins would overrun one that has lowered its quota, so its records
 /// lack the feature.
 fn with_quota(mut profile: Profile, config: &Config) -> Profile {
-    if !config.rumors.has_high_quota() {
+    if !config.rumors.quota().is_high() {
         remove_features(&mut profile.addresses, Features::HIGH_QUOTA);
     }
     profile

@@ -45,6 +45,7 @@ mod files;
 mod issuing;
 mod service;
 
+mod adaptive;
 mod draft;
 mod key;
 mod kind;
@@ -83,6 +84,8 @@ use rumormill_gossip as gossip;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Context, NodeId, Options, Timeouts};
 
+#[doc(hidden)]
+pub use adaptive::is_adaptive;
 pub use change::{Change, Difference, NeedsRestart};
 pub(crate) use files::load_ticket;
 pub use files::{Files, Identity, Token};

@@ -264,7 +264,7 @@ fn print(args: PrintArgs) -> Result<ExitCode> {
             settings.into_iter().partition(|setting| setting.key.starts_with("topics["));
         for Setting { key, value, origin } in others {
             // The output has to mean the same as the sources.
-            let is_comment = origin == Origin::Default && ADAPTIVE_KEYS.contains(&&*key);
+            let is_comment = origin == Origin::Default && config::is_adaptive(&key);
             let mark = if is_comment { "# " } else { "" };
             output::line(format_args!("{mark}{key} = {value}  # {origin}"))?;
         }
@@ -355,13 +355,3 @@ fn to_json(value: &ConfigValue) -> Value {
 
 /// The exit code of clap for usage errors.
 const USAGE: u8 = 2;
-
-/// The keys whose defaults follow other keys or the members, and so differ from the same value if that is set.
-const ADAPTIVE_KEYS: [&str; 6] = [
-    "endpoint.inbox.bytes",
-    "endpoint.max_peers",
-    "endpoint.outbox.bytes",
-    "gossip.rumors.burst",
-    "gossip.rumors.bytes_per_second",
-    "gossip.rumors.per_second",
-];

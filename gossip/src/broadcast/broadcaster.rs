@@ -31,6 +31,7 @@ use tracing::debug;
 use crate::{
     broadcast::{
         broadcaster::legacy::Legacy,
+        quota_config::QuotaConfig,
         rumors::RumorState,
         topics::Delivery,
         tree::{
@@ -96,13 +97,26 @@ enum RumorRejection {
 }
 
 impl Broadcaster {
-    pub(crate) fn new(config: &Config, own: &Record, now: Time, rng: &mut dyn Rng) -> Self {
+    pub(crate) fn new(
+        config: &Config,
+        quota: QuotaConfig,
+        own: &Record,
+        now: Time,
+        rng: &mut dyn Rng,
+    ) -> Self {
         let epoch = own.version.epoch;
         let interval = config.rumors.repair_interval.unwrap_or_default();
         Self {
-            tree: Tree::new(config, own.node, epoch, now),
-            rumors: RumorState::new(&config.rumors, own.node, epoch, config.members_max, now),
-            legacy: Legacy::new(&config.rumors),
+            tree: Tree::new(config, quota, own.node, epoch, now),
+            rumors: RumorState::new(
+                &config.rumors,
+                quota,
+                own.node,
+                epoch,
+                config.members_max,
+                now,
+            ),
+            legacy: Legacy::new(&config.rumors, quota),
             repair_at: now + interval.mul_f64(rng.random()),
         }
     }

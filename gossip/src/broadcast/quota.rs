@@ -5,7 +5,7 @@ use std::time::Duration;
 use rumormill_transport_api::{Rate, RateUsage};
 
 use crate::{
-    config::Dissemination,
+    broadcast::quota_config::QuotaConfig,
     signed::{
         batch::{Batch, MAX_ENTRIES, Proof},
         rumor::{BroadcastError, MAX_RUMOR, RUMOR_OVERHEAD},
@@ -39,19 +39,19 @@ pub(crate) struct QuotaUsage {
 
 impl Quota {
     /// Returns `times` the quota that an origin applies to itself.
-    pub(crate) fn new(config: &Dissemination, times: u64) -> Self {
+    pub(crate) fn new(config: QuotaConfig, times: u64) -> Self {
         let scaled = |count: usize| (count as u64).saturating_mul(times);
-        let per_second = scaled(config.per_second);
-        let bytes = scaled(config.bytes_per_second);
+        let per_second = scaled(config.values.per_second);
+        let bytes = scaled(config.values.bytes_per_second);
         // Otherwise the longest rumor would never pass.
-        let burst = bytes.max((config.longest.min(MAX_RUMOR) + RUMOR_OVERHEAD) as u64);
-        let rumors = Rate::per_second(per_second, scaled(config.burst));
-        let low = config.with_low_quota();
-        let min_long_batch = config.max_batch().div_ceil(2);
+        let burst = bytes.max((config.max_len.min(MAX_RUMOR) + RUMOR_OVERHEAD) as u64);
+        let rumors = Rate::per_second(per_second, scaled(config.values.burst));
+        let low = config.low().values;
+        let min_long_batch = config.max_batch.div_ceil(2);
         // Those of an idle origin, those that are signed singly for older members, and those that are cut short.
         let signatures = [
             BATCHES_PER_SECOND * times,
-            scaled(config.without_tree().per_second),
+            scaled(config.without_tree().values.per_second),
             scaled(low.bytes_per_second) / min_long_batch as u64,
             scaled(low.per_second) / MAX_ENTRIES as u64,
         ];
@@ -122,6 +122,7 @@ pub(crate) const BATCHES_PER_SECOND: u64 = 100;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Dissemination;
 
     fn at(millis: u64) -> Time {
         Time(Duration::from_secs(1000) + Duration::from_millis(millis))
@@ -138,13 +139,13 @@ mod tests {
     #[test]
     fn a_burst_passes_and_then_the_rate() {
         let config = Dissemination { per_second: 10, burst: 20, ..Dissemination::default() };
-        let (quota, mut usage) = (Quota::new(&config, 1), QuotaUsage::default());
+        let (quota, mut usage) = (Quota::new(QuotaConfig::from(&config), 1), QuotaUsage::default());
         assert_eq!(burst(&mut usage, quota, 0, at(0)), 20);
         assert_eq!(usage.wait(0, quota, at(0)), Duration::from_millis(100));
         assert_eq!(burst(&mut usage, quota, 0, at(99)), 0);
         assert_eq!(burst(&mut usage, quota, 0, at(550)), 5);
         assert_eq!(burst(&mut usage, quota, 0, at(1_000_000)), 20, "and no more after a silence");
-        let (twice, mut usage) = (Quota::new(&config, 2), QuotaUsage::default());
+        let (twice, mut usage) = (Quota::new(QuotaConfig::from(&config), 2), QuotaUsage::default());
         assert_eq!(burst(&mut usage, twice, 0, at(0)), 40);
         assert_eq!(burst(&mut usage, twice, 0, at(1000)), 20);
     }
@@ -158,7 +159,7 @@ mod tests {
             longest: 5000,
             ..Dissemination::default()
         };
-        let (quota, mut usage) = (Quota::new(&config, 1), QuotaUsage::default());
+        let (quota, mut usage) = (Quota::new(QuotaConfig::from(&config), 1), QuotaUsage::default());
         assert_eq!(burst(&mut usage, quota, 5000, at(0)), 1);
         assert_eq!(usage.wait(0, quota, at(0)), Duration::from_millis(RUMOR_OVERHEAD as u64));
         assert_eq!(burst(&mut usage, quota, 500, at(2000)), 3);
@@ -174,7 +175,8 @@ mod tests {
                 longest: 1,
                 ..Dissemination::default()
             };
-            let (quota, mut usage) = (Quota::new(&config, 2), QuotaUsage::default());
+            let (quota, mut usage) =
+                (Quota::new(QuotaConfig::from(&config), 2), QuotaUsage::default());
             assert!(1 <= burst(&mut usage, quota, 0, at(0)), "{count}");
         }
     }

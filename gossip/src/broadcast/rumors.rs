@@ -31,6 +31,7 @@ use rumormill_transport_api::{NodeId, Rate, RateUsage};
 use crate::{
     broadcast::{
         quota::{Quota, QuotaUsage},
+        quota_config::QuotaConfig,
         rumors::delivery_window::{DeliveryWindow, NumberRange, extend},
         watermarks::Watermarks,
     },
@@ -105,13 +106,14 @@ const MAX_SERVED_TO_ALL: u64 = 32 << 20;
 impl RumorState {
     pub(crate) fn new(
         config: &Dissemination,
+        quota: QuotaConfig,
         node: NodeId,
         epoch: u64,
         origins_max: usize,
         now: Time,
     ) -> Self {
         // At a higher rate, the delivery window of an origin would cover less than a second.
-        let config = &config.with_low_quota();
+        let quota = quota.low();
         Self {
             own: LocalOrigin {
                 node,
@@ -119,9 +121,9 @@ impl RumorState {
                 last: 0,
                 last_broadcast: now,
                 usage: QuotaUsage::default(),
-                quota: Quota::new(config, 1),
+                quota: Quota::new(quota, 1),
             },
-            quota: Quota::new(config, 2),
+            quota: Quota::new(quota, 2),
             last_batch: None,
             origins: BTreeMap::new(),
             origins_max,

@@ -24,6 +24,7 @@ use rumormill_transport_api::NodeId;
 use crate::{
     broadcast::{
         quota::Quota,
+        quota_config::QuotaConfig,
         rumors::{RumorPrecheck, delivery_window::NumberRange},
         topics::{
             baseline::Baseline,
@@ -126,13 +127,19 @@ const MAX_SUMMED_ORIGINS: usize = 8;
 const MAX_SUMMED_BYTES: usize = 16 << 10;
 
 impl Topics {
-    pub(crate) fn new(config: &Config, own: NodeId, epoch: u64, now: Time) -> Self {
+    pub(crate) fn new(
+        config: &Config,
+        quota: QuotaConfig,
+        own: NodeId,
+        epoch: u64,
+        now: Time,
+    ) -> Self {
         let Dissemination { pull_timeout, kept, kept_bytes, .. } = config.rumors;
         let gap = pull_timeout.saturating_mul(GAP_TIMEOUT_MULT);
         let origins_max = config.members_max.saturating_add(1);
         Self {
             config: config.rumors.clone(),
-            quota: Quota::new(&config.rumors.for_topics(), 2),
+            quota: Quota::new(quota.for_topics(), 2),
             timeouts: Timeouts { inquiry: pull_timeout, gap, silence: kept },
             own,
             origins: BTreeMap::new(),

@@ -44,6 +44,7 @@ use rumormill_transport_api::{NodeId, Rate, RateUsage};
 use crate::{
     broadcast::{
         quota::BATCHES_PER_SECOND,
+        quota_config::QuotaConfig,
         topics::Topics,
         tree::{
             copies::Copies,
@@ -127,13 +128,19 @@ pub(crate) struct Pending {
 }
 
 impl Tree {
-    pub(crate) fn new(config: &Config, own: NodeId, epoch: u64, now: Time) -> Self {
+    pub(crate) fn new(
+        config: &Config,
+        quota: QuotaConfig,
+        own: NodeId,
+        epoch: u64,
+        now: Time,
+    ) -> Self {
         Self {
             ring: Ring::new(own),
             zones: Zones::new(own),
             direct: Direct::default(),
             pace: Pace::default(),
-            lagging: Lagging::new(&config.rumors),
+            lagging: Lagging::new(quota),
             store: BatchStore::new(&config.rumors, own),
             forwards: Forwards::new(config),
             early: EarlyForwards::default(),
@@ -141,7 +148,7 @@ impl Tree {
             claims: Claims::default(),
             copies: Copies::default(),
             missing: Missing::default(),
-            topics: Topics::new(config, own, epoch, now),
+            topics: Topics::new(config, quota, own, epoch, now),
             repair_at: now,
 
             counters: BroadcastCounters::default(),

@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{
     BroadcastCounters, BroadcastError, Dissemination, Gossip, Input, RumorId, Time,
-    broadcast::{OVERHEAD, topics::Delivery},
+    broadcast::{OVERHEAD, quota_config::QuotaConfig, topics::Delivery},
     driver::{
         Command, Driver, now, publish_queue::PublishQueue, rumor_channel::RumorReceiver,
         topic_hub::TopicHub,
@@ -208,8 +208,8 @@ impl BroadcastRequest {
 }
 
 impl Broadcasts {
-    pub(super) fn new(config: &Dissemination, clock: Clock) -> Self {
-        let hub = Arc::new(TopicHub::new(PublishQueue::new(config, clock), config.max_backlog()));
+    pub(super) fn new(config: &Dissemination, quota: QuotaConfig, clock: Clock) -> Self {
+        let hub = Arc::new(TopicHub::new(PublishQueue::new(quota, clock), config.max_backlog()));
         Self {
             hub,
             is_uplink_full: false,

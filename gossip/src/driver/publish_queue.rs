@@ -10,8 +10,11 @@ use rumormill_transport_api::sync::Mutex;
 use tokio::{sync::Notify, task::yield_now, time::timeout};
 
 use crate::{
-    Dissemination, MAX_RUMOR, Time, TopicError,
-    broadcast::quota::{Quota, QuotaUsage},
+    MAX_RUMOR, Time, TopicError,
+    broadcast::{
+        quota::{Quota, QuotaUsage},
+        quota_config::QuotaConfig,
+    },
     driver::now,
     signed::batch::Entry,
 };
@@ -72,12 +75,12 @@ const ROOM_TIMEOUT: Duration = Duration::from_secs(1);
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 
 impl PublishQueue {
-    pub(super) fn new(config: &Dissemination, clock: Clock) -> Self {
+    pub(super) fn new(quota: QuotaConfig, clock: Clock) -> Self {
         Self {
             clock,
-            max_len: config.longest.min(MAX_RUMOR).saturating_sub(TOPIC_OVERHEAD),
-            high_quota: Quota::new(&config.for_topics(), 1),
-            low_quota: Quota::new(&config.with_low_quota(), 1),
+            max_len: quota.max_len.min(MAX_RUMOR).saturating_sub(TOPIC_OVERHEAD),
+            high_quota: Quota::new(quota.for_topics(), 1),
+            low_quota: Quota::new(quota.low(), 1),
             queued: Mutex::new(Queued { room: INITIAL_ROOM, ..Queued::default() }),
             turn: tokio::sync::Mutex::default(),
             emptied: Notify::new(),

@@ -6,7 +6,7 @@ use std::{
 };
 
 use rumormill_endpoint as endpoint;
-use rumormill_gossip::{self as gossip, Dissemination};
+use rumormill_gossip::ChosenQuota;
 #[cfg(feature = "broker")]
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
@@ -17,6 +17,7 @@ use tracing::warn;
 use super::broker::{self, BrokerKeys, HostedDraft};
 use super::{
     AdminTokens, Config, Identity, Preset, ProgramValues, Settings, Token,
+    adaptive::{MAX_PEERS_KEY, QUOTA_KEYS},
     checks::Checks,
     draft::Draft,
     files::{FileLoader, Files},
@@ -173,33 +174,16 @@ impl Loaded {
     /// Returns the configuration of the node's endpoint.
     pub(crate) fn endpoint(&self) -> endpoint::Config {
         let mut config = self.config.endpoint(&self.files);
-        if self.is_set("endpoint.max_peers") {
+        if self.is_set(MAX_PEERS_KEY) {
             config.max_peers = self.config.endpoint.max_peers;
         }
         config
     }
 
-    /// Returns the configuration of the node's gossip.
-    pub(crate) fn gossip(&self) -> gossip::Config {
-        let mut config = self.config.gossip.clone();
-        let rumors = &mut config.rumors;
-        let default = Dissemination::default();
-        for (key, value, default) in [
-            ("gossip.rumors.per_second", &mut rumors.per_second, default.per_second),
-            ("gossip.rumors.burst", &mut rumors.burst, default.burst),
-            (
-                "gossip.rumors.bytes_per_second",
-                &mut rumors.bytes_per_second,
-                default.bytes_per_second,
-            ),
-        ] {
-            // Gossip may count a default as less, and its released config has no field to say that one was chosen.
-            // It takes any other value as given.
-            if *value == default && self.is_set(key) {
-                *value += 1;
-            }
-        }
-        config
+    /// Returns which values of the quota a source sets.
+    pub(crate) fn chosen_quota(&self) -> ChosenQuota {
+        let [per_second, burst, bytes_per_second] = QUOTA_KEYS.map(|key| self.is_set(key));
+        ChosenQuota { per_second, burst, bytes_per_second }
     }
 
     /// Whether a source sets this key, perhaps to its default.

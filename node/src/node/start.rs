@@ -113,8 +113,14 @@ impl Node {
         let bound = Bound { node: &addresses, broker: &broker_addresses, registry: &registry };
         let (own, interfaces) = first_profile(&registry, config, bound)?;
         let Inboxes { control, gossip, bulk } = inboxes;
-        let (of_gossip, profile) = (loaded.gossip(), own.profile.clone());
-        let gossip = Gossip::start(endpoint.clone(), [control, gossip], of_gossip, profile, seed);
+        let gossip = Gossip::start_with_quota(
+            endpoint.clone(),
+            [control, gossip],
+            config.gossip.clone(),
+            loaded.chosen_quota(),
+            own.profile.clone(),
+            seed,
+        );
         let gossip = Arc::new(gossip?);
         gossip.set_relaying(settings.relay);
         gossip.set_crash_detection(settings.crash_detection);

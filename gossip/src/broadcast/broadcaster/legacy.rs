@@ -26,6 +26,7 @@ use crate::{
             legacy::{pulls::Pulls, store::Store},
         },
         quota::Quota,
+        quota_config::QuotaConfig,
         rumors::RumorPrecheck,
     },
     config::Dissemination,
@@ -86,15 +87,15 @@ const MAX_RUMOR_SURPLUS: i64 = 4096;
 const SIGNATURE_COST: usize = 8 << 10;
 
 impl Legacy {
-    pub(super) fn new(config: &Dissemination) -> Self {
+    pub(super) fn new(config: &Dissemination, quota: QuotaConfig) -> Self {
         Self {
             queue: BroadcastQueue::new(MAX_SPREAD),
             surplus: 0,
             store: Store::new(config.kept_bytes),
             pulls: Pulls::new(config.pull_timeout.max(Duration::from_millis(1))),
             batched_at: None,
-            own_quota: Quota::new(&config.without_tree(), 1),
-            quota: Quota::new(&config.without_tree(), 2),
+            own_quota: Quota::new(quota.without_tree(), 1),
+            quota: Quota::new(quota.without_tree(), 2),
         }
     }
 

@@ -37,8 +37,8 @@ fn entry(by: u8, epoch: u64, prefix: u64, highest: u64) -> DigestEntry {
 impl TestState {
     fn new(config: &Dissemination) -> Self {
         let now = Time(Duration::from_secs(1_000_000));
-        let state = RumorState::new(config, node(0), 1, 8, now);
-        Self { state, quota: Quota::new(config, 2), now, rng: StdRng::seed_from_u64(7) }
+        let state = RumorState::new(config, config.into(), node(0), 1, 8, now);
+        Self { state, quota: Quota::new(config.into(), 2), now, rng: StdRng::seed_from_u64(7) }
     }
 
     /// Accepts a rumor if it is wanted, and returns what is given up by that.

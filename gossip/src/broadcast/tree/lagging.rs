@@ -11,7 +11,7 @@ use rumormill_endpoint::flow::FlowStatus;
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
-use crate::{config::Dissemination, conns::Conns, time::Time};
+use crate::{broadcast::quota_config::QuotaConfig, conns::Conns, time::Time};
 
 /// The members whose queues have become half full, and that have not caught up since.
 #[derive(Debug)]
@@ -37,9 +37,9 @@ struct Lag {
 }
 
 impl Lagging {
-    pub(crate) fn new(config: &Dissemination) -> Self {
+    pub(crate) fn new(quota: QuotaConfig) -> Self {
         Self {
-            bytes_per_second: config.for_topics().bytes_per_second.max(1) as f64,
+            bytes_per_second: quota.for_topics().values.bytes_per_second.max(1) as f64,
             members: BTreeMap::new(),
             due: None,
             unchecked: 0,

@@ -8,6 +8,7 @@ use rumormill_transport_api::{
 
 use super::{Checks, ListenAddr};
 use crate::config::{
+    adaptive::QUEUE_KEYS,
     draft::Draft,
     files::NEW_INVITATION,
     problem::{Fault, Severity},
@@ -100,7 +101,7 @@ impl Checks<'_, Draft> {
             let remedy = "make the longest wait at least the first";
             self.clash("endpoint.retry.cap", "endpoint.retry.base", remedy);
         }
-        for (key, is_small) in QUEUES.into_iter().zip(queues) {
+        for (key, is_small) in QUEUE_KEYS.into_iter().zip(queues) {
             // A queue whose limit is not set takes one message of any allowed length.
             if is_small && self.locations.contains_key(key) {
                 let remedy = "make room for one of the longest, and 64 bytes more";
@@ -398,7 +399,6 @@ fn too_many(addrs: &[Addr]) -> Option<ProfileError> {
     Profile { addresses, ..Profile::default() }.check().err()
 }
 
-const QUEUES: [&str; 2] = ["endpoint.outbox.bytes", "endpoint.inbox.bytes"];
 /// What the endpoint counts for a message in addition to its length.
 const MESSAGE_OVERHEAD_BYTES: usize = 64;
 const OPEN: &str = "admission";
