@@ -94,8 +94,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Returns whom each member is to test. A few test this node, and the members to which its routes have a
-    /// fault, which shows whose fault that is.
+    /// Returns the nodes that each member is to test. A few test this node, and the members to which its routes
+    /// have a fault, which shows whose fault that is.
     fn repeated_tests(&self) -> Vec<Vec<String>> {
         let mut by_health: Vec<_> = self.members.iter().collect();
         // If no new socket of this node works, its own firewall admits only the nodes' port.
