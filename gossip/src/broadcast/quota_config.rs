@@ -21,7 +21,7 @@ const GOSSIP_QUOTA: QuotaValues =
     QuotaValues { per_second: 100, burst: 200, bytes_per_second: 1 << 20 };
 
 /// The values of the quota that a user has set. They apply as given even if they equal their defaults.
-// `Dissemination` is a released struct of public fields, and so cannot hold this.
+// Complete: it has a flag for each value of the quota in `Dissemination`, which is released and cannot grow.
 #[derive(Clone, Copy, Debug, Default)]
 #[doc(hidden)]
 pub struct ChosenQuota {
