@@ -20,17 +20,17 @@ use rumormill_node::config::{self, Difference, Sources};
 use rumormill_transport_api::with_causes;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
+pub(super) use self::{
+    config_loader::{ADMIN_ADDRESS_KEYS, LoadResult, LoadedConfig},
+    flags::{ConfigArgs, FlagNames, KeyFlag, list},
+    hooks::{Hooks, Reload, ReloadResult},
+    sd_notify::Notifier,
+};
 use self::{
     config_loader::{ConfigLoader, apply},
     descriptor_check::DescriptorCheck,
     file_watcher::FileWatcher,
     signals::{ServiceSignal, ServiceSignals},
-};
-pub(super) use self::{
-    config_loader::{LoadResult, LoadedConfig},
-    flags::{ConfigArgs, FlagNames, KeyFlag, list},
-    hooks::{Hooks, Reload, ReloadResult},
-    sd_notify::Notifier,
 };
 use crate::{Error, Result, output, signals::Signals};
 

@@ -13,7 +13,7 @@ use rumormill_transport_api::Options;
 use serde_json::{Value, json};
 
 use super::state;
-use crate::{Result, output};
+use crate::{Result, output, service::ADMIN_ADDRESS_KEYS};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -264,7 +264,8 @@ fn print(args: PrintArgs) -> Result<ExitCode> {
             settings.into_iter().partition(|setting| setting.key.starts_with("topics["));
         for Setting { key, value, origin } in others {
             // The output has to mean the same as the sources.
-            let is_comment = origin == Origin::Default && config::is_adaptive(&key);
+            let is_comment = origin == Origin::Default
+                && (config::is_adaptive(&key) || ADMIN_ADDRESS_KEYS.contains(&&*key));
             let mark = if is_comment { "# " } else { "" };
             output::line(format_args!("{mark}{key} = {value}  # {origin}"))?;
         }

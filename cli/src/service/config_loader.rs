@@ -250,6 +250,9 @@ fn may_be_of_named_file(error: &config::Error) -> bool {
     faults.any(|fault| matches!(fault, Fault::File { .. } | Fault::Transport { .. }))
 }
 
+/// The program opens its default socket unless one of these keys is set.
+pub(crate) const ADMIN_ADDRESS_KEYS: [&str; 2] = ["admin.socket", "admin.tcp"];
+
 /// Whether neither admin.socket nor admin.tcp is set; `off` counts as set.
 fn is_admin_unset(loaded: &impl LoadedConfig) -> bool {
     let settings = loaded.settings();
@@ -257,7 +260,7 @@ fn is_admin_unset(loaded: &impl LoadedConfig) -> bool {
         let setting = settings.iter().find(|setting| &*setting.key == key);
         setting.is_none_or(|setting| setting.origin == Origin::Default)
     };
-    is_default("admin.socket") && is_default("admin.tcp")
+    ADMIN_ADDRESS_KEYS.into_iter().all(is_default)
 }
 
 /// Applies the log section to the program.

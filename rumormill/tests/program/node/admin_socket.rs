@@ -56,6 +56,21 @@ fn a_second_node_runs_without_the_default_admin_socket() {
 }
 
 #[test]
+fn a_node_that_starts_from_a_printed_configuration_has_the_default_admin_socket() {
+    let folder = folder();
+    let (runtime, file) = (folder.path().to_str().unwrap(), folder.path().join("node.toml"));
+    let print = ["config", "print", "--set", "node.cluster=c", "--set", "admission=open"];
+    let (code, printed) = run_in(runtime, &print);
+    assert_eq!(code, Some(0), "{printed}");
+    fs::write(&file, printed).unwrap();
+    let args = ["--config", file.to_str().unwrap()];
+    let node = DaemonCommand::new().args(&args).env("XDG_RUNTIME_DIR", runtime).start();
+    node.wait_for_line("ready");
+    let (code, text) = run_in(runtime, &["members"]);
+    assert_eq!(code, Some(0), "{text}");
+}
+
+#[test]
 fn the_reload_command_prints_the_result() {
     let folder = folder();
     let (runtime, file) = (folder.path().to_str().unwrap(), folder.path().join("node.toml"));
