@@ -143,7 +143,8 @@ fn start_all(hosts: &Hosts, ip: &str) -> [Daemon; 3] {
 
 /// Checks that the members reach each other directly, notice the crash of their seed, and outlive it.
 fn check_cluster(hosts: &Hosts, [seed, second, _third]: [Daemon; 3], ip: &str, first: &str) {
-    for (host, other) in [(2, 3), (3, 2), (2, 1), (3, 1)] {
+    // `ping --all` also has the other members dial this node, so each has to know all addresses.
+    for (host, other) in [(2, 3), (3, 2), (2, 1), (3, 1), (1, 2), (1, 3)] {
         let [best, first] = [ip, first]
             .map(|ip| json!(format!("tcp://{}:7946", ip.replace('#', &other.to_string()))));
         hosts.wait_for_member(host, other, |member| {
