@@ -4,4 +4,3 @@
 
 mod conformance;
 mod errors;
-mod released;

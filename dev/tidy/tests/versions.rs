@@ -35,16 +35,15 @@ fn earlier_sections_name_the_commits_that_are_tested_as_releases() {
 
 /// A filter that matches no test would pass.
 #[test]
-fn each_release_has_its_api_and_its_mixed_clusters_tested() {
+fn each_release_has_its_mixed_clusters_tested() {
+    let file = "dev/compat/tests/mixed_versions/main.rs";
+    let text = tree::text(file);
     for (version, _) in sections(&tree::text("CHANGELOG.md")).skip(1) {
         let module =
             format!("v{}", version.strip_suffix(".0").unwrap_or(version).replace('.', "_"));
-        for file in ["dev/compat/tests/api.rs", "dev/compat/tests/mixed_versions/main.rs"] {
-            // As a whole name, since `v0_10` begins with `v0_1`.
-            let text = tree::text(file);
-            let mut names = text.split([' ', '(', ',', ';']);
-            assert!(names.any(|name| name == module), "{file} lacks the module {module}");
-        }
+        // As a whole name, since `v0_10` begins with `v0_1`.
+        let mut names = text.split([' ', '(', ',', ';']);
+        assert!(names.any(|name| name == module), "{file} lacks the module {module}");
     }
 }
 

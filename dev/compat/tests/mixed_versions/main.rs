@@ -142,6 +142,13 @@ tests!(v0_11, "0.11",
     both_versions_form_one_cluster_over_unix: "unix",
     both_versions_form_one_cluster_over_ws: "ws"
 );
+tests!(v0_12, "0.12",
+    both_versions_form_one_cluster_over_quic: "quic",
+    both_versions_form_one_cluster_over_tcp: "tcp",
+    both_versions_form_one_cluster_over_udp: "udp",
+    both_versions_form_one_cluster_over_unix: "unix",
+    both_versions_form_one_cluster_over_ws: "ws"
+);
 
 /// Declares the tests of what the releases before 0.3 cannot do.
 macro_rules! service_tests {
@@ -210,6 +217,7 @@ service_tests!(services_v0_8, "0.8");
 service_tests!(services_v0_9, "0.9");
 service_tests!(services_v0_10, "0.10");
 service_tests!(services_v0_11, "0.11");
+service_tests!(services_v0_12, "0.12");
 
 mod datagrams_v0_10 {
     use crate::{Outcome, long_messages, programs::Programs};
@@ -231,6 +239,20 @@ mod datagrams_v0_11 {
     #[test]
     fn requests_of_all_sizes_go_on_when_a_node_is_rolled_back_under_load() -> Outcome {
         datagrams::check(&Programs::of("0.11")?)
+    }
+}
+
+mod datagrams_v0_12 {
+    use crate::{Outcome, datagrams, long_messages, programs::Programs};
+
+    #[test]
+    fn large_messages_cross_a_cluster_in_which_a_node_is_rolled_back() -> Outcome {
+        long_messages::check_datagrams(&Programs::of("0.12")?, "0.12")
+    }
+
+    #[test]
+    fn requests_of_all_sizes_go_on_when_a_node_is_rolled_back_under_load() -> Outcome {
+        datagrams::check(&Programs::of("0.12")?)
     }
 }
 
