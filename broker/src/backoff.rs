@@ -6,8 +6,7 @@ use std::{
     time::Duration,
 };
 
-/// The delays before the redeliveries of a queue's message. See
-/// [`Broker::set_backoff`](crate::Broker::set_backoff).
+/// The delays before the redeliveries of a queue's message.
 ///
 /// The default is 0, 2, 15 and 50 s, so five deliveries outlast an outage of a minute. Jitter makes each
 /// delay up to half longer.

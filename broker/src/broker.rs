@@ -8,9 +8,8 @@ use rumormill_transport_api::{Addr, AnyConn};
 use tokio::time::Instant;
 
 use crate::{
-    Backoff, Changes, Config, ConfigError, ConnStats, Discarded, GroupPermission, ListenError,
-    Retention, ServeError, Stats, StopReport, TopicName,
-    config::GroupPermissions,
+    Backoff, Changes, Config, ConfigError, ConnStats, Discarded, ListenError, ServeError, Stats,
+    StopReport, TopicName,
     server::{BrokerInner, timer_loop, validate},
 };
 
@@ -191,63 +190,14 @@ impl Broker {
     /// # Errors
     /// If `config` is invalid or would need a restart. The old configuration stays in force.
     pub fn reload(&self, config: Config) -> Result<Changes, ConfigError> {
-        self.replace_config(config, None)
+        let changes = self.inner().reload(|current| *current = config)?;
+        #[cfg(feature = "nats")]
+        self.0.nats.read_config();
+        Ok(changes)
     }
 
-    /// Does a [`reload`](Self::reload), and in the same step replaces the clients that may subscribe only
-    /// as members of certain groups, by the names of the topics in the configuration. A broker starts
-    /// with none, and `reload` keeps them.
-    ///
-    /// They have no effect on a queue, or on a topic whose `subscribe` admits all clients.
-    ///
-    /// ```
-    /// # use rumormill_broker::*;
-    /// # fn restrict(broker: Broker) -> Result<(), Box<dyn std::error::Error>> {
-    /// let mut config = broker.config();
-    /// let closed = TopicConfig { subscribe: Access::Only(Vec::new()), ..TopicConfig::default() };
-    /// config.topics.insert("orders.>".parse()?, closed);
-    /// let billing = GroupPermission::new(Principal::Name("billing".into()), "invoices");
-    /// broker.reload_with_groups(config, [("orders.>".parse()?, vec![billing])].into())?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// As for `reload`. The old permissions stay in force, too.
-    pub fn reload_with_groups(
-        &self,
-        config: Config,
-        groups: BTreeMap<TopicName, Vec<GroupPermission>>,
-    ) -> Result<Changes, ConfigError> {
-        self.replace_config(config, Some(groups))
-    }
-
-    /// Replaces which messages fanout topics keep for later subscribers, by the names of the topics
-    /// in the configuration. Topics without an entry keep none. A reload changes nothing of it.
-    ///
-    /// ```
-    /// # use std::{sync::Arc, time::Duration};
-    /// # use rumormill_broker::*;
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let topics = [("events".parse()?, TopicConfig::default())].into();
-    /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
-    /// let mut last = Retention::default();
-    /// last.messages = 1;
-    /// broker.set_retention([("events".parse()?, last)].into());
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// The messages count for [`Limits::memory`](crate::Limits::memory). They give way to new messages
-    /// when more than three quarters of it are used, beginning with the topics that keep the most.
-    pub fn set_retention(&self, retention: BTreeMap<TopicName, Retention>) {
-        self.inner().set_retention(retention);
-    }
-
-    /// Replaces how long queues wait before they redeliver a message, by the names of the topics in the
-    /// configuration. Queues without an entry have the default. A reload changes nothing of it.
+    /// Reloads the current configuration with another [`backoff`](crate::TopicConfig::backoff) for each
+    /// of its topics. Those without an entry get the default.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -261,7 +211,12 @@ impl Broker {
     ///
     /// Messages that wait already keep their delays, unless the back-off is switched off.
     pub fn set_backoff(&self, backoff: BTreeMap<TopicName, Backoff>) {
-        self.inner().set_backoff(backoff);
+        // Each back-off is valid, so only a broker that has stopped refuses this.
+        _ = self.inner().reload(|config| {
+            for (name, topic) in &mut config.topics {
+                topic.backoff = backoff.get(name).cloned().unwrap_or_default();
+            }
+        });
     }
 
     /// Returns the broker's statistics.
@@ -344,17 +299,6 @@ impl Broker {
         #[cfg(feature = "nats")]
         let deadline = deadline.saturating_sub(self.0.nats.lame_duck(deadline / 4).await);
         self.inner().stop(deadline).await
-    }
-
-    fn replace_config(
-        &self,
-        config: Config,
-        groups: Option<GroupPermissions>,
-    ) -> Result<Changes, ConfigError> {
-        let changes = self.inner().reload(config, groups)?;
-        #[cfg(feature = "nats")]
-        self.0.nats.read_config();
-        Ok(changes)
     }
 
     fn inner(&self) -> &Arc<BrokerInner> {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_transport_api::{NodeId, PeerIdentity};
 
-use crate::{TopicName, wire::encoded_len};
+use crate::{Backoff, TopicName, wire::encoded_len};
 
 /// The topics and limits of a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub struct Limits {
     pub flush_interval: Duration,
 }
 
-/// The configuration of a topic.
+/// The configuration of a topic. Later versions add fields, so build one with `..TopicConfig::default()`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
     /// Whether a message goes to all subscribers or to one. It cannot change while the broker runs:
@@ -69,8 +69,7 @@ pub struct TopicConfig {
     pub max_bytes: usize,
     /// The length of the longest message in bytes; 1 MiB by default. Longer ones are refused.
     pub max_message_size: usize,
-    /// What happens when one of those limits is reached. The default drops the oldest messages, so
-    /// begin a queue with [`queue`](Self::queue).
+    /// What happens when one of those limits is reached. The default depends on the routing.
     pub policy: OverflowPolicy,
     /// How long one subscriber may block a topic before it is disconnected; 5 s by default.
     pub block_timeout: Duration,
@@ -84,19 +83,29 @@ pub struct TopicConfig {
     /// The topic of this broker that gets messages after their last delivery. With `None`, the
     /// default, they are dropped and counted.
     pub dead_letter: Option<TopicName>,
+    /// How long a queue waits before it delivers a message again.
+    pub backoff: Backoff,
+    /// Which messages a fanout topic keeps for later subscribers; by default none.
+    pub retention: Retention,
     /// Who may publish.
     pub publish: Access,
     /// Who may subscribe. A dead-letter topic without a list admits only the clients that all its
     /// queues list.
     pub subscribe: Access,
+    /// Further clients that may subscribe to a fanout topic, but only as members of a group. They have no
+    /// effect unless `subscribe` lists its clients.
+    pub groups: Vec<GroupPermission>,
 }
 
 /// The messages that a fanout topic keeps in memory for later subscribers. The default keeps none.
 ///
+/// They count for [`Limits::memory`]. When more than three quarters of it are used, they give way to new
+/// messages, beginning with the topics that keep the most.
+///
 /// ```
-/// # use rumormill_broker::Retention;
-/// let mut last = Retention::default();
-/// last.messages = 1;
+/// # use rumormill_broker::TopicConfig;
+/// let mut prices = TopicConfig::default();
+/// prices.retention.messages = 1;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -128,12 +137,14 @@ pub enum Routing {
 /// What happens to a message for which there is no room.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OverflowPolicy {
+    /// [`Block`](Self::Block) for a queue, and [`DropOldest`](Self::DropOldest) for a fanout topic.
+    #[default]
+    Auto,
     /// Publishers wait until there is room, or until the slow subscriber is disconnected.
     Block,
     /// Slow subscribers are disconnected. A queue refuses the message instead.
     Disconnect,
     /// The oldest messages are dropped. The subscriber gets a gap.
-    #[default]
     DropOldest,
     /// The message is dropped, and the subscriber gets a gap. A queue refuses the message instead.
     DropNewest,
@@ -163,7 +174,7 @@ pub enum Principal {
 }
 
 /// Lets a client subscribe to a fanout topic as a member of one group, although
-/// [`TopicConfig::subscribe`] does not list it. See [`Broker::reload_with_groups`](crate::Broker::reload_with_groups).
+/// [`TopicConfig::subscribe`] does not list it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct GroupPermission {
@@ -172,9 +183,6 @@ pub struct GroupPermission {
     /// The name of the group. Wildcards have no meaning in it.
     pub group: Box<str>,
 }
-
-/// Those permissions, by the entries of the configuration.
-pub(crate) type GroupPermissions = BTreeMap<TopicName, Vec<GroupPermission>>;
 
 impl GroupPermission {
     /// Returns the permission of a client for a group.
@@ -187,7 +195,16 @@ impl TopicConfig {
     /// Returns the configuration of a queue that drops no message that it has accepted for lack of
     /// room: while it is full, its publishers wait.
     pub fn queue() -> Self {
-        Self { routing: Routing::Queue, policy: OverflowPolicy::Block, ..Self::default() }
+        Self { routing: Routing::Queue, ..Self::default() }
+    }
+
+    /// Returns the policy that applies, which is never [`OverflowPolicy::Auto`].
+    pub fn effective_policy(&self) -> OverflowPolicy {
+        match (self.policy, self.routing) {
+            (OverflowPolicy::Auto, Routing::Fanout) => OverflowPolicy::DropOldest,
+            (OverflowPolicy::Auto, Routing::Queue) => OverflowPolicy::Block,
+            (chosen, _) => chosen,
+        }
     }
 }
 
@@ -267,8 +284,11 @@ impl Default for TopicConfig {
             ack_timeout: Duration::from_secs(30),
             max_deliveries: 5,
             dead_letter: None,
+            backoff: Backoff::default(),
+            retention: Retention::default(),
             publish: Access::default(),
             subscribe: Access::default(),
+            groups: Vec::new(),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::{OverflowPolicy, Routing, TopicName, wire::RefusedWhy};
 pub struct TopicStats {
     /// Whether a message goes to all subscribers or to one.
     pub routing: Routing,
-    /// What happens to a message for which there is no room.
+    /// The policy that applies to a message for which there is no room.
     pub policy: OverflowPolicy,
     /// Current subscriptions.
     pub subscribers: usize,

@@ -54,7 +54,7 @@ pub(crate) use self::{
 };
 pub(crate) use crate::stats::ConnId;
 use crate::{
-    Backoff, OverflowPolicy, Retention, Routing, TopicConfig, TopicName,
+    OverflowPolicy, Routing, TopicConfig, TopicName,
     memory::MemoryLimiter,
     stats::{TopicStats, UndeliveredRange, UndeliveredState},
     wire::{AckKind, Block, EndReason, Pull, RefusedWhy, Resume, lengths},
@@ -88,6 +88,7 @@ pub(crate) enum Output {
 impl Topic {
     /// Creates an empty topic. A conn may publish `window` bytes of blocks before more is granted.
     pub(crate) fn new(
+        now: Instant,
         name: TopicName,
         config: TopicConfig,
         epoch: u64,
@@ -97,13 +98,23 @@ impl Topic {
         let router = Router::new(config.routing);
         let next = TopicContext::FIRST_SEQ;
         let stats = TopicStats::default();
-        Self {
-            context: TopicContext { name, config, epoch, memory, next, stats, unrouted: 0 },
+        let mut topic = Self {
+            context: TopicContext {
+                name,
+                config: config.clone(),
+                epoch,
+                memory,
+                next,
+                stats,
+                unrouted: 0,
+            },
             router,
             publishers: Publishers::new(window),
             is_stopping: false,
             departed: Vec::new(),
-        }
+        };
+        topic.reconfigure(now, config, &mut Vec::new());
+        topic
     }
 
     /// Accepts a block, or parks it until there is room.
@@ -557,8 +568,9 @@ impl Topic {
     /// Applies another configuration with the same routing. Smaller limits also apply to queued
     /// messages.
     pub(crate) fn reconfigure(&mut self, now: Instant, config: TopicConfig, out: &mut Vec<Output>) {
-        self.context.config = TopicConfig { routing: self.context.config.routing, ..config };
-        self.router.reconfigure(&mut self.context, out);
+        let config = TopicConfig { routing: self.context.config.routing, ..config };
+        self.context.config = TopicConfig { policy: config.effective_policy(), ..config };
+        self.router.reconfigure(&mut self.context, now, out);
         self.review_parked(out);
         self.mark_full_subscribers(now);
         self.admit_parked_if_room(now, out);
@@ -582,18 +594,6 @@ impl Topic {
                 Ok(()) => self.admit_parked_front(count, out),
                 Err(why) => self.publishers.refuse_first(&mut self.context, why, out),
             }
-        }
-    }
-
-    /// Changes which messages are kept for later subscribers.
-    pub(crate) fn set_retention(&mut self, now: Instant, retention: Retention) {
-        self.router.set_retention(&self.context, now, retention);
-    }
-
-    /// Changes the back-off of a queue. A new one has none.
-    pub(crate) fn set_backoff(&mut self, now: Instant, backoff: Backoff, out: &mut Vec<Output>) {
-        if let Router::Queue(queue) = &mut self.router {
-            queue.set_backoff(now, backoff, out);
         }
     }
 

@@ -9,7 +9,7 @@ use super::{
     topic_table::Topics,
 };
 use crate::{
-    Routing, TopicConfig, TopicName, TopicStats,
+    Routing, TopicName, TopicStats,
     memory::MemoryPermit,
     topic::{Topic, Trouble},
     wire::RefusedWhy,
@@ -69,10 +69,9 @@ impl BrokerInner {
         let mut sums = self.counters.of_patterns();
         sums.retain(|name, _| config.get().topics.contains_key(name));
         for (name, config) in config.get().topics.iter().filter(|(name, _)| name.is_pattern()) {
-            let TopicConfig { routing, policy, .. } = *config;
             let sum = sums.entry(name.clone()).or_default();
-            sum.routing = routing;
-            sum.policy = policy;
+            sum.routing = config.routing;
+            sum.policy = config.effective_policy();
             sum.next = sum.next.max(1);
         }
         for (name, (mut stats, conns)) in topics {
@@ -158,14 +157,10 @@ impl BrokerInner {
         let epoch = rand::random::<u64>().max(1);
         let window = config.get().limits.initial_credit();
         let groups = config.groups(name.as_str());
-        let retention = config.retention(name);
-        let backoff = config.backoff(name);
         let (_, config) = config.entry(name)?;
-        let mut topic =
-            Topic::new(name.clone(), (*config).clone(), epoch, self.memory.clone(), window);
         let now = Instant::now();
-        topic.set_retention(now, retention);
-        topic.set_backoff(now, backoff, &mut Vec::new());
+        let mut topic =
+            Topic::new(now, name.clone(), (*config).clone(), epoch, self.memory.clone(), window);
         let covering = topics.subscriptions.find(name.as_str()).into_iter();
         let admitted = covering.filter(|it| it.is_admitted(it.access(&groups, &config.subscribe)));
         admitted.for_each(|subscription| topic.add_subscription(now, subscription.id));

@@ -114,7 +114,9 @@ impl BrokerInner {
     pub(crate) fn subscribed_names(&self) -> Vec<Arc<str>> {
         let mut names: Vec<_> = self.patterns.all().iter().map(|it| it.name.clone()).collect();
         names.extend(self.topics.all().iter().map(|topic| topic.name.shared_text()));
-        names.extend(self.current_config().retention.keys().map(TopicName::shared_text));
+        let config = self.current_config();
+        let keeping = config.get().topics.iter().filter(|(_, entry)| entry.retention.messages > 0);
+        names.extend(keeping.map(|(name, _)| name.shared_text()));
         names
     }
 
@@ -127,7 +129,12 @@ impl BrokerInner {
         if name.group.is_some() {
             return self.patterns.group(name).map_or(0, |group| group.members().weight());
         }
-        let kept = self.current_config().retention.get(&name.pattern).map_or(0, |it| it.messages);
+        let kept = self
+            .current_config()
+            .get()
+            .topics
+            .get(&name.pattern)
+            .map_or(0, |entry| entry.retention.messages);
         let topics = self.topics.read();
         let topic = topics.by_name.get(name.text);
         let is_wanted = kept > 0

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{group_access::GroupAccess, restrictions};
-use crate::{Backoff, Config, Retention, TopicConfig, TopicName, config::GroupPermissions};
+use crate::{Config, TopicConfig, TopicName};
 
 /// The current configuration.
 #[derive(Default)]
@@ -15,41 +15,17 @@ pub(crate) struct CurrentConfig {
     pub(crate) config: Config,
     /// The patterns among the names of its topics, most specific first.
     pub(crate) patterns: Vec<TopicName>,
-    /// What the topics of an entry keep, if it is anything.
-    pub(crate) retention: BTreeMap<TopicName, Retention>,
-    /// The back-off of the queues of an entry, if it is set.
-    pub(crate) backoff: BTreeMap<TopicName, Backoff>,
     /// The patterns of which some topics have the restrictions of other patterns, too.
     pub(crate) crossed: BTreeSet<TopicName>,
     /// Dead-letter topics with the restrictions of their queues.
     pub(crate) dead_letters: BTreeMap<TopicName, TopicConfig>,
-    pub(crate) group_permissions: GroupPermissions,
-    /// What follows from them for each entry that has any.
+    /// The access of groups, for each entry that has permissions for them.
     pub(crate) groups: BTreeMap<TopicName, GroupAccess>,
 }
 
 impl CurrentConfig {
-    pub(crate) fn new(config: Config, group_permissions: GroupPermissions) -> Self {
-        let groups = group_permissions.iter().filter_map(|(name, permissions)| {
-            Some((name.clone(), GroupAccess::new(config.topics.get(name)?, permissions)))
-        });
-        Self { groups: groups.collect(), group_permissions, ..config.into() }
-    }
-
     pub(crate) fn get(&self) -> &Config {
         &self.config
-    }
-
-    /// Returns what a topic keeps.
-    pub(crate) fn retention(&self, name: &TopicName) -> Retention {
-        let entry = self.entry(name).map_or(name, |(entry, _)| entry);
-        self.retention.get(entry).copied().unwrap_or_default()
-    }
-
-    /// Returns the back-off of a queue.
-    pub(crate) fn backoff(&self, name: &TopicName) -> Backoff {
-        let entry = self.entry(name).map_or(name, |(entry, _)| entry);
-        self.backoff.get(entry).cloned().unwrap_or_default()
     }
 
     /// Returns the groups in which a topic admits further clients, with the [`restrictions`] of other
@@ -140,7 +116,10 @@ impl From<Config> for CurrentConfig {
         let is_crossed = |it: &&TopicName| restrictions::crossing(&restricted, it).next().is_some();
         let crossed = patterns.iter().filter(is_crossed).cloned().collect();
         let dead_letters = restrictions::of_dead_letters(&config.topics);
-        Self { config, patterns, crossed, dead_letters, ..Self::default() }
+        let with_groups = config.topics.iter().filter(|(_, entry)| !entry.groups.is_empty());
+        let groups =
+            with_groups.map(|(name, entry)| (name.clone(), GroupAccess::new(entry))).collect();
+        Self { config, patterns, crossed, dead_letters, groups }
     }
 }
 

@@ -212,7 +212,7 @@ impl BrokerInner {
         }
         let config = self.current_config();
         let (pattern, entry) = config.entry_of_text(name).filter(|(it, _)| it.is_pattern())?;
-        if entry.routing != Routing::Fanout || config.retention.contains_key(pattern) {
+        if entry.routing != Routing::Fanout || entry.retention.messages > 0 {
             return None;
         }
         let rules = Rules {

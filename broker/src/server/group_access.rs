@@ -11,12 +11,12 @@ use crate::{Access, GroupPermission, Routing, TopicConfig};
 pub(crate) struct GroupAccess(Option<Arc<BTreeMap<Box<str>, Access>>>);
 
 impl GroupAccess {
-    pub(super) fn new(entry: &TopicConfig, permissions: &[GroupPermission]) -> Self {
+    pub(super) fn new(entry: &TopicConfig) -> Self {
         let (Access::Only(listed), Routing::Fanout) = (&entry.subscribe, entry.routing) else {
             return Self::default();
         };
         let mut groups = BTreeMap::new();
-        for GroupPermission { client, group } in permissions {
+        for GroupPermission { client, group } in &entry.groups {
             groups.entry(group).or_insert_with(|| listed.clone()).push(client.clone());
         }
         groups.into_iter().map(|(group, clients)| (group.clone(), Access::Only(clients))).collect()

@@ -34,10 +34,7 @@ use super::{
     timer::Timer,
     topic_table::TopicTable,
 };
-use crate::{
-    Backoff, Config, Limits, Retention, TopicName, Undelivered, config::GroupPermissions,
-    memory::MemoryLimiter, topic::Trouble,
-};
+use crate::{Config, Limits, TopicName, Undelivered, memory::MemoryLimiter, topic::Trouble};
 
 /// The state that all tasks of a broker share.
 pub(crate) struct BrokerInner {
@@ -111,7 +108,7 @@ impl BrokerInner {
             tasks: Mutex::new(Some(JoinSet::new())),
             runtime: Handle::current(),
         };
-        inner.set_config(config, GroupPermissions::new());
+        inner.set_config(config);
         inner.add_configured_topics();
         inner
     }
@@ -124,20 +121,10 @@ impl BrokerInner {
         self.config.read()
     }
 
-    pub(crate) fn set_config(&self, config: Config, groups: GroupPermissions) {
+    pub(crate) fn set_config(&self, config: Config) {
         let mut current = self.config.write();
-        let retention = mem::take(&mut current.retention);
-        let backoff = mem::take(&mut current.backoff);
-        *current = CurrentConfig { retention, backoff, ..CurrentConfig::new(config, groups) };
+        *current = config.into();
         self.troubles.retain(&current);
-    }
-
-    pub(crate) fn keep_retention(&self, retention: BTreeMap<TopicName, Retention>) {
-        self.config.write().retention = retention;
-    }
-
-    pub(crate) fn keep_backoff(&self, backoff: BTreeMap<TopicName, Backoff>) {
-        self.config.write().backoff = backoff;
     }
 
     pub(crate) fn limits(&self) -> Limits {

@@ -1,6 +1,6 @@
 //! Replaces the configuration of a running broker.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use super::{
     BrokerInner,
@@ -11,37 +11,35 @@ use super::{
     validate,
 };
 use crate::{
-    Backoff, Changes, Config, ConfigError, ConfigFault, Limits, Retention, TopicName, Undelivered,
-    config::{GroupPermissions, TopicConfig},
+    Changes, Config, ConfigError, ConfigFault, Limits, TopicConfig, TopicName, Undelivered,
     topic::Output,
     wire::{BrokerFrame, EndReason},
 };
 
 impl BrokerInner {
-    /// Replaces the configuration: all of it, or nothing. Without `groups`, the current ones stay.
+    /// Applies an edit of the configuration: all of it, or nothing.
     ///
     /// # Errors
     /// If the configuration is invalid or would need a restart.
     pub(crate) fn reload(
         self: &Arc<Self>,
-        config: Config,
-        groups: Option<GroupPermissions>,
+        edit: impl FnOnce(&mut Config),
     ) -> Result<Changes, ConfigError> {
         let _guard = self.reloading.lock();
         if self.is_stopping() {
             return Err(ConfigFault::Stopped.into());
         }
+        let mut config = self.config();
+        edit(&mut config);
         validate(&config)?;
-        let old_groups = self.current_config().group_permissions.clone();
-        let groups = groups.unwrap_or_else(|| old_groups.clone());
-        let old = CurrentConfig::new(self.config(), old_groups);
-        let new = CurrentConfig::new(config.clone(), groups.clone());
-        let mut changes = differences(&old, &new)?;
+        let old = CurrentConfig::from(self.config());
+        let new = CurrentConfig::from(config.clone());
+        let mut changes = differences(old.get(), new.get())?;
         self.memory.set_limit(config.limits.memory);
         self.topic_memory.set_limit(config.limits.topic_memory());
         self.subscription_memory.set_limit(config.limits.subscription_memory());
         // From here on, new topics have the new configuration.
-        self.set_config(config, groups);
+        self.set_config(config);
         let mut deferred = Deferred::new(self);
         for topic in self.topics.all() {
             let has_same_groups =
@@ -58,37 +56,10 @@ impl BrokerInner {
                 }
             }
         }
-        // A queue may belong to another entry now.
-        self.apply_backoff(&mut deferred);
         self.end_disallowed_patterns(&mut deferred);
         self.add_configured_topics();
         self.on_interest(None);
         Ok(changes)
-    }
-
-    /// Replaces what topics keep for later subscribers.
-    pub(crate) fn set_retention(self: &Arc<Self>, retention: BTreeMap<TopicName, Retention>) {
-        self.keep_retention(retention);
-        let mut deferred = Deferred::new(self);
-        for topic in self.topics.all() {
-            let retention = self.current_config().retention(&topic.name);
-            deferred.with(&topic, |state, now, _| state.topic.set_retention(now, retention));
-        }
-        self.on_interest(None);
-    }
-
-    /// Replaces the back-off of queues.
-    pub(crate) fn set_backoff(self: &Arc<Self>, backoff: BTreeMap<TopicName, Backoff>) {
-        let _guard = self.reloading.lock();
-        self.keep_backoff(backoff);
-        self.apply_backoff(&mut Deferred::new(self));
-    }
-
-    fn apply_backoff(&self, deferred: &mut Deferred) {
-        for topic in self.topics.all() {
-            let backoff = self.current_config().backoff(&topic.name);
-            deferred.with(&topic, |state, now, out| state.topic.set_backoff(now, backoff, out));
-        }
     }
 
     /// Ends a topic that was removed from the table of topics. Returns its undelivered messages.
@@ -112,11 +83,9 @@ impl BrokerInner {
     }
 
     fn reconfigure(&self, topic: &Arc<SharedTopic>, config: &TopicConfig, deferred: &mut Deferred) {
-        let retention = self.current_config().retention(&topic.name);
         let groups = self.current_config().groups(topic.name.as_str());
         deferred.with(topic, |state, now, out| {
             state.topic.reconfigure(now, config.clone(), out);
-            state.topic.set_retention(now, retention);
             state.max_message = config.max_message_size;
             state.publish = config.publish.clone();
             state.subscribe = config.subscribe.clone();
@@ -172,10 +141,7 @@ fn is_ended_frame(frame: &bytes::Bytes) -> bool {
 }
 
 /// Returns the differences, or an error if a running broker cannot change one of them.
-fn differences(old: &CurrentConfig, new: &CurrentConfig) -> Result<Changes, ConfigError> {
-    let has_same_groups = |name| old.groups.get(name) == new.groups.get(name);
-    let old = old.get();
-    let new = new.get();
+fn differences(old: &Config, new: &Config) -> Result<Changes, ConfigError> {
     let mut faults = Vec::new();
     if old.limits.publish_window != new.limits.publish_window {
         faults.push(ConfigFault::NeedsRestart { limit: "publish_window" });
@@ -192,9 +158,7 @@ fn differences(old: &CurrentConfig, new: &CurrentConfig) -> Result<Changes, Conf
             Some(other) if other.routing != topic.routing => {
                 faults.push(ConfigFault::RoutingChanged { topic: name.clone() });
             }
-            Some(other) if other != topic || !has_same_groups(name) => {
-                changes.changed.push(name.clone())
-            }
+            Some(other) if other != topic => changes.changed.push(name.clone()),
             _ => (),
         }
     }

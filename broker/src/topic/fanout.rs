@@ -163,7 +163,7 @@ impl Fanout {
                     .into_iter()
                     .for_each(|conn| self.cut(context, conn, EndReason::Lagging, out));
             }
-            OverflowPolicy::DropOldest => {
+            OverflowPolicy::Auto | OverflowPolicy::DropOldest => {
                 let dropped: u64 =
                     exceeding.map(|subscriber| subscriber.drop_oldest(&mut self.log, limits)).sum();
                 context.stats.dropped.oldest += dropped;

@@ -94,7 +94,7 @@ impl Queue {
     pub(super) fn admits(&self, context: &TopicContext, block: &Block) -> Result<(), RefusedWhy> {
         let limits = self.limits(context);
         let (stays, messages, bytes) = match context.config.policy {
-            OverflowPolicy::Block => return Ok(()),
+            OverflowPolicy::Auto | OverflowPolicy::Block => return Ok(()),
             OverflowPolicy::Disconnect | OverflowPolicy::DropNewest => {
                 (self.total, block.count(), block.payload() as u64)
             }
@@ -567,14 +567,6 @@ impl Queue {
         self.assign_at(now, out);
     }
 
-    pub(super) fn set_backoff(&mut self, now: Instant, backoff: Backoff, out: &mut Vec<Output>) {
-        self.backoff = backoff.delays().iter().any(|delay| !delay.is_zero()).then_some(backoff);
-        if self.backoff.is_none() {
-            self.unassigned.release(|_| true);
-            self.assign_at(now, out);
-        }
-    }
-
     /// Ends the current delays, and limits later ones.
     pub(super) fn begin_stop(&mut self, now: Instant, max_delay: Duration, out: &mut Vec<Output>) {
         self.stop.get_or_insert(Stop { max_delay, failed: BTreeSet::new() });
@@ -582,9 +574,19 @@ impl Queue {
         self.assign_at(now, out);
     }
 
-    pub(super) fn reconfigure(&mut self, context: &mut TopicContext, out: &mut Vec<Output>) {
+    pub(super) fn reconfigure(
+        &mut self,
+        context: &mut TopicContext,
+        now: Instant,
+        out: &mut Vec<Output>,
+    ) {
+        let backoff = context.config.backoff.clone();
+        self.backoff = backoff.delays().iter().any(|delay| !delay.is_zero()).then_some(backoff);
+        if self.backoff.is_none() {
+            self.unassigned.release(|_| true);
+        }
         self.trim(context);
-        self.assign(out);
+        self.assign_at(now, out);
     }
 
     /// Ends all subscriptions, and drops all messages.

@@ -8,7 +8,7 @@ use super::{
     fanout::Fanout, queue::Queue,
 };
 use crate::{
-    OverflowPolicy, Retention, Routing, TopicConfig,
+    OverflowPolicy, Routing, TopicConfig,
     stats::{TopicStats, UndeliveredRange},
     wire::{AckKind, Block, EndReason, RefusedWhy, Resume},
 };
@@ -221,17 +221,6 @@ impl Router {
         }
     }
 
-    pub(super) fn set_retention(
-        &mut self,
-        context: &TopicContext,
-        now: Instant,
-        retention: Retention,
-    ) {
-        if let Self::Fanout(fanout) = self {
-            fanout.set_retention(context, now, retention);
-        }
-    }
-
     /// Removes a subscription. Returns whether there was one.
     pub(super) fn remove(
         &mut self,
@@ -320,10 +309,18 @@ impl Router {
         }
     }
 
-    pub(super) fn reconfigure(&mut self, context: &mut TopicContext, out: &mut Vec<Output>) {
+    pub(super) fn reconfigure(
+        &mut self,
+        context: &mut TopicContext,
+        now: Instant,
+        out: &mut Vec<Output>,
+    ) {
         match self {
-            Self::Fanout(fanout) => fanout.reconfigure(context, out),
-            Self::Queue(queue) => queue.reconfigure(context, out),
+            Self::Fanout(fanout) => {
+                fanout.reconfigure(context, out);
+                fanout.apply_retention(context, now);
+            }
+            Self::Queue(queue) => queue.reconfigure(context, now, out),
         }
     }
 

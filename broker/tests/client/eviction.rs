@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_broker::{
-    ClientError, Config, Limits, RequestError, Retention, StartAt, TopicConfig,
-};
+use rumormill_broker::{ClientError, Config, Limits, RequestError, StartAt, TopicConfig};
 use rumormill_testkit::until;
 use tokio::time::advance;
 
@@ -20,9 +18,7 @@ async fn broker() -> TestBroker {
     let topics = topics.map(|(text, topic)| (name(text), topic)).collect();
     let limits = Limits { memory: 1 << 20, ..Limits::default() };
     let server = TestBroker::with("mem", Config { topics, limits }).await;
-    let mut retention = Retention::default();
-    retention.messages = 10_000;
-    server.broker.set_retention([(name("kept.>"), retention)].into());
+    server.keep("kept.>", 10_000);
     server
 }
 

@@ -4,8 +4,7 @@ use std::future::poll_fn;
 
 use futures_util::{FutureExt, future::join_all};
 use rumormill_broker::{
-    Client, ClientError, Config, PublishBatch, PublishError, Receipt, Retention, StartAt,
-    TopicConfig,
+    Client, ClientError, Config, PublishBatch, PublishError, Receipt, StartAt, TopicConfig,
 };
 use tokio::{task::JoinSet, time::timeout};
 
@@ -88,9 +87,7 @@ async fn twenty_clients_wait_at_a_full_queue() {
 #[tokio::test(start_paused = true)]
 async fn too_many_clients_at_a_full_queue_evict_no_kept_message() {
     let server = TestBroker::new("mem").await;
-    let mut retention = Retention::default();
-    retention.messages = 1;
-    server.broker.set_retention([(name("fan"), retention)].into());
+    server.keep("fan", 1);
     let client = server.client().await;
     client.publish_to("fan", "kept").await.unwrap();
     let clients = join_all((0..30).map(|_| server.client())).await;

@@ -1,10 +1,8 @@
 //! Tests of access where entries of the configuration overlap, and of patterns over closed topics.
 
-use std::collections::BTreeMap;
-
 use rumormill_broker::{
     Access, AckPolicy, Client, ClientConfig, ClientError, Config, GroupPermission, Principal,
-    PublishError, SubscribeError, Subscription, TopicConfig, TopicName,
+    PublishError, SubscribeError, Subscription, TopicConfig,
     wire::{EndReason, RefusedWhy},
 };
 use rumormill_identity::SecretKey;
@@ -36,13 +34,12 @@ fn config<const N: usize>(topics: [(&str, TopicConfig); N]) -> Config {
 }
 
 /// Returns permissions, each given by its entry, its user and its group.
-fn in_groups(permissions: &[(&str, u8, &str)]) -> BTreeMap<TopicName, Vec<GroupPermission>> {
-    let mut all = BTreeMap::<_, Vec<_>>::new();
+fn in_groups(mut config: Config, permissions: &[(&str, u8, &str)]) -> Config {
     for (entry, user, group) in permissions {
         let permission = GroupPermission::new(Principal::Node(key(*user).node()), group);
-        all.entry(name(entry)).or_default().push(permission);
+        config.topics.get_mut(*entry).expect("an entry").groups.push(permission);
     }
-    all
+    config
 }
 
 async fn user(server: &TestBroker, user: u8) -> Client {
@@ -196,14 +193,11 @@ async fn a_permission_for_a_group_holds_for_that_group_and_lifts_no_other_restri
         ("jobs", TopicConfig { subscribe: only(&[1]), ..queue }),
         ("dead", open()),
     ]);
-    let groups = in_groups(&[
-        ("acme.>", 2, "g"),
-        ("acme.>", 3, "g"),
-        ("*.billing.*", 2, "h"),
-        ("dead", 2, "g"),
-    ]);
-    let server = TestBroker::with("mem", topics.clone()).await;
-    server.broker.reload_with_groups(topics, groups).expect("a valid change");
+    let topics = in_groups(
+        topics,
+        &[("acme.>", 2, "g"), ("acme.>", 3, "g"), ("*.billing.*", 2, "h"), ("dead", 2, "g")],
+    );
+    let server = TestBroker::with("mem", topics).await;
     for (topic, group, expected) in [
         ("acme.news", Some("g"), &[1, 2, 3][..]),
         ("acme.*", Some("g"), &[1, 2, 3]),
@@ -226,9 +220,8 @@ async fn a_reload_applies_the_permissions_for_groups_together_with_the_topics() 
     let server = TestBroker::with("mem", with(&[1])).await;
     let client = user(&server, 1).await;
     let mut member = client.subscribe_to(">").group("g").await.expect("listed");
-    let reload = |groups| server.broker.reload_with_groups(with(&[]), in_groups(groups));
+    let reload = |groups| server.broker.reload(in_groups(with(&[]), groups));
     reload(&[("a.*", 1, "g")]).expect("a valid change");
-    server.broker.reload(with(&[])).expect("no change");
     assert_eq!(publish(&client, &["b", "a.new"]).await, [0, 1]);
     assert_eq!(next_topic(&mut member).await, "a.new");
     let changes = reload(&[("a.*", 1, "h"), ("b", 1, "g")]).expect("a valid change");

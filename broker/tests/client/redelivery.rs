@@ -23,12 +23,9 @@ struct Queue {
 
 impl Queue {
     async fn new(config: TopicConfig, backoff: Option<Backoff>, count: usize) -> Self {
+        let config = TopicConfig { backoff: backoff.unwrap_or_default(), ..config };
         let config = Config { topics: [(name("jobs.*"), config)].into(), ..Config::default() };
-        let server = TestBroker::with("mem", config.clone()).await;
-        server
-            .broker
-            .set_backoff(backoff.into_iter().map(|backoff| (name("jobs.*"), backoff)).collect());
-        server.broker.reload(config).expect("valid");
+        let server = TestBroker::with("mem", config).await;
         let client = server.client().await;
         for _ in 0..count {
             client.publish_to(JOBS, "job").await.expect("room");

@@ -1,7 +1,7 @@
 //! Tests of messages that a topic keeps for later subscribers.
 
 use rumormill_broker::{
-    Client, Gap, Retention, SubscribeError, SubscribeOptions, Subscription, SubscriptionEvent,
+    Client, Gap, SubscribeError, SubscribeOptions, Subscription, SubscriptionEvent,
     wire::{GapReason, RefusedWhy, StartAt},
 };
 use rumormill_testkit::soon;
@@ -20,9 +20,7 @@ async fn from(client: &Client, start: StartAt) -> Subscription {
 async fn later_subscribers_get_the_messages_that_are_kept() {
     for scheme in TRANSPORTS {
         let server = TestBroker::new(scheme).await;
-        let mut last_three = Retention::default();
-        last_three.messages = 3;
-        server.broker.set_retention([(name("fan"), last_three)].into());
+        server.keep("fan", 3);
         let client = server.client().await;
         let publisher = client.publisher(name("fan"));
         for count in 1..=5 {

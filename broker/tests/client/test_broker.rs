@@ -60,6 +60,13 @@ impl TestBroker {
         Self { registry, broker, addr, _folder: folder }
     }
 
+    /// Reloads the broker, so that the topics of an entry keep so many messages.
+    pub(crate) fn keep(&self, entry: &str, messages: usize) {
+        let mut config = self.broker.config();
+        config.topics.get_mut(entry).expect("an entry").retention.messages = messages;
+        self.broker.reload(config).expect("a valid change");
+    }
+
     /// Stops the broker, and starts another one at the same address.
     pub(crate) async fn restart(&mut self) {
         let config = self.broker.config();

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    AckPolicy, Client, ClientError, Config, PublishBatch, RequestError, Retention, StartAt,
-    TopicConfig, connect,
+    AckPolicy, Client, ClientError, Config, PublishBatch, RequestError, StartAt, TopicConfig,
+    connect,
 };
 use rumormill_testkit::soon;
 use tokio::task::JoinSet;
@@ -90,9 +90,7 @@ async fn a_job_keeps_its_headers_when_redelivered_and_as_a_dead_letter() -> Resu
 #[tokio::test(start_paused = true)]
 async fn a_kept_message_is_replayed_with_its_headers() -> Result<(), ClientError> {
     let server = broker("mem").await;
-    let mut last = Retention::default();
-    last.messages = 1;
-    server.broker.set_retention([(name(">"), last)].into());
+    server.keep(">", 1);
     let client = server.client().await;
     client.publish_to("price", "7").header("Currency", "EUR").await?;
     let mut prices = client.subscribe_to("price").start(StartAt::Last).await?;

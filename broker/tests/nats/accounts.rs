@@ -77,8 +77,9 @@ async fn a_user_with_a_permission_for_a_group_gets_messages_only_in_that_group()
     let topics = config([(">", TopicConfig::default()), ("a.*", closed)]);
     let (test, addr) = start(topics.clone(), &options).await;
     let permission = GroupPermission::new(Principal::Name("guest".into()), "g");
-    let groups = [("a.*".parse().expect("a name"), vec![permission])].into();
-    test.broker.reload_with_groups(topics.clone(), groups).expect("a valid change");
+    let mut with_group = topics.clone();
+    with_group.topics.get_mut("a.*").expect("an entry").groups.push(permission);
+    test.broker.reload(with_group).expect("a valid change");
     let mut guest = RawClient::with(&addr, "SUB a.x g 1\r\nSUB > 2\r\nSUB > h 3\r\n").await;
     let refusal =
         |end| format!("-ERR 'Permissions Violation for Subscription to \"a.x\"{end}'\r\n");
@@ -89,7 +90,7 @@ async fn a_user_with_a_permission_for_a_group_gets_messages_only_in_that_group()
         let expected = format!("MSG a.x 1 {}\r\n{payload}\r\n", payload.len());
         assert_eq!(guest.exchange(&publish("a.x", payload)).await, expected);
     }
-    test.broker.reload_with_groups(topics, [].into()).expect("a valid change");
+    test.broker.reload(topics).expect("a valid change");
     let ended = guest.line().await;
     assert!(ended.contains("Permissions Violation for Subscription to \"a.x\""), "{ended}");
     assert_eq!(guest.exchange(&publish("a.x", "x")).await, "");

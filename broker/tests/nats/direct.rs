@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    Access, CutReason, Limits, Retention, SubscribeOptions, TopicConfig, Traffic, wire::StartAt,
+    Access, CutReason, Limits, SubscribeOptions, TopicConfig, Traffic, wire::StartAt,
 };
 use rumormill_testkit::{soon, until};
 
@@ -32,10 +32,9 @@ async fn they_are_counted_and_have_numbers_if_their_topic_is_there() {
 #[tokio::test(flavor = "multi_thread")]
 async fn they_are_kept_for_later_subscribers() {
     for entry in ["a", ">"] {
-        let (test, addr) = start(config([(entry, TopicConfig::default())]), "").await;
-        let mut last = Retention::default();
-        last.messages = 1;
-        test.broker.set_retention([(name(entry), last)].into());
+        let mut topic = TopicConfig::default();
+        topic.retention.messages = 1;
+        let (test, addr) = start(config([(entry, topic)]), "").await;
         RawClient::with(&addr, &request("a", "kept")).await;
         let client = test.client().await;
         let subscribed =

@@ -41,7 +41,8 @@ fn topic(name: &str, stats: &TopicStats) -> json::Topic {
         OverflowPolicy::Block => "block",
         OverflowPolicy::Disconnect => "disconnect",
         OverflowPolicy::DropNewest => "drop-newest",
-        OverflowPolicy::DropOldest => "drop-oldest",
+        // Statistics have the policy that applies.
+        OverflowPolicy::Auto | OverflowPolicy::DropOldest => "drop-oldest",
     };
     json::Topic {
         topic: name.into(),

@@ -62,7 +62,6 @@ impl HostedBroker {
         let registry =
             prepare(registry, addrs, &setup).map_err(|error| HostError::Registry(error.into()))?;
         let broker = Broker::start(registry, setup.key, setup.config).map_err(HostError::Config)?;
-        configure(&broker, broker.config(), &setup.settings).map_err(HostError::Config)?;
         // Before the listeners, so that the first clients find the subscribers of the hub.
         #[cfg(feature = "nats")]
         if !setup.settings.uplink.is_empty() {
@@ -104,7 +103,7 @@ impl HostedBroker {
     where
         E: From<NeedsRestart> + From<ConfigError>,
     {
-        configure(&self.broker, self.check(setup)?, &setup.settings)?;
+        self.broker.reload(self.check(setup)?)?;
         if let (Some(current), Some(new)) = (&self.certificates, &setup.follow_certificates()) {
             current.replace_by(new);
         }
@@ -165,18 +164,6 @@ fn prepare(
     // Transports that encrypt need a key, even if the configuration names none.
     let key = setup.key.clone().unwrap_or_else(SecretKey::generate);
     Ok(registry.with_credentials(key.credentials().into()).into())
-}
-
-/// Sets the topics and limits, and those settings of topics that the released [`Config`] cannot hold.
-fn configure(
-    broker: &Broker,
-    config: Config,
-    settings: &BrokerSettings,
-) -> Result<(), ConfigError> {
-    broker.reload_with_groups(config, settings.groups.clone())?;
-    broker.set_retention(settings.retention.clone());
-    broker.set_backoff(settings.backoff.clone());
-    Ok(())
 }
 
 /// Listens at all addresses. Returns them as bound.

@@ -315,7 +315,7 @@ impl HostedDraft {
         Self {
             limits: config.limits,
             settings: settings.clone(),
-            topics: topic::drafts(&config.topics, settings),
+            topics: topic::drafts(&config.topics),
             certificates: settings.certificates.clone().into(),
             publish_window: topic::explicit_publish_window(config),
         }
@@ -325,9 +325,6 @@ impl HostedDraft {
     pub(super) fn finish(self) -> (rumormill_broker::Config, BrokerSettings) {
         let Self { limits, mut settings, topics, certificates, publish_window } = self;
         settings.certificates = certificates.files();
-        settings.retention = topic::retention(&topics);
-        settings.backoff = topic::backoff(&topics);
-        settings.groups = topic::groups(&topics);
         (topic::config(limits, topics, publish_window), settings)
     }
 }

@@ -71,15 +71,11 @@ impl Settings {
 
 #[cfg(feature = "broker")]
 mod of_brokers {
-    use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+    use std::path::PathBuf;
 
-    use rumormill_broker::{Retention, TopicName};
     use rumormill_identity::PkiFiles;
-    use rumormill_transport_api::Options;
 
-    use super::{
-        CERTIFICATES, RETENTION, Transports, is_transport, option, origins, put, put_origins,
-    };
+    use super::{CERTIFICATES, Transports, is_transport, option, origins, put, put_origins};
     use crate::config::{BrokerSettings, Config, broker};
 
     impl Config {
@@ -96,20 +92,6 @@ mod of_brokers {
         pub fn set_broker_certificates(&mut self, files: Option<PkiFiles>) {
             put_certificates(&mut self.transports, files.as_ref());
         }
-
-        /// Returns which messages the topics of the hosted broker keep for later subscribers.
-        #[doc(hidden)]
-        #[deprecated(note = "use `BrokerSettings::retention`")]
-        pub fn topic_retention(&self) -> BTreeMap<TopicName, Retention> {
-            retention(&self.transports)
-        }
-
-        /// Sets which messages those topics keep.
-        #[doc(hidden)]
-        #[deprecated(note = "use `BrokerSettings::retention`")]
-        pub fn set_topic_retention(&mut self, retention: &BTreeMap<TopicName, Retention>) {
-            put_retention(&mut self.transports, retention);
-        }
     }
 
     impl broker::Config {
@@ -125,20 +107,6 @@ mod of_brokers {
         #[deprecated(note = "use `BrokerSettings::certificates`")]
         pub fn set_certificates(&mut self, files: Option<PkiFiles>) {
             put_certificates(&mut self.transports, files.as_ref());
-        }
-
-        /// Returns which messages the topics keep for later subscribers.
-        #[doc(hidden)]
-        #[deprecated(note = "use `BrokerSettings::retention`")]
-        pub fn topic_retention(&self) -> BTreeMap<TopicName, Retention> {
-            retention(&self.transports)
-        }
-
-        /// Sets which messages the topics keep.
-        #[doc(hidden)]
-        #[deprecated(note = "use `BrokerSettings::retention`")]
-        pub fn set_topic_retention(&mut self, retention: &BTreeMap<TopicName, Retention>) {
-            put_retention(&mut self.transports, retention);
         }
 
         /// The origins of web pages that may use the admin API over TCP.
@@ -183,12 +151,10 @@ mod of_brokers {
     impl BrokerSettings {
         pub(super) fn read_released(&mut self, from: &Transports) {
             self.certificates = certificates(from);
-            self.retention = retention(from);
         }
 
         pub(super) fn write_released(&self, into: &mut Transports) {
             put_certificates(into, self.certificates.as_ref());
-            put_retention(into, &self.retention);
         }
     }
 
@@ -204,31 +170,11 @@ mod of_brokers {
             paths.into_iter().flatten().map(|(name, path)| (name, path.display().to_string()));
         put(transports, CERTIFICATES, texts);
     }
-
-    /// Each topic has the text "MESSAGES MILLISECONDS", in which the second number may be missing.
-    fn retention(transports: &Transports) -> BTreeMap<TopicName, Retention> {
-        let parse = |(name, text): (&str, &str)| {
-            let (messages, millis) = text.split_once(' ')?;
-            let mut retention = Retention::default();
-            retention.messages = messages.parse().ok()?;
-            retention.max_age = millis.parse().ok().map(Duration::from_millis);
-            Some((name.parse().ok()?, retention))
-        };
-        transports.get(RETENTION).into_iter().flat_map(Options::iter).filter_map(parse).collect()
-    }
-
-    fn put_retention(transports: &mut Transports, topics: &BTreeMap<TopicName, Retention>) {
-        let texts = topics.iter().map(|(name, retention)| {
-            let millis = retention.max_age.map(|age| age.as_millis().to_string());
-            (name.as_str(), format!("{} {}", retention.messages, millis.unwrap_or_default()))
-        });
-        put(transports, RETENTION, texts);
-    }
 }
 
 /// Whether an entry of a released struct's `transports` has the options of a transport.
 pub(super) fn is_transport(name: &str) -> bool {
-    ![CERTIFICATES, ORIGINS, RELAY, RETENTION].contains(&name)
+    ![CERTIFICATES, ORIGINS, RELAY].contains(&name)
 }
 
 type Transports = BTreeMap<Box<str>, Options>;
@@ -262,13 +208,9 @@ fn put_origins(transports: &mut Transports, origins: &[Box<str>]) {
 const CERTIFICATES: &str = "broker_certificates";
 const ORIGINS: &str = "admin_origins";
 const RELAY: &str = "relay";
-const RETENTION: &str = "topic_retention";
 
 #[cfg(all(test, feature = "broker"))]
 mod tests {
-    use std::time::Duration;
-
-    use rumormill_broker::Retention;
     use rumormill_identity::PkiFiles;
 
     use super::*;
@@ -277,21 +219,16 @@ mod tests {
     #[test]
     fn released_accessors_and_typed_settings_convert_into_each_other() {
         let files = PkiFiles { ca: "a".into(), cert: "b".into(), key: "c".into() };
-        let mut kept = Retention::default();
-        (kept.messages, kept.max_age) = (7, Some(Duration::from_secs(2)));
-        let retention = BTreeMap::from([("news".parse().unwrap(), kept)]);
         let origins = ["https://a", "https://b"].map(Box::from);
         let mut config = Config::new("c", Admission::Open);
         config.transports.insert("tcp".into(), [("nodelay", "false")].into_iter().collect());
         config.set_relays(false);
         config.set_admin_origins(&origins);
         config.set_broker_certificates(Some(files.clone()));
-        config.set_topic_retention(&retention);
 
         let settings = Settings::from(config.clone());
         assert_eq!((settings.relay, &*settings.admin_origins), (false, &origins[..]));
         assert_eq!(settings.broker.certificates, Some(files));
-        assert_eq!(settings.broker.retention, retention);
         assert!(settings.config.transports.keys().eq([&"tcp".into()]));
         assert_eq!(settings.to_released(), config);
     }

@@ -15,8 +15,6 @@
 use std::collections::BTreeMap;
 use std::{path::PathBuf, time::Duration};
 
-#[cfg(feature = "broker")]
-use rumormill_broker::{Backoff, GroupPermission, Retention, TopicName};
 use rumormill_discovery::Context;
 #[cfg(feature = "broker")]
 use rumormill_identity::PkiFiles;
@@ -87,12 +85,6 @@ pub struct BrokerSettings {
     /// The files of the certificates by which the broker and its clients prove names over transports
     /// that encrypt. The default is none: they prove node ids.
     pub certificates: Option<PkiFiles>,
-    /// Which messages topics keep for later subscribers; by default none.
-    pub retention: BTreeMap<TopicName, Retention>,
-    /// The delays before redeliveries, for the queues that do not have the default.
-    pub backoff: BTreeMap<TopicName, Backoff>,
-    /// The clients that may subscribe to topics only as members of certain groups; by default none.
-    pub groups: BTreeMap<TopicName, Vec<GroupPermission>>,
     /// The NATS servers to which the broker [attaches](rumormill_broker::Broker::attach) as a leaf node;
     /// by default none.
     #[cfg(feature = "nats")]

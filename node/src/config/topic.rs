@@ -7,12 +7,11 @@ use std::{
 };
 
 use rumormill_broker::{
-    Access, Backoff, Config, GroupPermission, Limits, OverflowPolicy, Principal, Retention,
-    Routing, TopicConfig, TopicName,
+    Access, Backoff, Config, GroupPermission, Limits, OverflowPolicy, Principal, Routing,
+    TopicConfig, TopicName,
 };
 
 use super::{
-    BrokerSettings,
     change::Difference,
     key::{Key, KeyRef, ReloadEffect, key_excerpt, keys},
     kind::ConfigKind,
@@ -36,11 +35,6 @@ pub(super) struct Draft {
     pub(super) buffer_bytes: Option<usize>,
     /// The policy, if it is configured.
     pub(super) policy: Option<OverflowPolicy>,
-    /// The messages that are kept for later subscribers, and for how long.
-    pub(super) keep_messages: usize,
-    pub(super) keep_time: Option<Duration>,
-    pub(super) groups: Vec<GroupPermission>,
-    pub(super) backoff: Backoff,
 }
 
 pub(super) const KEYS: &[Key<Draft>] = keys! {
@@ -63,43 +57,35 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
         "How long a subscriber of a queue may take to ack a message before another one gets it.";
     "max_deliveries", Live IntegerRange { min: 1, max: 255 }, |c| c.topic.max_deliveries,
         "How often programs may take a message of a queue before it is given up.";
-    "redelivery_delays", Live Delays, |c| c.backoff,
+    "redelivery_delays", Live Delays, |c| c.topic.backoff,
         "How long a message of a queue waits before its first redelivery, its second, and so on; the last delay repeats. Jitter makes each up to half longer. \"off\": it does not wait.";
     "dead_letter", Live OrKeyword("off", name()), |c| c.topic.dead_letter,
         "The topic for messages of a queue that were given up. \"off\": they are dropped, and counted.";
-    "keep_messages", Live IntegerRange { min: 0, max: 16_777_216 }, |c| c.keep_messages,
+    "keep_messages", Live IntegerRange { min: 0, max: 16_777_216 }, |c| c.topic.retention.messages,
         "The last messages that a fanout topic keeps in memory for subscribers that come later or come back; 0 for none. They are no more than may wait for one subscriber.";
-    "keep_time", Live OrKeyword("off", DurationRange { min: MS, max: DAY }), |c| c.keep_time,
+    "keep_time", Live OrKeyword("off", DurationRange { min: MS, max: DAY }), |c| c.topic.retention.max_age,
         "How long those messages are kept. \"off\": until there are more.";
     "publish", Live Principals, |c| c.topic.publish,
         "Which clients may publish: [\"anybody\"] for all, or a list of node ids, \"name:NAME\" of a certificate, and \"uid:1000\" or \"gid:100\" of a process over a Unix socket. Empty: none.";
     "subscribe", Live Principals, |c| c.topic.subscribe,
         "Which clients may subscribe, in the same form.";
-    "subscribe_in_group", Live GROUP_PERMISSIONS, |c| c.groups,
+    "subscribe_in_group", Live GROUP_PERMISSIONS, |c| c.topic.groups,
         "Further clients that may subscribe to a fanout topic, but only as members of a group: each item is a client, a space and the name of the group. The clients of subscribe may be in any group.";
 };
 
 impl Draft {
-    fn of(name: &TopicName, topic: &TopicConfig, settings: &BrokerSettings) -> Self {
-        let retention = settings.retention.get(name).copied().unwrap_or_default();
+    fn of(name: &TopicName, topic: &TopicConfig) -> Self {
         Self {
             name: Some(name.clone()),
             topic: topic.clone(),
             buffer_bytes: Some(topic.max_bytes),
-            policy: Some(topic.policy),
-            keep_messages: retention.messages,
-            keep_time: retention.max_age,
-            groups: settings.groups.get(name).cloned().unwrap_or_default(),
-            backoff: settings.backoff.get(name).cloned().unwrap_or_default(),
+            policy: Some(topic.effective_policy()),
         }
     }
 
     /// Returns the policy: the configured one, or the default for the routing.
     pub(super) fn policy(&self) -> OverflowPolicy {
-        self.policy.unwrap_or_else(|| match self.topic.routing {
-            Routing::Fanout => OverflowPolicy::default(),
-            Routing::Queue => TopicConfig::queue().policy,
-        })
+        self.policy.unwrap_or_else(|| self.topic.effective_policy())
     }
 
     /// Returns the bytes that may be queued: the configured ones, or the default.
@@ -115,35 +101,8 @@ pub(super) fn example() -> Draft {
 }
 
 /// Returns topics as drafts, by name.
-pub(super) fn drafts(
-    topics: &BTreeMap<TopicName, TopicConfig>,
-    settings: &BrokerSettings,
-) -> Vec<Draft> {
-    topics.iter().map(|(name, topic)| Draft::of(name, topic, settings)).collect()
-}
-
-/// Returns what those topics keep that keep anything.
-pub(super) fn retention(drafts: &[Draft]) -> BTreeMap<TopicName, Retention> {
-    let kept = drafts.iter().filter(|draft| draft.keep_messages != 0);
-    let named = kept.filter_map(|draft| {
-        let mut retention = Retention::default();
-        retention.messages = draft.keep_messages;
-        retention.max_age = draft.keep_time;
-        Some((draft.name.clone()?, retention))
-    });
-    named.collect()
-}
-
-/// Returns the back-off of those topics that do not have the default.
-pub(super) fn backoff(drafts: &[Draft]) -> BTreeMap<TopicName, Backoff> {
-    let changed = drafts.iter().filter(|draft| draft.backoff != Backoff::default());
-    changed.filter_map(|draft| Some((draft.name.clone()?, draft.backoff.clone()))).collect()
-}
-
-/// Returns the permissions for groups of those topics that have any.
-pub(super) fn groups(drafts: &[Draft]) -> BTreeMap<TopicName, Vec<GroupPermission>> {
-    let with_groups = drafts.iter().filter(|draft| !draft.groups.is_empty());
-    with_groups.filter_map(|draft| Some((draft.name.clone()?, draft.groups.clone()))).collect()
+pub(super) fn drafts(topics: &BTreeMap<TopicName, TopicConfig>) -> Vec<Draft> {
+    topics.iter().map(|(name, topic)| Draft::of(name, topic)).collect()
 }
 
 /// Returns the configuration of a broker with these topics, once their checks have found no
@@ -151,7 +110,7 @@ pub(super) fn groups(drafts: &[Draft]) -> BTreeMap<TopicName, Vec<GroupPermissio
 pub(super) fn config(limits: Limits, drafts: Vec<Draft>, publish_window: Option<usize>) -> Config {
     let finish = |draft: Draft| {
         let max_bytes = draft.max_bytes();
-        let policy = draft.policy();
+        let policy = draft.policy.unwrap_or(draft.topic.policy);
         Some((draft.name?, TopicConfig { max_bytes, policy, ..draft.topic }))
     };
     let topics: BTreeMap<_, _> = drafts.into_iter().filter_map(finish).collect();

@@ -4,7 +4,6 @@ use tokio::time::Instant;
 
 use super::Fanout;
 use crate::{
-    Retention,
     topic::{TopicContext, log::Position, retention::Retained},
     wire::{GapReason, Resume, StartAt},
 };
@@ -45,12 +44,8 @@ impl Fanout {
         }
     }
 
-    pub(in crate::topic) fn set_retention(
-        &mut self,
-        context: &TopicContext,
-        now: Instant,
-        retention: Retention,
-    ) {
+    pub(in crate::topic) fn apply_retention(&mut self, context: &TopicContext, now: Instant) {
+        let retention = context.config.retention;
         let max = context.limits();
         match &mut self.retained {
             Some(retained) => retained.configure(retention, max),

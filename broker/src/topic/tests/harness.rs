@@ -7,7 +7,7 @@ use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
 use crate::{
-    OverflowPolicy, Routing, TopicConfig, TopicName,
+    Backoff, OverflowPolicy, Routing, TopicConfig, TopicName,
     memory::MemoryLimiter,
     topic::{ConnId, FetchLimit, Output, Topic},
     wire::{
@@ -55,8 +55,8 @@ pub(super) const WINDOW: usize = 1_000;
 pub(super) const EPOCH: u64 = 7;
 
 pub(super) fn config(routing: Routing, policy: OverflowPolicy, messages: usize) -> TopicConfig {
-    let dead_letter = None;
-    TopicConfig { routing, policy, max_messages: messages, dead_letter, ..TopicConfig::default() }
+    let backoff = Backoff::off();
+    TopicConfig { routing, policy, max_messages: messages, backoff, ..TopicConfig::default() }
 }
 
 pub(super) fn fanout(policy: OverflowPolicy, messages: usize) -> TopicHarness {
@@ -82,8 +82,9 @@ impl TopicHarness {
     pub(super) fn new(config: TopicConfig) -> Self {
         let (memory, name) =
             (MemoryLimiter::new(64 << 20), "t".parse::<TopicName>().expect("name"));
-        let topic = Topic::new(name, config, EPOCH, memory.clone(), WINDOW);
-        Self { topic, memory, now: Instant::now(), outputs: Vec::new() }
+        let now = Instant::now();
+        let topic = Topic::new(now, name, config, EPOCH, memory.clone(), WINDOW);
+        Self { topic, memory, now, outputs: Vec::new() }
     }
 
     pub(super) fn advance(&mut self, by: Duration) {

@@ -6,13 +6,14 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::harness::{EPOCH, TopicHarness, TopicOutput, fanout, one_byte_messages};
 use crate::{
-    OverflowPolicy, Retention,
+    OverflowPolicy, Retention, TopicConfig,
     wire::{GapReason, Resume, StartAt},
 };
 
 fn keep(harness: &mut TopicHarness, messages: usize, max_age: Option<Duration>) {
     let retention = Retention { messages, max_age, ..Retention::default() };
-    harness.topic.set_retention(harness.now, retention);
+    let config = TopicConfig { retention, ..harness.topic.context.config.clone() };
+    harness.topic.reconfigure(harness.now, config, &mut Vec::new());
 }
 
 fn publish(harness: &mut TopicHarness, count: usize) {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_broker::{Broker, Limits, Message, RequestError, Retention, StartAt};
+use rumormill_broker::{Broker, Limits, Message, RequestError, StartAt};
 use rumormill_identity::SecretKey;
 use rumormill_testkit::{soon, until};
 
@@ -118,11 +118,8 @@ async fn a_topic_that_keeps_messages_gets_them_without_subscribers() {
     let Some(hub) = Hub::start().await else { return };
     let a = hub.leaf().await;
     let mut config = a.test.broker.config();
-    config.topics.insert(name("price"), Default::default());
+    config.topics.entry(name("price")).or_default().retention.messages = 1;
     a.test.broker.reload(config).expect("a new topic");
-    let mut last = Retention::default();
-    last.messages = 1;
-    a.test.broker.set_retention([(name("price"), last)].into());
     sync(&hub.clients, &a.addr).await;
     RawClient::with(&hub.clients, &publish("price", "7")).await;
     sync(&hub.clients, &a.addr).await;

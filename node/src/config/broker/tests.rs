@@ -103,7 +103,7 @@ fn a_queue_drops_messages_only_if_its_policy_says_so() {
         ("routing = 'queue'\npolicy = 'drop-oldest'", OverflowPolicy::DropOldest),
     ] {
         let Loaded { config, .. } = loaded(&format!("[[topics]]\nname = 'a'\n{keys}"));
-        assert_eq!(config.broker.topics[&name("a")].policy, expected, "{keys}");
+        assert_eq!(config.broker.topics[&name("a")].effective_policy(), expected, "{keys}");
     }
 }
 

@@ -172,7 +172,8 @@ impl<K: ConfigKind> Checks<'_, K> {
              \"unix:///run/rumormill/broker.sock\""
         );
         for (index, topic) in self.draft.topics().clone().iter().enumerate() {
-            let in_groups = Access::Only(topic.groups.iter().map(|it| it.client.clone()).collect());
+            let in_groups =
+                Access::Only(topic.topic.groups.iter().map(|it| it.client.clone()).collect());
             let access = [
                 ("publish", &topic.topic.publish),
                 ("subscribe", &topic.topic.subscribe),
@@ -255,7 +256,7 @@ impl<K: ConfigKind> Checks<'_, K> {
                 let problem = "but a queue keeps its messages until they are acked; leave it out";
                 self.reject_if_set(&path(index, key), &mut draft, problem);
             }
-        } else if topic.keep_messages == 0
+        } else if topic.topic.retention.messages == 0
             && !self.invalid_keys.contains(&path(index, "keep_messages"))
         {
             let problem = "but this topic keeps no messages; set keep_messages, or leave it out";
@@ -271,7 +272,8 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     /// Rejects permissions for groups that would not limit their client.
     fn check_groups(&mut self, index: usize, topic: &Draft) {
-        let is_listed = |listed: &[_]| topic.groups.iter().any(|it| listed.contains(&it.client));
+        let is_listed =
+            |listed: &[_]| topic.topic.groups.iter().any(|it| listed.contains(&it.client));
         let problem = match &topic.topic.subscribe {
             _ if topic.topic.routing == Routing::Queue => {
                 "but a queue has no groups; list its consumers in subscribe"
