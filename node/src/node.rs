@@ -143,7 +143,7 @@ pub struct ShutdownReport {
     pub leave: Option<LeaveReport>,
     /// What became of all messages, and how many were still queued.
     pub report: CloseReport,
-    /// The report of its broker, if it hosted one.
+    /// The report of its broker, if it hosted one. The jobs of queues that it lists as `left` are lost.
     #[cfg(feature = "broker")]
     pub broker: Option<StopReport>,
 }

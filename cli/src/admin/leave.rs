@@ -5,12 +5,15 @@ use std::{process::ExitCode, time::Duration};
 use rumormill_node::{admin::ClientError, json::LeaveReport};
 
 use super::{AdminArgs, print_json, typed};
-use crate::{Result, output};
+use crate::{
+    Result,
+    output::{self, quantity::counted},
+};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Waits until the node has left, for up to leave.deadline of its configuration. Exits with 1 if too few members
-have confirmed that it leaves.
+have confirmed that it leaves, or if messages were left in its broker.
 
 Example: rumormill leave --admin /run/rumormill/admin.sock")]
 pub(crate) struct Args {
@@ -38,6 +41,11 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         print_json(&reply)?
     } else {
         output::line(text(&report))?
+    }
+    if let Some(broker) = report.broker.as_ref().filter(|broker| !broker.left.is_empty()) {
+        let left = counted(broker.left.iter().map(|left| left.messages).sum::<u64>(), "message");
+        output::error(format_args!("its broker has not delivered {left}; the node's log lists them"));
+        return Ok(ExitCode::FAILURE);
     }
     if is_confirmed(&report) { Ok(ExitCode::SUCCESS) } else { Ok(ExitCode::FAILURE) }
 }

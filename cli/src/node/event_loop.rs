@@ -78,6 +78,10 @@ impl NodeLoop {
             StopReason::Conflict(KeyConflict { session, addresses, .. }) => {
                 Err(Error::KeyInUse { node: node.id(), session, addresses }.into())
             }
+            #[cfg(feature = "broker")]
+            _ if report.broker.is_some_and(|broker| !broker.left.is_empty()) => {
+                Ok(ExitCode::FAILURE)
+            }
             StopReason::Left | StopReason::Signal => Ok(ExitCode::SUCCESS),
         }
     }

@@ -28,7 +28,8 @@ On SIGTERM or SIGINT the node sends queued messages and leaves the cluster, with
 signal ends it at once. On SIGHUP, and when the configuration or a file that it names has changed, the node
 reads them again, and applies all changes, or none if one is invalid or needs a restart.
 
-Exit codes: 0 if the node has left, 1 if it has failed, 2 if its configuration is invalid.
+Exit codes: 0 if the node has left, 1 if it has failed or messages were left in its broker, 2 if its
+configuration is invalid.
 
 Example: rumormill node --join rm1…
          rumormill node --cluster docs --open --preset local --listen tcp://127.0.0.1:0

@@ -82,6 +82,8 @@ fn the_unit_starts_a_valid_command() {
     assert!(output.stderr.contains(":1: admission is \"opne\"; write \"open\""), "{output:?}");
     // The program relies on these settings.
     assert_eq!(unit_values("RestartPreventExitStatus"), ["2"]);
+    // Otherwise a node that has left with jobs in its broker would join again.
+    assert_eq!(unit_values("SuccessExitStatus"), ["1"]);
     assert_eq!(unit_values("Type"), ["notify-reload"]);
 }
 
