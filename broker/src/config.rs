@@ -87,6 +87,9 @@ pub struct TopicConfig {
     pub backoff: Backoff,
     /// Which messages a fanout topic keeps for later subscribers; by default none.
     pub retention: Retention,
+    /// Whether a queue admits consumers that never ack, which NATS clients are; `false` by default. A
+    /// message is done once it is written to their connection, so a crash loses all that they were sent.
+    pub allow_unacked: bool,
     /// Who may publish.
     pub publish: Access,
     /// Who may subscribe. A dead-letter topic without a list admits only the clients that all its
@@ -286,6 +289,7 @@ impl Default for TopicConfig {
             dead_letter: None,
             backoff: Backoff::default(),
             retention: Retention::default(),
+            allow_unacked: false,
             publish: Access::default(),
             subscribe: Access::default(),
             groups: Vec::new(),

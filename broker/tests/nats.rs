@@ -9,6 +9,7 @@ mod losses;
 mod mixed;
 mod monitor;
 mod order;
+mod queues;
 mod raw_client;
 mod reload_and_stop;
 mod subscriptions;

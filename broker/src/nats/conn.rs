@@ -5,10 +5,13 @@ use std::{
     fmt::Display,
     iter,
     net::SocketAddr,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
 };
 
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{
+    excerpt,
+    sync::{Mutex, MutexGuard},
+};
 
 use super::{
     connect::{ClientOptions, Description},
@@ -43,6 +46,7 @@ impl NatsConn {
         protocol: Protocol,
         peer: SocketAddr,
     ) -> Self {
+        client.never_acks.store(true, Relaxed);
         let outbox = Arc::new(Outbox::new(client, &server.inner.memory));
         Self {
             subscriptions: Mutex::new(Subscriptions::new(&server.inner, client, &outbox)),
@@ -78,12 +82,25 @@ impl NatsConn {
     /// Tells the client that it may not do something. It stays connected after this error alone.
     /// Clients find a subscription by the subject and the group in it.
     pub(super) fn deny(&self, operation: &str, subject: &str, group: Option<&str>) {
-        let quoted = |name: &str| format!("\"{}\"", name.replace('\\', r"\\").replace('"', "\\\""));
-        let queue =
-            group.map(|group| format!(" using queue {}", quoted(group))).unwrap_or_default();
-        let subject = quoted(subject);
-        let error = format!("-ERR 'Permissions Violation for {operation} to {subject}{queue}'\r\n");
-        self.outbox.push_line(error);
+        self.outbox.push_line(violation(operation, subject, group, ""));
+    }
+
+    /// Does the same for a subscription. If all that it lacks is acks, this says so to the client and in
+    /// the log, and returns true.
+    pub(super) fn deny_subscription(&self, subject: &str, group: Option<&str>) -> bool {
+        let config = self.server.inner.current_config();
+        let lacks_acks = config.entry_of_text(subject).is_some_and(|(_, topic)| {
+            let needs_acks = topic.routing == Routing::Queue && !topic.allow_unacked;
+            needs_acks && topic.subscribe.admits(self.client.identities())
+        });
+        drop(config);
+        let hint = if lacks_acks { NO_ACKS } else { "" };
+        self.outbox.push_line(violation("Subscription", subject, group, hint));
+        if lacks_acks {
+            let reason = format_args!("'{}'{NO_ACKS}", excerpt(subject));
+            self.server.warn(&self.client, "a NATS client may not consume a queue", reason);
+        }
+        lacks_acks
     }
 
     /// Counts the messages that will not be written, those in the outbox too. Reports them if the
@@ -118,3 +135,13 @@ impl Drop for NatsConn {
         self.drop_unwritten(iter::empty());
     }
 }
+
+/// Returns the error of nats-server for a missing permission. Clients show a hint after it as it is.
+fn violation(operation: &str, subject: &str, group: Option<&str>, hint: &str) -> String {
+    let quoted = |name: &str| format!("\"{}\"", name.replace('\\', r"\\").replace('"', "\\\""));
+    let queue = group.map(|group| format!(" using queue {}", quoted(group))).unwrap_or_default();
+    format!("-ERR 'Permissions Violation for {operation} to {}{queue}{hint}'\r\n", quoted(subject))
+}
+
+const NO_ACKS: &str = ": NATS clients do not ack, so a crash would lose the jobs of this queue; \
+    to accept that, set allow_unacked = true for the topic";

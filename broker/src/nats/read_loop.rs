@@ -215,7 +215,9 @@ impl ReadLoop {
             }
             _ => {
                 let group = request.group.map(String::from_utf8_lossy);
-                conn.deny("Subscription", &subject, group.as_deref());
+                if conn.deny_subscription(&subject, group.as_deref()) {
+                    return;
+                }
                 if why == RefusedWhy::UnknownTopic { "; add it, or the topic '>'" } else { "" }
             }
         };

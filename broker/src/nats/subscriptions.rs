@@ -173,7 +173,7 @@ impl Subscriptions {
             return self.inner.subscribe_sink(conn, name, subscription.clone(), deferred);
         }
         TopicLookup::new(&self.inner, conn).with(name.text, deferred, |topic, state, now, out| {
-            if !state.subscribe.admits(conn.identities()) {
+            if !state.admits_subscriber(conn) {
                 return Err(RefusedWhy::NotAllowed);
             }
             state.topic.subscribe(now, conn.id, QUEUE_WINDOW, None, out)?;

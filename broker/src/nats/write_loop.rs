@@ -104,7 +104,9 @@ impl WriteLoop {
         }
         if is_ended {
             let ended = self.conn.subscriptions().remove_ended(&mut self.deferred);
-            ended.iter().for_each(|it| self.conn.deny("Subscription", it.subject(), it.group()));
+            for subscription in ended {
+                self.conn.deny_subscription(subscription.subject(), subscription.group());
+            }
         }
         mem::take(&mut self.ready_queues).into_iter().for_each(|ready| self.take_from_queue(ready));
         self.deferred.run();

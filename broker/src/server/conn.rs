@@ -6,7 +6,7 @@ use std::{
     mem,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -32,6 +32,8 @@ pub(crate) struct ClientConn {
     received_at: AtomicU64,
     /// What the handshake has proven. Empty until then.
     identities: OnceLock<Arc<[PeerIdentity]>>,
+    /// Whether the protocol of the client has no acks.
+    pub(crate) never_acks: AtomicBool,
     pub(crate) outbox: Outbox,
     pub(crate) backlog: Backlog,
     topics: Mutex<Topics>,
@@ -100,6 +102,7 @@ impl ClientConn {
             since: now,
             received_at: AtomicU64::new(0),
             identities: OnceLock::new(),
+            never_acks: AtomicBool::new(false),
             outbox: Outbox::default(),
             backlog: Backlog::default(),
             topics: Mutex::default(),

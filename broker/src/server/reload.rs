@@ -90,6 +90,7 @@ impl BrokerInner {
             state.publish = config.publish.clone();
             state.subscribe = config.subscribe.clone();
             state.groups = groups;
+            state.allow_unacked = config.allow_unacked;
             state.version = state.version.wrapping_add(1);
             self.end_disallowed_subscriptions(topic, state, now, out);
         });
@@ -109,7 +110,7 @@ impl BrokerInner {
         out: &mut Vec<Output>,
     ) {
         for conn in self.conns.all() {
-            if !conn.is_subscribed(topic) || state.subscribe.admits(conn.identities()) {
+            if !conn.is_subscribed(topic) || state.admits_subscriber(&conn) {
                 continue;
             }
             conn.set_subscribed(topic, false);

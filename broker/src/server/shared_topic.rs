@@ -13,7 +13,7 @@ use std::{
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
-use super::{exclusions::Exclusions, group_access::GroupAccess};
+use super::{conn::ClientConn, exclusions::Exclusions, group_access::GroupAccess};
 use crate::{
     Access, ConnId, TopicConfig, TopicName,
     memory::MemoryPermit,
@@ -40,6 +40,7 @@ pub(crate) struct TopicState {
     pub(crate) publish: Access,
     pub(crate) subscribe: Access,
     pub(crate) groups: GroupAccess,
+    pub(crate) allow_unacked: bool,
     /// Changes when the access rules may have changed.
     pub(crate) version: u32,
     pub(crate) max_message: usize,
@@ -70,6 +71,7 @@ impl SharedTopic {
             publish: config.publish.clone(),
             subscribe: config.subscribe.clone(),
             groups,
+            allow_unacked: config.allow_unacked,
             version: 0,
             max_message: config.max_message_size,
             scheduled: None,
@@ -124,6 +126,12 @@ impl SharedTopic {
 }
 
 impl TopicState {
+    /// Returns whether a client may be a subscriber.
+    pub(crate) fn admits_subscriber(&self, conn: &ClientConn) -> bool {
+        let needs_acks = self.topic.is_queue() && !self.allow_unacked;
+        self.subscribe.admits(conn.identities()) && !(needs_acks && conn.never_acks.load(Relaxed))
+    }
+
     /// Returns the next messages that a subscription is to get.
     pub(crate) fn peek(
         &mut self,

@@ -3,7 +3,7 @@
 use rumormill_broker::{Limits, TopicConfig, wire::RefusedWhy};
 use rumormill_testkit::until;
 
-use super::raw_client::{RawClient, any_topic, config, publish, request, start};
+use super::raw_client::{RawClient, any_topic, config, publish, request, start, unacked_queue};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_is_too_long_takes_no_earlier_ones_along() {
@@ -21,7 +21,7 @@ async fn a_message_that_is_too_long_takes_no_earlier_ones_along() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_waits_in_a_queue_gets_no_status() {
-    let topics = config([("jobs", TopicConfig::queue()), (">", TopicConfig::default())]);
+    let topics = config([("jobs", unacked_queue()), (">", TopicConfig::default())]);
     let (_test, addr) = start(topics, "").await;
     let mut client =
         RawClient::with(&addr, &format!("SUB back 1\r\n{}", request("jobs", "x"))).await;

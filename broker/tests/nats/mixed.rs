@@ -3,12 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_broker::{
-    Limits, Message, OverflowPolicy, RequestError, Routing, SubscribeOptions, SubscriptionEvent,
-    TopicConfig,
+    Limits, Message, OverflowPolicy, RequestError, SubscribeOptions, SubscriptionEvent, TopicConfig,
 };
 use rumormill_testkit::{soon, until};
 
-use super::raw_client::{RawClient, any_topic, config, publish, request, start};
+use super::raw_client::{RawClient, any_topic, config, publish, request, start, unacked_queue};
 use crate::client::{scripted_broker::message, test_broker::name};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,8 +148,7 @@ async fn a_message_that_is_not_echoed_is_not_counted_as_delivered() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_gives_a_nats_client_no_more_than_it_wants() {
-    let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
-    let (test, addr) = start(config([("tasks", queue)]), "").await;
+    let (test, addr) = start(config([("tasks", unacked_queue())]), "").await;
     let tasks: String = ["a", "b", "c"].map(|task| publish("tasks", task)).concat();
     let mut nats = RawClient::with(&addr, &tasks).await;
     nats.send("SUB tasks any 1\r\n").await;
@@ -199,7 +197,7 @@ async fn a_subject_without_a_topic_is_refused_and_has_no_responders() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_nats_consumer_of_a_queue_gets_headers_and_the_topic_for_replies() {
-    let (_test, addr) = start(config([("tasks", TopicConfig::queue())]), "").await;
+    let (_test, addr) = start(config([("tasks", unacked_queue())]), "").await;
     let mut nats = RawClient::with(&addr, "SUB tasks 1\r\n").await;
     nats.send("HPUB tasks back 22 24\r\nNATS/1.0\r\nTrace: 8\r\n\r\nho\r\n").await;
     for line in ["HMSG tasks 1 back 22 24", "NATS/1.0", "Trace: 8", "", "ho"] {

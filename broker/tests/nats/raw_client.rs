@@ -22,6 +22,11 @@ pub(crate) fn config<const N: usize>(topics: [(&str, TopicConfig); N]) -> Config
     Config { topics: topics.map(|(text, topic)| (name(text), topic)).into(), ..Config::default() }
 }
 
+/// Returns a queue that NATS clients may consume.
+pub(crate) fn unacked_queue() -> TopicConfig {
+    TopicConfig { allow_unacked: true, ..TopicConfig::queue() }
+}
+
 pub(crate) fn any_topic(limits: Limits) -> Config {
     Config { limits, ..config([(">", TopicConfig::default())]) }
 }

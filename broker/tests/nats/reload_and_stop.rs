@@ -11,7 +11,7 @@ use crate::client::test_broker::name;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reload_ends_the_subscriptions_that_have_lost_their_access() {
     for routing in [Routing::Fanout, Routing::Queue] {
-        let open = TopicConfig { routing, ..TopicConfig::default() };
+        let open = TopicConfig { routing, allow_unacked: true, ..TopicConfig::default() };
         let (test, addr) =
             start(config([("a", open.clone()), ("b", TopicConfig::default())]), "").await;
         let mut client = RawClient::with(&addr, "SUB a 1\r\nSUB b 2\r\n").await;

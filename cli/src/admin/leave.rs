@@ -44,7 +44,9 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
     }
     if let Some(broker) = report.broker.as_ref().filter(|broker| !broker.left.is_empty()) {
         let left = counted(broker.left.iter().map(|left| left.messages).sum::<u64>(), "message");
-        output::error(format_args!("its broker has not delivered {left}; the node's log lists them"));
+        output::error(format_args!(
+            "its broker has not delivered {left}; the node's log lists them"
+        ));
         return Ok(ExitCode::FAILURE);
     }
     if is_confirmed(&report) { Ok(ExitCode::SUCCESS) } else { Ok(ExitCode::FAILURE) }

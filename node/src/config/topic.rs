@@ -19,8 +19,8 @@ use super::{
     origin::{KeyLocation, Layer},
     problem::Fault,
     rule::{
-        DurationRange, IntegerRange, InvalidValue, ListOf, NoDefault, OneOf, OrKeyword, Rule,
-        SizeRange, ValueParser, node,
+        Boolean, DurationRange, IntegerRange, InvalidValue, ListOf, NoDefault, OneOf, OrKeyword,
+        Rule, SizeRange, ValueParser, node,
     },
     sources::Entry,
     value::{RawValue, Value},
@@ -61,6 +61,8 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
         "How long a message of a queue waits before its first redelivery, its second, and so on; the last delay repeats. Jitter makes each up to half longer. \"off\": it does not wait.";
     "dead_letter", Live OrKeyword("off", name()), |c| c.topic.dead_letter,
         "The topic for messages of a queue that were given up. \"off\": they are dropped, and counted.";
+    "allow_unacked", Live Boolean, |c| c.topic.allow_unacked,
+        "Whether a queue admits consumers that never ack, which NATS clients are. A message is done once it is written to their connection, so a crash loses all that they were sent.";
     "keep_messages", Live IntegerRange { min: 0, max: 16_777_216 }, |c| c.topic.retention.messages,
         "The last messages that a fanout topic keeps in memory for subscribers that come later or come back; 0 for none. They are no more than may wait for one subscriber.";
     "keep_time", Live OrKeyword("off", DurationRange { min: MS, max: DAY }), |c| c.topic.retention.max_age,

@@ -245,7 +245,13 @@ impl<K: ConfigKind> Checks<'_, K> {
         if topic.topic.routing == Routing::Fanout
             && !self.invalid_keys.contains(&path(index, "routing"))
         {
-            for key in ["ack_timeout", "max_deliveries", "redelivery_delays", "dead_letter"] {
+            for key in [
+                "ack_timeout",
+                "max_deliveries",
+                "redelivery_delays",
+                "dead_letter",
+                "allow_unacked",
+            ] {
                 let problem =
                     "but this topic is no queue; set routing = \"queue\", or leave it out";
                 self.reject_if_set(&path(index, key), &mut draft, problem);

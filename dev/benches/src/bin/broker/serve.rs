@@ -53,6 +53,7 @@ fn config() -> Outcome<Config> {
             routing,
             max_messages: 1 << 20,
             max_bytes: 64 << 20,
+            allow_unacked: true,
             ..TopicConfig::default()
         };
         config.topics.insert(name.parse()?, roomy);
