@@ -167,7 +167,10 @@ impl Broker {
     ///
     /// Smaller limits of a topic also apply to messages that are queued, by its policy. Open conns
     /// keep the [`idle`](crate::Limits::idle) timeout that they were told, and stay open if there
-    /// are more than the new maximum. Messages in removed topics are lost, and reported.
+    /// are more than the new maximum. Messages in removed fanout topics are lost, and reported.
+    ///
+    /// A removed queue takes no new jobs, and ends when it is empty. Until then consumers can use it as
+    /// before, and a later reload can bring it back with its jobs.
     ///
     /// ```
     /// # use std::{sync::Arc, time::Duration};

@@ -114,7 +114,7 @@ pub struct Changes {
     pub removed: Vec<TopicName>,
     /// Changed limits of the broker.
     pub limits: Vec<&'static str>,
-    /// Messages that were lost with the removed topics.
+    /// Messages that were lost with removed fanout topics. A removed queue keeps its jobs.
     pub left: Vec<Undelivered>,
 }
 

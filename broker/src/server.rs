@@ -29,6 +29,7 @@ mod pattern_subscription;
 mod patterns;
 mod read_loop;
 mod reload;
+mod removed_queues;
 mod restrictions;
 mod session;
 mod shared_topic;

@@ -44,6 +44,8 @@ pub struct TopicStats {
     pub parked: Traffic,
     /// Whether publishers wait for room.
     pub blocked: bool,
+    /// Whether this is a queue that a reload has removed. It takes no new jobs, and ends when it is empty.
+    pub removed: bool,
     /// Gaps that were sent to subscribers.
     pub gaps: u64,
     /// Acks of messages that the subscriber does not have.

@@ -581,7 +581,7 @@ impl Topic {
     fn review_parked(&mut self, out: &mut Vec<Output>) {
         let TopicConfig { max_message_size, max_bytes, policy, .. } = self.context.config;
         let max_len = max_message_size.min(max_bytes);
-        let is_too_large = |rest: &Block| lengths(rest.bytes()).any(|len| max_len < len);
+        let is_too_large = |_, rest: &Block| lengths(rest.bytes()).any(|len| max_len < len);
         let context = &mut self.context;
         self.publishers.refuse(context, RefusedWhy::TooLarge, is_too_large, out);
         if policy == OverflowPolicy::Block {
@@ -636,6 +636,14 @@ impl Topic {
         std::mem::take(&mut self.context.unrouted)
     }
 
+    /// Refuses the messages of clients that wait for room, since the topic was removed. Dead letters have had
+    /// their receipts, so they go on waiting.
+    pub(crate) fn refuse_waiting_clients(&mut self, now: Instant, out: &mut Vec<Output>) {
+        let is_of_client = |from, _: &Block| from != ConnId::BROKER;
+        self.publishers.refuse(&mut self.context, RefusedWhy::UnknownTopic, is_of_client, out);
+        self.admit_parked_if_room(now, out);
+    }
+
     /// Refuses publishers and new subscribers from now on. Queued messages are still delivered.
     pub(crate) fn stop_accepting(&mut self) {
         self.is_stopping = true;
@@ -661,7 +669,7 @@ impl Topic {
             EndReason::Removed => RefusedWhy::UnknownTopic,
             _ => RefusedWhy::Stopping,
         };
-        self.publishers.refuse(&mut self.context, why, |_| true, out);
+        self.publishers.refuse(&mut self.context, why, |_, _| true, out);
         self.router.end(&mut self.context, reason, out);
         undelivered
     }

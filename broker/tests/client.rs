@@ -18,6 +18,7 @@ mod permissions;
 mod polling;
 mod random_patterns;
 mod redelivery;
+mod removed_queues;
 mod requests;
 mod retention;
 mod scenario;

@@ -337,6 +337,9 @@ impl Publisher {
         let subject = excerpt(&self.subject);
         match why {
             RefusedWhy::TooLarge => return Err(ParseError::PayloadTooLong),
+            RefusedWhy::UnknownTopic if self.conn.client.known_topic(&self.subject).is_some() => {
+                self.conn.warn_of_drop(format_args!("the queue '{subject}' was removed"));
+            }
             RefusedWhy::UnknownTopic => {
                 self.conn.warn_of_drop(format_args!(
                     "no topic covers '{subject}'; add one, or the topic '>'"

@@ -61,7 +61,7 @@ impl BrokerInner {
         let topics = self.topics.all();
         let stats = |topic: &SharedTopic| {
             let state = topic.lock();
-            (state.topic.stats(), state.topic.subscribed_conns())
+            (state.stats(), state.topic.subscribed_conns())
         };
         let topics: Vec<_> = topics.iter().map(|topic| (&topic.name, stats(topic))).collect();
         let subscriptions = self.patterns.all();
@@ -212,7 +212,7 @@ impl BrokerInner {
     /// Removes a topic without subscribers and messages. Its numbers begin again when it comes back.
     fn remove_if_unused(&self, topic: &Arc<SharedTopic>, config: &CurrentConfig) -> bool {
         let mut state = topic.lock();
-        if !state.topic.is_unused() {
+        if !state.topic.is_unused() || config.removed.contains_key(&topic.name) {
             return false;
         }
         topic.mark_removed(&mut state);

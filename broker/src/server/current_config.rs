@@ -10,7 +10,7 @@ use super::{group_access::GroupAccess, restrictions};
 use crate::{Config, TopicConfig, TopicName};
 
 /// The current configuration.
-#[derive(Default)]
+#[derive(Clone)]
 pub(crate) struct CurrentConfig {
     pub(crate) config: Config,
     /// The patterns among the names of its topics, most specific first.
@@ -21,6 +21,8 @@ pub(crate) struct CurrentConfig {
     pub(crate) dead_letters: BTreeMap<TopicName, TopicConfig>,
     /// The access of groups, for each entry that has permissions for them.
     pub(crate) groups: BTreeMap<TopicName, GroupAccess>,
+    /// The last entries of [removed queues](super::removed_queues), by their own names.
+    pub(crate) removed: BTreeMap<TopicName, TopicConfig>,
 }
 
 impl CurrentConfig {
@@ -54,7 +56,9 @@ impl CurrentConfig {
     }
 
     pub(crate) fn entry_of_text(&self, name: &str) -> Option<(&TopicName, Cow<'_, TopicConfig>)> {
-        if let Some((name, config)) = self.own_entry(name) {
+        if let Some((name, config)) =
+            self.removed.get_key_value(name).or_else(|| self.own_entry(name))
+        {
             return Some((name, Cow::Borrowed(config)));
         }
         let pattern = self.patterns.iter().find(|pattern| pattern.covers_text(name))?;
@@ -119,7 +123,7 @@ impl From<Config> for CurrentConfig {
         let with_groups = config.topics.iter().filter(|(_, entry)| !entry.groups.is_empty());
         let groups =
             with_groups.map(|(name, entry)| (name.clone(), GroupAccess::new(entry))).collect();
-        Self { config, patterns, crossed, dead_letters, groups }
+        Self { config, patterns, crossed, dead_letters, groups, removed: BTreeMap::new() }
     }
 }
 

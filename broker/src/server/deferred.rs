@@ -32,6 +32,8 @@ pub(crate) struct Deferred {
     sleeping: Vec<Arc<ClientConn>>,
     dead_letters: Vec<(TopicName, Block)>,
     troubles: Vec<(TopicName, Trouble)>,
+    /// Removed queues that have become empty.
+    finished: Vec<Arc<SharedTopic>>,
     /// Subscriptions that have messages of the locked topic, and may have to take them at once.
     ready: Vec<Arc<PatternSubscription>>,
     /// Conns with sinks whose write loop has to be woken, and whose backlog a publisher has to wait for.
@@ -49,6 +51,7 @@ impl Deferred {
             sleeping: Vec::new(),
             dead_letters: Vec::new(),
             troubles: Vec::new(),
+            finished: Vec::new(),
             ready: Vec::new(),
             woken: Vec::new(),
             congested: Vec::new(),
@@ -75,6 +78,9 @@ impl Deferred {
         }
         self.inner.after_topic_change(topic, &mut state);
         self.troubles.extend(state.new_troubles().map(|trouble| (topic.name.clone(), trouble)));
+        if state.is_finished(topic) {
+            self.finished.push(topic.clone());
+        }
         topic.notify_waiters();
         Some(result)
     }
@@ -120,13 +126,16 @@ impl Deferred {
         forwarded.map(|(conn, pushed)| self.on_pushed(conn, pushed)).is_some()
     }
 
-    /// Publishes the dead letters, and wakes the write loops.
+    /// Publishes the dead letters, ends removed queues, and wakes the write loops.
     pub(crate) fn run(&mut self) {
         // Each round may yield more, from topics further down the chain of dead-letter topics.
         while !self.dead_letters.is_empty() {
             for (name, block) in mem::take(&mut self.dead_letters) {
                 self.dead_letter(&name, block);
             }
+        }
+        if !self.finished.is_empty() {
+            self.inner.clone().end_removed_queues(mem::take(&mut self.finished), self);
         }
         for (topic, trouble) in self.troubles.drain(..) {
             self.inner.troubles.log(&self.inner.current_config(), &topic, trouble);

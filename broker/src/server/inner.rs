@@ -43,7 +43,7 @@ pub(crate) struct BrokerInner {
     pub(crate) expiry: ExpiryMonitor,
     pub(crate) key: Option<SecretKey>,
     /// The current configuration. It changes only while [`reloading`](Self::reloading) is locked.
-    config: RwLock<CurrentConfig>,
+    pub(super) config: RwLock<CurrentConfig>,
     pub(crate) reloading: Mutex<()>,
     pub(crate) topics: TopicTable,
     pub(crate) patterns: PatternSubscriptions,
@@ -80,11 +80,12 @@ impl BrokerInner {
     pub(crate) fn new(registry: Arc<Registry>, key: Option<SecretKey>, config: Config) -> Self {
         let memory = MemoryLimiter::new(config.limits.memory);
         let topic_memory = MemoryLimiter::new(config.limits.topic_memory());
+        let subscription_memory = MemoryLimiter::new(config.limits.subscription_memory());
         let inner = Self {
             registry,
             expiry: ExpiryMonitor::default(),
             key,
-            config: RwLock::default(),
+            config: RwLock::new(config.into()),
             reloading: Mutex::default(),
             topics: TopicTable::default(),
             patterns: PatternSubscriptions::default(),
@@ -95,7 +96,7 @@ impl BrokerInner {
             conns: ConnTable::default(),
             memory,
             topic_memory,
-            subscription_memory: MemoryLimiter::new(config.limits.subscription_memory()),
+            subscription_memory,
             kept: KeptTopics::default(),
             troubles: TroubleLog::default(),
             timer: Timer::default(),
@@ -108,7 +109,6 @@ impl BrokerInner {
             tasks: Mutex::new(Some(JoinSet::new())),
             runtime: Handle::current(),
         };
-        inner.set_config(config);
         inner.add_configured_topics();
         inner
     }
@@ -119,12 +119,6 @@ impl BrokerInner {
 
     pub(crate) fn current_config(&self) -> RwLockReadGuard<'_, CurrentConfig> {
         self.config.read()
-    }
-
-    pub(crate) fn set_config(&self, config: Config) {
-        let mut current = self.config.write();
-        *current = config.into();
-        self.troubles.retain(&current);
     }
 
     pub(crate) fn limits(&self) -> Limits {

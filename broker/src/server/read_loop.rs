@@ -258,13 +258,17 @@ impl<'a> ReadLoop<'a> {
             self.inner.counters.routed(started.elapsed());
         }
         if let Err(why) = published {
-            let text = if why == RefusedWhy::TooLarge && limit < longest {
+            // A removed queue has granted the credit itself.
+            let is_removed = why == RefusedWhy::UnknownTopic && conn.known_topic(name).is_some();
+            let text = if is_removed {
+                "the queue was removed, and takes no new jobs".into()
+            } else if why == RefusedWhy::TooLarge && limit < longest {
                 format!("one has {longest} bytes, and the limit of the topic is {limit} bytes")
             } else {
                 why.to_string()
             };
             self.refuse_for(why, &text, name, receipt, messages);
-            if matches!(why, RefusedWhy::UnknownTopic | RefusedWhy::BadName) {
+            if !is_removed && matches!(why, RefusedWhy::UnknownTopic | RefusedWhy::BadName) {
                 self.grant(name, bytes);
             }
         }

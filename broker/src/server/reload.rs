@@ -1,12 +1,15 @@
 //! Replaces the configuration of a running broker.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
+
+use rumormill_transport_api::excerpt;
 
 use super::{
     BrokerInner,
     current_config::CurrentConfig,
     deferred::Deferred,
     patterns::update_access,
+    removed_queues,
     shared_topic::{SharedTopic, TopicState},
     validate,
 };
@@ -25,6 +28,8 @@ impl BrokerInner {
         self: &Arc<Self>,
         edit: impl FnOnce(&mut Config),
     ) -> Result<Changes, ConfigError> {
+        // It is dropped after the guard, since it takes that lock to end the removed queues that are empty.
+        let mut deferred = Deferred::new(self);
         let _guard = self.reloading.lock();
         if self.is_stopping() {
             return Err(ConfigFault::Stopped.into());
@@ -32,16 +37,28 @@ impl BrokerInner {
         let mut config = self.config();
         edit(&mut config);
         validate(&config)?;
-        let old = CurrentConfig::from(self.config());
-        let new = CurrentConfig::from(config.clone());
-        let mut changes = differences(old.get(), new.get())?;
+        let mut changes = differences(self.current_config().get(), &config)?;
         self.memory.set_limit(config.limits.memory);
         self.topic_memory.set_limit(config.limits.topic_memory());
         self.subscription_memory.set_limit(config.limits.subscription_memory());
         // From here on, new topics have the new configuration.
-        self.set_config(config);
-        let mut deferred = Deferred::new(self);
+        let (old, new) = self.replace_config(config);
+        let mut removed = Vec::new();
         for topic in self.topics.all() {
+            match [&old, &new].map(|config| config.removed.contains_key(&topic.name)) {
+                [false, true] => {
+                    deferred.with(&topic, |state, now, out| {
+                        state.is_draining = true;
+                        state.topic.refuse_waiting_clients(now, out);
+                    });
+                    removed.push(topic.clone());
+                }
+                [true, false] => {
+                    topic.lock().is_draining = false;
+                    tracing::info!(topic = %excerpt(topic.name.as_str()), "a removed queue is back");
+                }
+                _ => (),
+            }
             let has_same_groups =
                 old.groups(topic.name.as_str()) == new.groups(topic.name.as_str());
             match (old.entry(&topic.name), new.entry(&topic.name)) {
@@ -56,10 +73,25 @@ impl BrokerInner {
                 }
             }
         }
+        removed_queues::log_removal(&removed);
         self.end_disallowed_patterns(&mut deferred);
         self.add_configured_topics();
         self.on_interest(None);
         Ok(changes)
+    }
+
+    /// Puts a configuration in force, with entries for the queues that it lacks. Returns the old and the new one.
+    fn replace_config(&self, config: Config) -> (CurrentConfig, CurrentConfig) {
+        let mut new = CurrentConfig::from(config);
+        // While this is locked, no queue begins with the old configuration.
+        let topics = self.topics.read();
+        let mut current = self.config.write();
+        let last_entry = |name: &TopicName| {
+            Some((name.clone(), removed_queues::last_entry(name, &current, &new)?))
+        };
+        new.removed = topics.by_name.keys().filter_map(last_entry).collect();
+        self.troubles.retain(&new);
+        (mem::replace(&mut current, new.clone()), new)
     }
 
     /// Ends a topic that was removed from the table of topics. Returns its undelivered messages.

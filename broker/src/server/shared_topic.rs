@@ -15,7 +15,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::{conn::ClientConn, exclusions::Exclusions, group_access::GroupAccess};
 use crate::{
-    Access, ConnId, TopicConfig, TopicName,
+    Access, ConnId, TopicConfig, TopicName, TopicStats,
     memory::MemoryPermit,
     topic::{NextBlock, Output, Topic, Trouble},
 };
@@ -41,6 +41,8 @@ pub(crate) struct TopicState {
     pub(crate) subscribe: Access,
     pub(crate) groups: GroupAccess,
     pub(crate) allow_unacked: bool,
+    /// Whether this is one of the [removed queues](super::removed_queues).
+    pub(crate) is_draining: bool,
     /// Changes when the access rules may have changed.
     pub(crate) version: u32,
     pub(crate) max_message: usize,
@@ -72,6 +74,7 @@ impl SharedTopic {
             subscribe: config.subscribe.clone(),
             groups,
             allow_unacked: config.allow_unacked,
+            is_draining: false,
             version: 0,
             max_message: config.max_message_size,
             scheduled: None,
@@ -130,6 +133,15 @@ impl TopicState {
     pub(crate) fn admits_subscriber(&self, conn: &ClientConn) -> bool {
         let needs_acks = self.topic.is_queue() && !self.allow_unacked;
         self.subscribe.admits(conn.identities()) && !(needs_acks && conn.never_acks.load(Relaxed))
+    }
+
+    /// Returns whether this is a removed queue that is empty, and has not ended yet.
+    pub(crate) fn is_finished(&self, topic: &SharedTopic) -> bool {
+        self.is_draining && topic.is_live() && self.topic.is_drained()
+    }
+
+    pub(crate) fn stats(&self) -> TopicStats {
+        TopicStats { removed: self.is_draining, ..self.topic.stats() }
     }
 
     /// Returns the next messages that a subscription is to get.

@@ -58,7 +58,7 @@ impl TopicLookup {
     }
 
     /// Does the same to publish a block, which kept messages give way to. It is counted here if there
-    /// is no such topic.
+    /// is no such topic. A removed queue refuses it.
     pub(crate) fn with_block<T>(
         &mut self,
         name: &str,
@@ -74,8 +74,15 @@ impl TopicLookup {
     ) -> Result<T, RefusedWhy> {
         let messages = block.count();
         deferred.make_room(&block);
-        self.with(name, deferred, |topic, state, now, out| Ok(work(topic, state, now, block, out)))
-            .inspect_err(|why| self.inner.counters.refuse_without_topic(*why, messages))?
+        let from = self.conn.id;
+        let published = self.with(name, deferred, |topic, state, now, out| {
+            if state.is_draining {
+                state.topic.refuse(from, RefusedWhy::UnknownTopic, &block, out);
+                return Ok(Err(RefusedWhy::UnknownTopic));
+            }
+            Ok(work(topic, state, now, block, out))
+        });
+        published.inspect_err(|why| self.inner.counters.refuse_without_topic(*why, messages))?
     }
 
     /// Returns the topic of this name, and adds it to the known topics of the conn.

@@ -178,12 +178,12 @@ impl Publishers {
         &mut self,
         context: &mut TopicContext,
         why: RefusedWhy,
-        is_refused: impl Fn(&Block) -> bool,
+        is_refused: impl Fn(ConnId, &Block) -> bool,
         out: &mut Vec<Output>,
     ) {
         let all = std::mem::take(&mut self.parked);
         let (refused, stays): (Vec<_>, _) =
-            all.into_iter().partition(|parked| is_refused(&parked.rest));
+            all.into_iter().partition(|parked| is_refused(parked.from, &parked.rest));
         self.parked = stays.into();
         refused.into_iter().for_each(|parked| self.refuse_one(context, why, parked, out));
     }

@@ -39,6 +39,20 @@ async fn a_reload_that_withdraws_the_permission_ends_only_nats_consumers() {
     assert_eq!((stats.subscribers, stats.queued.messages), (1, 1));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_nats_client_drains_a_removed_queue_that_a_pattern_covers_now() {
+    let any = (">", TopicConfig::default());
+    let (test, addr) = start(config([("jobs", unacked_queue()), any.clone()]), "").await;
+    let mut client = RawClient::with(&addr, &publish("jobs", "x")).await;
+    test.broker.reload(config([any])).expect("valid");
+    let denied = |what| format!("-ERR 'Permissions Violation for {what} to \"jobs\"'\r\n");
+    assert_eq!(client.exchange(&publish("jobs", "y")).await, denied("Publish"));
+    client.send("SUB jobs 1\r\n").await;
+    assert_eq!(client.message().await.2, "x");
+    assert_eq!(client.line().await, denied("Subscription"));
+    assert_eq!(client.exchange(&publish("jobs", "z")).await, "");
+}
+
 fn refusal(subscription: &str) -> String {
     format!(
         "-ERR 'Permissions Violation for Subscription to {subscription}: NATS clients do not ack, so a crash \

@@ -1,8 +1,7 @@
 //! Tests of reloads while messages are published.
 
 use rumormill_broker::{
-    Access, Config, ConfigFault, OverflowPolicy, Principal, Routing, TopicConfig, TopicName,
-    UndeliveredState,
+    Access, Config, ConfigFault, Principal, Routing, TopicConfig, TopicName, UndeliveredState,
     wire::{BrokerFrame, ClientFrame, EndReason, RefusedWhy},
 };
 
@@ -182,16 +181,30 @@ async fn credit_outlives_refusals_and_topics() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removed_topic_reports_its_undelivered_messages() {
-    let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
-    let block = TopicConfig { policy: OverflowPolicy::Block, ..TopicConfig::default() };
-    let server = TestBroker::new(with([("queue", queue), ("block", block)])).await;
+async fn credit_outlives_a_removed_queue() {
+    let server = TestBroker::new(with([("t", TopicConfig::queue())])).await;
     let mut peer = server.peer().await;
-    peer.publish("queue", Some(1), &["a", "b"]).await;
-    peer.recv_receipt().await;
+    let sent = 100_004;
+    grants(&mut peer, None, 20).await;
+    server.broker.reload(Config::default()).expect("a good config");
+    let granted = grants(&mut peer, Some(RefusedWhy::UnknownTopic), 20).await;
+    assert!(40 * sent < granted && granted < 40 * sent + (2 << 20), "{granted}");
+    server.broker.reload(with([("t", TopicConfig::queue())])).expect("a good config");
+    let granted = grants(&mut peer, None, 20).await;
+    assert!(60 * sent < granted && granted < 60 * sent + (2 << 20), "{granted}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_fanout_topic_reports_its_undelivered_messages() {
+    let server = TestBroker::new(topics(&["t"])).await;
+    let (mut publisher, mut subscriber) = (server.peer().await, server.peer().await);
+    subscriber.subscribe("t").await;
+    publisher.publish("t", Some(1), &["a", "b"]).await;
+    publisher.recv_receipt().await;
+    subscriber.recv(|frame| assert!(matches!(frame, BrokerFrame::Deliver(_)), "{frame:?}")).await;
     let changes = server.broker.reload(Config::default()).expect("a good config");
     let left: Vec<_> = changes.left.iter().map(|it| (&it.left, &it.conn)).collect();
-    let [(left, None)] = left[..] else { panic!("{left:?}") };
-    assert_eq!((left.topic.as_str(), left.from, left.to), ("queue", 1, 2));
-    assert_eq!((left.messages, left.state), (2, UndeliveredState::Held));
+    let [(left, Some(_))] = left[..] else { panic!("{left:?}") };
+    assert_eq!((left.topic.as_str(), left.from, left.to), ("t", 1, 2));
+    assert_eq!((left.messages, left.state), (2, UndeliveredState::Unconfirmed));
 }

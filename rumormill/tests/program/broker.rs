@@ -4,6 +4,7 @@ mod certificates;
 mod clients;
 mod hosted;
 mod nats;
+mod queues;
 mod shutdown;
 mod topics;
 

@@ -1,0 +1,78 @@
+//! Queues that a reload has removed. Such a queue takes no new jobs, and ends when it is empty.
+//!
+//! Until then it keeps its name, and an entry in the [`CurrentConfig`] that comes before all others.
+
+use std::sync::Arc;
+
+use rumormill_transport_api::excerpt;
+
+use super::{
+    BrokerInner, current_config::CurrentConfig, deferred::Deferred, shared_topic::SharedTopic,
+};
+use crate::{Routing, TopicConfig, TopicName, wire::EndReason};
+
+impl BrokerInner {
+    /// Ends removed queues that were found empty. The caller holds no lock.
+    pub(crate) fn end_removed_queues(
+        &self,
+        queues: Vec<Arc<SharedTopic>>,
+        deferred: &mut Deferred,
+    ) {
+        let _guard = self.reloading.lock();
+        if self.is_stopping() {
+            return;
+        }
+        for queue in queues {
+            let mut topics = self.topics.write();
+            // A reload may have brought it back meanwhile.
+            if !queue.lock().is_finished(&queue) {
+                continue;
+            }
+            topics.by_name.remove(&queue.name);
+            self.config.write().removed.remove(&queue.name);
+            drop(topics);
+            // Only a dead letter can have come since the check.
+            let left = self.end_topic(&queue, EndReason::Removed, deferred);
+            self.counters.dead_letters_lost.add(left.iter().map(|it| it.left.messages).sum());
+            tracing::info!(topic = %excerpt(queue.name.as_str()), "a removed queue is empty, and ends");
+        }
+        // A fanout topic may have waited for one of the names.
+        self.add_configured_topics();
+        self.on_interest(None);
+    }
+}
+
+/// Returns the entry with which a topic goes on, if it is a queue that `new` does not have.
+pub(super) fn last_entry(
+    name: &TopicName,
+    old: &CurrentConfig,
+    new: &CurrentConfig,
+) -> Option<TopicConfig> {
+    let queue = |config: &CurrentConfig| {
+        let (_, entry) = config.entry(name).filter(|(_, it)| it.routing == Routing::Queue)?;
+        Some(entry.into_owned())
+    };
+    let mut entry = queue(old).filter(|_| queue(new).is_none())?;
+    // A changed dead-letter topic may refuse the jobs or show them to other clients, so they are parked instead.
+    if let Some(target) = &entry.dead_letter
+        && (!new.get().topics.contains_key(target) || old.entry(target) != new.entry(target))
+    {
+        entry.dead_letter = None;
+        entry.max_deliveries = TopicConfig::default().max_deliveries;
+    }
+    Some(entry)
+}
+
+/// Logs the queues with jobs that a reload has removed. A pattern may have very many, so they share one line.
+pub(super) fn log_removal(queues: &[Arc<SharedTopic>]) {
+    let jobs = queues.iter().map(|queue| (&queue.name, queue.lock().topic.stats().queued.messages));
+    let kept: Vec<_> = jobs.filter(|(_, jobs)| *jobs > 0).collect();
+    let Some((first, _)) = kept.first() else { return };
+    tracing::warn!(
+        topic = %excerpt(first.as_str()),
+        queues = kept.len(),
+        jobs = kept.iter().map(|(_, jobs)| jobs).sum::<u64>(),
+        "a removed queue keeps its jobs, and refuses new ones; put it back into the configuration, let consumers \
+         finish it, or purge it"
+    );
+}
