@@ -8,8 +8,8 @@ use std::{
 
 /// The delays before the redeliveries of a queue's message.
 ///
-/// The default is 0, 2, 15 and 50 s, so five deliveries outlast an outage of a minute. Jitter makes each
-/// delay up to half longer.
+/// The default is 0, 2, 15 and 50 s. Jitter makes each delay up to half longer. The last delay is also the
+/// time between two tries of the queue's [parked jobs](crate::ParkedJob).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backoff {
     delays: Arc<[Duration]>,
@@ -22,7 +22,7 @@ impl Backoff {
         Self { delays: delays.into_iter().map(|delay| delay.min(MAX_DELAY)).collect() }
     }
 
-    /// Returns the back-off without delays. With it, the failures of a broken consumer count, too.
+    /// Returns the back-off without delays. With it, a parked job is tried each second.
     pub fn off() -> Self {
         Self { delays: Arc::default() }
     }
@@ -30,6 +30,10 @@ impl Backoff {
     /// Returns the delays, without jitter.
     pub fn delays(&self) -> &[Duration] {
         &self.delays
+    }
+
+    pub(crate) fn is_off(&self) -> bool {
+        self.delays.iter().all(Duration::is_zero)
     }
 
     /// Returns the delay after so many failed deliveries, without jitter.

@@ -304,7 +304,7 @@ impl Broker {
         self.inner().stop(deadline).await
     }
 
-    fn inner(&self) -> &Arc<BrokerInner> {
+    pub(crate) fn inner(&self) -> &Arc<BrokerInner> {
         &self.0.inner
     }
 }

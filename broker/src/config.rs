@@ -76,12 +76,14 @@ pub struct TopicConfig {
     /// How long a consumer of a queue may take to ack a message before it is redelivered to another
     /// one, from when its program takes the message; 30 s by default.
     pub ack_timeout: Duration,
-    /// How often programs may take a message of a queue before it is given up, 1 to 255; 5 by
-    /// default. A [`Backoff`](crate::Backoff) spaces these deliveries. Up to three more runs do not
-    /// count, if their consumer is the likely cause of the failure.
+    /// How often programs may take a message of a queue before it is given up. A run does not count if a
+    /// broken consumer is the likely cause of its failure.
+    ///
+    /// With 0, the default, no message is dropped. After five deliveries, or after all delays of a longer
+    /// [`backoff`](Self::backoff), it goes to `dead_letter` or is [parked](crate::ParkedJob).
     pub max_deliveries: u8,
-    /// The topic of this broker that gets messages after their last delivery. With `None`, the
-    /// default, they are dropped and counted.
+    /// The topic of this broker that gets messages after their last delivery; none by default. If it refuses
+    /// a message or would deliver it to no subscriber, that message is parked.
     pub dead_letter: Option<TopicName>,
     /// How long a queue waits before it delivers a message again.
     pub backoff: Backoff,
@@ -201,6 +203,15 @@ impl TopicConfig {
         Self { routing: Routing::Queue, ..Self::default() }
     }
 
+    /// Returns after how many deliveries a message of a queue is parked or given up.
+    pub(crate) fn deliveries(&self) -> u16 {
+        let with_all_delays = u16::try_from(self.backoff.delays().len() + 1).unwrap_or(u16::MAX);
+        match self.max_deliveries {
+            0 => with_all_delays.max(DEFAULT_DELIVERIES),
+            max => max.into(),
+        }
+    }
+
     /// Returns the policy that applies, which is never [`OverflowPolicy::Auto`].
     pub fn effective_policy(&self) -> OverflowPolicy {
         match (self.policy, self.routing) {
@@ -285,7 +296,7 @@ impl Default for TopicConfig {
             policy: OverflowPolicy::default(),
             block_timeout: Duration::from_secs(5),
             ack_timeout: Duration::from_secs(30),
-            max_deliveries: 5,
+            max_deliveries: 0,
             dead_letter: None,
             backoff: Backoff::default(),
             retention: Retention::default(),
@@ -297,6 +308,7 @@ impl Default for TopicConfig {
     }
 }
 
+const DEFAULT_DELIVERIES: u16 = 5;
 const DEFAULT_MEMORY: usize = 256 << 20;
 /// Room for a million subscriptions with names of up to 100 bytes.
 const MIN_SUBSCRIPTION_MEMORY: usize = 1_280 << 20;

@@ -76,6 +76,7 @@ pub use deprecated::*;
 pub use error::{ConfigError, ConfigFault, ListenError, ServeError};
 pub use proof::{Side, proof_digest};
 pub use report::{Changes, ConnStats, CutReason, Discarded, Stats, StopReport, Undelivered};
+pub use server::{ParkedJob, QueueError};
 pub use stats::{ConnId, Dropped, TopicStats, Traffic, UndeliveredRange, UndeliveredState};
 pub use topic_name::{NameError, TopicName};
 pub use wire::StartAt;

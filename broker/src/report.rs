@@ -26,7 +26,7 @@ pub struct Stats {
     /// Conns that were cut or broke, by reason.
     pub cut: BTreeMap<CutReason, u64>,
     /// Messages that reached the maximum number of deliveries and were not accepted by the
-    /// dead-letter topic.
+    /// dead-letter topic while their queue ended. At other times, such messages are parked.
     pub dead_letters_lost: u64,
     /// Acks for a subscription that had ended or never existed.
     pub late_confirmations: u64,

@@ -27,6 +27,7 @@ mod outbox;
 mod pattern_index;
 mod pattern_subscription;
 mod patterns;
+mod queue_admin;
 mod read_loop;
 mod reload;
 mod removed_queues;
@@ -42,6 +43,7 @@ mod topic_table;
 mod validate;
 mod write_loop;
 
+pub use self::queue_admin::{ParkedJob, QueueError};
 #[cfg(feature = "nats")]
 pub(crate) use self::{
     accept::ListenerGuard,

@@ -30,6 +30,8 @@ pub struct TopicStats {
     /// Messages of a queue that reached the maximum number of deliveries and went to its
     /// dead-letter topic.
     pub dead_lettered: u64,
+    /// Jobs of a queue that an operator has removed.
+    pub purged: u64,
     /// Messages that were accepted and dropped later, counted once for each subscriber that missed
     /// them.
     pub dropped: Dropped,
@@ -42,6 +44,8 @@ pub struct TopicStats {
     pub deepest: Traffic,
     /// Messages that wait for room now, in a topic that blocks its publishers.
     pub parked: Traffic,
+    /// The [parked jobs](crate::ParkedJob) of a queue now. They are among the `queued` messages.
+    pub parked_jobs: Traffic,
     /// Whether publishers wait for room.
     pub blocked: bool,
     /// Whether this is a queue that a reload has removed. It takes no new jobs, and ends when it is empty.
@@ -84,6 +88,7 @@ impl TopicStats {
             (&mut self.delivered, other.delivered),
             (&mut self.queued, other.queued),
             (&mut self.parked, other.parked),
+            (&mut self.parked_jobs, other.parked_jobs),
         ];
         for (sum, Traffic { messages, bytes }) in traffic {
             sum.messages += messages;
@@ -95,6 +100,7 @@ impl TopicStats {
             (&mut self.redelivered, other.redelivered),
             (&mut self.given_up, other.given_up),
             (&mut self.dead_lettered, other.dead_lettered),
+            (&mut self.purged, other.purged),
             (&mut self.dropped.oldest, oldest),
             (&mut self.dropped.newest, newest),
             (&mut self.dropped.ended, ended),
@@ -188,6 +194,6 @@ pub enum UndeliveredState {
     Unconfirmed,
     /// Waiting for room. The publisher has no receipt.
     Parked,
-    /// In a queue, and not assigned to a consumer; or its last delivery has failed during the stop.
+    /// In a queue, and not assigned to a consumer.
     Held,
 }

@@ -16,10 +16,10 @@ mod consumer;
 mod context;
 mod fanout;
 mod fetch;
-mod health;
 mod in_flight;
 mod limits;
 mod log;
+mod parked_jobs;
 mod publishers;
 mod queue;
 mod retention;
@@ -50,6 +50,7 @@ use self::{
 pub(crate) use self::{
     fetch::{NextBlock, TakenBlock},
     limits::FetchLimit,
+    queue::DeadLetter,
     trouble::Trouble,
 };
 pub(crate) use crate::stats::ConnId;
@@ -81,8 +82,9 @@ pub(crate) enum Output {
     Send(ConnId, Bytes),
     /// Close the conn after its frames are written.
     Cut(ConnId),
-    /// Publish a block to the dead-letter topic, after this topic's lock is released.
-    DeadLetter { topic: TopicName, block: Block },
+    /// Publish a job to the dead-letter topic after this topic's lock is released, and report the result to
+    /// [`on_dead_letter`](Topic::on_dead_letter).
+    DeadLetter { topic: TopicName, job: DeadLetter },
 }
 
 impl Topic {
@@ -381,16 +383,29 @@ impl Topic {
         Ok(())
     }
 
-    /// Returns whether the end of a conn would give up an isolated message of this queue.
-    pub(crate) fn has_last_attempt(&self, conn: ConnId) -> bool {
-        matches!(&self.router, Router::Queue(queue) if queue.has_last_attempt(conn))
+    /// Publishes a dead letter of another topic. Returns false if it is refused, or would reach no subscriber.
+    pub(crate) fn take_dead_letter(
+        &mut self,
+        now: Instant,
+        block: Block,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        let has_receivers = self.subscribers() > 0 || self.router.holds_messages();
+        has_receivers && self.publish(now, ConnId::BROKER, None, block, out).is_ok()
     }
 
-    /// Lets that message repeat its last attempt when the conn is removed.
-    pub(crate) fn excuse(&mut self, conn: ConnId) {
+    /// Handles the result of an [`Output::DeadLetter`].
+    pub(crate) fn on_dead_letter(
+        &mut self,
+        now: Instant,
+        job: DeadLetter,
+        is_taken: bool,
+        out: &mut Vec<Output>,
+    ) {
         if let Router::Queue(queue) = &mut self.router {
-            queue.excuse(conn);
+            queue.on_dead_letter(&mut self.context, now, job, is_taken);
         }
+        self.admit_parked_if_room(now, out);
     }
 
     /// Removes a closed conn. To be called for every conn that has published or subscribed.
@@ -649,10 +664,10 @@ impl Topic {
         self.is_stopping = true;
     }
 
-    /// Lets a queue redeliver after at most `max_delay`, and report the messages that keep failing.
+    /// Lets a queue redeliver after at most `max_delay`.
     pub(crate) fn begin_stop(&mut self, now: Instant, max_delay: Duration, out: &mut Vec<Output>) {
         if let Router::Queue(queue) = &mut self.router {
-            queue.begin_stop(now, max_delay, out);
+            queue.begin_stop(&self.context, now, max_delay, out);
         }
     }
 
@@ -679,6 +694,11 @@ impl Topic {
         !self.publishers.has_parked() && self.router.is_drained()
     }
 
+    /// Returns whether this is a queue that has nothing to deliver but parked jobs that have failed again.
+    pub(crate) fn has_only_parked_jobs(&self) -> bool {
+        matches!(&self.router, Router::Queue(queue) if queue.has_only_parked_jobs())
+    }
+
     /// Returns whether the topic has no messages, and no subscribers but those to a pattern.
     pub(crate) fn is_unused(&self) -> bool {
         // A topic that stops may have messages to report.
@@ -696,11 +716,6 @@ impl Topic {
         self.router.undelivered(&self.context, &mut undelivered);
         self.publishers.undelivered(&self.context, &mut undelivered);
         undelivered
-    }
-
-    /// Returns how many messages were refused so far.
-    pub(crate) fn refused(&self) -> u64 {
-        self.context.stats.refused.values().sum()
     }
 
     /// Returns the bytes of the messages that are queued for a conn, and of those of a queue that it

@@ -13,6 +13,7 @@ mod eviction;
 mod failures;
 mod full_queue;
 mod ignored_nack;
+mod parked_jobs;
 mod patterns;
 mod permissions;
 mod polling;

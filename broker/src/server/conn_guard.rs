@@ -17,7 +17,6 @@ impl ConnGuard {
     ///
     /// Its subscriptions end at once, since the client can send no more acks. Cancel-safe.
     pub(crate) async fn wait_for_parked(&self) {
-        self.excuse_last_attempts();
         let topics = self.conn.known_topics();
         let id = self.conn.id;
         let mut deferred = Deferred::new(&self.inner);
@@ -44,23 +43,11 @@ impl ConnGuard {
 
     /// Removes the conn from all topics.
     pub(crate) fn remove_from_topics(&self) {
-        self.excuse_last_attempts();
         let mut deferred = Deferred::new(&self.inner);
         self.leave_patterns(&mut deferred);
         for topic in self.conn.forget_all_topics() {
             deferred
                 .with(&topic, |state, now, out| state.topic.remove_conn(now, self.conn.id, out));
-        }
-    }
-
-    /// Each queue isolates its messages by itself. If a worker ends with those of several, none was alone.
-    fn excuse_last_attempts(&self) {
-        let id = self.conn.id;
-        let mut queues = self.conn.known_topics();
-        queues.retain(|queue| queue.lock().topic.has_last_attempt(id));
-        if queues.len() > 1 {
-            tracing::debug!(conn = %id, ?queues, "last attempts of several queues are repeated");
-            queues.iter().for_each(|queue| queue.lock().topic.excuse(id));
         }
     }
 

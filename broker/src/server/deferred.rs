@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     Access, ConnId, TopicName,
-    topic::{Output, Trouble},
+    topic::{DeadLetter, Output, Trouble},
     wire::{Block, BrokerFrame},
 };
 
@@ -30,7 +30,8 @@ pub(crate) struct Deferred {
     inner: Arc<BrokerInner>,
     outputs: Vec<Output>,
     sleeping: Vec<Arc<ClientConn>>,
-    dead_letters: Vec<(TopicName, Block)>,
+    /// Each with its queue, and the name of its dead-letter topic.
+    dead_letters: Vec<(Arc<SharedTopic>, TopicName, DeadLetter)>,
     troubles: Vec<(TopicName, Trouble)>,
     /// Removed queues that have become empty.
     finished: Vec<Arc<SharedTopic>>,
@@ -130,8 +131,8 @@ impl Deferred {
     pub(crate) fn run(&mut self) {
         // Each round may yield more, from topics further down the chain of dead-letter topics.
         while !self.dead_letters.is_empty() {
-            for (name, block) in mem::take(&mut self.dead_letters) {
-                self.dead_letter(&name, block);
+            for (queue, name, job) in mem::take(&mut self.dead_letters) {
+                self.dead_letter(&queue, &name, job);
             }
         }
         if !self.finished.is_empty() {
@@ -160,19 +161,19 @@ impl Deferred {
         }
     }
 
-    fn dead_letter(&mut self, name: &TopicName, block: Block) {
-        let Some(topic) = self.inner.topics.get(name.as_str()) else {
-            return self.inner.counters.dead_letters_lost.add(block.count().into());
-        };
-        let count = u64::from(block.count());
+    fn dead_letter(&mut self, queue: &Arc<SharedTopic>, name: &TopicName, job: DeadLetter) {
+        let block = job.block().clone();
         self.make_room(&block);
-        let lost = self.with(&topic, |state, now, out| {
-            let before = state.topic.refused();
-            // The topic may refuse all of the block or a part. Both are counted.
-            let _ = state.topic.publish(now, ConnId::BROKER, None, block, out);
-            state.topic.refused() - before
+        let taken = self.inner.topics.get(name.as_str()).and_then(|topic| {
+            self.with(&topic, |state, now, out| state.topic.take_dead_letter(now, block, out))
         });
-        self.inner.counters.dead_letters_lost.add(lost.unwrap_or(count));
+        let is_taken = taken == Some(true);
+        let noted =
+            self.with(queue, |state, now, out| state.topic.on_dead_letter(now, job, is_taken, out));
+        // The queue has ended meanwhile, so it cannot park the job.
+        if noted.is_none() && !is_taken {
+            self.inner.counters.dead_letters_lost.add(1);
+        }
     }
 
     /// Has a member of a subscription get the next messages of a topic.
@@ -204,8 +205,8 @@ impl Deferred {
                 Output::Ready(id) => (*id, &|conn| conn.outbox.ready(ReadyTopic::new(topic, None))),
                 Output::Send(id, frame) => (*id, &|conn| conn.outbox.push_control(frame.clone())),
                 Output::Cut(id) => (*id, &|conn| conn.outbox.close(CloseReason::LAGGING)),
-                Output::DeadLetter { topic: name, block } => {
-                    dead_letters.push((name.clone(), block.clone()));
+                Output::DeadLetter { topic: name, job } => {
+                    dead_letters.push((topic.clone(), name.clone(), job.clone()));
                     continue;
                 }
             };

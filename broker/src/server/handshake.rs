@@ -79,7 +79,7 @@ fn welcome(inner: &BrokerInner, hello: &Hello, info: &Info, limits: &Limits) -> 
         InProgress::offer(&mut nonce);
         // A bad message then costs the others a further delivery, which a lower limit cannot spare.
         let config = inner.current_config();
-        if config.get().topics.values().all(|topic| topic.max_deliveries >= MIN_REJOIN_DELIVERIES) {
+        if config.get().topics.values().all(|topic| topic.deliveries() >= MIN_REJOIN_DELIVERIES) {
             Welcome::allow_rejoin(&mut nonce);
         }
     }
@@ -142,4 +142,4 @@ impl From<rumormill_transport_api::Error> for HandshakeError {
 }
 
 /// The lowest `max_deliveries` with which clients may join second deliveries.
-const MIN_REJOIN_DELIVERIES: u8 = 5;
+const MIN_REJOIN_DELIVERIES: u16 = 5;

@@ -54,7 +54,7 @@ pub(crate) struct TopicState {
     pub(crate) known_subscribers: usize,
     pub(crate) exclusions: Exclusions,
     /// A bit for each [`Trouble`] that was reported.
-    troubles: u8,
+    troubles: u16,
 }
 
 impl SharedTopic {
@@ -159,7 +159,7 @@ impl TopicState {
     pub(crate) fn new_troubles(&mut self) -> impl Iterator<Item = Trouble> {
         self.topic.troubles().filter(|trouble| {
             let known = self.troubles;
-            self.troubles |= 1 << *trouble as u8;
+            self.troubles |= 1 << *trouble as u16;
             self.troubles != known
         })
     }

@@ -47,8 +47,10 @@ impl BrokerInner {
     async fn drained(&self) {
         let is_drained = |topic: &Arc<SharedTopic>| {
             let state = topic.lock();
-            // Messages of a queue without consumers would wait for ever.
-            state.topic.is_drained() || state.topic.stats().subscribers == 0
+            // Messages of a queue without consumers would wait for ever, and so would bad jobs.
+            state.topic.is_drained()
+                || state.topic.has_only_parked_jobs()
+                || state.topic.stats().subscribers == 0
         };
         while !self.topics.all().iter().all(is_drained) {
             self.progress.notified().await;

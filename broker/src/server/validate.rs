@@ -64,7 +64,6 @@ fn check_topic(
         ("max_message_size", longest <= limits.memory, "at most the broker's memory"),
         ("block_timeout", TIMEOUT_RANGE.contains(&topic.block_timeout), "1 ms to 1 day"),
         ("ack_timeout", TIMEOUT_RANGE.contains(&topic.ack_timeout), "1 ms to 1 day"),
-        ("max_deliveries", topic.max_deliveries != 0, "1 to 255"),
     ];
     let wrong = checks.into_iter().filter(|(_, is_good, _)| !is_good);
     faults.extend(wrong.map(|(setting, _, range)| ConfigFault::Topic {

@@ -6,8 +6,7 @@ use tokio::time::Instant;
 
 use super::{
     ConnId, FetchRemaining, TopicContext,
-    attempts::{Attempts, Cause, Failure, Stage, Taken},
-    health::Results,
+    attempts::{Attempts, Cause, Failure, Taken},
     unacked::{SentRange, Unacked},
 };
 use crate::{
@@ -34,18 +33,6 @@ pub(super) enum Flow {
     Push,
 }
 
-/// Whether a consumer has a message that needs isolation.
-#[derive(Debug)]
-enum Isolation {
-    None,
-    /// It gets this message when it has no others, and no new ones until then.
-    Pending(MessageRange),
-    Active,
-    /// An isolated message has timed out. The program may be one that waits for a whole batch before
-    /// it acks, so it gets such messages like any others.
-    Disabled,
-}
-
 /// A consumer of a queue.
 #[derive(Debug)]
 pub(super) struct Consumer {
@@ -59,14 +46,11 @@ pub(super) struct Consumer {
     unsent_bytes: u64,
     unsent: VecDeque<MessageRange>,
     pub(super) unacked: Unacked,
-    isolation: Isolation,
     /// The positions up to which messages were taken by its program, sent, assigned, and asked for.
     taken: u64,
     sent: u64,
     assigned: u64,
     limit: u64,
-    /// The number of the message that it was assigned last.
-    last_seq: u64,
     /// The position of the message that its program has last waited for.
     awaited: Option<u64>,
     /// Whether its program has ever asked for a message and found none. With [`Flow::Push`], always.
@@ -77,17 +61,16 @@ pub(super) struct Consumer {
     wants_spare: bool,
     /// Whether its last Pull has returned its messages, as that of a client that closes does.
     has_returned: bool,
-    /// Whether its conn has ended with the last attempt of another queue, too.
-    pub(super) is_excused: bool,
     /// When it has last shown what its program has taken.
     progress_at: Option<Instant>,
     /// What `sent` was at the last ack, with [`Flow::Push`].
     sent_at_ack: u64,
     /// The number of the message at which its program seems to hang.
     hangs_at: Option<u64>,
-    pub(super) results: Results,
-    /// The number of the message of its last trial, and how often that had been delivered before.
-    pub(super) trial: Option<(u64, u8)>,
+    /// Its failures since its last ack. Messages that fail together count once.
+    pub(super) failures: u8,
+    /// The queue's turn at its last failure, or when it has subscribed.
+    pub(super) failed_in_turn: u64,
     /// The reviews of the queue in a row at which it neither had nor awaited a message.
     absent_reviews: u8,
     /// Its entry in the queue's deadlines.
@@ -122,6 +105,10 @@ impl MessageRange {
         Self { first, block, ..*self }
     }
 
+    pub(super) fn into_singles(mut self) -> impl Iterator<Item = Self> {
+        (0..self.block.count()).map(move |_| self.split_front(1))
+    }
+
     /// Counts that a program has taken the messages.
     pub(super) fn count_delivered(&self, stats: &mut TopicStats) {
         stats.delivered.add(self.block.count(), self.block.payload());
@@ -148,23 +135,20 @@ impl Consumer {
             unsent_bytes: 0,
             unsent: VecDeque::new(),
             unacked: Unacked::default(),
-            isolation: Isolation::None,
             taken: 0,
             sent: 0,
             assigned: 0,
             limit: if flow == Flow::Pull { 0 } else { u64::MAX },
-            last_seq: 0,
             awaited: None,
             has_asked: flow == Flow::Push,
             is_sharing: false,
             wants_spare: false,
             has_returned: false,
-            is_excused: false,
             progress_at: None,
             sent_at_ack: 0,
             hangs_at: None,
-            results: Results::default(),
-            trial: None,
+            failures: 0,
+            failed_in_turn: turn,
             absent_reviews: 0,
             scheduled: None,
             is_notified: false,
@@ -180,7 +164,7 @@ impl Consumer {
         let has_room =
             !has_messages || (self.load() < self.window && self.unsent_bytes < MAX_UNSENT_BYTES);
         let wants_more = self.assigned < self.limit || (self.wants_spare && !self.is_sharing);
-        let is_free = has_room && !self.is_isolated() && wants_more;
+        let is_free = has_room && wants_more;
         let missing_room = u64::MAX - self.window.saturating_sub(self.load());
         let is_busy = if self.flow == Flow::Pull { !self.awaits_next() } else { has_messages };
         is_free.then_some(Rank {
@@ -192,14 +176,8 @@ impl Consumer {
         })
     }
 
-    pub(super) fn is_isolated(&self) -> bool {
-        matches!(self.isolation, Isolation::Pending(_) | Isolation::Active)
-    }
-
-    /// Returns whether it has a message alone that the next failure gives up.
-    pub(super) fn has_last_attempt(&self) -> bool {
-        matches!(self.isolation, Isolation::Active)
-            && self.unacked.iter().any(|range| range.attempts.stage >= Stage::Last)
+    pub(super) fn is_broken(&self) -> bool {
+        self.failures >= MAX_FAILURES
     }
 
     /// Returns whether its program waits for the next message that is assigned.
@@ -219,18 +197,17 @@ impl Consumer {
 
     /// Returns how many messages of a range it may get, if its window has room.
     pub(super) fn wanted(&self, range: &MessageRange) -> u64 {
-        let stage = range.attempts.stage;
-        // A client joins consecutive second deliveries, even if a reload has made them the last.
-        let may_be_joined = range.attempts.possible == 1 && range.first == self.last_seq + 1;
         // A broken consumer would fail all that it has prefetched, even if a better one comes.
-        let is_at_risk = (stage == Stage::Last && may_be_joined)
-            || (stage >= Stage::Reserved && self.results.is_broken());
+        let is_at_risk = range.attempts.is_reserved && self.is_broken();
         if self.flow == Flow::Pull && (is_at_risk || !range.attempts.allows_prefetch()) {
             return (self.awaits_next() && self.assigned < self.limit).into();
         }
+        if !range.attempts.allows_prefetch() {
+            return (self.load() == 0).into();
+        }
         // A crash says too little about spare messages to find its cause. But a program that polls only
         // once gets no others.
-        let may_be_spare = stage == Stage::Open || !self.has_asked;
+        let may_be_spare = !range.attempts.was_in_crash || !self.has_asked;
         if self.wants_spare && !self.is_sharing && may_be_spare {
             u64::MAX
         } else {
@@ -242,21 +219,9 @@ impl Consumer {
         self.assigned > self.limit
     }
 
-    fn isolates(&self, range: &MessageRange) -> bool {
-        let is_needed = match self.flow {
-            Flow::Pull => range.attempts.stage >= Stage::Suspect,
-            // Its client prefetches all that it is sent.
-            Flow::Push => !range.attempts.allows_prefetch(),
-        };
-        is_needed && !matches!(self.isolation, Isolation::Disabled)
-    }
-
     /// Returns how many of the range's first `max` messages a free consumer gets. If it has no
     /// messages, at least one.
     pub(super) fn fitting(&self, range: &MessageRange, max: u32) -> u32 {
-        if self.isolates(range) {
-            return 1;
-        }
         let block = &range.block;
         let max = self.wanted(range).min(max.into()) as u32;
         let room = self.window.saturating_sub(self.load());
@@ -268,52 +233,8 @@ impl Consumer {
     /// Assigns messages to the consumer.
     pub(super) fn assign(&mut self, range: MessageRange) {
         self.assigned += u64::from(range.block.count());
-        self.last_seq = range.last();
-        if self.isolates(&range) {
-            self.isolation = Isolation::Pending(range);
-        } else {
-            self.push_unsent(range);
-        }
-    }
-
-    fn push_unsent(&mut self, range: MessageRange) {
         self.unsent_bytes += range.block.cost() as u64;
         self.unsent.push_back(range);
-    }
-
-    /// Begins or ends an isolation if the consumer has no messages.
-    pub(super) fn update_isolation(&mut self) {
-        if self.load() == 0 && self.isolation_deadline().is_none() {
-            self.advance_isolation();
-        }
-    }
-
-    /// Returns when a consumer that does not pull gets a message for its last attempt. A program that
-    /// acks and closes is gone by then. Otherwise it would seem to have crashed with that message.
-    fn isolation_deadline(&self) -> Option<Instant> {
-        let is_delayed = self.pending()?.attempts.stage >= Stage::Last
-            && self.flow == Flow::Push
-            && self.load() == 0;
-        is_delayed.then_some(self.progress_at? + self.hold_timeout / LAST_ATTEMPT_DELAY_DIVISOR)
-    }
-
-    fn advance_isolation(&mut self) {
-        if let Some(range) = self.take_pending() {
-            self.push_unsent(range);
-            self.isolation = Isolation::Active;
-        } else if matches!(self.isolation, Isolation::Active) {
-            self.isolation = Isolation::None;
-        }
-    }
-
-    fn pending(&self) -> Option<&MessageRange> {
-        if let Isolation::Pending(range) = &self.isolation { Some(range) } else { None }
-    }
-
-    fn take_pending(&mut self) -> Option<MessageRange> {
-        let range = self.pending()?.clone();
-        self.isolation = Isolation::None;
-        Some(range)
     }
 
     /// Returns the bytes of the blocks that the consumer has, unsent and unacked.
@@ -326,7 +247,7 @@ impl Consumer {
     }
 
     pub(super) fn unsent(&self) -> impl Iterator<Item = &MessageRange> {
-        self.unsent.iter().chain(self.pending())
+        self.unsent.iter()
     }
 
     /// Returns the next messages to send. The caller passes them to
@@ -390,20 +311,15 @@ impl Consumer {
         if self.unacked.remove_run(seq, 1, &mut sent) > 0 {
             return sent.pop().map(|range| range.messages);
         }
-        let message = if self.pending().is_some_and(|pending| pending.first == seq) {
-            self.take_pending()?
-        } else {
-            let has_it = |range: &MessageRange| (range.first..=range.last()).contains(&seq);
-            let at = self.unsent.iter().position(has_it)?;
-            let mut after = self.unsent.remove(at)?;
-            let before = after.split_front((seq - after.first) as u32);
-            let message = after.split_front(1);
-            for rest in [after, before].into_iter().filter(|rest| rest.block.count() > 0) {
-                self.unsent.insert(at, rest);
-            }
-            self.unsent_bytes -= message.block.cost() as u64;
-            message
-        };
+        let has_it = |range: &MessageRange| (range.first..=range.last()).contains(&seq);
+        let at = self.unsent.iter().position(has_it)?;
+        let mut after = self.unsent.remove(at)?;
+        let before = after.split_front((seq - after.first) as u32);
+        let message = after.split_front(1);
+        for rest in [after, before].into_iter().filter(|rest| rest.block.count() > 0) {
+            self.unsent.insert(at, rest);
+        }
+        self.unsent_bytes -= message.block.cost() as u64;
         self.assigned -= 1;
         Some(message)
     }
@@ -445,14 +361,19 @@ impl Consumer {
     pub(super) fn take_unsent(&mut self) -> Vec<MessageRange> {
         self.assigned = self.sent;
         self.unsent_bytes = 0;
-        let pending = self.take_pending();
-        self.unsent.drain(..).chain(pending).collect()
+        self.unsent.drain(..).collect()
     }
 
-    /// Returns when the next message times out, or a delayed one is due.
+    /// Removes and returns all messages.
+    pub(super) fn take_all(&mut self) -> Vec<MessageRange> {
+        let mut all = self.take_unsent();
+        all.extend(std::mem::take(&mut self.unacked).iter().cloned());
+        all
+    }
+
+    /// Returns when the next message times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let timeout = self.unacked.ack_deadline().into_iter().chain(self.hold_deadline()).min();
-        timeout.or_else(|| self.isolation_deadline())
+        self.unacked.ack_deadline().into_iter().chain(self.hold_deadline()).min()
     }
 
     fn hold_deadline(&self) -> Option<Instant> {
@@ -462,17 +383,12 @@ impl Consumer {
 
     /// Removes and returns unacked messages, each with what is known of its delivery: those that have
     /// timed out, or all if the consumer is gone.
-    pub(super) fn lose(
-        &mut self,
-        cause: Cause,
-        now: Instant,
-        stats: &mut TopicStats,
-    ) -> Vec<(MessageRange, Failure)> {
+    pub(super) fn lose(&mut self, cause: Cause, now: Instant) -> Vec<(MessageRange, Failure)> {
         let cause = if cause == Cause::Crash && self.has_returned { Cause::Leave } else { cause };
         let is_lost = |deadline| cause != Cause::Timeout || deadline <= now;
         let mut lost = Vec::new();
         if self.hold_deadline().is_some_and(is_lost) {
-            lost.extend(self.lose_next(cause, stats));
+            lost.extend(self.lose_next(cause));
         }
         while self.hold_deadline().is_some_and(is_lost)
             && let Some(range) = self.unacked.pop_prefetched()
@@ -482,7 +398,7 @@ impl Consumer {
             let was_wanted = (self.sent_at_ack..self.limit).contains(&range.position);
             // A program may keep crashing among spare messages before it has reported any.
             let is_silent = self.flow == Flow::Pull && self.taken == 0;
-            let may_loop = is_silent && range.messages.attempts.stage > Stage::Open;
+            let may_loop = is_silent && range.messages.attempts.was_in_crash;
             let taken = if was_wanted || may_loop { Taken::Possibly } else { Taken::Unlikely };
             lost.push((range.messages, Failure { taken, cause }));
         }
@@ -491,29 +407,15 @@ impl Consumer {
         {
             lost.push((range.messages, Failure { taken: Taken::Yes, cause }));
         }
-        if matches!(self.isolation, Isolation::Active) {
-            self.isolation = Isolation::Disabled;
-        } else if self.isolation_deadline().is_some_and(is_lost) {
-            self.advance_isolation();
-        }
-        if self.is_excused {
-            lost.iter_mut().for_each(|(_, failure)| failure.taken = Taken::Probably);
-        }
         lost
     }
 
     /// Removes the first prefetched message. The program may have crashed or hung with it, before
     /// its client could say that it was taken.
-    fn lose_next(
-        &mut self,
-        cause: Cause,
-        stats: &mut TopicStats,
-    ) -> Option<(MessageRange, Failure)> {
+    fn lose_next(&mut self, cause: Cause) -> Option<(MessageRange, Failure)> {
         let mut rest = self.unacked.pop_prefetched()?;
         let SentRange { messages, position, .. } = rest.split_front(1);
         self.unacked.insert(rest);
-        let is_gone = cause != Cause::Timeout;
-        let mut was_alone = matches!(self.isolation, Isolation::Active);
         let was_wanted = if self.flow == Flow::Pull {
             // The client is silent, so it gets nothing until it pulls again.
             self.limit = self.limit.min(self.assigned);
@@ -524,18 +426,11 @@ impl Consumer {
             self.awaited == Some(position) && !has_other_cause
         } else {
             // A program that has acked and left may not have wanted another message.
-            was_alone |= self.unacked.bytes() == 0 && !(is_gone && self.progress_at.is_some());
+            let has_left = cause != Cause::Timeout && self.progress_at.is_some();
             // A program that hangs takes none of the messages that it is sent later.
-            *self.hangs_at.get_or_insert(messages.first) == messages.first
+            !has_left && *self.hangs_at.get_or_insert(messages.first) == messages.first
         };
-        let taken = match (was_wanted, was_alone) {
-            (true, true) => Taken::Alone,
-            (true, false) => Taken::Probably,
-            (false, _) => Taken::Possibly,
-        };
-        if taken == Taken::Alone {
-            messages.count_delivered(stats);
-        }
+        let taken = if was_wanted { Taken::Probably } else { Taken::Possibly };
         Some((messages, Failure { taken, cause }))
     }
 }
@@ -544,5 +439,5 @@ impl Consumer {
 const MAX_UNSENT_BYTES: u64 = 64 << 10;
 /// After so many, which take a minute, no message waits for the consumer.
 const MAX_ABSENT_REVIEWS: u8 = 12;
-/// A last attempt waits for the ack timeout divided by this: a second by default.
-const LAST_ATTEMPT_DELAY_DIVISOR: u32 = 30;
+/// After so many failures in a row, a consumer is broken. By default, one bad message causes fewer.
+const MAX_FAILURES: u8 = 8;

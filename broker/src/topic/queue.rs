@@ -1,6 +1,8 @@
 //! Queue routing: each message goes to one consumer at a time, until one acks it.
 
 mod assignment;
+mod failures;
+mod operator;
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -11,17 +13,17 @@ use bytes::BytesMut;
 use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
+pub(crate) use self::failures::DeadLetter;
 use super::{
     Capacity, ConnId, FetchRemaining, Output, TopicContext,
-    attempts::{Attempts, Blame, Cause, Failure, Stage, Taken},
+    attempts::{Attempts, Cause, Failure, Taken},
     consumer::{Consumer, Flow, MessageRange, Rank},
-    health::{Health, Results},
+    parked_jobs::ParkedJobs,
     slab::Slab,
     unassigned::Unassigned,
 };
 use crate::{
-    Backoff, OverflowPolicy,
-    backoff::with_jitter,
+    OverflowPolicy,
     stats::{TopicStats, Traffic, UndeliveredRange, UndeliveredState},
     wire::{AckKind, Block, Deliver, EndReason, Pull, PullStart, PullState, Recall, RefusedWhy},
 };
@@ -30,11 +32,14 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     unassigned: Unassigned,
-    /// `None` if the back-off is switched off.
-    backoff: Option<Backoff>,
+    parked: ParkedJobs,
+    /// The parked jobs, including those that are being tried.
+    parked_size: Traffic,
+    /// The messages up to this number go before the next try of a parked job, as if that had been published.
+    tries_behind: u64,
     /// The numbers of the messages that have timed out and are still here. A late ack ends them.
     timed_out: BTreeSet<u64>,
-    /// All messages: unassigned, unsent and unacked.
+    /// All messages: unassigned, parked, unsent and unacked.
     total: Traffic,
     consumers: Slab<Consumer>,
     free: BTreeSet<Rank>,
@@ -43,24 +48,13 @@ pub(super) struct Queue {
     turn: u64,
     /// The number of consumers that [have asked](Consumer::has_asked) for a message.
     asking: usize,
-    /// The results of consumers that have failed and are gone. New ones begin with these, since a worker
-    /// that crashes comes back over a new conn.
-    departed: VecDeque<Results>,
-    /// Until when a consumer that has acked and is gone is expected back.
-    restart_deadline: Option<Instant>,
-    /// How many suspects were acked since one has last lost its consumer.
-    acked_suspects: u8,
+    /// The failures of consumers that are gone. New ones begin with these, since a worker that crashes comes
+    /// back over a new conn.
+    departed: VecDeque<u8>,
     /// When the consumers are [reviewed](Self::review), if reserved messages wait.
     review_at: Option<Instant>,
-    stop: Option<Stop>,
-}
-
-/// The state of a queue whose broker stops.
-#[derive(Debug)]
-struct Stop {
-    max_delay: Duration,
-    /// The first and last numbers of the messages that have failed their last attempt since.
-    failed: BTreeSet<(u64, u64)>,
+    /// The longest back-off, while the broker stops.
+    max_delay: Option<Duration>,
 }
 
 impl Queue {
@@ -108,9 +102,11 @@ impl Queue {
 
     /// Returns the size of the messages that consumers have.
     fn assigned_size(&self) -> Traffic {
+        let unassigned = self.unassigned.size();
+        let parked = self.parked.size();
         Traffic {
-            messages: self.total.messages - self.unassigned.size().messages,
-            bytes: self.total.bytes - self.unassigned.size().bytes,
+            messages: self.total.messages - unassigned.messages - parked.messages,
+            bytes: self.total.bytes - unassigned.bytes - parked.bytes,
         }
     }
 
@@ -129,7 +125,7 @@ impl Queue {
         self.assign(out);
     }
 
-    /// Drops the oldest unassigned messages if there are too many and that is the policy.
+    /// Drops parked jobs, and then the oldest unassigned ones, if there are too many and that is the policy.
     fn trim(&mut self, context: &mut TopicContext) {
         if context.config.policy != OverflowPolicy::DropOldest {
             return;
@@ -139,7 +135,11 @@ impl Queue {
             let excess = self.total.messages.saturating_sub(limits.messages).max(1);
             let count = if limits.bytes < self.total.bytes { 1 } else { excess };
             let count = u32::try_from(count).unwrap_or(u32::MAX);
-            let Some(dropped) = self.unassigned.pop_oldest(count) else { return };
+            let parked = self.parked.list(0..=u64::MAX, 1).first().map(|(job, _)| job.first);
+            let parked = parked.and_then(|seq| self.parked.remove(seq));
+            let Some(dropped) = parked.or_else(|| self.unassigned.pop_oldest(count)) else {
+                return;
+            };
             self.forget(&dropped);
             context.stats.dropped.oldest += u64::from(dropped.block.count());
         }
@@ -148,6 +148,9 @@ impl Queue {
     /// Notes that messages have left the queue for good.
     fn forget(&mut self, range: &MessageRange) {
         self.total.sub(range.block.count(), range.block.payload());
+        if range.attempts.is_parked {
+            self.parked_size.sub(1, range.block.payload());
+        }
         if range.attempts.has_timed_out {
             for seq in range.first..=range.last() {
                 self.timed_out.remove(&seq);
@@ -162,7 +165,6 @@ impl Queue {
     /// Follows a change of a consumer: notifies it, and updates its deadline and its rank.
     fn update(&mut self, index: u32, out: &mut Vec<Output>) {
         let consumer = &mut self.consumers[index];
-        consumer.update_isolation();
         if consumer.has_unsent() && !consumer.is_notified {
             consumer.is_notified = true;
             out.push(Output::Ready(consumer.conn));
@@ -205,7 +207,7 @@ impl Queue {
         let index = self.consumers.insert(conn, consumer);
         let consumer = &mut self.consumers[index];
         consumer.index = index;
-        consumer.results = self.departed.pop_front().unwrap_or_default();
+        consumer.failures = self.departed.pop_front().unwrap_or(0);
         consumer.is_sharing = self.asking > 0;
         if flow == Flow::Push {
             self.set_asking(context, self.asking + 1, out);
@@ -233,7 +235,7 @@ impl Queue {
         if consumer.has_asked && !had_asked {
             self.set_asking(context, self.asking + 1, out);
         }
-        returned.into_iter().for_each(|range| self.unassigned.push(range));
+        returned.into_iter().for_each(|range| self.put_back(context, now, range));
         self.update(index, out);
         self.assign_at(now, out);
         Ok(())
@@ -261,16 +263,6 @@ impl Queue {
         changed.into_iter().for_each(|index| self.update(index, out));
     }
 
-    pub(super) fn has_last_attempt(&self, conn: ConnId) -> bool {
-        self.consumers.find(conn).is_some_and(|index| self.consumers[index].has_last_attempt())
-    }
-
-    pub(super) fn excuse(&mut self, conn: ConnId) {
-        if let Some(index) = self.consumers.find(conn) {
-            self.consumers[index].is_excused = self.consumers[index].has_last_attempt();
-        }
-    }
-
     /// Removes a consumer. Its messages go to others. Returns whether there was one.
     pub(super) fn remove(
         &mut self,
@@ -281,8 +273,8 @@ impl Queue {
         out: &mut Vec<Output>,
     ) -> bool {
         let Some(index) = self.consumers.find(conn) else { return false };
-        let lost = self.consumers[index].lose(cause, now, &mut context.stats);
-        self.count_failures(context, now, index, lost, out);
+        let lost = self.consumers[index].lose(cause, now);
+        self.on_failures(context, now, index, lost, out);
         let mut consumer = self.consumers.remove(conn).expect("invariant: it was just found");
         if let Some(rank) = consumer.rank {
             self.free.remove(&rank);
@@ -293,107 +285,12 @@ impl Queue {
         if consumer.has_asked {
             self.set_asking(context, self.asking - 1, out);
         }
-        if consumer.results.has_acked {
-            self.restart_deadline = Some(now + RESTART_TIMEOUT);
+        if consumer.failures > 0 && self.departed.len() < MAX_DEPARTED {
+            self.departed.push_back(consumer.failures);
         }
-        if consumer.results.failures > 0 && self.departed.len() < MAX_DEPARTED {
-            self.departed.push_back(consumer.results);
-        }
-        consumer.take_unsent().into_iter().for_each(|range| self.unassigned.push(range));
+        consumer.take_unsent().into_iter().for_each(|range| self.put_back(context, now, range));
         self.assign_at(now, out);
         true
-    }
-
-    /// Gives up the messages that have failed too often, and queues the others again.
-    fn count_failures(
-        &mut self,
-        context: &mut TopicContext,
-        now: Instant,
-        index: u32,
-        mut failed: Vec<(MessageRange, Failure)>,
-        out: &mut Vec<Output>,
-    ) {
-        let consumer = &mut self.consumers[index];
-        if !failed.is_empty() {
-            self.turn += 1;
-            consumer.results.on_failure(self.turn);
-        }
-        let Consumer { conn, flow, results, trial, .. } = *consumer;
-        let failed_bytes: usize = failed.iter().map(|(range, _)| range.block.cost()).sum();
-        let room = consumer.window.saturating_sub(consumer.load() + failed_bytes as u64);
-        let fails_alone =
-            !results.has_acked && results.is_broken() && self.best_health() == Some(Health::Acking);
-        let max_deliveries = context.config.max_deliveries;
-        failed.sort_by_key(|(range, _)| range.first);
-        for (mut range, failure) in failed {
-            range.last_consumer = Some(conn);
-            let blame = if self.backoff.is_none() || max_deliveries == 1 {
-                Blame::Message
-            } else if fails_alone || trial == Some((range.first, range.attempts.possible)) {
-                Blame::Consumer
-            } else if results.is_broken() {
-                Blame::Outage
-            } else {
-                Blame::Unknown
-            };
-            let is_retried = range.attempts.on_failure(failure, flow, blame, max_deliveries);
-            let delay = self.backoff.as_ref().map(|backoff| range.attempts.delay(failure, backoff));
-            if failure.cause != Cause::Nack && !range.attempts.allows_prefetch() {
-                self.acked_suspects = 0;
-            }
-            tracing::debug!(
-                topic = %context.name,
-                first = range.first,
-                last = range.last(),
-                ?failure,
-                ?blame,
-                attempts = ?range.attempts,
-                is_retried,
-                ?delay,
-                "messages of a queue were not acked"
-            );
-            if !is_retried {
-                self.consumers[index].results.given_up = results.given_up.saturating_add(1);
-                self.give_up(context, &range, out);
-                continue;
-            }
-            if failure.cause == Cause::Timeout {
-                self.timed_out.extend(range.first..=range.last());
-            }
-            let Some(delay) = delay.filter(|delay| !delay.is_zero()) else {
-                match (failure.cause, range.attempts.stage) {
-                    // At the very front, it would fail again in a moment.
-                    (Cause::Nack, Stage::Open) => self.unassigned.push_nacked(range, room),
-                    _ => self.unassigned.push(range),
-                }
-                continue;
-            };
-            let part_len = range.attempts.split(range.block.count(), failure.cause, max_deliveries);
-            for seq in (range.first..=range.last()).step_by(part_len as usize) {
-                let delay =
-                    with_jitter(delay, (context.name.as_str(), seq, range.attempts.possible));
-                let delay = self.stop.as_ref().map_or(delay, |stop| delay.min(stop.max_delay));
-                self.unassigned.delay(range.split_front(part_len), now + delay);
-            }
-        }
-    }
-
-    /// Sends messages to the dead-letter topic. Without one, drops and counts them.
-    fn give_up(&mut self, context: &mut TopicContext, range: &MessageRange, out: &mut Vec<Output>) {
-        self.forget(range);
-        let count = u64::from(range.block.count());
-        // With the short delays of a stop, good messages get here, too.
-        if let Some(stop) = &mut self.stop {
-            stop.failed.insert((range.first, range.last()));
-        }
-        match &context.config.dead_letter {
-            None if self.stop.is_some() => context.stats.dropped.ended += count,
-            None => context.stats.given_up += count,
-            Some(topic) => {
-                context.stats.dead_lettered += count;
-                out.push(Output::DeadLetter { topic: topic.clone(), block: range.block.clone() });
-            }
-        }
     }
 
     pub(super) fn settle(
@@ -411,14 +308,14 @@ impl Queue {
         let settled = consumer.settle(runs, now, context, |run| unknown.push(run));
         match verdict {
             AckKind::Done => {
-                consumer.results.on_ack();
-                settled.iter().for_each(|range| self.confirm(context, range));
-                unknown.retain(|run| !self.confirm_late(context, *run, out));
+                consumer.failures = 0;
+                settled.iter().for_each(|range| self.confirm(context, now, range));
+                unknown.retain(|run| !self.confirm_late(context, now, *run, out));
             }
             AckKind::GiveBack => {
                 let failure = Failure { taken: Taken::Yes, cause: Cause::Nack };
                 let failed = Vec::from_iter(settled.into_iter().map(|range| (range, failure)));
-                self.count_failures(context, now, index, failed, out);
+                self.on_failures(context, now, index, failed, out);
             }
         }
         context.stats.ignored += unknown.len() as u64;
@@ -427,20 +324,14 @@ impl Queue {
         Ok(())
     }
 
-    fn confirm(&mut self, context: &mut TopicContext, range: &MessageRange) {
+    fn confirm(&mut self, context: &mut TopicContext, now: Instant, range: &MessageRange) {
         self.forget(range);
         context.stats.confirmed += u64::from(range.block.count());
-        if range.attempts.allows_prefetch() || self.backoff.is_none() {
-            return;
-        }
-        self.acked_suspects += 1;
-        let is_suspect = range.attempts.stage >= Stage::Suspect;
-        let max = if is_suspect { MAX_ACKED_SUSPECTS } else { MAX_ACKED_UNCLEAR };
-        // The crashes had another cause, such as an outage, which leaves too many to isolate each.
-        if self.acked_suspects >= max {
-            tracing::debug!(topic = %context.name, "suspects are no longer isolated");
-            self.acked_suspects = 0;
-            self.unassigned.end_isolation();
+        if self.parked_size.messages > 0
+            && self.parked.on_ack(range, now, self.round_interval(context))
+        {
+            tracing::debug!(topic = %context.name, "parked jobs are tried, since an outage has ended");
+            self.tries_behind = context.next - 1;
         }
     }
 
@@ -449,6 +340,7 @@ impl Queue {
     fn confirm_late(
         &mut self,
         context: &mut TopicContext,
+        now: Instant,
         run: (u64, u32),
         out: &mut Vec<Output>,
     ) -> bool {
@@ -458,12 +350,13 @@ impl Queue {
         );
         for &seq in &late {
             let message = self.remove_assigned(seq, out).or_else(|| self.unassigned.remove(seq, 1));
+            let message = message.or_else(|| self.parked.remove(seq));
             let message = message.expect("invariant: the queue has each message of `timed_out`");
             tracing::debug!(topic = %context.name, seq, "a late ack ends a message");
             if !message.attempts.was_taken {
                 context.stats.delivered.add(1, message.block.payload());
             }
-            self.confirm(context, &message);
+            self.confirm(context, now, &message);
         }
         !late.is_empty()
     }
@@ -548,7 +441,8 @@ impl Queue {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let timeout = self.deadlines.first().map(|(deadline, _)| *deadline);
-        timeout.into_iter().chain(self.unassigned.deadline()).chain(self.review_at).min()
+        let all = [timeout, self.unassigned.deadline(), self.parked.deadline(), self.review_at];
+        all.into_iter().flatten().min()
     }
 
     /// Redelivers messages that were not acked in time, or whose delay is over.
@@ -556,21 +450,40 @@ impl Queue {
         while let Some(&(deadline, index)) = self.deadlines.first()
             && deadline <= now
         {
-            let lost = self.consumers[index].lose(Cause::Timeout, now, &mut context.stats);
-            self.count_failures(context, now, index, lost, out);
+            let lost = self.consumers[index].lose(Cause::Timeout, now);
+            self.on_failures(context, now, index, lost, out);
             self.update(index, out);
         }
         self.unassigned.release(|due| due <= now);
+        if self.parked.deadline().is_some_and(|due| due <= now) {
+            self.try_parked(context, now);
+        }
         if self.review_at.take_if(|at| *at <= now).is_some() {
             self.review(out);
         }
         self.assign_at(now, out);
     }
 
+    fn try_parked(&mut self, context: &TopicContext, now: Instant) {
+        if self.parked.try_one(now, self.round_interval(context)) {
+            let seq = self.parked.next().map(|job| job.first);
+            tracing::debug!(topic = %context.name, seq, "a parked job is tried");
+            self.tries_behind = context.next - 1;
+        }
+    }
+
     /// Ends the current delays, and limits later ones.
-    pub(super) fn begin_stop(&mut self, now: Instant, max_delay: Duration, out: &mut Vec<Output>) {
-        self.stop.get_or_insert(Stop { max_delay, failed: BTreeSet::new() });
+    pub(super) fn begin_stop(
+        &mut self,
+        context: &TopicContext,
+        now: Instant,
+        max_delay: Duration,
+        out: &mut Vec<Output>,
+    ) {
+        // A timer that is due at once would keep its task busy.
+        self.max_delay.get_or_insert(max_delay.max(Duration::from_millis(1)));
         self.unassigned.release(|_| true);
+        self.try_parked(context, now);
         self.assign_at(now, out);
     }
 
@@ -580,11 +493,10 @@ impl Queue {
         now: Instant,
         out: &mut Vec<Output>,
     ) {
-        let backoff = context.config.backoff.clone();
-        self.backoff = backoff.delays().iter().any(|delay| !delay.is_zero()).then_some(backoff);
-        if self.backoff.is_none() {
+        if context.config.backoff.is_off() {
             self.unassigned.release(|_| true);
         }
+        self.parked.advance_deadline(now + self.round_interval(context));
         self.trim(context);
         self.assign_at(now, out);
     }
@@ -607,6 +519,15 @@ impl Queue {
         self.total.messages == 0
     }
 
+    /// Returns whether all jobs are parked, and none is being tried.
+    pub(super) fn has_only_parked_jobs(&self) -> bool {
+        self.total == self.parked.size() && self.parked.next().is_none()
+    }
+
+    pub(super) fn has_parked_jobs(&self) -> bool {
+        self.parked_size.messages > 0
+    }
+
     pub(super) fn undelivered(&self, context: &TopicContext, into: &mut Vec<UndeliveredRange>) {
         let mut report = |conn, range: &MessageRange, state| {
             let messages = range.block.count().into();
@@ -621,9 +542,8 @@ impl Queue {
             consumer.unsent().for_each(|range| report(conn, range, UndeliveredState::Queued));
         }
         self.unassigned.iter().for_each(|range| report(None, range, UndeliveredState::Held));
-        for &(first, last) in self.stop.iter().flat_map(|stop| &stop.failed) {
-            context.report(None, (first, last), last - first + 1, UndeliveredState::Held, into);
-        }
+        let parked = self.parked.list(0..=u64::MAX, usize::MAX);
+        parked.into_iter().for_each(|(job, _)| report(None, job, UndeliveredState::Held));
     }
 
     pub(super) fn queued_for(&self, conn: ConnId) -> u64 {
@@ -634,6 +554,7 @@ impl Queue {
         stats.subscribers = self.consumers.len();
         stats.queued = self.total;
         stats.deepest = self.total;
+        stats.parked_jobs = self.parked_size;
     }
 }
 
@@ -642,11 +563,5 @@ fn pull_start(context: &TopicContext, consumer: &Consumer) -> Output {
     Output::Send(consumer.conn, PullStart { topic: context.name.as_str(), hold_ms }.encode())
 }
 
-/// After so many suspects in a row were acked, the others are no longer isolated.
-const MAX_ACKED_SUSPECTS: u8 = 2;
-/// The same for messages that may only have been prefetched in the crashes, whose acks say less.
-const MAX_ACKED_UNCLEAR: u8 = 16;
-/// The results of further consumers that are gone are forgotten.
+/// The failures of further consumers that are gone are forgotten.
 const MAX_DEPARTED: usize = 64;
-/// For so long, messages rather wait for a consumer that is gone than go to a broken one.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(60);

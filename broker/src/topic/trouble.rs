@@ -1,6 +1,6 @@
 //! What an operator should know about a topic.
 
-use super::Topic;
+use super::{Router, Topic};
 use crate::{Routing, wire::RefusedWhy};
 
 /// Something that has cost a topic messages, or holds up its publishers.
@@ -10,6 +10,7 @@ pub(crate) enum Trouble {
     Dropped,
     Evicted,
     GivenUp,
+    ParkedJobs,
     QueueBlocks,
     QueueDrops,
     QueueRefuses,
@@ -22,10 +23,13 @@ impl Topic {
         let stats = &self.context.stats;
         let is_queue = self.context.config.routing == Routing::Queue;
         let has_dropped = stats.dropped.oldest != 0 || stats.dropped.newest != 0;
+        let has_parked_jobs =
+            matches!(&self.router, Router::Queue(queue) if queue.has_parked_jobs());
         let troubles = [
             (Trouble::Abandoned, stats.dropped.abandoned != 0),
             (Trouble::Dropped, has_dropped && !is_queue),
             (Trouble::GivenUp, stats.given_up != 0),
+            (Trouble::ParkedJobs, has_parked_jobs),
             (Trouble::QueueBlocks, is_queue && self.publishers.has_parked()),
             (Trouble::QueueDrops, has_dropped && is_queue),
             (Trouble::QueueRefuses, stats.refused.contains_key(&RefusedWhy::Full)),
@@ -50,6 +54,9 @@ impl Trouble {
             }
             Self::GivenUp => {
                 "messages are dropped after max_deliveries; set dead_letter to keep them"
+            }
+            Self::ParkedJobs => {
+                "jobs that keep failing are parked, and are tried only now and then; fix the workers, or retry or remove the jobs"
             }
             Self::QueueBlocks => {
                 "a queue is full, and its publishers wait; add consumers, or raise buffer_size and buffer_bytes"

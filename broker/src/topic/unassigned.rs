@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use super::{attempts::Stage, consumer::MessageRange};
+use super::consumer::MessageRange;
 use crate::stats::Traffic;
 
 /// The messages that wait for a consumer or for their back-off. The limits of the queue bound them.
@@ -12,13 +12,8 @@ use crate::stats::Traffic;
 pub(super) struct Unassigned {
     /// The messages that are due and that any consumer may get, by their first numbers.
     ready: BTreeMap<u64, MessageRange>,
-    /// Nacked messages, which wait for the ready ones up to the number `nacked_behind`.
-    nacked: BTreeMap<u64, MessageRange>,
-    nacked_behind: u64,
-    /// Messages that are due, and wait for the consumers with the best health.
+    /// Messages that are due, and wait for a consumer that is not broken.
     reserved: BTreeMap<u64, MessageRange>,
-    /// Reserved messages that also need isolation.
-    suspects: BTreeMap<u64, MessageRange>,
     /// Ranges by their first numbers, each with the time at which it is due.
     delayed: BTreeMap<u64, (Instant, MessageRange)>,
     due: BTreeSet<(Instant, u64)>,
@@ -37,34 +32,13 @@ impl Unassigned {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &MessageRange> {
         let delayed = self.delayed.values().map(|(_, message)| message);
-        self.due_maps().into_iter().flat_map(BTreeMap::values).chain(delayed)
-    }
-
-    fn due_maps(&self) -> [&BTreeMap<u64, MessageRange>; 4] {
-        [&self.suspects, &self.reserved, &self.nacked, &self.ready]
+        self.reserved.values().chain(self.ready.values()).chain(delayed)
     }
 
     /// Adds messages that are due.
-    pub(super) fn push(&mut self, mut range: MessageRange) {
+    pub(super) fn push(&mut self, range: MessageRange) {
         self.size.add(range.block.count(), range.block.payload());
-        // In one frame they would form a batch, which one bad message could fail again.
-        while range.attempts.stage >= Stage::Last && range.block.count() > 1 {
-            self.insert_due(range.split_front(1));
-        }
         self.insert_due(range);
-    }
-
-    /// Adds messages behind as many ready ones as fit into `room` bytes, or with earlier nacked ones.
-    pub(super) fn push_nacked(&mut self, range: MessageRange, mut room: u64) {
-        if self.nacked.is_empty() {
-            let ahead = self.ready.values().take(MAX_SCANNED_RANGES).map_while(|ready| {
-                room = room.checked_sub(ready.block.cost() as u64)?;
-                Some(ready.last())
-            });
-            self.nacked_behind = ahead.last().unwrap_or(0);
-        }
-        self.size.add(range.block.count(), range.block.payload());
-        self.nacked.insert(range.first, range);
     }
 
     /// Adds messages that wait until they are due.
@@ -96,27 +70,8 @@ impl Unassigned {
     }
 
     fn insert_due(&mut self, message: MessageRange) {
-        let into = match message.attempts.stage {
-            Stage::Open | Stage::Requested => &mut self.ready,
-            Stage::Reserved | Stage::Last => &mut self.reserved,
-            Stage::Suspect | Stage::Repeated => &mut self.suspects,
-        };
+        let into = if message.attempts.is_reserved { &mut self.reserved } else { &mut self.ready };
         into.insert(message.first, message);
-    }
-
-    /// Lets the suspects run beside other messages again.
-    pub(super) fn end_isolation(&mut self) {
-        let mut suspects = std::mem::take(&mut self.suspects);
-        let delayed = self.delayed.values_mut().map(|(_, message)| message);
-        let due =
-            suspects.values_mut().chain(self.reserved.values_mut()).chain(self.ready.values_mut());
-        due.chain(delayed).for_each(|range| range.attempts.end_isolation());
-        suspects.into_values().for_each(|message| self.insert_due(message));
-    }
-
-    /// Returns whether any reserved message is due, including suspects.
-    pub(super) fn has_reserved(&self) -> bool {
-        !self.reserved.is_empty() || !self.suspects.is_empty()
     }
 
     pub(super) fn first_reserved(&self) -> Option<&MessageRange> {
@@ -125,23 +80,16 @@ impl Unassigned {
 
     /// Returns a reserved message that a failed trial does not harm.
     pub(super) fn first_for_trial(&self) -> Option<&MessageRange> {
-        let mut reserved = self.reserved.values().chain(self.suspects.values());
-        reserved.find(|message| message.attempts.may_be_waived())
+        self.reserved.values().find(|message| message.attempts.may_be_waived())
     }
 
     pub(super) fn first_ready(&self) -> Option<&MessageRange> {
-        let ready = self.ready.values().next();
-        let ahead = ready.filter(|ready| ready.first <= self.nacked_behind);
-        ahead.or_else(|| self.nacked.values().next()).or(ready)
-    }
-
-    pub(super) fn first_suspect(&self) -> Option<&MessageRange> {
-        self.suspects.values().next()
+        self.ready.values().next()
     }
 
     /// Removes up to `count` of the oldest messages, whether they are due or not.
     pub(super) fn pop_oldest(&mut self, count: u32) -> Option<MessageRange> {
-        let due = self.due_maps().into_iter().filter_map(|map| map.keys().next());
+        let due = [&self.ready, &self.reserved].into_iter().filter_map(|map| map.keys().next());
         let seq = *due.chain(self.delayed.keys().next()).min()?;
         self.remove(seq, count)
     }
@@ -154,7 +102,7 @@ impl Unassigned {
     }
 
     fn remove_due(&mut self, seq: u64, count: u32) -> Option<MessageRange> {
-        let maps = [&mut self.ready, &mut self.nacked, &mut self.reserved, &mut self.suspects];
+        let maps = [&mut self.ready, &mut self.reserved];
         let mut rest = maps.into_iter().find_map(|map| {
             let (&first, range) = map.range(..=seq).next_back()?;
             if seq <= range.last() { map.remove(&first) } else { None }
@@ -181,6 +129,3 @@ impl Unassigned {
         Some(message)
     }
 }
-
-/// A nack looks at no more ready ranges, so that a backlog does not make it slow.
-const MAX_SCANNED_RANGES: usize = 64;

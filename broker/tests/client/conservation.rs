@@ -151,8 +151,10 @@ impl Model {
         let without_topic: u64 = discarded.without_topic.values().sum();
         let sent = self.sent.len() as u64 + self.sent_by_others;
         assert_eq!(sent, arrived(topic) + without_topic, "{at}: {topic:?}");
-        assert_eq!(topic.dead_lettered, arrived(dead), "{at}: {dead:?}");
-        assert_eq!(stats.dead_letters_lost, dead.refused.values().sum::<u64>(), "{at}");
+        // A job that the dead-letter topic refuses stays in its queue.
+        let refused: u64 = dead.refused.values().sum();
+        assert_eq!(topic.dead_lettered + refused, arrived(dead), "{at}: {dead:?}");
+        assert_eq!(stats.dead_letters_lost, 0, "{at}");
         for queue in [topic, dead].into_iter().filter(|it| it.routing == Routing::Queue) {
             let ended = queue.confirmed + queue.given_up + queue.dead_lettered + dropped(queue);
             assert_eq!(queue.published.messages, ended + queue.queued.messages, "{at}: {queue:?}");
@@ -184,7 +186,7 @@ impl Model {
             return;
         }
         let missing = receipts.iter().filter(|(number, _)| !self.done.contains(number)).count();
-        let counted = dropped(topic) + topic.given_up + stats.dead_letters_lost;
+        let counted = dropped(topic) + topic.given_up;
         assert!(missing as u64 <= counted, "seed {seed}: {missing} are missing, {topic:?}");
         if self.topic.policy != OverflowPolicy::DropOldest {
             assert_eq!(dropped(topic), 0, "seed {seed}");

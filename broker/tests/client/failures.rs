@@ -1,10 +1,12 @@
-//! A queue gives up only bad jobs, whether a failure is the fault of a job, of a worker or of all.
+//! A queue loses no good job, whether a failure is the fault of a job, of a worker or of all. Even with
+//! `max_deliveries`, it gives up only bad jobs as long as there is one fault at a time.
 //!
 //! `SEED=7` repeats one seed, and `SEED_FACTOR=5` runs five times as many.
 
 use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rumormill_broker::TopicConfig;
 use rumormill_testkit::{quick_or_full, rows};
 
 use super::{
@@ -15,12 +17,11 @@ use super::{
 };
 
 #[tokio::test(start_paused = true)]
-async fn random_failures_end_only_bad_jobs() {
+async fn random_failures_lose_no_job() {
     for seed in seeds(quick_or_full(10, 100)) {
         let scenario = random_scenario(&mut StdRng::seed_from_u64(seed));
         eprintln!("SEED={seed}");
-        let history = scenario.run().await;
-        check_history(&scenario, &history, max_lost(&scenario));
+        check(&Scenario { queue: TopicConfig::queue(), ..scenario }).await;
     }
 }
 
@@ -141,9 +142,11 @@ async fn healthy_workers_run_a_bad_job_five_times() {
     for (count, step) in [(1, 1), (50, 1), (1_000, 10)] {
         let mut scenario = Scenario::new(count, SECOND, vec![HEALTHY; 4]);
         scenario.jobs.iter_mut().step_by(step).for_each(|job| job.symptom = Some(Symptom::Nack));
-        for job in check(&scenario).await.jobs.iter().step_by(step) {
-            assert_eq!(job.runs.len(), 5, "{count} jobs: {job:?}");
-        }
+        let history = check(&scenario).await;
+        let runs = Vec::from_iter(history.jobs.iter().step_by(step).map(|job| job.runs.len()));
+        // After eight bad jobs in a row, a worker looks broken.
+        assert!(runs.iter().all(|runs| *runs == 5 || (*runs > 5 && count > 1)), "{runs:?}");
+        assert!(runs.iter().sum::<usize>() <= runs.len() * 11 / 2, "{runs:?}");
     }
 }
 
@@ -154,6 +157,7 @@ async fn a_backlog_outlasts_a_broken_worker_with_bad_jobs_and_an_outage() {
         let outage = Some(Fault { time: 100 * SECOND..160 * SECOND, symptom });
         let mut scenario = Scenario { outage, ..Scenario::new(300, SECOND, workers) };
         scenario.jobs[50].symptom = Some(symptom);
+        scenario.queue = TopicConfig::queue();
         check(&scenario).await;
     }
 }
@@ -166,7 +170,7 @@ async fn the_only_worker_that_has_acked_does_not_end_the_backlog_when_it_breaks(
         Worker { starts_at: 5 * SECOND, ..HEALTHY },
     ];
     let scenario = Scenario { outage: until(60 * SECOND), ..Scenario::new(200, SECOND, workers) };
-    check_history(&scenario, &scenario.run().await, 2);
+    check(&Scenario { queue: TopicConfig::queue(), ..scenario }).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,6 +188,7 @@ async fn rows_that_were_published_together_form_batches_after_a_short_outage() {
 #[tokio::test(start_paused = true)]
 async fn rows_that_have_failed_with_a_bad_one_outlast_an_outage() {
     let mut scenario = Scenario {
+        queue: TopicConfig::queue(),
         has_blocks: true,
         outage: Some(Fault { time: 16 * SECOND..76 * SECOND, symptom: Symptom::Nack }),
         ..Scenario::new(1_000, Duration::ZERO, vec![Worker { reads: Reads::Batches, ..HEALTHY }])
@@ -195,47 +200,25 @@ async fn rows_that_have_failed_with_a_bad_one_outlast_an_outage() {
 /// Runs a scenario in which no good job may be given up.
 async fn check(scenario: &Scenario) -> History {
     let history = scenario.run().await;
-    check_history(scenario, &history, 0);
+    check_history(scenario, &history);
     history
 }
 
-/// Returns how many good jobs a scenario may cost. If a broken worker has used up the deliveries
-/// of a job, and a second fault fails its last one, the job looks like a bad one.
-fn max_lost(scenario: &Scenario) -> usize {
-    let broken = Vec::from_iter(scenario.workers.iter().filter_map(|worker| worker.fault.as_ref()));
-    let bad = scenario.jobs.iter().filter(|job| job.symptom.is_some()).count();
-    let has_second_fault = scenario.outage.is_some()
-        || bad > 0
-        || (broken.len() > 1 && broken.iter().any(|fault| !fault.time.start.is_zero()));
-    if broken.is_empty() || !has_second_fault {
-        return 0;
-    }
-    // Each worker may get a turn, and each bad job may make a healthy one lose its own.
-    scenario.workers.iter().map(|worker| worker.slots).sum::<usize>() + bad
-}
-
-fn check_history(scenario: &Scenario, history: &History, max_lost: usize) {
-    let mut lost = Vec::new();
+fn check_history(scenario: &Scenario, history: &History) {
+    let keeps_all = scenario.queue.max_deliveries == 0;
     // Without pulls, the broker can only guess which jobs a worker has taken or waits for.
     let has_pulls = scenario.version == Version::Current;
     for (job, record) in scenario.jobs.iter().zip(&history.jobs) {
         let runs = record.runs.len();
-        if job.symptom.is_none() && record.done_at.is_none() {
-            let has_met_broken_worker = record.runs.iter().any(|(at, worker)| {
-                scenario.workers[*worker]
-                    .fault
-                    .as_ref()
-                    .is_some_and(|fault| fault.time.contains(at))
-            });
-            assert!(!has_pulls || has_met_broken_worker, "a good job is given up: {record:?}");
-            lost.push(record);
-        }
+        assert!(
+            job.symptom.is_some() || record.done_at.is_some(),
+            "a good job is lost: {record:?}"
+        );
         assert!(!has_pulls || runs <= record.failures + 1, "repeated: {record:?}");
-        assert!(!has_pulls || runs <= MAX_RUNS, "too many runs: {record:?}");
+        assert!(keeps_all || runs <= MAX_RUNS, "too many runs: {record:?}");
     }
     let bad = scenario.jobs.iter().filter(|job| job.symptom.is_some()).count();
-    assert!(lost.len() <= max_lost, "{} good jobs are given up: {lost:?}", lost.len());
-    assert_eq!(history.given_up, (bad + lost.len()) as u64);
+    assert_eq!(history.given_up, if keeps_all { 0 } else { bad as u64 });
     if has_pulls {
         check_idle_time(scenario, history);
     }
@@ -289,11 +272,7 @@ fn random_scenario(rng: &mut StdRng) -> Scenario {
     }
     if rng.random() {
         let start = rng.random_range(0..20) * SECOND;
-        let mut time = start..start + pick(rng, [3, 20, 60, 60]) * SECOND;
-        // The minute also covers the time in which only broken workers are there.
-        if !scenario.workers[0].starts_at.is_zero() {
-            time.end = time.end.min(60 * SECOND);
-        }
+        let time = start..start + pick(rng, [3, 20, 60, 600]) * SECOND;
         scenario.outage = Some(Fault { time, symptom: pick(rng, SYMPTOMS) });
     }
     scenario

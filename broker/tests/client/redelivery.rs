@@ -9,9 +9,8 @@ use rumormill_broker::{
 use tokio::time::{Instant, timeout};
 
 use super::{
-    scripted_broker::message,
     test_broker::{TestBroker, name},
-    workers::{Backlog, Version, pass},
+    workers::{Backlog, Version, limited_queue, pass},
 };
 
 /// A queue that a pattern has created, and its only worker.
@@ -58,7 +57,7 @@ impl Queue {
 
 #[tokio::test(start_paused = true)]
 async fn jobs_outlast_an_outage_of_a_minute() {
-    let mut queue = Queue::new(TopicConfig::queue(), None, 100).await;
+    let mut queue = Queue::new(limited_queue(), None, 100).await;
     let back = Instant::now() + SECOND * 60;
     while let Some(job) = queue.next().await {
         if Instant::now() < back { queue.jobs.nack(&job) } else { queue.jobs.ack(&job) }
@@ -74,7 +73,7 @@ async fn a_topic_sets_its_delays_or_switches_them_off() {
         (Some(Backoff::new([SECOND, SECOND * 7])), [0, 1, 7, 7, 7]),
         (Some(Backoff::off()), [0; 5]),
     ] {
-        let mut queue = Queue::new(TopicConfig::queue(), backoff, 1).await;
+        let mut queue = Queue::new(limited_queue(), backoff, 1).await;
         for delay in delays.map(Duration::from_secs) {
             let start = Instant::now();
             let job = queue.next().await.unwrap();
@@ -155,30 +154,6 @@ async fn a_stop_during_an_outage_reports_each_job_that_is_not_done() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_last_delivery_waits_for_a_busy_worker_but_not_for_one_that_reads_no_more() {
-    for backoff in [Backoff::default(), Backoff::off()] {
-        let mut queue = Queue::new(TopicConfig::queue(), Some(backoff), 2).await;
-        let client = queue.server.client().await;
-        let mut busy = client.subscribe_to(JOBS).ack_policy(AckPolicy::Manual).await.unwrap();
-        let long = message(&mut busy).await;
-        for round in 0..40 {
-            match round {
-                ..30 => busy.in_progress(&long),
-                30 => {
-                    assert_eq!(queue.stats().given_up, 0);
-                    busy.ack(&long);
-                }
-                _ => (),
-            }
-            if let Ok(Some(job)) = timeout(SECOND * 20, queue.next()).await {
-                queue.jobs.nack(&job);
-            }
-        }
-        assert_eq!(queue.stats().given_up, 1);
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn publishers_that_wait_keep_their_order_and_hold_up_no_other_topic() {
     let config = TopicConfig { max_messages: 1, ..TopicConfig::queue() };
     let mut queue = Queue::new(config, None, 0).await;
@@ -212,7 +187,7 @@ async fn a_burst_of_long_messages_takes_one_round_trip() {
 
 #[tokio::test(start_paused = true)]
 async fn a_job_times_out_after_its_last_report_of_progress() {
-    let mut queue = Queue::new(TopicConfig::queue(), None, 2).await;
+    let mut queue = Queue::new(limited_queue(), None, 2).await;
     let start = Instant::now();
     let first = queue.next().await.unwrap();
     queue.next().await.unwrap();
@@ -225,7 +200,8 @@ async fn a_job_times_out_after_its_last_report_of_progress() {
 
 #[tokio::test(start_paused = true)]
 async fn a_job_that_makes_its_worker_unsubscribe_is_given_up_alone() {
-    let mut queue = Queue::new(TopicConfig::queue(), None, 10).await;
+    let config = TopicConfig { ack_timeout: SECOND * 300, ..limited_queue() };
+    let mut queue = Queue::new(config, None, 10).await;
     while let Some(first) = queue.next().await {
         let mut running = vec![first];
         while let Ok(Some(job)) = timeout(SECOND * 20, queue.next()).await {
@@ -259,62 +235,10 @@ async fn the_delay_of_a_last_delivery_does_not_grow_with_max_deliveries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_worker_gets_a_last_delivery_while_the_other_one_is_busy() {
-    for backoff in [Backoff::default(), Backoff::off()] {
-        let config = TopicConfig { max_deliveries: 2, ..TopicConfig::queue() };
-        let mut queue = Queue::new(config, Some(backoff), 3).await;
-        let failed = queue.next().await.unwrap();
-        let done = queue.next().await.unwrap();
-        let long = queue.next().await.unwrap();
-        queue.jobs.nack(&failed);
-        pass(SECOND).await;
-        queue.jobs.ack(&done);
-        pass(SECOND).await;
-        let client = queue.server.client().await;
-        let mut idle = client.subscribe_to(JOBS).await.unwrap();
-        for _ in 0..4 {
-            queue.jobs.in_progress(&long);
-            let _ = timeout(SECOND * 10, idle.next()).await;
-        }
-        assert_eq!(queue.stats().confirmed, 2);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_last_delivery_goes_to_the_worker_with_the_fewest_failures() {
-    let config = TopicConfig { max_deliveries: 2, ..TopicConfig::queue() };
-    let mut queue = Queue::new(config, Some(Backoff::new([SECOND * 100])), 3).await;
-    for _ in 0..3 {
-        let job = queue.next().await.unwrap();
-        queue.jobs.nack(&job);
-        pass(SECOND).await;
-    }
-    let client = queue.server.client().await;
-    let mut healthy = client.subscribe_to(JOBS).ack_policy(AckPolicy::Manual).await.unwrap();
-    tokio::spawn(async move {
-        let first = message(&mut healthy).await;
-        healthy.nack(&first);
-        while let Some(SubscriptionEvent::Message(job)) = healthy.next().await {
-            healthy.ack(&job);
-        }
-    });
-    pass(SECOND).await;
-    client.publish_to(JOBS, "fails once").await.unwrap();
-    while let Some(job) = queue.next().await {
-        queue.jobs.nack(&job);
-    }
-    assert_eq!((queue.stats().confirmed, queue.stats().given_up), (4, 0));
-}
-
-#[tokio::test(start_paused = true)]
 async fn only_a_second_delivery_of_five_or_more_is_joined_again() {
-    let cases = [(5, 2, &[1][..]), (3, 3, &[1, 1]), (4, 4, &[1, 1, 1]), (5, 5, &[64, 1, 1, 1])];
-    for (before_reload, max_deliveries, expected) in cases {
-        let config = TopicConfig { max_deliveries: before_reload, ..TopicConfig::queue() };
-        let Queue { server, client, jobs } = Queue::new(config, None, 1_000).await;
-        let mut config = server.broker.config();
-        config.topics.values_mut().for_each(|topic| topic.max_deliveries = max_deliveries);
-        server.broker.reload(config).unwrap();
+    for (max_deliveries, expected) in [(3, &[1, 1][..]), (4, &[1, 1, 1]), (5, &[64, 1, 1, 1])] {
+        let config = TopicConfig { max_deliveries, ..TopicConfig::queue() };
+        let Queue { server: _server, client, jobs } = Queue::new(config, None, 1_000).await;
         jobs.unsubscribe().await;
         let mut rows =
             client.subscribe_to(JOBS).ack_policy(AckPolicy::Manual).join_batches().await.unwrap();

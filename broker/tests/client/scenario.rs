@@ -4,6 +4,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use rumormill_broker::{
     AckPolicy, ClientConfig, Delivery, Subscription, SubscriptionBatch, SubscriptionEvent,
+    TopicConfig,
 };
 use rumormill_transport_api::sync::Mutex;
 use tokio::{
@@ -11,11 +12,12 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::workers::{Backlog, Version, pass};
+use super::workers::{Backlog, Version, limited_queue, pass};
 
 /// The jobs, workers and faults of a run. Times count from its start.
 #[derive(Clone, Debug)]
 pub(crate) struct Scenario {
+    pub(crate) queue: TopicConfig,
     pub(crate) jobs: Vec<Job>,
     pub(crate) job_len: usize,
     /// The time between two jobs. The producer does not wait for receipts in between.
@@ -83,7 +85,7 @@ pub(crate) struct Record {
     pub(crate) done_at: Option<Duration>,
 }
 
-/// What has happened when the queue is empty.
+/// What has happened at the end of a run.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) jobs: Vec<Record>,
@@ -110,6 +112,7 @@ impl Scenario {
     /// Returns a backlog of good jobs.
     pub(crate) fn new(count: usize, time: Duration, workers: Vec<Worker>) -> Self {
         Self {
+            queue: limited_queue(),
             jobs: vec![Job { time, symptom: None }; count],
             job_len: 8,
             interval: Duration::ZERO,
@@ -124,12 +127,13 @@ impl Scenario {
         }
     }
 
-    /// Runs until the queue is empty. Panics if that never happens, or if a publish fails.
+    /// Runs until the queue has only bad jobs that are parked. Panics if that never happens, or if a publish fails.
     pub(crate) async fn run(&self) -> History {
         let jobs = vec![Record::default(); self.jobs.len()];
         let run = Arc::new(Run {
             scenario: self.clone(),
-            backlog: Backlog::new(Vec::new(), self.version, self.latency).await,
+            backlog: Backlog::with(self.queue.clone(), Vec::new(), self.version, self.latency)
+                .await,
             start: Instant::now(),
             history: Mutex::new(History { jobs, ..History::default() }),
         });
@@ -145,8 +149,13 @@ impl Scenario {
             });
         }
         run.publish().await;
-        while run.backlog.stats().queued.messages > 0 {
-            assert!(run.start.elapsed() < RUN_TIMEOUT, "stuck: {:?}", run.backlog.stats());
+        let bad = self.jobs.iter().filter(|job| job.symptom.is_some()).count() as u64;
+        let keeps_all = self.queue.max_deliveries == 0;
+        let left = if keeps_all { bad } else { 0 };
+        while let stats = run.backlog.stats()
+            && (stats.queued.messages > left || stats.parked_jobs.messages < left)
+        {
+            assert!(run.start.elapsed() < RUN_TIMEOUT, "stuck: {stats:?}");
             assert!(workers.try_join_next().is_none(), "a worker has panicked");
             pass(SECOND).await;
         }

@@ -83,21 +83,6 @@ async fn waits_that_are_shorter_than_a_round_trip_still_get_jobs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_with_the_last_attempts_of_two_queues_gives_up_neither() {
-    let backlog = Backlog::new(jobs(1, 0), Version::Current, Duration::ZERO).await;
-    backlog.connect().await.publish_to("urgent", "poison").await.unwrap();
-    for _crash in 0..5 {
-        pass(Duration::from_secs(100)).await;
-        let (client, mut other) = backlog.subscribe().await;
-        let mut urgent = client.subscribe_to("urgent").await.unwrap();
-        tokio::join!(message(&mut urgent), message(&mut other));
-        pass(Duration::from_secs(1)).await;
-    }
-    pass(Duration::from_secs(1)).await;
-    assert_eq!((backlog.stats().queued.messages, backlog.stats().given_up), (1, 0));
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_last_attempt_reaches_a_wait_that_is_polled_only_when_woken() {
     let backlog = Backlog::new(jobs(1, 0), Version::Current, Duration::ZERO).await;
     fail_four_times(&backlog).await;

@@ -61,7 +61,7 @@ pub(crate) struct Backlog {
     registry: Arc<Registry>,
     addr: Addr,
     jobs: Vec<Job>,
-    /// How often a program has taken each job.
+    /// How often a program has taken each job, without the tries of a poisoned one that is parked.
     runs: Mutex<Vec<u32>>,
     timeline: Mutex<Timeline>,
     _proxy: JoinSet<()>,
@@ -85,7 +85,17 @@ pub(crate) const WORKER: Worker = Worker {
 };
 
 impl Backlog {
+    /// Its queues give jobs up, so that a test sees each wrong guess as a loss.
     pub(crate) async fn new(jobs: Vec<Job>, version: Version, latency: Duration) -> Self {
+        Self::with(limited_queue(), jobs, version, latency).await
+    }
+
+    pub(crate) async fn with(
+        queue: TopicConfig,
+        jobs: Vec<Job>,
+        version: Version,
+        latency: Duration,
+    ) -> Self {
         let network = Network::new(1);
         let mut link = network.link("worker", "broker");
         link.latency = latency;
@@ -94,9 +104,8 @@ impl Backlog {
         context.extensions.insert(network.clone());
         let registry = Arc::new(Registry::of([FACTORY]).expect("one transport"));
         registry.configure("mem", context).expect("not built yet");
-        let topics = ["jobs", "urgent"]
-            .map(|name| (name.parse().expect("a name"), TopicConfig::queue()))
-            .into();
+        let topics =
+            ["jobs", "urgent"].map(|name| (name.parse().expect("a name"), queue.clone())).into();
         let config = Config { topics, ..Config::default() };
         let broker = Broker::start(registry.clone(), None, config).expect("valid");
         let mut addr: Addr = "mem://broker".parse().expect("an address");
@@ -146,6 +155,10 @@ impl Backlog {
 
     pub(crate) fn stats(&self) -> TopicStats {
         self.broker.stats().topics["jobs"].clone()
+    }
+
+    fn has_parked_jobs(&self) -> bool {
+        self.broker.stats().topics.values().any(|stats| stats.parked_jobs.messages > 0)
     }
 
     /// Runs workers until the queues are empty.
@@ -218,7 +231,8 @@ impl Backlog {
                 }
                 delivery = queues.next(), if has_room => {
                     let index = usize::from_be_bytes(*delivery.payload.first_chunk().expect("an index"));
-                    self.runs.lock()[index] += 1;
+                    let is_try = self.jobs[index].is_poisoned && self.has_parked_jobs();
+                    self.runs.lock()[index] += u32::from(!is_try);
                     self.timeline.lock().on_taken(index);
                     running.push((Instant::now() + self.jobs[index].time, index, delivery));
                     left -= 1;
@@ -276,6 +290,10 @@ impl Queues {
     fn of(&mut self, job: Job) -> &mut Subscription {
         job.urgent_after.and(self.urgent.as_mut()).unwrap_or(&mut self.jobs)
     }
+}
+
+pub(crate) fn limited_queue() -> TopicConfig {
+    TopicConfig { max_deliveries: 5, ..TopicConfig::queue() }
 }
 
 pub(crate) fn jobs(count: usize, ms: u64) -> Vec<Job> {

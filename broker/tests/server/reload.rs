@@ -66,7 +66,7 @@ async fn a_config_that_is_no_good_leaves_the_old_one() {
     peer.subscribe("a").await;
     let old = server.broker.config();
     let mut bad = topics(&["a", "c"]);
-    bad.topics.get_mut("c").expect("it is there").max_deliveries = 0;
+    bad.topics.get_mut("c").expect("it is there").max_messages = 0;
     server.broker.reload(bad).expect_err("deliveries");
     let mut bad = topics(&["a", "c"]);
     bad.topics.get_mut("a").expect("it is there").routing = Routing::Queue;

@@ -35,6 +35,7 @@ pub(super) struct Draft {
     pub(super) buffer_bytes: Option<usize>,
     /// The policy, if it is configured.
     pub(super) policy: Option<OverflowPolicy>,
+    pub(super) max_deliveries: Option<u8>,
 }
 
 pub(super) const KEYS: &[Key<Draft>] = keys! {
@@ -55,12 +56,12 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
         "How long one subscriber may make publishers wait before its conn is closed; for policy = \"block\".";
     "ack_timeout", Live DurationRange { min: MS, max: DAY }, |c| c.topic.ack_timeout,
         "How long a subscriber of a queue may take to ack a message before another one gets it.";
-    "max_deliveries", Live IntegerRange { min: 1, max: 255 }, |c| c.topic.max_deliveries,
-        "How often programs may take a message of a queue before it is given up.";
+    "max_deliveries", Live OrKeyword("off", IntegerRange { min: 1, max: 255 }), |c| c.max_deliveries,
+        "How often programs may take a message of a queue before it is given up. \"off\": after five deliveries, or after all of more redelivery_delays, it goes to dead_letter or is parked.";
     "redelivery_delays", Live Delays, |c| c.topic.backoff,
         "How long a message of a queue waits before its first redelivery, its second, and so on; the last delay repeats. Jitter makes each up to half longer. \"off\": it does not wait.";
     "dead_letter", Live OrKeyword("off", name()), |c| c.topic.dead_letter,
-        "The topic for messages of a queue that were given up. \"off\": they are dropped, and counted.";
+        "The topic for messages of a queue that were given up. \"off\": they are parked, or with max_deliveries dropped and counted.";
     "allow_unacked", Live Boolean, |c| c.topic.allow_unacked,
         "Whether a queue admits consumers that never ack, which NATS clients are. A message is done once it is written to their connection, so a crash loses all that they were sent.";
     "keep_messages", Live IntegerRange { min: 0, max: 16_777_216 }, |c| c.topic.retention.messages,
@@ -82,6 +83,7 @@ impl Draft {
             topic: topic.clone(),
             buffer_bytes: Some(topic.max_bytes),
             policy: Some(topic.effective_policy()),
+            max_deliveries: Some(topic.max_deliveries).filter(|max| *max > 0),
         }
     }
 
@@ -113,7 +115,8 @@ pub(super) fn config(limits: Limits, drafts: Vec<Draft>, publish_window: Option<
     let finish = |draft: Draft| {
         let max_bytes = draft.max_bytes();
         let policy = draft.policy.unwrap_or(draft.topic.policy);
-        Some((draft.name?, TopicConfig { max_bytes, policy, ..draft.topic }))
+        let max_deliveries = draft.max_deliveries.unwrap_or(0);
+        Some((draft.name?, TopicConfig { max_bytes, policy, max_deliveries, ..draft.topic }))
     };
     let topics: BTreeMap<_, _> = drafts.into_iter().filter_map(finish).collect();
     let publish_window = publish_window.unwrap_or_else(|| min_publish_window(&topics));

@@ -1,8 +1,8 @@
 //! Chooses the consumers for the messages of a queue.
 //!
-//! Most messages go to any free consumer. *Reserved* ones wait for those with the best [`Health`]:
-//! messages before their last attempt, and those that a broken consumer has failed. While they wait,
-//! the other consumers get one now and then as a *trial*, to show that they have recovered.
+//! A *broken* consumer fails all messages, and quickly. While another one works, it therefore gets no
+//! parked jobs, and none that a broken consumer has failed: these are *reserved*. It gets one of them now
+//! and then as a *trial*, to show that it has recovered.
 
 use std::time::Duration;
 
@@ -12,75 +12,78 @@ use super::Queue;
 use crate::topic::{
     Output,
     consumer::{Consumer, MessageRange},
-    health::{Health, RESTARTING},
-    unassigned::Unassigned,
 };
 
 impl Queue {
-    /// Does what [`assign`](Self::assign) does, and keeps the times on which that depends.
+    /// Does what [`assign`](Self::assign) does, and schedules the trials.
     pub(super) fn assign_at(&mut self, now: Instant, out: &mut Vec<Output>) {
-        self.restart_deadline.take_if(|deadline| *deadline <= now);
         self.assign(out);
-        let needs_review = self.unassigned.has_reserved() && self.consumers.len() > 0;
+        let needs_review = self.has_reserved() && self.consumers.len() > 0;
         self.review_at = needs_review.then(|| self.review_at.unwrap_or(now + REVIEW_INTERVAL));
     }
 
     /// Assigns the messages that are due to the free consumers.
     pub(super) fn assign(&mut self, out: &mut Vec<Output>) {
-        if !self.unassigned.has_reserved() {
-            return self.assign_ready(|_| true, out);
+        if !self.has_reserved() {
+            return self.assign_ready(u64::MAX, |_| true, out);
         }
-        let best = self.best_health();
-        let is_best = |consumer: &Consumer| is_among(best, consumer);
-        // Isolation empties a consumer, so only one at a time is taken from the other messages.
-        let mut is_blocked = self.unassigned.first_suspect().is_some()
-            && !self.consumers.iter().any(Consumer::is_isolated)
-            && !self.assign_first(Unassigned::first_suspect, 1, is_best, out);
-        while !is_blocked && self.unassigned.first_reserved().is_some() {
-            is_blocked = !self.assign_first(Unassigned::first_reserved, u32::MAX, is_best, out);
-        }
+        let has_working = self.has_working_consumer();
+        // If all are broken they take turns, so that an outage uses up few deliveries.
+        let reading = self.consumers.iter().filter(|consumer| consumer.is_reading());
+        let next_in_turn = reading.map(|consumer| consumer.failed_in_turn).min();
+        let is_trusted = |consumer: &Consumer| {
+            !consumer.is_broken()
+                || (!has_working && next_in_turn.is_none_or(|turn| consumer.failed_in_turn <= turn))
+        };
+        let reserved: Source = |queue| queue.unassigned.first_reserved();
+        while self.assign_first(reserved, u32::MAX, is_trusted, out) {}
         // No program would ever wait for a blocked message if they could go on prefetching.
-        let is_awaited = |consumer: &Consumer| is_best(consumer) && !consumer.results.is_broken();
-        self.assign_ready(|consumer| !is_blocked || !is_awaited(consumer), out);
-        let is_idle = |consumer: &Consumer| consumer.load() == 0 && is_best(consumer);
-        while self.assign_first(Unassigned::first_suspect, 1, is_idle, out) {}
+        let is_blocked = reserved(self).is_some();
+        let is_eligible = |consumer: &Consumer| !is_blocked || consumer.is_broken();
+        self.assign_ready(self.tries_behind, is_eligible, out);
+        if self.unassigned.first_ready().is_none_or(|ready| ready.first > self.tries_behind) {
+            while self.assign_first(|queue| queue.parked.next(), 1, is_trusted, out) {}
+        }
+        self.assign_ready(u64::MAX, is_eligible, out);
     }
 
-    /// Notes which consumers have stopped reading, and gives trials to those that are passed over.
+    /// Notes which consumers have stopped reading, and gives trials to the broken ones.
     pub(super) fn review(&mut self, out: &mut Vec<Output>) {
         self.consumers.iter_mut().for_each(Consumer::on_review);
-        let best = self.best_health();
-        let free = Vec::from_iter(self.free.iter().map(|rank| rank.index));
-        for index in free {
-            let Some(message) = self.unassigned.first_for_trial() else { return };
-            let consumer = &mut self.consumers[index];
-            let health = consumer.results.health();
-            // Without a back-off a failed trial counts, so a consumer that has failed gets none.
-            if self.backoff.is_none() && health != Health::Unknown {
-                continue;
-            }
-            let is_idle = consumer.load() == 0 && consumer.wanted(message) > 0;
-            if is_idle && !is_among(best, consumer) {
-                consumer.trial = Some((message.first, message.attempts.possible));
+        for index in Vec::from_iter(self.free.iter().map(|rank| rank.index)) {
+            let Some(message) = self.unassigned.first_for_trial().or_else(|| self.parked.next())
+            else {
+                return;
+            };
+            let consumer = &self.consumers[index];
+            if consumer.is_broken() && consumer.load() == 0 && consumer.wanted(message) > 0 {
                 self.assign_to(index, message.first, 1, out);
             }
         }
     }
 
-    /// Returns the best health among the consumers that are worth waiting for.
-    pub(super) fn best_health(&self) -> Option<Health> {
-        let reading = self.consumers.iter().filter(|consumer| consumer.is_reading());
-        let restarting = self.restart_deadline.map(|_| RESTARTING);
-        reading.map(|consumer| consumer.results.health()).chain(restarting).min()
+    fn has_reserved(&self) -> bool {
+        self.unassigned.first_reserved().is_some() || self.parked.next().is_some()
     }
 
-    /// Assigns the other messages, each range in equal parts.
-    fn assign_ready(&mut self, is_eligible: impl Fn(&Consumer) -> bool, out: &mut Vec<Output>) {
-        while let Some(range) = self.unassigned.first_ready() {
+    /// Returns whether a consumer is worth waiting for.
+    pub(super) fn has_working_consumer(&self) -> bool {
+        self.consumers.iter().any(|consumer| consumer.is_reading() && !consumer.is_broken())
+    }
+
+    /// Assigns the other messages up to a number, each range in equal parts.
+    fn assign_ready(
+        &mut self,
+        through: u64,
+        is_eligible: impl Fn(&Consumer) -> bool,
+        out: &mut Vec<Output>,
+    ) {
+        let ready: Source = |queue| queue.unassigned.first_ready();
+        while let Some(range) = ready(self).filter(|range| range.first <= through) {
             let last = range.last();
             let part = (range.block.count() / self.free.len().max(1) as u32).max(1);
-            while self.unassigned.first_ready().is_some_and(|rest| rest.last() == last) {
-                if !self.assign_first(Unassigned::first_ready, part, &is_eligible, out) {
+            while ready(self).is_some_and(|rest| rest.last() == last) {
+                if !self.assign_first(ready, part, &is_eligible, out) {
                     return;
                 }
             }
@@ -90,12 +93,12 @@ impl Queue {
     /// Assigns up to `max` messages of a range. Returns false if there is none, or no consumer for it.
     fn assign_first(
         &mut self,
-        range: fn(&Unassigned) -> Option<&MessageRange>,
+        source: Source,
         max: u32,
         is_eligible: impl Fn(&Consumer) -> bool,
         out: &mut Vec<Output>,
     ) -> bool {
-        let Some(range) = range(&self.unassigned) else { return false };
+        let Some(range) = source(self) else { return false };
         let free = self.free.iter().filter_map(|rank| self.consumers.get(rank.index));
         let mut candidates =
             free.filter(|consumer| consumer.wanted(range) > 0 && is_eligible(consumer));
@@ -110,7 +113,9 @@ impl Queue {
     }
 
     fn assign_to(&mut self, index: u32, seq: u64, count: u32, out: &mut Vec<Output>) {
-        let range = self.unassigned.remove(seq, count).expect("invariant: the caller has found it");
+        let range = self.unassigned.remove(seq, count).or_else(|| self.parked.take_next());
+        let range = range.expect("invariant: the caller has found it");
+        debug_assert_eq!(range.first, seq);
         self.turn += 1;
         let consumer = &mut self.consumers[index];
         consumer.turn = self.turn;
@@ -119,9 +124,8 @@ impl Queue {
     }
 }
 
-fn is_among(best: Option<Health>, consumer: &Consumer) -> bool {
-    best.is_none_or(|best| consumer.results.health() <= best)
-}
+/// Returns the next messages of one kind.
+type Source = fn(&Queue) -> Option<&MessageRange>;
 
 /// The time between two trials of a consumer.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);

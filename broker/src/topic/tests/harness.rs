@@ -92,7 +92,14 @@ impl TopicHarness {
     }
 
     fn record(&mut self, out: Vec<Output>) {
-        self.outputs.extend(out.into_iter().map(decode_output));
+        for output in out {
+            self.outputs.push(decode_output(output.clone()));
+            if let Output::DeadLetter { job, .. } = output {
+                let mut out = Vec::new();
+                self.topic.on_dead_letter(self.now, job, true, &mut out);
+                self.record(out);
+            }
+        }
     }
 
     /// Returns the outputs since the last call.
@@ -262,9 +269,9 @@ fn decode_output(output: Output) -> TopicOutput {
     let (conn, frame) = match output {
         Output::Ready(conn) => return TopicOutput::Ready(conn.0),
         Output::Cut(conn) => return TopicOutput::Cut(conn.0),
-        Output::DeadLetter { topic, block } => {
+        Output::DeadLetter { topic, job } => {
             assert_eq!(topic.as_str(), "dead");
-            return TopicOutput::DeadLetter(block.iter().collect());
+            return TopicOutput::DeadLetter(job.block().iter().collect());
         }
         Output::Send(conn, frame) => (conn.0, frame),
     };

@@ -278,20 +278,3 @@ fn an_end_reports_assigned_and_unassigned_messages() {
     assert_eq!(harness.take_outputs().last(), Some(&TopicOutput::Ended(1, EndReason::Removed)));
     assert_eq!((harness.memory.used(), harness.topic.stats().dropped.ended), (0, 6));
 }
-
-#[test]
-fn a_nack_takes_back_the_deliveries_that_were_only_guessed() {
-    let mut harness = queue(OverflowPolicy::Block, 100);
-    harness.publish(9, one_byte_messages(1)).expect("accepted");
-    for conn in 1..5 {
-        harness.subscribe(conn);
-        assert_eq!(harness.numbers(conn), [1]);
-        harness.remove_conn(conn);
-    }
-    harness.subscribe(5);
-    for _ in 0..5 {
-        assert_eq!(harness.numbers(5), [1]);
-        harness.settle(5, AckKind::GiveBack, &[(1, 1)]).expect("subscribed");
-    }
-    assert_eq!(harness.topic.stats().given_up, 1);
-}

@@ -1,0 +1,230 @@
+//! A queue with default settings parks the jobs that keep failing, and loses none. Time is virtual.
+
+use std::{sync::Arc, time::Duration};
+
+use rumormill_broker::{
+    AckPolicy, Client, Config, QueueError, Routing, TopicConfig, TopicStats, UndeliveredState,
+};
+use rumormill_transport_api::sync::Mutex;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout},
+};
+
+use super::{
+    scenario::{Fault, HANG_TIME, HEALTHY, SECOND, Scenario, Symptom},
+    scripted_broker::message,
+    test_broker::{TestBroker, name},
+    workers::pass,
+};
+
+/// A queue with workers. A job takes a second, and is bad if its payload says so.
+struct Shop {
+    server: Arc<TestBroker>,
+    producer: Client,
+    faults: Arc<Mutex<Faults>>,
+    _workers: JoinSet<()>,
+}
+
+/// How all jobs fail, and how the bad ones do.
+#[derive(Clone, Copy)]
+struct Faults {
+    outage: Option<Symptom>,
+    bad_jobs: Option<Symptom>,
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_is_done_soon_after_an_outage_of_ten_minutes() {
+    for symptom in [Symptom::Nack, Symptom::Crash, Symptom::Close, Symptom::Timeout] {
+        let scenario = Scenario {
+            queue: TopicConfig::queue(),
+            outage: Some(Fault { time: Duration::ZERO..600 * SECOND, symptom }),
+            ..Scenario::new(1_000, SECOND, vec![HEALTHY; 4])
+        };
+        for job in scenario.run().await.jobs {
+            assert!(job.done_at.unwrap() < (600 + 250 + 120) * SECOND, "{symptom:?}: {job:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn parked_jobs_that_crash_or_hang_their_workers_hold_up_no_new_ones() {
+    for symptom in [Symptom::Crash, Symptom::Timeout] {
+        let shop = Shop::with_parked(1_000).await;
+        shop.faults.lock().bad_jobs = Some(symptom);
+        for done in 1..=600 {
+            shop.publish(GOOD, 1).await;
+            pass(SECOND * 11 / 10).await;
+            assert_eq!(shop.stats().confirmed, done, "{symptom:?}");
+        }
+        assert_eq!(shop.stats().parked_jobs.messages, 1_000);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_jobs_before_and_after_an_outage_do_not_hide_its_backlog() {
+    for has_later_jobs in [false, true] {
+        let shop = Shop::with_parked(1_000).await;
+        shop.faults.lock().outage = Some(Symptom::Nack);
+        for _ in 0..60 {
+            shop.publish(GOOD, if has_later_jobs || shop.stats().next < 1_300 { 10 } else { 0 })
+                .await;
+            pass(10 * SECOND).await;
+        }
+        let good = shop.stats().published.messages - 1_000;
+        shop.faults.lock().outage = None;
+        let deadline = Instant::now() + SECOND * (good as u32 / 4 + 120);
+        while shop.stats().confirmed < good {
+            assert!(Instant::now() < deadline, "{has_later_jobs}: {:?}", shop.stats());
+            shop.publish(BAD, has_later_jobs.into()).await;
+            pass(SECOND).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cleared_backlog_lets_few_bad_jobs_be_tried() {
+    let shop = Shop::with_parked(1_000).await;
+    shop.faults.lock().outage = Some(Symptom::Nack);
+    shop.publish(GOOD, 400).await;
+    pass(600 * SECOND).await;
+    *shop.faults.lock() = Faults { outage: None, bad_jobs: Some(Symptom::Crash) };
+    let before = shop.stats().delivered.messages;
+    pass(300 * SECOND).await;
+    assert_eq!(shop.stats().confirmed, 400);
+    let bad_runs = shop.stats().delivered.messages - before - 400;
+    assert!(bad_runs < 30, "{bad_runs}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_lists_retries_and_removes_parked_jobs() {
+    let shop = Shop::with_parked(10).await;
+    let broker = &shop.server.broker;
+    let jobs = name("jobs");
+    let page = broker.parked_jobs(&jobs, 3.., 2).unwrap();
+    assert_eq!(Vec::from_iter(page.iter().map(|job| job.seq)), [3, 4]);
+    assert!(page[0].payload == BAD && page[0].deliveries >= 5, "{page:?}");
+    assert_eq!(broker.remove_parked(&jobs, 5..5), Ok(0));
+    assert_eq!(broker.remove_parked(&jobs, ..=2), Ok(2));
+    assert_eq!(broker.retry_parked(&jobs, 3..5), Ok(2));
+    pass(SECOND).await;
+    assert_eq!(shop.stats().parked_jobs.messages, 8, "one failure parks a job again");
+    shop.faults.lock().bad_jobs = None;
+    assert_eq!(broker.retry_parked(&jobs, ..), Ok(8));
+    pass(3 * SECOND).await;
+    let stats = shop.stats();
+    assert_eq!((stats.confirmed, stats.purged, stats.queued.messages), (8, 2, 0));
+    assert_eq!(stats.parked_jobs.messages, 0);
+    assert_eq!(broker.purge(&name("dead")), Err(QueueError::NotAQueue { topic: name("dead") }));
+    assert_eq!(broker.purge(&name("none")), Err(QueueError::Unknown { topic: name("none") }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_removes_all_jobs_and_lets_publishers_go_on() {
+    let shop = Shop::new(TopicConfig { max_messages: 20, ..TopicConfig::queue() }).await;
+    shop.publish(BAD, 10).await;
+    pass(200 * SECOND).await;
+    shop.publish(GOOD, 10).await;
+    let purge = async {
+        pass(SECOND / 2).await;
+        shop.server.broker.purge(&name("jobs"))
+    };
+    assert_eq!(tokio::join!(shop.publish(GOOD, 1), purge).1, Ok(20));
+    pass(100 * SECOND).await;
+    let stats = shop.stats();
+    assert_eq!((stats.confirmed, stats.queued.messages, stats.parked_jobs.messages), (1, 0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_that_no_subscriber_would_get_is_parked() {
+    let shop =
+        Shop::new(TopicConfig { dead_letter: Some(name("dead")), ..TopicConfig::queue() }).await;
+    shop.publish(BAD, 1).await;
+    pass(200 * SECOND).await;
+    assert_eq!((shop.stats().parked_jobs.messages, shop.stats().dead_lettered), (1, 0));
+    let mut dead = shop.server.subscribe("dead").await;
+    assert_eq!(timeout(60 * SECOND, message(&mut dead)).await.unwrap().payload, BAD);
+    assert_eq!((shop.stats().queued.messages, shop.stats().dead_lettered), (0, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_tries_parked_jobs_and_reports_those_that_fail_without_waiting() {
+    for (bad_jobs, expected) in [(Some(Symptom::Nack), 3), (None, 0)] {
+        let shop = Shop::with_parked(3).await;
+        shop.faults.lock().bad_jobs = bad_jobs;
+        let start = Instant::now();
+        let left = shop.server.broker.stop(60 * SECOND).await.left;
+        assert!(left.iter().all(|range| range.left.state == UndeliveredState::Held));
+        assert_eq!(left.iter().map(|range| range.left.messages).sum::<u64>(), expected);
+        assert!(start.elapsed() < 5 * SECOND, "{:?}", start.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_sets_only_its_routing_drops_no_job() {
+    let queue = TopicConfig { routing: Routing::Queue, max_messages: 3, ..TopicConfig::default() };
+    let shop = Shop::new(queue).await;
+    shop.publish(GOOD, 20).await;
+    pass(10 * SECOND).await;
+    assert_eq!(shop.stats().confirmed, 20);
+}
+
+impl Shop {
+    async fn new(queue: TopicConfig) -> Self {
+        let topics = [(name("jobs"), queue), (name("dead"), TopicConfig::default())].into();
+        let server =
+            Arc::new(TestBroker::with("mem", Config { topics, ..Config::default() }).await);
+        let faults = Arc::new(Mutex::new(Faults { outage: None, bad_jobs: Some(Symptom::Nack) }));
+        let mut workers = JoinSet::new();
+        for _ in 0..4 {
+            let server = server.clone();
+            let faults = faults.clone();
+            workers.spawn(async move {
+                loop {
+                    work(server.client().await, &faults).await;
+                    pass(SECOND).await;
+                }
+            });
+        }
+        Self { producer: server.client().await, server, faults, _workers: workers }
+    }
+
+    async fn with_parked(count: u64) -> Self {
+        let shop = Self::new(TopicConfig::queue()).await;
+        shop.publish(BAD, count).await;
+        pass(200 * SECOND).await;
+        assert_eq!(shop.stats().parked_jobs.messages, count);
+        shop
+    }
+
+    async fn publish(&self, payload: &'static str, count: u64) {
+        for _ in 0..count {
+            self.producer.publish_to("jobs", payload).await.expect("a receipt");
+        }
+    }
+
+    fn stats(&self) -> TopicStats {
+        self.server.broker.stats().topics["jobs"].clone()
+    }
+}
+
+/// Runs a worker until it crashes.
+async fn work(client: Client, faults: &Mutex<Faults>) {
+    let mut jobs =
+        client.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await.expect("a queue");
+    while let Some(rumormill_broker::SubscriptionEvent::Message(job)) = jobs.next().await {
+        let Faults { outage, bad_jobs } = *faults.lock();
+        let symptom = outage.or(bad_jobs.filter(|_| job.payload == BAD));
+        pass(if symptom.is_some() { SECOND / 100 } else { SECOND }).await;
+        match symptom {
+            None => jobs.ack(&job),
+            Some(Symptom::Nack) => jobs.nack(&job),
+            Some(Symptom::Timeout) => pass(HANG_TIME).await,
+            Some(Symptom::Close | Symptom::Crash) => return,
+        }
+    }
+    std::future::pending().await
+}
+
+const GOOD: &str = "good";
+const BAD: &str = "bad";
