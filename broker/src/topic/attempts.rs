@@ -94,6 +94,9 @@ impl Attempts {
         let Failure { taken, cause } = failure;
         let is_unclear =
             cause == Cause::Crash && matches!(taken, Taken::Probably | Taken::Possibly);
+        // Even a spare message may have run. After a crash, it is seldom sent as one.
+        let may_have_run =
+            taken >= Taken::Probably || is_unclear || (cause == Cause::Crash && !self.was_in_crash);
         self.possible = self.possible.saturating_add(1);
         self.unclear_crashes = self.unclear_crashes.saturating_add(is_unclear.into());
         self.was_in_crash |= cause == Cause::Crash;
@@ -103,7 +106,7 @@ impl Attempts {
             // The program may be one that waits for further messages before it acks.
             self.unclear_crashes = 0;
         }
-        if taken < Taken::Probably && !is_unclear {
+        if !may_have_run {
             return Next::Return;
         }
         if (taken < Taken::Probably || doubt == Doubt::Consumer) && self.may_be_waived() {

@@ -42,9 +42,7 @@ async fn only_the_job_that_crashes_workers_is_given_up() {
             let Outcome { runs, given_up, .. } =
                 run(jobs, version, &[Worker { concurrency, ..WORKER }]).await;
             let is_exact = version == Version::Current && ms > 0;
-            // Without pulls, the broker does not see the runs of a job that is far back in a window.
-            let expected =
-                5..=if is_exact { 5 } else { 8 + u32::from(version != Version::Current) };
+            let expected = if is_exact { 5..=5 } else { 5..=8 };
             assert!(expected.contains(&runs[100]), "{version:?}, {ms} ms: {runs:?}");
             assert!(given_up == 1 && !runs.contains(&0), "{version:?}, {ms} ms: {runs:?}");
         }
