@@ -189,7 +189,7 @@ impl Prefetch {
     }
 
     /// Notes that the program has taken a message of another queue instead. If it is back soon, the wait
-    /// goes on: otherwise the broker would never learn of it, and never send a last attempt.
+    /// goes on: otherwise the broker would never learn of it, and never send a message that must not be prefetched.
     pub(super) fn on_passed_over(&mut self, is_back_soon: bool) {
         self.has_missed = false;
         if let Some(wait) = &mut self.wait {

@@ -3,7 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use rumormill_broker::{
-    AckPolicy, Client, Config, QueueError, Routing, TopicConfig, TopicStats, UndeliveredState,
+    AckPolicy, Client, Config, QueueError, Routing, SubscriptionEvent, TopicConfig, TopicStats,
+    UndeliveredState,
 };
 use rumormill_transport_api::sync::Mutex;
 use tokio::{
@@ -120,6 +121,20 @@ async fn an_operator_lists_retries_and_removes_parked_jobs() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_parked_job_holds_no_memory_of_its_batch() {
+    let shop = Shop::new(TopicConfig::queue()).await;
+    let good = "g".repeat(500);
+    let publisher = shop.producer.publisher(name("jobs"));
+    // Until its first receipt, a publisher sends each message alone.
+    publisher.submit_when_room(&good).await.unwrap().await.unwrap();
+    (0..41).for_each(|index| publisher.publish(if index == 20 { BAD } else { &good }).unwrap());
+    pass(200 * SECOND).await;
+    assert_eq!((shop.stats().confirmed, shop.stats().parked_jobs.messages), (41, 1));
+    let used = shop.server.broker.stats().memory_used;
+    assert!(used < 1_000, "{used}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_purge_removes_all_jobs_and_lets_publishers_go_on() {
     let shop = Shop::new(TopicConfig { max_messages: 20, ..TopicConfig::queue() }).await;
     shop.publish(BAD, 10).await;
@@ -212,7 +227,7 @@ impl Shop {
 async fn work(client: Client, faults: &Mutex<Faults>) {
     let mut jobs =
         client.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await.expect("a queue");
-    while let Some(rumormill_broker::SubscriptionEvent::Message(job)) = jobs.next().await {
+    while let Some(SubscriptionEvent::Message(job)) = jobs.next().await {
         let Faults { outage, bad_jobs } = *faults.lock();
         let symptom = outage.or(bad_jobs.filter(|_| job.payload == BAD));
         pass(if symptom.is_some() { SECOND / 100 } else { SECOND }).await;

@@ -137,6 +137,8 @@ impl Queue {
         if std::mem::replace(&mut job.attempts.is_parked, true) {
             self.parked.on_failure(job, now, interval);
         } else {
+            // Otherwise it would hold the memory of all that were published with it, perhaps for days.
+            job.block = context.copy_block(&job.block).unwrap_or(job.block);
             self.parked_size.add(1, job.block.payload());
             self.parked.park(job, now, interval);
         }
