@@ -41,12 +41,16 @@ pub struct Info {
     /// handshake was done. Then [`proof`](Self::proof) is `None`: that the peer is still the one with
     /// which the session began is not certain yet.
     pub early: bool,
+    /// Whether the peer acts for a client that may be anywhere, so that [`remote`](Self::remote) does not show
+    /// where that is. The peer is a proxy that has sent the PROXY protocol or a forwarding header, or a
+    /// browser with the page of a site that the listener does not list by name.
+    pub forwarded: bool,
 }
 
 impl Info {
     /// Creates the info of a conn without a verified identity and without early data.
     pub fn new(local: Addr, remote: Addr, caps: Caps) -> Self {
-        Self { local, remote, proof: None, caps, early: false }
+        Self { local, remote, proof: None, caps, early: false, forwarded: false }
     }
 }
 

@@ -121,8 +121,12 @@ impl ListenerContext {
         if let Err(refusal) = check(&request, &self.settings, local) {
             return Err(self.refuse(&connection, send, refusal).await);
         }
-        let is_page = request.is_ok_and(|request| request.headers.contains_key("origin"));
-        let peer = if is_page { Peer::Page } else { Peer::Program };
+        let headers = request.map(|request| request.headers).unwrap_or_default();
+        let origins = &self.settings.origins;
+        let is_forwarded = headers
+            .iter()
+            .any(|(name, value)| origins.is_forwarded(name.as_str(), value.as_bytes()));
+        let peer = if headers.contains_key("origin") { Peer::Page } else { Peer::Program };
         ConnectResponse::OK.write(&mut send).await.map_err(cut)?;
         let stream =
             if self.settings.datagrams { None } else { Some(accept_stream(&connection).await?) };
@@ -130,7 +134,10 @@ impl ListenerContext {
         let local = addr(local)?;
         let remote = addr(connection.remote_address())?;
         let session = Session::new(connection, control, (send, recv));
-        Ok(conn(session, stream, local, remote, &self.settings, self.inner.counters.clone(), peer))
+        let counters = self.inner.counters.clone();
+        let mut conn = conn(session, stream, local, remote, &self.settings, counters, peer);
+        conn.info.forwarded = is_forwarded;
+        Ok(conn)
     }
 
     /// Answers a request with the status of its refusal, and waits until the dialer has it.

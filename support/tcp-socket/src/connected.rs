@@ -18,6 +18,8 @@ pub struct Connected {
     pub local: SocketAddr,
     /// The address of the peer, or of the client that a listed proxy has named.
     pub peer: SocketAddr,
+    /// Whether the stream began with a header of the PROXY protocol.
+    pub is_proxied: bool,
     /// The event loop in which the stream is registered. Both halves of the conn have to keep it.
     pub event_loop: Option<EventLoop>,
 }
@@ -35,7 +37,8 @@ impl Connected {
     /// [`Error::Address`](rumormill_transport_api::Error::Address) if `scheme` is malformed.
     pub fn info(&self, scheme: &str, caps: Caps) -> Result<Info> {
         let addr = |addr: SocketAddr| Addr::new(scheme, &addr.to_string());
-        Ok(Info::new(addr(self.local)?, addr(self.peer)?, caps))
+        let info = Info::new(addr(self.local)?, addr(self.peer)?, caps);
+        Ok(Info { forwarded: self.is_proxied, ..info })
     }
 }
 
@@ -74,7 +77,7 @@ mod tests {
         let to = listener.local_addr().unwrap();
         let stream = settings.socket(to).unwrap().connect(to).await.unwrap();
         let local = stream.local_addr().unwrap();
-        let connected = Connected { stream, local, peer: to, event_loop: None };
+        let connected = Connected { stream, local, peer: to, is_proxied: false, event_loop: None };
         prepare(&connected, &settings);
         let socket = SockRef::from(&connected.stream);
         assert!(socket.tcp_nodelay().unwrap() && socket.keepalive().unwrap());

@@ -79,7 +79,7 @@ fn set_up(stream: TcpStream, settings: &Settings) -> io::Result<Connected> {
         stream.set_zero_linger()?;
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
-    let connected = Connected { stream, local, peer, event_loop: None };
+    let connected = Connected { stream, local, peer, is_proxied: false, event_loop: None };
     prepare(&connected, settings);
     Ok(connected)
 }

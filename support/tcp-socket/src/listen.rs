@@ -158,7 +158,8 @@ impl ListeningSocket {
     }
 
     fn set_up(&self, (stream, peer, event_loop): Accepted) -> io::Result<Connected> {
-        let connected = Connected { local: stream.local_addr()?, stream, peer, event_loop };
+        let local = stream.local_addr()?;
+        let connected = Connected { stream, local, peer, is_proxied: false, event_loop };
         prepare(&connected, &self.settings);
         Ok(connected)
     }
@@ -177,7 +178,9 @@ enum Next {
 /// Replaces the address of a proxy by that of its client.
 async fn with_client(mut connected: Connected) -> HeaderResult {
     match timeout(HEADER_TIMEOUT, read_client(&mut connected.stream)).await {
-        Ok(Ok(client)) => Ok(Connected { peer: client.unwrap_or(connected.peer), ..connected }),
+        Ok(Ok(client)) => {
+            Ok(Connected { peer: client.unwrap_or(connected.peer), is_proxied: true, ..connected })
+        }
         Ok(Err(error)) => Err((connected.peer, error.kind())),
         Err(_) => Err((connected.peer, io::ErrorKind::TimedOut)),
     }

@@ -1,8 +1,18 @@
 //! What the listeners of this project that open a WebSocket share of HTTP/1. It may change in any release.
 
+use std::net::IpAddr;
+
 /// Whether the values of a header list `token`, in any case (RFC 9110, section 5.6.1).
 pub fn lists<'a>(values: impl Iterator<Item = &'a str>, token: &str) -> bool {
     values.flat_map(|value| value.split(',')).any(|item| item.trim().eq_ignore_ascii_case(token))
+}
+
+/// Whether a host, with or without a port, is `localhost` or a loopback address.
+pub fn is_loopback_host(host_port: &str) -> bool {
+    let with_port = host_port.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
+    let host = with_port.map_or(host_port, |(host, _)| host).trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
 }
 
 /// Returns the head of a response with a body of `len` bytes. `headers` are lines with their ends.
