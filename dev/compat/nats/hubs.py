@@ -21,7 +21,7 @@ class Process:
         self.start()
 
     def start(self) -> None:
-        environment = os.environ | {"BROKER_PASSWORD": PASSWORD}
+        environment = os.environ | {"BROKER_PASSWORD": PASSWORD, "ROUTE_PASSWORD": PASSWORD}
         with (self._folder / "log").open("a") as log:
             self._process = subprocess.Popen(
                 self._command, cwd=self._folder, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
@@ -69,7 +69,7 @@ class Servers(ExitStack):
                 "/var/lib/nats": "./data",
                 '"10.0.0.1:7422': f'"127.0.0.1:{leaves[index]}',
                 '"10.0.0.1:6222': f'"127.0.0.1:{routes[index]}',
-                **{f"//10.0.0.{other + 1}:6222": f"//127.0.0.1:{routes[other]}" for other in range(3)},
+                **{f"$ROUTE_{n}": f'"nats://route:{PASSWORD}@127.0.0.1:{at}"' for n, at in enumerate(routes, 1)},
             }.items():
                 config = config.replace(old, new)
             hubs.append(self._nats(config, port))
