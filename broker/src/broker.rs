@@ -73,6 +73,9 @@ impl Broker {
     /// Listens at an address of any stream transport, or with the feature `nats` for NATS clients
     /// (`nats://127.0.0.1:4222`, `nats+ws://` or `nats+http://`). Returns the bound address.
     ///
+    /// The accounts in the option `auth` hold for all listeners, so listen at such an address first. Local
+    /// clients that have connected before are disconnected.
+    ///
     /// # Errors
     /// [`ListenError`]; nothing is bound then.
     ///
@@ -150,6 +153,24 @@ impl Broker {
     /// [`ServeError`]; the conn is closed then.
     pub fn serve(&self, conn: AnyConn) -> Result<(), ServeError> {
         self.inner().admit(conn)
+    }
+
+    /// Puts the accounts that the address of a listener names in force, before any listener starts.
+    #[doc(hidden)]
+    #[cfg(feature = "nats")]
+    pub fn add_accounts_of(&self, addr: &Addr) -> Result<(), ListenError> {
+        if crate::nats::Protocol::of(addr).is_some() {
+            self.0.nats.add_accounts_of(addr).map_err(rumormill_registry::Error::from)?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the members of the cluster whose node hosts the broker.
+    #[doc(hidden)]
+    pub fn set_members(&self, members: crate::ClusterMembers) {
+        self.inner()
+            .trusted
+            .send_if_modified(|trusted| trusted.members.replace(members.clone()) != Some(members));
     }
 
     /// The certificates of the listeners for NATS clients, and that of the uplink.

@@ -5,6 +5,7 @@ mod delivery;
 mod delivery_batch;
 mod error;
 mod headers;
+mod membership;
 mod message;
 mod report;
 
@@ -38,6 +39,8 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::Addr;
 use tokio::sync::broadcast;
 
+#[doc(hidden)]
+pub use self::membership::Membership;
 pub use self::{
     builders::{PublishBuilder, RequestBuilder, SubscribeBuilder},
     config::{AckPolicy, ClientConfig, SubscribeOptions},

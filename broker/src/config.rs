@@ -92,10 +92,10 @@ pub struct TopicConfig {
     /// Whether a queue admits consumers that never ack, which NATS clients are; `false` by default. A
     /// message is done once it is written to their connection, so a crash loses all that they were sent.
     pub allow_unacked: bool,
-    /// Who may publish.
+    /// Which clients may publish; by default the [trusted](Access::Trusted) ones.
     pub publish: Access,
-    /// Who may subscribe. A dead-letter topic without a list admits only the clients that all its
-    /// queues list.
+    /// Which clients may subscribe, with the same default. A dead-letter topic without a list admits only
+    /// the clients that all its queues list.
     pub subscribe: Access,
     /// Further clients that may subscribe to a fanout topic, but only as members of a group. They have no
     /// effect unless `subscribe` lists its clients.
@@ -158,11 +158,21 @@ pub enum OverflowPolicy {
 /// Which clients may publish or subscribe to a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Access {
-    /// All clients.
+    /// The clients that the operator has named in some way:
+    ///
+    /// - those on the loopback or a local transport, unless a proxy forwards them or the broker has accounts;
+    /// - holders of an account, or of a certificate from the authority of their listener;
+    /// - live members of the cluster whose node hosts the broker;
+    /// - the hub of the uplink.
     #[default]
+    Trusted,
+    /// All clients that can connect.
     Anybody,
     /// Clients that have proven one of these identities. With an empty list, no client.
     Only(Vec<Principal>),
+    /// Those of them that are also trusted. The broker derives this for a dead-letter topic.
+    #[doc(hidden)]
+    OnlyTrusted(Vec<Principal>),
 }
 
 /// An identity that a transport or a signature can prove.
@@ -249,17 +259,19 @@ impl Limits {
 }
 
 impl Access {
-    /// Returns whether a client with these proven identities is admitted.
+    /// Returns whether a client with these proven identities is admitted by any broker. Whether a client is
+    /// [trusted](Self::Trusted) depends on more than these.
     pub fn admits(&self, proofs: &[PeerIdentity]) -> bool {
         match self {
             Self::Anybody => true,
+            Self::OnlyTrusted(_) | Self::Trusted => false,
             Self::Only(principals) => principals.iter().any(|who| who.is_proven_by(proofs)),
         }
     }
 }
 
 impl Principal {
-    fn is_proven_by(&self, proofs: &[PeerIdentity]) -> bool {
+    pub(crate) fn is_proven_by(&self, proofs: &[PeerIdentity]) -> bool {
         proofs.iter().any(|proof| match (self, proof) {
             (Self::Node(wanted), PeerIdentity::Node(node)) => wanted == node,
             (Self::Name(wanted), PeerIdentity::Name(name)) => wanted.eq_ignore_ascii_case(name),

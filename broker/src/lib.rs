@@ -60,6 +60,8 @@ mod deprecated;
 
 pub use backoff::Backoff;
 pub use broker::Broker;
+#[doc(hidden)]
+pub use client::Membership;
 pub use client::{
     AckPolicy, Client, ClientConfig, ClientError, ClientEvent, ClientReport, ClientStats,
     ConnectAttemptError, ConnectError, Delivery, DeliveryBatch, DeliveryRef, DeliveryRefs,
@@ -76,6 +78,8 @@ pub use deprecated::*;
 pub use error::{ConfigError, ConfigFault, ListenError, ServeError};
 pub use proof::{Side, proof_digest};
 pub use report::{Changes, ConnStats, CutReason, Discarded, Stats, StopReport, Undelivered};
+#[doc(hidden)]
+pub use server::ClusterMembers;
 pub use server::{ParkedJob, QueueError};
 pub use stats::{ConnId, Dropped, TopicStats, Traffic, UndeliveredRange, UndeliveredState};
 pub use topic_name::{NameError, TopicName};

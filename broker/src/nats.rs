@@ -28,6 +28,7 @@ mod settings;
 #[doc(hidden)]
 pub mod op;
 
+mod account_files;
 mod accounts;
 mod certificate;
 mod client_error;
@@ -48,7 +49,6 @@ mod outbox;
 mod publisher;
 mod read_loop;
 mod reserved;
-mod secrets;
 mod server;
 mod session;
 mod stream;
@@ -59,9 +59,9 @@ mod websocket;
 mod write_loop;
 
 pub(crate) use clients::Clients;
+pub use listener::check_addr;
 pub(crate) use listener::listen;
 pub use nkey::parse_nkey;
-pub use secrets::check_addr;
 pub(crate) use server::Server;
 pub(crate) use settings::Protocol;
 pub use settings::{OPTIONS, SCHEME};

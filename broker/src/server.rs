@@ -40,10 +40,13 @@ mod stop;
 mod timer;
 mod topic_lookup;
 mod topic_table;
+mod trust;
 mod validate;
 mod write_loop;
 
 pub use self::queue_admin::{ParkedJob, QueueError};
+#[doc(hidden)]
+pub use self::trust::ClusterMembers;
 #[cfg(feature = "nats")]
 pub(crate) use self::{
     accept::ListenerGuard,
@@ -60,5 +63,6 @@ pub(crate) use self::{
     shared_topic::SharedTopic,
     sink::{DirectMessage, Forwarded, Pushed, Sink},
     topic_lookup::TopicLookup,
+    trust::{Identity, Standing, Trust},
 };
 pub(crate) use self::{inner::BrokerInner, timer::timer_loop, validate::validate};

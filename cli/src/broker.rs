@@ -8,6 +8,8 @@ mod subscribe;
 
 pub(crate) mod conn;
 mod error;
+#[cfg(feature = "admin")]
+mod membership;
 
 use std::process::ExitCode;
 

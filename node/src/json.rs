@@ -22,7 +22,9 @@ pub use action::{
 };
 pub use admission::{AdmissionRecords, KnownTicket, OpenInvitation, RemovedNode};
 pub use agent::{IncomingCall, MemberList, QueryResult, ReadyMember};
-pub use broker::{BrokerAddress, Conn, Dropped, StopReport, Topic, Traffic, Undelivered, Uplink};
+pub use broker::{
+    BrokerAddress, BrokerProof, Conn, Dropped, StopReport, Topic, Traffic, Undelivered, Uplink,
+};
 pub use event::{
     End, Event, EventKind, Gap, IdentityConflict, MemberEvent, Message, Missed, NameConflict,
     Rumor, Snapshot, StateEvent, TopicGap, TopicMessage,

@@ -2,6 +2,8 @@
 
 mod addresses;
 #[cfg(feature = "broker")]
+#[cfg(feature = "broker")]
+mod broker_client;
 mod brokers;
 pub(crate) mod builder;
 mod deprecated;
@@ -157,6 +159,9 @@ struct Inner {
     clients: Arc<Followers>,
     #[cfg(feature = "broker")]
     broker: Option<HostedBroker>,
+    /// Signs for the clients of brokers that act for this node.
+    #[cfg(feature = "broker")]
+    key: rumormill_identity::SecretKey,
     addresses: Vec<Addr>,
     broker_addresses: Vec<Addr>,
     registry: Arc<Registry>,
@@ -724,15 +729,13 @@ impl Node {
     /// Brokers share messages only through an uplink. Clients that try the addresses in this order meet at the same
     /// one. Those that begin with `nats://` are for NATS clients.
     ///
+    /// [`connect_broker`](Self::connect_broker) connects to one of them as this member.
+    ///
     /// ```
-    /// # use std::sync::Arc;
-    /// # use rumormill::{Node, broker::{Client, ClientConfig}};
-    /// # async fn connect(node: &Node) -> Result<(), Box<dyn std::error::Error>> {
-    /// let addrs = node.brokers().into_iter().map(|(_, addr)| addr);
-    /// let addrs = addrs.filter(|addr| addr.scheme() != "nats");
-    /// let registry = Arc::new(rumormill::registry()?);
-    /// let client = Client::connect(registry, addrs, ClientConfig::default()).await?;
-    /// # Ok(())
+    /// # fn example(node: &rumormill::Node) {
+    /// for (member, addr) in node.brokers() {
+    ///     println!("{member} has a broker at {addr}");
+    /// }
     /// # }
     /// ```
     pub fn brokers(&self) -> Vec<(NodeId, Addr)> {

@@ -3,6 +3,7 @@
 mod addresses;
 mod admission;
 mod alerts;
+mod broker_access;
 mod builder;
 mod certificates;
 mod change_transport;

@@ -44,6 +44,23 @@ async fn requests_that_open_no_session_get_a_status() {
     assert!(WAIT.soon(client.request(&connection, &request)).await.0.is_ok());
 }
 
+#[tokio::test]
+async fn a_forwarding_header_marks_the_conn() {
+    let mut listener = listen("").await;
+    let addr = listener.addr().clone();
+    let client = RawClient::new();
+    for (header, is_forwarded) in [("cookie", false), ("x-forwarded-for", true)] {
+        let mut request = get(&addr, "/");
+        request.headers.insert(header, "192.0.2.7".parse().unwrap());
+        let connection = client.connect(&addr).await.unwrap();
+        let (response, _request) = WAIT.soon(client.request(&connection, &request)).await;
+        response.unwrap();
+        let (mut send, _recv) = connection.open_bi().await.unwrap();
+        send.write_all(HEADER).await.unwrap();
+        assert_eq!(WAIT.soon(listener.accept()).await.unwrap().info.forwarded, is_forwarded);
+    }
+}
+
 /// Sends these bytes as a request, and returns the beginning of the response.
 async fn respond(client: &RawClient, connection: &Connection, request: &[u8]) -> Vec<u8> {
     client.send_settings(connection).await;

@@ -26,7 +26,8 @@ fn nginx(directory: &Path, port: u16, upstream: &str, tls: &str) -> Option<Child
          http {{\naccess_log off;\n{temporary}\
          server {{\nlisten 127.0.0.1:{port}{ssl};\n{tls}\
          location /gossip {{\nproxy_pass http://{upstream}/;\nproxy_http_version 1.1;\n\
-         proxy_set_header Upgrade $http_upgrade;\nproxy_set_header Connection upgrade;\n}}\n\
+         proxy_set_header Upgrade $http_upgrade;\nproxy_set_header Connection upgrade;\n\
+         proxy_set_header X-Forwarded-For $remote_addr;\n}}\n\
          location /plain {{\nproxy_pass http://{upstream}/;\n}}\n\
          location /down {{\nreturn 502;\n}}\n}}\n}}\n"
     );
@@ -83,6 +84,7 @@ async fn conns_work_through_a_reverse_proxy() {
     let (ws, through_nginx) = (Ws::default(), addr(port, "/gossip").into());
     let (dialled, accepted) = tokio::join!(soon(ws.dial(&through_nginx)), accept(&mut listener));
     let (mut dialled, mut accepted) = (dialled.unwrap(), accepted);
+    assert!(accepted.info.forwarded);
     for len in [0, 7, 70_000, 3 << 20] {
         let message = Bytes::from(vec![7; len]);
         let ((), arrived) =

@@ -1,10 +1,12 @@
 //! The configuration of a client.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use rumormill_endpoint::{Jitter, QueueLimits, Retry};
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::{Expect, NodeId, Timeouts};
+
+use super::Membership;
 
 /// The configuration of a client.
 #[derive(Clone, Debug)]
@@ -44,6 +46,9 @@ pub struct ClientConfig {
     /// The back-off between attempts to reconnect, from 100 ms up to 5 s by default. The client
     /// tries until [`close`](crate::Client::close), whatever [`Retry::attempts`] says.
     pub retry: Retry,
+    /// The node that names the brokers in place of the addresses, and whose key counts unless `key` is set.
+    #[doc(hidden)]
+    pub membership: Option<Arc<dyn Membership>>,
 }
 
 impl Default for ClientConfig {
@@ -65,6 +70,7 @@ impl Default for ClientConfig {
             timeouts: Timeouts::default(),
             acknowledge: Duration::from_secs(30),
             retry,
+            membership: None,
         }
     }
 }

@@ -82,6 +82,9 @@ pub enum ConnectAttemptError {
     /// The other end is not a broker: its frame is malformed.
     #[error("no broker answers there: {0}")]
     Malformed(#[from] Malformed),
+    /// The node for which the client acts has not signed for it.
+    #[error("the node has not signed the proof of its key; it has left, or does not answer")]
+    NoProof,
     /// The broker refused the client.
     #[error("the broker refused: {why}{}", Details(.text))]
     Refused {

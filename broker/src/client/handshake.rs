@@ -38,11 +38,20 @@ pub(super) async fn connect_any(
     addrs: &[Addr],
     config: &ClientConfig,
 ) -> Result<Established, ConnectError> {
+    let mut brokers: Vec<_> = addrs.iter().map(|addr| (None, addr.clone())).collect();
+    let mut member = None;
+    if let Some(membership) = &config.membership {
+        let (node, found) = membership.find().await;
+        member = node.filter(|_| config.key.is_none());
+        brokers = found.into_iter().map(|(broker, addr)| (Some(broker), addr)).collect();
+    }
     let mut failed = Vec::new();
-    for addr in addrs {
-        match connect(registry, addr, config).await {
+    for (broker, addr) in brokers {
+        let expect_broker = config.expect_broker.or(broker);
+        let config = ClientConfig { expect_broker, ..config.clone() };
+        match connect(registry, &addr, &config, member).await {
             Ok(established) => return Ok(established),
-            Err(error) => failed.push((addr.clone(), error)),
+            Err(error) => failed.push((addr, error)),
         }
     }
     Err(if failed.is_empty() { ConnectError::NoAddress } else { ConnectError::Nobody(failed) })
@@ -53,6 +62,7 @@ async fn connect(
     registry: &Arc<Registry>,
     addr: &Addr,
     config: &ClientConfig,
+    member: Option<NodeId>,
 ) -> Result<Established, ConnectAttemptError> {
     let target = Target { expect: config.expect.clone(), ..Target::new(addr.clone()) };
     let dial = config.timeouts.dial;
@@ -65,13 +75,15 @@ async fn connect(
     }
     let reader = conn.reader;
     let writer = conn.writer;
-    let handshake = Handshake { config, info: conn.info, reader, writer };
+    let handshake = Handshake { config, member, info: conn.info, reader, writer };
     let established = timeout(read, handshake.exchange(addr.clone())).await;
     established.map_err(timed_out("the broker's Welcome", read))?
 }
 
 struct Handshake<'a> {
     config: &'a ClientConfig,
+    /// The node that signs for the client.
+    member: Option<NodeId>,
     info: Info,
     reader: AnyReader,
     writer: AnyWriter,
@@ -83,7 +95,7 @@ impl Handshake<'_> {
         // other proof.
         let is_proven = matches!(self.info.proof, Some(PeerIdentity::Node(_)));
         let key = self.config.key.as_ref().filter(|_| !is_proven);
-        let node = key.map(|key| key.node());
+        let node = key.map(|key| key.node()).or(self.member);
         let hello = Hello { nonce: rand::random(), node }.with_headers().with_pulls();
         let nonce = hello.nonce;
         let sent = self.send(&ClientFrame::Hello(hello)).await;
@@ -99,6 +111,12 @@ impl Handshake<'_> {
             let named = welcome.broker.map(|(node, _)| node);
             let digest = proof_digest(Side::Client, node, &nonce, named, &welcome.nonce);
             let signature = key.sign(Purpose::Broker, &digest);
+            self.send(&ClientFrame::Prove { signature }).await?;
+        } else if let (Some(_), Some(membership), Some(broker)) =
+            (node, &self.config.membership, broker)
+        {
+            let signature = membership.sign(broker, [nonce, welcome.nonce]).await;
+            let signature = signature.ok_or(ConnectAttemptError::NoProof)?;
             self.send(&ClientFrame::Prove { signature }).await?;
         }
         let max_frame = (welcome.max_frame as usize).min(self.info.caps.max_message);

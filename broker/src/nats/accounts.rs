@@ -5,7 +5,7 @@ mod secret;
 use std::collections::{HashMap, HashSet};
 
 use blake3::{Hash, hash};
-use rumormill_transport_api::{NodeId, PeerIdentity};
+use rumormill_transport_api::NodeId;
 
 use self::secret::Secret;
 use super::{
@@ -44,22 +44,23 @@ impl Accounts {
             && anonymous.is_none()
     }
 
-    /// Returns the identities that a client has proven. Without accounts, all clients may connect.
-    /// Cancel-safe.
-    pub(super) async fn check(
-        accounts: Option<&Self>,
-        shown: &Credentials,
-    ) -> Result<Vec<PeerIdentity>, ClientError> {
-        let user = match accounts {
-            Some(accounts) => accounts.user_of(shown).await?,
-            None => None,
-        };
-        let name = user.map(|name| PeerIdentity::Name(name.into()));
-        Ok(name.into_iter().chain(shown.nkey.map(PeerIdentity::Node)).collect())
+    pub(super) fn keys(&self) -> impl Iterator<Item = NodeId> {
+        self.nkeys.iter().copied()
     }
 
-    /// Returns `None` for a client that is admitted without being a user.
-    async fn user_of(&self, shown: &Credentials) -> Result<Option<&str>, ClientError> {
+    /// Like [`user_of`](Self::user_of), but a client without credentials may be the anonymous user.
+    pub(super) async fn user_or_anonymous(
+        &self,
+        shown: &Credentials,
+    ) -> Result<Option<&str>, ClientError> {
+        match (self.user_of(shown).await, &self.anonymous) {
+            (Err(ClientError::NoCredentials), Some(user)) => Ok(Some(user)),
+            (user, _) => user,
+        }
+    }
+
+    /// Returns `None` for a client that is admitted without being a user. Cancel-safe.
+    pub(super) async fn user_of(&self, shown: &Credentials) -> Result<Option<&str>, ClientError> {
         if let (Some(user), Some(password)) = (&shown.user, &shown.password)
             && let Some((user, secret)) = self.passwords.get_key_value(user)
             && secret.matches(password).await
@@ -73,10 +74,7 @@ impl Accounts {
         {
             return Ok(None);
         }
-        if shown.has_login() {
-            return Err(ClientError::Authorization);
-        }
-        self.anonymous.as_deref().map(Some).ok_or(ClientError::NoCredentials)
+        Err(shown.refusal())
     }
 
     async fn has_token(&self, shown: &Credentials) -> bool {
@@ -157,7 +155,7 @@ mod tests {
         let (accounts, connect) = (Accounts::parse(file).unwrap(), Connect::parse(json.as_bytes()));
         let mut shown = Credentials::of(&connect.unwrap(), "nonce").ok()?;
         shown.certificate.extend(certificate.iter().map(|it| CertificateName::parse(it).unwrap()));
-        Some(accounts.user_of(&shown).await.ok()?.unwrap_or_default().into())
+        Some(accounts.user_or_anonymous(&shown).await.ok()?.unwrap_or_default().into())
     }
 
     async fn check(file: &str, json: &str) -> Option<String> {

@@ -38,6 +38,8 @@ pub(super) enum ClientError {
     Stale,
     #[error("the handshake of TLS has failed")]
     Tls(#[source] io::Error),
+    #[error("its access has changed with the accounts or the members of the cluster")]
+    Trust,
 }
 
 impl ClientError {
@@ -60,7 +62,9 @@ impl ClientError {
     pub(super) fn cut_reason(&self) -> CutReason {
         match self {
             Self::AuthenticationTimeout | Self::NoWebSocket | Self::Tls(_) => CutReason::Handshake,
-            Self::Authorization | Self::NoCredentials | Self::Origin { .. } => CutReason::Unproven,
+            Self::Authorization | Self::NoCredentials | Self::Origin { .. } | Self::Trust => {
+                CutReason::Unproven
+            }
             Self::Connect | Self::Parse(_) | Self::Protocol => CutReason::Malformed,
             Self::Headers | Self::NoResponders => CutReason::Unexpected,
             Self::Io(_) => CutReason::Broken,

@@ -82,7 +82,7 @@ impl NatsConn {
     /// Tells the client that it may not do something. It stays connected after this error alone.
     /// Clients find a subscription by the subject and the group in it.
     pub(super) fn deny(&self, operation: &str, subject: &str, group: Option<&str>) {
-        self.outbox.push_line(violation(operation, subject, group, ""));
+        self.outbox.push_line(violation(operation, subject, group, self.access_hint()));
     }
 
     /// Does the same for a subscription. If all that it lacks is acks, this says so to the client and in
@@ -91,16 +91,20 @@ impl NatsConn {
         let config = self.server.inner.current_config();
         let lacks_acks = config.entry_of_text(subject).is_some_and(|(_, topic)| {
             let needs_acks = topic.routing == Routing::Queue && !topic.allow_unacked;
-            needs_acks && topic.subscribe.admits(self.client.identities())
+            needs_acks && self.client.identity().is_in(&topic.subscribe)
         });
         drop(config);
-        let hint = if lacks_acks { NO_ACKS } else { "" };
+        let hint = if lacks_acks { NO_ACKS } else { self.access_hint() };
         self.outbox.push_line(violation("Subscription", subject, group, hint));
         if lacks_acks {
             let reason = format_args!("'{}'{NO_ACKS}", excerpt(subject));
             self.server.warn(&self.client, "a NATS client may not consume a queue", reason);
         }
         lacks_acks
+    }
+
+    fn access_hint(&self) -> &'static str {
+        if self.client.identity().is_trusted() { "" } else { UNTRUSTED }
     }
 
     /// Counts the messages that will not be written, those in the outbox too. Reports them if the
@@ -145,3 +149,5 @@ fn violation(operation: &str, subject: &str, group: Option<&str>, hint: &str) ->
 
 const NO_ACKS: &str = ": NATS clients do not ack, so a crash would lose the jobs of this queue; \
     to accept that, set allow_unacked = true for the topic";
+const UNTRUSTED: &str = ": a client that is not local needs an account (option auth), a topic that \
+    lists anybody, or a broker with --open";

@@ -39,9 +39,11 @@ impl Credentials {
         })
     }
 
-    /// Returns whether the `CONNECT` had any credentials.
-    pub(super) fn has_login(&self) -> bool {
-        self.token.is_some() || self.user.is_some() || self.nkey.is_some() || self.has_jwt
+    /// Returns the error for a client that no account admits.
+    pub(super) fn refusal(&self) -> ClientError {
+        let has_login =
+            self.token.is_some() || self.user.is_some() || self.nkey.is_some() || self.has_jwt;
+        if has_login { ClientError::Authorization } else { ClientError::NoCredentials }
     }
 }
 

@@ -10,9 +10,8 @@ use super::{
     credentials::Credentials,
     input::Input,
     op::{Op, ParseError, parse},
-    secrets::Secrets,
     settings::{Protocol, Settings, TlsStart},
-    stream::Stream,
+    stream::{Stream, TlsAcceptor},
     websocket,
 };
 
@@ -23,7 +22,7 @@ pub(super) async fn open(
     local: SocketAddr,
     info: &str,
     settings: &Settings,
-    secrets: &Secrets,
+    tls: Option<&TlsAcceptor>,
 ) -> Result<Option<Stream>, ClientError> {
     if settings.protocol == Protocol::Tcp && !begins_with_tls(&tcp, settings).await {
         tcp.write_all(info.as_bytes()).await?;
@@ -34,9 +33,9 @@ pub(super) async fn open(
         {
             return Ok(Some(tcp.into()));
         }
-        return secure(tcp, secrets).await;
+        return secure(tcp, tls).await;
     }
-    let mut opened = secure(tcp, secrets).await?;
+    let mut opened = secure(tcp, tls).await?;
     if settings.protocol == Protocol::WebSocket
         && let Some(stream) = opened.take()
     {
@@ -53,9 +52,9 @@ pub(super) async fn open(
 /// anything, as a health check does.
 pub(super) async fn secure(
     tcp: TcpStream,
-    secrets: &Secrets,
+    tls: Option<&TlsAcceptor>,
 ) -> Result<Option<Stream>, ClientError> {
-    let Some(tls) = &secrets.tls else { return Ok(Some(tcp.into())) };
+    let Some(tls) = tls else { return Ok(Some(tcp.into())) };
     if tcp.peek(&mut [0]).await? == 0 {
         return Ok(None);
     }

@@ -35,7 +35,7 @@ impl Info {
             "host": self.local.ip().to_string(),
             "port": self.local.port(),
             "headers": true,
-            "auth_required": settings.auth.is_some(),
+            "auth_required": !server.accounts.borrow().is_empty(),
             "tls_required": settings.tls.is_some() && !settings.has_optional_tls(),
             "tls_verify": settings.tls.as_ref().is_some_and(|tls| tls.ca.is_some()),
             "max_payload": state.announced_max_payload(),

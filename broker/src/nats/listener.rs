@@ -1,31 +1,38 @@
 //! Listens for NATS clients.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use rumormill_identity::FileWatch;
 use rumormill_registry::Error as RegistryError;
 use rumormill_tcp_socket::{Connected, ListeningSocket};
-use rumormill_transport_api::{Addr, Backoff, Error, task::Boxed, with_causes};
-use tokio::{
-    sync::watch,
-    time::{MissedTickBehavior, interval},
-};
+use rumormill_transport_api::{Addr, AddrUse, Backoff, Error, HostPort, task::Boxed};
+use tokio::sync::watch;
 
 use super::{
+    account_files::AccountFile,
     clients::Clients,
     monitor,
-    secrets::Secrets,
     server::{Server, State},
     session::{self, Context},
     settings::{Protocol, Settings},
+    stream::TlsAcceptor,
 };
 use crate::{ListenError, server::ListenerGuard};
 
 struct Listener {
     socket: ListeningSocket,
     context: Context,
-    secrets: watch::Sender<Arc<Secrets>>,
-    accounts_file: FileWatch,
+}
+
+/// Checks that a broker can listen at a `nats://`, `nats+ws://` or `nats+http://` address, and reads the files that it names. Opens
+/// no socket.
+///
+/// # Errors
+/// [`Error::Address`] or [`Error::Option`].
+pub fn check_addr(addr: &Addr) -> Result<(), Error> {
+    HostPort::parse_for_stream(addr, AddrUse::Listen)?;
+    let settings = Settings::of(addr)?;
+    AccountFile::of(&settings)?;
+    settings.tls.as_ref().map(TlsAcceptor::load).transpose().map(drop)
 }
 
 /// Listens at an address and serves its conns. Cancel-safe: nothing is bound unless it returns.
@@ -53,22 +60,25 @@ impl Listener {
         addr: &Addr,
     ) -> Result<Self, Error> {
         let settings = Settings::of(addr)?;
-        let accounts_file = FileWatch::new(&settings.auth);
-        let secrets = watch::Sender::new(Arc::new(Secrets::load_first(&settings)?));
+        let accounts = AccountFile::of(&settings)?;
+        let tls = settings.tls.as_ref().map(TlsAcceptor::load).transpose()?;
         let socket =
             ListeningSocket::bind(settings.protocol.scheme(), addr, settings.tcp, Arc::default())
                 .await?;
         let socket = socket.with_event_loops(settings.event_loops)?;
-        if let Some(tls) = &secrets.borrow().tls {
+        if let Some(tls) = &tls {
             tls.report_to(&server.inner.expiry);
+        }
+        if let Some(accounts) = accounts {
+            accounts.add_to(server);
         }
         let context = Context {
             server: server.clone(),
             clients: clients.clone(),
             settings: settings.into(),
-            secrets: secrets.subscribe(),
+            tls,
         };
-        Ok(Self { socket, context, secrets, accounts_file })
+        Ok(Self { socket, context })
     }
 
     /// Admits conns until `state` says that the broker is about to stop, or until it stops.
@@ -77,9 +87,6 @@ impl Listener {
             let _guard = guard;
             let mut backoff = Backoff::default();
             let mut stopping = self.context.server.inner.stopping.subscribe();
-            let has_accounts = self.context.settings.auth.is_some();
-            let mut checks = interval(FILE_CHECK_INTERVAL);
-            checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 let accept = async {
                     backoff.wait().await;
@@ -88,21 +95,19 @@ impl Listener {
                 let lame_duck = async {
                     state.as_mut()?.wait_for(|state| state.is_lame_duck).await.ok().map(drop)
                 };
-                // Cancel-safe: all four are.
+                // Cancel-safe: all three are.
                 let accepted = tokio::select! {
                     biased;
                     Some(()) = lame_duck => return,
                     _ = stopping.wait_for(|is_stopping| *is_stopping) => return,
-                    _ = checks.tick(), if has_accounts => None,
-                    accepted = accept => Some(accepted),
+                    accepted = accept => accepted,
                 };
                 match accepted {
-                    None => self.reload_changed_accounts(),
-                    Some(Ok(connected)) => {
+                    Ok(connected) => {
                         backoff.succeeded();
                         self.admit(connected);
                     }
-                    Some(Err(error)) => {
+                    Err(error) => {
                         self.context.server.inner.counters.failed_accepts.add(1);
                         backoff.report(&error);
                     }
@@ -129,23 +134,4 @@ impl Listener {
         };
         short_task.into_iter().for_each(|task| inner.rejections.push(task));
     }
-
-    fn reload_changed_accounts(&mut self) {
-        let secrets = self.secrets.borrow().clone();
-        let read = || secrets.reload_accounts(&self.context.settings);
-        let Some(loaded) = self.accounts_file.reload(read) else {
-            return;
-        };
-        match loaded {
-            Ok(secrets) => drop(self.secrets.send_replace(secrets.into())),
-            Err(error) => {
-                let addr = self.socket.addr();
-                let problem = with_causes(&error);
-                tracing::warn!(%addr, problem, "the earlier accounts stay in use");
-            }
-        }
-    }
 }
-
-/// How often the file of the accounts is looked at.
-const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);

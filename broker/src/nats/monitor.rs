@@ -6,6 +6,7 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_identity::Timestamp;
 use rumormill_transport_api::HostPort;
+use rumormill_web_listener::http::is_loopback_host;
 use serde_json::{Value, json};
 use tokio::{net::TcpStream, time::timeout};
 
@@ -21,11 +22,20 @@ use super::{
 
 /// Answers one request, and closes the conn.
 pub(super) async fn serve(context: Context, tcp: TcpStream) {
-    let secrets = context.secrets.borrow().clone();
+    let is_loopback = tcp.peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback());
     let answer = async {
-        let Some(mut stream) = handshake::secure(tcp, &secrets).await? else { return Ok(()) };
+        let Some(mut stream) = handshake::secure(tcp, context.tls.as_ref()).await? else {
+            return Ok(());
+        };
         match Request::read(&mut stream).await? {
-            Ok(request) => respond(&context, &request).send(&request.method, stream).await?,
+            Ok(request) => {
+                // A page whose domain resolves to the loopback sends that domain as the host.
+                let is_local = is_loopback
+                    && !request.is_forwarded(&context.settings.origins)
+                    && request.headers("Host").all(|it| is_loopback_host(it) || !it.contains('.'));
+                let is_trusted = is_local || !stream.certificate.is_empty();
+                respond(&context, &request, is_trusted).send(&request.method, stream).await?;
+            }
             Err(refusal) => refusal.send("", stream).await?,
         }
         Ok::<_, ClientError>(())
@@ -35,7 +45,7 @@ pub(super) async fn serve(context: Context, tcp: TcpStream) {
     }
 }
 
-fn respond(context: &Context, request: &Request) -> Response {
+fn respond(context: &Context, request: &Request, is_trusted: bool) -> Response {
     if !matches!(&*request.method, "GET" | "HEAD") {
         let refusal = Response::text("405 Method Not Allowed", "These routes take GET and HEAD.");
         return refusal.with_headers("Allow: GET, HEAD\r\n");
@@ -47,6 +57,9 @@ fn respond(context: &Context, request: &Request) -> Response {
         }
         "/healthz" => Response::json(OK, &json!({ "status": "ok" })),
         "/varz" => Response::json(OK, &varz(context)),
+        "/connz" if !is_trusted && !context.settings.is_open => {
+            Response::text("403 Forbidden", PRIVATE_CONNZ)
+        }
         "/connz" => match Query::of(request) {
             Ok(query) => Response::json(OK, &query.answer(context)),
             Err(problem) => Response::text("400 Bad Request", &problem),
@@ -110,6 +123,8 @@ fn duration(duration: Duration) -> String {
 }
 
 const OK: &str = "200 OK";
+const PRIVATE_CONNZ: &str = "/connz shows the addresses and subjects of clients. Request it at \
+    localhost or with a certificate, or give the listener the option open=true.";
 const ROUTES: &str = "The routes are /healthz, /varz and /connz.";
 
 #[cfg(test)]

@@ -143,7 +143,7 @@ impl Publisher {
         let call = direct(subject, message);
         let admits = |topic| {
             inner.current_config().entry_of_text(topic).is_some_and(|(_, entry)| {
-                entry.publish.admits(self.conn.client.identities())
+                self.conn.client.identity().is_in(&entry.publish)
                     && call.headers.len() + call.payload.len() <= entry.max_message_size
             })
         };
@@ -306,7 +306,7 @@ impl Publisher {
         deferred.unwanted = 0;
         let published =
             topics.with_block(subject, block, deferred, |topic, state, now, mut block, out| {
-                if !state.publish.admits(conn.identities()) {
+                if !conn.identity().is_in(&state.publish) {
                     state.topic.refuse(conn.id, RefusedWhy::NotAllowed, &block, out);
                     return Err(RefusedWhy::NotAllowed);
                 }

@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{op::MAX_CONTROL_LINE, settings::SCHEME};
+use super::{account_files::AccountFiles, op::MAX_CONTROL_LINE, settings::SCHEME};
 use crate::{
     memory::MemoryLimiter,
     server::{BrokerInner, ClientConn},
@@ -28,6 +28,7 @@ pub(crate) struct Server {
     pub(super) started: Instant,
     /// Each listener for clients and each conn has a receiver.
     pub(super) state: watch::Sender<State>,
+    pub(super) accounts: watch::Sender<AccountFiles>,
     /// The share of the broker's memory for messages that have arrived in part, so that clients that stop
     /// in the middle of one cannot take all of it.
     pub(super) partial_memory: MemoryLimiter,
@@ -89,6 +90,7 @@ impl Server {
             id: BASE32_NOPAD.encode(&rand::random::<[u8; 20]>()),
             started: Instant::now(),
             state: watch::Sender::default(),
+            accounts: watch::Sender::default(),
             partial_memory: MemoryLimiter::new(0),
             peers: watch::Sender::default(),
             is_attached: AtomicBool::new(false),

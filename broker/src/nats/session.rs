@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::{
-    accounts::Accounts,
+    account_files::AccountFiles,
     client_error::ClientError,
     clients::Clients,
     conn::NatsConn,
@@ -25,15 +25,14 @@ use super::{
     info::Info,
     input::Input,
     read_loop::ReadLoop,
-    secrets::Secrets,
     server::{Server, State},
     settings::Settings,
-    stream::{Stream, WriteHalf},
+    stream::{Stream, TlsAcceptor, WriteHalf},
     write_loop::WriteLoop,
 };
 use crate::{
     CutReason,
-    server::{CloseReason, ConnGuard, Deferred, LINGER_TIMEOUT},
+    server::{CloseReason, ConnGuard, Deferred, LINGER_TIMEOUT, Standing, Trust},
 };
 
 /// What a conn has from its listener.
@@ -42,13 +41,14 @@ pub(super) struct Context {
     pub(super) server: Arc<Server>,
     pub(super) clients: Arc<Clients>,
     pub(super) settings: Arc<Settings>,
-    pub(super) secrets: watch::Receiver<Arc<Secrets>>,
+    pub(super) tls: Option<TlsAcceptor>,
 }
 
 struct Session {
     context: Context,
     /// The lame duck mode lasts until this is dropped.
     state: watch::Receiver<State>,
+    accounts: watch::Receiver<AccountFiles>,
     guard: ConnGuard,
     info: Info,
 }
@@ -60,8 +60,12 @@ struct Admitted {
     login: Box<Login>,
 }
 
-/// What a client has shown, and the identities that this has proven.
-type Login = (Credentials, Vec<PeerIdentity>);
+/// What a client has shown, and what this has proven.
+struct Login {
+    shown: Credentials,
+    proven: Vec<PeerIdentity>,
+    trust: Trust,
+}
 
 /// Runs a conn to its end, and counts how it ended.
 pub(super) async fn run(context: Context, guard: ConnGuard, connected: Connected) {
@@ -69,7 +73,8 @@ pub(super) async fn run(context: Context, guard: ConnGuard, connected: Connected
     let conn = guard.conn.clone();
     let mut state = context.server.state.subscribe();
     let info = Info { conn: conn.id, local, peer };
-    let mut session = Session { context, state: state.clone(), guard, info };
+    let accounts = context.server.accounts.subscribe();
+    let mut session = Session { context, state: state.clone(), accounts, guard, info };
     let admitted = tokio::select! {
         biased;
         // Another conn has taken the place of this one.
@@ -91,13 +96,12 @@ pub(super) async fn run(context: Context, guard: ConnGuard, connected: Connected
 }
 
 /// Tells a client that the broker has too many conns.
-pub(super) async fn refuse(mut context: Context, connected: Connected) {
+pub(super) async fn refuse(context: Context, connected: Connected) {
     let Connected { stream, local, peer, event_loop: _event_loop, .. } = connected;
     let info = Info { conn: crate::ConnId::BROKER, local, peer };
     let info =
         info.encode(&context.server, &context.settings, &context.server.state.borrow(), None);
-    let secrets = context.secrets.borrow_and_update().clone();
-    let open = handshake::open(stream, local, &info, &context.settings, &secrets);
+    let open = handshake::open(stream, local, &info, &context.settings, context.tls.as_ref());
     if let Ok(Ok(Some(stream))) = timeout(LINGER_TIMEOUT, open).await {
         let line = "-ERR 'maximum connections exceeded'\r\n";
         close_with(line, Input::new(stream.reader), stream.writer).await;
@@ -108,34 +112,43 @@ impl Session {
     /// Performs the handshake. Returns `None` if the client has left.
     async fn admit(&mut self, stream: TcpStream) -> Result<Option<Admitted>, ClientError> {
         let nonce = BASE64URL_NOPAD.encode(&rand::random::<[u8; 16]>());
-        let Context { server, settings, .. } = &self.context;
+        let Context { server, settings, tls, .. } = &self.context;
         let info =
             self.info.encode(server, settings, &self.state.borrow_and_update(), Some(&nonce));
-        let secrets = self.context.secrets.borrow_and_update().clone();
+        let accounts = self.accounts.borrow_and_update().clone();
         let deadline = Instant::now() + self.guard.inner.limits().handshake;
-        let open =
-            handshake::open(stream, self.info.local, &info, &self.context.settings, &secrets);
+        let open = handshake::open(stream, self.info.local, &info, settings, tls.as_ref());
         let opened = timeout_at(deadline, open).await;
         let opened = opened.unwrap_or(Err(ClientError::AuthenticationTimeout));
         let Some(stream) = opened.inspect_err(|error| self.log(error))? else { return Ok(None) };
-        let Stream { reader, writer, proof, certificate } = stream;
+        let Stream { reader, writer, proof, certificate, is_forwarded } = stream;
         let mut input = Input::new(reader);
         // Without accounts, a person may take long to type the first operation.
-        let (deadline, late) = match secrets.accounts {
-            Some(_) => (deadline, ClientError::AuthenticationTimeout),
-            None => (deadline + MAX_SILENT_PINGS * self.ping_interval(), ClientError::Stale),
+        let (deadline, late) = if accounts.is_empty() {
+            (deadline + MAX_SILENT_PINGS * self.ping_interval(), ClientError::Stale)
+        } else {
+            (deadline, ClientError::AuthenticationTimeout)
+        };
+        let standing = if !accounts.is_empty() || !certificate.is_empty() {
+            Standing::Authenticated
+        } else if !is_forwarded && self.info.peer.ip().to_canonical().is_loopback() {
+            Standing::Local
+        } else {
+            Standing::Remote
         };
         let log_in = async {
             let Some(shown) = handshake::credentials(&mut input, &nonce).await? else {
                 return Ok(None);
             };
             let shown = Credentials { certificate, ..shown };
-            let proven = Accounts::check(secrets.accounts.as_ref(), &shown).await?;
-            Ok(Some(Box::new((shown, proven))))
+            let proven = accounts.check(settings.auth.as_deref(), &shown).await?;
+            Ok(Some((shown, proven)))
         };
         match timeout_at(deadline, log_in).await.unwrap_or(Err(late)) {
-            Ok(Some(login)) => {
-                self.guard.conn.set_identities(login.1.iter().cloned().chain(proof).collect());
+            Ok(Some((shown, proven))) => {
+                let proofs = proven.iter().cloned().chain(proof).collect();
+                let trust = Trust::new(&self.guard.inner, &self.guard.conn, proofs, standing);
+                let login = Box::new(Login { shown, proven, trust });
                 let is_in_table = self.guard.inner.conns.get(self.guard.conn.id).is_some();
                 Ok(is_in_table.then_some(Admitted { input, writer, login }))
             }
@@ -150,7 +163,7 @@ impl Session {
 
     /// Runs both loops, and closes the conn.
     async fn serve(&mut self, admitted: Admitted) -> Result<CloseReason, ClientError> {
-        let Admitted { mut input, writer, login } = admitted;
+        let Admitted { mut input, writer, mut login } = admitted;
         let Context { server, settings, clients, .. } = self.context.clone();
         let conn =
             Arc::new(NatsConn::new(&server, &self.guard.conn, settings.protocol, self.info.peer));
@@ -158,7 +171,7 @@ impl Session {
         let mut writing = pin!(WriteLoop::new(&conn, writer).run());
         let (ended, is_writing) = tokio::select! {
             ended = &mut writing => (ended, false),
-            ended = self.read(&conn, &mut input, &login) => (ended, true),
+            ended = self.read(&conn, &mut input, &mut login) => (ended, true),
         };
         self.guard.remove_from_topics();
         drop(listed);
@@ -191,7 +204,7 @@ impl Session {
         &mut self,
         conn: &Arc<NatsConn>,
         input: &mut Input,
-        login: &Login,
+        login: &mut Login,
     ) -> Result<CloseReason, ClientError> {
         let mut read_loop = ReadLoop::new(conn, self.ping_interval());
         tokio::select! {
@@ -204,26 +217,22 @@ impl Session {
     }
 
     /// Sends an `INFO` whenever it has changed, until the credentials are not valid any more.
-    async fn follow_changes(
-        &mut self,
-        conn: &NatsConn,
-        (credentials, proven): &Login,
-    ) -> ClientError {
-        let Self { context, state, info, .. } = self;
+    async fn follow_changes(&mut self, conn: &NatsConn, login: &mut Login) -> ClientError {
+        let Self { context, state, accounts, info, .. } = self;
         loop {
             tokio::select! {
                 Ok(()) = state.changed() => if conn.options().updates {
                     let state = state.borrow_and_update();
                     conn.outbox.push_line(info.encode(&context.server, &context.settings, &state, None));
                 },
-                Ok(()) = context.secrets.changed() => {
-                    let secrets = context.secrets.borrow_and_update().clone();
-                    let checked = Box::pin(Accounts::check(secrets.accounts.as_ref(), credentials)).await;
-                    if !checked.is_ok_and(|identities| identities == *proven) {
+                Ok(()) = accounts.changed() => {
+                    let accounts = accounts.borrow_and_update().clone();
+                    let checked = Box::pin(accounts.check(context.settings.auth.as_deref(), &login.shown)).await;
+                    if !checked.is_ok_and(|identities| identities == login.proven) {
                         return ClientError::Authorization;
                     }
                 }
-                else => return std::future::pending().await,
+                () = login.trust.lost() => return ClientError::Trust,
             }
         }
     }

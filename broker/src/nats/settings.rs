@@ -41,6 +41,8 @@ pub(super) struct Settings {
     pub(super) protocol: Protocol,
     pub(super) server_name: Box<str>,
     pub(super) auth: Option<PathBuf>,
+    /// Whether all clients may request `/connz`.
+    pub(super) is_open: bool,
     pub(super) tls: Option<TlsSettings>,
     pub(super) origins: Origins,
     pub(super) ping_interval: Duration,
@@ -110,6 +112,7 @@ impl Settings {
                 .unwrap_or(DEFAULT_NAME)
                 .into(),
             auth: path(options, "auth")?,
+            is_open: options.flag("open")?.unwrap_or(false),
             tls: TlsSettings::of(options)?,
             origins: options.get("origins").unwrap_or_default().parse()?,
             ping_interval: ping_interval.unwrap_or(Duration::from_secs(120)),
@@ -185,7 +188,7 @@ const WEBSOCKET_OPTIONS: &[OptionSpec] = &[
     SERVER_NAME,
     TLS_MIN,
 ];
-const MONITOR_OPTIONS: &[OptionSpec] = &[BACKLOG, CA, CERT, KEY, SERVER_NAME, TLS_MIN];
+const MONITOR_OPTIONS: &[OptionSpec] = &[BACKLOG, CA, CERT, KEY, OPEN, SERVER_NAME, TLS_MIN];
 
 const AUTH: OptionSpec =
     OptionSpec::new("auth", "", "file of the tokens, users and nkeys that may connect");
@@ -198,6 +201,7 @@ const CERT: OptionSpec =
 const KEEPALIVE: OptionSpec =
     OptionSpec::new("keepalive", "30s", "silence after which the kernel probes the client");
 const KEY: OptionSpec = OptionSpec::new("key", "", "file of the certificate's secret key");
+const OPEN: OptionSpec = OptionSpec::new("open", "false", "other machines may request /connz, too");
 const PING_INTERVAL: OptionSpec =
     OptionSpec::new("ping_interval", "2m", "silence after which a client gets a PING");
 const SERVER_NAME: OptionSpec = OptionSpec::new(

@@ -25,6 +25,8 @@ pub(super) struct Stream {
     pub(super) proof: Option<PeerIdentity>,
     /// All names in that certificate.
     pub(super) certificate: Vec<CertificateName>,
+    /// Whether the request for a WebSocket has come for a client that may be anywhere.
+    pub(super) is_forwarded: bool,
 }
 
 impl Stream {
@@ -45,6 +47,7 @@ impl From<TcpStream> for Stream {
             writer: Box::pin(writer),
             proof: None,
             certificate: Vec::new(),
+            is_forwarded: false,
         }
     }
 }
@@ -90,7 +93,13 @@ mod tls {
             let certificate =
                 chain.first().map(|it| CertificateName::all_in(it)).unwrap_or_default();
             let (reader, writer) = rumormill_tcp_socket::tls::split(tls, true);
-            Ok(Stream { reader: Box::pin(reader), writer: Box::pin(writer), proof, certificate })
+            Ok(Stream {
+                reader: Box::pin(reader),
+                writer: Box::pin(writer),
+                proof,
+                certificate,
+                is_forwarded: false,
+            })
         }
     }
 }

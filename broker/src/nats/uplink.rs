@@ -40,7 +40,7 @@ pub(super) use self::hub_info::HubInfo;
 use self::{demand::Demand, outbox::Outbox, settings::Settings};
 pub use self::{error::AttachError, settings::check_uplink};
 use super::Server;
-use crate::server::{Bridge, Forwarded, Outgoing, Receivers};
+use crate::server::{Bridge, Forwarded, Identity, Outgoing, Receivers};
 
 /// The name by which topics that restrict access admit the hub, as [`Principal::Name`](crate::Principal::Name).
 pub const UPLINK_NAME: &str = "uplink";
@@ -99,7 +99,7 @@ impl UplinkDropped {
 /// What publishers, subscribers and the conn to the hub share.
 pub(crate) struct Uplink {
     settings: Settings,
-    identities: [PeerIdentity; 1],
+    identity: Identity,
     /// It outlasts a conn, so that what the hub misses can be counted.
     demand: RwLock<Demand>,
     outbox: Outbox,
@@ -122,7 +122,7 @@ impl Uplink {
         }
         let uplink = Arc::new(Self {
             settings,
-            identities: [PeerIdentity::Name(UPLINK_NAME.into())],
+            identity: Identity::trusted(PeerIdentity::Name(UPLINK_NAME.into())),
             demand: RwLock::default(),
             outbox: Outbox::new(&server.inner.memory),
             progress: Counter::default(),
@@ -151,8 +151,8 @@ impl Uplink {
 }
 
 impl Bridge for Uplink {
-    fn identities(&self) -> &[PeerIdentity] {
-        &self.identities
+    fn identity(&self) -> &Identity {
+        &self.identity
     }
 
     fn on_interest(&self, name: Option<&str>) {

@@ -5,7 +5,7 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
     mem,
     sync::{
-        Arc, OnceLock,
+        Arc, LazyLock, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::{
     backlog::Backlog, by_name::ByName, outbox::Outbox, pattern_subscription::PatternSubscription,
-    shared_topic::SharedTopic,
+    shared_topic::SharedTopic, trust::Identity,
 };
 use crate::{ConnId, TopicName, report::ConnStats};
 
@@ -31,7 +31,7 @@ pub(crate) struct ClientConn {
     /// When the last frame came, in milliseconds since the conn was opened.
     received_at: AtomicU64,
     /// What the handshake has proven. Empty until then.
-    identities: OnceLock<Arc<[PeerIdentity]>>,
+    identity: OnceLock<Identity>,
     /// Whether the protocol of the client has no acks.
     pub(crate) never_acks: AtomicBool,
     pub(crate) outbox: Outbox,
@@ -101,7 +101,7 @@ impl ClientConn {
             remote,
             since: now,
             received_at: AtomicU64::new(0),
-            identities: OnceLock::new(),
+            identity: OnceLock::new(),
             never_acks: AtomicBool::new(false),
             outbox: Outbox::default(),
             backlog: Backlog::default(),
@@ -116,25 +116,22 @@ impl ClientConn {
 
     /// Returns whether the handshake is not over after [`HANDSHAKE_GRACE`].
     pub(crate) fn is_stalled(&self, now: Instant) -> bool {
-        self.identities.get().is_none() && HANDSHAKE_GRACE <= now - self.since
+        self.identity.get().is_none() && HANDSHAKE_GRACE <= now - self.since
     }
 
     /// Stores what the handshake has proven. Only the first call has an effect.
-    pub(crate) fn set_identities(&self, identities: Box<[PeerIdentity]>) {
-        self.identities.get_or_init(|| identities.into());
+    pub(crate) fn set_identity(&self, identity: Identity) {
+        self.identity.get_or_init(|| identity);
     }
 
-    pub(crate) fn identities(&self) -> &[PeerIdentity] {
-        self.identities.get().map_or(&[], |identities| identities)
-    }
-
-    pub(crate) fn shared_identities(&self) -> Arc<[PeerIdentity]> {
-        self.identities.get().cloned().unwrap_or_default()
+    pub(crate) fn identity(&self) -> &Identity {
+        static UNPROVEN: LazyLock<Identity> = LazyLock::new(Identity::default);
+        self.identity.get().unwrap_or_else(|| &UNPROVEN)
     }
 
     /// Returns the remote address and the proven identities, as text for people.
     pub(crate) fn label(&self) -> Box<str> {
-        let identities = self.identities().iter().map(|identity| match identity {
+        let identities = self.identity().proofs.iter().map(|identity| match identity {
             PeerIdentity::Name(name) => format!(" name {}", rumormill_transport_api::excerpt(name)),
             PeerIdentity::Node(node) => format!(" node {node}"),
             PeerIdentity::Process { uid, pid: Some(pid), .. } => format!(" uid {uid} pid {pid}"),
@@ -227,6 +224,10 @@ impl ClientConn {
     /// Returns the conn's subscription to a pattern or of a group.
     pub(crate) fn pattern(&self, name: &str) -> Option<Arc<PatternSubscription>> {
         self.topics().patterns.get(name).cloned()
+    }
+
+    pub(crate) fn has_patterns(&self) -> bool {
+        self.topics().patterns.len() > 0
     }
 
     pub(crate) fn add_pattern(&self, subscription: &Arc<PatternSubscription>) {

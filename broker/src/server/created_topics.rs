@@ -32,7 +32,7 @@ impl BrokerInner {
         let config = self.current_config();
         let (_, entry) = config.entry(&name).ok_or(RefusedWhy::UnknownTopic)?;
         let mut accesses = [&entry.publish, &entry.subscribe].into_iter();
-        if !accesses.any(|access| access.admits(conn.identities())) {
+        if !accesses.any(|access| conn.identity().is_in(access)) {
             return Err(RefusedWhy::NotAllowed);
         }
         if self.is_stopping() {

@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rumormill_transport_api::PeerIdentity;
 
 use super::{
     BrokerInner,
     deferred::Deferred,
     sink::{DirectMessage, Forwarded},
+    trust::Identity,
 };
 use crate::{
     Access, ConnId, Routing, TopicName,
@@ -23,7 +23,7 @@ use crate::{
 /// The way to a remote broker. Its methods may be called under any lock of the broker.
 pub(crate) trait Bridge: Send + Sync {
     /// Returns what it proves to topics that restrict access.
-    fn identities(&self) -> &[PeerIdentity];
+    fn identity(&self) -> &Identity;
 
     /// Notes that the local subscribers of a name may have changed, or with `None` those of all names.
     fn on_interest(&self, name: Option<&str>);
@@ -85,7 +85,7 @@ impl BrokerInner {
         let topics = (!groups.is_empty()).then(|| self.topics.read());
         let config = self.current_config();
         let (_, entry) = config.entry_of_text(ruling)?;
-        if entry.routing != Routing::Fanout || !entry.subscribe.admits(bridge.identities()) {
+        if entry.routing != Routing::Fanout || !bridge.identity().is_in(&entry.subscribe) {
             return None;
         }
         let admitted = config.groups(topic);
@@ -121,8 +121,8 @@ impl BrokerInner {
     }
 
     /// Returns the members of a group, or else 1 if the name has subscribers or keeps messages. Returns 0 if
-    /// none of its topics takes messages from a publisher with these identities.
-    pub(crate) fn interest(&self, name: &SubscriptionName<'_>, from: &[PeerIdentity]) -> usize {
+    /// none of its topics takes messages from a publisher with this identity.
+    pub(crate) fn interest(&self, name: &SubscriptionName<'_>, from: &Identity) -> usize {
         if !self.is_open_to(&name.pattern, from) {
             return 0;
         }
@@ -143,13 +143,13 @@ impl BrokerInner {
         is_wanted.into()
     }
 
-    /// Returns whether any fanout topic of a pattern takes messages from a publisher with these identities.
-    pub(crate) fn is_open_to(&self, pattern: &TopicName, from: &[PeerIdentity]) -> bool {
+    /// Returns whether any fanout topic of a pattern takes messages from a publisher with this identity.
+    pub(crate) fn is_open_to(&self, pattern: &TopicName, from: &Identity) -> bool {
         let config = self.current_config();
         let entries = config.entries(pattern);
         entries
             .iter()
-            .any(|(entry, _)| entry.routing == Routing::Fanout && entry.publish.admits(from))
+            .any(|(entry, _)| entry.routing == Routing::Fanout && from.is_in(&entry.publish))
     }
 
     /// Sends a gap of unknown size to the subscriptions of our own clients that `is_affected` selects.

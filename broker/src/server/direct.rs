@@ -149,7 +149,7 @@ impl BrokerInner {
         let mut is_missed = topic.is_some_and(|topic| topic.lock().topic.subscribed_conns() > 0);
         let config = self.current_config();
         let (name, entry) = config.entry_of_text(message.topic).ok_or(RefusedWhy::UnknownTopic)?;
-        if entry.routing != Routing::Fanout || !entry.publish.admits(conn.identities()) {
+        if entry.routing != Routing::Fanout || !conn.identity().is_in(&entry.publish) {
             return Err(RefusedWhy::NotAllowed);
         }
         let rules = Rules {
@@ -253,7 +253,7 @@ impl BrokerInner {
     ) -> Option<()> {
         let fits =
             messages.iter().all(|it| it.headers.len() + it.payload.len() <= rules.max_message);
-        if !fits || !rules.publish.admits(conn.identities()) {
+        if !fits || !conn.identity().is_in(rules.publish) {
             return None;
         }
         let _members = self.patterns.hold();

@@ -5,10 +5,10 @@ use std::{collections::VecDeque, time::Duration};
 use bytes::Bytes;
 use rumormill_identity::{PublicKey, Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::{
-    AnyReader, AnyWriter, Batch, Info, NodeId, PeerIdentity, Reader, Writer,
+    AddrInfo, AnyReader, AnyWriter, Batch, HostPort, Info, NodeId, PeerIdentity, Reader, Writer,
 };
 
-use super::BrokerInner;
+use super::{BrokerInner, trust::Standing};
 use crate::{
     Limits, Side, proof_digest,
     wire::{BrokerFrame, ClientFrame, Hello, InProgress, Malformed, RefusedWhy, Welcome},
@@ -26,7 +26,8 @@ pub(crate) enum HandshakeError {
 /// A client after the handshake.
 pub(crate) struct Established {
     /// The identities that it has proven.
-    pub(crate) identities: Box<[PeerIdentity]>,
+    pub(crate) identities: Vec<PeerIdentity>,
+    pub(crate) standing: Standing,
     /// How long it may send nothing, as the Welcome said.
     pub(crate) idle: Duration,
     /// Whether it has asked for headers in all subscriptions.
@@ -65,12 +66,31 @@ pub(crate) async fn handshake(
         identities.push(PeerIdentity::Node(node));
     }
     Ok(Established {
-        identities: identities.into(),
+        identities,
+        standing: standing(inner, info),
         idle: limits.idle,
         wants_headers: hello.wants_headers(),
         wants_pulls: hello.wants_pulls(),
         early_frames: frames.into(),
     })
+}
+
+fn standing(inner: &BrokerInner, info: &Info) -> Standing {
+    let is_on_loopback = || {
+        // The registry may not have the transport of a conn that the program has accepted itself.
+        let described = inner.registry.describe_addr(&info.remote).ok();
+        let described = described.or_else(|| AddrInfo::from_host_port(&info.remote).ok());
+        described.is_some_and(|remote| {
+            matches!(remote.hosts(), [HostPort::Socket(it)] if it.ip().to_canonical().is_loopback())
+        })
+    };
+    if matches!(info.proof, Some(PeerIdentity::Name(_))) {
+        Standing::Authenticated
+    } else if !info.forwarded && (info.caps.local_only || is_on_loopback()) {
+        Standing::Local
+    } else {
+        Standing::Remote
+    }
 }
 
 fn welcome(inner: &BrokerInner, hello: &Hello, info: &Info, limits: &Limits) -> Welcome {

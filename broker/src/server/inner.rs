@@ -33,6 +33,7 @@ use super::{
     stats::BrokerCounters,
     timer::Timer,
     topic_table::TopicTable,
+    trust::TrustedKeys,
 };
 use crate::{Config, Limits, TopicName, Undelivered, memory::MemoryLimiter, topic::Trouble};
 
@@ -54,6 +55,7 @@ pub(crate) struct BrokerInner {
     next_id: AtomicU64,
     addresses: Mutex<BTreeMap<u64, Addr>>,
     pub(crate) conns: ConnTable,
+    pub(crate) trusted: watch::Sender<TrustedKeys>,
     pub(crate) memory: MemoryLimiter,
     /// The limit for the topics that clients create by naming them.
     pub(crate) topic_memory: MemoryLimiter,
@@ -94,6 +96,7 @@ impl BrokerInner {
             next_id: AtomicU64::new(0),
             addresses: Mutex::default(),
             conns: ConnTable::default(),
+            trusted: watch::Sender::default(),
             memory,
             topic_memory,
             subscription_memory,

@@ -9,6 +9,8 @@ use crate::wire::RefusedWhy;
 /// A limit at which clients or subscriptions are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Limit {
+    /// The access to a topic.
+    Access,
     Conns,
     Subscriptions,
     SubscriptionMemory,
@@ -36,6 +38,10 @@ impl LimitLog {
     pub(crate) fn log(&self, reached: Limit, limit: usize, conn: impl FnOnce() -> Box<str>) {
         let Some(unlogged) = self.0.lock().admit(reached, Instant::now()) else { return };
         let (what, key) = match reached {
+            Limit::Access => {
+                let reason = RefusedWhy::NotAllowed;
+                return tracing::warn!(conn = %conn(), %reason, "a client is refused{unlogged}");
+            }
             Limit::Conns => ("a client is refused: too many are connected", "max_connections"),
             Limit::Subscriptions => {
                 ("a subscription is refused: its client has too many", "max_subscriptions")
@@ -59,4 +65,4 @@ impl Default for LimitLog {
 }
 
 /// The number of variants of [`Limit`].
-const LIMITS: usize = 3;
+const LIMITS: usize = 4;

@@ -1,9 +1,8 @@
 //! The members of a subscription, which share its messages, and what is in flight to each.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::VecDeque;
 
-use rumormill_transport_api::PeerIdentity;
-
+use super::trust::Identity;
 use crate::{Access, ConnId};
 
 /// The members of a subscription to a pattern or of a group. `T` is a handle of a topic, and `S` one
@@ -56,7 +55,7 @@ pub(crate) enum Assigned<'a, S> {
 struct Member<T, S> {
     conn: ConnId,
     /// What its conn has proven. It gets messages only of the topics that admit this.
-    identities: Arc<[PeerIdentity]>,
+    identity: Identity,
     intake: Intake<S>,
     /// Bytes of all frames that were sent, and of those that were acked.
     sent: u64,
@@ -103,13 +102,13 @@ impl<T: Clone + PartialEq, S: Waiting> Members<T, S> {
 
     /// Returns the members that a topic admits.
     pub(crate) fn admitted(&self, access: &Access) -> impl Iterator<Item = ConnId> {
-        self.members.iter().filter(|it| access.admits(&it.identities)).map(|member| member.conn)
+        self.members.iter().filter(|it| it.identity.is_in(access)).map(|member| member.conn)
     }
 
     /// Returns the first of those that has a window.
     pub(crate) fn first_with_window(&self, access: &Access) -> Option<ConnId> {
         let mut with_window = self.members.iter().filter(|member| !member.is_sink());
-        with_window.find(|member| access.admits(&member.identities)).map(|member| member.conn)
+        with_window.find(|member| member.identity.is_in(access)).map(|member| member.conn)
     }
 
     pub(crate) fn has_sink(&self) -> bool {
@@ -121,17 +120,12 @@ impl<T: Clone + PartialEq, S: Waiting> Members<T, S> {
     }
 
     /// Adds a member. Returns the topics that have waited for one with room.
-    pub(crate) fn join(
-        &mut self,
-        conn: ConnId,
-        identities: Arc<[PeerIdentity]>,
-        intake: Intake<S>,
-    ) -> Vec<T> {
+    pub(crate) fn join(&mut self, conn: ConnId, identity: Identity, intake: Intake<S>) -> Vec<T> {
         // Most subscriptions have one member, and a vector would begin with room for four.
         self.members.reserve_exact(usize::from(self.members.is_empty()));
         self.members.push(Member {
             conn,
-            identities,
+            identity,
             intake,
             sent: 0,
             acked: 0,
@@ -257,7 +251,7 @@ fn choose<'a, T, S: Waiting>(
     let mut is_wanted = false;
     let first = if cursor.index < count { cursor.index } else { 0 };
     let in_turn = (first..count).chain(0..first).map(|index| (index, &members[index]));
-    let wanting = in_turn.filter(|(_, it)| access.admits(&it.identities) && wants(&it.intake));
+    let wanting = in_turn.filter(|(_, it)| it.identity.is_in(access) && wants(&it.intake));
     let mut free = wanting.inspect(|_| is_wanted = true).filter(|(_, it)| it.room().is_some());
     let Some((index, mut best)) = free.next() else {
         return if is_wanted || count == 0 { Assigned::Waiting } else { Assigned::Unwanted };
@@ -300,8 +294,8 @@ mod tests {
     #[test]
     fn a_sink_in_which_more_waits_gets_nothing() {
         let mut members = Members::new();
-        members.join(A, Arc::default(), Intake::Sink(100));
-        members.join(B, Arc::default(), Intake::Sink(7));
+        members.join(A, Identity::default(), Intake::Sink(100));
+        members.join(B, Identity::default(), Intake::Sink(7));
         assert_eq!([(); 3].map(|()| assign(&mut members, "t")), [Some(B); 3]);
     }
 
@@ -316,8 +310,8 @@ mod tests {
     fn a_larger_window_or_a_sink_does_not_get_everything() {
         for other in [Intake::Window(1 << 20), Intake::Sink(0)] {
             let mut members = Members::new();
-            members.join(A, Arc::default(), Intake::Window(1_000));
-            members.join(B, Arc::default(), other);
+            members.join(A, Identity::default(), Intake::Window(1_000));
+            members.join(B, Identity::default(), other);
             let mut counts = [0, 0];
             for round in 0..10 {
                 let conn = assign(&mut members, "t").expect("room");
@@ -331,16 +325,16 @@ mod tests {
     #[test]
     fn messages_that_no_member_wants_do_not_wait() {
         let mut members = Members::new();
-        members.join(A, Arc::default(), Intake::Sink(0));
+        members.join(A, Identity::default(), Intake::Sink(0));
         assert!(matches!(members.assign(&"t", &Access::Anybody, |_| false), Assigned::Unwanted));
-        assert_eq!(members.join(B, Arc::default(), Intake::Sink(0)), [""; 0]);
+        assert_eq!(members.join(B, Identity::default(), Intake::Sink(0)), [""; 0]);
     }
 
     #[test]
     fn members_get_topics_in_turn_and_a_slow_one_gets_less() {
         let mut members = Members::new();
-        members.join(A, Arc::default(), Intake::Window(100));
-        members.join(B, Arc::default(), Intake::Window(100));
+        members.join(A, Identity::default(), Intake::Window(100));
+        members.join(B, Identity::default(), Intake::Window(100));
         let mut counts = [0, 0];
         for round in 0..100_u64 {
             let Some(conn) = assign(&mut members, "t") else { panic!("no room in round {round}") };
@@ -358,7 +352,7 @@ mod tests {
     fn a_topic_waits_until_a_member_has_room() {
         let mut members = Members::new();
         assert_eq!(assign(&mut members, "t"), None);
-        assert_eq!(members.join(A, Arc::default(), Intake::Window(10)), ["t"]);
+        assert_eq!(members.join(A, Identity::default(), Intake::Window(10)), ["t"]);
         assert!(members.on_sent(A, &"t", (1, 2), 10) && members.on_sent(A, &"t", (3, 5), 20));
         assert!(members.on_sent(A, &"u", (1, 1), 10));
         assert!(members.on_sent(A, &"u", (3, 3), 10) && members.on_sent(A, &"u", (4, 4), 10));

@@ -3,14 +3,14 @@
 use std::{
     borrow::Borrow,
     collections::HashMap,
-    sync::{Arc, Once},
+    sync::{
+        Arc, Once,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{
-    PeerIdentity,
-    sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard},
-};
+use rumormill_transport_api::sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
 use super::{
     by_name::Named,
@@ -18,6 +18,7 @@ use super::{
     members::{Assigned, Intake, Members},
     shared_topic::{SharedTopic, TopicState},
     sink::Sink,
+    trust::Identity,
 };
 use crate::{
     Access, ConnId, TopicName,
@@ -35,6 +36,8 @@ pub(crate) struct PatternSubscription {
     pub(crate) name: Arc<str>,
     pub(crate) group: Option<Box<str>>,
     members: Mutex<Members<Arc<SharedTopic>, Arc<dyn Sink>>>,
+    /// Whether any member was not trusted, so that even a topic without a list has to check each.
+    had_untrusted: AtomicBool,
     /// Adds it to the topics that it covers, when it has its first member.
     pub(crate) added: Once,
     _permit: MemoryPermit,
@@ -62,7 +65,16 @@ impl PatternSubscription {
 
     /// Returns whether a topic admits any of its members.
     pub(crate) fn is_admitted(&self, access: &Access) -> bool {
-        *access == Access::Anybody || self.members().admitted(access).next().is_some()
+        self.are_all_admitted(access) || self.members().admitted(access).next().is_some()
+    }
+
+    /// Returns whether a topic is known to admit all its members, without a look at them.
+    pub(crate) fn are_all_admitted(&self, access: &Access) -> bool {
+        match access {
+            Access::Anybody => true,
+            Access::Only(_) | Access::OnlyTrusted(_) => false,
+            Access::Trusted => !self.had_untrusted.load(SeqCst),
+        }
     }
 
     /// Calls `push` with an admitted sink that wants the messages of a publisher, while no member can change
@@ -172,6 +184,7 @@ impl PatternSubscriptions {
             name: name.shared_text(),
             group: name.group.map(Box::from),
             members: Mutex::new(Members::new()),
+            had_untrusted: AtomicBool::new(false),
             added: Once::new(),
             _permit: permit,
         });
@@ -188,12 +201,13 @@ impl PatternSubscriptions {
         &self,
         subscription: &PatternSubscription,
         conn: ConnId,
-        identities: Arc<[PeerIdentity]>,
+        identity: Identity,
         intake: Intake<Arc<dyn Sink>>,
     ) -> Option<Vec<Arc<SharedTopic>>> {
         let subscriptions = self.0.read();
         let is_open = subscriptions.by_id.contains_key(&subscription.id);
-        is_open.then(|| subscription.members().join(conn, identities, intake))
+        subscription.had_untrusted.fetch_or(!identity.is_trusted(), SeqCst);
+        is_open.then(|| subscription.members().join(conn, identity, intake))
     }
 
     /// Removes a member. Returns what it has not acked: topics, with the first and last number. `None`

@@ -8,7 +8,7 @@ use super::{
     shared_topic::SharedTopic, sink::Sink,
 };
 use crate::{
-    Access, ConnId, Routing, TopicName,
+    ConnId, Routing, TopicName,
     memory::MemoryPermit,
     wire::{
         BrokerFrame, Deliver, EndReason, LENGTH_PREFIX_LEN, RefusedWhy, Subscribe, Subscribed,
@@ -122,7 +122,7 @@ impl BrokerInner {
             match self.patterns.join(
                 &subscription,
                 conn.id,
-                conn.shared_identities(),
+                conn.identity().clone(),
                 intake.clone(),
             ) {
                 Some(woken) => break woken,
@@ -140,7 +140,8 @@ impl BrokerInner {
             topics = self.topics.subscribe(&subscription);
             topics.iter().for_each(|topic| update_access(&subscription, topic, deferred));
         });
-        if topics.is_empty() && subscription.group.is_some() && self.has_restrictions() {
+        if topics.is_empty() && subscription.group.is_some() && self.has_restrictions(&subscription)
+        {
             // This member may be the first one that some topic admits.
             topics = self.topics.covered_by(&name.pattern);
             topics.iter().for_each(|topic| update_access(&subscription, topic, deferred));
@@ -169,15 +170,16 @@ impl BrokerInner {
         entries.retain(|(entry, _)| entry.routing == Routing::Fanout);
         let longest = entries.iter().map(|(entry, _)| entry.max_message_size).max();
         let longest = longest.ok_or(RefusedWhy::UnknownTopic)?;
-        let is_admitted = entries.iter().any(|(entry, groups)| {
-            groups.access(group, &entry.subscribe).admits(conn.identities())
-        });
+        let is_admitted = entries
+            .iter()
+            .any(|(entry, groups)| conn.identity().is_in(groups.access(group, &entry.subscribe)));
         if is_admitted { Ok(longest) } else { Err(RefusedWhy::NotAllowed) }
     }
 
-    /// Returns whether any topic does not admit all subscribers.
-    fn has_restrictions(&self) -> bool {
-        self.current_config().get().topics.values().any(|entry| entry.subscribe != Access::Anybody)
+    /// Returns whether any topic may refuse a member of a subscription.
+    fn has_restrictions(&self, subscription: &PatternSubscription) -> bool {
+        let config = self.current_config();
+        config.get().topics.values().any(|entry| !subscription.are_all_admitted(&entry.subscribe))
     }
 
     pub(crate) fn unsubscribe_pattern(
@@ -215,7 +217,7 @@ impl BrokerInner {
         }
         // Topics whose messages the member was about to get are assigned to another one.
         let topics = self.topics.covered_by(&subscription.pattern);
-        let has_restrictions = self.has_restrictions();
+        let has_restrictions = self.has_restrictions(subscription);
         for topic in topics {
             if has_restrictions {
                 update_access(subscription, &topic, deferred);

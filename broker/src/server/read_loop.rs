@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rumormill_transport_api::{AnyReader, Info, Reader};
 use tokio::{
     task::yield_now,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::{
@@ -15,11 +15,13 @@ use super::{
     conn::ClientConn,
     crossing::{Outgoing, add_to_receipt},
     deferred::Deferred,
+    limit_log::Limit,
     shared_topic::{SharedTopic, TopicState},
     topic_lookup::TopicLookup,
+    trust::Trust,
 };
 use crate::{
-    CutReason, Stats, TopicName,
+    Access, CutReason, Stats, TopicName,
     topic::Output,
     wire::{
         Block, BrokerFrame, ClientFrame, Deliver, EndReason, InProgress, LENGTH_PREFIX_LEN,
@@ -42,6 +44,9 @@ pub(crate) struct ReadLoop<'a> {
     topics: TopicLookup,
     /// Whether the conn may publish to a topic: the topic's id and version, and the result.
     may_publish: Option<((u64, u32), bool)>,
+    trust: Trust,
+    /// Until when frames may wait for their client to become a member.
+    join_deadline: Option<Instant>,
     blocks: u32,
     /// What the last frame has cost beyond its length, in bytes that take as long.
     extra_cost: usize,
@@ -51,6 +56,7 @@ impl<'a> ReadLoop<'a> {
     pub(crate) fn new(
         inner: &'a Arc<BrokerInner>,
         conn: &'a Arc<ClientConn>,
+        trust: Trust,
         info: &Info,
         idle: Duration,
         wants_pulls: bool,
@@ -65,6 +71,8 @@ impl<'a> ReadLoop<'a> {
             max_frame: inner.limits().max_frame(),
             topics: TopicLookup::new(inner, conn),
             may_publish: None,
+            join_deadline: trust.may_join().then(|| Instant::now() + JOIN_TIMEOUT.min(idle / 2)),
+            trust,
             blocks: 0,
             extra_cost: 0,
         }
@@ -88,6 +96,10 @@ impl<'a> ReadLoop<'a> {
                 if self.conn.outbox.is_closing() {
                     self.inner.counters.ignore_while_closing(&frame);
                     continue;
+                }
+                if self.join_deadline.is_some() {
+                    Box::pin(self.wait_for_join(&frame)).await;
+                    last_received = Instant::now();
                 }
                 if let Err(reason) = self.handle_frame(&frame) {
                     return reason;
@@ -130,6 +142,30 @@ impl<'a> ReadLoop<'a> {
                 }
             }
         }
+    }
+
+    /// Holds back a frame that only a trusted client may send, since gossip takes a moment to report a member
+    /// that has just joined or come back.
+    async fn wait_for_join(&mut self, frame: &Bytes) {
+        self.join_deadline.take_if(|deadline| *deadline <= Instant::now());
+        if let Some(deadline) = self.join_deadline.filter(|_| self.needs_trust(frame)) {
+            self.deferred.run();
+            drop(timeout_at(deadline, self.trust.gained()).await);
+            self.join_deadline = None;
+        }
+    }
+
+    fn needs_trust(&self, frame: &Bytes) -> bool {
+        let (name, is_publish) = match ClientFrame::decode(frame) {
+            Ok(ClientFrame::Publish(publish)) => (publish.topic, true),
+            Ok(ClientFrame::Subscribe(subscribe)) => (subscribe.topic, false),
+            _ => return false,
+        };
+        // A group, or the topic for replies, follows the name.
+        let Some(Ok(name)) = name.split(' ').next().map(str::parse) else { return false };
+        self.inner.current_config().entries(&name).iter().any(|(entry, _)| {
+            *(if is_publish { &entry.publish } else { &entry.subscribe }) == Access::Trusted
+        })
     }
 
     fn handle_frame(&mut self, frame: &Bytes) -> Result<(), CloseReason> {
@@ -230,8 +266,9 @@ impl<'a> ReadLoop<'a> {
             topics.with_block(name, block, deferred, |topic, state, now, block, out| {
                 let version = (topic.id, state.version);
                 let is_allowed = match cached {
-                    Some((cached, is_allowed)) if cached == version => is_allowed,
-                    _ => state.publish.admits(conn.identities()),
+                    // A refusal is not cached, since the client may have become a member.
+                    Some((cached, true)) if cached == version => true,
+                    _ => conn.identity().is_in(&state.publish),
                 };
                 cached = Some((version, is_allowed));
                 limit = state.max_message;
@@ -299,7 +336,7 @@ impl<'a> ReadLoop<'a> {
         let wants_pulls = self.wants_pulls;
         let max_subscriptions = self.inner.limits().max_subscriptions;
         self.with_or_refuse(name, |topic, state, now, out| {
-            if !state.subscribe.admits(conn.identities()) {
+            if !conn.identity().is_in(&state.subscribe) {
                 return Err(RefusedWhy::NotAllowed);
             }
             // The longest message has to fit into a frame of the transport.
@@ -403,6 +440,13 @@ impl<'a> ReadLoop<'a> {
         receipt: Option<u64>,
         messages: u32,
     ) {
+        if why == RefusedWhy::NotAllowed {
+            self.inner.limit_log.log(Limit::Access, 0, || self.conn.label());
+            // A refusal would end the subscription for good. Without a conn, the client tries again.
+            if messages == 0 && self.trust.is_expected() {
+                return self.deferred.close(self.conn, CloseReason::Closed);
+            }
+        }
         let text = text.into();
         let refused = BrokerFrame::Refused { why, topic: name, receipt, messages, text };
         self.deferred.send(self.conn, refused.encode());
@@ -417,6 +461,8 @@ impl<'a> ReadLoop<'a> {
     }
 }
 
+/// How long after its handshake a client may take to become a member of the hosting cluster.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// What handling a frame costs beyond its length, in bytes.
 const FRAME_OVERHEAD: usize = 512;
 /// What it costs to subscribe to one more topic that a pattern covers, in bytes.

@@ -13,8 +13,11 @@ type Entries = BTreeMap<TopicName, TopicConfig>;
 /// Returns the entries that can be [`crossing`] others. A name without wildcards never is: a pattern
 /// that overlaps it also contains it.
 pub(super) fn restricted_patterns(entries: &Entries) -> Vec<(&TopicName, &TopicConfig)> {
-    let is_restricted =
-        |it: &TopicConfig| it.publish != Access::Anybody || it.subscribe != Access::Anybody;
+    // The default restricts only what another entry opens.
+    let has_open =
+        entries.values().any(|it| it.publish == Access::Anybody || it.subscribe == Access::Anybody);
+    let restricts = |it: &Access| is_list(it) || has_open && *it == Access::Trusted;
+    let is_restricted = |it: &TopicConfig| restricts(&it.publish) || restricts(&it.subscribe);
     entries.iter().filter(|(name, config)| name.is_pattern() && is_restricted(config)).collect()
 }
 
@@ -58,32 +61,50 @@ pub(super) fn restricting<'a>(
 pub(super) fn of_dead_letters(entries: &Entries) -> Entries {
     let mut restricted = Entries::new();
     let patterns = restricted_patterns(entries);
+    let next = |from: &TopicConfig| {
+        let name = from.dead_letter.as_ref().filter(|_| from.routing == Routing::Queue)?;
+        entries.get_key_value(name).filter(|(_, topic)| !is_list(&topic.subscribe))
+    };
+    // A valid configuration has no cycles.
+    let targets = |queue| std::iter::successors(next(queue), |(_, topic)| next(topic));
+    let mut by_default = Vec::new();
     for (name, queue) in entries {
         let crossing = crossing(&patterns, name).map(|other| &other.subscribe);
-        let access = crossing.fold(queue.subscribe.clone(), |all, other| both(&all, other));
-        if access == Access::Anybody {
-            continue;
+        match crossing.fold(queue.subscribe.clone(), |all, other| both(&all, other)) {
+            Access::Anybody => (),
+            Access::Trusted => by_default.push((name, queue)),
+            list => {
+                for (name, topic) in targets(queue) {
+                    let topic = restricted.entry(name.clone()).or_insert_with(|| topic.clone());
+                    topic.subscribe = both(&topic.subscribe, &list);
+                }
+            }
         }
-        let next = |from: &TopicConfig| {
-            let name = from.dead_letter.as_ref().filter(|_| from.routing == Routing::Queue)?;
-            entries.get_key_value(name).filter(|(_, topic)| topic.subscribe == Access::Anybody)
-        };
-        // A valid configuration has no cycles.
-        for (name, topic) in std::iter::successors(next(queue), |(_, topic)| next(topic)) {
-            let topic = restricted.entry(name.clone()).or_insert_with(|| topic.clone());
-            topic.subscribe = both(&topic.subscribe, &access);
+    }
+    // The list of one queue must not lead a stranger to the messages of another that has the default.
+    by_default.retain(|(name, _)| !restricted.contains_key(*name));
+    for (name, _) in by_default.into_iter().flat_map(|(_, queue)| targets(queue)) {
+        if let Some(topic) = restricted.get_mut(name)
+            && let Access::Only(listed) = &topic.subscribe
+        {
+            topic.subscribe = Access::OnlyTrusted(listed.clone());
         }
     }
     restricted
 }
 
-/// Returns the access of the identities that both admit.
+/// Returns the access of the identities that both admit. A list names its clients, so the default does
+/// not narrow it.
 pub(super) fn both(one: &Access, other: &Access) -> Access {
     let (Access::Only(ours), Access::Only(theirs)) = (one, other) else {
-        return if *one == Access::Anybody { other.clone() } else { one.clone() };
+        return if *one == Access::Anybody || is_list(other) { other.clone() } else { one.clone() };
     };
     let is_in_both = |ours: &&Principal| theirs.iter().any(|theirs| is_same(ours, theirs));
     Access::Only(ours.iter().filter(is_in_both).cloned().collect())
+}
+
+fn is_list(access: &Access) -> bool {
+    matches!(access, Access::Only(_) | Access::OnlyTrusted(_))
 }
 
 fn is_same(one: &Principal, other: &Principal) -> bool {

@@ -12,6 +12,7 @@ use super::{
     deferred::Deferred,
     handshake::{Established, HandshakeError, handshake},
     read_loop::ReadLoop,
+    trust::Trust,
     write_loop::WriteLoop,
 };
 use crate::{
@@ -51,17 +52,19 @@ async fn run_conn(
         Ok(Err(HandshakeError::Disconnected)) => return CloseReason::Cut(CutReason::Broken),
         Err(_) => return CloseReason::Cut(CutReason::Handshake),
     };
-    let Established { identities, idle, wants_headers, wants_pulls, early_frames } = established;
-    conn.set_identities(identities);
+    let Established { identities, standing, idle, wants_headers, wants_pulls, early_frames } =
+        established;
+    let mut trust = Trust::new(inner, conn, identities, standing);
     if inner.conns.get(conn.id).is_none() {
         return CloseReason::Cut(CutReason::Handshake);
     }
     tracing::debug!(conn = %conn.label(), "a conn has been let in");
     let mut tasks = JoinSet::new();
     tasks.spawn(WriteLoop::new(inner, conn, &info, idle, wants_headers).run(writer));
-    let mut read_loop = ReadLoop::new(inner, conn, &info, idle, wants_pulls);
+    let mut read_loop = ReadLoop::new(inner, conn, trust.clone(), &info, idle, wants_pulls);
     let reason = tokio::select! {
         biased;
+        () = trust.lost() => CloseReason::Cut(CutReason::Unproven),
         Some(result) = tasks.join_next() => result.unwrap_or(CloseReason::Cut(CutReason::Panicked)),
         reason = read_loop.run(&mut reader, early_frames) => reason,
     };

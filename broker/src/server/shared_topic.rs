@@ -132,7 +132,7 @@ impl TopicState {
     /// Returns whether a client may be a subscriber.
     pub(crate) fn admits_subscriber(&self, conn: &ClientConn) -> bool {
         let needs_acks = self.topic.is_queue() && !self.allow_unacked;
-        self.subscribe.admits(conn.identities()) && !(needs_acks && conn.never_acks.load(Relaxed))
+        conn.identity().is_in(&self.subscribe) && !(needs_acks && conn.never_acks.load(Relaxed))
     }
 
     /// Returns whether this is a removed queue that is empty, and has not ended yet.

@@ -165,7 +165,7 @@ impl WriteLoop {
             let limit = FetchLimit { messages: limit.messages.min(allowed), ..limit };
             let before = state.topic.last_sent(id).unwrap_or(0);
             // After a reload, the messages may be for another member.
-            let has_more = !subscription.access_to(state).admits(conn.identities())
+            let has_more = !conn.identity().is_in(subscription.access_to(state))
                 || state.topic.take(now, id, limit, &mut frames, out);
             (has_more, (before + 1, state.topic.last_sent(id).unwrap_or(before)))
         });

@@ -12,6 +12,8 @@ use tokio::{
 };
 
 use super::Error;
+#[cfg(feature = "admin")]
+use super::membership::AdminMembership;
 use crate::{
     Result,
     net::{
@@ -30,8 +32,8 @@ pub(crate) struct ConnectArgs {
     // The aliases are the names of the first release, in `pub` and in `sub`.
     #[arg(long, value_name = "ADDR", aliases = ["to", "from"])]
     broker: Option<Addr>,
-    /// Use the brokers of the cluster of the node with this admin address: the path of its socket, or
-    /// tcp://HOST:PORT
+    /// Use the brokers of the cluster of the node with this admin address, and act for that node: the path
+    /// of its socket, or tcp://HOST:PORT
     #[cfg(feature = "admin")]
     #[arg(long, value_name = "ADDR", conflicts_with = "broker")]
     admin: Option<rumormill_node::admin::AdminAddr>,
@@ -59,35 +61,30 @@ impl ConnectArgs {
         }
         #[cfg(feature = "admin")]
         if self.admin.is_some() {
-            return self.connect(&self.cluster_brokers().await?, config).await;
+            let (addrs, config) = self.as_member(config).await?;
+            return self.connect(&addrs, config).await;
         }
         let connected = self.connect(&[DEFAULT_ADDRESS.parse()?], config.clone()).await;
         #[cfg(feature = "admin")]
         if connected.is_err()
-            && let Ok(addrs) = self.cluster_brokers().await
+            && let Ok((addrs, config)) = self.as_member(config).await
         {
             return self.connect(&addrs, config).await;
         }
         connected
     }
 
-    /// Returns the addresses of the brokers that a node knows, as far as this program can dial them.
+    /// Returns the addresses of the brokers that a node knows, as far as this program can dial them, and the
+    /// configuration of a client that acts for that node.
     #[cfg(feature = "admin")]
-    async fn cluster_brokers(&self) -> Result<Vec<Addr>> {
+    async fn as_member(&self, config: ClientConfig) -> Result<(Vec<Addr>, ClientConfig)> {
         let default = rumormill_node::admin::default_socket;
         let node = crate::admin::client(self.admin.as_ref(), self.token.as_deref(), default)?;
-        let brokers: Vec<rumormill_node::json::BrokerAddress> = node.get_as("/brokers").await?;
         let registry = Registry::linked()?;
         // An address that comes from another program never starts one.
-        let is_remote = |addr: &Addr| {
-            registry.factories().any(|it| it.scheme == addr.scheme() && !it.caps.local_only)
-        };
-        let addrs = brokers.iter().filter_map(|broker| broker.address.parse().ok());
-        let addrs: Vec<_> = addrs.map(Addr::without_options).filter(is_remote).collect();
-        if addrs.is_empty() {
-            return Err(Error::NoClusterBroker { addr: node.addr().clone() }.into());
-        }
-        Ok(addrs)
+        let remote = registry.factories().filter(|it| !it.caps.local_only).map(|it| it.scheme);
+        let (membership, addrs) = AdminMembership::new(node, remote.collect()).await?;
+        Ok((addrs, ClientConfig { membership: Some(Arc::new(membership)), ..config }))
     }
 
     /// Connects to the first broker that answers.

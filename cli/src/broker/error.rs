@@ -24,6 +24,12 @@ pub(crate) enum Error {
         "{addr} is for NATS clients; name another address of the broker, as in tcp://127.0.0.1:4322"
     )]
     NatsAddress { addr: Addr },
+    /// A topic does not admit the command.
+    #[error(
+        "cannot subscribe to {topic}: {refusal}. Topics are subscribed with the key in --identity, or \
+         with that of the node at --admin"
+    )]
+    NoAccess { topic: TopicName, refusal: SubscribeError },
     /// No live member of a node's cluster announces a broker that this program can dial.
     #[cfg(feature = "admin")]
     #[error(

@@ -141,6 +141,9 @@ pub(super) async fn subscribe(
         {
             Error::NoGroups { topic }
         }
+        ClientError::Subscribe(refusal @ SubscribeError::Refused(RefusedWhy::NotAllowed)) => {
+            Error::NoAccess { topic, refusal }
+        }
         source => Error::Subscribe { topic, source: source.into() },
     })?;
     output::note(format_args!("subscribed to {}", subscription.topic()));

@@ -2,7 +2,7 @@
 //!
 //! `cargo run -p rumormill-examples --bin embedded-nats -- nats://127.0.0.1:4222`
 //!
-//! Any NATS client can connect, as in `nats request upper hello`. The program runs until Ctrl-C.
+//! Any NATS client of this machine can connect, as in `nats request upper hello`. The program runs until Ctrl-C.
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
 
 use std::{env, error::Error, sync::Arc, time::Duration};

@@ -45,6 +45,10 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("GET", "/conns", "", |request| Box::pin(broker::conns(request))),
     #[cfg(feature = "broker")]
     ("GET", "/brokers", "", |request| Box::pin(broker::list(request))),
+    #[cfg(feature = "broker")]
+    ("POST", "/broker-proof", "?broker=NODE&nonces=BASE64URL", |request| {
+        at_once(broker::prove(request))
+    }),
     ("GET", "/events", "?history=0", |request| Box::pin(events::follow(request))),
     ("GET", "/watch", "?among=SELECTOR", |request| Box::pin(events::watch(request))),
     ("POST", "/broadcast", "", |request| Box::pin(messages::broadcast(request))),
@@ -95,8 +99,8 @@ pub(super) fn access(method: &Method, path: &str) -> Access {
         // They reveal only that the process runs, and whether or why not it is ready.
         "/healthz" | "/readyz" => Access::None,
         _ if method.is_safe() => Access::Read,
-        "/broadcast" | "/call" | "/health" | "/query" | "/reply" | "/request" | "/send"
-        | "/serve" | "/state" | "/stop-serving" | "/tags" => Access::Service,
+        "/broadcast" | "/broker-proof" | "/call" | "/health" | "/query" | "/reply" | "/request"
+        | "/send" | "/serve" | "/state" | "/stop-serving" | "/tags" => Access::Service,
         _ => Access::Full,
     }
 }

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 #[cfg(feature = "nats")]
 use rumormill_broker::nats::AttachError;
-use rumormill_broker::{Broker, Config, ConfigError, ListenError};
+use rumormill_broker::{Broker, ClusterMembers, Config, ConfigError, ListenError};
 use rumormill_identity::{ExpiryMonitor, SecretKey};
 use rumormill_registry::{Error as RegistryError, Registry};
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, NodeId};
 
+use super::access;
 use crate::{
     certificate_expiry,
     config::{self, BrokerSettings, NeedsRestart, broker::carry_frames},
@@ -28,6 +29,8 @@ pub(crate) struct BrokerSetup {
     config: Config,
     settings: BrokerSettings,
     certificates: Option<LiveCertificates>,
+    /// The node that hosts it, if any.
+    host: Option<NodeId>,
 }
 
 /// Why a broker did not start. The public errors of nodes and of broker servers have a variant for each.
@@ -61,13 +64,22 @@ impl HostedBroker {
         let expiry = certificate_expiry::monitor(&registry);
         let registry =
             prepare(registry, addrs, &setup).map_err(|error| HostError::Registry(error.into()))?;
-        let broker = Broker::start(registry, setup.key, setup.config).map_err(HostError::Config)?;
+        let broker =
+            Broker::start(registry.clone(), setup.key, setup.config).map_err(HostError::Config)?;
+        if let Some(host) = setup.host {
+            broker.set_members(ClusterMembers {
+                live: [host].into(),
+                failed: [].into(),
+                is_joining: true,
+            });
+        }
         // Before the listeners, so that the first clients find the subscribers of the hub.
         #[cfg(feature = "nats")]
         if !setup.settings.uplink.is_empty() {
             broker.attach(&setup.settings.uplink).await.map_err(HostError::Uplink)?;
         }
         let bound = listen(&broker, addrs).await.map_err(HostError::Listen)?;
+        access::report(&broker, &registry, &setup.settings, setup.host);
         expiry.include(broker.expiry_monitor());
         let certificates = setup.certificates;
         if let Some(certificates) = &certificates {
@@ -132,7 +144,8 @@ impl From<&config::Loaded> for BrokerSetup {
         let settings = loaded.to_settings();
         Self {
             key: Some(loaded.files.key.clone()),
-            config: settings.config.broker.config,
+            config: access::opened(settings.config.broker.config, &settings.broker),
+            host: Some(loaded.files.key.node()),
             settings: settings.broker,
             certificates: loaded.certificates().cloned(),
         }
@@ -144,7 +157,8 @@ impl From<&config::broker::Loaded> for BrokerSetup {
         let settings = loaded.to_settings();
         Self {
             key: loaded.files.key.clone(),
-            config: settings.config.broker,
+            config: access::opened(settings.config.broker, &settings.broker),
+            host: None,
             settings: settings.broker,
             certificates: loaded.certificates().cloned(),
         }
@@ -168,11 +182,18 @@ fn prepare(
 
 /// Listens at all addresses. Returns them as bound.
 async fn listen(broker: &Broker, addrs: &[Addr]) -> Result<Vec<Addr>, NotListening> {
+    let failed = |addr: &Addr, source: ListenError| NotListening {
+        addr: addr.clone(),
+        source: source.into(),
+    };
+    // Accounts hold for all listeners, so none may start without them.
+    #[cfg(feature = "nats")]
+    for addr in addrs {
+        broker.add_accounts_of(addr).map_err(|error| failed(addr, error))?;
+    }
     let mut bound = Vec::with_capacity(addrs.len());
     for addr in addrs {
-        let failed =
-            |source: ListenError| NotListening { addr: addr.clone(), source: source.into() };
-        bound.push(broker.listen(addr).await.map_err(failed)?);
+        bound.push(broker.listen(addr).await.map_err(|error| failed(addr, error))?);
     }
     Ok(bound)
 }

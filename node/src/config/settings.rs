@@ -85,6 +85,9 @@ pub struct BrokerSettings {
     /// The files of the certificates by which the broker and its clients prove names over transports
     /// that encrypt. The default is none: they prove node ids.
     pub certificates: Option<PkiFiles>,
+    /// Whether topics without an access list admit all clients, and not only the
+    /// [trusted](rumormill_broker::Access::Trusted) ones. The default is false.
+    pub open: bool,
     /// The NATS servers to which the broker [attaches](rumormill_broker::Broker::attach) as a leaf node;
     /// by default none.
     #[cfg(feature = "nats")]

@@ -69,7 +69,7 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
     "keep_time", Live OrKeyword("off", DurationRange { min: MS, max: DAY }), |c| c.topic.retention.max_age,
         "How long those messages are kept. \"off\": until there are more.";
     "publish", Live Principals, |c| c.topic.publish,
-        "Which clients may publish: [\"anybody\"] for all, or a list of node ids, \"name:NAME\" of a certificate, and \"uid:1000\" or \"gid:100\" of a process over a Unix socket. Empty: none.";
+        "Which clients may publish: [\"trusted\"] for local clients unless the broker has accounts, holders of an account or a certificate, members of the hosting cluster and the hub; [\"anybody\"] for all; or a list of node ids, \"name:NAME\" of a certificate, and \"uid:1000\" or \"gid:100\" of a process over a Unix socket. Empty: none.";
     "subscribe", Live Principals, |c| c.topic.subscribe,
         "Which clients may subscribe, in the same form.";
     "subscribe_in_group", Live GROUP_PERMISSIONS, |c| c.topic.groups,
@@ -198,7 +198,7 @@ impl Rule for Delays {
     }
 }
 
-/// A list of principals, or all clients.
+/// A list of principals, or a keyword.
 struct Principals;
 
 impl Rule for Principals {
@@ -206,7 +206,7 @@ impl Rule for Principals {
 
     fn takes(&self) -> String {
         format!(
-            "[\"{ANYBODY}\"], or a list of up to {MAX_PRINCIPALS} node ids, \"name:NAME\", \"uid:1000\" or \"gid:100\""
+            "[\"{TRUSTED}\"], [\"{ANYBODY}\"], or a list of up to {MAX_PRINCIPALS} node ids, \"name:NAME\", \"uid:1000\" or \"gid:100\""
         )
     }
 
@@ -215,10 +215,15 @@ impl Rule for Principals {
             invalid.push(InvalidValue::malformed(from, self));
             return None;
         };
+        let keyword = |item: &RawValue| match item.text() {
+            Some(ANYBODY) => Some(Access::Anybody),
+            Some(TRUSTED) => Some(Access::Trusted),
+            _ => None,
+        };
         if let [only] = &*items
-            && only.text() == Some(ANYBODY)
+            && let Some(access) = keyword(only)
         {
-            return Some(Access::Anybody);
+            return Some(access);
         }
         if items.len() > MAX_PRINCIPALS {
             invalid.push(InvalidValue::out_of_range(from, self));
@@ -227,7 +232,7 @@ impl Rule for Principals {
         let mut all = Vec::new();
         let mut seen = BTreeSet::new();
         for item in &items {
-            if item.text() == Some(ANYBODY) {
+            if keyword(item).is_some() {
                 invalid
                     .push(InvalidValue::refused(item, "stands alone; leave the others out, or it"));
                 continue;
@@ -245,7 +250,8 @@ impl Rule for Principals {
     fn show(&self, value: &Access) -> Option<Value> {
         Some(Value::List(match value {
             Access::Anybody => vec![Value::text(ANYBODY)],
-            Access::Only(principals) => {
+            Access::Trusted => vec![Value::text(TRUSTED)],
+            Access::Only(principals) | Access::OnlyTrusted(principals) => {
                 principals.iter().filter_map(|it| PRINCIPAL.show(it)).collect()
             }
         }))
@@ -512,6 +518,7 @@ const PRINCIPAL: ValueParser<Principal> = ValueParser {
     show: show_principal,
 };
 const ANYBODY: &str = "anybody";
+const TRUSTED: &str = "trusted";
 #[cfg(feature = "nats")]
 const NKEY_LEN: usize = 56;
 const MAX_PRINCIPALS: usize = 1_024;

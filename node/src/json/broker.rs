@@ -102,6 +102,17 @@ pub struct BrokerAddress {
     pub address: String,
 }
 
+/// The proof with which a client acts for a node at a broker of its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct BrokerProof {
+    /// The id of the node, which the client names in its Hello.
+    pub node: String,
+    /// The signature for its Prove, in base64url without padding.
+    pub signature: String,
+}
+
 /// The uplink of a broker to a NATS server, the hub. Counts are since the start.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -27,6 +27,43 @@ impl Node {
         }
     }
 
+    /// Keeps the hosted broker informed of the members, since its topics admit the live ones by default.
+    #[cfg(feature = "broker")]
+    pub(super) fn admit_members_to_broker(&self) {
+        use rumormill_broker::ClusterMembers;
+        use rumormill_gossip::MemberStatus;
+
+        let Some(broker) = self.broker().cloned() else { return };
+        let (_, mut others) = self.0.gossip.watch_records();
+        let became_ready = self.0.became_ready.clone();
+        let is_ready = self.0.is_ready.clone();
+        let id = self.id();
+        let follow = async move {
+            loop {
+                let ready = became_ready.notified();
+                let mut members = ClusterMembers {
+                    live: [id].into(),
+                    failed: [].into(),
+                    is_joining: !*is_ready.borrow(),
+                };
+                for member in others.borrow_and_update().iter() {
+                    match member.standing {
+                        status if status.is_live() => _ = members.live.insert(member.node),
+                        MemberStatus::Failed => _ = members.failed.insert(member.node),
+                        _ => (),
+                    }
+                }
+                broker.set_members(members);
+                tokio::select! {
+                    biased;
+                    changed = others.changed() => if changed.is_err() { return },
+                    () = ready => (),
+                }
+            }
+        };
+        self.0.address_tasks.lock().spawn(rumormill_transport_api::task::boxed(follow));
+    }
+
     /// Returns a task that tells the NATS clients of the hosted broker where the brokers are that share
     /// its messages.
     #[cfg(feature = "nats")]

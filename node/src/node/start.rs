@@ -150,6 +150,8 @@ impl Node {
             clients,
             #[cfg(feature = "broker")]
             broker,
+            #[cfg(feature = "broker")]
+            key: loaded.files.key.clone(),
             addresses,
             broker_addresses,
             has_default_loopback: loaded.has_default_loopback(&registry),
@@ -182,6 +184,8 @@ impl Node {
         let node = Self(Arc::new(inner));
         node.watch_addresses(&interfaces);
         node.keep_admitted();
+        #[cfg(feature = "broker")]
+        node.admit_members_to_broker();
         node.0.address_tasks.lock().spawn(boxed(serving_clients));
         node.0.address_tasks.lock().spawn(boxed(node.follow_drains()));
         Ok((node, bulk))
@@ -336,15 +340,21 @@ async fn start_hosted_broker(
     if addrs.is_empty() {
         return Ok((None, Vec::new()));
     }
-    // The broker gets further instances of the node's transports, since those of the cluster prove the
-    // node id, and carry no longer messages than the cluster needs.
-    let of_broker = Registry::of(registry.factories().copied())?;
-    for scheme in registry.schemes() {
-        of_broker.configure(scheme, registry.context(scheme)?)?;
-    }
+    let of_broker = further_transports(registry)?;
     let (hosted, bound) = HostedBroker::start(of_broker, addrs, loaded.into()).await?;
     expiry.include(hosted.expiry());
     Ok((Some(hosted), bound))
+}
+
+/// Returns further instances of the node's transports, for a broker or its client. Those of the cluster
+/// prove the node id, and carry no longer messages than the cluster needs.
+#[cfg(feature = "broker")]
+pub(super) fn further_transports(registry: &Registry) -> rumormill_registry::Result<Registry> {
+    let further = Registry::of(registry.factories().copied())?;
+    for scheme in registry.schemes() {
+        further.configure(scheme, registry.context(scheme)?)?;
+    }
+    Ok(further)
 }
 
 /// Returns the join loop's sender, a receiver for the state, and what wakes the callers of `ready`.

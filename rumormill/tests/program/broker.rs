@@ -1,5 +1,6 @@
 //! `rumormill broker`, `pub`, `sub` and `topics`, run as processes.
 
+mod access;
 mod certificates;
 mod clients;
 mod hosted;

@@ -103,7 +103,8 @@ impl Query {
         for (key, text) in conn.description.get().into_iter().flatten() {
             value[*key] = (**text).into();
         }
-        if let (true, [PeerIdentity::Name(user), ..]) = (self.shows_users, conn.client.identities())
+        if let (true, [PeerIdentity::Name(user), ..]) =
+            (self.shows_users, &*conn.client.identity().proofs)
         {
             value["authorized_user"] = (**user).into();
         }

@@ -124,7 +124,7 @@ impl Driver {
         let inner = &server.inner;
         let conn = inner.conns.insert(hub.addr.clone(), usize::MAX, Instant::now());
         let guard = ConnGuard { inner: inner.clone(), conn: conn.ok_or(HubError::Memory)? };
-        guard.conn.set_identities(uplink.identities.clone().into());
+        guard.conn.set_identity(uplink.identity.clone());
         if inner.is_stopping() {
             return Ok(());
         }
@@ -230,7 +230,7 @@ impl Uplink {
     /// Returns whether messages of a name or a pattern can come from the hub.
     fn imports(&self, server: &Server, name: &TopicName) -> bool {
         !self.settings.import.narrow(name).is_empty()
-            && server.inner.is_open_to(name, &self.identities)
+            && server.inner.is_open_to(name, &self.identity)
     }
 
     /// Reports the brokers that share all subjects with this one.

@@ -184,7 +184,7 @@ impl<'a> Importer<'a> {
         let mut accepted = 0;
         let published =
             topics.with_block(subject, block, deferred, |topic, state, now, block, out| {
-                if !state.publish.admits(conn.identities()) || state.topic.is_queue() {
+                if !conn.identity().is_in(&state.publish) || state.topic.is_queue() {
                     state.topic.refuse(conn.id, RefusedWhy::NotAllowed, &block, out);
                     return Err(RefusedWhy::NotAllowed);
                 }

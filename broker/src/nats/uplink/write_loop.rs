@@ -115,7 +115,7 @@ impl<'a> WriteLoop<'a> {
             // Names with empty levels are no subjects.
             let Some(pattern) = subject(pattern.as_bytes()) else { continue };
             let name = SubscriptionName { text, pattern, group };
-            let weight = self.server.inner.interest(&name, &self.uplink.identities);
+            let weight = self.server.inner.interest(&name, &self.uplink.identity);
             if self.announcer.set(&name, weight, &mut self.lines).is_err() {
                 self.server.warn(
                     self.conn,

@@ -12,6 +12,9 @@ use crate::service::{ConfigArgs, FlagNames, KeyFlag, list};
 By default it listens at tcp://127.0.0.1:4322, which is also the default of `pub` and `sub`. It prints a line for
 each address and then `ready`. Messages go to standard error.
 
+A topic without an access list admits the clients of this machine, and holders of a certificate. If a listener has
+accounts, it admits their holders in place of local clients. --open admits all clients.
+
 On SIGTERM or SIGINT the broker accepts no new messages and delivers the queued ones, within server.stop_deadline;
 it prints what could not be delivered. A second signal ends it at once. On SIGHUP, and when the configuration has
 changed, the broker reads it again, and applies all changes, or none if one is invalid or needs a restart.
@@ -49,6 +52,9 @@ struct KeyFlags {
     /// Serve NATS clients on all subjects: --topic '>' --listen nats://HOST:PORT [default: 127.0.0.1:4222]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:4222", value_parser = nats_addr)]
     nats: Option<Addr>,
+    /// Admit all clients to topics without an access list, also those of other machines (server.open)
+    #[arg(long)]
+    open: bool,
     /// Attach to a NATS server as a leaf node (server.uplink), as in nats://hub:7422; repeatable
     #[arg(long, value_name = "ADDR")]
     uplink: Vec<Addr>,
@@ -101,6 +107,7 @@ impl KeyFlags {
         [
             (name("--topic", !self.topic.is_empty()), "topics", list(&self.topics())),
             (name("--listen", !self.listen.is_empty()), "server.listen", list(&listen)),
+            ("--open", "server.open", self.open.then(|| "true".into())),
             ("--uplink", "server.uplink", list(&self.uplink)),
             ("--identity", "server.identity", self.identity),
             ("--ca", "server.ca", self.ca),

@@ -5,7 +5,11 @@ const REFUSALS = [
   ["full", "the topic is full"],
   ["malformed", "the frame is malformed"],
   ["memory", "the broker's memory for messages is full"],
-  ["not-allowed", "the client has not proven an identity that has access to the topic"],
+  [
+    "not-allowed",
+    "the client has not proven an identity that has access to the topic; give it an account or a certificate, " +
+      `list its key or "anybody" in the topic's publish and subscribe, or start the broker with --open`,
+  ],
   ["not-subscribed", "the conn is not subscribed to this topic"],
   ["overrun", "the client has published more than its credit"],
   ["stopping", "the broker is stopping"],

@@ -1,6 +1,6 @@
 //! Clients of each version publish to brokers of the other one, and subscribe to their topics.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fs::File, io::Write, os::unix::fs::OpenOptionsExt, path::Path};
 
 use rumormill::broker::{self, SubscriptionEvent};
 use serde_json::Value;
@@ -66,6 +66,59 @@ pub(crate) fn check(programs: &Programs, version: Version) -> Outcome {
     let topics = Process::start(client, &["topics", "--once", "--admin", admin])?.finish()?;
     assert!(topics.iter().any(|line| line.starts_with("news ")), "{topics:?}");
     Ok(())
+}
+
+/// A current host admits released clients by their keys, and no others. It has accounts,
+/// so that it does not trust them for being local.
+pub(crate) fn check_access(programs: &Programs) -> Outcome {
+    let folder = tempdir()?;
+    let released = programs.path(Version::Released);
+    let [auth, listed, member] =
+        ["auth", "listed", "member"].map(|it| folder.path().join(it).display().to_string());
+    let keygen = |file| Process::start(released, &["keygen", file])?.finish();
+    keygen(&member)?;
+    let id = keygen(&listed)?.into_iter().find(|line| line.starts_with("node1")).ok_or("no id")?;
+    writeln!(File::options().write(true).create_new(true).mode(0o600).open(&auth)?, "nkey {id}")?;
+    let listen = format!("broker.listen=tcp://127.0.0.1:0,nats://127.0.0.1:0?auth={auth}");
+    let hosting = ["--admin", "off", "--set", &listen, "--set", "topics=jobs:queue"];
+    let (host, seed) = start_node(programs.path(Version::Current), &hosting)?;
+    let of_broker = |line: &str| Some(line.strip_prefix("its broker listens on ")?.to_owned());
+    let addr = host.wait_for_line("address", of_broker)?;
+    let _member =
+        start_node(released, &["--admin", "off", "--identity", &member, "--join", &seed])?;
+
+    let publish = ["pub", "jobs", "a job", "--to", &addr, "--ack"];
+    assert!(Process::start(released, &publish)?.finish().is_err());
+    Process::start(released, &[&publish[..], &["--identity", &listed]].concat())?.finish()?;
+    let subscribe = ["sub", "jobs", "--from", &addr, "--count", "1", "--identity", &member];
+    assert!(Process::start(released, &subscribe)?.finish()?.contains(&"a job".into()));
+    Ok(())
+}
+
+/// Current commands reach a released host through its own admin API, which signs nothing, and through that
+/// of a current member.
+pub(crate) fn check_released_host(programs: &Programs) -> Outcome {
+    let folder = tempdir()?;
+    let current = programs.path(Version::Current);
+    let [old, new] = ["old", "new"].map(|it| folder.path().join(it).display().to_string());
+    let listen = "broker.listen=tcp://127.0.0.1:0";
+    let hosting = ["--admin", &old, "--set", listen, "--set", "topics=jobs:queue"];
+    let (_host, seed) = start_node(programs.path(Version::Released), &hosting)?;
+    let _member = start_node(current, &["--admin", &new, "--join", &seed])?;
+    Process::start(current, &["pub", "jobs", "a job", "--ack", "--admin", &old])?.finish()?;
+    let jobs = Process::start(current, &["sub", "jobs", "--count", "1", "--admin", &new])?;
+    assert!(jobs.finish()?.contains(&"a job".into()));
+    Ok(())
+}
+
+/// Starts a node of an open cluster. Returns it with its address when it is ready.
+fn start_node(program: &Path, arguments: &[&str]) -> Outcome<(Process, String)> {
+    let common = ["node", "--cluster", "c", "--open", "--listen", "tcp://127.0.0.1:0"];
+    let node = Process::start(program, &[&common, arguments].concat())?;
+    let listening = |line: &str| Some(line.split_once("listening on ")?.1.to_owned());
+    let addr = node.wait_for_line("address", listening)?;
+    node.wait_for_line("ready", |line| line.ends_with("ready").then_some(()))?;
+    Ok((node, addr))
 }
 
 /// Workers of both versions take turns at a backlog, and do each job once.

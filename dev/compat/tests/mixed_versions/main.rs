@@ -256,6 +256,20 @@ mod datagrams_v0_12 {
     }
 }
 
+mod broker_access_v0_12 {
+    use crate::{Outcome, brokers, programs::Programs};
+
+    #[test]
+    fn released_clients_get_in_with_an_account_or_as_members() -> Outcome {
+        brokers::check_access(&Programs::of("0.12")?)
+    }
+
+    #[test]
+    fn commands_act_for_a_member_at_a_released_broker() -> Outcome {
+        brokers::check_released_host(&Programs::of("0.12")?)
+    }
+}
+
 mod compression_v0_11 {
     use crate::{Outcome, compression, programs::Programs};
 

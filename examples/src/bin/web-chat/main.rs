@@ -4,7 +4,7 @@
 //! `cargo run -q -p rumormill-examples --bin web-chat`
 //!
 //! It prints the address of the page, which is in `examples/web-chat/`. Another one can be given:
-//! `... --bin web-chat -- 127.0.0.1:8080`.
+//! `... --bin web-chat -- 127.0.0.1:8080`. At an address of the network, the chat is open to all who reach it.
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
 
 mod files;
@@ -12,7 +12,7 @@ mod http;
 
 use std::{env, error::Error, sync::Arc, time::Duration};
 
-use rumormill::broker::{Broker, Config, TopicConfig};
+use rumormill::broker::{Access, Broker, Config, TopicConfig};
 use tokio::{net::TcpListener, signal::ctrl_c};
 
 #[tokio::main(flavor = "current_thread")]
@@ -21,7 +21,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind(page_addr.as_deref().unwrap_or("127.0.0.1:0")).await?;
     let page = listener.local_addr()?;
 
-    let topics = [("chat".parse()?, TopicConfig::default())].into();
+    // By default, a topic admits the clients of this machine.
+    let access = if page.ip().is_loopback() { Access::Trusted } else { Access::Anybody };
+    let chat = TopicConfig { publish: access.clone(), subscribe: access, ..TopicConfig::default() };
+    let topics = [("chat".parse()?, chat)].into();
     let config = Config { topics, ..Config::default() };
     let broker = Broker::start(Arc::new(rumormill::registry()?), None, config)?;
     // Browsers let the pages of all sites connect to this machine. The broker admits only this one.

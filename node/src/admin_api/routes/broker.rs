@@ -1,5 +1,6 @@
 //! The routes about brokers.
 
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use hyper::StatusCode;
 use rumormill_broker::Broker;
 
@@ -7,6 +8,7 @@ use super::{Reply, Request};
 use crate::{
     admin::response::{HttpError, json_response},
     admin_api::broker_json,
+    json,
 };
 
 pub(super) async fn topics(request: Request<'_>) -> Reply {
@@ -23,6 +25,30 @@ pub(super) async fn conns(request: Request<'_>) -> Reply {
 pub(super) async fn list(request: Request<'_>) -> Reply {
     let node = request.node()?;
     request.handler.page(|| json_response(&broker_json::brokers(&node.brokers()))).await
+}
+
+/// Proves the node's key to a broker of the cluster, for a client that acts for the node.
+pub(super) fn prove(mut request: Request<'_>) -> Reply {
+    let broker = request.query.required("broker")?;
+    let nonces = request.query.required("nonces")?;
+    let node = request.node()?;
+    let malformed = |text| HttpError::new(StatusCode::BAD_REQUEST, text);
+    let broker = broker.parse().map_err(|_| malformed("'broker' is no node id"))?;
+    let nonces = URL_SAFE_NO_PAD.decode(nonces).unwrap_or_default();
+    let nonces =
+        nonces.split_first_chunk().and_then(|(first, rest)| Some([*first, rest.try_into().ok()?]));
+    let nonces = nonces.ok_or_else(|| {
+        malformed("'nonces' are not those of the Hello and the Welcome, in base64url")
+    })?;
+    // The broker would end the client's subscriptions for good, although the node may only restart.
+    if node.is_leaving() {
+        return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "the node is leaving"));
+    }
+    let unknown =
+        || HttpError::new(StatusCode::CONFLICT, "'broker' is no live member with a broker");
+    let signature =
+        URL_SAFE_NO_PAD.encode(node.sign_for_broker(broker, nonces).ok_or_else(unknown)?);
+    Ok(json_response(&json::BrokerProof { node: node.id().to_string(), signature }))
 }
 
 fn broker(request: &Request<'_>) -> Result<Broker, HttpError> {

@@ -285,13 +285,13 @@ impl<K: ConfigKind> Checks<'_, K> {
                 "but a queue has no groups; list its consumers in subscribe"
             }
             _ if self.invalid_keys.contains(&path(index, "subscribe")) => return,
-            Access::Anybody => {
+            Access::Anybody | Access::Trusted => {
                 "but subscribe admits all clients to all groups; list fewer there, or none with []"
             }
             Access::Only(listed) if is_listed(listed) => {
                 "but subscribe admits one of these clients to all groups; list it in one key only"
             }
-            Access::Only(_) => return,
+            _ => return,
         };
         self.reject_if_set(&path(index, IN_GROUP), &mut topic.clone(), problem);
     }

@@ -10,7 +10,7 @@ use crate::config::{
     broker::{BrokerKeys, Draft},
     draft::Draft as NodeDraft,
     key::{Key, keys},
-    rule::{MillisRange, NoDefault, OrKeyword, SizeRange, address, broker_socket, file},
+    rule::{Boolean, MillisRange, NoDefault, OrKeyword, SizeRange, address, broker_socket, file},
 };
 
 /// The row of the uplink.
@@ -30,6 +30,8 @@ macro_rules! hosted {
     ($kind:ty, $section:literal) => {
         keys! {
             $kind:
+            concat!($section, ".open"), Live Boolean, |c| c.hosted.settings.open,
+                "Whether topics without publish or subscribe admit all clients. Otherwise they admit local clients unless the broker has accounts, holders of an account or a certificate, members of the hosting cluster, and the hub.";
             concat!($section, ".ca"), Restart OrKeyword(OFF, file("the path of a file of certificates", "/etc/rumormill/ca.pem")), |c| c.hosted.certificates.ca,
                 "Certificates of the authorities that certify the names of clients, in PEM. With these three files, the broker and its clients prove names in place of node ids over tls and quic, and topics can admit \"name:NAME\". They are read again when they change, and at every reload.";
             concat!($section, ".cert"), Restart OrKeyword(OFF, file("the path of a certificate's file", "/etc/rumormill/broker.pem")), |c| c.hosted.certificates.cert,

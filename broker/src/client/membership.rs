@@ -1,0 +1,22 @@
+//! How a client acts for a member of a cluster.
+
+use std::fmt::Debug;
+
+use rumormill_identity::SIGNATURE_LEN;
+use rumormill_transport_api::{Addr, NodeId, task::BoxFuture};
+
+use crate::wire::NONCE;
+
+/// A node that tells a client where the brokers of its cluster are, and proves its key for it.
+#[doc(hidden)]
+pub trait Membership: Debug + Send + Sync {
+    /// Returns the id of the node if it signs for the client, and the current brokers with their ids.
+    fn find(&self) -> BoxFuture<'_, (Option<NodeId>, Vec<(NodeId, Addr)>)>;
+
+    /// Signs the [`proof_digest`](crate::proof_digest) for the nonces of the client and of a broker.
+    fn sign(
+        &self,
+        broker: NodeId,
+        nonces: [[u8; NONCE]; 2],
+    ) -> BoxFuture<'_, Option<[u8; SIGNATURE_LEN]>>;
+}

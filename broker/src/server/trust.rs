@@ -1,0 +1,157 @@
+//! Which clients are [trusted](crate::Access::Trusted).
+//!
+//! A conn that loses this trust is cut, which returns its unacked messages. So publishing reads only a flag.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use rumormill_transport_api::{NodeId, PeerIdentity};
+use tokio::sync::watch;
+
+use super::{BrokerInner, conn::ClientConn};
+use crate::Access;
+
+/// The members of the cluster whose node hosts a broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct ClusterMembers {
+    /// Those that are alive or suspected, with the host.
+    pub live: BTreeSet<NodeId>,
+    /// Those that have failed, and may come back.
+    pub failed: BTreeSet<NodeId>,
+    /// Whether the host has not joined yet, so that any node may be a member.
+    pub is_joining: bool,
+}
+
+/// The keys that the operator has named for the whole broker.
+#[derive(Default)]
+pub(crate) struct TrustedKeys {
+    /// The keys in all files of accounts. `None` if the broker has no accounts.
+    pub(crate) accounts: Option<BTreeSet<NodeId>>,
+    /// `None` if no node hosts the broker.
+    pub(crate) members: Option<ClusterMembers>,
+}
+
+/// What a client has proven.
+#[derive(Debug, Default)]
+pub(crate) struct Identity {
+    pub(crate) proofs: Arc<[PeerIdentity]>,
+    is_trusted: AtomicBool,
+}
+
+/// What speaks for a client, apart from its keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// It has an account, or a certificate of the listener's authority.
+    Authenticated,
+    Local,
+    Remote,
+}
+
+/// Keeps the trust in one client current.
+#[derive(Clone)]
+pub(crate) struct Trust {
+    conn: Arc<ClientConn>,
+    standing: Standing,
+    keys: watch::Receiver<TrustedKeys>,
+}
+
+impl Identity {
+    pub(crate) fn trusted(proof: PeerIdentity) -> Self {
+        Self { proofs: [proof].into(), is_trusted: true.into() }
+    }
+
+    pub(crate) fn is_trusted(&self) -> bool {
+        self.is_trusted.load(Relaxed)
+    }
+
+    pub(crate) fn is_in(&self, access: &Access) -> bool {
+        match access {
+            Access::OnlyTrusted(listed) => {
+                self.is_trusted() && listed.iter().any(|it| it.is_proven_by(&self.proofs))
+            }
+            Access::Trusted => self.is_trusted(),
+            access => access.admits(&self.proofs),
+        }
+    }
+
+    fn has_key_in(&self, keys: &BTreeSet<NodeId>) -> bool {
+        self.proofs.iter().any(|it| matches!(it, PeerIdentity::Node(key) if keys.contains(key)))
+    }
+}
+
+impl Clone for Identity {
+    fn clone(&self) -> Self {
+        Self { proofs: self.proofs.clone(), is_trusted: self.is_trusted().into() }
+    }
+}
+
+impl Trust {
+    /// Gives a conn the identity that its handshake has proven.
+    pub(crate) fn new(
+        inner: &BrokerInner,
+        conn: &Arc<ClientConn>,
+        proofs: Vec<PeerIdentity>,
+        standing: Standing,
+    ) -> Self {
+        conn.set_identity(Identity { proofs: proofs.into(), is_trusted: false.into() });
+        let mut trust = Self { conn: conn.clone(), standing, keys: inner.trusted.subscribe() };
+        let is_kept = trust.update();
+        debug_assert!(is_kept, "a new conn has nothing to lose");
+        trust
+    }
+
+    /// Returns when the conn has to be cut. Cancel-safe.
+    pub(crate) async fn lost(&mut self) {
+        while self.keys.changed().await.is_ok() && self.update() {}
+    }
+
+    /// Returns whether the client may be a member of which the host has not heard yet.
+    pub(crate) fn may_join(&self) -> bool {
+        let identity = self.conn.identity();
+        let has_key = identity.proofs.iter().any(|it| matches!(it, PeerIdentity::Node(_)));
+        has_key && !identity.is_trusted() && self.keys.borrow().members.is_some()
+    }
+
+    /// Returns whether the client is probably such a member, so that a refusal should not be final.
+    pub(crate) fn is_expected(&self) -> bool {
+        let is_expected = |members: &ClusterMembers| {
+            members.is_joining || self.conn.identity().has_key_in(&members.failed)
+        };
+        self.may_join() && self.keys.borrow().members.as_ref().is_some_and(is_expected)
+    }
+
+    /// Waits until the client is trusted. Cancel-safe.
+    pub(crate) async fn gained(&mut self) {
+        while !self.conn.identity().is_trusted() {
+            if self.keys.changed().await.is_err() || !self.update() {
+                // The session has seen the same change, and cuts the conn.
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Returns false if the conn has to be cut.
+    fn update(&mut self) -> bool {
+        let identity = self.conn.identity();
+        let keys = self.keys.borrow_and_update();
+        let live = keys.members.as_ref().map(|members| &members.live);
+        let is_trusted = self.standing == Standing::Authenticated
+            || self.standing == Standing::Local && keys.accounts.is_none()
+            || keys.accounts.iter().chain(live).any(|keys| identity.has_key_in(keys));
+        drop(keys);
+        if is_trusted == identity.is_trusted() {
+            return true;
+        }
+        tracing::debug!(conn = %self.conn.label(), is_trusted, "the trust in a client changes");
+        // A subscription to a pattern has a copy of the identity, so the client has to make it again.
+        let is_kept = is_trusted && !self.conn.has_patterns();
+        identity.is_trusted.store(is_kept, Relaxed);
+        is_kept
+    }
+}

@@ -1,0 +1,97 @@
+//! Clients of the cluster's brokers that act for this node.
+
+use std::{future::ready, sync::Arc};
+
+use rumormill_broker::{
+    Client, ClientConfig, ClientError, Membership, Side, proof_digest, wire::NONCE,
+};
+use rumormill_identity::{Purpose, SIGNATURE_LEN, SecretKey};
+use rumormill_transport_api::{Addr, NodeId, task::BoxFuture};
+use tokio::time::timeout;
+
+use super::{Node, WeakNode, start::further_transports};
+
+/// # Clients of brokers
+impl Node {
+    /// Connects to the first of the [brokers](Self::brokers) of the cluster that answers. The client proves
+    /// this node's key, so topics without an access list admit it while the node is a live member. The
+    /// broker has to prove the id of its own node.
+    ///
+    /// If no broker is known yet, this waits for one as long as a dial may take. After a lost connection,
+    /// the client tries the brokers that the node knows then.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let client = node.connect_broker().await?;
+    /// client.publish_to("jobs", "resize 7.png").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ClientError::Connect`] if no member hosts a broker, or none answers.
+    pub async fn connect_broker(&self) -> Result<Client, ClientError> {
+        self.connect_broker_with(ClientConfig::default()).await
+    }
+
+    /// Like [`connect_broker`](Self::connect_broker), with these limits and timeouts.
+    ///
+    /// # Errors
+    /// As for `connect_broker`.
+    pub async fn connect_broker_with(&self, config: ClientConfig) -> Result<Client, ClientError> {
+        let mut brokers = self.0.gossip.brokers();
+        let first_broker = async {
+            while self.dialable_brokers().is_empty() && brokers.changed().await.is_ok() {}
+        };
+        timeout(config.timeouts.dial, first_broker).await.unwrap_or_default();
+        // Over all transports, the node's key is proven by its signature.
+        let credentials = SecretKey::generate().credentials().into();
+        let registry = further_transports(&self.0.registry)?.with_credentials(credentials);
+        let membership = Arc::new(NodeMembership(self.downgrade()));
+        let config = ClientConfig { membership: Some(membership), ..config };
+        Ok(Client::connect(registry.into(), [], config).await?)
+    }
+
+    /// Signs the proof of a client for a broker. Returns `None` if that is no broker of the cluster.
+    pub(crate) fn sign_for_broker(
+        &self,
+        broker: NodeId,
+        [of_client, of_broker]: [[u8; NONCE]; 2],
+    ) -> Option<[u8; SIGNATURE_LEN]> {
+        let digest =
+            proof_digest(Side::Client, Some(self.id()), &of_client, Some(broker), &of_broker);
+        let is_known = self.brokers().iter().any(|(node, _)| *node == broker);
+        is_known.then(|| self.0.key.sign(Purpose::Broker, &digest))
+    }
+
+    #[cfg(feature = "admin")]
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.0.is_leaving.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
+    /// Leaves out the addresses for NATS clients.
+    fn dialable_brokers(&self) -> Vec<(NodeId, Addr)> {
+        let mut brokers = self.brokers();
+        brokers.retain(|(_, addr)| self.0.registry.contains(addr.scheme()));
+        brokers
+    }
+}
+
+/// A client does not keep its node running.
+#[derive(Debug)]
+struct NodeMembership(WeakNode);
+
+impl Membership for NodeMembership {
+    fn find(&self) -> BoxFuture<'_, (Option<NodeId>, Vec<(NodeId, Addr)>)> {
+        let found = self.0.upgrade().map(|node| (Some(node.id()), node.dialable_brokers()));
+        Box::pin(ready(found.unwrap_or_default()))
+    }
+
+    fn sign(
+        &self,
+        broker: NodeId,
+        nonces: [[u8; NONCE]; 2],
+    ) -> BoxFuture<'_, Option<[u8; SIGNATURE_LEN]>> {
+        Box::pin(ready(self.0.upgrade().and_then(|node| node.sign_for_broker(broker, nonces))))
+    }
+}

@@ -1,0 +1,119 @@
+//! The members of a cluster at the broker that one of them hosts.
+
+use std::time::Duration;
+
+use rumormill::{
+    Node,
+    broker::{Client, ClientConfig, Subscription, SubscriptionEvent},
+    gossip::{MemberInfo, MemberStatus},
+    identity::SecretKey,
+    testing::Cluster,
+};
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{may_publish, may_subscribe, write_accounts};
+
+const TEST_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Starts the host. Its broker has accounts, since all clients of the simulated network are local.
+async fn start_host(cluster: &mut Cluster, folder: &TempDir) -> Node {
+    let auth = write_accounts(folder, "auth", "token unused");
+    let listen = format!("mem://host:2,nats://127.0.0.1:0?{auth}");
+    let started = cluster.start_with("host", |builder| {
+        builder.set("broker.listen", listen).set("topics", "jobs:queue")
+    });
+    started.await.unwrap()
+}
+
+/// Connects with a key from a machine that no partition cuts off.
+async fn connect_with(cluster: &Cluster, key: &SecretKey) -> Client {
+    let registry = rumormill::registry().unwrap();
+    let mut context = rumormill::transport::Context::default();
+    context.extensions.insert(cluster.network().clone());
+    registry.configure("mem", context).unwrap();
+    let config = ClientConfig { key: Some(key.clone()), ..ClientConfig::default() };
+    Client::connect(registry.into(), ["mem://host:2".parse().unwrap()], config).await.unwrap()
+}
+
+/// Returns how often the next job was delivered before.
+async fn next_job(jobs: &mut Subscription) -> u32 {
+    match timeout(TEST_TIMEOUT, jobs.next()).await.unwrap() {
+        Some(SubscriptionEvent::Message(job)) => job.redelivered.into(),
+        other => panic!("{other:?}, since {:?}", jobs.ended()),
+    }
+}
+
+async fn wait_for_status(node: &Node, status: MemberStatus) {
+    let has_status = |members: &Vec<MemberInfo>| members.iter().any(|it| it.standing == status);
+    timeout(TEST_TIMEOUT, node.wait_for_members(has_status)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_gets_in_at_its_start_and_loses_its_job_when_it_leaves() {
+    let (folder, mut cluster) = (TempDir::new().unwrap(), Cluster::new(1));
+    let own = start_host(&mut cluster, &folder).await.connect_broker().await.unwrap();
+    let worker = cluster.start("worker").await.unwrap();
+    let client = worker.connect_broker().await.unwrap();
+    let mut jobs = client.subscribe_to("jobs").await.unwrap();
+    assert!(may_publish(&own, "jobs").await);
+    assert_eq!(next_job(&mut jobs).await, 0);
+    assert!(!may_subscribe(&connect_with(&cluster, &SecretKey::generate()).await, "jobs").await);
+
+    let left_at = Instant::now();
+    cluster.leave("worker").await;
+    assert_eq!(next_job(&mut own.subscribe_to("jobs").await.unwrap()).await, 1);
+    assert!(left_at.elapsed() < Duration::from_secs(10), "the job has waited for its ack_timeout");
+    assert!(timeout(TEST_TIMEOUT, jobs.next()).await.unwrap().is_none());
+    assert!(!may_publish(&client, "jobs").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_is_faster_than_the_join_of_its_node_waits_for_it() {
+    let (folder, mut cluster) = (TempDir::new().unwrap(), Cluster::new(2));
+    start_host(&mut cluster, &folder).await;
+    let key = SecretKey::generate();
+    let client = connect_with(&cluster, &key).await;
+    let join = async {
+        sleep_until(Instant::now() + Duration::from_secs(1)).await;
+        cluster.start_with("late", |builder| builder.identity(key)).await.unwrap()
+    };
+    assert!(tokio::join!(may_publish(&client, "jobs"), join).0);
+    assert_eq!(client.stats().reconnects, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_outlasts_a_suspicion_and_pauses_while_its_member_is_failed() {
+    let (folder, mut cluster) = (TempDir::new().unwrap(), Cluster::new(3));
+    let host = start_host(&mut cluster, &folder).await;
+    let own = host.connect_broker().await.unwrap();
+    let key = SecretKey::generate();
+    cluster.start_with("worker", |builder| builder.identity(key.clone())).await.unwrap();
+    cluster.start("witness").await.unwrap();
+    cluster.converged().await;
+    let client = connect_with(&cluster, &key).await;
+    let mut jobs = client.subscribe_to("jobs").await.unwrap();
+
+    cluster.partition(&["worker"]);
+    wait_for_status(&host, MemberStatus::Suspected).await;
+    assert!(may_publish(&own, "jobs").await);
+    assert_eq!((next_job(&mut jobs).await, client.stats().reconnects), (0, 0));
+
+    wait_for_status(&host, MemberStatus::Failed).await;
+    assert!(may_publish(&own, "jobs").await);
+    assert!(timeout(Duration::from_secs(60), jobs.next()).await.is_err());
+    cluster.heal();
+    next_job(&mut jobs).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_outlasts_a_restart_of_the_host() {
+    let (folder, mut cluster) = (TempDir::new().unwrap(), Cluster::new(4));
+    start_host(&mut cluster, &folder).await;
+    let client = cluster.start("worker").await.unwrap().connect_broker().await.unwrap();
+    let mut jobs = client.subscribe_to("jobs").await.unwrap();
+    cluster.leave("host").await;
+    let own = start_host(&mut cluster, &folder).await.connect_broker().await.unwrap();
+    assert!(may_publish(&own, "jobs").await);
+    assert_eq!(next_job(&mut jobs).await, 0);
+}
