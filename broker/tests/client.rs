@@ -1,5 +1,6 @@
 //! Tests of the client: with a scripted broker, and with a real one.
 
+mod automatic_acks;
 mod batches;
 mod publishing;
 mod queue_consumer;
@@ -12,7 +13,6 @@ mod end_to_end;
 mod eviction;
 mod failures;
 mod full_queue;
-mod ignored_nack;
 mod parked_jobs;
 mod patterns;
 mod permissions;

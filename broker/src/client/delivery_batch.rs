@@ -124,8 +124,7 @@ impl<'a> DeliveryRef<'a> {
     }
 
     /// Returns the message with its headers, so that it can be kept, or be
-    /// [acked](crate::Subscription::ack) with
-    /// [`AckPolicy::Manual`](crate::AckPolicy::Manual). It shares the buffer of the whole batch.
+    /// [nacked](crate::Subscription::nack). It shares the buffer of the whole batch.
     pub fn to_delivery(&self) -> Delivery {
         let BatchPart { redelivered, ref block, ref annotation } = *self.part;
         let payload = block.slice_ref(self.payload);

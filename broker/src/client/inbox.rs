@@ -79,6 +79,12 @@ pub(super) struct Unacked {
     pub(super) bytes: usize,
 }
 
+impl Unacked {
+    pub(super) fn contains(&self, conn: u64, seq: u64) -> bool {
+        self.conn == conn && (self.seq..self.seq + u64::from(self.count)).contains(&seq)
+    }
+}
+
 /// The broker has sent more than the window.
 #[derive(Debug)]
 pub(super) struct Overrun;

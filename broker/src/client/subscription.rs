@@ -3,8 +3,9 @@
 #[cfg(feature = "stream")]
 use std::pin::Pin;
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     future::poll_fn,
+    mem::{replace, take},
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll},
 };
@@ -57,6 +58,8 @@ pub struct Subscription {
     last_topic: Option<TopicName>,
     /// The messages of a queue that the user has. They are acked when the next one is asked for.
     unacked: Option<Unacked>,
+    /// The numbers of those among them that the user has acked or nacked.
+    settled: BTreeSet<u64>,
     ended: Option<Ended>,
     is_removed: bool,
 }
@@ -112,6 +115,7 @@ impl Subscription {
             current: None,
             last_topic: None,
             unacked: None,
+            settled: BTreeSet::new(),
             ended: None,
             is_removed: false,
         };
@@ -190,8 +194,8 @@ impl Subscription {
     /// # }
     /// ```
     ///
-    /// Each call acks the messages before, so that the broker sends more. With
-    /// [`AckPolicy::Manual`], messages of a queue are not acked.
+    /// Each call acks the messages before, unless they were [nacked](Self::nack), so that the broker
+    /// sends more. With [`AckPolicy::Manual`], messages of a queue are not acked.
     ///
     /// In a biased `select!` over queues of one client, the backlog of an earlier branch goes first.
     ///
@@ -205,7 +209,7 @@ impl Subscription {
     ///
     /// It is like [`next`](Self::next), and can be mixed with it, but costs nothing for each
     /// message: they are read as slices of the buffer that they came in. The next call acks all of
-    /// them.
+    /// them that were not nacked.
     ///
     /// Batches of a queue begin with one message, and grow as long as that costs the program little
     /// time. The ack timeout applies to a whole batch. Its messages were published together, unless
@@ -455,6 +459,9 @@ impl Subscription {
 
     /// Returns whether the user may have these messages of a queue, and acks those before them.
     fn claim(&mut self, messages: Unacked, generation: u64) -> bool {
+        if !self.settled.is_empty() {
+            self.ack_previous();
+        }
         let (is_claimed, notice) = self.inbox.claim(self.unacked.take(), &messages, generation);
         self.schedule_acks(notice);
         if is_claimed && self.ack_policy == AckPolicy::Auto {
@@ -474,14 +481,18 @@ impl Subscription {
     }
 
     fn ack_previous(&mut self) {
-        if let Some(unacked) = self.unacked.take() {
-            let notice = self.inbox.settle(AckKind::Done, unacked);
-            self.schedule_acks(notice);
+        let Some(Unacked { mut seq, count, conn, mut bytes }) = self.unacked.take() else { return };
+        // The acks leave out nacked messages, since a late ack would complete them at the broker.
+        for end in take(&mut self.settled).into_iter().chain([seq + u64::from(count)]) {
+            if seq < end {
+                let run = Unacked { seq, count: (end - seq) as u32, conn, bytes: take(&mut bytes) };
+                self.schedule_acks(self.inbox.settle(AckKind::Done, run));
+            }
+            seq = end.saturating_add(1);
         }
     }
 
-    /// Acks a message of a queue. Without effect for other topics and without
-    /// [`AckPolicy::Manual`].
+    /// Acks a message of a queue. Without effect for other topics.
     ///
     /// ```
     /// # use std::{sync::Arc, time::Duration};
@@ -494,7 +505,7 @@ impl Subscription {
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
     /// # let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-    /// let mut tasks = client.subscribe_to("tasks").ack_policy(AckPolicy::Manual).await?;
+    /// let mut tasks = client.subscribe_to("tasks").await?;
     /// client.publish_to("tasks", "work").await?;
     /// if let Some(SubscriptionEvent::Message(task)) = tasks.next().await {
     ///     match std::str::from_utf8(&task.payload) {
@@ -515,18 +526,9 @@ impl Subscription {
     /// Nacks a message of a queue, so that it is redelivered after its [`Backoff`](crate::Backoff), to
     /// another consumer if one is free. Otherwise like [`ack`](Self::ack).
     ///
-    /// Without [`AckPolicy::Manual`], the message is acked all the same, and the first call logs a warning.
+    /// With [`AckPolicy::Auto`], call it before you ask for the next message, which acks this one. A
+    /// later nack has no effect, and the first one logs a warning.
     pub fn nack(&mut self, delivery: &Delivery) {
-        if self.ack_policy == AckPolicy::Auto
-            && !self.has_logged_nack
-            && self.routing() == Routing::Queue
-        {
-            self.has_logged_nack = true;
-            tracing::warn!(
-                topic = %self.topic(),
-                "a nack has no effect, and its message is acked; subscribe with AckPolicy::Manual"
-            );
-        }
         self.settle(delivery, AckKind::GiveBack);
     }
 
@@ -555,12 +557,25 @@ impl Subscription {
     }
 
     fn settle(&mut self, delivery: &Delivery, kind: AckKind) {
-        if self.ack_policy == AckPolicy::Manual {
-            let Delivery { seq, conn, ref payload, .. } = *delivery;
-            let bytes = encoded_len(payload.len());
-            let notice = self.inbox.settle(kind, Unacked { seq, count: 1, conn, bytes });
-            self.schedule_acks(notice);
+        let Delivery { seq, conn, ref payload, .. } = *delivery;
+        if self.ack_policy == AckPolicy::Auto {
+            if !self.unacked.as_ref().is_some_and(|unacked| unacked.contains(conn, seq)) {
+                let is_lost = kind == AckKind::GiveBack && self.routing() == Routing::Queue;
+                if is_lost && !replace(&mut self.has_logged_nack, true) {
+                    tracing::warn!(
+                        topic = %self.topic(),
+                        "a nack has no effect once the next message was asked for; \
+                         nack earlier, or subscribe with AckPolicy::Manual"
+                    );
+                }
+                return;
+            }
+            if !self.settled.insert(seq) {
+                return;
+            }
         }
+        let bytes = encoded_len(payload.len());
+        self.schedule_acks(self.inbox.settle(kind, Unacked { seq, count: 1, conn, bytes }));
     }
 
     /// Before the user waits, acks of a queue are sent at once: the broker may wait for them.
@@ -579,8 +594,8 @@ impl Subscription {
         self.ended
     }
 
-    /// Acks the last message and unsubscribes. Waits until the broker has replied, or for a
-    /// timeout.
+    /// Acks the last message unless it was nacked, and unsubscribes. Waits until the broker has
+    /// replied, or for a timeout.
     ///
     /// If the future is dropped, the subscription ends anyway.
     pub async fn unsubscribe(mut self) {
@@ -596,8 +611,7 @@ impl Subscription {
 
     /// Unsubscribes once. Returns whether the broker will reply.
     fn start_unsubscribe(&mut self) -> bool {
-        !std::mem::replace(&mut self.is_removed, true)
-            && self.handle.remove_subscription(&self.inbox)
+        !replace(&mut self.is_removed, true) && self.handle.remove_subscription(&self.inbox)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    AckPolicy, Client, ClientConfig, Routing, SubscribeOptions, Subscription,
+    AckPolicy, Client, ClientConfig, Routing, SubscribeOptions, Subscription, SubscriptionBatch,
     wire::{AckKind, BrokerFrame, ClientFrame, EndReason},
 };
 use rumormill_testkit::soon;
@@ -58,6 +58,22 @@ async fn a_message_is_settled_when_the_next_is_asked_for() {
     assert_eq!(ClientFrame::decode(&frame), Ok(ClientFrame::Unsubscribe { topic: "t" }));
     peer.send(&BrokerFrame::Ended { topic: "t", reason: EndReason::Unsubscribed }).await;
     soon(leaving).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_automatic_ack_of_a_batch_leaves_out_nacked_messages() {
+    let mut server = ScriptedBroker::new().await;
+    let (_client, mut peer, mut subscription) = consumer(&mut server, AckPolicy::Auto).await;
+    peer.deliver(10, &["a", "b", "c", "d", "e", "f"]).await;
+    let Some(SubscriptionBatch::Messages(batch)) = soon(subscription.next_batch()).await else {
+        panic!("no batch");
+    };
+    for job in batch.iter().filter(|job| [10, 13, 15].contains(&job.seq())) {
+        subscription.nack(&job.to_delivery());
+    }
+    expect_no_message(&mut subscription).await;
+    expect_settle(&mut peer, (AckKind::Done, &[(11, 2), (14, 1)])).await;
+    expect_settle(&mut peer, (AckKind::GiveBack, &[(10, 1), (13, 1), (15, 1)])).await;
 }
 
 #[tokio::test(start_paused = true)]
