@@ -36,7 +36,14 @@ export interface SubscribeOptions {
 
 type Result = IteratorResult<Message, undefined>;
 
+/** A loop over a subscription, or all direct calls of its `next`. */
+interface Reader {
+  /** The messages of a queue that the program has read here. It is done with them when it asks for the next one. */
+  readonly jobs: Message[];
+}
+
 interface Consumer {
+  readonly reader: Reader;
   readonly resolve: (result: Result) => void;
   readonly reject: (error: Error) => void;
 }
@@ -61,8 +68,9 @@ export class Subscription implements AsyncIterableIterator<Message> {
   #resolveReady: () => void = () => {};
   #rejectReady: (error: Error) => void = () => {};
   readonly #consumers = new Fifo<Consumer>();
-  /** The last message that a consumer got. It is done with it when it asks for the next one. */
+  /** The last message of a fanout topic that a consumer got. */
   #current: Message | undefined;
+  readonly #direct: Reader = { jobs: [] };
   /** Without an error, the loop ends like any other. */
   #end: { readonly error: Error | undefined } | undefined;
 
@@ -86,17 +94,20 @@ export class Subscription implements AsyncIterableIterator<Message> {
     return this.#inbox.routing;
   }
 
-  [Symbol.asyncIterator](): this {
-    return this;
+  /** Several loops may share a subscription. Each acks only the messages that it has got itself. */
+  [Symbol.asyncIterator](): AsyncIterableIterator<Message> {
+    const reader: Reader = { jobs: [] };
+    const iterator = {
+      next: () => this.#next(reader),
+      return: () => this.return(),
+      [Symbol.asyncIterator]: () => iterator,
+    };
+    return iterator;
   }
 
-  /** Returns the next message. Acks the one before, unless the subscription has `ack: "manual"`. */
+  /** Returns the next message. Acks the one before, unless it was nacked or the subscription has `ack: "manual"`. */
   next(): Promise<Result> {
-    this.#finishCurrent();
-    return new Promise((resolve, reject) => {
-      this.#consumers.push({ resolve, reject });
-      this.notify();
-    });
+    return this.#next(this.#direct);
   }
 
   /** Unsubscribes. A loop that is left calls this by itself. */
@@ -135,8 +146,14 @@ export class Subscription implements AsyncIterableIterator<Message> {
         queueMicrotask(() => this.#options.onGap?.(gap, topic));
       } else if (item?.message) {
         this.#finishCurrent();
-        this.#current = new Message(item.message, this.#inbox);
-        this.#consumers.shift()?.resolve({ done: false, value: this.#current });
+        const message = new Message(item.message, this.#inbox);
+        const consumer = this.#consumers.shift();
+        if (item.message.routing === "fanout") {
+          this.#current = message;
+          consumer?.resolve({ done: false, value: message });
+        } else {
+          consumer?.resolve(jobResult(message, consumer.reader));
+        }
       } else if (this.#end?.error) {
         this.#consumers.shift()?.reject(this.#end.error);
       } else if (this.#end) {
@@ -145,6 +162,22 @@ export class Subscription implements AsyncIterableIterator<Message> {
         this.#inbox.flushQueue();
         return;
       }
+    }
+  }
+
+  #next(reader: Reader): Promise<Result> {
+    this.#finishCurrent();
+    this.#finishJobs(this.#direct);
+    this.#finishJobs(reader);
+    return new Promise((resolve, reject) => {
+      this.#consumers.push({ reader, resolve, reject });
+      this.notify();
+    });
+  }
+
+  #finishJobs(reader: Reader): void {
+    for (const job of reader.jobs.splice(0)) {
+      job.done(this.#options.ack ?? "auto");
     }
   }
 
@@ -161,4 +194,22 @@ export class Subscription implements AsyncIterableIterator<Message> {
       this.end(error);
     }
   }
+}
+
+/**
+ * A promise that has lost a race still gets a job, which the program never sees. So only a job that is read from its
+ * result is acked automatically, and any other one is redelivered after its ack timeout.
+ */
+function jobResult(job: Message, reader: Reader): Result {
+  let isRead = false;
+  return {
+    done: false,
+    get value() {
+      if (!isRead) {
+        isRead = true;
+        reader.jobs.push(job);
+      }
+      return job;
+    },
+  };
 }

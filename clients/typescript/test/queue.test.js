@@ -60,6 +60,41 @@ test("a job in progress times out after one that was taken later", { skip: noBro
   assert.equal(again.text, "forgotten");
 });
 
+test("a job that is nacked before the next read comes again", { skip: noBroker }, async (t) => {
+  const worker = await client(t, (await Broker.start(t)).address());
+  await worker.publishAcknowledged("q", "job");
+  const jobs = worker.subscribe("q");
+  const [job] = await take(jobs, 1);
+  job.nack();
+  const [again] = await take(jobs, 1);
+  assert.deepEqual([again.seq, again.redelivered], [1, 1]);
+});
+
+test("a job of a promise that the program has given up is not acked", { skip: noBroker }, async (t) => {
+  const broker = await Broker.start(t);
+  const worker = await client(t, broker.address());
+  const jobs = worker.subscribe("q");
+  jobs.next();
+  await Promise.all(["unseen", "seen"].map((job) => worker.publishAcknowledged("q", job)));
+  assert.equal((await take(jobs, 1))[0].text, "seen");
+  await worker.close();
+  const left = await take((await client(t, broker.address())).subscribe("q"), 1);
+  assert.equal(left[0].text, "unseen");
+});
+
+test("a loop does not ack the job of another loop", { skip: noBroker }, async (t) => {
+  const worker = await client(t, (await Broker.start(t)).address());
+  await Promise.all(["slow", "fast"].map((job) => worker.publishAcknowledged("q", job)));
+  const jobs = worker.subscribe("q");
+  const loops = [jobs[Symbol.asyncIterator](), jobs[Symbol.asyncIterator]()];
+  const [slow] = await take(loops[0], 1);
+  await take(loops[1], 1);
+  slow.nack();
+  await worker.publishAcknowledged("q", "last");
+  const rest = await take(loops[1], 2);
+  assert.deepEqual(rest.map((job) => job.text).sort(), ["last", "slow"]);
+});
+
 test("a nack after the automatic ack warns once", { skip: noBroker }, async (t) => {
   const warn = t.mock.method(console, "warn", () => {});
   const worker = await client(t, (await Broker.start(t)).address());
