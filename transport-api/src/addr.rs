@@ -10,7 +10,7 @@ use std::{
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-use crate::{Error, Options, Result, compat, excerpt};
+use crate::{Error, NodeId, Options, Result, compat, excerpt};
 
 /// An address of any transport: `scheme://rest?option=value&option=value`.
 ///
@@ -117,6 +117,40 @@ impl Addr {
     pub fn without_options(mut self) -> Self {
         self.extra = Extra::of(Options::new(), self.extra.and_then(|extra| extra.name));
         self
+    }
+
+    /// Returns this address with the option `expect`, by which a pool or a broker's client knows the id of its
+    /// server. A listener and a plain [dial](crate::Transport::dial) do not take that option.
+    ///
+    /// ```
+    /// # mod rumormill { pub use rumormill_transport_api::{Addr, NodeId}; }
+    /// # let id = rumormill::NodeId([1; 32]);
+    /// let addr: rumormill::Addr = "tls://broker.example:4323".parse()?;
+    /// assert_eq!(addr.expecting(id)?.to_string(), format!("tls://broker.example:4323?expect={id}"));
+    /// # Ok::<(), rumormill_transport_api::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Address`] if the text form would exceed [`Addr::MAX_LEN`].
+    pub fn expecting(&self, node: NodeId) -> Result<Self> {
+        let mut options = self.options().clone();
+        options.insert(EXPECT, node.to_string());
+        let addr = self.with_options(options);
+        addr.check().map_err(|problem| addr.malformed(problem))?;
+        Ok(addr)
+    }
+
+    /// Splits the option `expect` off, if the address has it.
+    pub(crate) fn split_expected(&self) -> Result<Option<(Self, NodeId)>> {
+        let Some(node) = self.options().get(EXPECT) else { return Ok(None) };
+        let malformed = |error| Error::option(EXPECT, format!("needs the server's id: {error}"));
+        let node = node.parse().map_err(malformed)?;
+        let others = self.options().iter().filter(|(key, _)| *key != EXPECT).collect();
+        Ok(Some((self.with_options(others), node)))
+    }
+
+    fn with_options(&self, options: Options) -> Self {
+        Self { extra: Extra::of(options, self.resolved_host().map(Box::from)), ..self.clone() }
     }
 
     /// Returns an [`Error::Address`] about this address, for the transport that interprets `rest`.
@@ -466,6 +500,9 @@ fn decode(text: &str) -> std::result::Result<String, String> {
 
 /// The characters that are percent-encoded in the text form.
 const RESERVED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'&').add(b'?');
+
+/// The option with the id of a server.
+const EXPECT: &str = "expect";
 
 #[cfg(test)]
 mod tests {

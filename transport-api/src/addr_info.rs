@@ -33,6 +33,7 @@ pub struct AddrInfo {
     needs_options: bool,
     syntax: Option<AddrSyntax>,
     pub(crate) path: Option<Box<str>>,
+    pub(crate) unverified: Option<&'static str>,
 }
 
 /// Whether a node looks up the host name in an address before it joins there.
@@ -70,6 +71,7 @@ impl AddrInfo {
             needs_options: true,
             syntax: None,
             path: None,
+            unverified: None,
         }
     }
 
@@ -114,6 +116,17 @@ impl AddrInfo {
         Self { needs_options, ..self }
     }
 
+    /// Says that a dial encrypts, but accepts any listener unless its target expects a certain one. A pool and a
+    /// broker's client then dial with an [expectation](crate::Expect), or fail with
+    /// [`Error::Unverified`](crate::Error::Unverified).
+    ///
+    /// `remedy` names the way to verify a listener other than by its id, as in "name its authority (?ca=FILE)".
+    /// With `None`, the default, the transport verifies the listener by itself or does not encrypt.
+    #[must_use]
+    pub fn with_unverified(self, remedy: Option<&'static str>) -> Self {
+        Self { unverified: remedy, ..self }
+    }
+
     /// Whether a dial needs the options in the address, if it has any.
     pub fn needs_options(&self) -> bool {
         self.needs_options
@@ -148,10 +161,10 @@ impl AddrInfo {
     }
 }
 
-/// Ignores the [`syntax`](Self::syntax), so that a parsed address equals one that is described by hand.
+/// Compares only what concerns the network, so that a parsed address equals one that is described by hand.
 impl PartialEq for AddrInfo {
     fn eq(&self, other: &Self) -> bool {
-        let Self { hosts, name_lookup, ip_protocol, needs_options, syntax: _, path: _ } = self;
+        let Self { hosts, name_lookup, ip_protocol, needs_options, .. } = self;
         *hosts == other.hosts
             && *name_lookup == other.name_lookup
             && *ip_protocol == other.ip_protocol

@@ -89,6 +89,20 @@ impl Target {
         Self { addr, expect: Expect::Any, from: None, early: false }
     }
 
+    /// Moves the option [`expect`](Addr::expecting) of the address into [`expect`](Self::expect).
+    ///
+    /// # Errors
+    /// [`Error::Option`] if it is no node id, or if the target expects another peer.
+    #[doc(hidden)]
+    pub fn with_expected_of_addr(self) -> Result<Self> {
+        let Some((addr, node)) = self.addr.split_expected()? else { return Ok(self) };
+        let expect = Expect::Node(node);
+        if self.expect != Expect::Any && self.expect != expect {
+            return Err(Error::option("expect", "names another peer than is expected already"));
+        }
+        Ok(Self { addr, expect, ..self })
+    }
+
     /// Refuses every expectation but [`Expect::Any`], for transports that cannot verify identities.
     ///
     /// # Errors

@@ -142,6 +142,14 @@ pub enum Error {
         /// What to request instead, as in "expect any peer".
         instead: Box<str>,
     },
+    /// A client has no way to verify its server, which is not on the loopback. No message was sent.
+    #[error("cannot verify the server; add its id to the address (?expect=NODEID), or {remedy}")]
+    Unverified {
+        /// The other way that the transport has.
+        remedy: &'static str,
+        /// Why the authorities of the system did not verify it, if they were tried.
+        source: Option<Box<Error>>,
+    },
 }
 
 impl Error {
@@ -165,7 +173,8 @@ impl Error {
             | Self::Refused { .. }
             | Self::TooLarge { .. }
             | Self::Unproven { .. }
-            | Self::Unsupported { .. } => false,
+            | Self::Unsupported { .. }
+            | Self::Unverified { .. } => false,
         }
     }
 

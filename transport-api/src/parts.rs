@@ -18,3 +18,4 @@ pub(crate) mod accept_errors;
 pub(crate) mod event_loops;
 pub(crate) mod handshakes;
 pub(crate) mod serve;
+pub(crate) mod verified_dial;

@@ -64,7 +64,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use rumormill_identity::tls::LiveDtlsCredentials;
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Context, Counters, Error, Factory,
-    IpProtocol, Result, Target, Transport, inventory,
+    IpProtocol, Result, Target, Transport, VerifiedDial, inventory,
 };
 
 /// Registers this crate under the scheme `dtls`.
@@ -145,7 +145,9 @@ impl Transport for Dtls {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp))
+        let proves_nodes = self.config.credentials.get().proves_nodes();
+        let remedy = proves_nodes.then_some(VerifiedDial::USE_AUTHORITY);
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp).with_unverified(remedy))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

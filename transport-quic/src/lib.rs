@@ -152,7 +152,7 @@ use rumormill_identity::tls::{Sessions, Tls};
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory,
     FrameReader, FrameWriter, Idempotent, IpProtocol, PathFault, Result, Target, Transport,
-    inventory,
+    VerifiedDial, inventory,
 };
 
 use crate::{
@@ -293,7 +293,8 @@ impl Transport for Quic {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp))
+        let remedy = self.inner.tls.proves_nodes().then_some(VerifiedDial::USE_AUTHORITY);
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp).with_unverified(remedy))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

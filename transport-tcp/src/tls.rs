@@ -51,7 +51,7 @@ use rumormill_tcp_socket::ProxyProtocol;
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials,
     EventLoop, EventLoops, Factory, FrameReader, FrameWriter, Info, IpProtocol, PathFault, Result,
-    Target, Transport, inventory,
+    Target, Transport, VerifiedDial, inventory,
 };
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
@@ -180,7 +180,8 @@ impl Transport for Tls {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp))
+        let remedy = self.configs[0].tls.proves_nodes().then_some(VerifiedDial::USE_AUTHORITY);
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp).with_unverified(remedy))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

@@ -10,7 +10,7 @@
 //!   credentials have authorities trusts only these, unless it has the option.
 //! - **An address without a port**, such as `wss://example.com/events`, has to lead to a web server, as in a
 //!   browser. With a port, the listener may also be any node, unless the target expects a certain one.
-//!   `ca=system` rules that out.
+//!   `ca=system` rules that out, and so do a pool and a broker's client, except on the loopback.
 //!
 //! Everything else is as for `ws`: see [the crate](crate). The fields of [`Settings`] document all
 //! settings. The same names are options in addresses and configuration.
@@ -115,7 +115,9 @@ impl Transport for Wss {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp))
+        let has_no_ca = self.settings.for_addr(addr).is_ok_and(|settings| settings.ca.is_none());
+        let remedy = (has_no_ca && self.config.nodes.tls.proves_nodes()).then_some(NAME_AUTHORITY);
+        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp).with_unverified(remedy))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
@@ -214,6 +216,8 @@ impl std::fmt::Debug for TlsConfig {
     }
 }
 
+/// How a client verifies a listener whose id it does not know.
+const NAME_AUTHORITY: &str = "name the authority of its certificate (?ca=FILE)";
 /// The protocol that a node offers first (ALPN, RFC 7301). It shows a listener that the dialer has the
 /// certificate of a node.
 const NODES: &[u8] = b"rumormill/ws";

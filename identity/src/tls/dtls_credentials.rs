@@ -159,6 +159,11 @@ impl DtlsCredentials {
         .ok_or_else(|| Error::protocol("a dialer shows a certificate that proves who it is"))
     }
 
+    /// Whether certificates prove nodes, not names.
+    pub fn proves_nodes(&self) -> bool {
+        self.trust() == Trust::Nodes
+    }
+
     fn trust(&self) -> Trust {
         if self.verifiers.is_some() { Trust::Names } else { Trust::Nodes }
     }
