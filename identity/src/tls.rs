@@ -19,6 +19,7 @@ mod error;
 mod live_credentials;
 mod live_dtls_credentials;
 mod named_server;
+mod node_endorsement;
 mod node_verifier;
 mod server_name;
 mod session_certificate;
@@ -58,6 +59,8 @@ pub use live_credentials::LiveCredentials;
 #[doc(hidden)]
 pub use live_dtls_credentials::LiveDtlsCredentials;
 pub use named_server::NamedServer;
+#[doc(hidden)]
+pub use node_endorsement::endorser_of;
 #[doc(hidden)]
 pub use web_verifier::verifier_of;
 pub use web_verifier::web_verifier;

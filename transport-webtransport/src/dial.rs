@@ -8,7 +8,7 @@ use std::{
 
 use quinn::{ConnectError, Connection, ConnectionError, TransportErrorCode};
 use rumormill_transport_api::{
-    Addr, AddrUse, Error, HostPort, PathFault, Result, Target, race::race,
+    Addr, AddrUse, Error, Expect, HostPort, PathFault, Result, Target, race::race,
 };
 use tokio::time::timeout;
 use web_transport_proto::{ConnectRequest, ConnectResponse};
@@ -30,17 +30,22 @@ pub(crate) async fn dial(
     target: &Target,
     fault: Option<PathFault>,
 ) -> Result<WtConn> {
-    target.refuse_expectation()?;
     target.refuse_from()?;
     // `HostPort` takes the default port from the scheme, and a program may register another one.
     let addr = &target.addr.with_scheme(FACTORY.scheme)?;
     let settings = inner.settings.for_addr(addr)?;
+    let node = match target.expect {
+        Expect::Node(node) if !settings.caps().secure => Some(node),
+        _ => target.refuse_expectation().map(|()| None)?,
+    };
     HostPort::parse_for_stream(addr, AddrUse::Dial)?;
     let host_port = HostPort::parse_named(addr)?;
     let request = ConnectRequest::new(url(addr, &host_port, &settings)?);
     let unreachable = |source| Error::Unreachable { addr: addr.clone(), source };
     let attempt = async {
-        let (connection, lease) = connect(inner, addr, &host_port, &settings, fault).await?;
+        let verifier = Arc::new(Verifier::new(addr, node, &settings, &inner.ca_files).await?);
+        let (connection, lease) =
+            connect(inner, addr, &host_port, &settings, verifier, fault).await?;
         let local = local_addr(&connection)?;
         let opened = open_session(connection, &request, &settings).await;
         // A connection that ends during the handshake leaves nothing to cut.
@@ -69,9 +74,9 @@ async fn connect(
     addr: &Addr,
     host_port: &HostPort,
     settings: &Settings,
+    verifier: Arc<Verifier>,
     fault: Option<PathFault>,
 ) -> Result<(Connection, SocketLease)> {
-    let verifier = Arc::new(Verifier::new(addr, settings, &inner.ca_files).await?);
     let config = config::client(verifier.clone().config()?, settings)?;
     let remotes = HostPort::resolve_to_dial(addr).await?;
     let inner = inner.clone();

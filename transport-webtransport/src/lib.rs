@@ -30,6 +30,10 @@
 //! An address without the hash can be dialled, too, but not by browsers. Such a dial accepts any
 //! certificate, so an attacker on the path can read the messages, and the conn does not count as
 //! [secure](rumormill_transport_api::Caps::secure). Nodes encrypt by themselves, and dial each other so.
+//! A pool and a broker's client do that only on the loopback.
+//!
+//! If the transport has the key of a node, that key vouches for these certificates. So a dial without the hash
+//! can [expect](rumormill_transport_api::Expect::Node) the node, which remains valid after a restart.
 //!
 //! With the options `cert` and `key`, a listener shows the certificate of an authority. It is read again
 //! when its files have changed. Its address needs no hash and remains valid. Other programs than browsers
@@ -77,7 +81,7 @@ pub use settings::Settings;
 use std::{fmt, sync::Arc};
 
 use rumormill_identity::{
-    ExpiryMonitor,
+    ExpiryMonitor, SecretKey,
     tls::{AuthorityFiles, web_verifier},
 };
 use rumormill_transport_api::{
@@ -106,6 +110,9 @@ pub const FACTORY: Factory = Factory {
 inventory::submit! { FACTORY }
 
 const SYNTAX: AddrSyntax = AddrSyntax::Url { default_port: 443 };
+/// How a client verifies a listener whose id it does not know.
+const NAME_CERTIFICATE: &str = "the hash that it prints with its address (?cert_hash=HASH), \
+     or its authority (?ca=FILE or ?ca=system)";
 
 /// The transport over WebTransport.
 ///
@@ -152,7 +159,10 @@ impl WebTransport {
     fn build(settings: Settings, context: &Context) -> Self {
         let counters = context.counters.clone();
         let expiry = ExpiryMonitor::of(context);
-        Self { inner: Arc::new(Inner { settings, counters, expiry, ..Inner::default() }) }
+        let key = context.credentials.as_deref().and_then(SecretKey::from_credentials);
+        let certificates = OwnCertificates::new(key);
+        let inner = Inner { settings, counters, certificates, expiry, ..Inner::default() };
+        Self { inner: Arc::new(inner) }
     }
 }
 
@@ -187,8 +197,11 @@ impl Transport for WebTransport {
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
         let info = SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp);
+        let accepts_any = self.inner.settings.for_addr(addr).is_ok_and(|settings| {
+            settings.cert_hash.is_none() && Verifier::ca(addr, &settings).is_none()
+        });
         // A listener reports `cert_hash` for browsers. Nodes dial without it.
-        Ok(info.with_needs_options(false))
+        Ok(info.with_needs_options(false).with_unverified(accepts_any.then_some(NAME_CERTIFICATE)))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use rumormill_identity::{
-    Timestamp,
+    SecretKey, Timestamp,
     tls::{EcdsaCertificate, listener_provider},
 };
 use rumormill_transport_api::{Error, Result, sync::Mutex};
@@ -24,7 +24,11 @@ use crate::{
 
 /// The certificates that all listeners of a transport share. The first one that needs them makes them.
 #[derive(Debug, Default)]
-pub(crate) struct OwnCertificates(Mutex<Option<Pair>>);
+pub(crate) struct OwnCertificates {
+    /// The key of the node, which vouches for them.
+    key: Option<SecretKey>,
+    pair: Mutex<Option<Pair>>,
+}
 
 #[derive(Clone, Debug)]
 struct Pair {
@@ -41,6 +45,10 @@ struct OwnCertificate {
 }
 
 impl OwnCertificates {
+    pub(crate) fn new(key: Option<SecretKey>) -> Self {
+        Self { key, pair: Mutex::default() }
+    }
+
     /// Returns the configuration for a handshake at this time.
     pub(crate) fn server(&self, now: Timestamp) -> Result<Arc<ServerConfig>> {
         Ok(self.at(now)?.current.server)
@@ -53,27 +61,27 @@ impl OwnCertificates {
     }
 
     fn at(&self, now: Timestamp) -> Result<Pair> {
-        let mut pair = self.0.lock();
+        let mut pair = self.pair.lock();
         let renewed = match pair.take() {
-            Some(pair) => pair.renewed(now)?,
-            None => Pair::new(now)?,
+            Some(pair) => pair.renewed(now, self.key.as_ref())?,
+            None => Pair::new(now, self.key.as_ref())?,
         };
         Ok(pair.insert(renewed).clone())
     }
 }
 
 impl Pair {
-    fn new(now: Timestamp) -> Result<Self> {
-        let current = OwnCertificate::new(now)?;
-        Ok(Self { next: OwnCertificate::new(current.until())?, current })
+    fn new(now: Timestamp, node: Option<&SecretKey>) -> Result<Self> {
+        let current = OwnCertificate::new(now, node)?;
+        Ok(Self { next: OwnCertificate::new(current.until(), node)?, current })
     }
 
     /// Returns the certificates to use at this time. The clock may have been set since the last call.
-    fn renewed(self, now: Timestamp) -> Result<Self> {
+    fn renewed(self, now: Timestamp, node: Option<&SecretKey>) -> Result<Self> {
         if self.current.is_usable(now) {
             Ok(self)
         } else if self.next.is_usable(now) {
-            Ok(Self { next: OwnCertificate::new(self.next.until())?, current: self.next })
+            Ok(Self { next: OwnCertificate::new(self.next.until(), node)?, current: self.next })
         } else {
             tracing::warn!(
                 before = %self.current.from,
@@ -81,16 +89,16 @@ impl Pair {
                 "the clock was set, and the certificates are not valid any more; \
                  clients need the new address"
             );
-            Self::new(now)
+            Self::new(now, node)
         }
     }
 }
 
 impl OwnCertificate {
-    fn new(from: Timestamp) -> Result<Self> {
+    fn new(from: Timestamp, node: Option<&SecretKey>) -> Result<Self> {
         let valid = Timestamp(from.0.saturating_sub(CLOCK_TOLERANCE))
             ..Timestamp(from.0 + PERIOD + CLOCK_TOLERANCE);
-        let made = EcdsaCertificate::generate("rumormill", valid);
+        let made = EcdsaCertificate::endorsed("rumormill", valid, node);
         let unusable = |problem: String| Error::option("cert", problem);
         let key = PrivateKeyDer::try_from(made.key.as_slice());
         let key = key.map_err(|problem| unusable(problem.into()))?.clone_key();

@@ -1,12 +1,12 @@
-//! How a dialer verifies a listener: by the hash of its certificate, by an authority, or not at all.
+//! How a dialer verifies a listener: by the hash of its certificate, by an authority, by its node, or not at all.
 
 use std::{io, path::Path, sync::Arc};
 
 use rumormill_identity::{
     SYSTEM_AUTHORITIES,
-    tls::{AuthorityFiles, handshake_error, provider, verifier_of},
+    tls::{AuthorityFiles, endorser_of, handshake_error, provider, verifier_of},
 };
-use rumormill_transport_api::{Addr, Error, Result, sync::Mutex};
+use rumormill_transport_api::{Addr, Error, NodeId, Result, sync::Mutex};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, OtherError, SignatureScheme,
     client::{
@@ -33,23 +33,28 @@ enum Trust {
     Any,
     Authorities(Arc<dyn ServerCertVerifier>),
     Hashes(CertHashes),
+    Node(NodeId),
 }
 
 impl Verifier {
-    /// Creates the verifier for a dial to `addr` with these settings.
+    /// Creates the verifier for a dial to `addr` with these settings, which may expect a node.
     ///
     /// # Errors
     /// [`Error::Option`] if they name authorities that TLS cannot use.
     pub(crate) async fn new(
         addr: &Addr,
+        node: Option<NodeId>,
         settings: &Settings,
         files: &AuthorityFiles,
     ) -> Result<Self> {
         let provider = provider();
-        let trust = match (&settings.cert_hash, Self::ca(addr, settings)) {
-            (Some(hashes), _) => Trust::Hashes(hashes.clone()),
-            (None, Some(ca)) => Trust::Authorities(verifier_of(&files.authorities(ca).await?)?),
-            (None, None) => Trust::Any,
+        let trust = match (node, &settings.cert_hash, Self::ca(addr, settings)) {
+            (Some(node), ..) => Trust::Node(node),
+            (None, Some(hashes), _) => Trust::Hashes(hashes.clone()),
+            (None, None, Some(ca)) => {
+                Trust::Authorities(verifier_of(&files.authorities(ca).await?)?)
+            }
+            (None, None, None) => Trust::Any,
         };
         Ok(Self { trust, provider, problem: Mutex::new(None) })
     }
@@ -76,7 +81,17 @@ impl Verifier {
     /// Returns the error of the dial to `addr`, if it has refused the certificate there.
     pub(crate) fn error(&self, addr: &Addr) -> Option<Error> {
         let problem = self.problem.lock();
-        problem.as_ref().map(|problem| handshake_error(addr, problem))
+        Some(match (&self.trust, problem.as_ref()?) {
+            // The listener may be the right one, with the certificate of an authority or of version 0.12.
+            (
+                Trust::Node(_),
+                rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer),
+            ) => {
+                let what = format!("proving a node's key by the certificate at {addr}");
+                Error::unsupported(what, "use the option cert_hash or ca")
+            }
+            (_, problem) => handshake_error(addr, problem),
+        })
     }
 }
 
@@ -97,10 +112,12 @@ impl ServerCertVerifier for Verifier {
             Trust::Hashes(hashes) if hashes.contains(end_entity) => {
                 Ok(ServerCertVerified::assertion())
             }
-            Trust::Hashes(_) => {
-                let problem = OtherError(Arc::new(io::Error::other(OTHER_HASH)));
-                Err(CertificateError::Other(problem).into())
-            }
+            Trust::Hashes(_) => Err(refused(OTHER_HASH.into())),
+            Trust::Node(expected) => match endorser_of(end_entity) {
+                Some(node) if node == *expected => Ok(ServerCertVerified::assertion()),
+                Some(node) => Err(refused(format!("it proved to be {node}"))),
+                None => Err(CertificateError::UnknownIssuer.into()),
+            },
         };
         verified.inspect_err(|problem| {
             let mut last = self.problem.lock();
@@ -131,6 +148,10 @@ impl ServerCertVerifier for Verifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
     }
+}
+
+fn refused(problem: String) -> rustls::Error {
+    CertificateError::Other(OtherError(Arc::new(io::Error::other(problem)))).into()
 }
 
 const OTHER_HASH: &str = "its certificate is not one of those in cert_hash. A listener that makes its \

@@ -8,13 +8,13 @@ use ring::{
 };
 use zeroize::Zeroizing;
 
-use super::session_certificate::key_info;
+use super::{node_endorsement, session_certificate::key_info};
 use crate::{
-    Timestamp,
+    SecretKey, Timestamp,
     certificate::{BIT_STRING, NO_UNUSED_BITS, SEQUENCE, SERIAL_NUMBER, VERSION_3, der, name},
 };
 
-/// A self-signed certificate with a new key. It proves no node.
+/// A self-signed certificate with a new key.
 pub struct EcdsaCertificate {
     /// The certificate, DER (RFC 5280).
     pub certificate: Vec<u8>,
@@ -25,6 +25,12 @@ pub struct EcdsaCertificate {
 impl EcdsaCertificate {
     /// Makes a certificate for a DNS name, which is valid between these times.
     pub fn generate(host: &str, valid: Range<Timestamp>) -> Self {
+        Self::endorsed(host, valid, None)
+    }
+
+    /// Makes such a certificate, for whose key `node` vouches.
+    #[doc(hidden)]
+    pub fn endorsed(host: &str, valid: Range<Timestamp>, node: Option<&SecretKey>) -> Self {
         let random = SystemRandom::new();
         let algorithm = &ECDSA_P256_SHA256_ASN1_SIGNING;
         let key = EcdsaKeyPair::generate_pkcs8(algorithm, &random);
@@ -32,14 +38,17 @@ impl EcdsaCertificate {
         let pair = EcdsaKeyPair::from_pkcs8(algorithm, &key, &random);
         let pair = pair.expect("invariant: ring reads the keys that it makes");
 
+        let public_key = pair.public_key().as_ref().try_into();
+        let public_key = key_info(public_key.expect("invariant: a point of P-256 has 65 bytes"));
+        let uri = node.map(|node| node_endorsement::create(node, &public_key));
+        let uri = uri.map(|uri| der(URI, &[uri.as_bytes()])).unwrap_or_default();
+
         // Chromium reads no certificate without extensions.
-        let alternative = der(SEQUENCE, &[&der(DNS_NAME, &[host.as_bytes()])]);
+        let alternative = der(SEQUENCE, &[&der(DNS_NAME, &[host.as_bytes()]), &uri]);
         let alternative = [ALTERNATIVE_NAMES, &der(OCTET_STRING, &[&alternative])];
         let extensions = der(SEQUENCE, &[&der(SEQUENCE, &alternative)]);
         let name = name(host);
         let validity = der(SEQUENCE, &[&time(valid.start), &time(valid.end)]);
-        let public_key = pair.public_key().as_ref().try_into();
-        let public_key = key_info(public_key.expect("invariant: a point of P-256 has 65 bytes"));
         let fields = [VERSION_3, SERIAL_NUMBER, ECDSA_SHA256, &name, &validity, &name, &public_key];
         let fields = der(SEQUENCE, &[&fields.concat(), &der(EXTENSIONS, &[&extensions])]);
         let signature = pair.sign(&random, &fields).expect("the system has randomness");
@@ -61,8 +70,9 @@ fn time(time: Timestamp) -> Vec<u8> {
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 const OCTET_STRING: u8 = 0x04;
-/// The tag of a DNS name among alternative names, and that of extensions in a certificate.
+/// The tags of a DNS name and a URI among alternative names, and that of extensions in a certificate.
 const DNS_NAME: u8 = 0x82;
+const URI: u8 = 0x86;
 const EXTENSIONS: u8 = 0xa3;
 /// The object identifier of the extension with alternative names.
 const ALTERNATIVE_NAMES: &[u8] = b"\x06\x03\x55\x1d\x11";
