@@ -8,6 +8,7 @@ mod subscribe;
 
 pub(crate) mod conn;
 mod error;
+mod job_output;
 #[cfg(feature = "admin")]
 mod membership;
 

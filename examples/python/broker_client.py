@@ -6,7 +6,9 @@ python3 broker_client.py unix:///run/b.sock sub TOPIC [COUNT]        of a queue,
 """
 
 import os
+import select
 import socket
+import stat
 import struct
 import sys
 import time
@@ -125,6 +127,8 @@ class Broker:
                     (length,) = struct.unpack(">I", block[:4])
                     sys.stdout.buffer.write(block[4 : 4 + length] + b"\n")
                     sys.stdout.buffer.flush()
+                    if is_queue:
+                        wait_for_reader()
                     ack = struct.pack(">BQI", 0, seq, 1) if is_queue else struct.pack(">Q", seq)
                     self.send(bytes([SETTLE if is_queue else SEEN]) + name(topic) + ack)
                     block, seq, count = block[4 + length :], seq + 1, count - 1
@@ -134,6 +138,22 @@ class Broker:
         self.send(struct.pack(">BQ", PING, 1))
         while self.receive()[0] != PONG:
             pass
+
+
+def wait_for_reader() -> None:
+    """Waits until a pipe has no unread job, so that none is acked that its reader never sees. Only Linux tells."""
+    if sys.platform != "linux" or not stat.S_ISFIFO(os.fstat(1).st_mode):
+        return
+    import fcntl
+    import termios
+
+    pipe = select.poll()
+    pipe.register(1, select.POLLERR)
+    has_left = False
+    while any(fcntl.ioctl(1, termios.FIONREAD, bytes(4))):
+        if has_left:
+            sys.exit("the reader has left")
+        has_left = bool(pipe.poll(1))
 
 
 def name(text: str) -> bytes:

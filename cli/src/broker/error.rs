@@ -58,13 +58,22 @@ pub(crate) enum Error {
     /// The broker refused a subscription.
     #[error("cannot subscribe to {topic}")]
     Subscribe { topic: TopicName, source: Box<ClientError> },
+    /// Standard output does not show whether its reader has taken a job. None was taken from the queue.
+    #[error(
+        "{topic} is a queue, and this output does not show whether its reader has taken a job; take one \
+         with --count 1, or accept the loss of unread jobs with --ack-on-write"
+    )]
+    UnknownReader { topic: TopicName },
 }
 
 impl CommandError for Error {
     fn is_usage(&self) -> bool {
         matches!(
             self,
-            Self::NatsAddress { .. } | Self::PatternStart { .. } | Self::RepeatedTopic { .. }
+            Self::NatsAddress { .. }
+                | Self::PatternStart { .. }
+                | Self::RepeatedTopic { .. }
+                | Self::UnknownReader { .. }
         )
     }
 }

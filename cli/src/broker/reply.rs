@@ -2,13 +2,16 @@
 
 use std::process::ExitCode;
 
-use rumormill_broker::{Client, ClientConfig, Delivery, SubscriptionEvent, TopicName};
+use rumormill_broker::{Client, ClientConfig, Delivery, Routing, SubscriptionEvent, TopicName};
 use rumormill_transport_api::{excerpt, with_causes};
 use tokio::task::block_in_place;
 
+#[cfg(target_os = "linux")]
+use super::job_output::pipe::hand_over;
 use super::{
     Error,
     conn::{ConnectArgs, EventPrinter},
+    job_output::JobOutput,
     publish::message_args::header,
     subscribe::{CLOSE_TIMEOUT, print_gap, subscribe},
 };
@@ -23,6 +26,9 @@ use crate::{
 Prints a line for each request, and publishes the reply to its topic for replies. A message without one is only printed. If the
 connection to the broker is lost, the command connects again. It ends on a signal, after --count replies, or with exit
 code 1 when the topic has ended.
+
+A job of a queue is acked when the broker has its reply. One that needs no reply is acked as by `sub`, or
+nacked if standard output does not show whether it was read.
 
 Example: rumormill reply time 'noon'
          rumormill pub time 'now?' --request 2s")]
@@ -68,14 +74,27 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
 
 async fn reply_to_all(client: &Client, args: &Args) -> Result<ExitCode> {
     let mut requests = subscribe(client, args.topic.clone(), args.group.as_ref(), None).await?;
+    let jobs = JobOutput::of_stdout();
     let mut remaining = args.count.unwrap_or(u64::MAX);
     while remaining > 0 {
         match requests.next().await {
             Some(SubscriptionEvent::Message(request)) => {
                 let text = escape(&String::from_utf8_lossy(&request.payload));
-                block_in_place(|| output::line(text))?;
-                remaining -= u64::from(reply(client, args, &request).await);
-                requests.ack(&request);
+                // A job that needs no reply is done once it has been read.
+                let is_job = requests.routing() == Routing::Queue && request.reply_to().is_none();
+                match jobs {
+                    #[cfg(target_os = "linux")]
+                    JobOutput::Pipe if is_job => {
+                        let line = format!("{text}\n");
+                        let taken = hand_over(line.as_bytes(), || requests.in_progress(&request));
+                        taken.await.map_err(|source| crate::Error::Output { source })?;
+                    }
+                    _ => block_in_place(|| output::line(text))?,
+                }
+                let has_replied = reply(client, args, &request).await;
+                remaining -= u64::from(has_replied);
+                let is_done = has_replied || is_job && jobs != JobOutput::Unknown;
+                if is_done { requests.ack(&request) } else { requests.nack(&request) }
             }
             Some(SubscriptionEvent::Gap(gap)) => print_gap(requests.last_topic(), &gap),
             None => {
