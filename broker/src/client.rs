@@ -78,9 +78,9 @@ use crate::{TopicName, wire::StartAt};
 /// # }
 /// ```
 ///
-/// Over `tls` and `quic`, the client uses a new key and accepts any broker: the connection is
-/// encrypted, but neither side is authenticated. [`Client::connect`] takes a key, the id of the
-/// expected broker, several addresses, and limits.
+/// Over a transport that encrypts, the client uses a new key, and has to verify the broker unless that is
+/// on the loopback: `tls://broker:4323?expect=node1…` names its id. [`Client::connect`] takes a key,
+/// authorities, several addresses, and limits.
 ///
 /// Cancel-safe: a connection that was opened is closed.
 ///

@@ -94,7 +94,7 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     }
     let addr = args.addr.as_ref().expect("invariant: it is required where there is no broker");
     let timeouts = args.peer.timeouts();
-    let mut conn = args.peer.dial(addr, args.size).await?;
+    let mut conn = args.peer.dial(addr, args.size, peer::Trust::Verified).await?;
     let mut signals = Signals::despite_blocked_output()?;
     let plan = BenchPlan::new(args.size, args.batch as usize, conn.info.caps);
     let measurement = Measurement { addr, plan, timeouts, seconds: args.seconds };

@@ -66,10 +66,21 @@ impl Command {
 /// Names the options for what the library says of missing certificates. `peer` is what was dialled.
 #[cfg(feature = "identity")]
 pub(crate) fn with_options(problem: &str, peer: &str) -> String {
+    use rumormill_transport_api::VerifiedDial;
+
+    const ADD_ID: &str = "add its id to the address (?expect=NODEID)";
     let needed = format!("the peer refused: {}", tls::CERTIFICATE_NEEDED);
+    // The library tries the authorities of the system before it says that it cannot verify a server.
+    let unknown_authority = if problem.contains(ADD_ID) {
+        "no authority of the system has signed its certificate"
+    } else {
+        "no authority in --ca has signed its certificate"
+    };
     problem
         .replace(&needed, &format!("{peer} asks for a certificate: --ca, --cert, --key"))
-        .replace(tls::UNKNOWN_AUTHORITY, "no authority in --ca has signed its certificate")
+        .replace(tls::UNKNOWN_AUTHORITY, unknown_authority)
+        .replace(ADD_ID, "name its id with --expect NODEID")
+        .replace(VerifiedDial::USE_AUTHORITY, "use an authority with --ca, --cert and --key")
 }
 
 /// Returns the problem as it is, since no transport of this build checks certificates.

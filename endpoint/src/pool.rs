@@ -41,6 +41,9 @@
 //! - **A connection is checked before it is reused:** its reader is polled once, without waiting. The
 //!   connection is dropped if it has ended, or if the peer has sent an unsolicited message. The check
 //!   takes no data from a connection that is reused.
+//! - **A server is verified** if the transport encrypts: by the id in [`Target::expect`] or in the address
+//!   (`?expect=NODEID`), by the hash of its certificate, or by an authority. Without any of these, a dial fails with
+//!   [`Unverified`](rumormill_transport_api::Error::Unverified), except to a loopback address or `localhost`.
 //! - **Everything is bounded** by [`Limits`]: connections, idle connections, waiting checkouts and their time.
 //! - **No target takes the whole pool,** and the pool of an endpoint never displaces a connection to a peer.
 //! - **An idle connection is closed, not dropped,** so the messages that were sent over it arrive.

@@ -51,3 +51,4 @@ mod topic_restarts;
 mod topics;
 mod transport_options;
 mod updates;
+mod verified_servers;

@@ -18,7 +18,10 @@ pub struct ClientConfig {
     /// What the transport has to prove about the broker; nothing by default.
     pub expect: Expect,
     /// The node that the broker has to be, proven by the transport or by the broker's signature.
-    /// With `None`, the default, any node.
+    /// An address can name its own, as in `tls://broker:4323?expect=node1…`.
+    ///
+    /// Over a transport that encrypts, the client has to verify the broker, except at a loopback address or
+    /// `localhost`. With `None`, the default, that takes an authority or the hash of a certificate.
     pub expect_broker: Option<NodeId>,
     /// The limits for messages that wait to be sent, for all topics together; 65,536 messages and
     /// 16 MiB by default. Each message counts with 4 bytes more than its length. Messages beyond
@@ -89,9 +92,11 @@ pub struct SubscribeOptions {
 /// How messages of a queue are acked. It has no effect for fanout topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AckPolicy {
-    /// A message is acked when the next one is asked for.
+    /// A message is acked when the next one is asked for, unless the program has
+    /// [nacked](crate::Subscription::nack) it by then.
     #[default]
     Auto,
     /// The user calls [`ack`](crate::Subscription::ack) or [`nack`](crate::Subscription::nack).
+    /// This is for programs that ask for further messages before they have finished one.
     Manual,
 }

@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use rumormill_identity::{PublicKey, Purpose};
-use rumormill_registry::Registry;
+use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{
-    Addr, AnyReader, AnyWriter, Batch, Delivery, Info, NodeId, PeerIdentity, Reader, Target,
-    Writer, excerpt,
+    Addr, AnyConn, AnyReader, AnyTransport, AnyWriter, Batch, Delivery, Error as TransportError,
+    Expect, Info, NodeId, PeerIdentity, Reader, Target, Transport, VerifiedDial, Writer, excerpt,
 };
 use tokio::time::timeout;
 
@@ -64,26 +64,71 @@ async fn connect(
     config: &ClientConfig,
     member: Option<NodeId>,
 ) -> Result<Established, ConnectAttemptError> {
-    let target = Target { expect: config.expect.clone(), ..Target::new(addr.clone()) };
-    let dial = config.timeouts.dial;
+    let dial_timeout = config.timeouts.dial;
     let read = config.timeouts.read;
     let timed_out = |doing, after| move |_| ConnectAttemptError::Timeout { doing, after };
-    let conn =
-        timeout(dial, registry.dial(&target)).await.map_err(timed_out("the dial", dial))??;
+    let transport = registry.transport(addr.scheme())?;
+    let expect = config.expect_broker.map_or(Expect::Any, Expect::Node);
+    let by_id = Target { expect, ..Target::new(addr.clone()) };
+    let by_id = by_id.with_expected_of_addr().map_err(RegistryError::from)?;
+    let dialled = timeout(dial_timeout, dial(&transport, by_id.clone(), &config.expect)).await;
+    let dialled = dialled.map_err(timed_out("the dial", dial_timeout))?;
+    let (conn, expected) = dialled.map_err(|error| match (error, by_id.expect) {
+        (error @ TransportError::Unproven { .. }, Expect::Node(node)) => {
+            tracing::debug!(%error, "the broker has not proven its id");
+            ConnectAttemptError::Unproven { expected: Some(node) }
+        }
+        (error, _) => RegistryError::from(error).into(),
+    })?;
     if conn.info.caps.delivery != Delivery::Stream {
         return Err(ConnectAttemptError::Datagrams { scheme: addr.scheme().into() });
     }
     let reader = conn.reader;
     let writer = conn.writer;
-    let handshake = Handshake { config, member, info: conn.info, reader, writer };
+    let handshake = Handshake { config, member, expected, info: conn.info, reader, writer };
     let established = timeout(read, handshake.exchange(addr.clone())).await;
     established.map_err(timed_out("the broker's Welcome", read))?
+}
+
+/// Opens a conn whose server is verified, if the transport encrypts.
+async fn dial(
+    transport: &AnyTransport,
+    by_id: Target,
+    expect: &Expect,
+) -> Result<(AnyConn, Expected), TransportError> {
+    let mut expected = Expected::Any;
+    let mut unsupported = None;
+    if let Expect::Node(node) = by_id.expect {
+        expected = Expected::ToProve(node);
+        if *expect == Expect::Any {
+            match transport.dial(&by_id).await {
+                Err(error @ TransportError::Unsupported { .. }) => unsupported = Some(error),
+                dialled => return Ok((dialled?, Expected::Proven(node))),
+            }
+        }
+    }
+    // An attacker can pass the broker's signature on, so that alone does not verify the conn.
+    let dial = VerifiedDial::new(transport, &Target { expect: expect.clone(), ..by_id })?;
+    match (dial.finish(transport.dial(dial.target()).await), unsupported) {
+        (Err(TransportError::Unverified { .. }), Some(unsupported)) => Err(unsupported),
+        (dialled, _) => Ok((dialled?, expected)),
+    }
+}
+
+/// The node that the broker has to be.
+#[derive(Clone, Copy)]
+enum Expected {
+    Any,
+    /// The transport has verified it.
+    Proven(NodeId),
+    ToProve(NodeId),
 }
 
 struct Handshake<'a> {
     config: &'a ClientConfig,
     /// The node that signs for the client.
     member: Option<NodeId>,
+    expected: Expected,
     info: Info,
     reader: AnyReader,
     writer: AnyWriter,
@@ -180,12 +225,12 @@ impl Handshake<'_> {
             Some(PeerIdentity::Node(node)) => Some(*node),
             _ => None,
         };
-        let expected = self.config.expect_broker;
-        match expected {
-            Some(node) if ![signed_identity, transport_identity].contains(&Some(node)) => {
-                Err(ConnectAttemptError::Unproven { expected })
+        match self.expected {
+            Expected::Any => Ok(transport_identity.or(signed_identity)),
+            Expected::ToProve(node) if transport_identity.or(signed_identity) != Some(node) => {
+                Err(ConnectAttemptError::Unproven { expected: Some(node) })
             }
-            _ => Ok(expected.or(transport_identity).or(signed_identity)),
+            Expected::Proven(node) | Expected::ToProve(node) => Ok(Some(node)),
         }
     }
 }

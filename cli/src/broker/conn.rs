@@ -43,7 +43,8 @@ pub(crate) struct ConnectArgs {
     token: Option<std::path::PathBuf>,
     #[command(flatten)]
     timeout_args: TimeoutArgs,
-    /// The id that the broker must prove to have [default: any]
+    /// The id that the broker must prove to have; an encrypted address beyond the loopback needs this, a
+    /// hash or an authority
     #[arg(long, value_name = "NODEID")]
     expect: Option<NodeId>,
     #[command(flatten)]

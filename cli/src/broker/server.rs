@@ -70,9 +70,10 @@ pub(super) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode
     let needs_key =
         settings.config.server.identity.is_none() && settings.broker.certificates.is_none();
     if needs_key && is_secure(&server)? {
-        output::note(
-            "a fresh key, for this run only; `rumormill keygen` makes one to keep, for server.identity",
-        );
+        output::note(format_args!(
+            "node {} (a fresh key, for this run only; `rumormill keygen` makes one to keep, for server.identity)",
+            server.id()
+        ));
     }
     BrokerLoop { server, supervisor, is_json }.run().await
 }

@@ -75,6 +75,8 @@ impl Identity {
         };
         let secure: Vec<_> = registry.factories().filter(is_secure).map(|f| f.scheme).collect();
         if secure.is_empty() {
+            // A listener can prove its id even if its transport does not prove that of a dialer.
+            let registry = registry.with_credentials(key.credentials().into());
             return self.without_proof(registry, addrs);
         }
         let files = self.files();

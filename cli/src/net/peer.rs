@@ -5,7 +5,7 @@ use std::{future::Future, time::Duration};
 use clap::ValueEnum;
 use rumormill_transport_api::{
     self as api, Addr, AnyConn, End, Expect, Info, NodeId, PeerIdentity, Reader, Target, Timeouts,
-    Writer, excerpt,
+    Transport, VerifiedDial, Writer, excerpt,
 };
 use tokio::{task::yield_now, time::timeout};
 
@@ -20,7 +20,7 @@ use crate::{
 pub(crate) struct Peer {
     #[command(flatten)]
     timeout_args: TimeoutArgs,
-    /// The id that the peer must prove to have [default: any; it is printed]
+    /// The id that the peer must prove to have [default: ping accepts any, and prints it]
     #[arg(long, value_name = "NODEID", conflicts_with = "expect_name")]
     expect: Option<NodeId>,
     /// With --ca: the name that must be in the peer's certificate [default: the host of ADDR]
@@ -28,6 +28,15 @@ pub(crate) struct Peer {
     expect_name: Option<String>,
     #[command(flatten)]
     pub(crate) identity: Identity,
+}
+
+/// Which peers a command accepts over a transport that encrypts, unless its options expect one.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Trust {
+    /// All, for a command that finds out who answers.
+    Any,
+    /// Those that a pool accepts.
+    Verified,
 }
 
 /// How long to wait for a peer.
@@ -68,12 +77,22 @@ impl Peer {
     ///
     /// # Errors
     /// [`super::Error::TooLong`] if the conn cannot carry them.
-    pub(crate) async fn dial(&self, addr: &Addr, size: usize) -> Result<AnyConn> {
-        let target = self.target(addr);
+    pub(crate) async fn dial(&self, addr: &Addr, size: usize, trust: Trust) -> Result<AnyConn> {
+        let target = self.target(addr).with_expected_of_addr()?;
         let registry =
             self.identity.registry(std::slice::from_ref(addr), PrintNodeId::IfGenerated)?;
         let doing = || format!("dialling {addr}");
-        let conn = within(self.timeouts().dial, doing, registry.dial(&target)).await?;
+        let transport = registry.transport(addr.scheme())?;
+        let dial = async {
+            match trust {
+                Trust::Any => transport.dial(&target).await,
+                Trust::Verified => {
+                    let dial = VerifiedDial::new(&transport, &target)?;
+                    dial.finish(transport.dial(dial.target()).await)
+                }
+            }
+        };
+        let conn = within(self.timeouts().dial, doing, dial).await?;
         let max = conn.info.caps.max_message;
         if max < size {
             return Err(super::Error::TooLong { addr: addr.clone(), max, size }.into());

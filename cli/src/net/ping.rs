@@ -64,7 +64,7 @@ pub(crate) async fn run(peer_addr: PeerAddr, args: EchoArgs) -> Result<ExitCode>
     if peer_addr.node.is_some() {
         return Err(super::Error::NoCluster { addr: peer_addr.to_string() }.into());
     }
-    let mut conn = args.peer.dial(&peer_addr.addr, args.size).await?;
+    let mut conn = args.peer.dial(&peer_addr.addr, args.size, peer::Trust::Any).await?;
     // Not before: until there is something to sum up, a signal simply ends the program.
     let mut signals = Signals::despite_blocked_output()?;
     let session =

@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{
     AnyConn, AnyTransport, Delivery, Error as TransportError, Idempotent, Target, Transport,
-    sync::Mutex,
+    VerifiedDial, sync::Mutex,
 };
 use tokio::time::{Instant, timeout};
 
@@ -56,9 +56,8 @@ impl Dialer {
         within: Duration,
     ) -> Result<OpenConn, Error> {
         let counters = self.transports.counters(target.addr.scheme());
-        let is_early = early.is_some();
         let since = Instant::now();
-        let conn = self.open(target, early, within).await.inspect_err(|error| {
+        let (conn, is_early) = self.open(target, early, within).await.inspect_err(|error| {
             tracing::debug!(?error, "a dial of the pool has failed");
             counters.count_failure(failure(error));
             if let Some(error) = of_transport(error) {
@@ -100,26 +99,28 @@ impl Dialer {
         })
     }
 
+    /// Returns the conn, and whether the request was sent with the dial.
     async fn open(
         &self,
         target: &Target,
         early: Option<Idempotent>,
         after: Duration,
-    ) -> Result<AnyConn, Error> {
+    ) -> Result<(AnyConn, bool), Error> {
         let addr = || Box::new(target.addr.clone());
         let failed = |source: RegistryError| Error::Dial { addr: addr(), source };
         let transport = self.registry.transport(target.addr.scheme()).map_err(failed)?;
         if transport.caps().delivery == Delivery::Datagram {
             return Err(Error::Datagram { addr: addr() });
         }
-        if let Some(request) = early {
-            return open_with_request(&transport, target, request, after).await;
+        let dial = VerifiedDial::new(&transport, target).map_err(|error| failed(error.into()))?;
+        if let Some(request) = early.filter(|_| dial.allows_request()) {
+            return Ok((open_with_request(&transport, dial.target(), request, after).await?, true));
         }
-        match timeout(after, open_conn(&transport, target, None)).await {
+        match timeout(after, open_conn(&transport, dial.target(), None)).await {
             Ok(Ok(conn)) if conn.info.caps.delivery == Delivery::Datagram => {
                 Err(Error::Datagram { addr: addr() })
             }
-            Ok(dialled) => dialled.map_err(|error| failed(error.into())),
+            Ok(dialled) => Ok((dial.finish(dialled).map_err(|error| failed(error.into()))?, false)),
             Err(_) => Err(Error::Timeout { addr: addr(), after }),
         }
     }

@@ -19,6 +19,8 @@ use crate::{
 /// A running broker, with the certificates with which it listens.
 pub(crate) struct HostedBroker {
     broker: Broker,
+    /// The id that its transports prove.
+    pub(super) node: NodeId,
     certificates: Option<LiveCertificates>,
     expiry: ExpiryMonitor,
 }
@@ -62,6 +64,9 @@ impl HostedBroker {
     ) -> Result<(Self, Vec<Addr>), HostError> {
         setup.certificates = setup.follow_certificates();
         let expiry = certificate_expiry::monitor(&registry);
+        // Transports that encrypt need a key, even if the configuration names none.
+        let key = setup.key.clone().unwrap_or_else(SecretKey::generate);
+        let registry = registry.with_credentials(key.credentials().into());
         let registry =
             prepare(registry, addrs, &setup).map_err(|error| HostError::Registry(error.into()))?;
         let broker =
@@ -85,7 +90,7 @@ impl HostedBroker {
         if let Some(certificates) = &certificates {
             certificates.report_to(&expiry);
         }
-        Ok((Self { broker, certificates, expiry }, bound))
+        Ok((Self { broker, node: key.node(), certificates, expiry }, bound))
     }
 
     pub(crate) fn broker(&self) -> &Broker {
@@ -165,7 +170,7 @@ impl From<&config::broker::Loaded> for BrokerSetup {
     }
 }
 
-/// Gives the transports the key and the certificates of the broker, and room for its longest message.
+/// Gives the transports the certificates of the broker, and room for its longest message.
 fn prepare(
     registry: Registry,
     addrs: &[Addr],
@@ -175,9 +180,7 @@ fn prepare(
         registry.configure_secure(|context| certificates.add_to(context))?;
     }
     carry_frames(&registry, addrs, setup.config.limits.max_frame())?;
-    // Transports that encrypt need a key, even if the configuration names none.
-    let key = setup.key.clone().unwrap_or_else(SecretKey::generate);
-    Ok(registry.with_credentials(key.credentials().into()).into())
+    Ok(registry.into())
 }
 
 /// Listens at all addresses. Returns them as bound.

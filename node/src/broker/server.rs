@@ -14,7 +14,7 @@ use std::{
 use rumormill_broker::{Broker, StopReport};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr,
+    Addr, NodeId,
     sync::{Mutex, MutexGuard},
 };
 use tokio::sync::{OnceCell, watch};
@@ -101,6 +101,11 @@ impl BrokerServer {
     /// The broker itself.
     pub fn broker(&self) -> &Broker {
         self.0.hosted.broker()
+    }
+
+    /// The id by which clients verify the broker. Without `server.identity`, each start has another one.
+    pub fn id(&self) -> NodeId {
+        self.0.hosted.node
     }
 
     /// The addresses at which the broker listens, as bound.

@@ -5,9 +5,11 @@ mod certificates;
 mod clients;
 mod hosted;
 mod nats;
+mod pipes;
 mod queues;
 mod shutdown;
 mod topics;
+mod verification;
 
 use std::{fs, path::Path};
 
