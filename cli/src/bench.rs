@@ -74,6 +74,10 @@ enum Error {
     /// A signal came before there was a result.
     #[error("interrupted before anything was measured")]
     Interrupted,
+    /// The queue has a job of another program. It was not acked.
+    #[cfg(feature = "broker")]
+    #[error("'{topic}' has jobs of other programs, which would be lost; measure an unused queue")]
+    JobsOfOthers { topic: rumormill_broker::TopicName },
     /// Datagrams were sent, and none came back.
     #[error("no reply from {addr}")]
     NoReply { addr: Addr },

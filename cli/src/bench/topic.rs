@@ -61,6 +61,7 @@ struct ReceiveStats {
     received: Vec<AtomicU64>,
     lost: AtomicU64,
     measures_latency: AtomicBool,
+    has_foreign_job: AtomicBool,
     latency: Mutex<Histogram>,
     changed: Notify,
 }
@@ -173,6 +174,9 @@ impl<'a> TopicBench<'a> {
         let mut before = stats.arrived();
         while before + ahead < published {
             let waited = timeout_at(deadline, stats.changed.notified()).await;
+            if stats.has_foreign_job.load(Relaxed) {
+                return Err(Error::JobsOfOthers { topic: self.topic.clone() }.into());
+            }
             let arrived = stats.arrived();
             if waited.is_err() && arrived == before {
                 return Err(
@@ -192,6 +196,11 @@ async fn read(mut subscription: Subscription, stats: Arc<ReceiveStats>, index: u
     while let Some(first) = subscription.next().await {
         let mut next = Some(first);
         while let Some(incoming) = next {
+            // Asking for the next message would ack it.
+            if stats.is_foreign_job(&incoming) {
+                stats.has_foreign_job.store(true, Relaxed);
+                return stats.changed.notify_one();
+            }
             stats.record(index, &incoming);
             next = subscription.try_next();
         }
@@ -208,6 +217,7 @@ impl ReceiveStats {
             received: (0..subscribers).map(|_| AtomicU64::new(0)).collect(),
             lost: AtomicU64::new(0),
             measures_latency: AtomicBool::new(true),
+            has_foreign_job: AtomicBool::new(false),
             latency: Mutex::default(),
             changed: Notify::new(),
         }
@@ -216,6 +226,16 @@ impl ReceiveStats {
     /// Returns a message that holds the time at which it was made.
     fn message(&self) -> bytes::Bytes {
         probe::message(self.began.elapsed().as_nanos() as u64, self.size)
+    }
+
+    /// Whether this is a job of a queue that no [`message`](Self::message) of this run can be.
+    fn is_foreign_job(&self, incoming: &SubscriptionEvent) -> bool {
+        let is_own = |payload| {
+            let sent = probe::number(payload, self.size).map(Duration::from_nanos);
+            sent.is_some_and(|sent| sent <= self.began.elapsed())
+        };
+        self.routing == Routing::Queue
+            && matches!(incoming, SubscriptionEvent::Message(job) if !is_own(&job.payload))
     }
 
     fn record(&self, index: usize, incoming: &SubscriptionEvent) {
