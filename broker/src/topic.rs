@@ -596,9 +596,19 @@ impl Topic {
     fn review_parked(&mut self, out: &mut Vec<Output>) {
         let TopicConfig { max_message_size, max_bytes, policy, .. } = self.context.config;
         let max_len = max_message_size.min(max_bytes);
-        let is_too_large = |_, rest: &Block| lengths(rest.bytes()).any(|len| max_len < len);
-        let context = &mut self.context;
-        self.publishers.refuse(context, RefusedWhy::TooLarge, is_too_large, out);
+        let keeps_jobs = self.is_queue();
+        let is_too_large = |from, rest: &Block| {
+            !(keeps_jobs && from == ConnId::BROKER)
+                && lengths(rest.bytes()).any(|len| max_len < len)
+        };
+        self.publishers.refuse(&mut self.context, RefusedWhy::TooLarge, is_too_large, out);
+        // Dead letters have left their queues, so the new limits must not refuse them.
+        while keeps_jobs
+            && self.publishers.has_parked_from(ConnId::BROKER)
+            && let Some(block) = self.publishers.first()
+        {
+            self.admit_parked_front(block.count(), out);
+        }
         if policy == OverflowPolicy::Block {
             return;
         }

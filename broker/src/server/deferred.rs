@@ -165,7 +165,9 @@ impl Deferred {
         let block = job.block().clone();
         self.make_room(&block);
         let taken = self.inner.topics.get(name.as_str()).and_then(|topic| {
-            self.with(&topic, |state, now, out| state.topic.take_dead_letter(now, block, out))
+            self.with(&topic, |state, now, out| {
+                !state.is_draining && state.topic.take_dead_letter(now, block, out)
+            })
         });
         let is_taken = taken == Some(true);
         let noted =

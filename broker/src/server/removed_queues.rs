@@ -31,9 +31,8 @@ impl BrokerInner {
             topics.by_name.remove(&queue.name);
             self.config.write().removed.remove(&queue.name);
             drop(topics);
-            // Only a dead letter can have come since the check.
             let left = self.end_topic(&queue, EndReason::Removed, deferred);
-            self.counters.dead_letters_lost.add(left.iter().map(|it| it.left.messages).sum());
+            debug_assert!(left.is_empty(), "a removed queue takes no new jobs");
             tracing::info!(topic = %excerpt(queue.name.as_str()), "a removed queue is empty, and ends");
         }
         // A fanout topic may have waited for one of the names.

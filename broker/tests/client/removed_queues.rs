@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    Access, Client, Config, Ended, Routing, TopicConfig, TopicStats, wire::EndReason,
+    Access, AckPolicy, Client, Config, Ended, OverflowPolicy, Routing, SubscriptionEvent,
+    TopicConfig, TopicStats, wire::EndReason,
 };
 use rumormill_testkit::{soon, until};
 
@@ -123,6 +124,68 @@ async fn publishers_that_wait_for_room_are_refused() {
     let (published, ()) = tokio::join!(soon(publisher.publish_to("jobs.a", "4")), remove);
     published.expect_err("it is removed");
     drain(&test, "jobs.a", &["1", "2", "3"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_letters_survive_the_removal_of_either_queue() {
+    for is_target_removed in [false, true] {
+        let source = TopicConfig {
+            dead_letter: Some(name("dead")),
+            max_deliveries: 1,
+            ..TopicConfig::queue()
+        };
+        let target = ("dead", TopicConfig::queue());
+        let (test, client) = filled(&[("jobs.a", source), target.clone()]).await;
+        reload(&test, Vec::from_iter((!is_target_removed).then_some(target)).as_slice());
+        let subscribing = client.subscribe_to("jobs.a").ack_policy(AckPolicy::Manual);
+        let mut consumer = soon(subscribing).await.expect("it is there");
+        let mut failed = 0;
+        while failed < 30
+            && let Some(SubscriptionEvent::Message(job)) = consumer.next().await
+        {
+            consumer.nack(&job);
+            failed += 1;
+        }
+        let holder = if is_target_removed { "jobs.a" } else { "dead" };
+        assert_eq!(stats(&test, holder).expect("it has the jobs").queued.messages, 3);
+        assert_eq!(failed, if is_target_removed { 30 } else { 3 });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_reload_drops_dead_letters_that_wait_for_room() {
+    let full = TopicConfig { max_messages: 1, ..TopicConfig::queue() };
+    let refusing = TopicConfig { policy: OverflowPolicy::DropNewest, ..full.clone() };
+    let short = TopicConfig { max_message_size: 1, max_bytes: 1, ..full.clone() };
+    for changed in [None, Some(refusing), Some(short)] {
+        let source = TopicConfig {
+            dead_letter: Some(name("dead")),
+            max_deliveries: 1,
+            ..TopicConfig::queue()
+        };
+        let (test, client) = filled(&[("jobs.a", source), ("dead", full.clone())]).await;
+        soon(client.publish_to("jobs.a", "long")).await.expect("a receipt");
+        let subscribing = client.subscribe_to("jobs.a").ack_policy(AckPolicy::Manual);
+        let mut consumer = soon(subscribing).await.expect("it is there");
+        for _ in 0..4 {
+            let job = message(&mut consumer).await;
+            consumer.nack(&job);
+        }
+        until(|| stats(&test, "dead").is_some_and(|dead| dead.parked.messages == 3)).await;
+        reload(&test, Vec::from_iter(changed.map(|dead| ("dead", dead))).as_slice());
+        let mut dead = test.subscribe("dead").await;
+        for job in ["1", "2", "3", "long"] {
+            assert_eq!(message(&mut dead).await.payload, job);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_ends_a_removed_queue() {
+    let (test, _publisher) = filled(&[("jobs.*", TopicConfig::queue())]).await;
+    reload(&test, &[]);
+    assert_eq!(test.broker.purge(&name("jobs.a")), Ok(3));
+    assert_eq!(stats(&test, "jobs.a"), None);
 }
 
 #[tokio::test(start_paused = true)]
