@@ -167,6 +167,24 @@ groups:
           summary: "{{ $labels.instance }} has given up messages of a queue."
           description: "No consumer has acked them, and no topic for dead letters took them."
 
+      - alert: RumormillJobsParked
+        expr: rumormill_topic_parked_jobs > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Jobs of {{ $labels.topic }} at {{ $labels.instance }} keep failing, and are parked."
+          description: "They take up room until a consumer acks them. `rumormill parked` lists, retries and removes them."
+
+      - alert: RumormillRemovedQueueHasJobs
+        expr: rumormill_topic_removed > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The queue {{ $labels.topic }} at {{ $labels.instance }} was removed, and still has jobs."
+          description: "It refuses new ones. Put it back into the configuration, let consumers finish it, or run `rumormill purge`."
+
       - alert: RumormillBrokerMemoryFull
         expr: rumormill_broker_memory_bytes / rumormill_broker_memory_limit_bytes > 0.9
         for: 5m

@@ -13,6 +13,10 @@ mod join;
 mod leave;
 mod members;
 mod owners;
+#[cfg(feature = "broker")]
+mod parked;
+#[cfg(feature = "broker")]
+mod purge;
 mod readiness;
 mod reload;
 mod remove;
@@ -25,6 +29,8 @@ mod tags;
 #[cfg(feature = "broker")]
 mod topics;
 
+#[cfg(feature = "broker")]
+mod broker_args;
 mod error;
 mod member_names;
 mod natural_order;
@@ -81,6 +87,12 @@ pub(crate) enum Command {
     Members(members::Args),
     /// Print the members that own a key
     Owners(owners::Args),
+    /// List, retry and remove the jobs of a queue that keep failing
+    #[cfg(feature = "broker")]
+    Parked(parked::Args),
+    /// Remove all jobs of a queue
+    #[cfg(feature = "broker")]
+    Purge(purge::Args),
     /// Call a protocol of many members, and print the result of each
     Query(agent::query::Args),
     /// Let a drained node take work again
@@ -130,6 +142,10 @@ impl Command {
             Self::Leave(args) => leave::run(args).await,
             Self::Members(args) => members::run(args).await,
             Self::Owners(args) => owners::run(args).await,
+            #[cfg(feature = "broker")]
+            Self::Parked(args) => parked::run(args).await,
+            #[cfg(feature = "broker")]
+            Self::Purge(args) => purge::run(args).await,
             Self::Query(args) => agent::query::run(args).await,
             Self::Ready(args) => readiness::run(&args.admin, "/ready").await,
             Self::Reload(args) => reload::run(args).await,

@@ -126,7 +126,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Change a running node", &["join", "leave", "forget", "tags", "drain", "ready", "reload"]),
     ("Send to members", &["broadcast", "send", "request", "call", "query"]),
     ("Run scripts", &["watch", "handle", "check"]),
-    ("Use a broker", &["broker", "pub", "sub", "reply", "topics"]),
+    ("Use a broker", &["broker", "pub", "sub", "reply", "topics", "parked", "purge"]),
     ("Manage keys and configurations", &["secret", "keygen", "id", "ticket", "config"]),
     ("Test a network", &["discover", "transports", "serve", "ping", "bench"]),
     ("Set up a shell", &["completions", "install-docs"]),

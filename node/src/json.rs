@@ -23,7 +23,8 @@ pub use action::{
 pub use admission::{AdmissionRecords, KnownTicket, OpenInvitation, RemovedNode};
 pub use agent::{IncomingCall, MemberList, QueryResult, ReadyMember};
 pub use broker::{
-    BrokerAddress, BrokerProof, Conn, Dropped, StopReport, Topic, Traffic, Undelivered, Uplink,
+    BrokerAddress, BrokerProof, ChangedJobs, Conn, Dropped, ParkedJob, ParkedJobs, StopReport,
+    Topic, Traffic, Undelivered, Uplink,
 };
 pub use event::{
     End, Event, EventKind, Gap, IdentityConflict, MemberEvent, Message, Missed, NameConflict,

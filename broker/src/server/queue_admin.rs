@@ -1,6 +1,7 @@
 //! Lets an operator see, retry and remove the jobs of a queue.
 
 use std::{
+    collections::BTreeMap,
     ops::{Bound, RangeBounds, RangeInclusive},
     time::Duration,
 };
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 
 use super::deferred::Deferred;
 use crate::{
-    Broker, TopicName,
+    Broker, TopicName, TopicStats,
     topic::{Output, Topic},
 };
 
@@ -47,6 +48,17 @@ pub enum QueueError {
 }
 
 impl Broker {
+    /// Returns the statistics of each queue that has jobs, by its own name. [`stats`](Self::stats) has only the
+    /// sum of the queues that a pattern has created.
+    pub fn queues(&self) -> BTreeMap<TopicName, TopicStats> {
+        let with_jobs = self.inner().topics.all().into_iter().filter_map(|topic| {
+            let state = topic.lock();
+            let has_jobs = state.topic.is_queue() && !state.topic.is_drained();
+            has_jobs.then(|| (topic.name.clone(), state.stats()))
+        });
+        with_jobs.collect()
+    }
+
     /// Returns the first `limit` parked jobs with these sequence numbers, in order. A job that a consumer
     /// is trying at the moment is left out, here and in the calls that change parked jobs.
     ///

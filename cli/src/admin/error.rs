@@ -36,7 +36,9 @@ pub(super) enum Error {
     LongInput { max: usize },
     /// No broker listens at the admin address.
     #[cfg(feature = "broker")]
-    #[error("no broker answers at {addr} (is `rumormill broker` running there?)")]
+    #[error(
+        "no broker answers at {addr} (is `rumormill broker` running there?); for the broker of a node, name the node's socket with --admin"
+    )]
     NoBroker { addr: AdminAddr, source: io::Error },
     /// The node whose events were followed has ended without an `end` event.
     #[error("{addr} has closed the connection; the node there has ended")]
@@ -55,6 +57,10 @@ pub(super) enum Error {
     /// The admin address needs a token.
     #[error("{addr} needs a token; name its file with --token")]
     NoToken { addr: AdminAddr },
+    /// The admin API of the broker lacks the routes for queues.
+    #[cfg(feature = "broker")]
+    #[error("the broker is too old for this command; upgrade it to version 0.13 or later")]
+    OldBroker,
     /// The admin API of the node lacks the route of the command.
     #[error("the node is too old for this command; upgrade it to version {version} or later")]
     OldNode { version: &'static str },

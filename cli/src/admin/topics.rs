@@ -1,20 +1,17 @@
 //! `rumormill topics`: shows the traffic of a running broker.
 
-use std::{
-    collections::BTreeMap, convert::Infallible, iter::repeat, path::PathBuf, process::ExitCode,
-    time::Duration,
-};
+use std::{collections::BTreeMap, iter::repeat, process::ExitCode, time::Duration};
 
-use rumormill_node::{
-    admin::{AdminAddr, Client, default_broker_socket},
-    json::Topic,
-};
+use rumormill_node::{admin::Client, json::Topic};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::{error::Error, natural_order, print_json};
+use super::{
+    broker_args::{BrokerArgs, explain},
+    natural_order, print_json,
+};
 use crate::{
-    Result, admin,
+    Result,
     output::{
         self,
         columns::{Style, escape},
@@ -27,23 +24,16 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Shows all topics every second until it is interrupted: subscribers, messages published and delivered per
-second, queued messages, and messages dropped and refused since the start. A star marks topics whose
-publishers have to wait. In a pipe numbers are plain, and each line has its time. Dropped messages include
-those that a queue without a dead-letter topic has given up.
+second, queued messages, messages dropped and refused since the start, and parked jobs. A star marks topics
+whose publishers have to wait. A queue that a reload has removed has the routing `removed` until it is empty.
+In a pipe numbers are plain, and each line has its time. Dropped messages include those that a queue without
+a dead-letter topic has given up.
 
 Example: rumormill topics
          rumormill topics --json | jq '.[] | {topic, queued}'")]
 pub(crate) struct Args {
-    /// The admin address of the broker: the path of its socket, or tcp://HOST:PORT [default: RUMORMILL_ADMIN, then
-    /// the default socket of `rumormill broker`]
-    #[arg(long, value_name = "ADDR")]
-    admin: Option<AdminAddr>,
-    /// The file of the token, which tcp:// needs
-    #[arg(long, value_name = "FILE")]
-    token: Option<PathBuf>,
-    /// Explained by an error, since other commands have it
-    #[arg(long, hide = true, value_name = "ADDR", value_parser = refuse_broker)]
-    broker: Option<Infallible>,
+    #[command(flatten)]
+    broker: BrokerArgs,
     /// Show the topics once, with totals since the start in place of rates
     #[arg(long)]
     once: bool,
@@ -52,15 +42,7 @@ pub(crate) struct Args {
     json: bool,
 }
 
-/// Refuses the address at which messages are published.
-fn refuse_broker(_: &str) -> std::result::Result<Infallible, &'static str> {
-    Err("messages go there; topics are shown by the broker's admin API, which --admin names")
-}
-
 pub(super) async fn run(args: Args) -> Result<ExitCode> {
-    if let Some(never) = args.broker {
-        match never {}
-    }
     let mut signals = Signals::despite_blocked_output()?;
     tokio::select! {
         biased;
@@ -70,7 +52,7 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
 }
 
 async fn show(args: &Args) -> Result<()> {
-    let client = admin::client(args.admin.as_ref(), args.token.as_deref(), default_broker_socket)?;
+    let client = args.broker.client()?;
     let style = Style::of_stdout();
     if args.json {
         return print_json(&fetch(&client).await?);
@@ -101,13 +83,7 @@ async fn show(args: &Args) -> Result<()> {
 }
 
 async fn fetch<T: DeserializeOwned>(client: &Client) -> Result<T> {
-    let topics = client.get_as("/topics").await;
-    topics.map_err(|source| match source {
-        rumormill_node::admin::ClientError::Nobody { place: addr, source } => {
-            Error::NoBroker { addr, source }.into()
-        }
-        source => source.into(),
-    })
+    client.get_as("/topics").await.map_err(explain)
 }
 
 /// The counters of topics at one time, from which rates are calculated.
@@ -144,7 +120,8 @@ impl Rates {
 }
 
 fn table(topics: &[Topic], rates: &Rates, heads: [&str; 2], style: Style) -> Vec<String> {
-    let head = ["TOPIC", "ROUTING", "SUBS", heads[0], heads[1], "QUEUED", "DROPPED", "REFUSED"];
+    let head =
+        ["TOPIC", "ROUTING", "SUBS", heads[0], heads[1], "QUEUED", "DROPPED", "REFUSED", "PARKED"];
     let mut topics: Vec<_> = topics.iter().collect();
     topics.sort_by(|one, other| natural_order::compare(&one.topic, &other.topic));
     let rows = topics.into_iter().map(|topic| {
@@ -157,8 +134,10 @@ fn table(topics: &[Topic], rates: &Rates, heads: [&str; 2], style: Style) -> Vec
             topic.queued.messages,
             topic.dropped.total().saturating_add(topic.given_up),
             topic.refused.values().copied().fold(0, u64::saturating_add),
+            topic.parked_jobs.messages,
         ];
-        let routing = escape(&topic.routing) + if topic.blocked { "*" } else { "" };
+        let routing = if topic.removed { "removed" } else { &topic.routing };
+        let routing = escape(routing) + if topic.blocked { "*" } else { "" };
         let numbers = numbers.map(|number| style.number(number));
         [escape(name), routing].into_iter().chain(numbers).collect()
     });
@@ -192,7 +171,7 @@ mod tests {
             "topic": "x".repeat(128), "routing": "fanout", "subscribers": 10_000, "blocked": true,
             "published": traffic(messages), "delivered": traffic(9 * messages),
             "queued": traffic(113_456), "dropped": { "oldest": 3, "newest": 2 }, "given_up": 2,
-            "refused": { "full": u64::MAX, "large": 1 },
+            "refused": { "full": u64::MAX, "large": 1 }, "parked_jobs": traffic(4),
         }, { "topic": "b\u{1b}" }]);
         serde_json::from_value(topics).unwrap()
     }
@@ -218,7 +197,8 @@ mod tests {
         let lines = table(&topics(135_000), &Rates::none(), TOTALS, Style::Pipe);
         let cells: Vec<_> = lines[2].split_whitespace().collect();
         let (name, refused) = ("x".repeat(128), u64::MAX.to_string());
-        let expected = [&name, "fanout*", "10000", "135000", "1215000", "113456", "7", &refused];
+        let expected =
+            [&name, "fanout*", "10000", "135000", "1215000", "113456", "7", &refused, "4"];
         assert_eq!(cells, expected);
     }
 }

@@ -105,6 +105,7 @@ import { compareNames, plain } from "./format.js";
  * @property {number} dead_lettered
  * @property {number} given_up
  * @property {boolean} blocked
+ * @property {{ messages: number, bytes: number }} [parked_jobs] missing before version 0.13
  */
 
 /**

@@ -115,6 +115,7 @@ export function topicRows(topics, rates, { find, order, max }) {
 function topicRow(it, rates) {
   const dropped = sum(it.dropped) + sum(it.refused);
   const dead = it.dead_lettered + it.given_up;
+  const parked = it.parked_jobs?.messages ?? 0;
   const trouble = (/** @type {number} */ value) => `number wide ${value === 0 ? "quiet" : "warn"}`;
   return {
     key: it.topic,
@@ -126,6 +127,7 @@ function topicRow(it, rates) {
       { text: count(it.queued.messages), look: `number ${it.blocked ? "bad" : ""}`.trim(), title: bytes(it.queued.bytes) },
       { text: it.subscribers === 0 ? "–" : count(it.deepest.messages), look: "number wide", title: `${bytes(it.deepest.bytes)} wait for one subscriber` },
       { text: count(it.gaps), look: trouble(it.gaps) },
+      { text: count(parked), look: trouble(parked) },
       { text: count(dead), look: trouble(dead) },
       { text: count(dropped), look: trouble(dropped) },
     ],

@@ -31,7 +31,7 @@ pub(super) fn conns(conns: &[ConnStats]) -> Vec<json::Conn> {
     conns.iter().map(conn).collect()
 }
 
-fn topic(name: &str, stats: &TopicStats) -> json::Topic {
+pub(super) fn topic(name: &str, stats: &TopicStats) -> json::Topic {
     let Dropped { oldest, newest, ended, abandoned } = stats.dropped;
     let routing = match stats.routing {
         Routing::Fanout => "fanout",
@@ -63,6 +63,9 @@ fn topic(name: &str, stats: &TopicStats) -> json::Topic {
         deepest: traffic(stats.deepest),
         parked: traffic(stats.parked),
         blocked: stats.blocked,
+        parked_jobs: traffic(stats.parked_jobs),
+        purged: stats.purged,
+        removed: stats.removed,
     }
 }
 

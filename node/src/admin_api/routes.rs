@@ -10,6 +10,8 @@ mod messages;
 mod owners;
 mod ping;
 mod process;
+#[cfg(feature = "broker")]
+mod queues;
 mod readiness;
 mod serve;
 mod state;
@@ -41,6 +43,10 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("GET", "/process", "", |request| at_once(process::describe(&request))),
     #[cfg(feature = "broker")]
     ("GET", "/topics", "", |request| Box::pin(broker::topics(request))),
+    #[cfg(feature = "broker")]
+    ("GET", "/queues", "", |request| Box::pin(queues::list(request))),
+    #[cfg(feature = "broker")]
+    ("GET", "/parked", "?queue=NAME", |request| Box::pin(queues::parked(request))),
     #[cfg(feature = "broker")]
     ("GET", "/conns", "", |request| Box::pin(broker::conns(request))),
     #[cfg(feature = "broker")]
@@ -74,6 +80,12 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("POST", "/invite", "?seconds=3600", |request| Box::pin(admission::invite(request))),
     ("POST", "/cancel", "?invitation=all", |request| Box::pin(admission::cancel(request))),
     ("POST", "/remove", "?node=NODE", |request| Box::pin(admission::remove(request))),
+    #[cfg(feature = "broker")]
+    ("POST", "/retry-parked", "?queue=NAME&jobs=7", |request| at_once(queues::retry(request))),
+    #[cfg(feature = "broker")]
+    ("POST", "/remove-parked", "?queue=NAME&jobs=7", |request| at_once(queues::remove(request))),
+    #[cfg(feature = "broker")]
+    ("POST", "/purge", "?queue=NAME", |request| at_once(queues::purge(request))),
     ("POST", "/leave", "", |request| Box::pin(process::leave(request))),
     ("POST", "/reload", "?dry_run=true", |request| Box::pin(process::reload(request))),
 ];
@@ -98,6 +110,8 @@ pub(super) fn access(method: &Method, path: &str) -> Access {
     match path {
         // They reveal only that the process runs, and whether or why not it is ready.
         "/healthz" | "/readyz" => Access::None,
+        // It shows jobs whatever the access lists of their queue say.
+        "/parked" => Access::Full,
         _ if method.is_safe() => Access::Read,
         "/broadcast" | "/broker-proof" | "/call" | "/health" | "/query" | "/reply" | "/request"
         | "/send" | "/serve" | "/state" | "/stop-serving" | "/tags" => Access::Service,

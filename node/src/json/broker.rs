@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::value::Payload;
+
 /// A topic, or all topics of a pattern in the configuration. Counts are since the start.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -46,6 +48,12 @@ pub struct Topic {
     pub parked: Traffic,
     /// Whether publishers have to wait now.
     pub blocked: bool,
+    /// Jobs of a queue that keep failing, and are parked now. They also count as `queued`.
+    pub parked_jobs: Traffic,
+    /// Jobs of a queue that an operator has removed.
+    pub purged: u64,
+    /// Whether this is a queue that a reload has removed. It takes no new jobs, and ends when it is empty.
+    pub removed: bool,
 }
 
 /// A number of messages, and their size.
@@ -72,6 +80,45 @@ pub struct Dropped {
     pub ended: u64,
     /// Those that waited for room when their publisher left.
     pub abandoned: u64,
+}
+
+/// A page of the parked jobs of a queue.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ParkedJobs {
+    /// The jobs, by their numbers.
+    pub jobs: Vec<ParkedJob>,
+    /// The value of `from` for the next page, if there is one.
+    pub next: Option<u64>,
+}
+
+/// A job that keeps failing.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ParkedJob {
+    /// Its number in the queue.
+    pub seq: u64,
+    /// How often it was delivered.
+    pub deliveries: u64,
+    /// The time since a consumer last had it.
+    pub parked_seconds: f64,
+    /// The length of the whole payload.
+    pub bytes: u64,
+    /// Its payload, or the first `max_payload` bytes of it.
+    pub payload: Payload,
+}
+
+/// The jobs of a queue that were retried or removed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ChangedJobs {
+    /// The name of the queue.
+    pub queue: String,
+    /// How many they are.
+    pub jobs: u64,
 }
 
 /// The connection of a broker's client.
@@ -158,7 +205,7 @@ pub struct StopReport {
 pub struct Undelivered {
     /// Their topic.
     pub topic: String,
-    /// The connection of their subscriber, or of the publisher of parked ones.
+    /// The connection of their subscriber, or of the publisher of those that waited for room.
     pub conn: Option<String>,
     /// The number of the first one, or 0 if they have no numbers yet.
     pub from: u64,
@@ -176,6 +223,19 @@ impl Dropped {
         [self.oldest, self.newest, self.ended, self.abandoned]
             .into_iter()
             .fold(0, u64::saturating_add)
+    }
+}
+
+#[cfg(all(feature = "admin", feature = "broker"))]
+impl ParkedJob {
+    pub(crate) fn new(job: &rumormill_broker::ParkedJob, max_payload: usize) -> Self {
+        Self {
+            seq: job.seq,
+            deliveries: job.deliveries.into(),
+            parked_seconds: job.parked_for.as_secs_f64(),
+            bytes: job.payload.len() as u64,
+            payload: Payload::start(&job.payload, max_payload),
+        }
     }
 }
 

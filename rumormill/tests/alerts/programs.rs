@@ -245,6 +245,35 @@ async fn a_job_that_is_given_up_raises_an_alert() {
 }
 
 #[tokio::test]
+async fn a_parked_job_raises_an_alert_only_if_it_stays() {
+    let broker = Broker::start(&format!("{TOPICS}redelivery_delays = 'off'\n"));
+    let mut recording = broker.record().await;
+    let client = connect(&broker.addr).await.unwrap();
+    let mut jobs = client.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await.unwrap();
+    client.publish_to("jobs", "poison").await.unwrap();
+    for _ in 0..5 {
+        let Some(SubscriptionEvent::Message(job)) = soon(jobs.next()).await else {
+            panic!("no job")
+        };
+        jobs.nack(&job);
+    }
+    broker.wait_for("rumormill_topic_parked_jobs", |count| count > 0.0).await;
+    broker.scrape(&mut recording).await;
+    recording.hold(10);
+    recording.assert_alerts(&[]);
+    broker.assert_alert(recording, "RumormillJobsParked").await;
+}
+
+#[tokio::test]
+async fn a_removed_queue_with_jobs_raises_an_alert() {
+    let broker = Broker::start(TOPICS);
+    let recording = broker.record().await;
+    connect(&broker.addr).await.unwrap().publish_to("jobs", "undone").await.unwrap();
+    assert!(broker.reload(&TOPICS.replace("jobs", "jobz")).await);
+    broker.assert_alert(recording, "RumormillRemovedQueueHasJobs").await;
+}
+
+#[tokio::test]
 async fn a_queue_without_consumers_raises_an_alert_when_it_fills_the_memory() {
     let broker = Broker::start(&format!("memory = '256KiB'\n{TOPICS}"));
     let recording = broker.record().await;

@@ -51,7 +51,7 @@ pub(super) fn prove(mut request: Request<'_>) -> Reply {
     Ok(json_response(&json::BrokerProof { node: node.id().to_string(), signature }))
 }
 
-fn broker(request: &Request<'_>) -> Result<Broker, HttpError> {
+pub(super) fn broker(request: &Request<'_>) -> Result<Broker, HttpError> {
     let text = "this node hosts no broker; set broker.listen in its configuration";
     request.target()?.broker().cloned().ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, text))
 }

@@ -134,6 +134,8 @@ fn responses_of_brokers_have_the_released_bytes() {
         parked: traffic(16),
         blocked: true,
         gaps: 17,
+        parked_jobs: traffic(18),
+        purged: 19,
         ..TopicStats::default()
     };
     let stats = Stats { topics: [("t".parse().unwrap(), topic)].into(), ..Stats::default() };

@@ -150,6 +150,30 @@ async fn the_read_token_changes_nothing_and_sees_no_payloads() {
     }
 }
 
+#[cfg(feature = "broker")]
+#[tokio::test]
+async fn only_the_full_token_sees_or_changes_jobs() {
+    let files = TokenFiles::new();
+    let builder = files.builder().set("broker.listen", "tcp://127.0.0.1:0");
+    let node = builder.set("topics", "jobs:queue").start().await.unwrap();
+    for token in [READ, SERVICE, FULL] {
+        let client = client(&node, token);
+        client.get("/queues").await.unwrap();
+        for response in [
+            client.get("/parked?queue=jobs").await,
+            client.post("/retry-parked?queue=jobs&jobs=all", "").await,
+            client.post("/remove-parked?queue=jobs&jobs=all", "").await,
+            client.post("/purge?queue=jobs", "").await,
+        ] {
+            match response {
+                Ok(_) => assert_eq!(token, FULL),
+                Err(ClientError::Refused { status: 403, .. }) => assert_ne!(token, FULL),
+                Err(error) => panic!("{error}"),
+            }
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_refusal_names_the_least_token_that_would_do() {
     let node = TokenFiles::new().builder().start().await.unwrap();

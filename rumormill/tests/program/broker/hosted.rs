@@ -9,13 +9,16 @@ use crate::program::{
     process::run,
 };
 
-/// Starts a node whose broker has the topic `events` and the queue `tasks`. Returns it with the broker's address.
-pub(super) fn node(folder: &Folder) -> (Daemon, String) {
+pub(super) const TOPICS: [&str; 2] = ["--set", "topics=events,tasks:queue"];
+
+/// Starts a node that hosts a broker. Returns it with the broker's address.
+pub(super) fn node(folder: &Folder, topics: &[&str]) -> (Daemon, String) {
     let (addr, admin) = (format!("unix://{}", folder.path("b.sock")), folder.path("admin.sock"));
     let listen = format!("broker.listen={addr}");
     let node = DaemonCommand::new()
         .args(&["--cluster", "c", "--open", "--preset", "local", "--listen", "tcp://127.0.0.1:0"])
-        .args(&["--admin", &admin, "--set", &listen, "--set", "topics=events,tasks:queue"])
+        .args(&["--admin", &admin, "--set", &listen])
+        .args(topics)
         .start();
     node.wait_for_line("ready");
     (node, addr)
@@ -24,7 +27,7 @@ pub(super) fn node(folder: &Folder) -> (Daemon, String) {
 #[tokio::test]
 async fn the_admin_api_of_a_node_reports_the_topics_and_conns_of_its_broker() {
     let folder = Folder::new();
-    let (node, addr) = node(&folder);
+    let (node, addr) = node(&folder, &TOPICS);
     let sub = subscriber(&addr, &["events"]);
     assert_eq!(publish(&addr, &["events", "x", "--count", "5", "--ack"]).code, Some(0));
     assert_eq!(publish(&addr, &["tasks", "y", "--ack"]).code, Some(0));
@@ -58,7 +61,7 @@ async fn a_node_exits_with_1_if_jobs_are_left_however_it_is_stopped() {
     for way in ["signal", "command", "admin API"] {
         let folder = Folder::new();
         let admin = folder.path("admin.sock");
-        let (node, addr) = node(&folder);
+        let (node, addr) = node(&folder, &TOPICS);
         assert_eq!(publish(&addr, &["tasks", "x", "--count", "3", "--ack"]).code, Some(0));
         match way {
             "signal" => node.signal(Signal::TERM),
@@ -82,7 +85,7 @@ async fn a_node_exits_with_1_if_jobs_are_left_however_it_is_stopped() {
 #[test]
 fn a_node_exits_with_0_if_all_jobs_are_done() {
     let folder = Folder::new();
-    let (node, addr) = node(&folder);
+    let (node, addr) = node(&folder, &TOPICS);
     assert_eq!(publish(&addr, &["tasks", "x", "--ack"]).code, Some(0));
     assert_eq!(subscriber(&addr, &["tasks", "--count", "1"]).finish().stdout, ["x"]);
     let stopped = stop(node);
