@@ -420,10 +420,7 @@ impl Consumer {
             // The client is silent, so it gets nothing until it pulls again.
             self.limit = self.limit.min(self.assigned);
             self.wants_spare = false;
-            // At first, a message that the program is known to have is the more likely cause.
-            let has_other_cause =
-                self.unacked.ack_deadline().is_some() && messages.attempts.allows_prefetch();
-            self.awaited == Some(position) && !has_other_cause
+            self.awaited == Some(position)
         } else {
             // A program that has acked and left may not have wanted another message.
             let has_left = cause != Cause::Timeout && self.progress_at.is_some();

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rumormill_broker::TopicConfig;
+use rumormill_broker::{Backoff, TopicConfig};
 use rumormill_testkit::{quick_or_full, rows};
 
 use super::{
@@ -37,7 +37,9 @@ async fn a_bad_row_does_not_end_the_rest_of_its_batch() {
             }
             scenario.commit_time = SECOND / 20;
             scenario.fails_after = SECOND / 20;
-            check(&scenario).await;
+            let end = end(&check(&scenario).await);
+            let one_by_one = scenario.commit_time * scenario.jobs.len() as u32;
+            assert!(!has_blocks || end < one_by_one / 3, "{reads:?}: {end:?}");
         }
     }
 }
@@ -92,6 +94,25 @@ async fn a_broken_worker_costs_neither_jobs_nor_time() {
         let end = end(&check(&Scenario::new(count, SECOND, workers)).await);
         assert!(end < SECOND * count as u32 / 3 + HANG_TIME, "{symptom:?}: {end:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broken_worker_beside_one_with_slow_jobs_gives_up_none() {
+    for symptom in [Symptom::Nack, Symptom::Crash] {
+        check(&Scenario::new(60, 25 * SECOND, vec![HEALTHY, broken(symptom, RUN_TIMEOUT)])).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_is_not_given_up_for_the_crash_of_another_one() {
+    let mut scenario = Scenario::new(2, 10 * SECOND, vec![Worker { slots: 2, ..HEALTHY }]);
+    // The first job fails four times in the outage, and is running when the second one comes.
+    scenario.queue.backoff = Backoff::new([0, 0, 0, 20].map(Duration::from_secs));
+    scenario.outage = Some(Fault { time: Duration::ZERO..SECOND, symptom: Symptom::Nack });
+    scenario.interval = 30 * SECOND - SECOND / 100;
+    scenario.jobs[0].time = 15 * SECOND;
+    scenario.jobs[1].symptom = Some(Symptom::Crash);
+    assert!(check(&scenario).await.jobs[0].runs.len() > 5);
 }
 
 #[tokio::test(start_paused = true)]

@@ -67,13 +67,15 @@ async fn bad_jobs_before_and_after_an_outage_do_not_hide_its_backlog() {
     for has_later_jobs in [false, true] {
         let shop = Shop::with_parked(1_000).await;
         shop.faults.lock().outage = Some(Symptom::Nack);
-        for _ in 0..60 {
-            shop.publish(GOOD, if has_later_jobs || shop.stats().next < 1_300 { 10 } else { 0 })
-                .await;
+        let good = 500;
+        for step in 0..60 {
+            shop.publish(GOOD, if step < 50 { good / 50 } else { 0 }).await;
+            // These are parked just after the outage.
+            shop.publish(BAD, if has_later_jobs && step >= 54 { 10 } else { 0 }).await;
             pass(10 * SECOND).await;
         }
-        let good = shop.stats().published.messages - 1_000;
         shop.faults.lock().outage = None;
+        shop.publish(GOOD, has_later_jobs.into()).await;
         let deadline = Instant::now() + SECOND * (good as u32 / 4 + 120);
         while shop.stats().confirmed < good {
             assert!(Instant::now() < deadline, "{has_later_jobs}: {:?}", shop.stats());
@@ -95,6 +97,16 @@ async fn a_cleared_backlog_lets_few_bad_jobs_be_tried() {
     assert_eq!(shop.stats().confirmed, 400);
     let bad_runs = shop.stats().delivered.messages - before - 400;
     assert!(bad_runs < 30, "{bad_runs}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_job_waits_for_a_consumer_that_reads_no_more() {
+    let shop = Shop::new(TopicConfig::queue()).await;
+    let mut stuck = shop.server.subscribe("jobs").await;
+    assert!(timeout(SECOND, stuck.next()).await.is_err());
+    shop.publish(BAD, 100).await;
+    pass(300 * SECOND).await;
+    assert_eq!(shop.stats().parked_jobs.messages, 100);
 }
 
 #[tokio::test(start_paused = true)]
