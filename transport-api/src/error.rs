@@ -148,7 +148,7 @@ pub enum Error {
         /// The other way that the transport has.
         remedy: &'static str,
         /// Why the authorities of the system did not verify it, if they were tried.
-        source: Option<Box<Error>>,
+        source: Option<Box<Self>>,
     },
 }
 

@@ -13,7 +13,7 @@ async fn backlog(jobs: u8) -> (TestBroker, Client) {
     let server = TestBroker::new("mem").await;
     let client = server.client().await;
     for _ in 0..jobs {
-        client.publish_to("queue", "job").await.unwrap();
+        client.publish_to("queue", "job").await.expect("a receipt");
     }
     (server, client)
 }
