@@ -40,7 +40,7 @@ use rumormill_transport_api::Addr;
 use tokio::sync::broadcast;
 
 #[doc(hidden)]
-pub use self::membership::Membership;
+pub use self::membership::{ClusterBrokers, Membership};
 pub use self::{
     builders::{PublishBuilder, RequestBuilder, SubscribeBuilder},
     config::{AckPolicy, ClientConfig, SubscribeOptions},

@@ -60,8 +60,6 @@ mod deprecated;
 
 pub use backoff::Backoff;
 pub use broker::Broker;
-#[doc(hidden)]
-pub use client::Membership;
 pub use client::{
     AckPolicy, Client, ClientConfig, ClientError, ClientEvent, ClientReport, ClientStats,
     ConnectAttemptError, ConnectError, Delivery, DeliveryBatch, DeliveryRef, DeliveryRefs,
@@ -70,6 +68,8 @@ pub use client::{
     SubscribeBuilder, SubscribeError, SubscribeOptions, Subscription, SubscriptionBatch,
     SubscriptionEvent, connect,
 };
+#[doc(hidden)]
+pub use client::{ClusterBrokers, Membership};
 pub use config::{
     Access, Config, GroupPermission, Limits, OverflowPolicy, Principal, Retention, Routing,
     TopicConfig,

@@ -41,9 +41,9 @@ pub(super) async fn connect_any(
     let mut brokers: Vec<_> = addrs.iter().map(|addr| (None, addr.clone())).collect();
     let mut member = None;
     if let Some(membership) = &config.membership {
-        let (node, found) = membership.find().await;
-        member = node.filter(|_| config.key.is_none());
-        brokers = found.into_iter().map(|(broker, addr)| (Some(broker), addr)).collect();
+        let found = membership.find().await;
+        member = found.member.filter(|_| config.key.is_none());
+        brokers = found.brokers.into_iter().map(|(broker, addr)| (Some(broker), addr)).collect();
     }
     let mut failed = Vec::new();
     for (broker, addr) in brokers {

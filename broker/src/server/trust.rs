@@ -17,6 +17,7 @@ use super::{BrokerInner, conn::ClientConn};
 use crate::Access;
 
 /// The members of the cluster whose node hosts a broker.
+// Complete: only the crates of one release use it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct ClusterMembers {

@@ -1,7 +1,7 @@
 //! Lets a command act for a node at the brokers of its cluster, through the node's admin API.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use rumormill_broker::{Membership, wire::NONCE};
+use rumormill_broker::{ClusterBrokers, Membership, wire::NONCE};
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_node::{
     admin::{Client, ClientError},
@@ -17,10 +17,8 @@ pub(super) struct AdminMembership {
     node: Client,
     /// The schemes for which the command has set up its transports.
     schemes: Vec<&'static str>,
-    last: Mutex<Found>,
+    last: Mutex<ClusterBrokers>,
 }
-
-type Found = (Option<NodeId>, Vec<(NodeId, Addr)>);
 
 impl AdminMembership {
     /// Asks a node for the brokers that have one of these schemes. Returns their addresses, too.
@@ -30,7 +28,7 @@ impl AdminMembership {
     ) -> crate::Result<(Self, Vec<Addr>)> {
         let mut membership = Self { node, schemes, last: Mutex::default() };
         let found = membership.ask().await?;
-        let addrs: Vec<_> = found.1.iter().map(|(_, addr)| addr.clone()).collect();
+        let addrs: Vec<_> = found.brokers.iter().map(|(_, addr)| addr.clone()).collect();
         if addrs.is_empty() {
             return Err(Error::NoClusterBroker { addr: membership.node.addr().clone() }.into());
         }
@@ -39,21 +37,22 @@ impl AdminMembership {
         Ok((membership, addrs))
     }
 
-    async fn ask(&self) -> Result<Found, ClientError> {
+    async fn ask(&self) -> Result<ClusterBrokers, ClientError> {
         let listed: Vec<BrokerAddress> = self.node.get_as("/brokers").await?;
         let parse = |broker: &BrokerAddress| {
             let addr = broker.address.parse().ok().map(Addr::without_options)?;
             self.schemes.contains(&addr.scheme()).then_some((broker.node.parse().ok()?, addr))
         };
         let brokers: Vec<(NodeId, Addr)> = listed.iter().filter_map(parse).collect();
-        let Some((first, _)) = brokers.first() else { return Ok((None, brokers)) };
+        let Some((first, _)) = brokers.first() else { return Ok(ClusterBrokers::default()) };
         // The client names the node before it has a nonce to sign, so this tries whether the node signs.
-        match self.proof(*first, [[0; NONCE]; 2]).await {
-            Ok(proof) => Ok((proof.node.parse().ok(), brokers)),
+        let member = match self.proof(*first, [[0; NONCE]; 2]).await {
+            Ok(proof) => proof.node.parse().ok(),
             // The token may only read, or the node is of a version without this route.
-            Err(ClientError::Refused { status: 403 | 404, .. }) => Ok((None, brokers)),
-            Err(error) => Err(error),
-        }
+            Err(ClientError::Refused { status: 403 | 404, .. }) => None,
+            Err(error) => return Err(error),
+        };
+        Ok(ClusterBrokers { member, brokers })
     }
 
     async fn proof(
@@ -67,7 +66,7 @@ impl AdminMembership {
 }
 
 impl Membership for AdminMembership {
-    fn find(&self) -> BoxFuture<'_, Found> {
+    fn find(&self) -> BoxFuture<'_, ClusterBrokers> {
         Box::pin(async {
             match self.ask().await {
                 Ok(found) => *self.last.lock() = found,

@@ -3,7 +3,7 @@
 use std::{future::ready, sync::Arc};
 
 use rumormill_broker::{
-    Client, ClientConfig, ClientError, Membership, Side, proof_digest, wire::NONCE,
+    Client, ClientConfig, ClientError, ClusterBrokers, Membership, Side, proof_digest, wire::NONCE,
 };
 use rumormill_identity::{Purpose, SIGNATURE_LEN, SecretKey};
 use rumormill_transport_api::{Addr, NodeId, task::BoxFuture};
@@ -82,8 +82,11 @@ impl Node {
 struct NodeMembership(WeakNode);
 
 impl Membership for NodeMembership {
-    fn find(&self) -> BoxFuture<'_, (Option<NodeId>, Vec<(NodeId, Addr)>)> {
-        let found = self.0.upgrade().map(|node| (Some(node.id()), node.dialable_brokers()));
+    fn find(&self) -> BoxFuture<'_, ClusterBrokers> {
+        let found = self.0.upgrade().map(|node| ClusterBrokers {
+            member: Some(node.id()),
+            brokers: node.dialable_brokers(),
+        });
         Box::pin(ready(found.unwrap_or_default()))
     }
 
