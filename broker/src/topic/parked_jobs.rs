@@ -132,9 +132,9 @@ impl ParkedJobs {
         let jobs = &self.untried;
         let first = if self.was_from_newest {
             let below = self.from_newest.and_then(|seq| jobs.range(..seq).next_back());
-            below.or(jobs.last_key_value())
+            below.or_else(|| jobs.last_key_value())
         } else {
-            jobs.range(self.from_oldest + 1..).next().or(jobs.first_key_value())
+            jobs.range(self.from_oldest + 1..).next().or_else(|| jobs.first_key_value())
         };
         let Some((&origin, _)) = first else { return };
         self.origin = origin;

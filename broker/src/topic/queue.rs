@@ -481,7 +481,7 @@ impl Queue {
         out: &mut Vec<Output>,
     ) {
         // A timer that is due at once would keep its task busy.
-        self.max_delay.get_or_insert(max_delay.max(Duration::from_millis(1)));
+        self.max_delay = Some(max_delay.max(Duration::from_millis(1)));
         self.unassigned.release(|_| true);
         self.try_parked(context, now);
         self.assign_at(now, out);

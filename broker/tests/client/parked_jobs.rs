@@ -241,7 +241,7 @@ async fn work(client: Client, faults: &Mutex<Faults>) {
         client.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await.expect("a queue");
     while let Some(SubscriptionEvent::Message(job)) = jobs.next().await {
         let Faults { outage, bad_jobs } = *faults.lock();
-        let symptom = outage.or(bad_jobs.filter(|_| job.payload == BAD));
+        let symptom = outage.or_else(|| bad_jobs.filter(|_| job.payload == BAD));
         pass(if symptom.is_some() { SECOND / 100 } else { SECOND }).await;
         match symptom {
             None => jobs.ack(&job),
