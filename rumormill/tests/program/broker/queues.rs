@@ -158,7 +158,10 @@ fn a_typing_error_in_the_name_of_a_queue_costs_no_job() {
 
     write("jobs");
     broker.wait_for_stderr(|line| line == "reloaded: topics.jobs: none -> \"queue\"");
-    assert_eq!(subscriber(&addr, &["jobs", "--count", "100"]).finish().stdout, ["x"; 100]);
+    assert_eq!(
+        subscriber(&addr, &["jobs", "--count", "100", "--ack-on-write"]).finish().stdout,
+        ["x"; 100]
+    );
     let stopped = stop(broker);
     assert_eq!(stopped.code, Some(0), "{stopped:?}");
 }
@@ -173,6 +176,6 @@ fn bench_leaves_the_jobs_of_other_programs_in_their_queue() {
     assert_eq!(publish(&addr, &["jobs", "real job", "--count", "3", "--ack"]).code, Some(0));
     let refused = run(&bench);
     assert!(refused.stderr.contains("has jobs of other programs"), "{refused:?}");
-    let left = subscriber(&addr, &["jobs"]);
+    let left = subscriber(&addr, &["jobs", "--ack-on-write"]);
     (0..3).for_each(|_| left.wait_for_line("real job"));
 }
