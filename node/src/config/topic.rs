@@ -114,7 +114,9 @@ pub(super) fn drafts(topics: &BTreeMap<TopicName, TopicConfig>) -> Vec<Draft> {
 pub(super) fn config(limits: Limits, drafts: Vec<Draft>, publish_window: Option<usize>) -> Config {
     let finish = |draft: Draft| {
         let max_bytes = draft.max_bytes();
-        let policy = draft.policy.unwrap_or(draft.topic.policy);
+        // A policy that only spells out the default gives the same configuration.
+        let policy = draft.policy.filter(|policy| *policy != draft.topic.effective_policy());
+        let policy = policy.unwrap_or(draft.topic.policy);
         let max_deliveries = draft.max_deliveries.unwrap_or(0);
         Some((draft.name?, TopicConfig { max_bytes, policy, max_deliveries, ..draft.topic }))
     };

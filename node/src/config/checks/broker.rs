@@ -245,6 +245,8 @@ impl<K: ConfigKind> Checks<'_, K> {
         if topic.topic.routing == Routing::Fanout
             && !self.invalid_keys.contains(&path(index, "routing"))
         {
+            // Stored files may spell out the default of 0.12 for each topic.
+            draft.max_deliveries.take_if(|max| *max == 5);
             for key in [
                 "ack_timeout",
                 "max_deliveries",
