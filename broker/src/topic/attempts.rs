@@ -142,6 +142,11 @@ impl Attempts {
         self.counted >= config.deliveries() - 1
     }
 
+    /// Returns whether any consumer may get the message, also in a batch.
+    pub(super) fn is_open(&self, config: &TopicConfig) -> bool {
+        !self.is_reserved && !self.is_parked && !self.is_last(config)
+    }
+
     /// Returns how many of `count` messages that have failed together stay together. Nacked ones are
     /// split in steps: that singles out a bad one, and leaves batches after a short outage.
     pub(super) fn part_len(&self, count: u32, delay: Duration, config: &TopicConfig) -> u32 {

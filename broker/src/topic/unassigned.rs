@@ -12,6 +12,9 @@ use crate::stats::Traffic;
 pub(super) struct Unassigned {
     /// The messages that are due and that any consumer may get, by their first numbers.
     ready: BTreeMap<u64, MessageRange>,
+    /// Nacked messages, which wait for the ready ones up to the number `nacked_behind`.
+    nacked: BTreeMap<u64, MessageRange>,
+    nacked_behind: u64,
     /// Messages that are due, and wait for a consumer that is not broken.
     reserved: BTreeMap<u64, MessageRange>,
     /// Ranges by their first numbers, each with the time at which it is due.
@@ -32,13 +35,30 @@ impl Unassigned {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &MessageRange> {
         let delayed = self.delayed.values().map(|(_, message)| message);
-        self.reserved.values().chain(self.ready.values()).chain(delayed)
+        self.due_maps().into_iter().flat_map(BTreeMap::values).chain(delayed)
+    }
+
+    fn due_maps(&self) -> [&BTreeMap<u64, MessageRange>; 3] {
+        [&self.reserved, &self.nacked, &self.ready]
     }
 
     /// Adds messages that are due.
     pub(super) fn push(&mut self, range: MessageRange) {
         self.size.add(range.block.count(), range.block.payload());
         self.insert_due(range);
+    }
+
+    /// Adds messages behind as many ready ones as fit into `room` bytes, or with earlier nacked ones.
+    pub(super) fn push_nacked(&mut self, range: MessageRange, mut room: u64) {
+        if self.nacked.is_empty() {
+            let ahead = self.ready.values().take(MAX_SCANNED_RANGES).map_while(|ready| {
+                room = room.checked_sub(ready.block.cost() as u64)?;
+                Some(ready.last())
+            });
+            self.nacked_behind = ahead.last().unwrap_or(0);
+        }
+        self.size.add(range.block.count(), range.block.payload());
+        self.nacked.insert(range.first, range);
     }
 
     /// Adds messages that wait until they are due.
@@ -84,12 +104,14 @@ impl Unassigned {
     }
 
     pub(super) fn first_ready(&self) -> Option<&MessageRange> {
-        self.ready.values().next()
+        let ready = self.ready.values().next();
+        let ahead = ready.filter(|ready| ready.first <= self.nacked_behind);
+        ahead.or_else(|| self.nacked.values().next()).or(ready)
     }
 
     /// Removes up to `count` of the oldest messages, whether they are due or not.
     pub(super) fn pop_oldest(&mut self, count: u32) -> Option<MessageRange> {
-        let due = [&self.ready, &self.reserved].into_iter().filter_map(|map| map.keys().next());
+        let due = self.due_maps().into_iter().filter_map(|map| map.keys().next());
         let seq = *due.chain(self.delayed.keys().next()).min()?;
         self.remove(seq, count)
     }
@@ -102,7 +124,7 @@ impl Unassigned {
     }
 
     fn remove_due(&mut self, seq: u64, count: u32) -> Option<MessageRange> {
-        let maps = [&mut self.ready, &mut self.reserved];
+        let maps = [&mut self.ready, &mut self.nacked, &mut self.reserved];
         let mut rest = maps.into_iter().find_map(|map| {
             let (&first, range) = map.range(..=seq).next_back()?;
             if seq <= range.last() { map.remove(&first) } else { None }
@@ -129,3 +151,6 @@ impl Unassigned {
         Some(message)
     }
 }
+
+/// A nack looks at no more ready ranges, so that a backlog does not make it slow.
+const MAX_SCANNED_RANGES: usize = 64;

@@ -43,6 +43,8 @@ impl Queue {
         consumer.failures = consumer.failures.saturating_add(1);
         let conn = consumer.conn;
         let is_reserved = consumer.is_broken();
+        let failed_bytes: usize = failed.iter().map(|(range, _)| range.block.cost()).sum();
+        let room = consumer.window.saturating_sub(consumer.load() + failed_bytes as u64);
         let mut has_failed_try = false;
         failed.sort_by_key(|(range, _)| range.first);
         for (mut range, failure) in failed {
@@ -65,6 +67,12 @@ impl Queue {
             has_failed_try |= range.attempts.is_parked && next != Next::Return;
             match next {
                 Next::Return => self.put_back(context, now, range),
+                // At the very front, it would fail again in a moment.
+                Next::Redeliver(Duration::ZERO)
+                    if cause == Cause::Nack && range.attempts.is_open(&context.config) =>
+                {
+                    self.unassigned.push_nacked(range, room);
+                }
                 Next::Redeliver(delay) => self.redeliver(context, now, range, delay),
                 Next::Park => range.into_singles().for_each(|job| self.park(context, now, job)),
                 Next::GiveUp => self.give_up(context, now, range, out),
