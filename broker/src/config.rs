@@ -82,8 +82,8 @@ pub struct TopicConfig {
     /// With 0, the default, no message is dropped. After five deliveries, or after all delays of a longer
     /// [`backoff`](Self::backoff), it goes to `dead_letter` or is [parked](crate::ParkedJob).
     pub max_deliveries: u8,
-    /// The topic of this broker that gets messages after their last delivery; none by default. If it refuses
-    /// a message or would deliver it to no subscriber, that message is parked.
+    /// The topic of this broker that gets messages after their last delivery; none by default. If it has no room
+    /// for a message or would deliver it to no subscriber, that message is parked.
     pub dead_letter: Option<TopicName>,
     /// How long a queue waits before it delivers a message again.
     pub backoff: Backoff,

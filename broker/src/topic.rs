@@ -186,10 +186,7 @@ impl Topic {
         if self.context.config.max_message_size < block.largest() as usize {
             return Err(RefusedWhy::TooLarge);
         }
-        let is_blocking = self.context.config.policy == OverflowPolicy::Block;
-        if self.publishers.has_parked()
-            || (is_blocking && !self.router.has_room(&self.context, &block))
-        {
+        if self.must_wait(&block) {
             return self.park(now, from, receipt, &block, out);
         }
         let bytes = block.cost();
@@ -213,6 +210,11 @@ impl Topic {
             out.push(Output::Send(from, receipt));
         }
         Ok(())
+    }
+
+    fn must_wait(&self, block: &Block) -> bool {
+        let is_blocking = self.context.config.policy == OverflowPolicy::Block;
+        self.publishers.has_parked() || (is_blocking && !self.router.has_room(&self.context, block))
     }
 
     fn park(
@@ -383,7 +385,8 @@ impl Topic {
         Ok(())
     }
 
-    /// Publishes a dead letter of another topic. Returns false if it is refused, or would reach no subscriber.
+    /// Publishes a dead letter of another topic. Returns false if it is refused, would have to wait for room, or
+    /// would reach no subscriber.
     pub(crate) fn take_dead_letter(
         &mut self,
         now: Instant,
@@ -391,7 +394,9 @@ impl Topic {
         out: &mut Vec<Output>,
     ) -> bool {
         let has_receivers = self.subscribers() > 0 || self.router.holds_messages();
-        has_receivers && self.publish(now, ConnId::BROKER, None, block, out).is_ok()
+        has_receivers
+            && !self.must_wait(&block)
+            && self.publish(now, ConnId::BROKER, None, block, out).is_ok()
     }
 
     /// Handles the result of an [`Output::DeadLetter`].
@@ -596,19 +601,9 @@ impl Topic {
     fn review_parked(&mut self, out: &mut Vec<Output>) {
         let TopicConfig { max_message_size, max_bytes, policy, .. } = self.context.config;
         let max_len = max_message_size.min(max_bytes);
-        let keeps_jobs = self.is_queue();
-        let is_too_large = |from, rest: &Block| {
-            !(keeps_jobs && from == ConnId::BROKER)
-                && lengths(rest.bytes()).any(|len| max_len < len)
-        };
-        self.publishers.refuse(&mut self.context, RefusedWhy::TooLarge, is_too_large, out);
-        // Dead letters have left their queues, so the new limits must not refuse them.
-        while keeps_jobs
-            && self.publishers.has_parked_from(ConnId::BROKER)
-            && let Some(block) = self.publishers.first()
-        {
-            self.admit_parked_front(block.count(), out);
-        }
+        let is_too_large = |rest: &Block| lengths(rest.bytes()).any(|len| max_len < len);
+        let context = &mut self.context;
+        self.publishers.refuse(context, RefusedWhy::TooLarge, is_too_large, out);
         if policy == OverflowPolicy::Block {
             return;
         }
@@ -661,12 +656,9 @@ impl Topic {
         std::mem::take(&mut self.context.unrouted)
     }
 
-    /// Refuses the messages of clients that wait for room, since the topic was removed. Dead letters have had
-    /// their receipts, so they go on waiting.
-    pub(crate) fn refuse_waiting_clients(&mut self, now: Instant, out: &mut Vec<Output>) {
-        let is_of_client = |from, _: &Block| from != ConnId::BROKER;
-        self.publishers.refuse(&mut self.context, RefusedWhy::UnknownTopic, is_of_client, out);
-        self.admit_parked_if_room(now, out);
+    /// Refuses the messages of clients that wait for room, since the topic was removed.
+    pub(crate) fn refuse_waiting_clients(&mut self, out: &mut Vec<Output>) {
+        self.publishers.refuse(&mut self.context, RefusedWhy::UnknownTopic, |_| true, out);
     }
 
     /// Refuses publishers and new subscribers from now on. Queued messages are still delivered.
@@ -694,7 +686,7 @@ impl Topic {
             EndReason::Removed => RefusedWhy::UnknownTopic,
             _ => RefusedWhy::Stopping,
         };
-        self.publishers.refuse(&mut self.context, why, |_, _| true, out);
+        self.publishers.refuse(&mut self.context, why, |_| true, out);
         self.router.end(&mut self.context, reason, out);
         undelivered
     }

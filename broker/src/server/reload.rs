@@ -47,9 +47,9 @@ impl BrokerInner {
         for topic in self.topics.all() {
             match [&old, &new].map(|config| config.removed.contains_key(&topic.name)) {
                 [false, true] => {
-                    deferred.with(&topic, |state, now, out| {
+                    deferred.with(&topic, |state, _, out| {
                         state.is_draining = true;
-                        state.topic.refuse_waiting_clients(now, out);
+                        state.topic.refuse_waiting_clients(out);
                     });
                     removed.push(topic.clone());
                 }

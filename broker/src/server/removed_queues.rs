@@ -33,7 +33,12 @@ impl BrokerInner {
             drop(topics);
             let left = self.end_topic(&queue, EndReason::Removed, deferred);
             debug_assert!(left.is_empty(), "a removed queue takes no new jobs");
-            tracing::info!(topic = %excerpt(queue.name.as_str()), "a removed queue is empty, and ends");
+            let topic = excerpt(queue.name.as_str());
+            if self.current_config().entry(&queue.name).is_some() {
+                tracing::warn!(%topic, "a removed queue is now a fanout topic, which keeps no jobs for its consumers");
+            } else {
+                tracing::info!(%topic, "a removed queue is empty, and ends");
+            }
         }
         // A fanout topic may have waited for one of the names.
         self.add_configured_topics();

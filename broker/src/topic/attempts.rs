@@ -24,6 +24,8 @@ pub(super) struct Attempts {
     pub(super) is_reserved: bool,
     /// Whether it is parked, or is being tried as a parked job.
     pub(super) is_parked: bool,
+    /// How many of those tries have done harm. Each doubles its rest.
+    pub(super) rests: u8,
     /// Whether a program is known to have taken it.
     pub(super) was_taken: bool,
     /// Whether a consumer may still ack an earlier delivery.

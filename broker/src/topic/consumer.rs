@@ -67,6 +67,8 @@ pub(super) struct Consumer {
     sent_at_ack: u64,
     /// The number of the message at which its program seems to hang.
     hangs_at: Option<u64>,
+    /// Whether a parked job has timed out, and its program has shown no progress since.
+    pub(super) hangs_with_try: bool,
     /// Its failures since its last ack. Messages that fail together count once.
     pub(super) failures: u8,
     /// The queue's turn at its last failure, or when it has subscribed.
@@ -147,6 +149,7 @@ impl Consumer {
             progress_at: None,
             sent_at_ack: 0,
             hangs_at: None,
+            hangs_with_try: false,
             failures: 0,
             failed_in_turn: turn,
             absent_reviews: 0,
@@ -354,6 +357,7 @@ impl Consumer {
         self.unacked.mark_taken(self.taken, now + context.config.ack_timeout, &mut context.stats);
         self.progress_at = Some(now);
         self.hangs_at = None;
+        self.hangs_with_try = false;
         self.absent_reviews = 0;
     }
 

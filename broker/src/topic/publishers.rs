@@ -122,7 +122,7 @@ impl Publishers {
         receipt: Option<u64>,
     ) -> Result<(), RefusedWhy> {
         let parked = self.credit(conn).parked;
-        if conn == ConnId::BROKER || parked < self.window {
+        if parked < self.window {
             Ok(())
         } else if receipt.is_none() || parked >= self.window * MAX_RECEIPT_WINDOWS {
             Err(RefusedWhy::Overrun)
@@ -137,7 +137,7 @@ impl Publishers {
     /// Parks a block behind the others.
     pub(super) fn park(&mut self, from: ConnId, receipt: Option<u64>, rest: Block) {
         self.parked_size.add(rest.count(), rest.payload());
-        let is_extra = from != ConnId::BROKER && self.credit(from).parked >= self.window;
+        let is_extra = self.credit(from).parked >= self.window;
         self.extra_blocks += usize::from(is_extra);
         self.credit(from).parked += rest.cost() as u64;
         let count = rest.count();
@@ -178,12 +178,12 @@ impl Publishers {
         &mut self,
         context: &mut TopicContext,
         why: RefusedWhy,
-        is_refused: impl Fn(ConnId, &Block) -> bool,
+        is_refused: impl Fn(&Block) -> bool,
         out: &mut Vec<Output>,
     ) {
         let all = std::mem::take(&mut self.parked);
         let (refused, stays): (Vec<_>, _) =
-            all.into_iter().partition(|parked| is_refused(parked.from, &parked.rest));
+            all.into_iter().partition(|parked| is_refused(&parked.rest));
         self.parked = stays.into();
         refused.into_iter().for_each(|parked| self.refuse_one(context, why, parked, out));
     }

@@ -135,7 +135,7 @@ impl Queue {
             let excess = self.total.messages.saturating_sub(limits.messages).max(1);
             let count = if limits.bytes < self.total.bytes { 1 } else { excess };
             let count = u32::try_from(count).unwrap_or(u32::MAX);
-            let parked = self.parked.list(0..=u64::MAX, 1).first().map(|(job, _)| job.first);
+            let parked = self.parked.list(0..=u64::MAX, 1).first().map(|job| job.message.first);
             let parked = parked.and_then(|seq| self.parked.remove(seq));
             let Some(dropped) = parked.or_else(|| self.unassigned.pop_oldest(count)) else {
                 return;
@@ -465,7 +465,9 @@ impl Queue {
     }
 
     fn try_parked(&mut self, context: &TopicContext, now: Instant) {
-        if self.parked.try_one(now, self.round_interval(context)) {
+        let is_busy = self.parked_size != self.parked.size()
+            || self.consumers.iter().any(|consumer| consumer.hangs_with_try);
+        if self.parked.try_one(is_busy, now, self.round_interval(context)) {
             let seq = self.parked.next().map(|job| job.first);
             tracing::debug!(topic = %context.name, seq, "a parked job is tried");
             self.tries_behind = context.next - 1;
@@ -543,7 +545,7 @@ impl Queue {
         }
         self.unassigned.iter().for_each(|range| report(None, range, UndeliveredState::Held));
         let parked = self.parked.list(0..=u64::MAX, usize::MAX);
-        parked.into_iter().for_each(|(job, _)| report(None, job, UndeliveredState::Held));
+        parked.into_iter().for_each(|job| report(None, &job.message, UndeliveredState::Held));
     }
 
     pub(super) fn queued_for(&self, conn: ConnId) -> u64 {

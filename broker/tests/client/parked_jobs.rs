@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{
-    scenario::{Fault, HANG_TIME, HEALTHY, SECOND, Scenario, Symptom},
+    scenario::{Fault, HANG_TIME, HEALTHY, SECOND, Scenario, Symptom, Worker},
     scripted_broker::message,
     test_broker::{TestBroker, name},
     workers::pass,
@@ -24,7 +24,7 @@ struct Shop {
     server: Arc<TestBroker>,
     producer: Client,
     faults: Arc<Mutex<Faults>>,
-    _workers: JoinSet<()>,
+    workers: JoinSet<()>,
 }
 
 /// How all jobs fail, and how the bad ones do.
@@ -60,6 +60,43 @@ async fn parked_jobs_that_crash_or_hang_their_workers_hold_up_no_new_ones() {
         }
         assert_eq!(shop.stats().parked_jobs.messages, 1_000);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_parked_job_that_crashes_its_worker_does_not_keep_ending_long_jobs() {
+    let workers = vec![Worker { slots: 10, ..HEALTHY }];
+    let mut scenario = Scenario::new(100, 120 * SECOND, workers);
+    scenario.queue = TopicConfig { ack_timeout: 600 * SECOND, ..TopicConfig::queue() };
+    scenario.interval = 50 * SECOND;
+    scenario.jobs[0].symptom = Some(Symptom::Crash);
+    let runs: usize = scenario.run().await.jobs[1..].iter().map(|job| job.runs.len()).sum();
+    assert!(runs < 150, "{runs}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn parked_jobs_that_hang_are_tried_ever_more_rarely_while_others_succeed() {
+    let shop = Shop::with_parked(100).await;
+    shop.faults.lock().bad_jobs = Some(Symptom::Timeout);
+    let before = shop.stats().delivered.messages;
+    for _ in 0..360 {
+        shop.publish(GOOD, 1).await;
+        pass(10 * SECOND).await;
+    }
+    let tries = shop.stats().delivered.messages - before - 360;
+    assert!((3..10).contains(&tries), "{tries}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_parked_job_that_hangs_for_good_takes_no_further_worker() {
+    let Shop { server, workers, .. } = Shop::with_parked(1).await;
+    drop(workers);
+    let mut stuck = JoinSet::new();
+    for _ in 0..4 {
+        let mut jobs = server.subscribe("jobs").await;
+        stuck.spawn(async move { (jobs.next().await, jobs) });
+    }
+    pass(3_000 * SECOND).await;
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| stuck.try_join_next())).len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -175,6 +212,20 @@ async fn a_dead_letter_that_no_subscriber_would_get_is_parked() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_dead_letter_for_a_full_queue_is_parked() {
+    let shop = Shop::new(TopicConfig::queue()).await;
+    let mut config = shop.server.broker.config();
+    config.topics.insert(name("full"), TopicConfig { max_messages: 2, ..TopicConfig::queue() });
+    config.topics.get_mut("jobs").unwrap().dead_letter = Some(name("full"));
+    shop.server.broker.reload(config).unwrap();
+    shop.publish(BAD, 5).await;
+    pass(200 * SECOND).await;
+    assert_eq!((shop.stats().parked_jobs.messages, shop.stats().dead_lettered), (3, 2));
+    assert_eq!(shop.server.broker.purge(&name("full")), Ok(2));
+    assert_eq!(shop.server.broker.stats().topics["full"].queued.messages, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stop_tries_parked_jobs_and_reports_those_that_fail_without_waiting() {
     for (bad_jobs, expected) in [(Some(Symptom::Nack), 3), (None, 0)] {
         let shop = Shop::with_parked(3).await;
@@ -213,7 +264,7 @@ impl Shop {
                 }
             });
         }
-        Self { producer: server.client().await, server, faults, _workers: workers }
+        Self { producer: server.client().await, server, faults, workers }
     }
 
     async fn with_parked(count: u64) -> Self {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    Access, AckPolicy, Client, Config, Ended, OverflowPolicy, Routing, SubscriptionEvent,
-    TopicConfig, TopicStats, wire::EndReason,
+    Access, AckPolicy, Client, Config, Ended, Routing, SubscriptionEvent, TopicConfig, TopicStats,
+    wire::EndReason,
 };
 use rumormill_testkit::{soon, until};
 
@@ -149,34 +149,6 @@ async fn dead_letters_survive_the_removal_of_either_queue() {
         let holder = if is_target_removed { "jobs.a" } else { "dead" };
         assert_eq!(stats(&test, holder).expect("it has the jobs").queued.messages, 3);
         assert_eq!(failed, if is_target_removed { 30 } else { 3 });
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_reload_drops_dead_letters_that_wait_for_room() {
-    let full = TopicConfig { max_messages: 1, ..TopicConfig::queue() };
-    let refusing = TopicConfig { policy: OverflowPolicy::DropNewest, ..full.clone() };
-    let short = TopicConfig { max_message_size: 1, max_bytes: 1, ..full.clone() };
-    for changed in [None, Some(refusing), Some(short)] {
-        let source = TopicConfig {
-            dead_letter: Some(name("dead")),
-            max_deliveries: 1,
-            ..TopicConfig::queue()
-        };
-        let (test, client) = filled(&[("jobs.a", source), ("dead", full.clone())]).await;
-        soon(client.publish_to("jobs.a", "long")).await.expect("a receipt");
-        let subscribing = client.subscribe_to("jobs.a").ack_policy(AckPolicy::Manual);
-        let mut consumer = soon(subscribing).await.expect("it is there");
-        for _ in 0..4 {
-            let job = message(&mut consumer).await;
-            consumer.nack(&job);
-        }
-        until(|| stats(&test, "dead").is_some_and(|dead| dead.parked.messages == 3)).await;
-        reload(&test, Vec::from_iter(changed.map(|dead| ("dead", dead))).as_slice());
-        let mut dead = test.subscribe("dead").await;
-        for job in ["1", "2", "3", "long"] {
-            assert_eq!(message(&mut dead).await.payload, job);
-        }
     }
 }
 

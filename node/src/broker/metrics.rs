@@ -85,7 +85,7 @@ const BROKER: &[Family<Stats>] = families! { |stats|
     Counter "rumormill_broker_conns_closed_total" => stats.closed;
     /// Conns that the broker closed because of an error, or that broke.
     Counter "rumormill_broker_conns_cut_total" ["reason"] => by_variant(&stats.cut);
-    /// Messages that were given up, and that the topic for dead letters refused.
+    /// Messages that the topic for dead letters refused while their queue ended. At other times they are parked.
     Counter "rumormill_broker_dead_letters_lost_total" => stats.dead_letters_lost;
     /// Bytes of queued messages, each counted once.
     Gauge "rumormill_broker_memory_bytes" => stats.memory_used;

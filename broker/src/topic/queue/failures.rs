@@ -11,6 +11,7 @@ use crate::{
         Output, TopicContext,
         attempts::{Cause, Doubt, Failure, Next, Taken},
         consumer::MessageRange,
+        parked_jobs::Harm,
     },
     wire::Block,
 };
@@ -37,6 +38,9 @@ impl Queue {
     ) {
         let Some(&(_, Failure { cause, .. })) = failed.first() else { return };
         let doubt = self.doubt(context, index, cause, &failed);
+        let interval = self.round_interval(context);
+        let has_new = failed.iter().any(|(range, _)| !range.attempts.is_parked);
+        let harm = self.parked.harm(cause, doubt, has_new, now, interval);
         self.turn += 1;
         let consumer = &mut self.consumers[index];
         consumer.failed_in_turn = self.turn;
@@ -64,7 +68,11 @@ impl Queue {
             if cause == Cause::Timeout {
                 self.timed_out.extend(range.first..=range.last());
             }
-            has_failed_try |= range.attempts.is_parked && next != Next::Return;
+            if range.attempts.is_parked && next != Next::Return {
+                has_failed_try = true;
+                range.attempts.rests =
+                    range.attempts.rests.saturating_add((harm != Harm::None).into());
+            }
             match next {
                 Next::Return => self.put_back(context, now, range),
                 // At the very front, it would fail again in a moment.
@@ -79,8 +87,11 @@ impl Queue {
             }
         }
         if has_failed_try {
-            self.parked.limit_credit(cause);
+            self.consumers[index].hangs_with_try = cause == Cause::Timeout;
+            self.parked.on_failure(cause, harm, now, interval);
             self.tries_behind = context.next - 1;
+        } else {
+            self.parked.on_other_failure();
         }
     }
 
@@ -143,7 +154,7 @@ impl Queue {
     fn park(&mut self, context: &TopicContext, now: Instant, mut job: MessageRange) {
         let interval = self.round_interval(context);
         if std::mem::replace(&mut job.attempts.is_parked, true) {
-            self.parked.on_failure(job, now, interval);
+            self.parked.put_failed(job, now, interval);
         } else {
             // Otherwise it would hold the memory of all that were published with it, perhaps for days.
             job.block = context.copy_block(&job.block).unwrap_or(job.block);

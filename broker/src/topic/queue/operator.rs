@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::Queue;
 use crate::{
     ParkedJob,
-    topic::{Output, Topic, consumer::MessageRange, routing::Router},
+    topic::{Output, Topic, consumer::MessageRange, parked_jobs::Job, routing::Router},
 };
 
 /// Each of these returns `None` if the topic is no queue. `seqs` is not empty.
@@ -19,12 +19,14 @@ impl Topic {
         limit: usize,
     ) -> Option<Vec<ParkedJob>> {
         let Router::Queue(queue) = &self.router else { return None };
-        let jobs = queue.parked.list(seqs, limit).into_iter().map(|(job, since)| ParkedJob {
-            seq: job.first,
-            deliveries: job.attempts.possible.into(),
-            parked_for: now - *since,
-            payload: job.block.iter().next().expect("invariant: a job is one message"),
-        });
+        let jobs = queue.parked.list(seqs, limit).into_iter().map(
+            |Job { message: job, since, .. }| ParkedJob {
+                seq: job.first,
+                deliveries: job.attempts.possible.into(),
+                parked_for: now - *since,
+                payload: job.block.iter().next().expect("invariant: a job is one message"),
+            },
+        );
         Some(jobs.collect())
     }
 
@@ -82,7 +84,7 @@ impl Topic {
 impl Queue {
     fn take_parked(&mut self, seqs: RangeInclusive<u64>) -> Vec<MessageRange> {
         let jobs = self.parked.list(seqs, usize::MAX);
-        let seqs = Vec::from_iter(jobs.into_iter().map(|(job, _)| job.first));
+        let seqs = Vec::from_iter(jobs.into_iter().map(|job| job.message.first));
         seqs.into_iter().filter_map(|seq| self.parked.remove(seq)).collect()
     }
 }
