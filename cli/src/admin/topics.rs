@@ -122,6 +122,7 @@ impl Rates {
 fn table(topics: &[Topic], rates: &Rates, heads: [&str; 2], style: Style) -> Vec<String> {
     let head =
         ["TOPIC", "ROUTING", "SUBS", heads[0], heads[1], "QUEUED", "DROPPED", "REFUSED", "PARKED"];
+    let has_parked_jobs = topics.iter().any(|topic| topic.parked_jobs.messages > 0);
     let mut topics: Vec<_> = topics.iter().collect();
     topics.sort_by(|one, other| natural_order::compare(&one.topic, &other.topic));
     let rows = topics.into_iter().map(|topic| {
@@ -141,7 +142,11 @@ fn table(topics: &[Topic], rates: &Rates, heads: [&str; 2], style: Style) -> Vec
         let numbers = numbers.map(|number| style.number(number));
         [escape(name), routing].into_iter().chain(numbers).collect()
     });
-    let rows = [head.map(String::from).to_vec()].into_iter().chain(rows).collect();
+    let mut rows = Vec::from_iter([head.map(String::from).to_vec()].into_iter().chain(rows));
+    // With the last column, a long name does not fit into 80 columns.
+    if !has_parked_jobs {
+        rows.iter_mut().for_each(|row| row.truncate(head.len() - 1));
+    }
     align_beside(rows, 2, MIN_NAME_WIDTH, style)
 }
 
