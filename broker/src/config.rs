@@ -162,7 +162,7 @@ pub enum Access {
     ///
     /// - those on the loopback or a local transport, unless a proxy forwards them or the broker has accounts;
     /// - holders of an account, or of a certificate from the authority of their listener;
-    /// - live members of the cluster whose node hosts the broker;
+    /// - live members of the cluster whose node hosts the broker, and holders of the broker's own key;
     /// - the hub of the uplink.
     #[default]
     Trusted,

@@ -1,6 +1,7 @@
 //! Which clients are [trusted](crate::Access::Trusted).
 //!
 //! A conn that loses this trust is cut, which returns its unacked messages. So publishing reads only a flag.
+//! The conn of a member that has merely failed keeps it: if that conn still works, the member is coming back.
 
 use std::{
     collections::BTreeSet,
@@ -57,6 +58,7 @@ pub(crate) enum Standing {
 /// Keeps the trust in one client current.
 #[derive(Clone)]
 pub(crate) struct Trust {
+    inner: Arc<BrokerInner>,
     conn: Arc<ClientConn>,
     standing: Standing,
     keys: watch::Receiver<TrustedKeys>,
@@ -95,13 +97,22 @@ impl Clone for Identity {
 impl Trust {
     /// Gives a conn the identity that its handshake has proven.
     pub(crate) fn new(
-        inner: &BrokerInner,
+        inner: &Arc<BrokerInner>,
         conn: &Arc<ClientConn>,
         proofs: Vec<PeerIdentity>,
         standing: Standing,
     ) -> Self {
+        // The program that runs the broker needs no account of it.
+        let own = inner.key.as_ref().map(|key| PeerIdentity::Node(key.node()));
+        let is_own = own.is_some_and(|own| proofs.contains(&own));
+        let standing = if is_own { Standing::Authenticated } else { standing };
         conn.set_identity(Identity { proofs: proofs.into(), is_trusted: false.into() });
-        let mut trust = Self { conn: conn.clone(), standing, keys: inner.trusted.subscribe() };
+        let mut trust = Self {
+            inner: inner.clone(),
+            conn: conn.clone(),
+            standing,
+            keys: inner.trusted.subscribe(),
+        };
         let is_kept = trust.update();
         debug_assert!(is_kept, "a new conn has nothing to lose");
         trust
@@ -142,17 +153,26 @@ impl Trust {
         let identity = self.conn.identity();
         let keys = self.keys.borrow_and_update();
         let live = keys.members.as_ref().map(|members| &members.live);
+        let failed = keys.members.as_ref().map(|members| &members.failed);
+        let failed = failed.filter(|_| identity.is_trusted());
         let is_trusted = self.standing == Standing::Authenticated
             || self.standing == Standing::Local && keys.accounts.is_none()
-            || keys.accounts.iter().chain(live).any(|keys| identity.has_key_in(keys));
+            || keys.accounts.iter().chain(live).chain(failed).any(|keys| identity.has_key_in(keys));
         drop(keys);
         if is_trusted == identity.is_trusted() {
             return true;
         }
         tracing::debug!(conn = %self.conn.label(), is_trusted, "the trust in a client changes");
         // A subscription to a pattern has a copy of the identity, so the client has to make it again.
-        let is_kept = is_trusted && !self.conn.has_patterns();
-        identity.is_trusted.store(is_kept, Relaxed);
+        let is_kept = (is_trusted || !self.is_needed()) && !self.conn.has_patterns();
+        identity.is_trusted.store(is_trusted && is_kept, Relaxed);
         is_kept
+    }
+
+    /// Returns whether any topic depends on trust. None of an open broker does.
+    fn is_needed(&self) -> bool {
+        let config = self.inner.current_config();
+        let mut topics = config.get().topics.values().chain(config.removed.values());
+        topics.any(|topic| topic.publish == Access::Trusted || topic.subscribe == Access::Trusted)
     }
 }

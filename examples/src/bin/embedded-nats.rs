@@ -7,7 +7,10 @@
 
 use std::{env, error::Error, sync::Arc, time::Duration};
 
-use rumormill::broker::{self, Broker, Config, SubscriptionEvent, TopicConfig};
+use rumormill::{
+    broker::{Broker, Client, ClientConfig, Config, SubscriptionEvent, TopicConfig},
+    identity::SecretKey,
+};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -15,10 +18,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let registry = Arc::new(rumormill::registry()?);
     // With this pattern, clients may use any subject.
     let topics = [(">".parse()?, TopicConfig::default())].into();
-    let broker = Broker::start(registry, None, Config { topics, ..Config::default() })?;
+    let key = Some(SecretKey::generate());
+    let broker =
+        Broker::start(registry.clone(), key.clone(), Config { topics, ..Config::default() })?;
 
     let own = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
-    let client = broker::connect(own.to_string()).await?;
+    // With the key of the broker, this client is admitted even if the address names a file of accounts.
+    let client =
+        Client::connect(registry, [own], ClientConfig { key, ..ClientConfig::default() }).await?;
     let mut requests = client.subscribe_to("upper").group("service").await?;
     println!("NATS clients connect to {}", broker.listen(&addr.parse()?).await?);
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rumormill::{
     Node,
-    broker::{Client, ClientConfig, Subscription, SubscriptionEvent},
+    broker::{Access, Client, ClientConfig, Subscription, SubscriptionEvent},
     gossip::{MemberInfo, MemberStatus},
     identity::SecretKey,
     testing::Cluster,
@@ -83,7 +83,7 @@ async fn a_client_that_is_faster_than_the_join_of_its_node_waits_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscription_outlasts_a_suspicion_and_pauses_while_its_member_is_failed() {
+async fn a_conn_outlasts_the_failure_of_its_member_but_a_new_one_waits_for_its_return() {
     let (folder, mut cluster) = (TempDir::new().unwrap(), Cluster::new(3));
     let host = start_host(&mut cluster, &folder).await;
     let own = host.connect_broker().await.unwrap();
@@ -101,9 +101,34 @@ async fn a_subscription_outlasts_a_suspicion_and_pauses_while_its_member_is_fail
 
     wait_for_status(&host, MemberStatus::Failed).await;
     assert!(may_publish(&own, "jobs").await);
-    assert!(timeout(Duration::from_secs(60), jobs.next()).await.is_err());
+    assert_eq!((next_job(&mut jobs).await, client.stats().reconnects), (0, 0));
+    let later = connect_with(&cluster, &key).await;
+    assert!(!may_publish(&later, "jobs").await);
     cluster.heal();
-    next_job(&mut jobs).await;
+    cluster.converged().await;
+    assert!(may_publish(&later, "jobs").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_whose_topics_need_no_trust_keeps_the_conn_of_a_member_that_leaves() {
+    let (folder, mut cluster) = (TempDir::new().unwrap(), Cluster::new(5));
+    let host = start_host(&mut cluster, &folder).await;
+    let broker = host.broker().unwrap();
+    let mut config = broker.config();
+    for topic in config.topics.values_mut() {
+        topic.publish = Access::Anybody;
+        topic.subscribe = Access::Anybody;
+    }
+    broker.reload(config).unwrap();
+    let key = SecretKey::generate();
+    cluster.start_with("worker", |builder| builder.identity(key.clone())).await.unwrap();
+    cluster.converged().await;
+    let client = connect_with(&cluster, &key).await;
+    assert!(may_publish(&client, "jobs").await);
+    cluster.leave("worker").await;
+    wait_for_status(&host, MemberStatus::Left).await;
+    assert!(may_publish(&client, "jobs").await);
+    assert_eq!(client.stats().reconnects, 0);
 }
 
 #[tokio::test(start_paused = true)]
