@@ -150,4 +150,4 @@ fn violation(operation: &str, subject: &str, group: Option<&str>, hint: &str) ->
 const NO_ACKS: &str = ": NATS clients do not ack, so a crash would lose the jobs of this queue; \
     to accept that, set allow_unacked = true for the topic";
 const UNTRUSTED: &str = ": a client that is not local needs an account (option auth), a topic that \
-    lists anybody, or a broker with --open";
+    lists anybody, or an open broker (broker --open, or broker.open of a node)";

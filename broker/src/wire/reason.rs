@@ -44,9 +44,9 @@ reasons! {
     /// The broker's memory for messages is full.
     Memory = 4, "the broker's memory for messages is full";
     /// The client has no access to the topic.
-    NotAllowed = 5, "the client has not proven an identity that has access to the topic; give it an \
-        account or a certificate, list its key or \"anybody\" in the topic's publish and subscribe, or \
-        start the broker with --open";
+    NotAllowed = 5, "the client has not proven an identity that has access to the topic; if the \
+        topic lists clients in publish and subscribe, add its key; otherwise give it an account or a \
+        certificate, write \"anybody\" there, or open the broker (broker --open, or broker.open of a node)";
     /// The conn is not subscribed to the topic.
     NotSubscribed = 6, "the conn is not subscribed to this topic";
     /// The client has published more than its credit.

@@ -53,7 +53,9 @@ pub(crate) enum Error {
     #[error("{topic} is named twice; name each topic once")]
     RepeatedTopic { topic: TopicName },
     /// The broker has no topics for replies.
-    #[error("cannot receive replies; the broker needs a topic with the name '_INBOX.>' or '>'")]
+    #[error(
+        "cannot receive replies; the broker needs a topic with the name '_INBOX.>' or '>' that admits this client"
+    )]
     Replies { source: SubscribeError },
     /// The broker refused a subscription.
     #[error("cannot subscribe to {topic}")]

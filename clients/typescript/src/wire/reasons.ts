@@ -7,8 +7,9 @@ const REFUSALS = [
   ["memory", "the broker's memory for messages is full"],
   [
     "not-allowed",
-    "the client has not proven an identity that has access to the topic; give it an account or a certificate, " +
-      `list its key or "anybody" in the topic's publish and subscribe, or start the broker with --open`,
+    "the client has not proven an identity that has access to the topic; if the topic lists clients in " +
+      "publish and subscribe, add its key; otherwise give it an account or a certificate, " +
+      `write "anybody" there, or open the broker (broker --open, or broker.open of a node)`,
   ],
   ["not-subscribed", "the conn is not subscribed to this topic"],
   ["overrun", "the client has published more than its credit"],
