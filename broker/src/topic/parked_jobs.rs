@@ -156,6 +156,10 @@ impl ParkedJobs {
             // A crash may have ended all tries that the successes before it had allowed.
             self.credit = self.credit.max(CREDIT_PER_ACK.min(self.untried.len()));
         }
+        if self.last_outcome == Outcome::OtherFailure {
+            // This may be an outage, whose backlog must not wait for the sake of older bad jobs.
+            self.doublings = 0;
+        }
         self.last_outcome = Outcome::FailedTry;
         self.doublings = (self.doublings + u8::from(harm == Harm::OtherJobs)).min(MAX_DOUBLINGS);
         self.next_round = Some(now + interval * (1 << self.doublings));

@@ -84,6 +84,14 @@ async fn parked_jobs_that_hang_are_tried_ever_more_rarely_while_others_succeed()
     }
     let tries = shop.stats().delivered.messages - before - 360;
     assert!((3..10).contains(&tries), "{tries}");
+
+    // That does not delay the backlog of a later outage.
+    shop.faults.lock().outage = Some(Symptom::Nack);
+    shop.publish(GOOD, 40).await;
+    pass(600 * SECOND).await;
+    shop.faults.lock().outage = None;
+    pass(200 * SECOND).await;
+    assert_eq!(shop.stats().confirmed, 400);
 }
 
 #[tokio::test(start_paused = true)]
