@@ -2,8 +2,8 @@
 
 mod addresses;
 #[cfg(feature = "broker")]
-#[cfg(feature = "broker")]
 mod broker_client;
+#[cfg(feature = "broker")]
 mod brokers;
 pub(crate) mod builder;
 mod deprecated;
