@@ -15,11 +15,11 @@ use super::{
     DEADLINE, Outcome,
     long_messages::check_nothing_is_malformed,
     node::Node,
-    programs::{Programs, Version},
+    programs::{Programs, Version, is_older},
 };
 
 /// Requests of each size have their replies before and after, and the released node refuses nothing.
-pub(crate) fn check(programs: &Programs) -> Outcome {
+pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
     let folder = tempdir()?;
     let folder = folder.path().join("server");
     let server = Node::create(programs, Version::Current, &folder, LISTEN, None)?;
@@ -41,7 +41,7 @@ pub(crate) fn check(programs: &Programs) -> Outcome {
         let server = spawn_blocking(replace).await??;
         caller.join(&server.addr.parse()?).await?;
         wait_for_replies(&replies).await?;
-        assert_eq!(has_fragments(), Some(false));
+        assert_eq!(has_fragments(), Some(!is_older(release, "0.12")));
         assert!(load.try_join_next().is_none(), "a reply was wrong");
         check_nothing_is_malformed(&server, "rumormill_rejected_total")
     })

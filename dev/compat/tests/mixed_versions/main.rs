@@ -238,7 +238,7 @@ mod datagrams_v0_11 {
 
     #[test]
     fn requests_of_all_sizes_go_on_when_a_node_is_rolled_back_under_load() -> Outcome {
-        datagrams::check(&Programs::of("0.11")?)
+        datagrams::check(&Programs::of("0.11")?, "0.11")
     }
 }
 
@@ -252,7 +252,7 @@ mod datagrams_v0_12 {
 
     #[test]
     fn requests_of_all_sizes_go_on_when_a_node_is_rolled_back_under_load() -> Outcome {
-        datagrams::check(&Programs::of("0.12")?)
+        datagrams::check(&Programs::of("0.12")?, "0.12")
     }
 }
 
