@@ -38,7 +38,7 @@ use crate::{
 #[command(after_help = "\
 Without MESSAGE and --file, each line of standard input is a message, of up to 16 MiB. The end of the line, LF or
 CR LF, is no part of it; --file - publishes all bytes as they are. The exit code is 1 if any message was lost,
-refused or too long. After a signal the command still sends the messages that it has read; a
+refused or too long, or has no receipt at the --deadline. After a signal the command still sends the messages that it has read; a
 second signal ends it at once.
 
 Example: rumormill pub events 'hello'
@@ -60,7 +60,7 @@ pub(crate) struct Args {
     /// The limit of messages per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// Wait until the broker has acknowledged each message
+    /// Print how many messages the broker has queued, and wait at most 30 s for each receipt
     #[arg(long)]
     ack: bool,
     /// How long to wait at the end until all messages are sent and acknowledged
@@ -78,6 +78,9 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         message.as_ref().map_or(0, Vec::len).max(MAX_LINE_LEN) + args.message_args.headers_len();
     let mut config = ClientConfig { max_message, ..ClientConfig::default() };
     config.buffer.bytes = max_message + MESSAGE_OVERHEAD_LEN;
+    if !args.ack {
+        config.acknowledge = MAX_BLOCKED_TIME;
+    }
     // Not before: while the message is read, a signal simply ends the program.
     let mut signals = Signals::new()?;
     let client = tokio::select! {
@@ -244,10 +247,13 @@ impl PublishLoop {
         if !self.message_args.is_default() {
             return self.publish_with_headers(message).await;
         }
+        // Only a receipt shows that a full topic has taken the message.
+        let ack = self.publisher.submit_when_room(message).await?;
         if !self.wants_ack {
-            return self.publisher.publish_when_room(message).await;
+            // The client counts the outcome, and waits for it when it is closed.
+            return Ok(());
         }
-        self.unacked.push_back(self.publisher.submit_when_room(message).await?);
+        self.unacked.push_back(ack);
         while MAX_UNACKED < self.unacked.len() {
             self.wait_for_ack().await?;
         }
@@ -327,6 +333,8 @@ fn print_summary(client: &Client, report: ClientReport, publish_loop: &PublishLo
     }
 }
 
+/// How long a full topic may hold up a message without `--ack`, before it counts as perhaps lost.
+const MAX_BLOCKED_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// Messages that wait for their acks, at most.
 const MAX_UNACKED: usize = 4_096;
 /// The length of the longest line of standard input that is published, in bytes.

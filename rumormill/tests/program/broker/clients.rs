@@ -126,6 +126,21 @@ fn a_long_file_may_have_headers() {
 }
 
 #[test]
+fn pub_fails_if_a_full_queue_has_not_taken_its_lines() {
+    let folder = Folder::new();
+    let queue = ["--topic", "jobs:queue", "--set", "topics.jobs.buffer_size=1"];
+    let (broker, addr) = folder.broker(&[&["--listen", "tcp://127.0.0.1:0"][..], &queue].concat());
+    let mut publisher = line_publisher(&["jobs", "--broker", &addr, "--deadline", "1s"]);
+    let mut stdin = publisher.stdin.take().expect("standard input is a pipe");
+    stdin.write_all(b"one\ntwo\n").expect("it reads");
+    broker.wait_for_stderr(|line| line.contains("a queue is full"));
+    drop(stdin);
+    let ended = publisher.wait_with_output().expect("it has ended");
+    let stderr = String::from_utf8_lossy(&ended.stderr);
+    assert!(ended.status.code() == Some(1) && stderr.contains("perhaps lost"), "{ended:?}");
+}
+
+#[test]
 fn signals_end_clients_of_a_broker_that_hangs() {
     let folder = Folder::new();
     let (broker, addr) = folder.broker(&["--listen", "tcp://127.0.0.1:0", "--topic", "a"]);
