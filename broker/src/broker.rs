@@ -191,7 +191,8 @@ impl Broker {
     /// are more than the new maximum. Messages in removed fanout topics are lost, and reported.
     ///
     /// A removed queue takes no new jobs, and ends when it is empty. Until then consumers can use it as
-    /// before, and a later reload can bring it back with its jobs.
+    /// before, and a later reload can bring it back with its jobs. If the reload adds another queue, and a
+    /// fanout pattern covers the old name, the old queue stays until it is [purged](Self::purge).
     ///
     /// ```
     /// # use std::{sync::Arc, time::Duration};

@@ -56,9 +56,18 @@ impl CurrentConfig {
     }
 
     pub(crate) fn entry_of_text(&self, name: &str) -> Option<(&TopicName, Cow<'_, TopicConfig>)> {
-        if let Some((name, config)) =
-            self.removed.get_key_value(name).or_else(|| self.own_entry(name))
-        {
+        match self.removed.get_key_value(name) {
+            Some((name, config)) => Some((name, Cow::Borrowed(config))),
+            None => self.configured_entry(name),
+        }
+    }
+
+    /// Returns the entry that a topic has once no removed queue has its name.
+    pub(crate) fn configured_entry(
+        &self,
+        name: &str,
+    ) -> Option<(&TopicName, Cow<'_, TopicConfig>)> {
+        if let Some((name, config)) = self.own_entry(name) {
             return Some((name, Cow::Borrowed(config)));
         }
         let pattern = self.patterns.iter().find(|pattern| pattern.covers_text(name))?;

@@ -112,11 +112,14 @@ impl Broker {
     }
 
     /// Drops all jobs of a queue for good. Returns how many there were. Consumers may still run those that
-    /// they were sent.
+    /// they were sent. A queue that a reload has removed ends.
     ///
     /// # Errors
     /// [`QueueError`].
     pub fn purge(&self, queue: &TopicName) -> Result<u64, QueueError> {
+        if let Some(topic) = self.inner().topics.get(queue.as_str()) {
+            topic.lock().keeps_name = false;
+        }
         self.with_queue(queue, Topic::purge)
     }
 

@@ -44,11 +44,14 @@ impl BrokerInner {
         // From here on, new topics have the new configuration.
         let (old, new) = self.replace_config(config);
         let mut removed = Vec::new();
+        let is_rename = removed_queues::adds_queue(&old, &new);
         for topic in self.topics.all() {
+            let falls_to_old_entry = || removed_queues::falls_to_old_entry(&topic.name, &old, &new);
             match [&old, &new].map(|config| config.removed.contains_key(&topic.name)) {
                 [false, true] => {
                     deferred.with(&topic, |state, _, out| {
                         state.is_draining = true;
+                        state.keeps_name = is_rename && falls_to_old_entry();
                         state.topic.refuse_waiting_clients(out);
                     });
                     removed.push(topic.clone());
@@ -57,7 +60,10 @@ impl BrokerInner {
                     topic.lock().is_draining = false;
                     tracing::info!(topic = %excerpt(topic.name.as_str()), "a removed queue is back");
                 }
-                _ => (),
+                [true, true] => {
+                    deferred.with(&topic, |state, _, _| state.keeps_name &= falls_to_old_entry());
+                }
+                [false, false] => (),
             }
             let has_same_groups =
                 old.groups(topic.name.as_str()) == new.groups(topic.name.as_str());

@@ -1,6 +1,10 @@
 //! Queues that a reload has removed. Such a queue takes no new jobs, and ends when it is empty.
 //!
 //! Until then it keeps its name, and an entry in the [`CurrentConfig`] that comes before all others.
+//!
+//! A reload that removes one queue and adds another has probably *renamed* it, perhaps by a typing error. Its
+//! publishers still use the old name. If a fanout pattern covers that, they would get receipts for jobs that no
+//! topic keeps. So such a queue does not end by itself.
 
 use std::sync::Arc;
 
@@ -67,8 +71,37 @@ pub(super) fn last_entry(
     Some(entry)
 }
 
-/// Logs the queues with jobs that a reload has removed. A pattern may have very many, so they share one line.
+/// Returns whether a reload adds a queue, other than one that it brings back.
+pub(super) fn adds_queue(old: &CurrentConfig, new: &CurrentConfig) -> bool {
+    new.get().topics.iter().any(|(entry, config)| {
+        config.routing == Routing::Queue
+            && !old.get().topics.contains_key(entry)
+            && !old.removed.keys().any(|name| entry.covers(name))
+    })
+}
+
+/// Returns whether the name of a removed queue would go to an entry that was there before the reload. An
+/// entry that the operator has just added is meant to have it.
+pub(super) fn falls_to_old_entry(
+    name: &TopicName,
+    old: &CurrentConfig,
+    new: &CurrentConfig,
+) -> bool {
+    new.configured_entry(name.as_str())
+        .is_some_and(|(entry, _)| old.get().topics.contains_key(entry))
+}
+
+/// Logs the queues that a reload has removed, and that stay. A pattern may have very many, so they share a line.
 pub(super) fn log_removal(queues: &[Arc<SharedTopic>]) {
+    let renamed: Vec<_> = queues.iter().filter(|queue| queue.lock().keeps_name).collect();
+    if let Some(first) = renamed.first() {
+        tracing::warn!(
+            topic = %excerpt(first.name.as_str()),
+            queues = renamed.len(),
+            "a renamed queue refuses jobs under its old name, which would otherwise become a fanout topic; \
+             correct the name, or purge the old queue"
+        );
+    }
     let jobs = queues.iter().map(|queue| (&queue.name, queue.lock().topic.stats().queued.messages));
     let kept: Vec<_> = jobs.filter(|(_, jobs)| *jobs > 0).collect();
     let Some((first, _)) = kept.first() else { return };

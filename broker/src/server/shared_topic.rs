@@ -43,6 +43,8 @@ pub(crate) struct TopicState {
     pub(crate) allow_unacked: bool,
     /// Whether this is one of the [removed queues](super::removed_queues).
     pub(crate) is_draining: bool,
+    /// Whether that queue stays even when it is empty, since a fanout topic would take its jobs.
+    pub(crate) keeps_name: bool,
     /// Changes when the access rules may have changed.
     pub(crate) version: u32,
     pub(crate) max_message: usize,
@@ -75,6 +77,7 @@ impl SharedTopic {
             groups,
             allow_unacked: config.allow_unacked,
             is_draining: false,
+            keeps_name: false,
             version: 0,
             max_message: config.max_message_size,
             scheduled: None,
@@ -135,9 +138,9 @@ impl TopicState {
         conn.identity().is_in(&self.subscribe) && !(needs_acks && conn.never_acks.load(Relaxed))
     }
 
-    /// Returns whether this is a removed queue that is empty, and has not ended yet.
+    /// Returns whether this is a removed queue that has to end now.
     pub(crate) fn is_finished(&self, topic: &SharedTopic) -> bool {
-        self.is_draining && topic.is_live() && self.topic.is_drained()
+        self.is_draining && !self.keeps_name && topic.is_live() && self.topic.is_drained()
     }
 
     pub(crate) fn stats(&self) -> TopicStats {

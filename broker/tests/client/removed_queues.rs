@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    Access, AckPolicy, Client, Config, Ended, Routing, SubscriptionEvent, TopicConfig, TopicStats,
-    wire::EndReason,
+    Access, AckPolicy, Client, Config, Ended, Routing, Subscription, SubscriptionEvent,
+    TopicConfig, TopicStats, wire::EndReason,
 };
-use rumormill_testkit::{soon, until};
+use rumormill_testkit::{Warnings, soon, until};
 
 use crate::client::{
     scripted_broker::message,
@@ -99,6 +99,45 @@ async fn a_fanout_topic_gets_the_name_once_the_queue_is_empty() {
         soon(publisher.publish_to("jobs.a", "5")).await.expect("the fanout topic has it");
         assert_eq!(message(&mut all).await.payload, "5");
         assert_eq!(stats(&test, fanout).expect("it is listed").routing, Routing::Fanout);
+    }
+}
+
+/// Starts a broker with the queue `jobs.a` beside a fanout pattern, and misspells the entry of that queue.
+async fn misspelled(entry: &str) -> (TestBroker, Client, Subscription) {
+    let any = (">", TopicConfig::default());
+    let test = TestBroker::with("mem", config(&[(entry, TopicConfig::queue()), any.clone()])).await;
+    let publisher = test.client().await;
+    let consumer = test.subscribe("jobs.a").await;
+    for typed in ["jobz", "jobx"] {
+        reload(&test, &[(&entry.replace("jobs", typed), TopicConfig::queue()), any.clone()]);
+        soon(publisher.publish_to("jobs.a", "lost")).await.expect_err("no topic would keep it");
+    }
+    (test, publisher, consumer)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_typing_error_makes_no_queue_a_fanout_topic() {
+    for entry in ["jobs.a", "jobs.*"] {
+        let warnings = Warnings::capture();
+        let (test, publisher, mut consumer) = misspelled(entry).await;
+        assert_eq!(warnings.find(&["a renamed queue", "topic=jobs.a"]).len(), 1, "{warnings:?}");
+        reload(&test, &[(entry, TopicConfig::queue()), (">", TopicConfig::default())]);
+        soon(publisher.publish_to("jobs.a", "1")).await.expect("it is back");
+        assert_eq!(message(&mut consumer).await.payload, "1");
+        assert_eq!(stats(&test, "jobx.a"), None, "the correction renames no queue");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_or_a_new_entry_frees_the_name_of_a_renamed_queue() {
+    for entry in [None, Some("jobs.a"), Some("jobs.>")] {
+        let (test, publisher, mut consumer) = misspelled("jobs.a").await;
+        match entry {
+            Some(entry) => reload(&test, &[">", entry].map(|it| (it, TopicConfig::default()))),
+            None => assert_eq!(test.broker.purge(&name("jobs.a")), Ok(0)),
+        }
+        assert_eq!(soon(consumer.next()).await, None);
+        soon(publisher.publish_to("jobs.a", "1")).await.expect("the fanout topic has the name");
     }
 }
 

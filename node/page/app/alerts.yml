@@ -182,8 +182,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The queue {{ $labels.topic }} at {{ $labels.instance }} was removed, and still has jobs."
-          description: "It refuses new ones. Put it back into the configuration, let consumers finish it, or run `rumormill purge`."
+          summary: "The queue {{ $labels.topic }} at {{ $labels.instance }} was removed, and has not ended."
+          description: "It refuses new jobs. Put it back into the configuration, let consumers finish it, or run `rumormill purge`."
 
       - alert: RumormillBrokerMemoryFull
         expr: rumormill_broker_memory_bytes / rumormill_broker_memory_limit_bytes > 0.9

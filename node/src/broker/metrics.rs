@@ -67,7 +67,7 @@ const BROKER: &[Family<Stats>] = families! { |stats|
     Gauge "rumormill_topic_parked_jobs" ["topic"] => by_topic(stats, |topic| topic.parked_jobs.messages);
     /// Jobs of a queue that an operator has removed.
     Counter "rumormill_topic_purged_total" ["topic"] => by_topic(stats, |topic| topic.purged);
-    /// 1 for a queue that a reload has removed and that still has jobs, otherwise 0.
+    /// 1 for a queue that a reload has removed and that has not ended yet, otherwise 0.
     Gauge "rumormill_topic_removed" ["topic"] => by_topic(stats, |topic| topic.removed);
     /// 1 if publishers wait for room, otherwise 0.
     Gauge "rumormill_topic_blocked" ["topic"] => by_topic(stats, |topic| topic.blocked);
