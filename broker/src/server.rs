@@ -63,6 +63,6 @@ pub(crate) use self::{
     shared_topic::SharedTopic,
     sink::{DirectMessage, Forwarded, Pushed, Sink},
     topic_lookup::TopicLookup,
-    trust::{Identity, Standing, Trust},
+    trust::{HUB_NAME, Identity, Standing, Trust},
 };
 pub(crate) use self::{inner::BrokerInner, timer::timer_loop, validate::validate};

@@ -40,10 +40,10 @@ pub(super) use self::hub_info::HubInfo;
 use self::{demand::Demand, outbox::Outbox, settings::Settings};
 pub use self::{error::AttachError, settings::check_uplink};
 use super::Server;
-use crate::server::{Bridge, Forwarded, Identity, Outgoing, Receivers};
+use crate::server::{Bridge, Forwarded, HUB_NAME, Identity, Outgoing, Receivers};
 
 /// The name by which topics that restrict access admit the hub, as [`Principal::Name`](crate::Principal::Name).
-pub const UPLINK_NAME: &str = "uplink";
+pub const UPLINK_NAME: &str = HUB_NAME;
 
 /// The state of an uplink, and its counters since the start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

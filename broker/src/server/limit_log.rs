@@ -12,6 +12,8 @@ pub(crate) enum Limit {
     /// The access to a topic.
     Access,
     Conns,
+    /// The name that only the hub may have.
+    HubName,
     Subscriptions,
     SubscriptionMemory,
 }
@@ -43,6 +45,12 @@ impl LimitLog {
                 return tracing::warn!(conn = %conn(), %reason, "a client is refused{unlogged}");
             }
             Limit::Conns => ("a client is refused: too many are connected", "max_connections"),
+            Limit::HubName => {
+                return tracing::warn!(
+                    conn = %conn(),
+                    "a client has the name of the hub, by which no list admits it; rename it{unlogged}"
+                );
+            }
             Limit::Subscriptions => {
                 ("a subscription is refused: its client has too many", "max_subscriptions")
             }
@@ -65,4 +73,4 @@ impl Default for LimitLog {
 }
 
 /// The number of variants of [`Limit`].
-const LIMITS: usize = 4;
+const LIMITS: usize = 5;

@@ -14,7 +14,7 @@ use std::{
 use rumormill_transport_api::{NodeId, PeerIdentity};
 use tokio::sync::watch;
 
-use super::{BrokerInner, conn::ClientConn};
+use super::{BrokerInner, conn::ClientConn, limit_log::Limit};
 use crate::Access;
 
 /// The members of the cluster whose node hosts a broker.
@@ -99,9 +99,15 @@ impl Trust {
     pub(crate) fn new(
         inner: &Arc<BrokerInner>,
         conn: &Arc<ClientConn>,
-        proofs: Vec<PeerIdentity>,
+        mut proofs: Vec<PeerIdentity>,
         standing: Standing,
     ) -> Self {
+        // The hub does not come this way, and no user or certificate may pass for it.
+        let is_hub_name = |proof: &PeerIdentity| matches!(proof, PeerIdentity::Name(name) if name.eq_ignore_ascii_case(HUB_NAME));
+        if proofs.iter().any(is_hub_name) {
+            proofs.retain(|proof| !is_hub_name(proof));
+            inner.limit_log.log(Limit::HubName, 0, || conn.label());
+        }
         // The program that runs the broker needs no account of it.
         let own = inner.key.as_ref().map(|key| PeerIdentity::Node(key.node()));
         let is_own = own.is_some_and(|own| proofs.contains(&own));
@@ -176,3 +182,6 @@ impl Trust {
         topics.any(|topic| topic.publish == Access::Trusted || topic.subscribe == Access::Trusted)
     }
 }
+
+/// The name by which access lists admit the hub of the uplink.
+pub(crate) const HUB_NAME: &str = "uplink";

@@ -70,6 +70,16 @@ async fn a_topic_admits_a_user_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_user_with_the_name_of_the_hub_has_none_of_its_permissions() {
+    let folder = TempDir::new().expect("a folder");
+    let options = write(folder.path(), "user Uplink one", 0o600);
+    let (_test, addr) = start(only_for(Principal::Name("uplink".into())), &options).await;
+    let ops = format!("{}SUB a 1\r\n{}", login("Uplink", "one"), publish("a", "x"));
+    let refused = RawClient::open(&addr).await.exchange(&ops).await;
+    assert_eq!(refused.matches("Permissions Violation").count(), 2, "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_user_with_a_permission_for_a_group_gets_messages_only_in_that_group() {
     let folder = TempDir::new().expect("a folder");
     let options = write(folder.path(), "anonymous guest\n", 0o600);
