@@ -5,6 +5,7 @@ mod delivery;
 mod delivery_batch;
 mod error;
 mod headers;
+mod loss_log;
 mod membership;
 mod message;
 mod report;
@@ -319,7 +320,7 @@ impl Client {
     }
 
     /// Returns a receiver of the client's events from now on. A slow receiver misses the oldest
-    /// events.
+    /// events. While there is no receiver, the client logs refused and lost messages as warnings.
     pub fn events(&self) -> broadcast::Receiver<ClientEvent> {
         self.handle.inner().events.subscribe()
     }

@@ -13,6 +13,7 @@ mod end_to_end;
 mod eviction;
 mod failures;
 mod full_queue;
+mod logged_losses;
 mod parked_jobs;
 mod patterns;
 mod permissions;

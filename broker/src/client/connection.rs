@@ -247,6 +247,9 @@ fn handle_refused(
             outbox.refused(why, topic, receipt, messages, Instant::now(), outcomes);
         }),
     }
+    if let Some(log) = inner.loss_log().filter(|_| messages > 0) {
+        log.refused(why, topic, messages);
+    }
     let topic = topic.parse().ok();
     inner.emit(ClientEvent::Refused { why, topic, messages, text });
 }

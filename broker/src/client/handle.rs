@@ -11,7 +11,7 @@ use tokio::{
 
 use super::{
     connection::keep_connected, handshake::Established, inbox::Inbox, inner::ClientInner,
-    outbox::AckTiming, report::ClientReport,
+    loss_log::log_drop, outbox::AckTiming, report::ClientReport,
 };
 use crate::wire::ClientFrame;
 
@@ -93,6 +93,7 @@ impl ClientHandle {
 
 impl Drop for ClientHandle {
     fn drop(&mut self) {
+        log_drop(&self.inner.stats());
         let _ = self.end();
     }
 }

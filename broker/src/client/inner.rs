@@ -19,6 +19,7 @@ use super::{
     error::DisconnectReason,
     handshake::Established,
     inbox::{AckNotice, Inbox},
+    loss_log::LossLog,
     message::Message,
     outbox::{AckTiming, ConnParams, Outbox, WhenFull},
     publish_ack::{Outcomes, PublishAckFuture, complete_all},
@@ -54,6 +55,7 @@ pub(super) struct ClientInner {
     /// The last conn whose broker lets second deliveries be joined, or 0.
     pub(super) rejoin_conn: AtomicU64,
     pub(super) waits: Waits,
+    loss_log: LossLog,
     outbox: Mutex<Outbox>,
     subscriptions: Mutex<Subscriptions>,
 }
@@ -73,6 +75,7 @@ impl ClientInner {
             in_progress_conn: AtomicU64::new(0),
             rejoin_conn: AtomicU64::new(0),
             waits: Waits::default(),
+            loss_log: LossLog::default(),
             subscriptions: Mutex::default(),
         }
     }
@@ -218,8 +221,15 @@ impl ClientInner {
     pub(super) fn lost(&self, why: DisconnectReason) {
         let mut subscriptions = self.subscriptions();
         subscriptions.lost();
-        self.with_outbox(|outbox, outcomes| outbox.lost(outcomes));
+        let in_flight = self.with_outbox(|outbox, outcomes| {
+            let in_flight = outbox.stats().in_flight;
+            outbox.lost(outcomes);
+            in_flight
+        });
         drop(subscriptions);
+        if let Some(log) = self.loss_log().filter(|_| in_flight > 0) {
+            log.lost_conn(&why, in_flight);
+        }
         self.emit(ClientEvent::Disconnected { why: Arc::new(why) });
     }
 
@@ -228,6 +238,11 @@ impl ClientInner {
         let mut subscriptions = self.subscriptions();
         self.with_outbox(|outbox, outcomes| outbox.end(outcomes));
         subscriptions.end();
+    }
+
+    /// Returns the log of losses, unless the program reads the events, and reports them in its own way.
+    pub(super) fn loss_log(&self) -> Option<&LossLog> {
+        (self.events.receiver_count() == 0).then_some(&self.loss_log)
     }
 
     pub(super) fn emit(&self, event: ClientEvent) {
