@@ -9,7 +9,7 @@ use rumormill_identity::{ExpiryMonitor, SecretKey};
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{Addr, NodeId};
 
-use super::access;
+use super::access::{self, AccessLog};
 use crate::{
     certificate_expiry,
     config::{self, BrokerSettings, NeedsRestart, broker::carry_frames},
@@ -23,6 +23,7 @@ pub(crate) struct HostedBroker {
     pub(super) node: NodeId,
     certificates: Option<LiveCertificates>,
     expiry: ExpiryMonitor,
+    access_log: Option<AccessLog>,
 }
 
 /// What the configuration of a node or of a broker server says about its broker.
@@ -84,13 +85,16 @@ impl HostedBroker {
             broker.attach(&setup.settings.uplink).await.map_err(HostError::Uplink)?;
         }
         let bound = listen(&broker, addrs).await.map_err(HostError::Listen)?;
-        access::report(&broker, &registry, &setup.settings, setup.host);
+        let access_log = AccessLog::of(&broker, &registry, setup.host);
+        if let Some(log) = &access_log {
+            log.report(&broker, &setup.settings);
+        }
         expiry.include(broker.expiry_monitor());
         let certificates = setup.certificates;
         if let Some(certificates) = &certificates {
             certificates.report_to(&expiry);
         }
-        Ok((Self { broker, node: key.node(), certificates, expiry }, bound))
+        Ok((Self { broker, node: key.node(), certificates, expiry, access_log }, bound))
     }
 
     pub(crate) fn broker(&self) -> &Broker {
@@ -121,6 +125,9 @@ impl HostedBroker {
         E: From<NeedsRestart> + From<ConfigError>,
     {
         self.broker.reload(self.check(setup)?)?;
+        if let Some(log) = &self.access_log {
+            log.report(&self.broker, &setup.settings);
+        }
         if let (Some(current), Some(new)) = (&self.certificates, &setup.follow_certificates()) {
             current.replace_by(new);
         }

@@ -37,7 +37,7 @@ pub struct Problem {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
-    /// The setting is valid, but another limit may be reached before it. This is only a warning.
+    /// The setting is valid, but another setting or limit may override it. This is only a warning.
     #[error(", {problem}")]
     Capped {
         /// Which one, and how to raise it.

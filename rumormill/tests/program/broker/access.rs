@@ -13,7 +13,7 @@ use super::{Folder, publish, stop};
 use crate::program::{node::daemon::DaemonCommand, process::run};
 
 /// Returns a listener for NATS clients with these accounts.
-fn with_accounts(folder: &Folder, text: &str) -> String {
+pub(super) fn with_accounts(folder: &Folder, text: &str) -> String {
     let path = folder.path("auth");
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
     file.expect("a file").write_all(text.as_bytes()).expect("room");
@@ -83,6 +83,43 @@ fn a_broker_beyond_the_loopback_logs_whom_it_admits() {
         let log = stop(broker).stderr;
         assert_eq!(log.matches("WARN").count(), expected.len(), "{log}");
         assert!(expected.iter().all(|text| log.contains(text)), "{log}");
+    }
+}
+
+#[test]
+fn a_reload_logs_what_it_opens() {
+    let folder = Folder::new();
+    let write = |open: bool, topics: &[&str]| {
+        let entry = |name| format!("[[topics]]\nname = '{name}'\npublish = ['anybody']\n");
+        let topics: String = topics.iter().map(entry).collect();
+        folder.write("broker.toml", &format!("server.open = {open}\n{topics}"))
+    };
+    let file = write(false, &["a"]);
+    let (broker, _) = folder.broker(&["--listen", "tcp://0.0.0.0:0", "--config", &file]);
+    for (open, topics) in
+        [(false, &["a", "b"][..]), (false, &["b"]), (true, &["b"]), (true, &["c"])]
+    {
+        write(open, topics);
+        succeed(&["reload", "--admin", &folder.path("admin.sock")]);
+    }
+    let log = stop(broker).stderr;
+    let opened: Vec<_> = log.lines().filter(|line| line.contains("open to all")).collect();
+    let [a, b, all] = opened[..] else { panic!("{log}") };
+    assert!(a.contains("topic=a") && b.contains("topic=b") && all.contains("server.open"), "{log}");
+}
+
+#[test]
+fn an_open_broker_warns_of_a_topic_that_spells_out_trusted() {
+    let folder = Folder::new();
+    for (open, list, is_warned) in [
+        (true, "subscribe = ['trusted']", true),
+        (true, "", false),
+        (false, "subscribe = ['trusted']", false),
+    ] {
+        let text = format!("server.open = {open}\n[[topics]]\nname = 'a'\n{list}");
+        let checked = run(&["config", "check", &folder.write("broker.toml", &text)]);
+        let has_warning = checked.stderr.contains("the broker is open");
+        assert_eq!((checked.code, has_warning), (Some(0), is_warned), "{checked:?}");
     }
 }
 
