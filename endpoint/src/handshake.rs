@@ -129,11 +129,15 @@ impl Established {
 impl HandshakeConn<'_> {
     /// Checks whether frames that are signed and not encrypted may be exchanged.
     fn check_unencrypted(&self) -> HandshakeResult<()> {
-        let caps = &self.info.caps;
-        if self.endpoint.config.confidential && !caps.secure && !caps.local_only {
+        if self.endpoint.config.confidential && self.is_readable() {
             return Err(HandshakeError::Unencrypted);
         }
         Ok(())
+    }
+
+    /// Whether other hosts may read what the transport carries.
+    fn is_readable(&self) -> bool {
+        !self.info.caps.secure && !self.info.caps.local_only
     }
 
     /// Checks whether the frames of the peer with this offer are protected well enough.
@@ -293,6 +297,11 @@ impl HandshakeConn<'_> {
         data: HandshakeData,
         permits: (Permit, Option<AcceptPermit>),
     ) -> Established {
+        // An endpoint that only signs itself has chosen that.
+        if data.key.is_none() && self.endpoint.has_session_keys() && self.is_readable() {
+            let log = &self.endpoint.refusal_log;
+            log.unencrypted(data.session.theirs.node, &self.info.remote, Instant::now());
+        }
         let peer_max = usize::try_from(data.peer_max).unwrap_or(usize::MAX);
         self.early.extend(self.arrived);
         Established {

@@ -10,6 +10,7 @@ mod raw_peer;
 mod refusals;
 mod sequence;
 mod sessions;
+mod signing_peers;
 
 use std::{future::Future, sync::Arc, time::Duration};
 

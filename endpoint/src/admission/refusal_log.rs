@@ -43,6 +43,8 @@ enum Kind {
     RefusedBy(u8),
     /// This limit of conns is reached.
     Crowded(&'static str),
+    /// This node only signs, and was admitted all the same.
+    Unencrypted(NodeId),
 }
 
 /// The last refusals, the oldest first.
@@ -114,6 +116,17 @@ impl RefusalLog {
             Some(unlogged) => tracing::warn!(%addr, "dropped a conn: {limit}{unlogged}"),
             None => tracing::debug!(%addr, "dropped a conn: {limit}"),
         }
+    }
+
+    /// Logs a peer that only a confidential endpoint would have refused.
+    pub(crate) fn unencrypted(&self, node: NodeId, addr: &Addr, now: Instant) {
+        let Some(unlogged) = self.admit(Kind::Unencrypted(node), now) else { return };
+        tracing::warn!(
+            %node,
+            %addr,
+            "a peer only signs, so the network can read the messages to and from it; remove its \
+             endpoint.signing, or use tls or quic{unlogged}"
+        );
     }
 
     /// Returns the last refusals, the latest first.
