@@ -117,6 +117,9 @@ impl ListeningServer {
         log: watch::Receiver<EventLog>,
     ) -> AdminServer {
         let Self { server, listeners: AdminListeners { socket, tcp } } = self;
+        if let (Some(addr), Some(target)) = (server.tcp(), target()) {
+            warn_of_readable_tokens(addr, &target.tokens().borrow());
+        }
         let handler = Arc::new(Handler::new(target, server.hooks(), log));
         // These tasks end with the server.
         if let Some(listener) = socket {
@@ -193,6 +196,18 @@ impl Target {
             #[cfg(feature = "broker")]
             Self::Broker(server) => server.prometheus(),
         }
+    }
+}
+
+/// Warns if a token that can do more than read may cross a network.
+fn warn_of_readable_tokens(addr: std::net::SocketAddr, tokens: &AdminTokens) {
+    let can_change = tokens.full.is_some() || tokens.service.is_some();
+    if can_change && !addr.ip().to_canonical().is_loopback() {
+        tracing::warn!(
+            %addr,
+            "the admin API is not encrypted, so the network can read its tokens; listen on the loopback \
+             behind a proxy with TLS, or set only admin.read_token"
+        );
     }
 }
 

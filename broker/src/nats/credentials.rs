@@ -39,6 +39,11 @@ impl Credentials {
         })
     }
 
+    /// Returns whether an eavesdropper could log in with what the client has sent.
+    pub(super) fn has_secret(&self) -> bool {
+        self.token.is_some() || self.password.is_some()
+    }
+
     /// Returns the error for a client that no account admits.
     pub(super) fn refusal(&self) -> ClientError {
         let has_login =

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     fmt::Display,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, Once, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -36,6 +36,10 @@ pub(crate) struct Server {
     pub(crate) peers: watch::Sender<BTreeSet<NodeId>>,
     /// Whether the broker is attached to a hub now.
     pub(super) is_attached: AtomicBool,
+    /// The warning that a client has sent a password without TLS.
+    pub(super) plain_client_login: Once,
+    /// The same for the broker's password at its hub.
+    pub(super) plain_hub_login: Once,
     warnings: Mutex<LogLimiter<(&'static str, String)>>,
 }
 
@@ -94,6 +98,8 @@ impl Server {
             partial_memory: MemoryLimiter::new(0),
             peers: watch::Sender::default(),
             is_attached: AtomicBool::new(false),
+            plain_client_login: Once::new(),
+            plain_hub_login: Once::new(),
             warnings: Mutex::new(LogLimiter::new(MAX_WARNING_KINDS)),
         };
         server.read_config();

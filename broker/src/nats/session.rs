@@ -121,7 +121,7 @@ impl Session {
         let opened = timeout_at(deadline, open).await;
         let opened = opened.unwrap_or(Err(ClientError::AuthenticationTimeout));
         let Some(stream) = opened.inspect_err(|error| self.log(error))? else { return Ok(None) };
-        let Stream { reader, writer, proof, certificate, is_forwarded } = stream;
+        let Stream { reader, writer, proof, certificate, is_forwarded, is_readable } = stream;
         let mut input = Input::new(reader);
         // Without accounts, a person may take long to type the first operation.
         let (deadline, late) = if accounts.is_empty() {
@@ -146,6 +146,9 @@ impl Session {
         };
         match timeout_at(deadline, log_in).await.unwrap_or(Err(late)) {
             Ok(Some((shown, proven))) => {
+                if is_readable && !accounts.is_empty() && shown.has_secret() {
+                    self.warn_of_plain_login();
+                }
                 let proofs = proven.iter().cloned().chain(proof).collect();
                 let trust = Trust::new(&self.guard.inner, &self.guard.conn, proofs, standing);
                 let login = Box::new(Login { shown, proven, trust });
@@ -239,6 +242,16 @@ impl Session {
 
     fn ping_interval(&self) -> Duration {
         self.context.settings.ping_interval
+    }
+
+    fn warn_of_plain_login(&self) {
+        self.context.server.plain_client_login.call_once(|| {
+            tracing::warn!(
+                conn = %self.guard.conn.label(),
+                "a NATS client has sent its password or token without TLS, so the network can read it; \
+                 give the listener the options cert and key"
+            );
+        });
     }
 
     fn log(&self, error: &ClientError) {

@@ -27,6 +27,8 @@ pub(super) struct Stream {
     pub(super) certificate: Vec<CertificateName>,
     /// Whether the request for a WebSocket has come for a client that may be anywhere.
     pub(super) is_forwarded: bool,
+    /// Whether it leaves this machine without TLS.
+    pub(super) is_readable: bool,
 }
 
 impl Stream {
@@ -41,6 +43,8 @@ impl Stream {
 
 impl From<TcpStream> for Stream {
     fn from(stream: TcpStream) -> Self {
+        let is_readable =
+            stream.peer_addr().is_ok_and(|peer| !peer.ip().to_canonical().is_loopback());
         let (reader, writer) = stream.into_split();
         Self {
             reader: Box::pin(reader),
@@ -48,6 +52,7 @@ impl From<TcpStream> for Stream {
             proof: None,
             certificate: Vec::new(),
             is_forwarded: false,
+            is_readable,
         }
     }
 }
@@ -99,6 +104,7 @@ mod tls {
                 proof,
                 certificate,
                 is_forwarded: false,
+                is_readable: false,
             })
         }
     }

@@ -6,6 +6,7 @@ mod clients;
 mod hosted;
 mod nats;
 mod pipes;
+mod plain_credentials;
 mod queues;
 mod shutdown;
 mod topics;

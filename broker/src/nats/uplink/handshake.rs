@@ -70,7 +70,16 @@ async fn log_in(
     let login = Login::load(settings.auth.as_deref())?;
     let dialled = dial(&hub.addr, TcpSettings::default()).await;
     let tcp = dialled.map_err(|error| HubError::Dial(with_causes(&error)))?.stream;
-    let (Stream { reader, mut writer, .. }, info) = open(tcp, settings, hub).await?;
+    let (Stream { reader, mut writer, is_readable, .. }, info) = open(tcp, settings, hub).await?;
+    if is_readable && matches!(login, Login::Token(_) | Login::User { .. }) {
+        server.plain_hub_login.call_once(|| {
+            tracing::warn!(
+                hub = %hub.addr,
+                "the broker sends its password or token to the hub without TLS, so the network can read it; \
+                 turn TLS on at the hub, and write tls:// in its address"
+            );
+        });
+    }
     // With `lang` the hub would take this for a client. The protocol is that of any version, and a hub may
     // require a minimum. With the account, a new conn of this name replaces a stale one.
     let mut connect = json!({
