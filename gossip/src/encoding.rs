@@ -72,7 +72,7 @@ pub fn pack_broker(addr: &Addr) -> Option<Bytes> {
 }
 
 /// Encodes the features of a member as an entry among the addresses of its record. It takes one of
-/// their places.
+/// their places. A [`Profile`](crate::Profile) without such an entry gets all features of this version.
 pub fn pack_features(features: Features) -> Bytes {
     [&FEATURES[..], &features.to_bytes()].concat().into()
 }
@@ -85,12 +85,17 @@ pub fn unpack_features(addresses: &[Bytes]) -> Features {
     entry.map_or(Features::NONE, Features::from_bytes).difference(Features::NO_PLAIN_FRAMES)
 }
 
-/// Removes features from the addresses of a record that has no zone yet.
+/// Removes features from the addresses of a record.
 pub(crate) fn remove_features(addresses: &mut [Bytes], removed: Features) {
     for entry in addresses {
         let features = unpack_features(std::slice::from_ref(entry));
         if features.contains(removed) {
-            *entry = pack_features(features.difference(removed));
+            let mut bytes = pack_features(features.difference(removed)).to_vec();
+            if entry.len() > CONDITION_AT {
+                bytes.resize(CONDITION_AT, 0);
+                bytes.put_slice(&entry[CONDITION_AT..]);
+            }
+            *entry = bytes.into();
         }
     }
 }
@@ -100,8 +105,8 @@ pub(crate) fn pack_zone(addresses: &mut [Bytes], zone: Zone) {
     let entry = addresses.iter_mut().find(|address| address.starts_with(&FEATURES));
     if let Some(entry) = entry.filter(|_| zone != Zone::NONE) {
         let mut bytes = entry.to_vec();
-        bytes.resize(ZONE_AT, 0);
-        bytes.put_u32(zone.0);
+        bytes.resize(bytes.len().max(LAST_ADDRESS_AT), 0);
+        bytes[ZONE_AT..LAST_ADDRESS_AT].copy_from_slice(&zone.0.to_be_bytes());
         *entry = bytes.into();
     }
 }
@@ -199,6 +204,8 @@ pub(crate) const FEATURES: [u8; 2] = [0, 0x40];
 pub(crate) const CONDITION_AT: usize = FEATURES.len() + 8;
 /// Where it has the zone.
 const ZONE_AT: usize = CONDITION_AT + 1;
+/// Where it has the last address of a member with eight, behind a byte with its length.
+pub(crate) const LAST_ADDRESS_AT: usize = ZONE_AT + 4;
 
 #[cfg(test)]
 pub(crate) mod tests {

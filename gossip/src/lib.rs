@@ -38,8 +38,8 @@
 //!
 //! A rumor is a message from one member to all ([`Gossip::broadcast`]). Its
 //! origin signs it, and it travels at once over a tree that each node computes from the members, so
-//! that each gets one copy. The tree has the members whose [`Profile`] has their
-//! [features](pack_features). While there are others, rumors are gossiped as well: a short one with
+//! that each gets one copy. While there are members whose records lack the [features](pack_features)
+//! for the tree, rumors are gossiped as well: a short one with
 //! member updates, and of a longer one the id. Members find lost rumors by comparing digests, as long
 //! as another member keeps them. An idle cluster sends nothing for rumors.
 //!

@@ -3,6 +3,7 @@
 pub(crate) mod accusation;
 pub(crate) mod batch;
 pub(crate) mod condition;
+mod features;
 pub(crate) mod parts;
 pub(crate) mod record;
 pub(crate) mod rumor;

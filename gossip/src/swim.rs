@@ -158,7 +158,7 @@ impl<S: Signer> Swim<S> {
         rng: &mut impl Rng,
     ) -> Result<Self, ProfileError> {
         start.profile.check()?;
-        let profile = with_quota(start.profile, &config);
+        let profile = with_quota(start.profile.with_features(), &config);
         let signer = ClusterSigner::new(signer, &start.cluster);
         signer.check()?;
         let version = Version { epoch: start.epoch, n: 1 };
@@ -417,7 +417,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     fn set_profile(&mut self, profile: Profile, now: Time) {
         if self.own.state == RecordState::Alive && profile.check().is_ok() {
             let name = profile.name.clone();
-            self.profile = with_quota(profile, &self.config);
+            self.profile = with_quota(profile.with_features(), &self.config);
             self.reissue(RecordState::Alive, now);
             self.check_name(&name, self.node());
         }

@@ -18,6 +18,7 @@ mod dropped_streams;
 mod event_loops;
 mod failures;
 mod features;
+mod full_records;
 mod host_layouts;
 mod identity;
 mod incidents;

@@ -81,8 +81,7 @@ pub enum TopicError {
 }
 
 impl Gossip {
-    /// Returns the topic with this name. Other members send topic messages only to a node whose
-    /// [`Profile`](crate::Profile) has its [features](crate::pack_features).
+    /// Returns the topic with this name.
     ///
     /// # Errors
     /// [`TopicError::InvalidName`].

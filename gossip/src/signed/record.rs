@@ -12,6 +12,7 @@ use crate::{
     encoding::{MAX_ADDRESS, Malformed, end, short_slice},
     signed::{
         condition::unmarked,
+        features::split_features,
         signer::{ClusterSigner, Signer},
     },
 };
@@ -47,8 +48,9 @@ pub struct Record {
 pub struct Profile {
     /// A name of at most [`MAX_NAME`] bytes without control characters; may be empty.
     pub name: Box<str>,
-    /// At most [`MAX_ADDRESSES`] addresses, encoded by [`pack`](crate::pack), the best first. One of them
-    /// may be the node's [features](crate::pack_features).
+    /// At most [`MAX_ADDRESSES`] addresses, encoded by [`pack`](crate::pack), the best first. The record
+    /// also has the node's [features](crate::pack_features). If the addresses leave no bytes for those, the last
+    /// address is left out with a warning.
     pub addresses: Vec<Bytes>,
     /// Application data of at most [`MAX_METADATA`] bytes. Other members fetch them when they have
     /// changed.
@@ -225,6 +227,7 @@ impl Record {
         buf.put_slice(&signature);
         let whole = buf.freeze();
         let Profile { name, addresses, metadata } = profile;
+        let addresses = split_features(addresses);
         let metadata = metadata_hash(&metadata);
         Self { node, session, version, state, issued, name, addresses, metadata, ticket, whole }
     }
@@ -250,6 +253,7 @@ impl Record {
         let version = Version { epoch: rest.try_get_u64()?, n: rest.try_get_u32()? };
         let issued = rest.try_get_u64()?;
         let (Profile { name, addresses, .. }, metadata) = Profile::read(&mut rest)?;
+        let addresses = split_features(addresses);
         let ticket = Bytes::copy_from_slice(short_slice(&mut rest, MAX_TICKET)?);
         end(rest)?;
         let whole = Bytes::copy_from_slice(whole);

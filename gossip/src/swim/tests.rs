@@ -70,8 +70,9 @@ impl TestNode {
     /// Creates node 0, which knows the nodes from 1 to `others`.
     fn new(others: u8, config: Config) -> Self {
         let (mut rng, now) = (StdRng::seed_from_u64(7), Time(Duration::from_secs(1_000_000)));
-        let start =
-            Start { cluster: "test".into(), session: 1, epoch: 1, profile: Profile::default() };
+        let addresses = vec![crate::pack_features(Features::NONE)];
+        let profile = Profile { addresses, ..Profile::default() };
+        let start = Start { cluster: "test".into(), session: 1, epoch: 1, profile };
         let swim = Swim::new(config, TestSigner(node(0)), start, now, &mut rng).unwrap();
         let mut local = Self { swim, rng, now };
         (1..=others).for_each(|byte| local.learn(1, &[encode_record(&record(byte, 1, 1))]));

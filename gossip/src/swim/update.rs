@@ -5,7 +5,7 @@ use std::iter::once;
 use rand::{Rng, RngExt};
 use rumormill_endpoint::Denied;
 use rumormill_transport_api::{NodeId, excerpt};
-use tracing::{debug, info, trace};
+use tracing::{debug, info, trace, warn};
 
 use crate::{
     detector::suspicion::Timing,
@@ -148,6 +148,16 @@ impl<S: Signer + ?Sized> Swim<S> {
         let is_conflict = known.is_some_and(|known| reports_conflict(&known.record, &record));
         let is_changed = known.is_some_and(|known| !known.record.has_same_content(&record));
         let node = record.node;
+        if record.state == RecordState::Alive
+            && !record.has_features()
+            && known.is_none_or(|known| known.record.session != record.session)
+        {
+            warn!(
+                %node,
+                name = excerpt(&record.name),
+                "a member gets no topic messages, since its record has no features; upgrade it"
+            );
+        }
         let name = record.name.clone();
         let metadata = record.metadata;
         self.outbox.updates.forget(node);

@@ -10,9 +10,11 @@ use std::{
 
 use rand::{SeedableRng, rngs::StdRng};
 use rumormill_endpoint::{
-    Admission, Class, Clock, Config as EndpointConfig, DialPolicy, Endpoint, Inboxes,
+    Admission, Class, Clock, Config as EndpointConfig, DialPolicy, Endpoint, Features, Inboxes,
 };
-use rumormill_gossip::{Config, Input, Output, Profile, Start, Swim, Time, Via, pack, unpack};
+use rumormill_gossip::{
+    Config, Input, Output, Profile, Start, Swim, Time, Via, pack, pack_features, unpack,
+};
 use rumormill_identity::SecretKey;
 use rumormill_transport_mem::Network;
 use tokio::{
@@ -39,11 +41,12 @@ impl ReleasedNode {
             Endpoint::start(registry, key.clone(), config).expect("good settings");
         let addr = endpoint.listen(&addr.parse().expect("an address")).await.expect("listening");
         let clock = endpoint.clock();
+        let addresses = pack(&addr).into_iter().chain([pack_features(Features::NONE)]);
         let start = Start {
             cluster: "relay".into(),
             session: endpoint.session(),
             epoch: clock.millis(),
-            profile: Profile { addresses: pack(&addr).into_iter().collect(), ..Profile::default() },
+            profile: Profile { addresses: addresses.collect(), ..Profile::default() },
         };
         let mut rng = StdRng::seed_from_u64(u64::from(number));
         let mut swim =

@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use rumormill_endpoint::Features;
 use rumormill_gossip::{
-    Profile, ProfileError, pack, pack_broker, pack_features, unpack, unpack_broker, unpack_features,
+    Profile, ProfileError, pack, pack_broker, pack_features, unpack, unpack_broker,
 };
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort};
@@ -100,12 +100,6 @@ impl OwnProfile {
         let addresses = packed_addresses(config, bound, &ips);
         let profile = Profile { name: config.node.name.clone(), addresses, metadata };
         profile.check()?;
-        if unpack_features(&profile.addresses) == Features::NONE {
-            tracing::warn!(
-                "the record of this node has no room for its features, so members learn them only \
-                 when they connect to it; advertise fewer addresses"
-            );
-        }
         Ok(Self { profile, ips, has_logged_omitted: false })
     }
 
@@ -152,7 +146,8 @@ impl Bound<'_> {
 }
 
 /// Returns the addresses for a node's record: the configured ones, or else where it listens, and then
-/// those of its broker and the entry with its features, as far as there is room.
+/// those of its broker and the entry with its features, as far as there is room. Gossip adds the features
+/// to a record whose places are all taken.
 pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineIps) -> Vec<Bytes> {
     let (mut own, needed): (Vec<_>, _) = match &*config.advertise {
         [] => {
@@ -191,7 +186,9 @@ pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineI
             own.push(entry);
         }
     }
-    own
+    let mut profile = Profile { addresses: own, ..Profile::default() };
+    profile.make_room_for_features();
+    profile.addresses
 }
 
 /// Returns an address without its path, if that is configured for its transport. Nodes of 0.1 and 0.2
@@ -233,6 +230,8 @@ const MIN_OWN_ADDRESSES: usize = 4;
 
 #[cfg(test)]
 mod tests {
+    use rumormill_gossip::unpack_features;
+
     use super::*;
     use crate::{
         addresses::advertise::tests::machine,
@@ -332,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn features_have_a_place_unless_configured_addresses_take_all() {
+    fn features_have_a_place_beside_up_to_seven_addresses() {
         let features = |count, broker| {
             let advertise: String = (0..count).map(|at| format!("tcp://10.0.0.{at}:1 ")).collect();
             unpack_features(&profile(&advertise, "tcp://0.0.0.0:1", broker).profile.addresses)
@@ -340,7 +339,6 @@ mod tests {
         assert_eq!(features(0, ""), Features::SUPPORTED);
         assert_eq!(features(0, "tcp://0.0.0.0:2"), Features::SUPPORTED);
         assert_eq!(features(7, ""), Features::SUPPORTED);
-        assert_eq!(features(8, ""), Features::NONE);
     }
 
     #[test]

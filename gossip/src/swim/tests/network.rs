@@ -243,8 +243,7 @@ impl World {
         epoch: u64,
         features: Features,
     ) -> TestProcess {
-        let mut addresses = vec![vec![host].into()];
-        addresses.extend((features != Features::NONE).then(|| pack_features(features)));
+        let addresses = vec![vec![host].into(), pack_features(features)];
         let now = Time(clock + self.now);
         let (step, conns) = (Rc::<Cell<i64>>::default(), Conns::default());
         let start = Start {
