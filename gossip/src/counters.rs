@@ -30,7 +30,7 @@ pub struct Counters {
     pub spread_dropped: u64,
     /// Rumors, and ids of rumors, of unknown origins. Repair brings them.
     pub rumors_unknown: u64,
-    /// Rumors that were received or given up before, or are from an earlier start of their origin.
+    /// Rumors that were received or given up before, or are from a start of their origin that had ended before this node joined.
     /// In normal operation, most are.
     pub rumors_stale: u64,
     /// Rumors of an origin that had exceeded its quota. Repair brings them.

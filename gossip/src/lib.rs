@@ -59,7 +59,8 @@
 //!   keeps it. Otherwise, or if it is more than 65,536 rumors of an origin behind (1,024 without the
 //!   tree), it gets a [`Gap`] once, as soon as a later rumor of that origin has arrived and the missing one cannot arrive
 //!   any more. No number is both delivered and in a gap. Rumors may arrive out of order; their
-//!   numbers show it.
+//!   numbers show it. That also holds if the origin has restarted meanwhile. A member that returns after a long
+//!   absence gets the last rumors of each start, and so a gap for the others.
 //! - **A joiner is guaranteed the rumors from its join on.** Older ones may arrive, or not.
 //! - **No member can suppress the rumors of others by false claims.** Only a number that the origin
 //!   has signed shows that there are lower ones. How many rumors of an origin are passed on is

@@ -40,6 +40,7 @@ mod program;
 mod recipes;
 mod relay;
 mod reverse_proxies;
+mod rumor_restarts;
 mod seeds;
 mod service_handles;
 mod services;

@@ -4,6 +4,9 @@
 //! lacks that. Repair brings the rest: while a node keeps rumors, it regularly sends a digest of
 //! them to a random member, which requests exactly what it lacks.
 //!
+//! Each start of an origin numbers its rumors from 1, and has a delivery window of its own. Repair goes on
+//! after a start has ended, since a member may have been cut off at that time.
+//!
 //! # What each message can change
 //!
 //! - **A signed rumor** alone moves a delivery window. By its number, the origin itself states that
@@ -18,6 +21,7 @@
 //!   received rumors below it for longer than rumors are kept. In neither case does it suppress a
 //!   rumor.
 
+mod catch_up;
 pub(crate) mod delivery_window;
 pub(crate) mod digest;
 
@@ -32,10 +36,14 @@ use crate::{
     broadcast::{
         quota::{Quota, QuotaUsage},
         quota_config::QuotaConfig,
-        rumors::delivery_window::{DeliveryWindow, NumberRange, extend},
+        rumors::{
+            catch_up::CatchUp,
+            delivery_window::{DeliveryWindow, NumberRange, extend},
+        },
         watermarks::Watermarks,
     },
     config::Dissemination,
+    members::member::Member,
     signed::{
         accusation::short_id,
         batch::{Batch, BatchId, Proof},
@@ -55,8 +63,9 @@ pub(crate) struct RumorState {
     last_batch: Option<Time>,
     origins: BTreeMap<NodeId, RemoteOrigin>,
     origins_max: usize,
-    /// When missing rumors of each origin are given up.
-    due: BTreeSet<(Time, NodeId)>,
+    /// When missing rumors of each origin and epoch are given up.
+    due: BTreeSet<(Time, NodeId, u64)>,
+    pub(crate) catch_up: CatchUp,
 
     pub(crate) watermarks: Watermarks,
 
@@ -80,11 +89,12 @@ struct LocalOrigin {
 }
 
 /// Another node, of which a rumor was received.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct RemoteOrigin {
-    window: DeliveryWindow,
+    /// A window for each of its last starts, by epoch.
+    windows: Vec<DeliveryWindow>,
     usage: QuotaUsage,
-    /// Whether it is no longer a member. Its window is kept while there is room, so that its old
+    /// Whether it is no longer a member. Its windows are kept while there is room, so that its old
     /// rumors are not delivered again if it returns.
     is_gone: bool,
 }
@@ -94,11 +104,13 @@ struct RemoteOrigin {
 pub(crate) enum RumorPrecheck {
     /// Its origin has exceeded its quota. The rumor may be accepted later.
     Excessive,
-    /// It was received or given up before, or is from an earlier start of its origin.
+    /// It was received or given up before, or is from a start of its origin that owes this node nothing.
     Stale,
     Wanted,
 }
 
+/// The starts of an origin that have a window. Beyond it, the oldest is closed, and earlier ones are refused.
+const MAX_STARTS: usize = 16;
 /// Bytes that are served in a second, to one node and to all.
 const MAX_SERVED_TO_ONE: u64 = 4 << 20;
 const MAX_SERVED_TO_ALL: u64 = 32 << 20;
@@ -128,6 +140,7 @@ impl RumorState {
             origins: BTreeMap::new(),
             origins_max,
             due: BTreeSet::new(),
+            catch_up: CatchUp::new(config.kept_bytes),
 
             watermarks: Watermarks::new(origins_max),
 
@@ -164,6 +177,7 @@ impl RumorState {
     /// numbers, and their earlier epoch and last number are returned.
     pub(crate) fn restart(&mut self, epoch: u64, is_unheard: bool) -> Option<(u64, u64)> {
         let earlier = std::mem::replace(&mut self.own.epoch, epoch);
+        self.catch_up.remove(self.own.node, earlier);
         if !is_unheard {
             self.own.last = 0;
         }
@@ -181,10 +195,9 @@ impl RumorState {
         now: Time,
     ) -> RumorPrecheck {
         let origin = self.origins.get(&id.origin);
-        let is_stale = match origin.map(|origin| &origin.window) {
-            Some(window) if window.epoch == id.epoch => window.is_settled(id.number),
-            Some(window) => id.epoch < current_epoch.max(window.epoch) || id.number == 0,
-            None => id.epoch < current_epoch || id.number == 0,
+        let is_stale = match self.window(id.origin, id.epoch) {
+            Some(window) => window.is_settled(id.number),
+            None => !self.may_open(id.origin, id.epoch, current_epoch) || id.number == 0,
         };
         let usage = origin.map_or_else(QuotaUsage::default, |origin| origin.usage);
         match () {
@@ -200,31 +213,74 @@ impl RumorState {
 
         let mut gaps = self.ensure_window(id, now);
         let kept = self.config.kept;
-        gaps.extend(self.update_origin(id.origin, |origin| {
+        if let Some(origin) = self.origins.get_mut(&id.origin) {
             origin.is_gone = false;
             origin.usage.take(rumor.bytes.len(), quota, now);
-            origin.window.mark_delivered(id.number, now, kept)
-        }));
+        }
+        let deliver = |window: &mut DeliveryWindow| window.mark_delivered(id.number, now, kept);
+        gaps.extend(self.update_window(id.origin, id.epoch, deliver));
         gaps
     }
 
-    /// Makes sure that the origin's window is for the epoch of this rumor. An earlier window is
-    /// closed.
+    fn windows(&self, node: NodeId) -> &[DeliveryWindow] {
+        self.origins.get(&node).map_or(&[], |origin| &origin.windows)
+    }
+
+    fn window(&self, node: NodeId, epoch: u64) -> Option<&DeliveryWindow> {
+        self.windows(node).iter().rfind(|window| window.epoch == epoch)
+    }
+
+    /// Whether a start may get a window. One that has lost its window must not, or its rumors could arrive twice.
+    fn may_open(&self, node: NodeId, epoch: u64, first_epoch: u64) -> bool {
+        let windows = self.windows(node);
+        epoch >= first_epoch && (windows.len() < MAX_STARTS || epoch > windows[0].epoch)
+    }
+
+    /// Whether the rumors of a start without a window are requested. A joiner waits for the watermarks.
+    fn may_request(&self, node: NodeId, epoch: u64, first_epoch: u64) -> bool {
+        self.may_open(node, epoch, first_epoch)
+            && (!self.watermarks.is_requesting() || self.has_earlier_start(node, epoch))
+    }
+
+    fn has_earlier_start(&self, node: NodeId, epoch: u64) -> bool {
+        self.windows(node).first().is_some_and(|window| window.epoch < epoch)
+    }
+
+    /// From which number on the rumors of a start are promised, if this is the first one that is known.
+    fn first_promised(&self, id: RumorId) -> u64 {
+        let by = short_id(id.origin);
+        let (joined_at, _) = self.watermarks.get(by);
+        if id.epoch != joined_at && self.has_earlier_start(id.origin, id.epoch) {
+            1
+        } else {
+            self.watermarks.promised(by, id.epoch, id.number)
+        }
+    }
+
+    /// Makes sure that the start of this rumor has a window. Returns the gaps of one that gives way to it.
     fn ensure_window(&mut self, id: RumorId, now: Time) -> Vec<Gap> {
-        let earlier = self.origins.get(&id.origin).map(|origin| origin.window.epoch);
-        if earlier == Some(id.epoch) {
+        if self.window(id.origin, id.epoch).is_some() {
             return Vec::new();
         }
-        let gaps = self.update_origin(id.origin, |origin| origin.window.close());
-        let promised = match earlier {
-            Some(_) => 1,
-            None => self.watermarks.promised(short_id(id.origin), id.epoch, id.number),
-        };
+        let window = DeliveryWindow::new(id.epoch, self.first_promised(id), now);
+        let is_full = self.windows(id.origin).len() == MAX_STARTS;
+        let mut gaps = Vec::new();
+        if is_full {
+            gaps = self.close_window(id.origin, self.windows(id.origin)[0].epoch);
+        }
         self.make_room(id.origin);
-        let window = DeliveryWindow::new(id.epoch, promised, now);
-        let usage = self.origins.get(&id.origin).map(|origin| origin.usage).unwrap_or_default();
-        self.origins.insert(id.origin, RemoteOrigin { window, usage, is_gone: false });
+        let windows = &mut self.origins.entry(id.origin).or_default().windows;
+        if is_full {
+            windows.remove(0);
+        }
+        windows.insert(windows.partition_point(|it| it.epoch < id.epoch), window);
         gaps
+    }
+
+    /// Gives up what is missing of a start, and drops its last batch.
+    fn close_window(&mut self, node: NodeId, epoch: u64) -> Vec<Gap> {
+        self.catch_up.remove(node, epoch);
+        self.update_window(node, epoch, DeliveryWindow::close)
     }
 
     /// If the table of origins is full, removes the former member that has been silent longest.
@@ -233,46 +289,47 @@ impl RumorState {
             return;
         }
         let former = self.origins.iter().filter(|(_, origin)| origin.is_gone);
-        let oldest =
-            former.min_by_key(|(_, origin)| origin.window.last_received()).map(|(node, _)| *node);
+        let oldest = former.min_by_key(|(_, origin)| origin.last_received()).map(|(node, _)| *node);
         oldest.iter().for_each(|node| _ = self.origins.remove(node));
     }
 
-    /// Changes the state of an origin, and updates when its missing rumors are given up.
-    fn update_origin(
+    /// Changes the window of a start, and updates when its missing rumors are given up.
+    fn update_window(
         &mut self,
         node: NodeId,
-        change: impl FnOnce(&mut RemoteOrigin) -> Vec<NumberRange>,
+        epoch: u64,
+        change: impl FnOnce(&mut DeliveryWindow) -> Vec<NumberRange>,
     ) -> Vec<Gap> {
-        let Some(origin) = self.origins.get_mut(&node) else { return Vec::new() };
+        let origin = self.origins.get_mut(&node);
+        let window = origin.and_then(|it| it.windows.iter_mut().rfind(|it| it.epoch == epoch));
+        let Some(window) = window else { return Vec::new() };
         let kept = self.config.kept;
-        origin.window.due(kept).iter().for_each(|due| _ = self.due.remove(&(*due, node)));
-        let ranges = change(origin);
-        self.due.extend(origin.window.due(kept).map(|due| (due, node)));
-        let epoch = origin.window.epoch;
+        window.due(kept).iter().for_each(|due| _ = self.due.remove(&(*due, node, epoch)));
+        let ranges = change(window);
+        self.due.extend(window.due(kept).map(|due| (due, node, epoch)));
         for (from, to) in &ranges {
             self.lost = self.lost.saturating_add((to - from).saturating_add(1));
         }
         ranges.into_iter().map(|(from, to)| Gap { origin: node, epoch, from, to }).collect()
     }
 
-    /// Whether batches of rumors are kept, or rumors are missing, so that repair is needed.
+    /// Whether batches of rumors are kept, rumors are missing or a member catches up, so that repair is needed.
     pub(crate) fn is_active(&self) -> bool {
-        !self.due.is_empty() || self.last_batch.is_some()
+        !self.due.is_empty() || self.last_batch.is_some() || self.catch_up.is_active()
     }
 
     /// When missing rumors are given up next.
     pub(crate) fn next_due(&self) -> Option<Time> {
-        self.due.first().map(|(due, _)| *due)
+        self.due.first().map(|(due, ..)| *due)
     }
 
     /// Gives up the rumors that no member can still have, and returns them as gaps.
     pub(crate) fn give_up(&mut self, now: Time) -> Vec<Gap> {
         let kept = self.config.kept;
         let mut gaps = Vec::new();
-        let is_due = |(due, _): &(Time, NodeId)| *due <= now;
-        while let Some((_, node)) = self.due.first().copied().filter(is_due) {
-            gaps.extend(self.update_origin(node, |origin| origin.window.expire(now, kept)));
+        while let Some((_, node, epoch)) = self.due.first().copied().filter(|(due, ..)| *due <= now)
+        {
+            gaps.extend(self.update_window(node, epoch, |window| window.expire(now, kept)));
         }
         gaps
     }
@@ -281,15 +338,34 @@ impl RumorState {
     pub(crate) fn expire(&mut self, now: Time) {
         self.last_batch.take_if(|at| now.since(*at) >= self.config.kept);
         self.served.retain(|_, usage| !usage.is_idle(now));
+        self.catch_up.expire(now);
     }
 
     /// Handles that an origin is no longer a member. Returns the gaps of its missing rumors.
     pub(crate) fn forget(&mut self, node: NodeId) -> Vec<Gap> {
         self.served.remove(&node);
-        self.update_origin(node, |origin| {
-            origin.is_gone = true;
-            origin.window.close()
-        })
+        self.catch_up.end(node);
+        let Some(origin) = self.origins.get_mut(&node) else { return Vec::new() };
+        origin.is_gone = true;
+        let epochs: Vec<u64> = origin.windows.iter().map(|window| window.epoch).collect();
+        epochs.into_iter().flat_map(|epoch| self.close_window(node, epoch)).collect()
+    }
+
+    /// Has the digests for a member name older rumors for a while, because it had failed at this time.
+    pub(crate) fn on_return(&mut self, member: NodeId, failed_at: Time, now: Time) {
+        // It was cut off for some time before it was declared failed.
+        let since = Time(failed_at.0.saturating_sub(self.config.kept));
+        if self.entries().any(|(last_active, _)| last_active >= since) {
+            self.catch_up.begin(member, since, now + self.config.kept);
+        }
+    }
+
+    /// The epoch of a member's earliest start whose rumors this node takes. Earlier ones had ended when it joined.
+    pub(crate) fn first_owed_epoch(&self, member: &Member) -> u64 {
+        let (joined_at, _) = self.watermarks.get(short_id(member.record.node));
+        // A start that this node has never known may have come and gone while it was cut off.
+        let witnessed = member.first_epoch.min(self.own.epoch);
+        witnessed.max(joined_at).min(member.record.version.epoch)
     }
 
     /// Whether this node has received no rumor.
@@ -311,21 +387,18 @@ impl RumorState {
         wait == Duration::ZERO
     }
 
-    /// Checks a batch up to the number `last`. `current_epoch` is that of its origin's record.
+    /// Checks a batch up to the number `last`. `first_epoch` is the [first](Self::first_owed_epoch) of its origin.
     pub(crate) fn precheck_batch(
         &self,
         id: BatchId,
         last: u64,
-        current_epoch: u64,
+        first_epoch: u64,
         now: Time,
     ) -> RumorPrecheck {
         let origin = self.origins.get(&id.origin);
-        let is_stale = match origin.map(|origin| &origin.window) {
-            Some(window) if window.epoch == id.epoch => {
-                (id.first..=last).all(|number| window.is_settled(number))
-            }
-            Some(window) => id.epoch < current_epoch.max(window.epoch),
-            None => id.epoch < current_epoch,
+        let is_stale = match self.window(id.origin, id.epoch) {
+            Some(window) => (id.first..=last).all(|number| window.is_settled(number)),
+            None => !self.may_open(id.origin, id.epoch, first_epoch),
         };
         if is_stale {
             RumorPrecheck::Stale
@@ -343,16 +416,17 @@ impl RumorState {
         let BatchId { origin, epoch, first, .. } = batch.id;
         let mut gaps = self.ensure_window(RumorId { origin, epoch, number: first }, now);
         let kept = self.config.kept;
-        let quota = self.quota;
-        let mut rumors = Vec::new();
-        gaps.extend(self.update_origin(origin, |origin| {
+        if let Some(origin) = self.origins.get_mut(&origin) {
             origin.is_gone = false;
-            origin.usage.take_batch(batch, quota, now);
-            origin.window.allow_widening();
+            origin.usage.take_batch(batch, self.quota, now);
+        }
+        let mut rumors = Vec::new();
+        gaps.extend(self.update_window(origin, epoch, |window| {
+            window.allow_widening();
             let mut lost = Vec::new();
             for (_, rumor) in batch.entries() {
-                if !origin.window.is_settled(rumor.number) {
-                    lost.extend(origin.window.mark_delivered(rumor.number, now, kept));
+                if !window.is_settled(rumor.number) {
+                    lost.extend(window.mark_delivered(rumor.number, now, kept));
                     rumors.push(rumor);
                 }
             }
@@ -374,7 +448,7 @@ impl RumorState {
 
     /// Whether the rumor before an accepted batch is promised and missing.
     pub(crate) fn is_early(&self, id: BatchId) -> bool {
-        self.origins.get(&id.origin).is_some_and(|origin| origin.window.is_missing(id.first - 1))
+        self.window(id.origin, id.epoch).is_some_and(|window| window.is_missing(id.first - 1))
     }
 
     /// The promised numbers up to `highest` that are missing.
@@ -383,23 +457,28 @@ impl RumorState {
         node: NodeId,
         epoch: u64,
         highest: u64,
-        current_epoch: u64,
+        first_epoch: u64,
     ) -> Vec<NumberRange> {
         let mut ranges = Vec::new();
-        let next = match self.origins.get(&node).map(|origin| &origin.window) {
-            Some(window) if window.epoch == epoch => {
+        let next = match self.window(node, epoch) {
+            Some(window) => {
                 let missing = window.missing().take_while(|number| *number <= highest);
                 missing.for_each(|number| extend(&mut ranges, (number, number)));
                 window.highest_known().saturating_add(1)
             }
-            Some(window) if epoch >= current_epoch.max(window.epoch) => 1,
-            None if epoch >= current_epoch && !self.watermarks.is_requesting() => {
-                self.watermarks.promised(short_id(node), epoch, highest)
+            None if self.may_request(node, epoch, first_epoch) => {
+                self.first_promised(RumorId { origin: node, epoch, number: highest })
             }
-            _ => return ranges,
+            None => return ranges,
         };
         ranges.extend((next <= highest).then_some((next, highest)));
         ranges
+    }
+}
+
+impl RemoteOrigin {
+    fn last_received(&self) -> Option<Time> {
+        self.windows.iter().map(DeliveryWindow::last_received).max()
     }
 }
 

@@ -58,9 +58,6 @@ impl Gossip {
     /// that covers it. This node does not receive it. It may be empty, and has at most
     /// [`Dissemination::longest`](crate::Dissemination::longest) bytes.
     ///
-    /// That holds until this node starts again. A member that still lacks its last rumors then may get neither
-    /// them nor a gap. A [topic](Self::topic) has no such exception.
-    ///
     /// While the members are overloaded, it waits for a few seconds before it returns [`BroadcastError::Full`].
     /// It does not wait for the quota of this node.
     ///

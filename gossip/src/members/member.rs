@@ -32,6 +32,8 @@ pub struct Member {
     /// node joined are known without an event, so that this node looks for them and does not take
     /// them for new.
     pub(crate) is_announced: bool,
+    /// The first epoch in which this node has known it.
+    pub(crate) first_epoch: u64,
     /// Whether this node has known it in another epoch.
     pub(crate) has_restarted: bool,
     /// The latest of those epochs that has ended without a leave, if it would have announced its last
@@ -90,6 +92,7 @@ impl Member {
         };
         Self {
             fingerprint: fingerprint(&record, standing),
+            first_epoch: record.version.epoch,
             name_basis: ClaimBasis::for_name(&record.name, grant),
             record,
             standing,
@@ -109,6 +112,7 @@ impl Member {
             && previous.standing != MemberStatus::Left
             && previous.is_announced
             && previous.has_topic_ends();
+        self.first_epoch = previous.first_epoch;
         self.has_restarted = previous.has_restarted || epoch != self.record.version.epoch;
         self.crashed_epoch = if has_crashed { Some(epoch) } else { previous.crashed_epoch };
     }

@@ -47,7 +47,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Broadcasts a rumor to all members.
     ///
     /// A member that is connected to one that has the rumor gets it once, or a [`Gap`](crate::Gap) that covers
-    /// it, unless this node starts again before. This node does not receive it. It may be empty.
+    /// it. This node does not receive it. It may be empty.
     ///
     /// # Errors
     /// [`BroadcastError`]; nothing was sent.

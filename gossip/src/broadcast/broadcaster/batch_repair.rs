@@ -154,7 +154,10 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         let Some(member) = self.members.table.get(origin) else { return Vec::new() };
         let current_epoch = member.record.version.epoch;
         match sequence {
-            Sequence::Rumors => self.rumors.missing_ranges(origin, epoch, highest, current_epoch),
+            Sequence::Rumors => {
+                let first_epoch = self.rumors.first_owed_epoch(member);
+                self.rumors.missing_ranges(origin, epoch, highest, first_epoch)
+            }
             Sequence::Topics => self.tree.topics.missing(origin, epoch, highest, current_epoch),
         }
     }
@@ -331,9 +334,16 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 let kept = self.tree.store.covering(after, to).next();
                 next = kept.filter(|_| after.first <= to).cloned();
             }
-            let last = self.tree.topics.last_batch(origin, epoch).filter(|batch| {
-                let is_wanted = batch.id.sequence == sequence && batch.last >= from;
-                is_wanted && !self.tree.store.contains(batch.id) && !under_way.contains(&batch.id)
+            let last = match sequence {
+                Sequence::Rumors => {
+                    self.rumors.catch_up.last_batch(origin, epoch).filter(|it| it.id.first <= to)
+                }
+                Sequence::Topics => self.tree.topics.last_batch(origin, epoch),
+            };
+            let last = last.filter(|batch| {
+                batch.last >= from
+                    && !self.tree.store.contains(batch.id)
+                    && !under_way.contains(&batch.id)
             });
             if let Some(batch) = last.cloned() {
                 self.give_out(batch, peer, now, &mut found);

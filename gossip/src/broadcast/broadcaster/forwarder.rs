@@ -115,6 +115,9 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     }
 
     pub(super) fn store_batch(&mut self, batch: Batch, now: Time) {
+        if batch.id.sequence == Sequence::Rumors {
+            self.rumors.catch_up.keep(&batch);
+        }
         self.resume_batch_repair(now);
         self.tree.store.put(batch, now);
     }
@@ -301,7 +304,12 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     ) -> Result<Batch, RumorRejection> {
         let id = raw.id(origin);
         let precheck = match id.sequence {
-            Sequence::Rumors => self.rumors.precheck_batch(id, raw.last, current_epoch, now),
+            Sequence::Rumors => {
+                let member = self.members.table.get(origin);
+                let first_epoch =
+                    member.map_or(current_epoch, |it| self.rumors.first_owed_epoch(it));
+                self.rumors.precheck_batch(id, raw.last, first_epoch, now)
+            }
             Sequence::Topics => self.tree.topics.precheck(id, raw.last, current_epoch, proof, now),
         };
         match precheck {

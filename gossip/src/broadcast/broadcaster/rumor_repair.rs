@@ -10,12 +10,18 @@ use crate::{
         rumors::digest::choose_entries,
         tree::Claim,
     },
+    members::member::{Member, MemberStatus},
     message::{
         Body, encode_body,
         lists::{DigestEntry, ListItem, Watermark},
     },
     output::Via,
-    signed::{accusation::short_id, batch::Sequence, signer::Signer},
+    signed::{
+        accusation::short_id,
+        batch::Sequence,
+        record::{Record, RecordState},
+        signer::Signer,
+    },
     time::{EXPIRE_EVERY, Time, next_tick},
 };
 
@@ -34,13 +40,29 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         if !needs_repair(self.rumors, self.legacy) {
             return;
         }
-        let entries = self.rumors.digest(self.max_digest_entries(), now, rng);
         for to in self.members.prober.random_members(1, self.node(), rng) {
+            let entries = self.rumors.digest(to, self.max_digest_entries(), now, rng);
             if self.is_full(&entries) && self.takes_summaries(to) {
                 self.send_summary(to, Via::Packet, Sequence::Rumors, now, rng);
             } else {
-                self.send(to, Via::Packet, &Body::RumorDigest(entries.clone()));
+                self.send(to, Via::Packet, &Body::RumorDigest(entries));
             }
+        }
+    }
+
+    /// Has digests show a failed member that returns what it has missed, even if no member keeps that any more.
+    pub(super) fn catch_up_rumors(&mut self, record: &Record, now: Time) {
+        let has_failed = |known: &&Member| {
+            known.standing == MemberStatus::Failed && known.record.session == record.session
+        };
+        let failed_at = self.members.table.get(record.node).filter(has_failed).map(Member::since);
+        if let Some(failed_at) = failed_at
+            && record.state == RecordState::Alive
+            && self.config.rumors.repair_interval.is_some()
+            && self.has_tree(record.node)
+        {
+            self.resume_repair(now);
+            self.rumors.on_return(record.node, failed_at, now);
         }
     }
 
@@ -86,7 +108,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         Some(newer.into_iter().flatten().collect())
     }
 
-    /// Replies to a digest with what its sender may lack, including origins that it did not mention
+    /// Replies to a digest with what its sender may lack, including starts that it did not mention
     /// although it had room for them.
     pub(super) fn reply_rumor_digest(
         &mut self,
@@ -99,9 +121,11 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         let Some(mut newer) = newer else { return };
         let max_entries = self.max_digest_entries();
         if !self.is_full(theirs) {
-            let is_unmentioned =
-                |entry: &DigestEntry| theirs.iter().all(|other| other.by != entry.by);
-            let unmentioned = self.rumors.recent(now).filter(|(_, entry)| is_unmentioned(entry));
+            let is_unmentioned = |entry: &DigestEntry| {
+                theirs.iter().all(|other| (other.by, other.epoch) != (entry.by, entry.epoch))
+            };
+            let unmentioned =
+                self.rumors.recent(to, now).filter(|(_, entry)| is_unmentioned(entry));
             newer.extend(choose_entries(unmentioned.collect(), max_entries, rng));
         }
         newer.truncate(max_entries);

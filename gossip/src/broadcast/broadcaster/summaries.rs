@@ -99,7 +99,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         now: Time,
     ) -> Vec<(Time, DigestEntry)> {
         match sequence {
-            Sequence::Rumors => self.rumors.recent(now).collect(),
+            Sequence::Rumors => self.rumors.recent(peer, now).collect(),
             Sequence::Topics => self.tree.topics.recent(peer, now),
         }
     }

@@ -57,6 +57,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
 
     /// Handles a valid record before it enters the table.
     pub(crate) fn on_origin_record(&mut self, record: &Record, now: Time) {
+        self.catch_up_rumors(record, now);
         let node = record.node;
         let known = self.standing(node);
         let was_live = self.members.table.is_live(node);

@@ -8,7 +8,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{
-        rumors::{LocalOrigin, RemoteOrigin, RumorState, delivery_window::DeliveryWindow},
+        rumors::{LocalOrigin, RumorState, delivery_window::DeliveryWindow},
         tree::store::BatchStore,
     },
     message::lists::{DigestEntry, Watermark},
@@ -27,26 +27,40 @@ const MAX_ABOVE_HIGHEST: usize = 63;
 const MAX_MISSING: usize = 128;
 
 impl RumorState {
-    /// Returns a digest of the origins with recent rumors.
+    /// Returns a digest for a member.
     pub(crate) fn digest(
         &self,
+        to: NodeId,
         max_entries: usize,
         now: Time,
         rng: &mut dyn Rng,
     ) -> Vec<DigestEntry> {
-        choose_entries(self.recent(now).collect(), max_entries, rng)
+        choose_entries(self.recent(to, now).collect(), max_entries, rng)
     }
 
-    /// The entries of the origins with recent rumors, each with the time of its last one.
-    pub(crate) fn recent(&self, now: Time) -> impl Iterator<Item = (Time, DigestEntry)> {
-        let others = self.origins.iter().map(|(node, origin)| {
-            (origin.window.last_received(), digest_entry(*node, &origin.window))
-        });
+    /// The entries of the starts with recent rumors, or with rumors since a member was cut off.
+    pub(crate) fn recent(
+        &self,
+        to: NodeId,
+        now: Time,
+    ) -> impl Iterator<Item = (Time, DigestEntry)> {
+        let absent_since = self.catch_up.absent_since(to);
+        self.entries().filter(move |(last_active, _)| {
+            now.since(*last_active) < self.config.kept
+                || absent_since.is_some_and(|since| *last_active >= since)
+        })
+    }
+
+    /// The entries of all starts, each with the time of its last rumor.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (Time, DigestEntry)> {
+        let others = self.starts().map(|(node, it)| (it.last_received(), digest_entry(node, it)));
         let own = self.own_entry().map(|entry| (self.own.last_broadcast, entry));
-        let is_recent = move |(last_active, entry): &(Time, DigestEntry)| {
-            entry.highest > 0 && now.since(*last_active) < self.config.kept
-        };
-        own.into_iter().chain(others).filter(is_recent)
+        own.into_iter().chain(others).filter(|(_, entry)| entry.highest > 0)
+    }
+
+    /// The windows of all other origins. Those of one origin come in the order of its starts.
+    fn starts(&self) -> impl Iterator<Item = (NodeId, &DeliveryWindow)> {
+        self.origins.iter().flat_map(|(node, it)| it.windows.iter().map(|window| (*node, window)))
     }
 
     pub(crate) fn own_entry(&self) -> Option<DigestEntry> {
@@ -54,7 +68,7 @@ impl RumorState {
         (last > 0).then(|| DigestEntry { by: short_id(node), epoch, prefix: last, highest: last })
     }
 
-    /// Returns this node's entry for an origin, if the node that sent `theirs` may lack some of its
+    /// Returns this node's entry for the start of `theirs`, if the node that sent it may lack some of those
     /// rumors.
     pub(crate) fn entry_if_newer(
         &self,
@@ -62,13 +76,12 @@ impl RumorState {
         theirs: &DigestEntry,
         now: Time,
     ) -> Option<DigestEntry> {
-        let (last_active, ours) = match self.origins.get(&node) {
-            Some(origin) => (origin.window.last_received(), digest_entry(node, &origin.window)),
+        let (last_active, ours) = match self.window(node, theirs.epoch) {
+            Some(window) => (window.last_received(), digest_entry(node, window)),
             None if node == self.own.node => (self.own.last_broadcast, self.own_entry()?),
             None => return None,
         };
-        let has_more = theirs.epoch < ours.epoch
-            || (theirs.epoch == ours.epoch && theirs.prefix < ours.highest);
+        let has_more = theirs.epoch == ours.epoch && theirs.prefix < ours.highest;
         (has_more && now.since(last_active) < self.config.kept).then_some(ours)
     }
 
@@ -82,17 +95,13 @@ impl RumorState {
     ) -> Vec<RumorId> {
         let epoch = claimed.epoch;
         let highest = claimed.highest;
-        let window = self.origins.get(&node).map(|origin| &origin.window);
-        let (mut numbers, known) = match window {
-            Some(window) if window.epoch == epoch => {
-                (missing_up_to(window, highest, rng), window.highest_known())
-            }
-            Some(window) if epoch < window.epoch => return Vec::new(),
-            Some(_) if epoch < current_epoch => return Vec::new(),
-            Some(_) => (Vec::new(), 0),
-            // The watermarks are not known yet.
-            None if self.watermarks.is_requesting() || epoch < current_epoch => return Vec::new(),
-            None => (Vec::new(), self.watermarks.promised(short_id(node), epoch, highest) - 1),
+        let (mut numbers, known) = match self.window(node, epoch) {
+            Some(window) => (missing_up_to(window, highest, rng), window.highest_known()),
+            None if self.may_request(node, epoch, current_epoch) => (
+                Vec::new(),
+                self.first_promised(RumorId { origin: node, epoch, number: highest }) - 1,
+            ),
+            None => return Vec::new(),
         };
         numbers.extend((known.saturating_add(1)..=highest).take(MAX_ABOVE_HIGHEST));
         // Rumors in between may have expired already. The highest one shows how many there are.
@@ -105,8 +114,8 @@ impl RumorState {
     pub(crate) fn all_watermarks(&self) -> Vec<Watermark> {
         let mut watermarks: BTreeMap<_, Watermark> =
             self.watermarks.received().map(|watermark| (watermark.by, *watermark)).collect();
-        for (node, RemoteOrigin { window, .. }) in &self.origins {
-            let by = short_id(*node);
+        for (node, window) in self.starts() {
+            let by = short_id(node);
             let epoch = window.epoch;
             watermarks.insert(by, Watermark { by, epoch, highest: window.highest_known() });
         }
@@ -128,10 +137,8 @@ impl RumorState {
             .received()
             .map(|it| Watermark { highest: if is_old { it.highest } else { 0 }, ..*it });
         let mut all: BTreeMap<_, _> = received.map(|it| (it.by, it)).collect();
-        let windows = self
-            .origins
-            .iter()
-            .map(|(node, it)| (*node, it.window.last_received(), digest_entry(*node, &it.window)));
+        let windows =
+            self.starts().map(|(node, it)| (node, it.last_received(), digest_entry(node, it)));
         let own = self.own_entry().map(|entry| (self.own.node, self.own.last_broadcast, entry));
         for (node, last_active, DigestEntry { by, epoch, prefix, highest }) in windows.chain(own) {
             let is_complete = store.removed_until < Some(date) && (is_old || node == self.own.node);
@@ -140,6 +147,10 @@ impl RumorState {
                 Some(first) if is_complete => prefix.min(first - 1),
                 _ => 0,
             };
+            // An earlier start may have ended before that time, which its own watermark shows.
+            if highest == 0 && all.get(&by).is_some_and(|it| it.epoch < epoch) {
+                continue;
+            }
             let floor = all.get(&by).filter(|it| it.epoch == epoch).map_or(0, |it| it.highest);
             all.insert(by, Watermark { by, epoch, highest: highest.max(floor) });
         }
@@ -157,14 +168,12 @@ impl RumorState {
         self.watermarks.raise(dated, date);
         self.watermarks.finish();
         let mut gaps = Vec::new();
-        for (node, epoch) in
-            Vec::from_iter(self.origins.iter().map(|(node, it)| (*node, it.window.epoch)))
-        {
+        for (node, epoch) in Vec::from_iter(self.starts().map(|(node, it)| (node, it.epoch))) {
             let (of, highest) = self.watermarks.get(short_id(node));
             if of <= epoch {
                 let first = if of == epoch { highest.saturating_add(1) } else { 1 };
-                gaps.extend(self.update_origin(node, |origin| {
-                    Vec::from_iter(origin.window.move_promise(first, now))
+                gaps.extend(self.update_window(node, epoch, |window| {
+                    Vec::from_iter(window.move_promise(first, now))
                 }));
             }
         }
@@ -175,14 +184,11 @@ impl RumorState {
     /// have arrived, or none will.
     pub(crate) fn finish_watermarks(&mut self, now: Time) {
         self.watermarks.finish();
-        let nodes: Vec<NodeId> = self.origins.keys().copied().collect();
-        for node in nodes {
-            let Some(origin) = self.origins.get(&node) else { continue };
-            let epoch = origin.window.epoch;
-            let first = origin.window.highest();
+        let starts = self.starts().map(|(node, window)| (node, window.epoch, window.highest()));
+        for (node, epoch, first) in Vec::from_iter(starts) {
             let promised = self.watermarks.promised(short_id(node), epoch, first);
-            self.update_origin(node, |origin| {
-                origin.window.promise(promised, now);
+            self.update_window(node, epoch, |window| {
+                window.promise(promised, now);
                 Vec::new()
             });
         }

@@ -87,14 +87,27 @@ fn a_repeated_rumor_is_accepted_once() {
 }
 
 #[test]
-fn a_restarted_origin_starts_at_one_and_ends_its_old_numbers() {
+fn a_restarted_origin_starts_at_one_and_its_old_numbers_stay_open() {
     let mut test = TestState::new(&Dissemination::default());
     assert_eq!((test.accept(1, 1, 3), test.accept(1, 1, 4)), (Ok(vec![]), Ok(vec![])));
-    assert_eq!(test.accept(1, 2, 2), Ok(vec![(1, 2)]), "what was lacking of the first start");
-    assert_eq!(test.accept(1, 1, 5), Err(RumorPrecheck::Stale));
+    assert_eq!(test.accept(1, 2, 2), Ok(vec![]));
     assert_eq!(test.missing(entry(1, 2, 2, 2)), [1]);
-    assert_eq!(test.missing(entry(1, 1, 9, 9)), [0; 0]);
-    assert_eq!(test.accept(1, 2, 1), Ok(vec![]));
+    assert_eq!(test.missing(entry(1, 1, 5, 5)), [1, 2, 5, 5]);
+    for (epoch, number) in [(1, 5), (1, 1), (2, 1)] {
+        assert_eq!(test.accept(1, epoch, number), Ok(vec![]));
+        assert_eq!(test.accept(1, epoch, number), Err(RumorPrecheck::Stale));
+    }
+    assert_eq!(test.pass(1000), [Gap { origin: node(1), epoch: 1, from: 2, to: 2 }]);
+}
+
+#[test]
+fn the_oldest_start_gives_way_with_its_gaps_and_is_not_taken_again() {
+    let mut test = TestState::new(&Dissemination::default());
+    assert_eq!(test.accept(1, 1, 2), Ok(vec![]));
+    let last = MAX_STARTS as u64;
+    (2..=last).for_each(|epoch| assert_eq!(test.accept(1, epoch, 1), Ok(vec![])));
+    assert_eq!(test.accept(1, last + 1, 1), Ok(vec![(1, 1)]));
+    assert_eq!(test.accept(1, 1, 2), Err(RumorPrecheck::Stale));
     assert_eq!(test.pass(1000), []);
 }
 
@@ -148,12 +161,12 @@ fn a_peer_that_is_behind_gets_our_digest_entry() {
     check(entry(1, 1, 2, 2), Some(ours));
     check(entry(1, 1, 1, 3), Some(ours));
     check(entry(1, 1, 3, 3), None);
-    check(entry(1, 0, 9, 9), Some(ours));
+    check(entry(1, 0, 9, 9), None);
     check(entry(1, 2, 0, 0), None);
-    assert_eq!(test.state.digest(9, test.now, &mut test.rng), [ours]);
+    assert_eq!(test.state.digest(node(9), 9, test.now, &mut test.rng), [ours]);
     test.pass(120);
-    assert_eq!(test.state.entry_if_newer(node(1), &entry(1, 0, 0, 0), test.now), None, "too late");
-    assert_eq!(test.state.digest(9, test.now, &mut test.rng), []);
+    assert_eq!(test.state.entry_if_newer(node(1), &entry(1, 1, 0, 0), test.now), None, "too late");
+    assert_eq!(test.state.digest(node(9), 9, test.now, &mut test.rng), []);
     test.state.watermarks.insert(Watermark { by: [6; 8], epoch: 2, highest: 5 });
     assert_eq!(test.missing(entry(6, 1, 0, 0)), [0; 0]);
 }
@@ -167,7 +180,7 @@ fn digests_have_the_latest_and_the_others_in_turn() {
     }
     let mut seen = BTreeSet::new();
     for _ in 0..50 {
-        let entries = test.state.digest(4, test.now, &mut test.rng);
+        let entries = test.state.digest(node(9), 4, test.now, &mut test.rng);
         let by: Vec<u8> = entries.iter().map(|entry| entry.by[0]).collect();
         assert_eq!((by.len(), &by[..2]), (4, &[8, 7][..]));
         seen.extend(by);

@@ -187,7 +187,7 @@ fn a_member_that_was_cut_off_for_too_long_gets_one_gap() {
 }
 
 #[test]
-fn a_restarted_origin_starts_at_one_and_closes_its_old_gaps() {
+fn a_restarted_origin_starts_at_one_and_its_old_gaps_are_reported() {
     let mut world = World::instant(4, Config::lan());
     world.receive(1, 0, &Body::Gossip, &[rumor(0, 1, 3, b"third").whole().clone()]);
     world.processes[0].is_cut_off = true;
@@ -195,7 +195,7 @@ fn a_restarted_origin_starts_at_one_and_closes_its_old_gaps() {
     world.join(0, 2, Features::NONE);
     world.pass(5 * SECOND);
     assert_eq!(world.broadcast(0, 10), 1);
-    world.pass(5 * SECOND);
+    world.pass(125 * SECOND);
     for at in 1..4 {
         assert_eq!(
             (world.received(at, 0), world.gaps(at)),
