@@ -177,6 +177,8 @@ fn entries(
     is_wanted: impl Fn(u64) -> bool,
 ) -> Vec<Bytes> {
     let others = state.table.range(first, last).filter(|member| is_wanted(member.fingerprint));
+    // Without its accusation, the record of a failed member would pass for that of a live one.
+    let others = others.filter(|member| !member.has_withheld_failure());
     let mut all: Vec<Bytes> = others.map(entry).collect();
     if (first..=last).contains(&state.own.node) && is_wanted(own_fingerprint(state.own)) {
         all.push(encode_record(state.own));

@@ -10,6 +10,7 @@ mod exchange;
 mod forget;
 mod identity;
 pub(crate) mod incidents;
+mod outage;
 mod suspect;
 mod sweep;
 mod update;
@@ -71,6 +72,7 @@ pub struct Swim<S: ?Sized> {
     sweeper: Sweeper,
     awareness: Awareness,
     starvation: Starvation,
+    outage: outage::Outage,
     crashes: crash::Crashes,
     degradation: degradation::Degradation,
     incident_log: incidents::IncidentLog,
@@ -174,6 +176,7 @@ impl<S: Signer> Swim<S> {
             sweeper: Sweeper::default(),
             awareness: Awareness::default(),
             starvation: Starvation::default(),
+            outage: outage::Outage::default(),
             crashes: crash::Crashes::default(),
             degradation: degradation::Degradation::new(&config),
             broadcaster: Broadcaster::new(&config, quota, &own, now, rng),

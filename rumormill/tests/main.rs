@@ -39,6 +39,7 @@ mod pool;
 mod program;
 mod recipes;
 mod relay;
+mod returns;
 mod reverse_proxies;
 mod rumor_restarts;
 mod seeds;

@@ -25,7 +25,7 @@ pub(crate) struct Suspicion {
     /// How often the suspicion was extended.
     postponements: u8,
     is_hastened: bool,
-    /// Until when the progress of a full conn, or the slowness of this node, keeps it open.
+    /// Until when the progress of a full conn, or the slowness or an outage of this node, keeps it open.
     extended: Time,
 }
 
@@ -143,6 +143,10 @@ impl Suspicion {
         let end = self.since + timeout.saturating_add(self.grace);
         self.extended = end.min(now + self.timing.min / 4);
         self.extended > now
+    }
+
+    pub(crate) fn keep_until(&mut self, end: Time) {
+        self.extended = end;
     }
 
     /// Extends it, a few times at most, so that a node that is paused again and again still

@@ -10,7 +10,7 @@ use crate::{
     encoding::unpack_features,
     members::names::{ClaimBasis, NameClaim},
     signed::{
-        accusation::Accusation,
+        accusation::{Accusation, AccusationKind},
         record::{Record, RecordState, Version},
         signer::Grant,
     },
@@ -26,7 +26,7 @@ pub struct Member {
     pub(crate) since: Time,
     /// The suspicion, while it is suspected.
     pub(crate) suspicion: Option<Box<Suspicion>>,
-    /// The accusation by which it was declared failed.
+    /// The accusation by which it was declared failed; only a suspicion while this node withholds the failure.
     pub(crate) failure: Option<Box<Accusation>>,
     /// Whether an event has announced it to the user. Members that had failed or left before this
     /// node joined are known without an event, so that this node looks for them and does not take
@@ -115,6 +115,11 @@ impl Member {
         self.first_epoch = previous.first_epoch;
         self.has_restarted = previous.has_restarted || epoch != self.record.version.epoch;
         self.crashed_epoch = if has_crashed { Some(epoch) } else { previous.crashed_epoch };
+    }
+
+    /// Whether this node has declared it failed while it may have been cut off itself.
+    pub(crate) fn has_withheld_failure(&self) -> bool {
+        self.failure.as_ref().is_some_and(|failure| failure.kind == AccusationKind::Suspect)
     }
 
     pub(crate) fn has_topic_ends(&self) -> bool {

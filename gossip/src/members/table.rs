@@ -353,6 +353,11 @@ impl MemberTable {
         self.change_suspicion(node, |it| it.stretch(timeout, now)).unwrap_or(false)
     }
 
+    /// Keeps the suspicion of a member from ending before this time.
+    pub(crate) fn keep_suspicion_until(&mut self, node: NodeId, end: Time) {
+        self.change_suspicion(node, |it| it.keep_until(end));
+    }
+
     /// [Hastens](Suspicion::hasten) the suspicion of this version of a member, if there is one.
     pub(crate) fn hasten(&mut self, node: NodeId, version: Version) {
         if self.get(node).is_some_and(|member| member.record.version == version) {

@@ -58,6 +58,8 @@ pub(super) struct IncidentLog {
     incidents: Incidents,
     /// The version of this node's record that was last declared failed.
     dropped: Option<Version>,
+    /// The only other member, if this node has dropped it, and the version of this node's record then.
+    last_member: Option<(NodeId, Version)>,
     /// The last stall with a warning.
     warned_stall: Option<(Time, Duration)>,
 }
@@ -120,6 +122,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             return;
         }
         let log = &mut self.incident_log;
+        log.last_member = None;
         log.incidents.stalls += 1;
         log.incidents.last_stall = Some((now, length));
         let is_repetition = |(at, warned): (Time, Duration)| {
@@ -131,6 +134,14 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
+    /// Notes that this node drops a member. Two nodes that lose each other both do so, and neither can tell which one
+    /// was cut off. So that is no incident.
+    pub(super) fn note_if_last_member(&mut self, node: NodeId) {
+        if self.live() == 1 {
+            self.incident_log.last_member = Some((node, self.own.version));
+        }
+    }
+
     /// Notes an accusation if it shows that this process was dropped, even one that is refuted already.
     pub(super) fn note_own_failure(&mut self, accusation: &Accusation, now: Time) {
         let Accusation { kind, about, by, version, .. } = *accusation;
@@ -139,7 +150,8 @@ impl<S: Signer + ?Sized> Swim<S> {
             && self.own.state == RecordState::Alive
             && version.epoch == self.own.version.epoch
             && version <= self.own.version
-            && Some(version) > self.incident_log.dropped;
+            && Some(version) > self.incident_log.dropped
+            && self.incident_log.last_member != Some((by, version));
         if !is_news || self.is_excessive(by, now) || !accusation.is_genuine(&self.signer) {
             return;
         }
@@ -158,7 +170,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn failure_to_report(&self, record: &Record, from: NodeId) -> Option<Accusation> {
         let known = self.table.get(record.node).filter(|_| from == record.node)?;
         let is_back = known.record.session == record.session && record.state == RecordState::Alive;
-        known.failure.as_deref().filter(|_| is_back).cloned()
+        known.failure.as_deref().filter(|_| is_back && !known.has_withheld_failure()).cloned()
     }
 
     pub(super) fn report_failure(&mut self, failure: &Accusation) {

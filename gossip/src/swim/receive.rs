@@ -60,6 +60,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         self.answer_forgotten(from);
         self.review_alerts(from, now);
+        self.review_withheld(now);
         if makes_contact(&body) && self.spares_handshakes(now) && self.conns.is_responsive(from) {
             self.contacts.add(from);
         }

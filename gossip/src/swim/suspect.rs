@@ -42,6 +42,8 @@ impl<S: Signer + ?Sized> Swim<S> {
             // The accusation and its refutation would take a good part of a link that is full already.
             if self.has_moving_backlog(node) {
                 debug!(%node, "a full conn makes progress, so the ack is only late");
+            } else if self.is_unwitnessed(probe) {
+                self.suspect_unwitnessed(node, now);
             } else {
                 self.accuse(node, now);
             }
@@ -57,9 +59,14 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Suspects a member in this node's name, unless that changes nothing.
     pub(super) fn accuse(&mut self, node: NodeId, now: Time) {
         let accusation = self.accusation(AccusationKind::Suspect, node);
-        if let Some(accusation) = accusation.filter(|accusation| self.table.wants(accusation)) {
+        if let Some(accusation) = accusation.filter(|accusation| self.is_news(accusation)) {
             self.suspect(&accusation, now);
         }
+    }
+
+    /// Whether a suspicion by this node changes anything, here or for other members.
+    pub(super) fn is_news(&self, accusation: &Accusation) -> bool {
+        self.table.wants(accusation) || self.withholds_suspicion(accusation.about)
     }
 
     /// Declares a member failed whose suspicion is over, unless its refutation may be behind a backlog, or late.
@@ -70,7 +77,10 @@ impl<S: Signer + ?Sized> Swim<S> {
         } else if self.slow_suspicion(node, now).is_some_and(|it| self.table.stretch(node, it, now))
         {
             debug!(%node, "replies are late or this node was paused; the suspicion goes on");
+        } else if self.is_failure_unwitnessed(node) {
+            self.fail_unwitnessed(node, now);
         } else {
+            self.note_if_last_member(node);
             self.declare_failed(node, now);
         }
     }

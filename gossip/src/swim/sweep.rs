@@ -190,7 +190,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         for (_, (node, version)) in sweep.silent() {
             let accusation = self.accusation(AccusationKind::Suspect, node);
             let Some(accusation) =
-                accusation.filter(|it| it.version == version && self.table.wants(it))
+                accusation.filter(|it| it.version == version && self.is_news(it))
             else {
                 continue;
             };

@@ -104,7 +104,10 @@ impl<S: Signer + ?Sized> Swim<S> {
                     self.add_failed(record, &accusation.clone(), now);
                     updates.next();
                 }
-                (Update::Record(record), _) => self.take_record(record, sender, now, rng),
+                (Update::Record(record), _) => {
+                    self.recall_if_withheld(&record);
+                    self.take_record(record, sender, now, rng);
+                }
                 (Update::Accusation(accusation), _) => {
                     self.take_raw_accusation(&accusation, UpdateSource::State, now, rng)
                 }
@@ -161,6 +164,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let name = record.name.clone();
         let metadata = record.metadata;
         self.outbox.updates.forget(node);
+        self.outage.forget(node);
         if sender.source == UpdateSource::Gossip
             || self.signer.unix_seconds(now).abs_diff(record.issued) <= MAX_NEWS_AGE_SECONDS
         {
@@ -506,6 +510,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let timing = self.suspicion_timing(node);
         self.outbox.updates.put_accusation(node, by, encode_accusation(accusation));
         let is_first = self.table.suspect(accusation, now, timing);
+        self.stop_withholding(node, now);
         if is_first {
             self.check_if_watched(node);
         }
@@ -524,6 +529,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.outbox.updates.forget(node);
         self.outbox.updates.put_accusation(node, by, encode_accusation(&accusation));
         self.table.fail(accusation, now);
+        self.outage.forget(node);
         self.degradation.release(node);
         self.prober.remove(node);
         self.broadcasting().on_origin_failed(node, now);
@@ -542,6 +548,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         for node in nodes {
             self.outbox.updates.forget(node);
             self.accusation_counts.remove(&node);
+            self.outage.forget(node);
             self.crashes.forget(node);
             self.metadata.forget(node);
             self.degradation.release(node);
