@@ -1,11 +1,8 @@
 //! Finds the values that postcard encodes without an error, but that would not arrive as they are.
 //!
-//! Only decoding shows that. It depends on the branches of the type that a value takes, and not on its numbers
-//! and texts. So a value is decoded on trial only if it is the first of its thread to take one of them.
+//! Only decoding shows that, so a value is decoded on trial if it takes a branch of its type that is [`Untried`].
 
 use std::{
-    any::type_name,
-    cell::RefCell,
     collections::BTreeSet,
     panic::{AssertUnwindSafe, catch_unwind},
 };
@@ -17,6 +14,7 @@ use crate::{
     flavors::Input,
     limits::Limits,
     probe::{Branch, visit_branches},
+    tried::{Untried, address},
 };
 
 type Branches = BTreeSet<Branch>;
@@ -26,25 +24,16 @@ pub(crate) fn check<T: Serialize + DeserializeOwned>(
     codec: LimitedCodec,
     value: &T,
 ) -> Result<(), CodecError> {
-    let root = address(type_name::<T>());
-    let mut untried = BTreeSet::new();
-    if !has_passed(root) {
-        untried.insert(root);
-    }
-    // The elements of a long list take the same few branches.
-    let mut recent = [0; 8];
-    visit_branches(codec, value, |branch| {
-        let key = key(root, branch);
-        if std::mem::replace(&mut recent[(key >> 61) as usize], key) != key && !has_passed(key) {
-            untried.insert(key);
-        }
-    })?;
+    let mut untried = Untried::of::<T>();
+    // The type itself.
+    untried.add([0, 0]);
+    visit_branches(codec, value, |branch| untried.add(numbers(branch)))?;
     if untried.is_empty() { Ok(()) } else { try_out(codec, value, untried) }
 }
 
-/// Encodes and decodes a value, and notes the keys of its untried branches if it has arrived.
+/// Encodes and decodes a value, and notes its untried branches if it has arrived.
 #[cold]
-fn try_out<T>(codec: LimitedCodec, value: &T, untried: BTreeSet<u64>) -> Result<(), CodecError>
+fn try_out<T>(codec: LimitedCodec, value: &T, untried: Untried) -> Result<(), CodecError>
 where
     T: Serialize + DeserializeOwned,
 {
@@ -53,7 +42,7 @@ where
     let has_arrived =
         catch_unwind(AssertUnwindSafe(|| arrives(codec, value, &sent))).unwrap_or(Ok(true));
     if has_arrived? {
-        note_passed(untried);
+        untried.pass();
     }
     Ok(())
 }
@@ -134,47 +123,13 @@ fn branches(codec: LimitedCodec, value: &impl Serialize) -> Result<Branches, Cod
     Ok(branches)
 }
 
+/// Returns the numbers that stand for a branch.
 #[inline]
-fn has_passed(key: u64) -> bool {
-    PASSED.try_with(|passed| passed.borrow().contains(&key)).unwrap_or(false)
-}
-
-fn note_passed(keys: BTreeSet<u64>) {
-    let note = |passed: &RefCell<BTreeSet<u64>>| {
-        let mut passed = passed.borrow_mut();
-        if passed.len() >= MAX_PASSED {
-            passed.clear();
-        }
-        passed.extend(keys);
-    };
-    PASSED.try_with(note).unwrap_or_default();
-}
-
-/// Returns a hash of a branch of the type `root`.
-#[inline]
-fn key(root: u64, branch: Branch) -> u64 {
-    let parts = match branch {
+fn numbers(branch: Branch) -> [u64; 2] {
+    match branch {
         Branch::Elements { field } => [address(field), 0],
         Branch::Omitted { field } => [address(field), 1],
         Branch::Some { field } => [address(field), 2],
         Branch::Variant { of, name } => [address(of), address(name)],
-    };
-    let mix =
-        |hash: u64, part: u64| (hash.rotate_left(26) ^ part).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    parts.into_iter().fold(mix(0, root), mix)
+    }
 }
-
-/// Names are constants of the program, so their addresses stand for them. The compiler may give each use of a
-/// name its own copy, so keys are only comparable if the same code has made them.
-#[inline]
-fn address(name: &'static str) -> u64 {
-    name.as_ptr().addr() as u64
-}
-
-thread_local! {
-    /// The types and their branches that have arrived in a trial.
-    static PASSED: RefCell<BTreeSet<u64>> = const { RefCell::new(BTreeSet::new()) };
-}
-
-/// A thread that has noted so many branches forgets them, and tries them again.
-const MAX_PASSED: usize = 1 << 16;

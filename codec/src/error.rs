@@ -2,17 +2,32 @@
 
 use std::fmt;
 
+use crate::Codec;
+
 /// Why a value was not encoded or decoded. Its text names the cause and the way out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CodecError {
     text: Box<str>,
-    is_too_deep: bool,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    OtherCodec,
+    TooDeep,
+    Unspecified,
 }
 
 impl CodecError {
     /// Whether the value nests more deeply than the [limits](crate::Codec#limits) allow.
     pub fn is_too_deep(&self) -> bool {
-        self.is_too_deep
+        self.kind == Kind::TooDeep
+    }
+
+    /// Whether one side has the default codec, and the other one names a codec or runs version 0.12.
+    #[doc(hidden)]
+    pub fn is_of_other_codec(&self) -> bool {
+        self.kind == Kind::OtherCodec
     }
 
     /// Shortens the text and replaces control characters, since serde quotes the input in its errors.
@@ -20,7 +35,7 @@ impl CodecError {
     pub(crate) fn new(text: impl fmt::Display) -> Self {
         let printable = |char: char| if char.is_control() { ' ' } else { char };
         let text = text.to_string().chars().take(MAX_TEXT).map(printable).collect();
-        Self { text, is_too_deep: false }
+        Self { text, kind: Kind::Unspecified }
     }
 
     #[cold]
@@ -36,13 +51,51 @@ impl CodecError {
     fn of_depth(cause: fmt::Arguments<'_>) -> Self {
         let text =
             format!("{cause}; make it flatter, or raise MAX_CODEC_DEPTH (of a topic: max_depth)");
-        Self { text: text.into(), is_too_deep: true }
+        Self { text: text.into(), kind: Kind::TooDeep }
     }
 
     /// Returns the error for a form that only a self-describing codec carries.
     #[cold]
     pub(crate) fn not_for_postcard(form: impl fmt::Display) -> Self {
-        Self::new(format_args!("postcard cannot carry {form}; choose Codec::MessagePack"))
+        Self::new(format_args!(
+            "postcard cannot carry {form}; choose the default codec or Codec::MessagePack"
+        ))
+    }
+
+    #[cold]
+    pub(crate) fn lacks_mark() -> Self {
+        let text = "it is not of the default codec: its sender names another one, or runs version 0.12, whose \
+                    default is postcard; name Codec::Postcard on both sides first, or use a new name";
+        Self { text: text.into(), kind: Kind::OtherCodec }
+    }
+
+    #[cold]
+    pub(crate) fn has_mark(named: Codec) -> Self {
+        let text = format!(
+            "it is of the default codec; name Codec::{named:?} at its sender, too, or use a new name"
+        );
+        Self { text: text.into(), kind: Kind::OtherCodec }
+    }
+
+    #[cold]
+    pub(crate) fn nil_in_some() -> Self {
+        Self::new("Some(None), Some(()) or the like would arrive as None; use an enum in its place")
+    }
+
+    #[cold]
+    pub(crate) fn short_tuple() -> Self {
+        Self::new(
+            "a tuple struct or variant leaves out a field, so that later ones would take its place; name its \
+             fields, or remove #[serde(skip_serializing_if)]",
+        )
+    }
+
+    #[cold]
+    pub(crate) fn renamed_field(field: &str) -> Self {
+        Self::new(format_args!(
+            "its type writes the field '{field}', but does not read it; use one name in both directions, or \
+             #[serde(skip)]"
+        ))
     }
 
     #[cold]
@@ -84,6 +137,12 @@ impl fmt::Display for CodecError {
 impl std::error::Error for CodecError {}
 
 impl serde::ser::Error for CodecError {
+    fn custom<T: fmt::Display>(text: T) -> Self {
+        Self::new(text)
+    }
+}
+
+impl serde::de::Error for CodecError {
     fn custom<T: fmt::Display>(text: T) -> Self {
         Self::new(text)
     }

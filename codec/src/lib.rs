@@ -7,15 +7,20 @@ mod check;
 mod flavors;
 mod json;
 mod limits;
+mod marked;
 mod message_pack;
 mod probe;
 #[cfg(test)]
 mod tests;
+mod trial;
+mod tried;
 
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use error::CodecError;
 pub use limited_codec::LimitedCodec;
+#[doc(hidden)]
+pub use marked::is_marked;
 
 /// How the values of a serde type are encoded. All members have to use the same codec under one name.
 ///
@@ -23,7 +28,7 @@ pub use limited_codec::LimitedCodec;
 ///
 /// The sender and the receiver refuse a value that nests more than 128 levels deep, since it could overflow the
 /// stack. Each struct, tuple, list, map and variant with content is a level. With postcard, so is each `Some` and
-/// each newtype. With MessagePack and JSON, a variant with several fields or with named ones is two levels.
+/// each newtype. With the other codecs, a variant with several fields or with named ones is two levels.
 ///
 /// The constant `MAX_CODEC_DEPTH` of a call or a shared value raises the limit, and so does `max_depth` of a topic. A value
 /// may take 8 KiB of stack for each allowed level, and at least 1 MiB; beyond that it is refused, too. So give
@@ -35,12 +40,11 @@ pub use limited_codec::LimitedCodec;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Codec {
-    /// MessagePack with the names of fields and variants, for types that change.
+    /// MessagePack with the names of fields and variants, for peers in other languages. Types change as with the
+    /// default.
     ///
-    /// A receiver ignores unknown fields, and fills a missing one that is an `Option` or has
-    /// `#[serde(default)]`. It carries what JSON carries, and like JSON it delivers `Some(None)` and `Some(())`
-    /// as `None`, and shifts the fields of a tuple struct behind one that is left out.
-    /// `Vec<u8>` is a list of numbers; `Bytes` is shorter.
+    /// `Vec<u8>` is a list of numbers; `Bytes` is shorter. `Some(None)` and `Some(())` would arrive as `None`, so
+    /// encoding them is an error.
     MessagePack,
     /// postcard, which is shorter and faster, but has no names.
     ///
@@ -50,14 +54,23 @@ pub enum Codec {
     /// It cannot carry `flatten`, `skip_serializing_if`, a variant behind a skipped one, enums with `tag` or
     /// `untagged`, or `serde_json::Value`. Encoding such a value is an error that names the cause. To find
     /// that out, the sender visits each value before it encodes it, and decodes the first one of each shape.
-    #[default]
     Postcard,
     /// JSON, for peers in other languages, such as a script behind `rumormill handle`. Types change as with
-    /// MessagePack.
+    /// the default.
     ///
     /// Bytes are a list of numbers. The keys of a map have to be strings, numbers or variants without content, and
-    /// floats have to be finite. Encoding another value is an error that names the cause.
+    /// floats have to be finite. Encoding another value, or `Some(None)`, is an error that names the cause.
     Json,
+    /// The default: MessagePack with the names of fields and variants, behind a mark of 19 bytes.
+    ///
+    /// Fields and variants may change their order, and integers their width. A receiver ignores unknown fields, and
+    /// fills a missing one that is an `Option` or has `#[serde(default)]`. It carries `Some(None)`, and writes a
+    /// `Vec<u8>` in one piece.
+    ///
+    /// The mark makes this codec and the others refuse each other's bytes. Nodes of version 0.12 do not have it: their
+    /// default is [`Postcard`](Self::Postcard).
+    #[default]
+    MarkedMessagePack,
 }
 
 impl Codec {

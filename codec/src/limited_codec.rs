@@ -10,7 +10,7 @@ use crate::{
     flavors::{Append, Input},
     json,
     limits::Limits,
-    message_pack,
+    marked, message_pack, trial,
 };
 
 /// A [`Codec`] with a chosen [limit of depth](Codec#limits). [`Codec::with_max_depth`] returns it.
@@ -30,8 +30,11 @@ impl LimitedCodec {
     where
         T: Serialize + DeserializeOwned,
     {
-        self.check(value)?;
-        self.encode_unchecked(value, into)
+        if self.codec != Codec::Postcard {
+            return trial::encode(self, value, into);
+        }
+        check::check(self, value)?;
+        self.write(value, into, &Limits::for_encoding(self))
     }
 
     /// Decodes a value that takes all of `bytes`.
@@ -40,11 +43,22 @@ impl LimitedCodec {
     /// As for [`Codec::decode`].
     #[inline]
     pub fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, CodecError> {
-        let limits = Limits::for_decoding(self, bytes.len());
+        self.read(bytes, &Limits::for_decoding(self, bytes.len()))
+    }
+
+    #[inline]
+    pub(crate) fn read<T: DeserializeOwned>(
+        self,
+        bytes: &[u8],
+        limits: &Limits,
+    ) -> Result<T, CodecError> {
         let decoded = match self.codec {
-            Codec::Json => json::decode(bytes, self.max_depth, &limits),
-            Codec::MessagePack => message_pack::decode(bytes, self.max_depth, &limits),
-            Codec::Postcard => match Input::take(bytes, &limits) {
+            Codec::MarkedMessagePack => marked::decode(bytes, limits),
+            // postcard would take the mark for the first bytes of an array.
+            named if marked::is_marked(bytes) => Err(CodecError::has_mark(named)),
+            Codec::Json => json::decode(bytes, self.max_depth, limits),
+            Codec::MessagePack => message_pack::decode(bytes, self.max_depth, limits),
+            Codec::Postcard => match Input::take(bytes, limits) {
                 Ok((value, [])) => Ok(value),
                 Ok(_) => Err(CodecError::other_type()),
                 Err(error) => Err(CodecError::of_postcard_decoder(&error)),
@@ -52,6 +66,42 @@ impl LimitedCodec {
         };
         limits.check()?;
         decoded
+    }
+
+    #[inline]
+    pub(crate) fn write(
+        self,
+        value: &impl Serialize,
+        mut into: Vec<u8>,
+        limits: &Limits,
+    ) -> Result<Vec<u8>, CodecError> {
+        let start = into.len();
+        let encoded = if self.codec == Codec::Postcard {
+            postcard::serialize_with_flavor(&limits.apply(value), Append(into))
+                .map_err(CodecError::of_postcard_encoder)
+        } else {
+            self.write_named(value, &mut into, limits).map(|()| into)
+        };
+        let bytes = limits.check().and(encoded)?;
+        limits.check_elements(bytes.len() - start)?;
+        Ok(bytes)
+    }
+
+    /// Encodes a value with a codec other than postcard.
+    #[inline]
+    fn write_named(
+        self,
+        value: &impl Serialize,
+        into: impl Write,
+        limits: &Limits,
+    ) -> Result<(), CodecError> {
+        let value = &limits.apply(value);
+        match self.codec {
+            Codec::Json => json::encode(value, into),
+            Codec::MarkedMessagePack => marked::encode(value, into),
+            Codec::MessagePack => message_pack::encode(value, into),
+            Codec::Postcard => unreachable!("invariant: postcard has no names"),
+        }
     }
 }
 
@@ -61,43 +111,36 @@ impl LimitedCodec {
     /// Checks that the encoding of a value would arrive as that value.
     #[inline]
     pub fn check<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), CodecError> {
-        match self.codec {
-            Codec::Json | Codec::MessagePack => Ok(()),
-            Codec::Postcard => check::check(self, value),
+        if self.codec == Codec::Postcard {
+            check::check(self, value)
+        } else {
+            self.encode(value, Vec::new()).map(drop)
         }
     }
 
     /// Appends the encoding of a value to `into`, and returns that.
     #[inline]
-    pub fn encode_unchecked(
+    pub fn encode_unchecked<T: Serialize + DeserializeOwned>(
         self,
-        value: &impl Serialize,
-        mut into: Vec<u8>,
+        value: &T,
+        into: Vec<u8>,
     ) -> Result<Vec<u8>, CodecError> {
-        let limits = Limits::for_encoding(self);
-        let value = &limits.apply(value);
-        let start = into.len();
-        let encoded = match self.codec {
-            Codec::Json => json::encode(value, &mut into).map(|()| into),
-            Codec::MessagePack => message_pack::encode(value, &mut into).map(|()| into),
-            Codec::Postcard => postcard::serialize_with_flavor(value, Append(into))
-                .map_err(CodecError::of_postcard_encoder),
-        };
-        let bytes = limits.check().and(encoded)?;
-        limits.check_elements(bytes.len() - start)?;
-        Ok(bytes)
+        // There, the trial also chooses the form of `Some(None)`.
+        if self.codec == Codec::MarkedMessagePack {
+            return self.encode(value, into);
+        }
+        self.write(value, into, &Limits::for_encoding(self))
     }
 
-    /// Returns the length of the encoding of a value.
+    /// Returns the length of the encoding of a value. If the value has `Some(None)`, that may be shorter.
     #[inline]
     pub fn encoded_len(self, value: &impl Serialize) -> Result<usize, CodecError> {
         let limits = Limits::for_encoding(self);
-        let value = &limits.apply(value);
-        let counted = match self.codec {
-            Codec::Json => Counter::count(|into| json::encode(value, into)),
-            Codec::MessagePack => Counter::count(|into| message_pack::encode(value, into)),
-            Codec::Postcard => postcard::serialize_with_flavor(value, Size::default())
-                .map_err(CodecError::of_postcard_encoder),
+        let counted = if self.codec == Codec::Postcard {
+            postcard::serialize_with_flavor(&limits.apply(value), Size::default())
+                .map_err(CodecError::of_postcard_encoder)
+        } else {
+            Counter::count(|into| self.write_named(value, into, &limits))
         };
         let len = limits.check().and(counted)?;
         limits.check_elements(len)?;

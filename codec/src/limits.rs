@@ -10,7 +10,10 @@ mod tests;
 
 use std::{cell::Cell, hint::black_box};
 
-use crate::{Codec, CodecError, LimitedCodec};
+use crate::{
+    Codec, CodecError, LimitedCodec,
+    trial::{Shape, Trial},
+};
 
 /// The limits of one pass over one value.
 pub(crate) struct Limits {
@@ -22,6 +25,8 @@ pub(crate) struct Limits {
     max_elements: usize,
     /// It is kept here, since postcard drops the texts of errors, and a type may ignore an error.
     excess: Cell<Option<Excess>>,
+    shape: Shape,
+    trial: Option<Trial>,
 }
 
 /// The limit that a value has exceeded.
@@ -42,6 +47,8 @@ pub(crate) struct Nested<'a, T> {
 struct Level<'a> {
     limits: &'a Limits,
     depth: u32,
+    /// How many `Some` are directly around a value that is encoded.
+    somes: u32,
 }
 
 impl Limits {
@@ -54,6 +61,8 @@ impl Limits {
             elements: Cell::new(0),
             max_elements: usize::MAX,
             excess: Cell::new(None),
+            shape: Shape::default(),
+            trial: None,
         }
     }
 
@@ -62,10 +71,39 @@ impl Limits {
         Self { max_elements: len + MAX_SURPLUS_ELEMENTS, ..Self::for_encoding(codec) }
     }
 
+    #[inline]
+    pub(crate) fn with_shape(self, shape: Shape) -> Self {
+        Self { shape, ..self }
+    }
+
+    pub(crate) fn with_trial(self) -> Self {
+        Self { trial: Some(Trial::default()), ..self }
+    }
+
+    #[inline]
+    pub(crate) fn max_depth(&self) -> u16 {
+        self.max_depth
+    }
+
+    #[inline]
+    pub(crate) fn shape(&self) -> &Shape {
+        &self.shape
+    }
+
+    #[inline]
+    pub(crate) fn into_shape(self) -> Shape {
+        self.shape
+    }
+
+    #[inline]
+    pub(crate) fn trial(&self) -> Option<&Trial> {
+        self.trial.as_ref()
+    }
+
     /// Wraps a value that is to be encoded, or a deserializer.
     #[inline]
     pub(crate) fn apply<T>(&self, inner: T) -> Nested<'_, T> {
-        Level { limits: self, depth: 0 }.wrap(inner)
+        Level { limits: self, depth: 0, somes: 0 }.wrap(inner)
     }
 
     /// Fails if the pass has exceeded a limit. That is then the cause of any other error.
@@ -116,7 +154,7 @@ impl Limits {
             Excess::Depth => CodecError::too_deep(self.max_depth),
             Excess::Elements => CodecError::new(format_args!(
                 "it is of another type, or has more than {MAX_SURPLUS_ELEMENTS} elements that take no \
-                 bytes, which need Codec::MessagePack"
+                 bytes, which postcard cannot carry"
             )),
             Excess::Stack => CodecError::too_much_stack(self.max_stack()),
         }
@@ -133,7 +171,7 @@ impl<'a> Level<'a> {
     /// and maps of the encoding count, of which the value adds `containers`.
     #[inline]
     fn enter(self, containers: u32) -> Result<Self, &'static str> {
-        let Self { limits, depth } = self;
+        let Self { limits, depth, somes } = self;
         let step = if matches!(limits.codec, Codec::Postcard) { 1 } else { containers };
         let depth = depth + step;
         if depth > u32::from(limits.max_depth) {
@@ -142,7 +180,7 @@ impl<'a> Level<'a> {
         if step == 0 || depth > MAX_UNMEASURED_DEPTH {
             limits.check_stack()?;
         }
-        Ok(Self { limits, depth })
+        Ok(Self { limits, depth, somes: if containers == 0 { somes } else { 0 } })
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use crate::Codec::{Json, MessagePack, Postcard};
+use crate::Codec::{Json, MarkedMessagePack, MessagePack, Postcard};
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 enum Order {
@@ -52,14 +52,14 @@ struct Document {
     orders: Vec<Order>,
 }
 
-/// Checks that MessagePack and JSON carry a value, and that postcard refuses it each time for this cause.
+/// Checks that the codecs with names carry a value, and that postcard refuses it each time for this cause.
 #[track_caller]
 fn needs_names<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T, cause: &str) {
     for _ in 0..2 {
         let error = Postcard.encode(&value, Vec::new()).unwrap_err().to_string();
         assert!(error.contains(cause) && error.contains("Codec::MessagePack"), "{error}");
     }
-    for codec in [Json, MessagePack] {
+    for codec in [Json, MarkedMessagePack, MessagePack] {
         let bytes = codec.encode(&value, Vec::new()).unwrap();
         assert_eq!(codec.with_max_depth(128).encoded_len(&value), Ok(bytes.len()));
         assert_eq!(codec.decode::<T>(&bytes).as_ref(), Ok(&value));
@@ -200,8 +200,11 @@ fn the_page_has_a_vector_of_each_codec() {
     }
 
     let sample = Sample { id: 300, tags: [("a".into(), Ok(true))].into() };
-    for codec in [Postcard, MessagePack] {
-        let bytes = codec.encode(&sample, Vec::new()).unwrap();
+    let extensions = (vec![1_u8, 2, 3], Some(None::<u8>), i128::MIN, u128::MAX);
+    let encoded =
+        [Postcard, MessagePack, MarkedMessagePack].map(|codec| codec.encode(&sample, Vec::new()));
+    for bytes in encoded.into_iter().chain([MarkedMessagePack.encode(&extensions, Vec::new())]) {
+        let bytes = bytes.unwrap();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert!(
             include_str!("../../docs/reference/wire.md").contains(&format!(": {hex}\n")),

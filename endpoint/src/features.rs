@@ -100,6 +100,8 @@ impl Features {
     pub const DATAGRAM_PROBES: Self = Self(1 << 26);
     /// A frame that is sent again in datagrams may arrive in fragments, so the packet size can follow the path.
     pub const FRAGMENTS: Self = Self(1 << 27);
+    /// The node has the default codec of version 0.13, whose payloads begin with a mark.
+    pub const MARKED_CODEC: Self = Self(1 << 28);
     /// The node expands compressed calls, replies, items and batches, whichever cargo features it has.
     pub const COMPRESSION: Self = Self(1 << 29);
     /// All features of this version.
@@ -222,6 +224,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::ACK_RANGES, "ack-ranges"),
     (Features::DATAGRAM_PROBES, "datagram-probes"),
     (Features::FRAGMENTS, "fragments"),
+    (Features::MARKED_CODEC, "marked-codec"),
     (Features::COMPRESSION, "compression"),
 ];
 

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Weak,
+        Arc, Once, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     task::Poll,
@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use rumormill_compression::Compression;
 use rumormill_endpoint::{
-    Endpoint,
+    Endpoint, Features,
     named::{NamedKind, NamedReceiver},
 };
 use rumormill_transport_api::{
@@ -22,12 +22,12 @@ use rumormill_transport_api::{
     task::Boxed,
 };
 use tokio::time::Instant;
-use tracing::{Instrument, info_span};
+use tracing::{Instrument, info_span, warn};
 
 use crate::{
     called::Called,
     compression::Body,
-    error::{ErrorKind, ServeError},
+    error::{ErrorKind, LACKS_CODEC, ServeError},
     handlers::Origin,
     interceptor::{self, Incoming, Interceptor},
     link::{Link, ReplyTo},
@@ -42,7 +42,7 @@ use crate::{
     },
     tasks::{Tasks, TrackedStream},
     wire::{
-        LEAVING, MAX_NAME, Message, NO_QUEUE, RESERVED, Request, RequestKind, Status,
+        Encoding, LEAVING, MAX_NAME, Message, NO_QUEUE, RESERVED, Request, RequestKind, Status,
         TICKETS_PROTOCOL,
     },
 };
@@ -77,6 +77,8 @@ pub(crate) struct Served {
     pub(crate) handler: Handler,
     /// Whether a stream opens only when its handler accepts it.
     pub(crate) handler_accepts: bool,
+    pub(crate) encoding: Encoding,
+    pub(crate) warned_of_codec: Once,
 }
 
 pub(crate) enum Handler {
@@ -146,6 +148,12 @@ impl Dispatcher {
             Link::Remote(sender) if sender.has_left() => Err(ErrorKind::Unreachable),
             link => Ok(link.for_protocol(name)),
         }
+    }
+
+    /// Whether a node is known to run a version without this encoding.
+    pub(crate) fn lacks_encoding(&self, node: NodeId, encoding: Encoding) -> bool {
+        encoding == Encoding::Marked
+            && matches!(self.link(node), Ok(Link::Remote(sender)) if sender.lacks(Features::MARKED_CODEC))
     }
 
     /// Serves a protocol. Returns the one that it has replaced.
@@ -245,7 +253,9 @@ impl Dispatcher {
         let reply = match (request.kind, served) {
             (RequestKind::Open, _) => return self.open(from, served, request, reply_to),
             (RequestKind::Call, Some(served @ Served { handler: Handler::Calls(service), .. })) => {
-                let Some(refusal) = self.refusal(served, from.node, &request.metadata) else {
+                let Some(refusal) =
+                    self.refusal(served, from.node, request.encoding, &request.metadata)
+                else {
                     let Request { id, metadata, body, timeout, is_compressed, .. } = request;
                     let body = match Body::new(body, is_compressed, self.max_message) {
                         Ok(body) => body,
@@ -275,7 +285,7 @@ impl Dispatcher {
                     };
                     return service.offer(job);
                 };
-                service.count(Status::Denied);
+                service.count(Status::of_reply(&refusal).expect("invariant: a reply has a status"));
                 refusal
             }
             (RequestKind::Call, None) if self.is_expected(name) => Status::Busy.with_body(LEAVING),
@@ -289,10 +299,26 @@ impl Dispatcher {
         self.interceptor.as_ref().filter(|_| !name.starts_with(RESERVED))
     }
 
-    /// Returns the reply to a request that its protocol does not allow, or that the interceptor refuses.
-    fn refusal(&self, served: &Served, caller: NodeId, metadata: &Metadata) -> Option<Bytes> {
+    /// Returns the reply to a request that its protocol does not allow or could decode wrongly, or that the
+    /// interceptor refuses.
+    fn refusal(
+        &self,
+        served: &Served,
+        caller: NodeId,
+        encoding: Encoding,
+        metadata: &Metadata,
+    ) -> Option<Bytes> {
         if !served.allows(caller) {
             return Some(Status::Denied.encode());
+        }
+        // A newer node may pass on a value as bytes, which its mark identifies.
+        if encoding == Encoding::Unstated && self.lacks_encoding(caller, served.encoding) {
+            let cause = format!("the caller {LACKS_CODEC}");
+            let protocol = &*served.name;
+            served
+                .warned_of_codec
+                .call_once(|| warn!(protocol, %caller, "refused a request: {cause}"));
+            return Some(Status::InvalidRequest.with_body(cause.as_bytes()));
         }
         let request = Incoming { caller, protocol: &served.name, metadata };
         interceptor::refusal(&**self.interceptor_of(&served.name)?, &request)
@@ -300,7 +326,7 @@ impl Dispatcher {
 
     /// Handles a request to open a stream. A repetition gets the same reply, whatever has changed meanwhile.
     fn open(&self, from: Origin, served: Option<&Served>, request: Request, reply_to: ReplyTo) {
-        let Request { body, metadata, .. } = request;
+        let Request { body, metadata, encoding, .. } = request;
         let id = body[..].try_into().map(u64::from_be_bytes).ok().filter(|id| id % 2 == 1);
         match id.and_then(|id| self.streams.earlier_reply(from.node, id)) {
             Some(Poll::Ready(reply)) => return reply_to.send_now(reply),
@@ -309,7 +335,7 @@ impl Dispatcher {
         }
         let refusal = match served {
             Some(served @ Served { handler: Handler::Streams(slots, _), .. }) => {
-                let refusal = match self.admit(from, served, id, &metadata, slots) {
+                let refusal = match self.admit(from, served, id, encoding, &metadata, slots) {
                     Ok(admitted) => return self.accept(from, served, admitted, metadata, reply_to),
                     Err(refusal) => refusal,
                 };
@@ -330,10 +356,11 @@ impl Dispatcher {
         from: Origin,
         served: &Served,
         id: Option<u64>,
+        encoding: Encoding,
         metadata: &Metadata,
         slots: &Arc<Slots>,
     ) -> Result<Admitted, Bytes> {
-        self.refusal(served, from.node, metadata).map_or(Ok(()), Err)?;
+        self.refusal(served, from.node, encoding, metadata).map_or(Ok(()), Err)?;
         let id = id.ok_or_else(|| Status::InvalidRequest.encode())?;
         let tracked = self.track_stream(&served.name);
         if tracked.as_ref().is_some_and(|tracked| !tracked.is_awaited) && from.node != self.node {

@@ -20,8 +20,8 @@ pub use self::{
 /// The request takes at most 1 MiB, and an item 16 MiB.
 ///
 /// ```
-/// # mod rumormill { pub use rumormill_protocol::{CallError, Codec, ItemSender, Protocol, StreamCall}; }
-/// use rumormill::{CallError, Codec, ItemSender, Protocol, StreamCall};
+/// # mod rumormill { pub use rumormill_protocol::{CallError, ItemSender, Protocol, StreamCall}; }
+/// use rumormill::{CallError, ItemSender, Protocol, StreamCall};
 /// # use rumormill_protocol::Protocols;
 /// # use rumormill_transport_api::NodeId;
 ///
@@ -32,7 +32,6 @@ pub use self::{
 ///
 /// impl StreamCall for Count {
 ///     const NAME: &str = "count/1";
-///     const CODEC: Codec = Codec::MessagePack;
 ///     type Item = u32;
 ///     type Error = String;
 /// }
@@ -57,7 +56,7 @@ pub trait StreamCall: Serialize + DeserializeOwned + Send + 'static {
     /// The name of the protocol, with a version, as in `logs/tail/1`.
     const NAME: &str;
     /// The encoding of the request, the items and the error.
-    const CODEC: Codec = Codec::Postcard;
+    const CODEC: Codec = Codec::MarkedMessagePack;
     /// How many [levels](Codec#limits) each of them may have. More levels need a larger stack.
     const MAX_CODEC_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
     /// What the handler sends.

@@ -14,7 +14,7 @@ use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    call::{error_of, explain, local},
+    call::{error_of, explain, explain_refusal, local},
     caller::Caller,
     dispatcher::Dispatcher,
     error::{CallError, Error, ErrorKind, Failure},
@@ -29,7 +29,7 @@ use crate::{
         driver::{Driver, Opening},
     },
     time_limit::TimeLimit,
-    wire::{Request, RequestKind, Status},
+    wire::{Encoding, Request, RequestKind, Status},
 };
 
 /// A stream that is opened when this is awaited. Dropping the future resets it.
@@ -39,6 +39,7 @@ pub struct PendingOpen {
     pub(crate) protocols: Protocols,
     pub(crate) to: Destination,
     pub(crate) name: Box<str>,
+    pub(crate) encoding: Encoding,
     pub(crate) metadata: Result<Metadata, MetadataError>,
     pub(crate) limit: TimeLimit,
 }
@@ -64,6 +65,12 @@ impl PendingOpen {
         self.metadata =
             self.metadata.and_then(|mut own| own.inherit(&caller.metadata()).map(|()| own));
         self
+    }
+
+    /// Says how the values in the stream are encoded.
+    #[doc(hidden)]
+    pub fn encoding(self, encoding: Encoding) -> Self {
+        Self { encoding, ..self }
     }
 
     /// Opens the stream at its node, or at a member of its service.
@@ -130,7 +137,7 @@ impl PendingOpen {
             .ok_or(ErrorKind::Busy)?;
         let unopened = RemoveOnDrop(dispatcher, to, id);
         let tracked = dispatcher.track_stream(&self.name);
-        let mut request = Request::head(RequestKind::Open, self.name.as_bytes(), 8);
+        let mut request = Request::head(RequestKind::Open, self.encoding, self.name.as_bytes(), 8);
         request.extend_from_slice(&(id ^ 1).to_be_bytes());
         let request = Request::with_metadata(&request, metadata);
         let replied = match &link {
@@ -139,7 +146,8 @@ impl PendingOpen {
         };
         let ((status, body), session) = replied.map_err(|kind| explain(dispatcher, to, kind))?;
         if status != Status::Ok {
-            return Err(Failure::of_reply(status, &body));
+            let failure = Failure::of_reply(status, &body);
+            return Err(explain_refusal(dispatcher, to, self.encoding, failure));
         }
         std::mem::forget(unopened);
         let peer = Origin { session, node: to };

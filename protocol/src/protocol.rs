@@ -1,6 +1,10 @@
 //! A protocol that a node can serve: its name, its handler and its limits.
 
-use std::{fmt, pin::pin, sync::Arc};
+use std::{
+    fmt,
+    pin::pin,
+    sync::{Arc, Once},
+};
 
 use bytes::Bytes;
 use rumormill_transport_api::{NodeId, excerpt};
@@ -14,7 +18,7 @@ use crate::{
     service::{CallHandler, Limits, Service},
     stream::{Stream, incoming::IncomingStream, slots::Slots},
     unavailable::{Marks, Repetition},
-    wire::{MAX_NAME, RESERVED, Status},
+    wire::{Encoding, MAX_NAME, RESERVED, Status},
 };
 
 /// A name, a handler and its limits.
@@ -36,6 +40,7 @@ pub struct Protocol {
     is_reserved: bool,
     pub(crate) is_replacing: bool,
     handler_accepts: bool,
+    encoding: Encoding,
 }
 
 enum Unstarted {
@@ -164,6 +169,12 @@ impl Protocol {
         self
     }
 
+    /// Says how the bodies of its requests are encoded.
+    #[doc(hidden)]
+    pub fn encoding(self, encoding: Encoding) -> Self {
+        Self { encoding, ..self }
+    }
+
     /// The name.
     pub fn name(&self) -> &str {
         &self.name
@@ -225,7 +236,14 @@ impl Protocol {
                 Handler::Streams(slots, handler)
             }
         };
-        let served = Served { name, allow, handler, handler_accepts: self.handler_accepts };
+        let served = Served {
+            name,
+            allow,
+            handler,
+            handler_accepts: self.handler_accepts,
+            encoding: self.encoding,
+            warned_of_codec: Once::new(),
+        };
         // The state of a replaced handler is dropped without the lock.
         dispatcher.add(served, self.is_replacing).map(drop)
     }
@@ -258,6 +276,7 @@ impl Protocol {
             is_reserved: false,
             is_replacing: false,
             handler_accepts: false,
+            encoding: Encoding::Unstated,
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::{
     service_client::Destination,
     stats::Stats,
     time_limit::TimeLimit,
+    wire::Encoding,
 };
 
 /// Serves the protocols of a node, and calls those of all nodes, including its own.
@@ -69,8 +70,26 @@ impl Protocols {
 
     /// Calls the protocol `name` of a node with bytes.
     pub fn call_bytes(&self, to: NodeId, name: &str, request: impl AsRef<[u8]>) -> PendingCall {
+        self.call_encoded(to, name, Encoding::Unstated, request.as_ref())
+    }
+
+    /// Calls a node with bytes, and says how the values in them are encoded.
+    #[doc(hidden)]
+    pub fn call_encoded(
+        &self,
+        to: NodeId,
+        name: &str,
+        encoding: Encoding,
+        request: &[u8],
+    ) -> PendingCall {
         let to = Destination::Node(to);
-        PendingCall { to, call: EncodedCall::of_bytes(self.0.clone(), name, request.as_ref()) }
+        PendingCall { to, call: EncodedCall::of_bytes(self.0.clone(), name, encoding, request) }
+    }
+
+    /// Whether a node is known to refuse the requests with this encoding.
+    #[doc(hidden)]
+    pub fn lacks_encoding(&self, node: NodeId, encoding: Encoding) -> bool {
+        self.0.lacks_encoding(node, encoding)
     }
 
     /// Calls the protocol `name` of many nodes with the same bytes.
@@ -80,7 +99,10 @@ impl Protocols {
         name: &str,
         request: impl AsRef<[u8]>,
     ) -> Query {
-        Query::new(nodes, EncodedCall::of_bytes(self.0.clone(), name, request.as_ref()))
+        Query::new(
+            nodes,
+            EncodedCall::of_bytes(self.0.clone(), name, Encoding::Unstated, request.as_ref()),
+        )
     }
 
     /// Opens a stream to the protocol `name` of a node.
@@ -90,6 +112,7 @@ impl Protocols {
             protocols: self.clone(),
             to: Destination::Node(to),
             name: name.into(),
+            encoding: Encoding::Unstated,
             metadata,
             limit: TimeLimit::default(),
         }

@@ -54,7 +54,7 @@ pub trait Call: Serialize + DeserializeOwned + Send + 'static {
     /// The name of the protocol, with a version, as in `kv/get/1`.
     const NAME: &str;
     /// The encoding of the request, the reply and the error.
-    const CODEC: Codec = Codec::Postcard;
+    const CODEC: Codec = Codec::MarkedMessagePack;
     /// How many [levels](Codec#limits) each of them may have. More levels need a larger stack.
     const MAX_CODEC_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
     /// What the handler returns.
@@ -114,7 +114,7 @@ impl Protocol {
         F: Fn(S, Caller, C) -> R + Send + Sync + 'static,
         R: Future<Output = Result<C::Reply, C::Error>> + Send + 'static,
     {
-        Self::encoded(C::NAME, move |caller, body| {
+        let protocol = Self::encoded(C::NAME, move |caller, body| {
             let (handling, mut marks) = Marks::start(caller, || {
                 codec::<C>().decode(&body).map(|request| handler(state.clone(), caller, request))
             });
@@ -139,7 +139,8 @@ impl Protocol {
                     Status::InvalidReply.with_body(Cause::of_unencodable_reply(error).as_bytes())
                 })
             }
-        })
+        });
+        protocol.encoding(C::CODEC.into())
     }
 }
 
@@ -159,10 +160,17 @@ impl Protocols {
     }
 
     pub(crate) fn encode<C: Call>(&self, request: &C) -> EncodedCall<C::Reply, C::Error> {
-        let head = Request::head(RequestKind::Call, C::NAME.as_bytes(), expected_len::<C>(request));
+        let encoding = C::CODEC.into();
+        let head = Request::head(
+            RequestKind::Call,
+            encoding,
+            C::NAME.as_bytes(),
+            expected_len::<C>(request),
+        );
         EncodedCall::new(
             Arc::clone(&self.0),
             C::NAME.into(),
+            encoding,
             codec::<C>().encode(request, head).map_err(Failure::of_unencodable_request),
             (
                 |bytes| codec::<C>().decode(&bytes).map_err(Cause::new),

@@ -67,14 +67,13 @@
 //! # async fn example(node: rumormill::Node, member: rumormill::NodeId) -> Result<(), Box<dyn std::error::Error>> {
 //! use std::{collections::HashMap, sync::Arc, time::Duration};
 //!
-//! use rumormill::{Call, Caller, Codec, Protocol};
+//! use rumormill::{Call, Caller, Protocol};
 //!
 //! #[derive(serde::Serialize, serde::Deserialize)]
 //! struct Price(String);
 //!
 //! impl Call for Price {
 //!     const NAME: &str = "price/1";
-//!     const CODEC: Codec = Codec::MessagePack;
 //!     type Reply = u32;
 //!     type Error = String;
 //! }

@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use rumormill::{
-    Call, ItemSender, Node, Protocol, StreamCall,
+    Call, Codec, ItemSender, Node, Protocol, StreamCall,
     gossip::{GapCause, TopicError, TopicEvent},
     protocol::{CallError, ErrorKind},
     state::{Merge, SharedError},
@@ -76,8 +76,11 @@ async fn a_request_that_would_overflow_the_stack_leaves_its_server_running() {
     b.serve(Protocol::calls((), async |(), _, _: Find| Ok(()))).unwrap();
     let call = a.call(b.id(), Find(Usual::of_depth(1000)));
     assert_refused(call.await, ErrorKind::InvalidRequest, 128);
-    // As version 0.4 sends it.
-    let call = a.protocols().call_bytes(b.id(), Find::NAME, [vec![1; 100_000], vec![0]].concat());
+    // As a sender without a limit writes it.
+    let leaf = Codec::default().encode(&Usual::All, Vec::new()).unwrap();
+    let (mark, all) = leaf.split_at(leaf.len() - b"\xa3All".len());
+    let request = [mark, &b"\x81\xa3Not".repeat(100_000), all].concat();
+    let call = a.protocols().call_bytes(b.id(), Find::NAME, request);
     assert_refused(call.await, ErrorKind::InvalidRequest, 128);
     a.call(b.id(), Find(Usual::of_depth(127))).await.unwrap();
 }

@@ -11,6 +11,7 @@ mod clients;
 mod compression;
 mod cut_off;
 mod deep_values;
+mod default_codec;
 mod degraded;
 mod dependencies;
 mod distant_members;

@@ -22,7 +22,7 @@ use rumormill_testkit::Wait;
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 
 use crate::seeds::shifted;
@@ -31,6 +31,9 @@ use crate::seeds::shifted;
 struct Texts(BTreeMap<u32, String>);
 
 impl Merge for Texts {
+    /// Some tests speak as version 0.3, which has no other.
+    const CODEC: Codec = Codec::Postcard;
+
     fn merge(&mut self, other: Self) -> bool {
         let before = self.0.len();
         self.0.extend(other.0);
@@ -178,6 +181,8 @@ async fn a_change_that_postcard_cannot_carry_is_refused_with_the_cause() {
         texts: BTreeMap<String, u32>,
     }
     impl Merge for Flat {
+        const CODEC: Codec = Codec::Postcard;
+
         fn merge(&mut self, _: Self) -> bool {
             unreachable!("the change is refused before")
         }
@@ -189,6 +194,8 @@ async fn a_change_that_postcard_cannot_carry_is_refused_with_the_cause() {
         limit: Option<u32>,
     }
     impl Merge for Sparse {
+        const CODEC: Codec = Codec::Postcard;
+
         fn merge(&mut self, _: Self) -> bool {
             unreachable!("the change is refused before")
         }
@@ -327,6 +334,8 @@ async fn a_joiner_with_another_type_costs_little_and_fails_until_the_former_type
     struct Flag(bool);
 
     impl Merge for Flag {
+        const CODEC: Codec = Texts::CODEC;
+
         fn merge(&mut self, other: Self) -> bool {
             other.0 && !std::mem::replace(&mut self.0, true)
         }
@@ -336,8 +345,8 @@ async fn a_joiner_with_another_type_costs_little_and_fails_until_the_former_type
     let (nodes, values) = start(&mut cluster, 1).await;
     values[0].merge(text(0, 1)).unwrap();
     let joiner = cluster.start("joiner").await.unwrap().state().shared::<Flag>(NAME).unwrap();
-    WAIT.soon(joiner.synced()).await;
-    assert_eq!(joiner.try_synced().await, Err(SharedError::Incompatible { node: nodes[0].id() }));
+    let result = WAIT.soon(joiner.try_synced()).await;
+    assert_eq!(result, Err(SharedError::Incompatible { node: nodes[0].id() }));
 
     let before = sent(&nodes);
     for key in 1..=30 {
@@ -347,8 +356,9 @@ async fn a_joiner_with_another_type_costs_little_and_fails_until_the_former_type
     let copies = (sent(&nodes) - before) / (30 * 20_000);
     assert!(copies <= 4, "{copies}");
 
+    timeout(600 * SECOND, joiner.synced()).await.expect_err("its empty value is not the cluster's");
     cluster.leave("n0").await;
-    pause(5 * SECOND).await;
+    WAIT.soon(joiner.synced()).await;
     assert_eq!(joiner.try_synced().await, Ok(()));
 }
 
@@ -360,6 +370,8 @@ async fn a_panic_in_merge_is_an_error_from_which_the_holder_recovers() {
     struct Fragile(Texts);
 
     impl Merge for Fragile {
+        const CODEC: Codec = Texts::CODEC;
+
         fn merge(&mut self, other: Self) -> bool {
             assert!(!PANICS.load(Relaxed), "as planned");
             self.0.merge(other.0)
@@ -373,7 +385,7 @@ async fn a_panic_in_merge_is_an_error_from_which_the_holder_recovers() {
     let joiner = cluster.start("joiner").await.unwrap().state().shared::<Fragile>(NAME).unwrap();
     assert!(matches!(WAIT.soon(joiner.try_synced()).await, Err(SharedError::Incompatible { .. })));
     PANICS.store(false, Relaxed);
-    pause(60 * SECOND).await;
+    timeout(60 * SECOND, joiner.synced()).await.unwrap();
     assert_eq!((joiner.try_synced().await, joiner.read(|value| value.0.0.len())), (Ok(()), 1));
 }
 

@@ -237,7 +237,7 @@ async fn message_pack_carries_a_new_field_and_what_postcard_refuses() {
     }
 
     let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
-    let new = bob.topic("prices").unwrap().typed::<New>();
+    let new = bob.topic("prices").unwrap().typed::<New>().codec(Codec::Postcard);
     let refused = new.publish(&New { currency: None, cents: 1 }).await.unwrap_err();
     assert!(refused.to_string().contains("leaves out 'currency'"), "{refused}");
 
@@ -263,7 +263,7 @@ async fn wrong_names_lengths_and_types_are_reported() {
     let refused = topic.publish(vec![1; max + 1]).await;
     assert_eq!(refused, Err(TopicError::TooLong { len: max + 1, max }));
     topic.publish(vec![1; max]).await.unwrap();
-    topic.publish(vec![1]).await.unwrap();
+    topic.clone().typed::<bool>().publish(&true).await.unwrap();
     let TopicEvent::Gap(gap) = next(&mut flags).await else { panic!("no gap") };
     assert_eq!((gap.cause, gap.origin), (GapCause::Undecodable, Some(alice.id())));
     assert!(value(&mut flags).await);

@@ -47,7 +47,7 @@ pub const MAX_SHARED: usize = 16 << 20;
 /// ```
 pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The encoding of the value and of its changes.
-    const CODEC: Codec = Codec::Postcard;
+    const CODEC: Codec = Codec::MarkedMessagePack;
     /// How many [levels](Codec#limits) the value may have. More levels need a larger stack.
     const MAX_CODEC_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
 
@@ -82,11 +82,12 @@ pub enum SharedError {
         /// The name.
         name: Box<str>,
     },
-    /// The value of another holder cannot be used: it has another type, has outgrown its limit, or makes
-    /// [`Merge::merge`] panic. This node goes on with what it has.
+    /// The value of another holder cannot be used: it has another type or codec, has outgrown its limit, or
+    /// makes [`Merge::merge`] panic. This node goes on with what it has.
     #[error(
-        "the shared value of {node} cannot be merged; give a changed type a new name, and look for a \
-         panic or a full value in the logs of both nodes"
+        "the shared value of {node} cannot be merged; give a changed type a new name, name \
+         Codec::Postcard first if that node runs version 0.12, and look for a panic or a full value in the \
+         logs of both nodes"
     )]
     Incompatible {
         /// The holder.
@@ -126,8 +127,8 @@ pub enum SharedError {
     },
     /// The change is longer than [`MAX_SHARED`], or the codec cannot encode it.
     #[error(
-        "the change is longer than {MAX_SHARED} bytes, or has no encoding; #[serde(flatten)] and \
-         collections of unknown length need Codec::MessagePack"
+        "the change is longer than {MAX_SHARED} bytes, or has no encoding; postcard cannot carry \
+         #[serde(flatten)] or a collection of unknown length"
     )]
     Unencodable,
 }
@@ -174,19 +175,19 @@ impl<T: Merge> Shared<T> {
     }
 
     /// Waits until this node has joined, and has merged the value of a member that is synced itself, or of
-    /// all members that hold it. It also returns if that fails, which
-    /// [`try_synced`](Self::try_synced) reports. Cancel-safe.
+    /// all members that hold it. While it cannot get that value, it logs why, and this goes on waiting. It also
+    /// returns once the node has left. Cancel-safe.
     pub async fn synced(&self) {
-        self.try_synced().await.unwrap_or_default();
+        self.0.holder.synced(Result::is_ok).await.unwrap_or_default();
     }
 
-    /// Waits like [`synced`](Self::synced), and returns whether this node has got the value. Cancel-safe.
+    /// Waits like [`synced`](Self::synced), but returns an error if this node cannot get the value. Cancel-safe.
     ///
     /// # Errors
     /// [`SharedError::Closed`], [`SharedError::Incompatible`] and [`SharedError::NoReply`]. After the last
     /// two the node keeps trying, so a later call succeeds once it has the value, or those holders are gone.
     pub async fn try_synced(&self) -> Result<(), SharedError> {
-        self.0.holder.synced().await
+        self.0.holder.synced(|_| true).await
     }
 }
 

@@ -7,6 +7,7 @@ use serde::de::{
 };
 
 use super::{Level, Nested};
+use crate::trial::Tuple;
 
 /// The visitor of a value that may have parts. The length of a collection is what the input claims.
 struct NestedVisitor<'a, V, const IS_COLLECTION: bool> {
@@ -23,7 +24,13 @@ impl<'a> Level<'a> {
         NestedVisitor { inner, level: self }
     }
 
-    /// Returns the level of the parts of a value. The containers of MessagePack and JSON were counted beforehand.
+    /// Wraps the visitor of a tuple struct or variant.
+    #[inline]
+    fn tuple<V>(self, len: usize, inner: V) -> NestedVisitor<'a, Tuple<'a, V>, false> {
+        self.visitor(Tuple { inner, len, trial: self.limits.trial() })
+    }
+
+    /// Returns the level of the parts of a value. The containers of MessagePack and JSON are counted by their decoders.
     #[inline]
     fn below<E: Error>(self) -> Result<Self, E> {
         self.enter(0).map_err(E::custom)
@@ -86,9 +93,18 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Nested<'_, D> {
         deserialize_unit_struct(name: Name)
         deserialize_newtype_struct(name: Name)
         deserialize_tuple(len: usize)
-        deserialize_tuple_struct(name: Name, len: usize)
         deserialize_struct(name: Name, fields: &'static [Name])
         deserialize_enum(name: Name, variants: &'static [Name])
+    }
+
+    #[inline]
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        name: Name,
+        len: usize,
+        visitor: V,
+    ) -> Result<V::Value, D::Error> {
+        self.inner.deserialize_tuple_struct(name, len, self.level.tuple(len, visitor))
     }
 
     fn is_human_readable(&self) -> bool {
@@ -226,9 +242,13 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Nested<'_, A> {
         self.inner.newtype_variant_seed(self.level.below()?.wrap(seed))
     }
 
+    #[inline]
+    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, A::Error> {
+        self.inner.tuple_variant(len, self.level.tuple(len, visitor))
+    }
+
     with_parts! {
         is_collection: false;
-        tuple_variant(len: usize)
         struct_variant(fields: &'static [Name])
     }
 }

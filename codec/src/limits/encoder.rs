@@ -1,4 +1,4 @@
-//! Applies the limits between a value and a serializer.
+//! Applies the limits between a value and a serializer, notes its shape, and writes the default codec's extensions.
 
 use std::fmt::Display;
 
@@ -7,8 +7,11 @@ use serde::{
     ser::{self, Error},
 };
 
-use super::Nested;
-use crate::Codec;
+use super::{Level, Nested};
+use crate::{
+    Codec,
+    marked::{Extension, is_byte, to_byte},
+};
 
 impl<T: Serialize + ?Sized> Serialize for Nested<'_, &T> {
     #[inline]
@@ -40,10 +43,12 @@ macro_rules! wrappers {
 
 /// Defines the methods for values whose type fixes the number of their parts.
 macro_rules! records {
-    ($($method:ident($($arg:ident: $type:ty),*) -> $parts:ident, containers: $containers:literal;)*) => {$(
+    ($($method:ident($($arg:ident: $type:ty),*) -> $parts:ident, containers: $containers:literal
+        $(, names: $names:expr)?;)*) => {$(
         #[inline]
         fn $method(self, $($arg: $type,)* len: usize) -> Result<Self::$parts, S::Error> {
             let level = self.level.enter($containers).map_err(S::Error::custom)?;
+            $(self.add_record($names, len);)?
             Ok(level.wrap(self.inner.$method($($arg,)* len)?))
         }
     )*};
@@ -80,29 +85,75 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
         serialize_i16(value: i16) serialize_u16(value: u16)
         serialize_i32(value: i32) serialize_u32(value: u32)
         serialize_i64(value: i64) serialize_u64(value: u64)
-        serialize_i128(value: i128) serialize_u128(value: u128)
         serialize_str(value: &str)
-        serialize_none() serialize_unit()
         serialize_unit_variant(of: Name, index: u32, name: Name)
     }
 
     wrappers! {
-        serialize_some(), containers: 0;
         serialize_newtype_struct(name: Name), containers: 0;
         serialize_newtype_variant(of: Name, index: u32, name: Name), containers: 1;
     }
 
     records! {
         serialize_tuple() -> SerializeTuple, containers: 1;
-        serialize_tuple_struct(name: Name) -> SerializeTupleStruct, containers: 1;
-        serialize_struct(name: Name) -> SerializeStruct, containers: 1;
-        serialize_tuple_variant(of: Name, index: u32, name: Name) -> SerializeTupleVariant, containers: 2;
-        serialize_struct_variant(of: Name, index: u32, name: Name) -> SerializeStructVariant, containers: 2;
+        serialize_tuple_struct(name: Name) -> SerializeTupleStruct, containers: 1, names: [name, ""];
+        serialize_struct(name: Name) -> SerializeStruct, containers: 1, names: [name, ""];
+        serialize_tuple_variant(of: Name, index: u32, name: Name) -> SerializeTupleVariant, containers: 2,
+            names: [of, name];
+        serialize_struct_variant(of: Name, index: u32, name: Name) -> SerializeStructVariant, containers: 2,
+            names: [of, name];
     }
 
     collections! {
         serialize_seq -> SerializeSeq;
         serialize_map -> SerializeMap;
+    }
+
+    #[inline]
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {
+        let level = self.level.enter(0).map_err(S::Error::custom)?;
+        self.inner.serialize_some(&Level { somes: level.somes + 1, ..level }.wrap(value))
+    }
+
+    #[inline]
+    fn serialize_none(self) -> Result<S::Ok, S::Error> {
+        self.nil(S::serialize_none)
+    }
+
+    #[inline]
+    fn serialize_unit(self) -> Result<S::Ok, S::Error> {
+        self.nil(S::serialize_unit)
+    }
+
+    fn serialize_i128(self, value: i128) -> Result<S::Ok, S::Error> {
+        match (self.is_marked(), i64::try_from(value), u128::try_from(value)) {
+            (false, ..) => self.inner.serialize_i128(value),
+            (true, _, Ok(unsigned)) => self.serialize_u128(unsigned),
+            (true, Ok(short), _) => self.inner.serialize_i64(short),
+            (true, ..) => Extension::I128.serialize(&value.to_be_bytes(), self.inner),
+        }
+    }
+
+    fn serialize_u128(self, value: u128) -> Result<S::Ok, S::Error> {
+        match (self.is_marked(), u64::try_from(value)) {
+            (false, _) => self.inner.serialize_u128(value),
+            (true, Ok(short)) => self.inner.serialize_u64(short),
+            (true, Err(_)) => Extension::U128.serialize(&value.to_be_bytes(), self.inner),
+        }
+    }
+
+    #[inline]
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<S::Ok, S::Error> {
+        let mut items = items.into_iter();
+        if is_byte::<I::Item>() && self.is_marked() {
+            self.level.enter(1).map_err(S::Error::custom)?;
+            let bytes: Vec<u8> = items.map(to_byte).collect();
+            return Extension::ByteList.serialize(&bytes, self.inner);
+        }
+        let (min_len, max_len) = items.size_hint();
+        let mut list = self.serialize_seq(max_len.filter(|max_len| *max_len == min_len))?;
+        items.try_for_each(|item| ser::SerializeSeq::serialize_element(&mut list, &item))?;
+        ser::SerializeSeq::end(list)
     }
 
     #[inline]
@@ -127,9 +178,13 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
     }
 
     fn serialize_unit_struct(self, name: Name) -> Result<S::Ok, S::Error> {
-        // It is an empty array there.
-        if self.level.limits.codec == Codec::MessagePack {
-            self.level.enter(1).map_err(S::Error::custom)?;
+        match self.level.limits.codec {
+            Codec::Json => return self.nil(|inner| inner.serialize_unit_struct(name)),
+            // It is an empty array there.
+            Codec::MarkedMessagePack | Codec::MessagePack => {
+                self.level.enter(1).map_err(S::Error::custom)?;
+            }
+            Codec::Postcard => (),
         }
         self.inner.serialize_unit_struct(name)
     }
@@ -144,15 +199,39 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
 }
 
 impl<S: Serializer> Nested<'_, S> {
+    #[inline]
+    fn is_marked(&self) -> bool {
+        self.level.limits.codec == Codec::MarkedMessagePack
+    }
+
+    #[inline]
+    fn add_record(&self, names: [Name; 2], len: usize) {
+        let limits = self.level.limits;
+        // postcard has a check of its own.
+        if limits.codec != Codec::Postcard {
+            limits.shape.add_record(limits.codec, names, len);
+        }
+    }
+
+    /// Writes `None` or `()`. MessagePack and JSON have one nil for both, and write nothing for a `Some` around it.
+    #[inline]
+    fn nil(self, plain: impl FnOnce(S) -> Result<S::Ok, S::Error>) -> Result<S::Ok, S::Error> {
+        let Level { limits, somes, .. } = self.level;
+        limits.shape.add_somes(somes);
+        if somes == 0 || !self.is_marked() || limits.shape.has_plain_nils {
+            return plain(self.inner);
+        }
+        let somes = u8::try_from(somes).map_err(|_| S::Error::custom(TOO_MANY_SOMES))?;
+        Extension::SomeNil.serialize(&[somes], self.inner)
+    }
+
     /// JSON would write `null` for a float that is not finite, which an `Option` would take for `None`.
     #[inline]
     fn check_float(&self, is_finite: bool) -> Result<(), S::Error> {
         if is_finite || self.level.limits.codec != Codec::Json {
             return Ok(());
         }
-        Err(S::Error::custom(
-            "JSON cannot carry NaN or an infinite float; choose Codec::MessagePack",
-        ))
+        Err(S::Error::custom("JSON cannot carry NaN or an infinite float; use the default codec"))
     }
 }
 
@@ -189,3 +268,5 @@ parts! {
     SerializeStruct: serialize_field(name), skip_field;
     SerializeStructVariant: serialize_field(name), skip_field;
 }
+
+const TOO_MANY_SOMES: &str = "it has more than 255 times Some in a row; make it flatter";

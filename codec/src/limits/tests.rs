@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::MAX_SURPLUS_ELEMENTS;
-use crate::Codec::{self, Json, MessagePack, Postcard};
+use crate::Codec::{self, Json, MarkedMessagePack, MessagePack, Postcard};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Tree {
@@ -20,6 +20,7 @@ enum Tree {
     Values(BTreeMap<u8, Self>),
     Tuple(Box<(Self, u8)>),
     Pair(Box<Pair>),
+    Bytes(Vec<u8>),
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -89,6 +90,20 @@ fn json_has_the_levels_of_message_pack() {
 }
 
 #[test]
+fn the_default_has_the_levels_of_message_pack() {
+    let wraps = |wrap| max_wraps(MarkedMessagePack, Tree::End, wrap);
+    assert_eq!(wraps(|tree| Tree::Not(tree.into())), 128);
+    assert_eq!(wraps(|tree| Tree::Or(tree.into(), 0)), 64);
+    assert_eq!(wraps(|tree| Tree::Named { inner: tree.into() }), 64);
+    assert_eq!(wraps(|tree| Tree::Keys([(tree, 0)].into())), 64);
+    assert_eq!(wraps(|tree| Tree::Pair(Pair(tree, 0).into())), 64);
+    for leaf in [Tree::Unit(Unit), Tree::Bytes(vec![1])] {
+        assert_eq!(max_wraps(MarkedMessagePack, leaf, |tree| Tree::Not(tree.into())), 126);
+    }
+    assert_eq!(max_wraps(MarkedMessagePack, json!(1), |inner| Value::Array(vec![inner])), 128);
+}
+
+#[test]
 fn forms_that_serde_buffers_or_ignores_have_the_limit_too() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     #[serde(untagged)]
@@ -120,6 +135,8 @@ fn recursion_that_takes_no_bytes_ends() {
     let next = |count: Count| Count(Some(count.into()));
     assert_eq!(max_wraps(Postcard, Count(None), next), 63);
     assert!(Postcard.decode::<Count>(&vec![1; 100_000]).unwrap_err().is_too_deep());
+    let number = MarkedMessagePack.encode(&1, Vec::new()).unwrap();
+    assert!(MarkedMessagePack.decode::<Count>(&number).unwrap_err().is_too_deep());
     assert!(MessagePack.decode::<Count>(&[1]).unwrap_err().is_too_deep());
 }
 
@@ -135,7 +152,7 @@ fn a_type_with_large_frames_is_refused_before_the_stack_ends() {
     }
 
     let wide = (0..60).fold(Wide(Vec::new()), |inner, _| Wide(vec![inner]));
-    for codec in [Postcard, MessagePack] {
+    for codec in [Postcard, MarkedMessagePack, MessagePack] {
         let bytes = codec.with_max_depth(128).encode_unchecked(&wide, Vec::new()).unwrap();
         let error = codec.decode::<Wide>(&bytes).unwrap_err();
         assert!(error.is_too_deep() && error.to_string().contains("1024 KiB of stack"), "{error}");
@@ -147,7 +164,9 @@ fn a_raised_limit_needs_the_stated_stack() {
     let carry = || {
         let tree = (0..2048).fold(Tree::End, |tree, _| Tree::Not(tree.into()));
         let lists = (0..1024).fold(Tree::End, |tree, _| Tree::List(vec![tree]));
-        for codec in [Postcard, MessagePack].map(|codec| codec.with_max_depth(2048)) {
+        for codec in
+            [Postcard, MarkedMessagePack, MessagePack].map(|codec| codec.with_max_depth(2048))
+        {
             let bytes = codec.encode(&tree, Vec::new()).unwrap();
             assert!(codec.decode::<Tree>(&bytes).unwrap() == tree);
             let bytes = codec.encode(&lists, Vec::new()).unwrap();

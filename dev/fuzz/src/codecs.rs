@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 /// # Panics
 /// If that fails, or does not decode to the same.
 pub fn codecs(input: &[u8]) {
-    for codec in [Codec::Json, Codec::MessagePack, Codec::Postcard] {
+    for codec in [Codec::Json, Codec::MarkedMessagePack, Codec::MessagePack, Codec::Postcard] {
         round_trip::<Sample>(codec, input);
     }
     // These also accept forms that have fewer levels than those that they write.
     drop(Codec::MessagePack.decode::<Tree>(input));
+    drop(Codec::MarkedMessagePack.decode::<Tree>(input));
     drop(Codec::Json.decode::<Tree>(input));
     round_trip::<Tree>(Codec::Postcard, input);
 }
@@ -43,6 +44,7 @@ enum Tree {
     Named { next: Option<Box<Self>> },
     Map(BTreeMap<u8, Self>),
     Count(Count),
+    Extensions(Vec<u8>, i128, u128),
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

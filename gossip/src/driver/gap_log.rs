@@ -20,12 +20,14 @@ struct Tally {
 
 impl GapLog {
     /// Records a gap that subscribers get. `missed` is the number of its messages, if that is known.
+    /// `error` is that of a codec.
     pub(super) fn record(
         &self,
         reason: GapReason,
         origin: Option<NodeId>,
         name: Option<&str>,
         missed: Option<u64>,
+        error: Option<&str>,
     ) {
         let now = Instant::now();
         let mut tallies = self.0.lock();
@@ -40,9 +42,15 @@ impl GapLog {
         let origin = origin.map(display);
         let label = display(reason.label());
         if is_due {
-            warn!(reason = label, origin, name, missed, total, "a topic has a gap: {reason}");
+            warn!(
+                reason = label,
+                origin, name, missed, total, error, "a topic has a gap: {reason}"
+            );
         } else {
-            debug!(reason = label, origin, name, missed, total, "a topic has a gap: {reason}");
+            debug!(
+                reason = label,
+                origin, name, missed, total, error, "a topic has a gap: {reason}"
+            );
         }
     }
 

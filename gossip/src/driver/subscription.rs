@@ -38,10 +38,12 @@ pub struct Subscription<T = Bytes> {
     /// The messages that were taken since the subscriber has last waited.
     taken_in_a_row: u64,
     hub: Arc<TopicHub>,
-    /// Its second argument is `max_depth`.
-    decode: fn(Bytes, u16) -> Option<T>,
+    decode: Decode<T>,
     max_depth: u16,
 }
+
+/// Decodes a message with a limit of depth, or returns why it cannot.
+pub(super) type Decode<T> = fn(Bytes, u16) -> Result<T, String>;
 
 /// What a [`Subscription`] receives.
 // Complete: a message arrives or is missed, and the cause of a gap can grow.
@@ -107,7 +109,7 @@ impl<T> Subscription<T> {
     pub(super) fn new(
         queue: Arc<SubscriberQueue>,
         hub: Arc<TopicHub>,
-        decode: fn(Bytes, u16) -> Option<T>,
+        decode: Decode<T>,
         max_depth: u16,
     ) -> Self {
         Self { queue, taken: None, taken_in_a_row: 0, hub, decode, max_depth }
@@ -140,7 +142,7 @@ impl<T> Subscription<T> {
                     self.taken_in_a_row = in_a_row + messages.count;
                     self.taken = Some(messages);
                 }
-                Some(Item::Gap(gap)) => return Poll::Ready(Some(self.report(gap))),
+                Some(Item::Gap(gap)) => return Poll::Ready(Some(self.report(gap, None))),
                 None => return Poll::Ready(None),
             }
         }
@@ -148,16 +150,15 @@ impl<T> Subscription<T> {
 
     fn decode(&self, origin: NodeId, epoch: u64, number: u64, payload: Bytes) -> TopicEvent<T> {
         match (self.decode)(payload, self.max_depth) {
-            Some(value) => TopicEvent::Message(TopicMessage { origin, epoch, number, value }),
-            None => self.report(TopicGap {
-                cause: GapCause::Undecodable,
-                origin: Some(origin),
-                count: 1,
-            }),
+            Ok(value) => TopicEvent::Message(TopicMessage { origin, epoch, number, value }),
+            Err(error) => {
+                let gap = TopicGap { cause: GapCause::Undecodable, origin: Some(origin), count: 1 };
+                self.report(gap, Some(&error))
+            }
         }
     }
 
-    fn report(&self, gap: TopicGap) -> TopicEvent<T> {
+    fn report(&self, gap: TopicGap, error: Option<&str>) -> TopicEvent<T> {
         let own_reason = match gap.cause {
             GapCause::Slow => Some(GapReason::Slow),
             GapCause::Undecodable => Some(GapReason::Undecodable),
@@ -166,7 +167,7 @@ impl<T> Subscription<T> {
         };
         if let Some(reason) = own_reason {
             self.hub.missed.fetch_add(gap.count, Relaxed);
-            self.hub.gaps.record(reason, gap.origin, None, Some(gap.count));
+            self.hub.gaps.record(reason, gap.origin, None, Some(gap.count), error);
         }
         TopicEvent::Gap(gap)
     }

@@ -11,7 +11,10 @@ use rumormill_transport_api::excerpt;
 
 use crate::{
     Gossip,
-    driver::{subscription::Subscription, topic_hub::TopicHub},
+    driver::{
+        subscription::{Decode, Subscription},
+        topic_hub::TopicHub,
+    },
     signed::batch::{Entry, MAX_TOPIC_NAME},
 };
 
@@ -157,14 +160,10 @@ impl Topic {
 
     /// Subscribes to the messages that arrive from now on.
     pub fn subscribe(&self) -> Subscription {
-        self.subscribe_with(|bytes, _| Some(bytes), 0)
+        self.subscribe_with(|bytes, _| Ok(bytes), 0)
     }
 
-    pub(super) fn subscribe_with<T>(
-        &self,
-        decode: fn(Bytes, u16) -> Option<T>,
-        max_depth: u16,
-    ) -> Subscription<T> {
+    pub(super) fn subscribe_with<T>(&self, decode: Decode<T>, max_depth: u16) -> Subscription<T> {
         let queue = self.hub.subscribe(self.name.clone());
         Subscription::new(queue, Arc::clone(&self.hub), decode, max_depth)
     }

@@ -118,7 +118,7 @@ impl TopicHub {
         };
         // A node that only forwards has missed nothing that its program wants.
         if subscribers.all().next().is_some() {
-            self.gaps.record(reason, origin, origin.and_then(name_of), missed);
+            self.gaps.record(reason, origin, origin.and_then(name_of), missed, None);
         }
         let cause = if missed.is_some() { GapCause::Lost } else { GapCause::Uncertain };
         let gap = TopicGap { cause, origin, count: missed.unwrap_or(TopicGap::UNKNOWN_COUNT) };

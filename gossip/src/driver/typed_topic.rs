@@ -2,18 +2,16 @@
 
 use std::{fmt, marker::PhantomData};
 
-use bytes::Bytes;
-use rumormill_codec::{Codec, LimitedCodec};
+use rumormill_codec::Codec;
 use serde::{Serialize, de::DeserializeOwned};
-use tracing::debug;
 
-use crate::{Subscription, Topic, TopicError};
+use crate::{Subscription, Topic, TopicError, driver::subscription::Decode};
 
 /// A [`Topic`] whose messages are values of one type.
 ///
 /// Its [codec](Self::codec) decides how the type may change; any other change needs a new version in the name
 /// of the topic. A subscriber gets a [gap](crate::GapCause::Undecodable) for a message that it cannot
-/// decode, and logs the cause at the level `DEBUG`.
+/// decode, and logs the cause.
 pub struct TypedTopic<T> {
     topic: Topic,
     codec: Codec,
@@ -34,7 +32,7 @@ impl Topic {
 }
 
 impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
-    /// Sets the encoding of the values; postcard by default. All members have to choose the same.
+    /// Sets the encoding of the values. All members have to choose the same.
     #[must_use]
     pub fn codec(mut self, codec: Codec) -> Self {
         self.codec = codec;
@@ -68,12 +66,11 @@ impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
 
     /// Subscribes to the values that arrive from now on.
     pub fn subscribe(&self) -> Subscription<T> {
-        let decode: fn(Bytes, u16) -> Option<T> = match self.codec {
-            Codec::Json => |bytes, max_depth| decode(Codec::Json.with_max_depth(max_depth), &bytes),
-            Codec::MessagePack => {
-                |bytes, max_depth| decode(Codec::MessagePack.with_max_depth(max_depth), &bytes)
-            }
-            _ => |bytes, max_depth| decode(Codec::Postcard.with_max_depth(max_depth), &bytes),
+        let decode: Decode<T> = match self.codec {
+            Codec::Json => |bytes, max_depth| decode(Codec::Json, max_depth, &bytes),
+            Codec::MessagePack => |bytes, max_depth| decode(Codec::MessagePack, max_depth, &bytes),
+            Codec::Postcard => |bytes, max_depth| decode(Codec::Postcard, max_depth, &bytes),
+            _ => |bytes, max_depth| decode(Codec::MarkedMessagePack, max_depth, &bytes),
         };
         self.topic.subscribe_with(decode, self.max_depth)
     }
@@ -91,7 +88,7 @@ impl<T> fmt::Debug for TypedTopic<T> {
     }
 }
 
-fn decode<T: DeserializeOwned>(codec: LimitedCodec, bytes: &[u8]) -> Option<T> {
-    let decoded = codec.decode(bytes);
-    decoded.inspect_err(|error| debug!(%error, "a message of a topic cannot be decoded")).ok()
+#[inline]
+fn decode<T: DeserializeOwned>(codec: Codec, max_depth: u16, bytes: &[u8]) -> Result<T, String> {
+    codec.with_max_depth(max_depth).decode(bytes).map_err(|error| error.to_string())
 }

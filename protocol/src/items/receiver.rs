@@ -80,7 +80,7 @@ impl Protocols {
             encoded => encoded.map_err(Failure::of_unencodable_request),
         };
         PendingItems {
-            open: self.open(to, C::NAME),
+            open: self.open(to, C::NAME).encoding(C::CODEC.into()),
             request,
             decode: (
                 |bytes| {

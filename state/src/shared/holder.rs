@@ -83,7 +83,7 @@ impl<T: Merge> Holder<T> {
             value: Mutex::new(Value::new(driver.now(), current.clone(), journal)),
             current,
             driver,
-            exchange: Exchange::new(&calls, &streams, MAX_MESSAGE),
+            exchange: Exchange::new(&calls, &streams, MAX_MESSAGE).with_encoding(T::CODEC.into()),
             unsent: Mutex::default(),
             backlog: Arc::default(),
             forwards,
@@ -147,10 +147,14 @@ impl<T: Merge> Holder<T> {
         Ok(())
     }
 
-    pub(super) async fn synced(&self) -> Result<(), SharedError> {
+    /// Waits until the first sync has a result for which `is_final` holds.
+    pub(super) async fn synced(
+        &self,
+        is_final: fn(&Result<(), SharedError>) -> bool,
+    ) -> Result<(), SharedError> {
         tokio::select! {
             biased;
-            result = self.sync_ended.until(|| self.sync.lock().clone()) => result,
+            result = self.sync_ended.until(|| self.sync.lock().clone().filter(is_final)) => result,
             () = self.driver.closed() => Err(SharedError::Closed),
         }
     }
@@ -260,18 +264,21 @@ impl<T: Merge> Holder<T> {
         Ok(())
     }
 
-    /// Calls `work` with the value and the time. Each kind of fault is logged once.
+    /// Calls `work` with the value and the time.
     fn with_value<R>(
         &self,
         work: impl FnOnce(&mut Value<T>, Duration) -> Result<R, Fault>,
     ) -> Result<R, Failure> {
         let result = work(&mut self.value.lock(), self.driver.now());
-        result.map_err(|fault| {
-            if self.logged.lock().insert(fault) {
-                warn!(value = self.key(), "{fault}");
-            }
-            if fault == Fault::OtherType { self.malformed() } else { Failure::Refused }
-        })
+        result.map_err(|fault| self.on_fault(fault))
+    }
+
+    /// Logs each kind of fault once.
+    fn on_fault(&self, fault: Fault) -> Failure {
+        if self.logged.lock().insert(fault) {
+            warn!(value = self.key(), "{fault}");
+        }
+        if fault == Fault::OtherType { self.malformed() } else { Failure::Refused }
     }
 
     /// Sends a request, and returns its reply. All that may be long goes over a stream.
@@ -291,6 +298,9 @@ impl<T: Merge> Holder<T> {
         reply.map_err(|error| {
             debug!(%to, value = self.key(), %error, "a request has failed");
             match error {
+                _ if self.driver.protocols.lacks_encoding(to, T::CODEC.into()) => {
+                    self.on_fault(Fault::OtherCodec)
+                }
                 ErrorKind::Busy => Failure::Busy,
                 ErrorKind::InvalidReply
                 | ErrorKind::InvalidRequest

@@ -36,6 +36,11 @@ pub(super) struct Value<T> {
 /// Why a value or a change of another holder was not merged, or this one was not encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(super) enum Fault {
+    #[error(
+        "a member holds the value with another codec, or runs version 0.12, whose default is postcard; name \
+         Codec::Postcard on all holders first, or use a new name"
+    )]
+    OtherCodec,
     #[error("a member holds another type under this name; a changed type needs a new name")]
     OtherType,
     #[error("the program's code has panicked while it merged, encoded or decoded the value")]
@@ -188,7 +193,13 @@ impl<T: Merge> Value<T> {
     fn merge_encoded(&mut self, now: Duration, bytes: &[u8]) -> Result<bool, Fault> {
         let merged = guarded(|| {
             let other = codec::<T>().decode(bytes).map_err(|error| {
-                if error.is_too_deep() { Fault::TooDeep } else { Fault::OtherType }
+                if error.is_too_deep() {
+                    Fault::TooDeep
+                } else if error.is_of_other_codec() {
+                    Fault::OtherCodec
+                } else {
+                    Fault::OtherType
+                }
             })?;
             self.merge(now, other, bytes.len(), MAX_MERGED).map_err(|_| Fault::TooLarge)
         });
@@ -295,6 +306,8 @@ mod tests {
     struct Texts(BTreeMap<u8, (u32, String)>);
 
     impl Merge for Texts {
+        const CODEC: rumormill_codec::Codec = rumormill_codec::Codec::Postcard;
+
         fn merge(&mut self, mut other: Self) -> bool {
             other.0.retain(|key, new| self.0.get(key).is_none_or(|old| old.0 < new.0));
             let has_changed = !other.0.is_empty();

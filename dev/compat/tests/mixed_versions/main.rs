@@ -9,6 +9,7 @@ mod admission;
 mod brokers;
 mod clients;
 mod clusters;
+mod codecs;
 mod compression;
 mod datagrams;
 mod long_messages;
@@ -253,6 +254,15 @@ mod datagrams_v0_12 {
     #[test]
     fn requests_of_all_sizes_go_on_when_a_node_is_rolled_back_under_load() -> Outcome {
         datagrams::check(&Programs::of("0.12")?, "0.12")
+    }
+}
+
+mod codecs_v0_12 {
+    use crate::{Outcome, codecs, programs::Programs};
+
+    #[test]
+    fn the_default_codec_is_refused_in_both_directions_with_the_upgrade_step() -> Outcome {
+        codecs::check(&Programs::of("0.12")?)
     }
 }
 

@@ -14,7 +14,7 @@ use opentelemetry_sdk::{
     trace::{SdkTracerProvider, SpanData, SpanExporter},
 };
 use rumormill::{
-    Admission, Call, CallError, Caller, Codec, ItemSender, Never, Node, NodeId, Preset, Protocol,
+    Admission, Call, CallError, Caller, ItemSender, Never, Node, NodeId, Preset, Protocol,
     StreamCall,
     protocol::{Metadata, Propagator, Protocols},
 };
@@ -67,7 +67,6 @@ struct Order {
 
 impl Call for Order {
     const NAME: &str = "order/1";
-    const CODEC: Codec = Codec::MessagePack;
     type Reply = u32;
     type Error = String;
 }
@@ -79,7 +78,6 @@ struct Shelves {
 
 impl StreamCall for Shelves {
     const NAME: &str = "shelves/1";
-    const CODEC: Codec = Codec::MessagePack;
     type Item = u32;
     type Error = Never;
 }

@@ -4,6 +4,7 @@ use std::{mem::take, time::Duration};
 
 use bytes::Bytes;
 use rumormill_compression::Compression;
+use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 use tracing::warn;
 
@@ -33,6 +34,8 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             if entry.compression != Compression::Off && !self.may_compress() {
                 entry.compression = Compression::Off;
             }
+            #[cfg(feature = "typed")]
+            self.warn_of_older_codec(&entry);
             let id = self.tree.topics.next_number();
             self.tree.counters.topic_published += 1;
             self.enqueue(Sequence::Topics, entry, id, now);
@@ -131,7 +134,24 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     /// a member that got plain copies beside compressed ones would fall behind without end.
     fn may_compress(&mut self) -> bool {
         self.refresh_ring();
-        self.tree.ring.has_compression
+        !self.tree.ring.lacking.contains(Features::COMPRESSION)
+    }
+
+    /// A subscriber on an older member gets only a gap for a value in the default codec, and cannot know the way out.
+    #[cfg(feature = "typed")]
+    fn warn_of_older_codec(&mut self, entry: &Entry) {
+        if self.tree.ring.has_warned_of_codec || !rumormill_codec::is_marked(&entry.payload) {
+            return;
+        }
+        self.refresh_ring();
+        if self.tree.ring.lacking.contains(Features::MARKED_CODEC) {
+            self.tree.ring.has_warned_of_codec = true;
+            warn!(
+                topic = %String::from_utf8_lossy(&entry.topic),
+                "a member runs version 0.12, whose default codec is postcard, so its subscribers cannot decode \
+                 this topic; name Codec::Postcard for the topic first, or upgrade that member"
+            );
+        }
     }
 
     fn enqueue(&mut self, sequence: Sequence, entry: Entry, id: (u64, u64), now: Time) {

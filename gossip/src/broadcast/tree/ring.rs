@@ -29,14 +29,17 @@ pub(crate) struct Ring {
     children: Vec<NodeId>,
     /// Whether a batch was passed on, so that there are conns to children.
     pub(crate) has_carried_batch: bool,
-    /// Whether all members have the feature `COMPRESSION`.
-    pub(crate) has_compression: bool,
+    /// The features that some member lacks.
+    pub(crate) lacking: Features,
     /// Whether all members have the feature `FAN_OUT`.
     pub(crate) has_fan_out: bool,
     /// Whether all members have the feature `HIGH_QUOTA`.
     pub(crate) has_high_quota: bool,
     /// Whether all members have the feature `JOINS`.
     pub(crate) has_joins: bool,
+    /// Whether the log says that a member lacks the feature `MARKED_CODEC`.
+    #[cfg(feature = "typed")]
+    pub(crate) has_warned_of_codec: bool,
     /// Whether any member has a zone.
     pub(crate) has_zones: bool,
 }
@@ -71,10 +74,12 @@ impl Ring {
             older: Vec::new(),
             children: Vec::new(),
             has_carried_batch: false,
-            has_compression: true,
+            lacking: Features::NONE,
             has_fan_out: true,
             has_high_quota: true,
             has_joins: true,
+            #[cfg(feature = "typed")]
+            has_warned_of_codec: false,
             has_zones: false,
         }
     }
@@ -133,14 +138,14 @@ impl Ring {
         }
         let mut members = Vec::new();
         let mut older = Vec::new();
-        self.has_compression = true;
+        self.lacking = Features::NONE;
         self.has_fan_out = true;
         self.has_high_quota = true;
         self.has_joins = true;
         self.has_zones = false;
         for record in live {
             let features = unpack_features(&record.addresses);
-            self.has_compression &= features.contains(Features::COMPRESSION);
+            self.lacking = self.lacking.union(Features::SUPPORTED.difference(features));
             self.has_joins &= features.contains(Features::JOINS);
             if has_tree(record) {
                 members.push(record.node);

@@ -326,6 +326,7 @@ impl<T: Merge> Holder<T> {
         if let Some(result) = self.sync.lock().as_mut().filter(|_| is_synced) {
             *result = Ok(());
         }
+        self.sync_ended.notify();
     }
 
     fn choose(&self, peers: &[Peer]) -> Option<Peer> {

@@ -1,0 +1,320 @@
+//! Presents the tokens of the default codec to a type, in one pass.
+
+use rmp::Marker;
+use serde::{
+    Deserialize, Deserializer,
+    de::{
+        DeserializeSeed, EnumAccess, Error, IgnoredAny, MapAccess, SeqAccess, Unexpected,
+        VariantAccess, Visitor,
+        value::{BorrowedStrDeserializer, SeqDeserializer},
+    },
+    forward_to_deserialize_any,
+};
+
+use super::token::{Token, Tokens};
+use crate::{CodecError, limits::Limits};
+
+#[derive(Clone)]
+pub(super) struct Decoder<'a, 'de> {
+    tokens: Tokens<'de>,
+    /// The arrays and maps that are open.
+    depth: u16,
+    /// How many `Some` of the next token, a [`Token::SomeNil`], the type has taken.
+    somes: u8,
+    limits: &'a Limits,
+}
+
+/// The elements of an array or the entries of a map that remain.
+struct Parts<'b, 'a, 'de> {
+    decoder: &'b mut Decoder<'a, 'de>,
+    left: usize,
+    /// The keys that are likely to come next.
+    fields: &'static [Name],
+}
+
+type Decoded<T> = Result<T, CodecError>;
+type Name = &'static str;
+
+impl<'a, 'de> Decoder<'a, 'de> {
+    #[inline]
+    pub(super) fn new(input: &'de [u8], limits: &'a Limits) -> Self {
+        Self { tokens: Tokens(input), depth: 0, somes: 0, limits }
+    }
+
+    #[inline]
+    pub(super) fn end(&self) -> Decoded<()> {
+        self.tokens.end()
+    }
+
+    /// Takes the next token. A [`Token::SomeNil`] is returned once for each `Some`, and then as a nil.
+    #[inline]
+    fn next(&mut self) -> Decoded<Token<'de>> {
+        let Some(count) = self.tokens.somes() else { return self.tokens.next() };
+        if self.somes < count {
+            self.somes += 1;
+            return Ok(Token::SomeNil);
+        }
+        self.somes = 0;
+        self.tokens.next().map(|_| Token::Nil)
+    }
+
+    fn visit<V: Visitor<'de>>(&mut self, token: Token<'de>, visitor: V) -> Decoded<V::Value> {
+        match token {
+            Token::Nil => visitor.visit_unit(),
+            Token::SomeNil => visitor.visit_some(self),
+            Token::Bool(value) => visitor.visit_bool(value),
+            Token::Unsigned(number) => visitor.visit_u64(number),
+            Token::Signed(number) => visitor.visit_i64(number),
+            Token::I128(bytes) => visitor.visit_i128(i128::from_be_bytes(*bytes)),
+            Token::U128(bytes) => visitor.visit_u128(u128::from_be_bytes(*bytes)),
+            Token::F32(number) => visitor.visit_f32(number),
+            Token::F64(number) => visitor.visit_f64(number),
+            Token::Str(text) => visitor.visit_borrowed_str(text),
+            Token::Bytes(bytes) => visitor.visit_borrowed_bytes(bytes),
+            Token::ByteList(bytes) => self.parts(0, |_| visit_byte_list(bytes, visitor)),
+            Token::Array(len) => self.parts(len, |parts| visitor.visit_seq(parts)),
+            Token::Map(len) => self.parts(len, |parts| visitor.visit_map(parts)),
+        }
+    }
+
+    /// Visits the `len` parts of an array or a map, one level deeper.
+    #[inline]
+    fn parts<T>(
+        &mut self,
+        len: usize,
+        visit: impl FnOnce(&mut Parts<'_, 'a, 'de>) -> Decoded<T>,
+    ) -> Decoded<T> {
+        if self.depth == self.limits.max_depth() {
+            return Err(CodecError::too_deep(self.depth));
+        }
+        self.depth += 1;
+        let mut parts = Parts { decoder: self, left: len, fields: &[] };
+        let value = visit(&mut parts)?;
+        if parts.left > 0 {
+            return Err(CodecError::invalid_length(len, &"fewer elements"));
+        }
+        self.depth -= 1;
+        Ok(value)
+    }
+
+    /// Returns a field of the next value that a struct with these fields ignores, if it misses another one. Its type
+    /// then writes a field under another name than it reads.
+    #[cold]
+    fn renamed_field(mut self, fields: &[Name]) -> Decoded<Option<&'de str>> {
+        let Token::Map(len) = self.next()? else { return Ok(None) };
+        let mut known = 0;
+        let mut unknown = None;
+        for _ in 0..len {
+            let name = <&str>::deserialize(&mut self)?;
+            IgnoredAny::deserialize(&mut self)?;
+            if fields.contains(&name) {
+                known += 1;
+            } else {
+                unknown = Some(name);
+            }
+        }
+        Ok(unknown.filter(|_| known < fields.len()))
+    }
+}
+
+/// Defines the methods for values without parts. Each visits just the type that it is asked for if the value fits,
+/// since a visitor that was written for postcard may take no other.
+macro_rules! leaves {
+    ($($method:ident: $parse:ident -> $visit:ident;)*) => {$(
+        #[inline]
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
+            match self.tokens.next_if(|rest, marker| rest.$parse(marker)?.try_into().ok()) {
+                Some(value) => visitor.$visit(value),
+                None => self.deserialize_any(visitor),
+            }
+        }
+    )*};
+}
+
+impl<'de> Deserializer<'de> for &mut Decoder<'_, 'de> {
+    type Error = CodecError;
+
+    #[inline(never)]
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
+        let token = self.next()?;
+        self.visit(token, visitor)
+    }
+
+    leaves! {
+        deserialize_i8: signed -> visit_i8;
+        deserialize_i16: signed -> visit_i16;
+        deserialize_i32: signed -> visit_i32;
+        deserialize_i64: signed -> visit_i64;
+        deserialize_i128: signed -> visit_i128;
+        deserialize_u8: unsigned -> visit_u8;
+        deserialize_u16: unsigned -> visit_u16;
+        deserialize_u32: unsigned -> visit_u32;
+        deserialize_u64: unsigned -> visit_u64;
+        deserialize_u128: unsigned -> visit_u128;
+        deserialize_f32: f32 -> visit_f32;
+        deserialize_f64: f64 -> visit_f64;
+        deserialize_str: str -> visit_borrowed_str;
+        deserialize_string: str -> visit_borrowed_str;
+        deserialize_identifier: str -> visit_borrowed_str;
+    }
+
+    #[inline]
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
+        let is_none = match self.tokens.somes() {
+            Some(_) => matches!(self.next()?, Token::Nil),
+            None => {
+                self.tokens.next_if(|_, marker| (marker == Marker::Null).then_some(())).is_some()
+            }
+        };
+        if is_none { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    #[inline]
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Decoded<V::Value> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Decoded<V::Value> {
+        match self.next()? {
+            Token::Array(0) => self.parts(0, |_| visitor.visit_unit()),
+            token => self.visit(token, visitor),
+        }
+    }
+
+    #[inline]
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
+        match self.next()? {
+            // A field may change from `Bytes` to `Vec<u8>`.
+            Token::Bytes(bytes) => self.visit(Token::ByteList(bytes), visitor),
+            token => self.visit(token, visitor),
+        }
+    }
+
+    #[inline]
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: Name,
+        fields: &'static [Name],
+        visitor: V,
+    ) -> Decoded<V::Value> {
+        if let Some(trial) = self.limits.trial()
+            && let Ok(Some(field)) = self.clone().renamed_field(fields)
+        {
+            trial.note_loss(CodecError::renamed_field(field));
+        }
+        match self.next()? {
+            Token::Map(len) => self.parts(len, |parts| {
+                parts.fields = fields;
+                visitor.visit_map(parts)
+            }),
+            token => self.visit(token, visitor),
+        }
+    }
+
+    #[inline]
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: Name,
+        _: &'static [Name],
+        visitor: V,
+    ) -> Decoded<V::Value> {
+        match self.next()? {
+            Token::Map(1) => self.parts(0, |parts| visitor.visit_enum(&mut *parts.decoder)),
+            Token::Str(name) => visitor.visit_enum(BorrowedStrDeserializer::new(name)),
+            // serde would take a number for the position of a variant.
+            _ => Err(CodecError::invalid_type(
+                Unexpected::Other("a value without a variant"),
+                &visitor,
+            )),
+        }
+    }
+
+    forward_to_deserialize_any! {
+        bool char bytes byte_buf unit tuple tuple_struct map ignored_any
+    }
+}
+
+impl<'de> SeqAccess<'de> for Parts<'_, '_, 'de> {
+    type Error = CodecError;
+
+    #[inline]
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Decoded<Option<T::Value>> {
+        let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
+        self.left = left;
+        seed.deserialize(&mut *self.decoder).map(Some)
+    }
+
+    #[inline]
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.left)
+    }
+}
+
+impl<'de> MapAccess<'de> for Parts<'_, '_, 'de> {
+    type Error = CodecError;
+
+    #[inline]
+    fn next_key_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Decoded<Option<T::Value>> {
+        if self.left > 0
+            && let Some(field) = self.fields.split_off_first()
+            && self.decoder.tokens.skip_name(field)
+        {
+            self.left -= 1;
+            return seed.deserialize(BorrowedStrDeserializer::new(field)).map(Some);
+        }
+        self.next_element_seed(seed)
+    }
+
+    #[inline]
+    fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Decoded<T::Value> {
+        seed.deserialize(&mut *self.decoder)
+    }
+
+    #[inline]
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.left)
+    }
+}
+
+impl<'de> EnumAccess<'de> for &mut Decoder<'_, 'de> {
+    type Error = CodecError;
+    type Variant = Self;
+
+    #[inline]
+    fn variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Decoded<(T::Value, Self)> {
+        let name = <&str>::deserialize(&mut *self)?;
+        Ok((seed.deserialize(BorrowedStrDeserializer::<CodecError>::new(name))?, self))
+    }
+}
+
+impl<'de> VariantAccess<'de> for &mut Decoder<'_, 'de> {
+    type Error = CodecError;
+
+    fn unit_variant(self) -> Decoded<()> {
+        <()>::deserialize(self)
+    }
+
+    #[inline]
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Decoded<T::Value> {
+        seed.deserialize(self)
+    }
+
+    #[inline]
+    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Decoded<V::Value> {
+        self.deserialize_any(visitor)
+    }
+
+    #[inline]
+    fn struct_variant<V: Visitor<'de>>(
+        self,
+        fields: &'static [Name],
+        visitor: V,
+    ) -> Decoded<V::Value> {
+        self.deserialize_struct("", fields, visitor)
+    }
+}
+
+#[inline]
+fn visit_byte_list<'de, V: Visitor<'de>>(bytes: &[u8], visitor: V) -> Decoded<V::Value> {
+    SeqDeserializer::new(bytes.iter().copied()).deserialize_any(visitor)
+}
