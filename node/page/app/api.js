@@ -12,6 +12,11 @@ export class Refused extends Error {
     super(text);
     this.status = status;
   }
+
+  /** Whether the request has certainly changed nothing. A timeout or a proxy's error leaves that open. */
+  get isFinal() {
+    return this.status < 500 || this.status === 501;
+  }
 }
 
 /**
@@ -74,13 +79,36 @@ export function setToken(token) {
 }
 
 /**
+ * Returns the token of this tab. One that cannot be sent counts as none, so that the page asks again.
+ * @returns {string | null}
+ */
+export function storedToken() {
+  const token = sessionStorage.getItem(TOKEN);
+  return token !== null && tokenProblem(token) === null ? token : null;
+}
+
+/**
+ * Returns why a text cannot be a token, or null. Such a text would fail each request before the token is checked.
+ * @param {string} text
+ * @returns {string | null}
+ */
+export function tokenProblem(text) {
+  const code = /[^!-~]/u.exec(text)?.[0].codePointAt(0);
+  if (code !== undefined) {
+    const character = `U+${code.toString(16).toUpperCase().padStart(4, "0")}`;
+    return `This is not the token: it has the character ${character}. A token has only letters, digits and signs of ASCII.`;
+  }
+  return text.length > MAX_TOKEN_LENGTH ? "This is not the token: it is too long." : null;
+}
+
+/**
  * @param {"GET" | "POST"} method
  * @param {string} path
  * @param {AbortSignal} signal
  * @returns {Promise<Response>}
  */
 function send(method, path, signal) {
-  const token = sessionStorage.getItem(TOKEN);
+  const token = storedToken();
   const headers = token === null ? {} : { Authorization: `Bearer ${token}` };
   return fetch(path, { method, headers, signal, cache: "no-store", redirect: "error" });
 }
@@ -102,6 +130,8 @@ async function checked(response) {
 }
 
 const TOKEN = "token";
+// As much as a node reads of the file of a token.
+const MAX_TOKEN_LENGTH = 4096;
 // Events from before the page was opened.
 const HISTORY = 300;
 // Bytes of each payload.

@@ -1,6 +1,6 @@
 // Asks before anything is changed, and for the token.
 
-import { setToken } from "./api.js";
+import { setToken, tokenProblem } from "./api.js";
 import { byId } from "./elements.js";
 
 /**
@@ -57,10 +57,21 @@ export function askForToken(problem) {
     byId("login-problem").textContent = problem;
     // Without a token there is nothing to show.
     dialog.oncancel = (event) => event.preventDefault();
+    // Browsers let a page refuse only one Escape in a row.
+    dialog.onclose = () => {
+      if (asking !== null) dialog.showModal();
+    };
     byId("login-form").onsubmit = (event) => {
       event.preventDefault();
-      setToken(input.value.trim());
+      const token = input.value.trim();
+      const wrong = tokenProblem(token);
       input.value = "";
+      if (wrong !== null) {
+        byId("login-problem").textContent = wrong;
+        input.focus();
+        return;
+      }
+      setToken(token);
       dialog.close();
       asking = null;
       resolve();

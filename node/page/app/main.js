@@ -1,6 +1,6 @@
 // The live page: keeps reading, follows the events, and does what the operator asks for.
 
-import { Refused, follow, post } from "./api.js";
+import { Refused, follow, post, storedToken } from "./api.js";
 import { names } from "./attention.js";
 import { askForToken, confirmed, tell } from "./dialogs.js";
 import { byId, update } from "./elements.js";
@@ -35,7 +35,7 @@ async function read() {
       await pause(document.hidden ? HIDDEN_INTERVAL : readInterval());
     } catch (error) {
       if (error instanceof Refused && error.status === 401) {
-        await askForToken(sessionStorage.length === 0 ? "" : "This is not the token.");
+        await askForToken(storedToken() === null ? "" : "This is not the token.");
         continue;
       }
       failures += 1;
@@ -176,7 +176,12 @@ async function change(question, path, outcome) {
   try {
     tell("Done", outcome(await post(path)));
   } catch (error) {
-    tell("Nothing was changed", plain(error instanceof Error ? error.message : String(error), 2000));
+    if (error instanceof Refused && error.isFinal) {
+      tell("Nothing was changed", plain(error.message));
+    } else {
+      const why = error instanceof Refused ? `The request has failed: ${plain(error.message)}` : "The request got no complete response.";
+      tell("The outcome is unknown", `${why}\n\nThe change may have been made, or may still be made. Check that on this page or in the log before you try again.`);
+    }
   }
   wake();
 }

@@ -83,6 +83,11 @@ export class Mock {
   /** What was changed: method, path and query. */
   changes = /** @type {string[]} */ ([]);
   /**
+   * Responds to a change.
+   * @type {(response: ServerResponse) => void}
+   */
+  respondToChange = (response) => response.writeHead(200, { "Content-Type": "application/json" }).end('{"changed":[]}');
+  /**
    * The members as other nodes see them.
    * @type {Member[][]}
    */
@@ -178,8 +183,12 @@ export class Mock {
       response.writeHead(200, { "Content-Type": "text/plain" }).end(this.metrics);
       return;
     }
-    if (request.method === "POST") this.changes.push(`${url.pathname}${url.search}`);
-    const answer = request.method === "POST" ? { changed: [] } : this.#read(url.pathname);
+    if (request.method === "POST") {
+      this.changes.push(`${url.pathname}${url.search}`);
+      this.respondToChange(response);
+      return;
+    }
+    const answer = this.#read(url.pathname);
     response.writeHead(answer === null ? 404 : 200, { "Content-Type": "application/json" });
     response.end(JSON.stringify(answer ?? { error: "no such path" }));
   }

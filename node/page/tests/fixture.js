@@ -1,0 +1,34 @@
+// One browser for the tests of a file, and a page for each test.
+
+import assert from "node:assert/strict";
+import { after, before } from "node:test";
+import { SKIP, launch, open } from "./browser.js";
+
+/** @import { TestContext } from "node:test" */
+/** @import { Browser, Page } from "playwright-core" */
+/** @import { Mock } from "./mock.js" */
+
+/** @type {Browser} */
+let browser;
+
+before(async () => {
+  if (SKIP === false) browser = await launch();
+});
+after(() => browser?.close());
+
+/**
+ * Starts a mock and opens its page, both until the end of the test. The test fails if the page throws.
+ * @param {TestContext} t
+ * @param {Mock} mock
+ * @returns {Promise<Page>}
+ */
+export async function pageOf(t, mock) {
+  const url = await mock.start();
+  t.after(() => mock.stop());
+  const { page, problems } = await open(browser, url);
+  t.after(async () => {
+    await page.close();
+    assert.deepEqual(problems, []);
+  });
+  return page;
+}
