@@ -118,7 +118,7 @@ export class Alerts {
         // Prometheus shows the labels and the value beside a summary.
         const fixed = selectors.flatMap(({ matchers }) => matchers.filter((it) => it.operator === "=").map((it) => it.label));
         const labels = Object.entries(sample.labels).filter(([label]) => !["job", "instance", ...fixed].includes(label) && !summary.includes(`$labels.${label}`));
-        const details = labels.map(([label, value]) => `${label} ${plain(value, 80)}`);
+        const details = labels.map(([label, value]) => `${label} ${plain(value)}`);
         if (period !== "" && !summary.includes("$value")) details.push(`${number(sample.value)} ${period}`);
         const text = expand(summary, sample).replace(/\.?$/, () => (details.length === 0 ? "." : `: ${details.join(", ")}.`));
         // A count from any time since the start does not show that something lasts.
@@ -150,7 +150,7 @@ function increases(now, before) {
  */
 function expand(template, { labels, value }) {
   return template.replace(/\{\{\s*(.*?)\s*\}\}/g, (_, /** @type {string} */ action) => {
-    if (/^\$labels\.\w+$/.test(action)) return plain(labels[action.slice("$labels.".length)] ?? "", 80);
+    if (/^\$labels\.\w+$/.test(action)) return plain(labels[action.slice("$labels.".length)] ?? "");
     const format = FORMATS.get(action.replace(/\s/g, ""));
     if (format === undefined) throw new Error(`FORMATS in node/page/app/alerts.js lacks '${action}'`);
     return format(value);

@@ -134,8 +134,8 @@ const TOKEN = "token";
 const MAX_TOKEN_LENGTH = 4096;
 // Events from before the page was opened.
 const HISTORY = 300;
-// Bytes of each payload.
-const MAX_PAYLOAD = 200;
+/** The bytes of each payload that the page gets. */
+export const MAX_PAYLOAD = 2048;
 const READ_TIMEOUT = 10_000;
 // Longer than a node waits for its program to reload.
 const CHANGE_TIMEOUT = 75_000;

@@ -88,7 +88,7 @@ function uplinkProblems(process) {
  */
 function sourceProblems(status) {
   const failing = (status?.sources ?? []).filter((it) => it.problem !== null);
-  return failing.map((it) => ({ level: "warn", text: `Discovery by ${plain(it.source, 80)} has a problem.`, advice: plain(it.problem ?? ""), explains: ["RumormillSourceFailing"] }));
+  return failing.map((it) => ({ level: "warn", text: `Discovery by ${plain(it.source)} has a problem.`, advice: plain(it.problem ?? ""), explains: ["RumormillSourceFailing"] }));
 }
 
 /**
@@ -139,7 +139,7 @@ function degradedMembers(view) {
  */
 function incidents(status) {
   const recent = (status?.incidents ?? []).filter((it) => it.age_seconds < INCIDENT_SECONDS);
-  return recent.map((it) => ({ level: "warn", text: `This node was ${plain(it.what, 20)} ${duration(it.age_seconds)} ago.`, advice: plain(it.reason) }));
+  return recent.map((it) => ({ level: "warn", text: `This node was ${plain(it.what)} ${duration(it.age_seconds)} ago.`, advice: plain(it.reason) }));
 }
 
 /**
@@ -209,7 +209,7 @@ export function reachers(views, node) {
 function reloadProblems(process) {
   const reload = process?.last_reload;
   if (!reload || reload.applied) return [];
-  const advice = plain(reload.problem ?? "", 2000).replaceAll("\\u{a}", "\n");
+  const advice = plain(reload.problem ?? "");
   return [{ level: "bad", text: "The last reload of the configuration was refused.", advice, explains: ["RumormillReloadFailed"] }];
 }
 
@@ -240,7 +240,7 @@ function topicProblems(topics) {
 function refusals(status) {
   const recent = (status?.refusals ?? []).filter((it) => it.age_seconds < RECENT_SECONDS);
   return recent.map((it) => {
-    const peer = `${plain(it.address)}${it.node === null ? "" : ` (${plain(it.node, 13)})`}`;
+    const peer = `${plain(it.address)}${it.node === null ? "" : ` (${label("", it.node)})`}`;
     const what = it.by_peer ? `${peer} refuses this node` : `${peer} was refused`;
     return { level: "warn", text: `${what}: ${plain(it.reason)}.` };
   });

@@ -1,4 +1,4 @@
-// Asks before anything is changed, and for the token.
+// Asks before anything is changed, and for the token. Shows outcomes and long texts.
 
 import { setToken, tokenProblem } from "./api.js";
 import { byId } from "./elements.js";
@@ -40,6 +40,20 @@ export function tell(title, text) {
     byId("confirm-no").textContent = "Cancel";
   };
   dialog.showModal();
+}
+
+/**
+ * Shows a text that is too long for its cell.
+ * @param {string} title
+ * @param {string} text
+ */
+export function showWhole(title, text) {
+  const dialog = byId("whole", HTMLDialogElement);
+  byId("whole-title").textContent = title;
+  byId("whole-text").textContent = text;
+  byId("whole-close").onclick = () => dialog.close();
+  dialog.showModal();
+  byId("whole-text").scrollTop = 0;
 }
 
 /** @type {Promise<void> | null} */

@@ -1,5 +1,7 @@
 // Finds the elements of the page, and updates them without blocking it.
 
+import { restoreFocus } from "./focus.js";
+
 /**
  * Returns the element with this id. The page has it.
  * @template {HTMLElement} [T=HTMLElement]
@@ -39,6 +41,7 @@ function runUpdates() {
     run();
     if (MAX_FRAME_MS < performance.now() - start) break;
   }
+  restoreFocus();
   isScheduled = 0 < updates.size;
   if (isScheduled) requestAnimationFrame(runUpdates);
 }

@@ -1,18 +1,22 @@
 // The list of the latest events.
 
+import { MAX_PAYLOAD } from "./api.js";
 import { names } from "./attention.js";
-import { clock, count, plain } from "./format.js";
+import { bytes, clock, count, oneLine, plain } from "./format.js";
 import { tagsOf } from "./model.js";
 import { showRows } from "./rows.js";
 
 /** @import { NodeEvent, View } from "./model.js" */
 
+/** @typedef {NodeEvent & { key: number }} ListedEvent */
+
 /** The latest events, of which those of the chosen kind are shown. */
 export class EventList {
-  /** @type {NodeEvent[]} */
+  /** @type {ListedEvent[]} */
   #members = [];
-  /** @type {NodeEvent[]} */
+  /** @type {ListedEvent[]} */
   #others = [];
+  #nextKey = 0;
   isPaused = false;
   kind = "members";
 
@@ -20,8 +24,11 @@ export class EventList {
    * @param {NodeEvent[]} events
    */
   add(events) {
-    this.#members.push(...events.filter(isOfMembers));
-    this.#others.push(...events.filter((event) => !isOfMembers(event)));
+    for (const event of events) {
+      const list = isOfMembers(event) ? this.#members : this.#others;
+      list.push({ ...event, key: this.#nextKey });
+      this.#nextKey += 1;
+    }
     // A flood of messages displaces no membership events.
     for (const list of [this.#members, this.#others]) list.splice(0, list.length - MAX_EVENTS);
   }
@@ -43,10 +50,10 @@ export class EventList {
     const chosen = (lists ?? [this.#members, this.#others]).flatMap((list) => list.slice(-MAX_SHOWN));
     const latest = chosen.sort((a, b) => b.at_ms - a.at_ms).slice(0, MAX_SHOWN);
     const nameOf = names(view);
-    const rows = latest.map((event, index) => {
+    const rows = latest.map((event) => {
       const { what, details, look } = describe(event, nameOf);
-      const cells = [{ text: clock(event.at_ms), look: "time" }, { text: what, look }, { text: details, look: "details", title: details }];
-      return { key: String(index), cells };
+      const cells = [{ text: clock(event.at_ms), look: "time" }, { text: what, look }, { text: details, look: "details" }];
+      return { key: String(event.key), cells };
     });
     const none = { key: "none", cells: [{ text: "" }, { text: "none yet" }, { text: "" }] };
     showRows(body, rows.length === 0 ? [none] : rows);
@@ -60,11 +67,10 @@ export class EventList {
  * @returns {{ what: string, details: string, look: string }}
  */
 export function describe(event, nameOf) {
-  const name = event.name ? plain(event.name, 80) : event.node === undefined ? "" : nameOf(event.node);
+  const name = event.name ? oneLine(event.name) : event.node === undefined ? "" : nameOf(event.node);
   const by = event.by === undefined ? "" : `reported by ${nameOf(event.by)}`;
-  const tags = plain(tagsOf(event).join(", "), 200);
+  const tags = plain(tagsOf(event).join(", "));
   const about = [by, tags].filter((it) => it !== "").join("; ");
-  const payload = event.payload?.text ?? event.payload?.base64 ?? "";
   switch (event.event) {
     case "joined":
       return { what: `${name} has joined`, details: about, look: "good" };
@@ -77,9 +83,9 @@ export function describe(event, nameOf) {
     case "described":
       return { what: `${name} has new metadata`, details: "", look: "" };
     case "state":
-      return { what: `${name} is ${plain(event.readiness ?? "ready", 20)}`, details: about, look: event.readiness === "degraded" ? "warn" : "" };
+      return { what: `${name} is ${plain(event.readiness ?? "ready")}`, details: about, look: event.readiness === "degraded" ? "warn" : "" };
     case "incident":
-      return { what: `this node was ${plain(event.what ?? "", 20)}`, details: plain(event.reason ?? ""), look: "warn" };
+      return { what: `this node was ${plain(event.what ?? "")}`, details: plain(event.reason ?? ""), look: "warn" };
     case "left":
       return { what: `${name} has left`, details: about, look: "quiet" };
     case "suspected":
@@ -91,9 +97,9 @@ export function describe(event, nameOf) {
     case "name_conflict":
       return { what: "two nodes have one name", details: plain(event.name ?? ""), look: "warn" };
     case "rumor":
-      return { what: `rumor from ${nameOf(event.origin ?? "")}`, details: plain(payload, 200), look: "quiet" };
+      return { what: `rumor from ${nameOf(event.origin ?? "")}`, details: payloadOf(event), look: "quiet" };
     case "message":
-      return { what: `${event.question ? "request" : "message"} from ${nameOf(event.from ?? "")}`, details: plain(payload, 200), look: "quiet" };
+      return { what: `${event.question ? "request" : "message"} from ${nameOf(event.from ?? "")}`, details: payloadOf(event), look: "quiet" };
     case "gap":
       return { what: `rumors from ${nameOf(event.origin ?? "")} were lost`, details: "", look: "warn" };
     case "missed":
@@ -103,6 +109,18 @@ export function describe(event, nameOf) {
     default:
       return { what: plain(event.event).replaceAll("_", " "), details: name, look: "" };
   }
+}
+
+/**
+ * Returns the payload of an event. If the page got only its start, says where the rest is.
+ * @param {NodeEvent} event
+ * @returns {string}
+ */
+function payloadOf({ payload, bytes: length = 0 }) {
+  const text = plain(payload?.text ?? payload?.base64 ?? "");
+  // A token that can only read gets empty payloads.
+  if (text === "" || length <= MAX_PAYLOAD) return text;
+  return `${text}…\n\nThese are the first ${bytes(MAX_PAYLOAD)} of ${bytes(length)}. "rumormill events --json --history=300" prints more.`;
 }
 
 /**

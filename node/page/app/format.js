@@ -1,15 +1,33 @@
 // Formats numbers, times and the text of other nodes.
 
 /**
- * Returns text of other nodes as it may be shown: control characters, and marks that change the
- * direction of what follows, are spelled out, and long text is cut.
+ * Returns text of other nodes as it may be shown. Line breaks and tabs stay. Other control characters,
+ * and marks that change the direction of what follows, are spelled out.
  * @param {string} text
- * @param {number} [max]
  * @returns {string}
  */
-export function plain(text, max = 300) {
-  const cut = text.length <= max ? text : `${text.slice(0, max).replace(/[\ud800-\udbff]$/u, "")}…`;
-  return cut.replace(HIDDEN, (mark) => `\\u{${(mark.codePointAt(0) ?? 0).toString(16)}}`);
+export function plain(text) {
+  const spelled = (/** @type {string} */ mark) => `\\u{${(mark.codePointAt(0) ?? 0).toString(16)}}`;
+  return text.replace(LINE_BREAK, "\n").replace(HIDDEN, spelled);
+}
+
+/**
+ * Returns a name as it may be shown. It stays on one line, so that it cannot pass for two.
+ * @param {string} name
+ * @returns {string}
+ */
+export function oneLine(name) {
+  return plain(name).replaceAll("\n", "↵");
+}
+
+/**
+ * Returns the start of a long text, and an ellipsis.
+ * @param {string} text
+ * @param {number} max
+ * @returns {string}
+ */
+export function cut(text, max) {
+  return text.length <= max ? text : `${text.slice(0, max).replace(/[\ud800-\udbff]$/u, "")}…`;
 }
 
 /**
@@ -19,7 +37,7 @@ export function plain(text, max = 300) {
  * @returns {string}
  */
 export function label(name, node) {
-  return name === "" ? plain(node, 13) : plain(name, 80);
+  return name === "" ? oneLine(cut(node, 13)) : oneLine(name);
 }
 
 /**
@@ -119,6 +137,7 @@ export function compareNames(a, b) {
 }
 
 const COLLATOR = new Intl.Collator("en", { numeric: true });
-// Control characters, line separators, marks of direction, and characters without a width.
-const HIDDEN = /[\p{Cc}\u00ad\u061c\u180e\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]/gu;
+const LINE_BREAK = /\r\n?|[\u0085\u2028\u2029]/gu;
+// Control characters other than tabs and line breaks, marks of direction, and characters without a width.
+const HIDDEN = /(?![\t\n])[\p{Cc}\u00ad\u061c\u180e\u200b-\u200f\u202a-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]/gu;
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];

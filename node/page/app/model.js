@@ -221,7 +221,7 @@ export function tagsOf(member) {
  */
 export function stateOf(member) {
   const readiness = member.readiness ?? "ready";
-  return isLive(member) && readiness !== "ready" ? `${member.standing}, ${plain(readiness, 20)}` : member.standing;
+  return isLive(member) && readiness !== "ready" ? `${member.standing}, ${plain(readiness)}` : member.standing;
 }
 
 /**

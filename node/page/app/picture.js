@@ -61,16 +61,17 @@ function places(members, scale) {
  * @param {Place[]} all
  * @param {Label[]} fixed labels that are drawn in any case
  * @param {number} fontSize
+ * @param {string[]} allNames
  * @returns {Label[]}
  */
-function labels(all, fixed, fontSize) {
+function labels(all, fixed, fontSize, allNames) {
   const boxOf = (/** @type {Label} */ it) => ({ x: it.x, y: it.y, width: it.text.length * fontSize * 0.62, height: fontSize + 2 });
   const isNotable = (/** @type {Place} */ place) => isTrouble(place.member) || place.look === "slow";
   const named = [...all.filter(isNotable), ...(all.length <= MAX_LABELS ? all.filter((place) => !isNotable(place)) : [])].slice(0, MAX_LABELS);
   const size = 2 * dotSize(all.length);
   const taken = [...fixed.map(boxOf), ...named.map(({ x, y }) => ({ x, y, width: size, height: size }))];
   return named.flatMap(({ member, x, y, look }) => {
-    const text = shortened(label(member.name, member.node));
+    const text = shortened(label(member.name, member.node), allNames);
     const { width, height } = boxOf({ x, y, text, look });
     const [across, down] = [Math.sign(x || 1) * ((width + size) / 2 + 4), Math.sign(y || 1) * ((height + size) / 2 + 2)];
     // Away from the middle if there is room.
@@ -148,11 +149,12 @@ export function draw(svg, views) {
     setAttribute(element, "d", outline(place, place.look === "own" ? 9 : Math.max(dotSize(all.length), place.look === "alive" ? 0 : 4)));
   });
   const fixed = rings.map((time) => ({ x: 0, y: -distance(time, scale), text: millis(time).replace(".0 ", " "), look: "ring" }));
-  fixed.push({ x: 0, y: 20, text: shortened(names(own)(own.node)), look: "own" });
+  const allNames = [...own.members.values()].map((member) => label(member.name, member.node));
+  fixed.push({ x: 0, y: 20, text: shortened(names(own)(own.node), allNames), look: "own" });
   if (MAX_LABELS < members.length && members.some((member) => member.standing === "alive" && member.round_trip_seconds === null)) {
     fixed.push({ x: 0, y: -UNMEASURED, text: "unknown", look: "ring" });
   }
-  fill(textGroup, "text", [...fixed, ...labels(all, fixed, matchMedia(NARROW).matches ? 16 : 13)], (element, { x, y, text, look }) => {
+  fill(textGroup, "text", [...fixed, ...labels(all, fixed, matchMedia(NARROW).matches ? 16 : 13, allNames)], (element, { x, y, text, look }) => {
     setAttribute(element, "class", look);
     setAttribute(element, "x", x.toFixed(1));
     setAttribute(element, "y", y.toFixed(1));
@@ -182,15 +184,48 @@ function dotSize(members) {
 }
 
 /**
- * Leaves out the domain of a long name, or else its middle, since the names of pods differ at their end.
+ * Returns the shortest form of a long name that fits no other name. Hosts differ at their start, and pods
+ * at their end or, if they have a domain, in the middle.
  * @param {string} name
+ * @param {string[]} allNames
+ * @returns {string}
  */
-function shortened(name) {
+function shortened(name, allNames) {
+  const others = allNames.filter((other) => other !== name);
   const characters = [...name];
-  if (characters.length <= 16) return name;
-  const host = characters.includes(".") ? characters.slice(0, characters.indexOf(".")) : characters;
-  if (host.length < 16) return `${characters.slice(0, 15).join("")}…`;
-  return `${host.slice(0, 7).join("")}…${host.slice(-8).join("")}`;
+  for (let length = LABEL_LENGTH; length < characters.length; length += LABEL_LENGTH / 2) {
+    const form = shortForms(characters, length).find((parts) => !others.some((other) => fits(parts, other)));
+    if (form !== undefined) return form.join("…");
+  }
+  return name;
+}
+
+/**
+ * Returns the forms of a name that have this length, the best first. Each lists what stays between its ellipses.
+ * @param {string[]} characters
+ * @param {number} length
+ * @returns {string[][]}
+ */
+function shortForms(characters, length) {
+  const part = (/** @type {number} */ from, /** @type {number} */ to = Infinity) => characters.slice(from, to).join("");
+  const start = [part(0, length - 1), ""];
+  const ends = [part(0, length / 2 - 1), part(-length / 2)];
+  // A part that ended within a number would pass for another number.
+  const middles = characters.flatMap((character, at) => (at > length - 2 && /[-._]/.test(character) ? [["", part(at - length + 2, at), ""]] : []));
+  const dot = characters.indexOf(".");
+  if (dot === -1) return [ends, start, ...middles];
+  const hostEnds = [part(0, length / 2 - 2), part(dot - length / 2, dot), ""];
+  return [dot < length ? start : hostEnds, ends, ...middles];
+}
+
+/**
+ * Whether a short form could stand for this name.
+ * @param {string[]} parts
+ * @param {string} name
+ * @returns {boolean}
+ */
+function fits(parts, name) {
+  return name.startsWith(parts[0] ?? "") && name.endsWith(parts.at(-1) ?? "") && parts.every((part) => name.includes(part));
 }
 
 /**
@@ -269,6 +304,8 @@ const OUTSIDE = 194;
 const GAP = 0.2;
 // The screens for which style.css has larger labels.
 const NARROW = "(max-width: 860px)";
+// The characters of a label, unless it needs more to differ from the other names.
+const LABEL_LENGTH = 16;
 // Members that all have their name in the picture, and a line from this node.
 const MAX_LABELS = 24;
 const MAX_SPOKES = 100;

@@ -44,7 +44,7 @@ export function fallbackProblems(members, nameOf) {
     const why = failed === undefined ? "" : `${plain(failed.address)}: ${plain(failed.reason)}. `;
     const relays = new Set(group.flatMap((it) => it.routes?.relay ?? it.through ?? []));
     const through = relays.size === 0 ? "a relay" : enumerate([...relays].map(nameOf));
-    const text = cause === RELAY ? `${who} reached only through ${through}.` : `${who} not reached over ${plain(cause, 40)}, so another transport is used.`;
+    const text = cause === RELAY ? `${who} reached only through ${through}.` : `${who} not reached over ${plain(cause)}, so another transport is used.`;
     const advice = `${why}Check the firewalls and the advertised addresses. \`rumormill ping --all\` tests each route.`;
     return { level: "warn", text, advice, explains: ["RumormillMemberOnFallback"] };
   });

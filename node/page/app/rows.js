@@ -1,21 +1,25 @@
-// Shows rows by changing the text of those that are there, which costs little and keeps the focus.
+// Shows rows by changing the text of those that are there, which costs little.
 
+import { showWhole } from "./dialogs.js";
 import { update } from "./elements.js";
+import { focused } from "./focus.js";
+import { cut } from "./format.js";
 import { showHistory } from "./rates.js";
 
 /**
- * A cell: its text, how it looks, and the whole text if the cell may be cut.
+ * A cell. Of a long text it shows the start, and a button for all of it.
  * @typedef {object} Cell
  * @property {string} text
  * @property {string} [look]
- * @property {string} [title]
+ * @property {string} [title] what the pointer reveals
+ * @property {string} [whole] the text as that button shows it, if that differs
  * @property {number[]} [history] the last rates, if the text is one
  * @property {string} [action] what a button in the cell does
  */
 
 /**
  * @typedef {object} Row
- * @property {string} key
+ * @property {string} key what the row is about; the focus stays with it
  * @property {string} [look]
  * @property {Cell[]} cells
  */
@@ -50,6 +54,7 @@ export function setAttribute(element, name, value) {
  * @param {Row[]} rows
  */
 export function showRows(body, rows) {
+  moveFocusedRow(body, rows);
   while (rows.length < body.children.length) body.lastElementChild?.remove();
   const ready = rows.slice(0, body.children.length + MAX_NEW_ROWS);
   // This also replaces the rest of rows that are out of date.
@@ -67,6 +72,28 @@ export function showRows(body, rows) {
 }
 
 /**
+ * Brings the row that has the focus to the place of its key. The other rows move around it, since an
+ * element that is moved loses the focus.
+ * @param {Element} body
+ * @param {Row[]} rows
+ */
+function moveFocusedRow(body, rows) {
+  const element = focused();
+  const row = element?.closest("tr");
+  if (row?.parentElement !== body) return;
+  const to = rows.findIndex(({ key }) => key === row.dataset.key);
+  if (to === -1) {
+    // The row is about to show something else, on which its button must not act.
+    if (element instanceof HTMLButtonElement) element.remove();
+    return;
+  }
+  const all = [...body.children];
+  const from = all.indexOf(row);
+  body.append(...all.slice(to, from));
+  for (let index = from + 1; index <= to; index += 1) row.before(all[index] ?? newRow(row.cells.length));
+}
+
+/**
  * @param {Element} element
  * @param {Cell} cell
  */
@@ -76,7 +103,9 @@ function showCell(element, cell) {
   if (cell.action === undefined) {
     // The text of other nodes may run from right to left, and must not move what stands beside it.
     const text = element.firstElementChild?.localName === "bdi" ? element.firstElementChild : null;
-    setText(text ?? replaceContent(element, document.createElement("bdi")), cell.text);
+    const start = startOf(cell.text);
+    setText(text ?? replaceContent(element, document.createElement("bdi")), start);
+    offerWhole(element, start === cell.text ? undefined : (cell.whole ?? cell.text));
     if (cell.history !== undefined) showHistory(element, cell.history);
     return;
   }
@@ -85,6 +114,39 @@ function showCell(element, cell) {
   setAttribute(button, "type", "button");
   setAttribute(button, "data-action", cell.action);
   setText(button, cell.text);
+}
+
+/**
+ * Returns as much of a text as a cell shows.
+ * @param {string} text
+ * @returns {string}
+ */
+function startOf(text) {
+  const lines = text.trimEnd().split("\n", MAX_LINES + 1);
+  const linesLength = lines.length > MAX_LINES ? lines.slice(0, MAX_LINES).join("\n").length : Infinity;
+  return cut(text, Math.min(linesLength, MAX_CHARACTERS));
+}
+
+/**
+ * Adds or removes the button that shows the whole text of a cell. It opens a dialog, in which the text
+ * stays while the table changes.
+ * @param {Element} element
+ * @param {string | undefined} whole
+ */
+function offerWhole(element, whole) {
+  const known = element.lastElementChild instanceof HTMLButtonElement ? element.lastElementChild : null;
+  if (whole === undefined) {
+    known?.remove();
+    return;
+  }
+  const button = known ?? element.appendChild(document.createElement("button"));
+  setAttribute(button, "type", "button");
+  setText(button, "Show all");
+  button.onclick = () => {
+    const cells = [...(element.parentElement?.children ?? [])];
+    const column = element.closest("table")?.tHead?.rows[0]?.cells[cells.indexOf(element)]?.textContent;
+    showWhole(element === cells[0] ? `${column}` : `${cells[0]?.firstElementChild?.textContent}: ${column}`, whole);
+  };
 }
 
 /**
@@ -113,3 +175,6 @@ function newRow(cells) {
 
 // Rows that are made in one frame.
 const MAX_NEW_ROWS = 20;
+// What a cell shows of a long text.
+const MAX_CHARACTERS = 240;
+const MAX_LINES = 4;

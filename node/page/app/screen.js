@@ -46,10 +46,10 @@ export function showProblems(state) {
  * @param {State} state
  */
 function showHead({ status, process, isNode, mayChange }) {
-  const title = isNode ? plain(status?.cluster ?? "", 80) : "Broker";
+  const title = isNode ? plain(status?.cluster ?? "") : "Broker";
   setText(byId("title"), title === "" ? "rumormill" : title);
   const node = status === null ? "" : `as ${label(status.name, status.node)} sees it`;
-  const version = process === null ? "" : `rumormill ${plain(process.version, 40)}`;
+  const version = process === null ? "" : `rumormill ${plain(process.version)}`;
   setText(byId("subtitle"), [node, version].filter((it) => it !== "").join(" · "));
   byId("reload").hidden = !mayChange;
   byId("leave").hidden = !mayChange;

@@ -38,7 +38,7 @@ function memberRow(member, median, nameOf, mayChange) {
   const why = reason(member, nameOf);
   const isGone = !isLive(member);
   const addresses = addressesOf(member).map((it) => plain(it));
-  const tags = tagsOf(member).map((it) => plain(it, 80));
+  const tags = tagsOf(member).map((it) => plain(it));
   return {
     key: member.node,
     look: isGone ? "gone" : "",
@@ -49,8 +49,8 @@ function memberRow(member, median, nameOf, mayChange) {
       { text: how === "" ? "–" : plain(how), look: isLost ? "reach bad" : isOnFallback(member) ? "reach warn" : "reach", title: why },
       { text: millis(member.round_trip_seconds), look: `number wide ${isSlow(member, median) ? "warn" : ""}`.trim() },
       { text: duration(member.silent_seconds), look: "number wide" },
-      { text: addresses.join("  "), look: "addresses", title: addresses.join("\n") },
-      { text: tags.join("  "), look: "tags", title: tags.join("\n") },
+      { text: addresses.join("  "), look: "addresses", whole: addresses.join("\n") },
+      { text: tags.join("  "), look: "tags", whole: tags.join("\n") },
       isGone && mayChange ? { text: "Forget…", look: "action", action: "forget" } : { text: "", look: "action" },
     ],
   };
@@ -120,7 +120,7 @@ function topicRow(it, rates) {
   return {
     key: it.topic,
     cells: [
-      { text: plain(it.topic, 80), look: "name", title: `${plain(it.topic)}, ${plain(it.routing)}` },
+      { text: plain(it.topic), look: "name", title: plain(it.routing) },
       { text: rate(rates.of(`in ${it.topic}`)), look: "number", history: rates.history(`in ${it.topic}`) },
       { text: rate(rates.of(`out ${it.topic}`)), look: "number", history: rates.history(`out ${it.topic}`) },
       { text: count(it.subscribers), look: "number wide" },
@@ -144,7 +144,7 @@ export function clientRows(conns) {
   return slowest.map((it) => ({
     key: it.conn,
     cells: [
-      { text: plain(it.conn, 120), look: "name", title: plain(it.conn) },
+      { text: plain(it.conn), look: "name" },
       { text: count(it.subscriptions), look: "number" },
       { text: bytes(it.waiting_bytes), look: "number" },
       { text: duration(it.silent_seconds), look: "number" },
@@ -201,8 +201,8 @@ export function refusalRows(status) {
     return {
       key: `${it.address} ${it.node} ${it.reason}`,
       cells: [
-        { text: plain(it.address, 80), look: "name", title: it.node ?? "" },
-        { text: why, look: "why", title: why },
+        { text: plain(it.address), look: "name", title: it.node ?? "" },
+        { text: why, look: "why" },
         { text: count(it.count), look: "number" },
         { text: duration(it.age_seconds), look: "number" },
       ],

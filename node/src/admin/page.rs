@@ -54,6 +54,7 @@ const FILES: &[File] = files![
     ("/page/dialogs.js", SCRIPT, "dialogs.js"),
     ("/page/elements.js", SCRIPT, "elements.js"),
     ("/page/events.js", SCRIPT, "events.js"),
+    ("/page/focus.js", SCRIPT, "focus.js"),
     ("/page/format.js", SCRIPT, "format.js"),
     ("/page/main.js", SCRIPT, "main.js"),
     ("/page/model.js", SCRIPT, "model.js"),
