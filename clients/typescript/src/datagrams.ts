@@ -14,7 +14,9 @@ export class DatagramConn implements AsyncIterable<Uint8Array> {
 
   private constructor(session: WebTransport) {
     this.#session = session;
-    this.#writer = session.datagrams.writable.getWriter();
+    // The specification has replaced `writable`. Safari has only its successor, and older browsers lack that.
+    const datagrams: Datagrams = session.datagrams;
+    this.#writer = (datagrams.createWritable?.() ?? datagrams.writable).getWriter();
   }
 
   /** Connects to an address such as `wt://host:port?cert_hash=...&datagrams=true`. */
@@ -44,6 +46,11 @@ export class DatagramConn implements AsyncIterable<Uint8Array> {
   close(): void {
     this.#session.close();
   }
+}
+
+interface Datagrams {
+  readonly writable: WritableStream<Uint8Array>;
+  createWritable?(): WritableStream<Uint8Array>;
 }
 
 const MAX_DATAGRAM = 1149;

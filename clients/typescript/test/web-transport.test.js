@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
 import { test } from "node:test";
+import { DatagramConn } from "../dist/index.js";
 import { connect } from "../dist/node.js";
 import { Broker, noBroker, serve } from "./support/broker.js";
 import { noBrowser, openPage, servePages } from "./support/browser.js";
@@ -73,6 +74,30 @@ test("where UDP is blocked, a page falls back to WebSocket", { skip }, async (t)
   const { broker, url } = await start(t, (broker) => [blocked, broker.address("ws")]);
   assert.equal(await url(0), broker.address("ws"));
 });
+
+for (const member of ["writable", "createWritable"]) {
+  test(`datagrams are sent in a browser that has only \`${member}\``, async (t) => {
+    const sent = [];
+    const stream = new WritableStream({ write: (message) => void sent.push(message) });
+    const datagrams = {
+      writable: { writable: stream },
+      createWritable: {
+        createWritable() {
+          assert.equal(this, datagrams);
+          return stream;
+        },
+      },
+    }[member];
+    globalThis.WebTransport = class {
+      ready = Promise.resolve();
+      datagrams = datagrams;
+    };
+    t.after(() => delete globalThis.WebTransport);
+    const conn = await DatagramConn.connect("wt://127.0.0.1:1?datagrams=true");
+    await conn.send(Uint8Array.of(7));
+    assert.deepEqual(sent, [Uint8Array.of(7)]);
+  });
+}
 
 test("a page exchanges datagrams", { skip }, async (t) => {
   const origin = await servePages(t);
