@@ -74,7 +74,7 @@ test("a job of a promise that the program has given up is not acked", { skip: no
   const broker = await Broker.start(t);
   const worker = await client(t, broker.address());
   const jobs = worker.subscribe("q");
-  jobs.next();
+  void jobs.next();
   await Promise.all(["unseen", "seen"].map((job) => worker.publishAcknowledged("q", job)));
   assert.equal((await take(jobs, 1))[0].text, "seen");
   await worker.close();
