@@ -136,6 +136,8 @@ mod system {
     fn system_program(name: &str) -> Command {
         let root = env::var_os("SystemRoot").map_or_else(|| r"C:\Windows".into(), PathBuf::from);
         let mut command = Command::new(root.join("System32").join(name));
+        // It needs no other variable, and one of them may hold a secret.
+        command.env_clear().env("SystemRoot", root);
         command.stdin(Stdio::null()).stderr(Stdio::null());
         command
     }

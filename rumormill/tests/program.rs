@@ -39,6 +39,8 @@ mod agent;
 #[cfg(target_os = "linux")]
 mod broker;
 #[cfg(target_os = "linux")]
+mod credentials;
+#[cfg(target_os = "linux")]
 mod deploy;
 #[cfg(target_os = "linux")]
 mod descriptors;

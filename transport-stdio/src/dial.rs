@@ -6,6 +6,7 @@ use std::{
     process::Stdio,
 };
 
+use rumormill_child_process::withhold_credentials;
 use rumormill_transport_api::{Addr, Error, Info, Result};
 use tokio::process::Command;
 
@@ -31,6 +32,7 @@ pub(crate) fn dial(addr: &Addr, settings: &Settings) -> Result<StdioConn> {
 
 fn command(program: &Path, settings: &Settings) -> Command {
     let mut command = Command::new(program);
+    withhold_credentials(command.as_std_mut());
     command
         .args(&settings.args)
         .envs(settings.env.iter().map(|(name, value)| (name, value)))

@@ -10,6 +10,7 @@
 //! - The address has an absolute path, or a name that is looked up in `PATH`. There is no shell: the
 //!   [settings](Settings) have the arguments, further variables of the environment, and the directory.
 //!   In an address, that is `stdio://ssh?args=host%20my-server%20--fast`.
+//!   The program inherits the environment, except for the secret of a cluster, an invitation and a ticket.
 //! - The program writes its messages for people to standard error, which it inherits.
 //! - The connection ends when both of its halves are dropped. The program reads the end of its input then,
 //!   and should end, too. After [`Settings::grace`] it is killed. In both cases this process waits for

@@ -40,6 +40,7 @@ impl Processes {
     /// Starts a process, and returns its id.
     pub(super) fn start(&mut self, at: usize) -> io::Result<u32> {
         let mut command = Command::new(env::current_exe()?);
+        rumormill_child_process::withhold_credentials(&mut command);
         // Log lines would break the table. An error that ends the node is sent as an event.
         command.args(["--log", "off", CHILD_COMMAND]).stdin(Stdio::piped()).stdout(Stdio::piped());
         // Ctrl-c reaches only this process, which then ends the others.

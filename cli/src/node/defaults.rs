@@ -225,7 +225,8 @@ pub(crate) fn state_dir(named: Option<PathBuf>) -> Result<StateDir, Error> {
 
 /// Returns the name of this machine; empty if it is not known, or no name of a node.
 pub(crate) fn host_name() -> Box<str> {
-    let of_program = || String::from_utf8(Command::new("hostname").output().ok()?.stdout).ok();
+    let output = || Command::new("hostname").env_clear().output().ok();
+    let of_program = || String::from_utf8(output()?.stdout).ok();
     let name =
         fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| env::var("COMPUTERNAME"));
     let name = name.ok().or_else(of_program).unwrap_or_default();

@@ -3,6 +3,7 @@
 //! On Unix it gets a process group of its own, which ends with the program. So a script leaves nothing behind,
 //! except for processes that have left that group.
 
+mod environment;
 #[cfg(unix)]
 mod executable;
 mod processes;
@@ -19,6 +20,7 @@ use std::{
 use tokio::{io::AsyncWriteExt, process::Command, runtime::Handle, sync::watch, time::timeout};
 use tracing::debug;
 
+pub use self::environment::withhold_credentials;
 use self::processes::Processes;
 
 /// A program with its arguments.
@@ -158,9 +160,9 @@ impl Program {
 
     fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
+        withhold_credentials(command.as_std_mut());
         for (name, value) in env::vars_os() {
-            let text = name.to_string_lossy();
-            if WITHHELD.contains(&&*text) || (self.is_withheld)(&text, &value.to_string_lossy()) {
+            if (self.is_withheld)(&name.to_string_lossy(), &value.to_string_lossy()) {
                 command.env_remove(name);
             }
         }
@@ -184,7 +186,3 @@ impl Drop for Running {
         }
     }
 }
-
-/// The variables that hold a secret or an invitation, or let a process speak for this one to its service manager.
-const WITHHELD: [&str; 4] =
-    ["RUMORMILL_SECRET", "RUMORMILL_INVITATION", "RUMORMILL__ADMISSION__SECRETS", "NOTIFY_SOCKET"];

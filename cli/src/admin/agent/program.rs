@@ -32,8 +32,7 @@ pub(super) fn note_left_processes(exited: &Exited) {
     }
 }
 
-/// Whether a variable configures the node, or holds a secret under another name. Those that find the admin API stay.
-pub(super) fn is_withheld(name: &str, value: &str) -> bool {
-    (name.starts_with("RUMORMILL__") && !name.starts_with("RUMORMILL__ADMIN__"))
-        || output::hide_secrets(value.into()) != value
+/// Whether a variable configures the node. Those that find the admin API stay.
+pub(super) fn is_withheld(name: &str, _value: &str) -> bool {
+    name.starts_with("RUMORMILL__") && !name.starts_with("RUMORMILL__ADMIN__")
 }

@@ -23,6 +23,7 @@ impl Drop for RedirectFile {
 pub(super) fn open(url: &str) -> Option<RedirectFile> {
     let file = desktop::is_there().then(|| write_redirect(url).ok()).flatten()?;
     let mut opener = Command::new(desktop::OPENER);
+    rumormill_child_process::withhold_credentials(&mut opener);
     opener.arg(&file.0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     // Without a browser, the operator uses the address that was printed.
     opener.spawn().ok().map(|_| file)
