@@ -25,6 +25,13 @@ pub(crate) enum Error {
     /// Standard output could not be written.
     #[error("writing to standard output failed")]
     Output { source: io::Error },
+    /// Standard output is a file that other users can read. No credential was made.
+    #[cfg(all(feature = "node", unix))]
+    #[error(
+        "other users could read the credential in the file of standard output; create the file \
+         after `umask 077`, since its mode cannot be changed"
+    )]
+    PublicOutput { source: io::Error },
     /// A file was not read in time.
     #[cfg(feature = "node")]
     #[error(

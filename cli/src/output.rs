@@ -11,6 +11,8 @@ pub(crate) mod line_queue;
 pub(crate) mod log;
 #[cfg(feature = "admin")]
 pub(crate) mod names;
+#[cfg(feature = "node")]
+pub(crate) mod private;
 pub(crate) mod quantity;
 mod repeats;
 pub(crate) mod terminal;

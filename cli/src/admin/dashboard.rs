@@ -40,6 +40,7 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
     let others = others.collect::<Result<_>>()?;
     let client = running(args.admin.client()?).await?;
     let addr = client.addr().clone();
+    output::private::restrict_to_owner()?;
     let dashboard = Dashboard::start(client, others, args.port).await;
     let dashboard = dashboard.map_err(|source| Error::Dashboard { port: args.port, source })?;
     if args.admin.json {

@@ -29,6 +29,7 @@ pub(crate) struct Args {
 
 pub(super) async fn run(args: Args) -> Result<ExitCode> {
     let client = args.admin.client()?;
+    output::private::restrict_to_owner()?;
     let reply =
         client.post_json(&format!("/invite?seconds={}", args.valid_for.as_secs()), "").await?;
     if args.admin.json {

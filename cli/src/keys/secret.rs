@@ -10,11 +10,13 @@ use crate::{Result, output};
 #[command(after_help = "\
 Every node that has the secret is a member. Give it to nodes by --secret-file, by the variable RUMORMILL_SECRET,
 or by the key admission.secrets. Only replacing the secret excludes a machine that has had it.
+On Unix, a file to which the secret is written is first restricted to its owner.
 
-Example: (umask 077; rumormill secret > cluster.secret)")]
+Example: rumormill secret > cluster.secret")]
 pub(crate) struct Args {}
 
 pub(super) fn run(_: &Args) -> Result<ExitCode> {
+    output::private::restrict_to_owner()?;
     output::line(Secret::generate().reveal())?;
     Ok(ExitCode::SUCCESS)
 }

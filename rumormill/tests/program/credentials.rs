@@ -1,9 +1,10 @@
 //! Secrets and passwords reach no child process, no other user and no log.
 
 use std::{
-    fs::{self, Permissions},
+    fs::{self, File, Permissions},
     os::unix::fs::PermissionsExt,
     path::Path,
+    process::Command,
 };
 
 use crate::program::{node::daemon::DaemonCommand, process::run};
@@ -26,5 +27,27 @@ fn no_program_of_a_node_inherits_its_secret() {
         let node = node.env("OTHER", "others").start();
         let line = node.wait_for_stderr(|line| line.contains(&format!("{scheme} has ")));
         assert!(line.contains("has 0 secrets and others"), "{line}");
+    }
+}
+
+#[test]
+fn only_its_owner_can_read_a_file_with_a_printed_credential() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let (state, socket, file) = (path("state"), path("admin.sock"), folder.path().join("printed"));
+    let init = ["init", "c", "--state-dir", &state, "--listen", "tcp://127.0.0.1:0"];
+    assert_eq!(run(&init).code, Some(0));
+    let node = DaemonCommand::new().args(&["--state-dir", &state, "--admin", &socket]).start();
+    node.wait_for_line("ready");
+    let invite = ["invite", "--admin", &socket, "--json"];
+    for args in [&["secret"], &invite[..3], &invite] {
+        let output = File::create(&file).unwrap();
+        set_mode(&file, 0o664);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_rumormill"));
+        let output = command.args(args).stdout(output).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let metadata = file.metadata().unwrap();
+        assert_eq!(metadata.permissions().mode() & 0o777, 0o600, "{args:?}");
+        assert!(metadata.len() > 0);
     }
 }
