@@ -88,7 +88,7 @@ pub enum ConfigFault {
 pub enum ListenError {
     /// The transport sends datagrams, which can get lost. A broker needs ordered, reliable
     /// delivery.
-    #[error("{addr} sends datagrams, which can get lost; use a stream, such as tcp or unix")]
+    #[error("{} sends datagrams, which can get lost; use a stream, such as tcp or unix", .addr.redacted())]
     Datagram {
         /// The address.
         addr: Addr,

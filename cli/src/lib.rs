@@ -53,6 +53,7 @@ use std::{mem, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use rumormill_registry::Catalog;
+use rumormill_transport_api::{hide_password, hide_passwords};
 use tokio::runtime::{Builder, Runtime};
 use tracing::level_filters::LevelFilter;
 
@@ -160,17 +161,22 @@ fn parse_and_run() -> ExitCode {
     code
 }
 
-/// Prints the help or a usage error, and ends the program. clap would repeat a secret that it refuses.
+/// Prints the help or a usage error, and ends the program. clap would repeat a secret or a password that it refuses.
 fn exit_with(error: &clap::Error) -> ! {
     let text = error.to_string();
-    let hidden = output::hide_secrets(text.clone());
+    // Whole values first, since a password may have spaces.
+    let values = error.context().map(|(_, value)| value.to_string());
+    let no_password = values.fold(text.clone(), |text, it| text.replace(&it, &hide_password(&it)));
+    let hidden = output::hide_secrets(&no_password);
     if hidden == text {
         error.exit();
     }
     output::stderr_line(hidden.trim_end());
-    output::note(
-        "give a secret in RUMORMILL_SECRET or in the file of --secret-file, and an invitation to `rumormill node --join`",
-    );
+    if hidden != hide_passwords(&no_password) {
+        output::note(
+            "give a secret in RUMORMILL_SECRET or in the file of --secret-file, and an invitation to `rumormill node --join`",
+        );
+    }
     output::flush();
     std::process::exit(USAGE.into())
 }

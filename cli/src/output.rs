@@ -29,7 +29,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{json_line, sync::Mutex};
+use rumormill_transport_api::{hide_passwords, json_line, sync::Mutex};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -122,7 +122,7 @@ pub(crate) fn error(text: impl Display) {
 
 fn message(level: &'static str, mark: &'static str, text: &dyn Display) {
     // Before it is wrapped, which may split a secret.
-    let message = Message { level, mark, text: hide_secrets(text.to_string()) };
+    let message = Message { level, mark, text: hide_secrets(&text.to_string()) };
     let mut repeats = REPEATS.lock();
     let admitted = repeats.admit(message, Instant::now());
     admitted.iter().for_each(print_message);
@@ -166,19 +166,21 @@ fn print_message(Message { level, mark, text }: &Message) {
 
 /// Prints a line to standard error as it is. Never waits.
 pub(crate) fn stderr_line(line: &str) {
-    to_stderr(format!("{line}\n"));
+    to_stderr(&format!("{line}\n"));
 }
 
-/// Returns a text without the secrets and invitations that were given in place of something else.
-pub(crate) fn hide_secrets(text: String) -> String {
+/// Returns a text without passwords, and without the secrets and invitations that were given in place of
+/// something else.
+pub(crate) fn hide_secrets(text: &str) -> String {
+    let text = hide_passwords(text);
     #[cfg(feature = "node")]
     if let std::borrow::Cow::Owned(hidden) = rumormill_node::tickets::hide_secrets(&text) {
         return hidden;
     }
-    text
+    text.into_owned()
 }
 
-fn to_stderr(text: String) {
+fn to_stderr(text: &str) {
     let text = hide_secrets(text);
     let spawn = || {
         let gap_line = Box::new(|count| {
@@ -242,7 +244,7 @@ pub(crate) fn object(object: Value) {
 /// Prints a message that the next one overwrites, if standard error is a terminal.
 pub(crate) fn progress(text: impl Display) {
     if io::stderr().is_terminal() {
-        to_stderr(format!("\r{text:<60}"));
+        to_stderr(&format!("\r{text:<60}"));
     }
 }
 

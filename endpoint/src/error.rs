@@ -51,7 +51,7 @@ pub enum Error {
     },
     /// The node at this address is not the expected one, is of another cluster, or does not speak
     /// the protocol.
-    #[error("{addr} is no peer: {problem}")]
+    #[error("{} is no peer: {problem}", .addr.redacted())]
     NoPeer {
         /// The address.
         addr: Addr,
@@ -59,7 +59,7 @@ pub enum Error {
         problem: &'static str,
     },
     /// The peer at this address refuses this node.
-    #[error("{addr} refuses this node: {refusal}")]
+    #[error("{} refuses this node: {refusal}", .addr.redacted())]
     Refused {
         /// The address.
         addr: Addr,

@@ -10,7 +10,7 @@ use std::{
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-use crate::{Error, NodeId, Options, Result, compat, excerpt};
+use crate::{Error, NodeId, Options, Result, compat, excerpt, hide_password};
 
 /// An address of any transport: `scheme://rest?option=value&option=value`.
 ///
@@ -151,6 +151,12 @@ impl Addr {
 
     fn with_options(&self, options: Options) -> Self {
         Self { extra: Extra::of(options, self.resolved_host().map(Box::from)), ..self.clone() }
+    }
+
+    /// Returns the text form for errors, logs and statuses: with `(hidden)` in place of the password of a URL.
+    /// `Display` keeps the password, so that its text can be parsed again.
+    pub fn redacted(&self) -> String {
+        hide_password(&self.to_string()).into_owned()
     }
 
     /// Returns an [`Error::Address`] about this address, for the transport that interprets `rest`.
@@ -323,7 +329,16 @@ impl FromStr for Addr {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        Self::parse(text).map_err(|problem| Error::address(text, problem))
+        Self::parse(text).map_err(|problem| {
+            // A problem quotes parts of the text, which may be parts of a password.
+            let problem = match hide_password(text) {
+                Cow::Borrowed(_) => problem,
+                Cow::Owned(hidden) => Self::parse(&hidden).err().unwrap_or_else(|| {
+                    "has a password that is too long, or has a character to percent-encode".into()
+                }),
+            };
+            Error::address(text, problem)
+        })
     }
 }
 
@@ -341,7 +356,7 @@ impl fmt::Display for Addr {
 
 impl fmt::Debug for Addr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Addr({self})")
+        write!(f, "Addr({})", self.redacted())
     }
 }
 

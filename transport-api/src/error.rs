@@ -2,7 +2,7 @@
 
 use std::{error, fmt, io, time::Duration};
 
-use crate::{Addr, LocalFault};
+use crate::{Addr, LocalFault, hide_password, hide_passwords};
 
 /// The result of a call of the contract.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -117,7 +117,7 @@ pub enum Error {
         max: usize,
     },
     /// The peer did not prove the expected identity. The conn was dropped before any message.
-    #[error("the peer at {addr} is not the one expected: {problem}")]
+    #[error("the peer at {} is not the one expected: {problem}", .addr.redacted())]
     Unproven {
         /// Where it was dialled.
         addr: Addr,
@@ -127,7 +127,7 @@ pub enum Error {
     /// No peer answers at the address. Nothing was opened, and a later dial can succeed.
     ///
     /// A transport that knows that nothing listens there creates it with [`Error::no_listener`].
-    #[error("no peer answers at {addr}")]
+    #[error("no peer answers at {}", .addr.redacted())]
     Unreachable {
         /// Where it was dialled.
         addr: Addr,
@@ -281,7 +281,7 @@ impl Error {
 
     /// Creates an [`Error::Io`] about the operation `doing`.
     pub fn io(doing: impl fmt::Display, source: io::Error) -> Self {
-        Self::Io { doing: doing.to_string().into(), source }
+        Self::Io { doing: hide_passwords(&doing.to_string()).into(), source }
     }
 
     /// Creates an [`Error::Protocol`]. `what` must not contain anything that the peer sent.
@@ -327,8 +327,10 @@ fn is_permanent(kind: io::ErrorKind) -> bool {
 }
 
 /// Returns the first 80 characters of an untrusted text, with unprintable characters escaped, for
-/// use in errors and logs.
+/// use in errors and logs. The password of a URL is hidden.
 pub fn excerpt(text: &str) -> String {
+    // First, since the cut may remove the `@` by which a password is found.
+    let text = hide_password(text);
     let mut shown: String =
         text.chars().take(MAX_EXCERPT_CHARS).flat_map(char::escape_debug).collect();
     if text.chars().nth(MAX_EXCERPT_CHARS).is_some() {

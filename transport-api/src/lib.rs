@@ -276,7 +276,11 @@ pub use wrapper::Wrapper;
 // Tools that all crates share.
 #[doc(hidden)]
 pub use primitives::{
-    atomic_file, blocking, buffer_pool, json_line::json_line, long_buffers, sync, task,
+    atomic_file, blocking, buffer_pool,
+    json_line::json_line,
+    long_buffers,
+    passwords::{hide_password, hide_passwords},
+    sync, task,
 };
 pub use primitives::{
     backoff::backoff_delay,

@@ -1,12 +1,16 @@
 //! Options of transports as text, from a configuration table or an address.
 
 use std::{
-    borrow::Cow, collections::BTreeMap, fmt::Display, ops::RangeInclusive, str::FromStr,
+    borrow::Cow,
+    collections::BTreeMap,
+    fmt::{self, Display},
+    ops::RangeInclusive,
+    str::FromStr,
     time::Duration,
 };
 
 use crate::{
-    Error, Result, compat, excerpt, nearest,
+    Error, Result, compat, excerpt, hide_password, nearest,
     quantity::{
         duration_problem, format_duration, format_size, parse_duration, parse_size, size_problem,
     },
@@ -20,7 +24,7 @@ use crate::{
 ///
 /// `keepalive` and `keep_alive` are two spellings of one key: each finds and replaces the other. Only
 /// [`iter`](Self::iter) and errors show which one was written.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Options(BTreeMap<String, String>);
 
 /// The description of one option, as shown to users.
@@ -52,6 +56,13 @@ impl OptionSpec {
     pub fn default_keepalive(&self) -> Option<Duration> {
         let is_declared = *self == Self { default: self.default, ..Self::KEEPALIVE };
         parse_duration(self.default).filter(|_| is_declared || compat::is_keepalive(self))
+    }
+}
+
+impl fmt::Debug for Options {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shown: BTreeMap<_, _> = self.iter().map(|(key, it)| (key, hide_password(it))).collect();
+        f.debug_tuple("Options").field(&shown).finish()
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod log_limiter;
 pub(crate) mod rate;
 
 pub(crate) mod json_line;
+pub(crate) mod passwords;
 pub mod quantity;
 pub(crate) mod suggest;
 

@@ -37,8 +37,8 @@ impl FromStr for PeerAddr {
 
     fn from_str(text: &str) -> api::Result<Self> {
         match text.split_once('@') {
-            // After the scheme, an '@' is part of the address.
-            Some((node, addr)) if !node.contains("://") => {
+            // After the scheme, an '@' is part of the address. No id has a colon, but a password follows one.
+            Some((node, addr)) if !node.contains(':') => {
                 Ok(Self { node: Some(node.parse()?), addr: addr.parse()? })
             }
             _ => Ok(Self { node: None, addr: text.parse()? }),

@@ -105,4 +105,5 @@ const LISTED: &[(&str, usize, &str)] = &[
     ("node/src/node/routes.rs", 1, "the admin API reports a relay in place of a transport"),
     ("rumormill/src/testing/transports.rs", 2, "simulated clusters run on mem"),
     ("transport-api/src/compat.rs", 3, "what released programs rely on"),
+    ("transport-api/src/primitives/passwords.rs", 1, "URLs of other programs that take a token"),
 ];

@@ -17,7 +17,7 @@ pub enum Error {
     Closed,
     /// The conn has failed. The message was not sent, or no further one will arrive. The conn is
     /// not usable any more.
-    #[error("the conn to {addr} failed")]
+    #[error("the conn to {} failed", .addr.redacted())]
     Conn {
         /// The address.
         addr: Box<Addr>,
@@ -26,13 +26,13 @@ pub enum Error {
     },
     /// The transport carries datagrams, which may be late, so that a reply could be taken for that
     /// of the next request. No conn was opened.
-    #[error("{addr} carries datagrams, which a pool cannot reuse; use an endpoint, or dial it")]
+    #[error("{} carries datagrams, which a pool cannot reuse; use an endpoint, or dial it", .addr.redacted())]
     Datagram {
         /// The address.
         addr: Box<Addr>,
     },
     /// No conn could be opened.
-    #[error("{addr} cannot be dialled")]
+    #[error("{} cannot be dialled", .addr.redacted())]
     Dial {
         /// The address.
         addr: Box<Addr>,
@@ -53,7 +53,7 @@ pub enum Error {
         waited: Duration,
     },
     /// The deadline has passed before anything was sent.
-    #[error("{addr} was not reached within {after:?}; nothing was sent")]
+    #[error("{} was not reached within {after:?}; nothing was sent", .addr.redacted())]
     Timeout {
         /// The address.
         addr: Box<Addr>,
@@ -70,7 +70,7 @@ pub enum Error {
     },
     /// No reply has arrived. The peer may have received the request and acted on it. The conn is
     /// not usable any more.
-    #[error("no reply came from {addr}, which may have received the request")]
+    #[error("no reply came from {}, which may have received the request", .addr.redacted())]
     Uncertain {
         /// The address.
         addr: Box<Addr>,
@@ -79,7 +79,7 @@ pub enum Error {
     },
     /// The peer has sent an unsolicited message, so its next reply could belong to an earlier
     /// request. Nothing was sent. The conn is not usable any more.
-    #[error("{addr} has sent an unsolicited message; check out another conn")]
+    #[error("{} has sent an unsolicited message; check out another conn", .addr.redacted())]
     Unsolicited {
         /// The address.
         addr: Box<Addr>,

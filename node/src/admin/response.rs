@@ -10,7 +10,7 @@ use hyper::{
         ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
     },
 };
-use rumormill_transport_api::json_line;
+use rumormill_transport_api::{hide_passwords, json_line};
 use serde::Serialize;
 
 use crate::json::ErrorReply;
@@ -72,7 +72,8 @@ pub(crate) fn line(value: &impl Serialize) -> String {
 
 impl HttpError {
     pub(crate) fn new(status: StatusCode, text: impl Display) -> Self {
-        Self::with_reply(status, ErrorReply { error: text.to_string(), ..ErrorReply::default() })
+        let error = hide_passwords(&text.to_string()).into();
+        Self::with_reply(status, ErrorReply { error, ..ErrorReply::default() })
     }
 
     pub(crate) fn with_reply(status: StatusCode, reply: ErrorReply) -> Self {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Debug};
 
 use rumormill_endpoint::{ClassSnapshot, RecentRefusal, TransportSnapshot};
-use rumormill_transport_api::Histogram;
+use rumormill_transport_api::{Histogram, hide_passwords};
 
 use super::members_json::{
     MemberReach, count_degraded, count_unreachable, fallbacks, member_status, own_addresses,
@@ -75,9 +75,9 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
 
 pub(super) fn join_attempt(attempt: &JoinAttempt) -> json::JoinAttempt {
     json::JoinAttempt {
-        address: attempt.address.to_string(),
+        address: attempt.address.redacted(),
         node: attempt.outcome.as_ref().ok().map(ToString::to_string),
-        reason: attempt.outcome.as_ref().err().map(ToString::to_string),
+        reason: attempt.outcome.as_ref().err().map(|it| hide_passwords(&it.to_string()).into()),
         at: attempt.at.into(),
     }
 }
@@ -88,7 +88,7 @@ fn source(status: SourceStatus) -> json::Source {
         asked: status.asked_at.map(Into::into),
         found: status.found as u64,
         skipped: status.skipped as u64,
-        problem: status.problem.map(Into::into),
+        problem: status.problem.map(|problem| hide_passwords(&problem).into()),
     }
 }
 

@@ -76,11 +76,16 @@ impl Change {
         for (reload, difference) in topic::differences(old.topics(), new.topics()) {
             change.add(reload, difference);
         }
-        change.restart.extend(transport_differences(old.transports(), new.transports()));
+        for difference in transport_differences(old.transports(), new.transports()) {
+            change.add(ReloadEffect::Restart, difference);
+        }
         change
     }
 
     fn add(&mut self, reload: ReloadEffect, difference: Difference) {
+        let Difference { key, from, to } = difference;
+        let difference =
+            Difference { key, from: from.map(Value::redacted), to: to.map(Value::redacted) };
         match reload {
             ReloadEffect::Live => self.live.push(difference),
             ReloadEffect::Restart => self.restart.push(difference),

@@ -151,7 +151,7 @@ pub(super) fn settings<K: ConfigKind>(
             Some(found) => found.location.origin.clone(),
             None => origin(&key),
         };
-        let setting = Setting { key: path.into(), value, origin };
+        let setting = Setting { key: path.into(), value: value.redacted(), origin };
         match key {
             KeyRef::Key(_) => settings.push(setting),
             KeyRef::TopicKey(..) => of_topics.push(setting),
@@ -159,7 +159,11 @@ pub(super) fn settings<K: ConfigKind>(
     }
     settings.extend(transport_options(draft).into_iter().map(|(key, value)| {
         let origin = locations.get(&key).map(|found| found.location.origin.clone());
-        Setting { key: key.into(), value, origin: origin.unwrap_or(Origin::Default) }
+        Setting {
+            key: key.into(),
+            value: value.redacted(),
+            origin: origin.unwrap_or(Origin::Default),
+        }
     }));
     // Last, since in TOML all keys after a table of a list belong to it.
     settings.extend(of_topics);

@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Display};
 
+use rumormill_transport_api::{hide_password, hide_passwords};
+
 use super::{
     Origin,
     origin::{Layer, SourceLocation},
@@ -239,10 +241,12 @@ fn without_secrets(mut problem: Problem) -> Problem {
     let is_token = |value: &str| {
         problem.key.ends_with("token") && !super::Token::is_path(value.trim_matches('"').as_ref())
     };
-    let is_hidden =
-        |value: &&mut Box<str>| &*problem.key == SECRETS || has_secret(value) || is_token(value);
-    if let Some(value) = problem.value.as_mut().filter(is_hidden) {
-        *value = "(hidden)".into();
+    // A proxy may be written without the scheme and the port by which a password is found.
+    let is_login = |value: &str| problem.key.ends_with(".proxy") && value.contains('@');
+    if let Some(value) = &mut problem.value {
+        let is_hidden =
+            &*problem.key == SECRETS || has_secret(value) || is_token(value) || is_login(value);
+        *value = if is_hidden { "(hidden)".into() } else { hide_password(value).into() };
     }
     if let Fault::Contradiction { problem }
     | Fault::File { problem }
@@ -251,7 +255,7 @@ fn without_secrets(mut problem: Problem) -> Problem {
     | Fault::Transport { problem }
     | Fault::Unreadable { problem } = &mut problem.fault
     {
-        *problem = hide_secrets(problem).into();
+        *problem = hide_passwords(&hide_secrets(problem)).into();
     }
     problem
 }

@@ -4,6 +4,7 @@
 use std::{
     env,
     ffi::OsString,
+    fmt,
     path::{Path, PathBuf},
 };
 
@@ -26,7 +27,7 @@ use super::{
 use crate::tickets::StateDir;
 
 /// The sources of a configuration. Each overrides those before it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Sources {
     /// A TOML file; `-` is the standard input.
     pub file: Option<PathBuf>,
@@ -94,6 +95,13 @@ impl Sources {
         let environment: Vec<_> = env::vars_os().collect();
         warn_of_variables(&environment);
         Self { file, environment, flags }
+    }
+}
+
+// The environment and the flags may hold secrets and passwords.
+impl fmt::Debug for Sources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sources").field("file", &self.file).finish_non_exhaustive()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Write};
 
-use rumormill_transport_api::excerpt;
+use rumormill_transport_api::{excerpt, hide_password};
 use toml::{
     Spanned,
     de::{DeInteger, DeValue},
@@ -26,6 +26,15 @@ pub enum Value {
 impl Value {
     pub(super) fn text(text: impl Display) -> Self {
         Self::Text(text.to_string().into())
+    }
+
+    /// Returns the value as operators see it: without the passwords of URLs.
+    pub(super) fn redacted(self) -> Self {
+        match self {
+            Self::List(values) => Self::List(values.into_iter().map(Self::redacted).collect()),
+            Self::Text(text) => Self::text(hide_password(&text)),
+            Self::Boolean(_) | Self::Number(_) => self,
+        }
     }
 
     pub(super) fn number(number: impl fmt::Debug) -> Self {
@@ -195,14 +204,21 @@ fn split_items(text: &str) -> Vec<String> {
             .then(|| rest.to_owned())
     };
     let mut items: Vec<String> = Vec::new();
+    let mut rest = text;
     for piece in text.split(',') {
+        // A password stays in one piece, in which errors can find it.
+        let is_in_password = rest.split("://").next().is_some_and(|next| next.contains('@'))
+            && items.last().and_then(|last| after_scheme(last)).is_some_and(|it| !it.contains('@'));
+        rest = rest.get(piece.len() + 1..).unwrap_or_default();
         // A single word is a source, such as `mdns`.
         let is_item =
             after_scheme(piece).is_some() || piece.trim().chars().all(char::is_alphanumeric);
         // With an `@`, the `=` is in a password.
         let is_open = |rest: String| rest.contains(['=', '(']) && !rest.contains('@');
         match items.last_mut() {
-            Some(last) if !is_item && after_scheme(last).is_some_and(is_open) => {
+            Some(last)
+                if is_in_password || (!is_item && after_scheme(last).is_some_and(is_open)) =>
+            {
                 last.push(',');
                 last.push_str(piece);
             }

@@ -76,9 +76,11 @@ impl Discovery {
             let origin = Origin::Config(addr.clone());
             if sources.iter().all(|source| source.handle.origin != origin) {
                 match settings.source_context(addr).build() {
-                    Ok(source) => sources.push(self.run(addr.to_string().into(), origin, source)),
+                    Ok(source) => sources.push(self.run(addr.redacted().into(), origin, source)),
                     // The check of the configuration has built it before.
-                    Err(error) => warn!(source = %addr, %error, "the source cannot be built"),
+                    Err(error) => {
+                        warn!(source = %addr.redacted(), %error, "the source cannot be built")
+                    }
                 }
             }
         }

@@ -7,6 +7,8 @@ use std::{
     process::Command,
 };
 
+use rustix::process::Signal;
+
 use crate::program::{node::daemon::DaemonCommand, process::run};
 
 fn set_mode(path: &Path, mode: u32) {
@@ -50,4 +52,62 @@ fn only_its_owner_can_read_a_file_with_a_printed_credential() {
         assert_eq!(metadata.permissions().mode() & 0o777, 0o600, "{args:?}");
         assert!(metadata.len() > 0);
     }
+}
+
+#[test]
+fn no_error_shows_a_password() {
+    let mut addrs = Vec::new();
+    for password in ["hunter2", "a%40hunter2", "a?hunter2", "a hunter2", "hunter2,b", "hunter2/b"] {
+        addrs.push(format!("ws://127.0.0.1:1?proxy=http://bob:{password}@127.0.0.1:1"));
+        addrs.push(format!("nats://bob:{password}@127.0.0.1:1"));
+    }
+    addrs.push("ws://127.0.0.1:1?proxy=http%3A%2F%2Fbob%3Ahunter2%40127.0.0.1".into());
+    addrs.push("nats://hunter2@127.0.0.1:1".into());
+    addrs.push("bob:hunter2@127.0.0.1:1".into());
+    for addr in addrs {
+        let uplink = format!("server.uplink={addr}");
+        let proxy = format!("transports.ws.proxy={addr}");
+        for args in [
+            &["node", "--cluster", "c", "--open", "--admin", "off", "--join", &addr][..],
+            &["node", "--listen", &addr],
+            &["config", "check", "--broker", "--set", &uplink],
+            &["config", "print", "--set", &proxy],
+            &["ping", &addr],
+            &["pub", "events", "hello", "--broker", &addr],
+            &["secret", &addr],
+        ] {
+            let output = run(args);
+            assert_ne!(output.code, Some(0), "{args:?}");
+            assert!(!format!("{output:?}").contains("hunter2"), "{args:?}: {output:?}");
+        }
+    }
+}
+
+#[test]
+fn no_status_shows_the_password_of_a_valid_configuration() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let (file, socket) = (path("node.toml"), path("admin.sock"));
+    let write = |user: &str| {
+        let program = format!("false?args=http://{user}:hunter2@127.0.0.1:1");
+        let text = format!(
+            "admission = 'open'\nnode.cluster = 'c'\n\
+             join = ['stdio://{program}']\ndiscover = ['exec://{program}']\n"
+        );
+        fs::write(&file, text).unwrap();
+    };
+    write("alice");
+    let args = ["--config", &file, "--admin", &socket, "--log", "debug"];
+    let node = DaemonCommand::new().args(&args).start();
+    node.wait_for_stderr(|line| line.contains("WARN") && line.contains("stdio://false"));
+    write("bob");
+    let mut shown = format!("{:?}", run(&["config", "print", &file]));
+    for command in [&["reload"][..], &["status"], &["status", "--json"], &["status", "--metrics"]] {
+        let output = run(&[command, &["--admin", &socket]].concat());
+        assert_eq!(output.code, Some(0), "{output:?}");
+        shown += &output.stdout.concat();
+    }
+    node.signal(Signal::TERM);
+    shown += &format!("{:?}", node.finish());
+    assert!(shown.contains("bob:(hidden)@") && !shown.contains("hunter2"), "{shown}");
 }

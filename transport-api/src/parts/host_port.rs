@@ -9,7 +9,7 @@ use std::{
 use super::name_lookup::look_up;
 use crate::{
     Addr, AddrUse, Error, Result, addr::looks_like_ipv6, addr_syntax::lacks_port, canonical,
-    compat, excerpt, race,
+    compat, excerpt, hide_password, race,
 };
 
 /// The `host:port` in the rest of an address: a literal IP address or a name to resolve.
@@ -60,6 +60,18 @@ impl HostPort {
     }
 
     pub(crate) fn parse_text(addr: &Addr, text: &str) -> Result<Self> {
+        Self::parse_host_and_port(addr, text).map_err(|error| {
+            // That error quotes the host or the port, which may be parts of a password.
+            let url = format!("{}://{}", addr.scheme(), addr.rest());
+            if hide_password(&url) == url {
+                error
+            } else {
+                addr.malformed("has credentials, which no address takes; write only host:port")
+            }
+        })
+    }
+
+    fn parse_host_and_port(addr: &Addr, text: &str) -> Result<Self> {
         if let Ok(socket) = text.parse() {
             return Ok(Self::Socket(socket));
         }

@@ -1,0 +1,150 @@
+//! Finds the passwords of URLs, so that errors, logs and statuses can leave them out.
+//!
+//! A text with a password is often one that could not be parsed, since the password has a character that needs
+//! encoding. So this follows no grammar, and hides too much rather than too little.
+
+use std::{borrow::Cow, ops::Range};
+
+/// Returns one value with `(hidden)` in place of each password, as in `http://bob:(hidden)@proxy:3128`. The URL may
+/// be an option of another one, and may be percent-encoded.
+#[doc(hidden)]
+pub fn hide_password(value: &str) -> Cow<'_, str> {
+    if !may_have_password(value) {
+        return value.into();
+    }
+    // The offsets in both texts are the same.
+    let lower = value.to_ascii_lowercase();
+    let mut shown = String::new();
+    let mut copied = 0;
+    let mut start = 0;
+    let mut scheme = None;
+    loop {
+        let rest = &lower[start..];
+        let separator = find_first(rest, SCHEME_ENDS);
+        let part = &rest[..separator.as_ref().map_or(rest.len(), |it| it.start)];
+        if let Some(password) = find_password(scheme, part) {
+            shown.extend([&value[copied..start + password.start], "(hidden)"]);
+            copied = start + password.end;
+        }
+        let Some(separator) = separator else { break };
+        scheme = part.rsplit(|c: char| !c.is_ascii_alphanumeric() && !"+-".contains(c)).next();
+        start += separator.end;
+    }
+    if shown.is_empty() { value.into() } else { (shown + &value[copied..]).into() }
+}
+
+/// As [`hide_password`], for each word of a message or each string of a line of JSON.
+#[doc(hidden)]
+pub fn hide_passwords(text: &str) -> Cow<'_, str> {
+    if !may_have_password(text) {
+        return text.into();
+    }
+    let mut is_escaped = false;
+    let ends_word = |c: char| {
+        let is_end = c.is_whitespace() || (c == '"' && !is_escaped);
+        is_escaped = c == '\\' && !is_escaped;
+        is_end
+    };
+    text.split_inclusive(ends_word).map(hide_password).collect::<String>().into()
+}
+
+fn may_have_password(text: &str) -> bool {
+    AT_SIGNS.iter().any(|sign| text.contains(sign))
+}
+
+/// Returns the password in what follows a scheme, or in a text without one.
+fn find_password(scheme: Option<&str>, part: &str) -> Option<Range<usize>> {
+    let at = find_last(part, AT_SIGNS)?;
+    let (user, host) = (&part[..at.start], &part[at.end..]);
+    let colon = find_first(user, COLONS);
+    let start = match (scheme, colon) {
+        (Some(_), Some(colon)) => colon.end,
+        (Some(scheme), None) if takes_token(scheme) && !user.contains(['?', '/']) => 0,
+        // Without the port, it may be the name in a certificate, as in `name:bob@example.com`.
+        (None, Some(colon)) if has_port(host) && !user.contains(char::is_whitespace) => colon.end,
+        _ => return None,
+    };
+    (start < at.start).then_some(start..at.start)
+}
+
+/// Whether a user without a password is a token. For other schemes it is a name or a public key.
+fn takes_token(scheme: &str) -> bool {
+    ["http", "nats", "socks", "tls", "ws"].iter().any(|known| scheme.contains(known))
+}
+
+fn has_port(host: &str) -> bool {
+    let is_port = |colon: Range<usize>| host[colon.end..].starts_with(|c: char| c.is_ascii_digit());
+    find_last(host, COLONS).is_some_and(is_port)
+}
+
+fn find_first(text: &str, forms: [&str; 3]) -> Option<Range<usize>> {
+    let find = |form: &str| text.find(form).map(|start| start..start + form.len());
+    forms.into_iter().filter_map(find).min_by_key(|found| found.start)
+}
+
+fn find_last(text: &str, forms: [&str; 3]) -> Option<Range<usize>> {
+    let find = |form: &str| text.rfind(form).map(|start| start..start + form.len());
+    forms.into_iter().filter_map(find).max_by_key(|found| found.start)
+}
+
+// Each as it is, encoded, and encoded again as the option of an address.
+const AT_SIGNS: [&str; 3] = ["@", "%40", "%2540"];
+const COLONS: [&str; 3] = [":", "%3a", "%253a"];
+const SCHEME_ENDS: [&str; 3] = ["://", "%3a%2f%2f", "%253a%252f%252f"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Addr, HostPort, excerpt};
+
+    #[test]
+    fn passwords_are_hidden_in_any_form() {
+        for pattern in [
+            "nats://bob:*@hub:7422",
+            "nats://*@hub",
+            "nats://a:*@one,nats://b:*@two",
+            "ws://a:1?proxy=http://bob:*@proxy:3128&b=c",
+            "ws://a:1?proxy=http%3A%2F%2Fbob%3A*%40proxy",
+            "ws://a:1?proxy=http://bob%253A*%2540proxy",
+            "bob:*@proxy:3128",
+        ] {
+            for password in ["hunter2", "hü%40nter", "hun@ter"] {
+                let text = pattern.replace('*', password);
+                assert_eq!(hide_password(&text), pattern.replace('*', "(hidden)"));
+            }
+        }
+        assert_eq!(hide_password("x://bob:a b\"/?#:c@host"), "x://bob:(hidden)@host");
+    }
+
+    #[test]
+    fn other_texts_stay() {
+        for text in [
+            "own://key@host:1",
+            "unix://@name",
+            "name:bob@example.com",
+            "stdio://ssh?args=bob@host",
+            "ws://example.com/@team",
+            "tcp://a:1 refuses bob@example.com",
+            r#"{"address":"tcp://a:1","name":"a@b"}"#,
+        ] {
+            assert_eq!(hide_passwords(text), text);
+        }
+    }
+
+    #[test]
+    fn errors_and_debug_forms_of_addresses_show_no_password() {
+        let long = format!("tcp://bob:{}@host:1", "hunter2".repeat(20));
+        assert_eq!(excerpt(&long), "tcp://bob:(hidden)@host:1");
+        for password in ["hunter2", "a?hunter2", "a hunter2", "%hunter2", "a/hunter2"] {
+            for host in ["host", "host:1", "[::1]:1"] {
+                let parsed = format!("tcp://bob:{password}@{host}").parse::<Addr>();
+                let error = parsed.as_ref().ok().map(HostPort::parse);
+                let shown = format!("{parsed:?} {error:?}");
+                assert!(!shown.contains("hunter2"), "{shown}");
+            }
+        }
+        let addr: Addr = "ws://a:1?proxy=http://bob:hunter2@proxy".parse().unwrap();
+        assert!(!format!("{addr:?} {:?}", addr.options()).contains("hunter2"));
+        assert_eq!(addr.to_string().parse::<Addr>().unwrap(), addr);
+    }
+}
