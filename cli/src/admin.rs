@@ -45,7 +45,7 @@ use std::{
 };
 
 use rumormill_node::{
-    admin::{AdminAddr, Client, ClientError, Unknown, default_socket},
+    admin::{AdminAddr, Client, ClientError, ExpectedNode, Unknown, default_socket},
     config::{Loaded, Sources, Token},
 };
 use rumormill_registry::Registry;
@@ -178,12 +178,21 @@ pub(crate) struct AdminArgs {
     /// The file of the token, which tcp:// needs [default: the one in the configuration]
     #[arg(long, value_name = "FILE")]
     token: Option<PathBuf>,
-    /// The configuration of the node, for its admin address and token [default: RUMORMILL_CONFIG]
+    /// The configuration of the node, for its admin address and token. The command fails if another node is there
+    /// [default: RUMORMILL_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Print JSON
     #[arg(long)]
     json: bool,
+}
+
+/// Where a command finds its node.
+struct Target {
+    addr: AdminAddr,
+    token: Option<String>,
+    /// The node that has to be there, if a file names it.
+    expected: Option<ExpectedNode>,
 }
 
 /// Which token of a configuration a command prefers. It takes the other one if that is missing.
@@ -210,37 +219,54 @@ impl AdminArgs {
 
     /// Returns a client of the node's admin interface.
     fn client(&self) -> Result<Client> {
-        let (addr, token) = self.resolve(Role::Operator)?;
-        client_of(addr, token)
+        self.client_for(Role::Operator)
     }
 
     /// Returns a client that need not operate the node.
     fn service_client(&self) -> Result<Client> {
-        let (addr, token) = self.resolve(Role::Service)?;
-        client_of(addr, token)
+        self.client_for(Role::Service)
+    }
+
+    fn client_for(&self, role: Role) -> Result<Client> {
+        let Target { addr, token, expected } = self.resolve(role)?;
+        let client = client_of(addr, token)?;
+        Ok(match expected {
+            Some(node) => client.only_for(node),
+            None => client,
+        })
     }
 
     /// Returns a client of another node, which has the same token if it needs one.
     fn client_of(&self, addr: &AdminAddr) -> Result<Client> {
         let token = match addr {
             AdminAddr::Socket(_) => None,
-            AdminAddr::Tcp(_) => self.resolve(Role::Operator)?.1,
+            AdminAddr::Tcp(_) => self.resolve(Role::Operator)?.token,
         };
         client_of(addr.clone(), token)
     }
 
-    /// Returns the admin address, and the token that it needs.
-    fn resolve(&self, role: Role) -> Result<(AdminAddr, Option<String>)> {
+    /// Returns the file of the node's configuration, if one is named.
+    fn config_file(&self) -> Option<PathBuf> {
+        self.config.clone().or_else(|| variable("RUMORMILL_CONFIG").map(PathBuf::from))
+    }
+
+    fn resolve(&self, role: Role) -> Result<Target> {
+        let registry = Registry::linked()?;
+        let load =
+            |file: &Path| Sources::of_process(Some(file.into()), Vec::new()).load_whole(&registry);
         let token = self.token.as_deref().map(token).transpose()?;
         let addr = self.admin.clone().map_or_else(addr_from_env, |addr| Ok(Some(addr)))?;
         if let Some(addr) = addr {
-            return Ok((addr, token));
+            // An address overrides the variable RUMORMILL_CONFIG, but not the option.
+            let expected = |file: &Path| ExpectedNode::new(file.into(), load(file).ok().as_ref());
+            return Ok(Target { addr, token, expected: self.config.as_deref().map(expected) });
         }
-        let config_file =
-            self.config.clone().or_else(|| variable("RUMORMILL_CONFIG").map(PathBuf::from));
-        let Some(file) = config_file else { return addr_from_config_variables(token, role) };
-        let sources = Sources::of_process(Some(file), Vec::new());
-        let loaded = sources.load_whole(&Registry::linked()?)?;
+        let Some(file) = self.config_file() else {
+            let (addr, token) = addr_from_config_variables(token, role)?;
+            return Ok(Target { addr, token, expected: None });
+        };
+        let loaded = load(&file)?;
+        let expected = Some(ExpectedNode::new(file, Some(&loaded)));
         let configured = role.choose(loaded.files.token.as_ref(), loaded.service_token());
         let token = token.or_else(|| configured.map(|token| token.reveal().to_owned()));
         let Loaded { config, .. } = loaded;
@@ -249,7 +275,7 @@ impl AdminArgs {
             (None, Some(tcp)) => AdminAddr::Tcp(tcp.to_string().into()),
             (None, None) => AdminAddr::Socket(default_socket()),
         };
-        Ok((addr, token))
+        Ok(Target { addr, token, expected })
     }
 }
 

@@ -13,6 +13,7 @@ mod addr;
 mod client;
 mod dashboard;
 mod deprecated;
+mod expected_node;
 
 #[cfg(windows)]
 mod named_pipe;
@@ -39,5 +40,7 @@ pub use addr::{AdminAddr, AdminAddrParseError, default_socket};
 pub use client::{Client, ClientError, Lines};
 pub use dashboard::Dashboard;
 pub use deprecated::*;
+#[doc(hidden)]
+pub use expected_node::ExpectedNode;
 #[doc(hidden)]
 pub use unknown::Unknown;

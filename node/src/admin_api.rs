@@ -73,6 +73,11 @@ impl ListeningServer {
         Ok(Self { server, listeners })
     }
 
+    /// Tells clients from which file the node has started.
+    pub(crate) fn set_config_file(&self, file: &str) {
+        self.server.hooks().set_config_file(file);
+    }
+
     /// Serves a node or a broker, which `upgrade` returns until it has ended.
     pub(crate) fn serve<T: Into<Target>>(
         self,

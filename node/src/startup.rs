@@ -91,6 +91,9 @@ impl Node {
         #[cfg(feature = "admin")]
         match (admin, &started) {
             (Some(admin), Ok((node, _))) => {
+                if let Some(file) = &loaded.file {
+                    admin.set_config_file(file);
+                }
                 let weak = node.downgrade();
                 node.admin().set(admin.serve(move || weak.upgrade()));
             }

@@ -1,6 +1,6 @@
 //! A client of the admin API.
 
-use std::{io, time::Duration};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
@@ -26,7 +26,7 @@ use tokio::{
 use super::named_pipe as socket;
 #[cfg(unix)]
 use super::unix_socket as socket;
-use super::{AdminAddr, conns::KEEPALIVE, response::MAX_ERROR_BYTES};
+use super::{AdminAddr, ExpectedNode, conns::KEEPALIVE, response::MAX_ERROR_BYTES};
 
 /// A client of a node's or broker's admin API. Each request has its own conn.
 ///
@@ -56,6 +56,7 @@ pub struct Client {
     addr: AdminAddr,
     authorization: Option<HeaderValue>,
     deadline: Duration,
+    expected: Option<Arc<ExpectedNode>>,
 }
 
 /// The lines of an event stream. Dropping it closes the conn.
@@ -101,6 +102,20 @@ pub enum ClientError {
         /// The error of the system.
         source: io::Error,
     },
+    /// The node at the address is not that of a configuration's file. The request was not sent.
+    #[error(
+        "the node at {place} is not that of {}: {reason}; give each node its own admin.socket, or name \
+         one by --admin and not by a file",
+        .file.display()
+    )]
+    OtherNode {
+        /// The address.
+        place: AdminAddr,
+        /// The file.
+        file: PathBuf,
+        /// How the node differs.
+        reason: String,
+    },
     /// The node refused the request.
     #[error("{text}")]
     Refused {
@@ -139,7 +154,7 @@ struct ConnDriver(JoinHandle<()>);
 impl Client {
     /// Returns a client for `addr`, which waits 10 s for each response.
     pub fn new(addr: AdminAddr) -> Self {
-        Self { addr, authorization: None, deadline: DEFAULT_DEADLINE }
+        Self { addr, authorization: None, deadline: DEFAULT_DEADLINE, expected: None }
     }
 
     /// Returns the client with a token, which it needs over TCP.
@@ -157,6 +172,13 @@ impl Client {
     #[must_use]
     pub fn with_deadline(self, deadline: Duration) -> Self {
         Self { deadline, ..self }
+    }
+
+    /// Returns a client that sends requests only to this node.
+    #[doc(hidden)] // For the program's option --config.
+    #[must_use]
+    pub fn only_for(self, node: ExpectedNode) -> Self {
+        Self { expected: Some(node.into()), ..self }
     }
 
     /// The address of the node or broker.
@@ -286,6 +308,36 @@ impl Client {
 
     /// Sends a request, and returns once the headers of a successful response have arrived.
     async fn open(
+        &self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<(Response<Incoming>, ConnDriver), ClientError> {
+        // Each time, since another node may have taken the address of one that has ended.
+        if let Some(expected) = &self.expected {
+            Box::pin(self.check(expected)).await?;
+        }
+        self.open_unchecked(request).await
+    }
+
+    async fn check(&self, expected: &ExpectedNode) -> Result<(), ClientError> {
+        let checked = match expected.check_process(&self.addr, &self.describe("/process").await?) {
+            Some(checked) => checked,
+            None => expected.check_node(&self.describe("/node").await?),
+        };
+        checked.map_err(|reason| ClientError::OtherNode {
+            place: self.addr.clone(),
+            file: expected.file.clone(),
+            reason,
+        })
+    }
+
+    /// Asks whichever node is at the address.
+    async fn describe<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+        let (response, _conn) =
+            self.open_unchecked(self.request("GET", path, Bytes::new())?).await?;
+        self.parse(&self.read(response.into_body(), MAX_RESPONSE_BYTES).await?)
+    }
+
+    async fn open_unchecked(
         &self,
         request: Request<Full<Bytes>>,
     ) -> Result<(Response<Incoming>, ConnDriver), ClientError> {

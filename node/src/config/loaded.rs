@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    path::{self, PathBuf},
 };
 
 use rumormill_endpoint as endpoint;
@@ -48,6 +48,8 @@ pub struct Loaded {
     /// The contents of the files that it names.
     pub files: Files,
     pub(crate) issuing: Issuing,
+    /// The absolute path of its file; empty if its sources have none, and `None` if that is not known.
+    pub(crate) file: Option<String>,
     /// All settings as they were read. A program may have changed `config` since.
     read: Settings,
     checked: Checked,
@@ -88,7 +90,12 @@ impl Sources {
         entries.list.extend(values.entries());
         entries.add_state_dir(self.file.as_deref());
         entries.choose_secret();
-        Loaded::read(entries, identity, registry)
+        let file = match &self.file {
+            Some(_) if self.is_from_pipe() => None,
+            Some(file) => path::absolute(file).ok().and_then(|it| it.to_str().map(String::from)),
+            None => Some(String::new()),
+        };
+        Ok(Loaded { file, ..Loaded::read(entries, identity, registry)? })
     }
 }
 
@@ -157,7 +164,16 @@ impl Loaded {
         let default_directories = (!checked.locations.contains_key(loopback::DIRECTORIES_KEY))
             .then(|| read.config.reach.directories.clone());
         let config = read.to_released();
-        Ok(Self { config, files, issuing, read, checked, is_loopback_set, default_directories })
+        Ok(Self {
+            config,
+            files,
+            issuing,
+            file: None,
+            read,
+            checked,
+            is_loopback_set,
+            default_directories,
+        })
     }
 
     /// Returns the settings that have no effect, or not the one that they should have: at most 100.
@@ -232,7 +248,12 @@ impl Loaded {
         settings.config.reach.directories.retain(|directory| listed.insert(directory.clone()));
         let edited = Self::of_settings_with(identity, settings, |key| self.is_set(key), registry)?;
         let default_directories = self.default_directories.clone();
-        Ok(Self { is_loopback_set: self.is_loopback_set, default_directories, ..edited })
+        Ok(Self {
+            file: self.file.clone(),
+            is_loopback_set: self.is_loopback_set,
+            default_directories,
+            ..edited
+        })
     }
 
     /// Returns the token of `admin.service_token`.

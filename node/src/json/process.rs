@@ -17,6 +17,10 @@ pub struct Process {
     pub ready: bool,
     /// The id of the process.
     pub pid: u32,
+    /// The absolute path of the file from which a node has started; empty if it had none. The field is missing for a
+    /// broker, and if the file was a pipe.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config_file: Option<String>,
     /// For how long it has run.
     pub uptime_seconds: Option<f64>,
     /// The CPU time that it has used.

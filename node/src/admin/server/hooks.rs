@@ -1,6 +1,9 @@
 //! Connects the program around a node or broker to the admin API.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{
+    sync::{Arc, OnceLock},
+    time::SystemTime,
+};
 
 use bytes::Bytes;
 use rumormill_endpoint::Message;
@@ -16,6 +19,7 @@ pub struct Hooks(Arc<HooksInner>);
 
 #[derive(Debug)]
 struct HooksInner {
+    config_file: OnceLock<String>,
     reloads: Mutex<Option<mpsc::Sender<Reload>>>,
     messages: broadcast::Sender<MirroredMessage>,
     last_reload: Mutex<Option<ReloadRecord>>,
@@ -56,6 +60,7 @@ pub(crate) struct MirroredMessage {
 impl Hooks {
     pub(super) fn new() -> Self {
         Self(Arc::new(HooksInner {
+            config_file: OnceLock::new(),
             reloads: Mutex::default(),
             messages: broadcast::Sender::new(MIRROR_CAPACITY),
             last_reload: Mutex::default(),
@@ -90,6 +95,15 @@ impl Hooks {
     pub fn record_reload(&self, result: Result<Vec<Difference>, String>) {
         let record = ReloadRecord { at: SystemTime::now(), result };
         *self.0.last_reload.lock() = Some(record);
+    }
+
+    /// Sets the file from which the node starts. A further call has no effect.
+    pub(crate) fn set_config_file(&self, file: &str) {
+        self.0.config_file.get_or_init(|| file.into());
+    }
+
+    pub(crate) fn config_file(&self) -> Option<&str> {
+        self.0.config_file.get().map(String::as_str)
     }
 
     pub(crate) fn begin_call(&self) -> Option<OpenCall> {

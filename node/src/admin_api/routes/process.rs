@@ -58,6 +58,7 @@ pub(super) fn describe(request: &Request<'_>) -> Reply {
         version: env!("CARGO_PKG_VERSION").into(),
         ready: target.is_ready(),
         pid: std::process::id(),
+        config_file: request.handler.hooks.config_file().map(Into::into),
         uptime_seconds: process.uptime.map(|time| time.as_secs_f64()),
         cpu_seconds: process.cpu.map(|time| time.as_secs_f64()),
         resident_memory_bytes: process.resident_memory,

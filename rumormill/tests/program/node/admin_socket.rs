@@ -146,3 +146,29 @@ fn a_socket_opened_by_systemd_is_used_for_admin() {
         fs::remove_file(socket).unwrap();
     }
 }
+
+#[test]
+fn a_command_acts_only_on_the_node_of_its_file() {
+    let folder = folder();
+    let runtime = folder.path().to_str().unwrap();
+    let [first, second] = ["first", "second"].map(|name| format!("{runtime}/{name}.toml"));
+    let start = |file: &str| {
+        fs::write(file, "admission = 'open'\nnode.cluster = 'c'\nnode.name = 'a'\n").unwrap();
+        // What overrides the file does not make the node another one.
+        let node = DaemonCommand::new().args(&["--config", file, "--cluster", "other"]);
+        let node = node.env("RUMORMILL__NODE__NAME", "b").env("XDG_RUNTIME_DIR", runtime).start();
+        node.wait_for_line("ready");
+        node
+    };
+    let (node, _other) = (start(&first), start(&second));
+    let socket = format!("{runtime}/rumormill/admin.sock");
+    for command in [&["leave"][..], &["drain"], &["events"], &["leave", "--admin", &socket]] {
+        let (code, text) = run_in(runtime, &[command, &["--config", &second]].concat());
+        let expected = format!("is not that of {second}: it has started from {first}");
+        assert!(code == Some(1) && text.contains(&expected), "{text}");
+    }
+    let link = format!("{runtime}/link.toml");
+    std::os::unix::fs::symlink(&first, &link).unwrap();
+    let (code, text) = run_in(runtime, &["leave", "--config", &link]);
+    assert_eq!((code, node.finish().code), (Some(0), Some(0)), "{text}");
+}
