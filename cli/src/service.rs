@@ -14,9 +14,9 @@ mod socket_activation;
 #[cfg(feature = "broker")]
 pub(crate) mod undelivered;
 
-use std::{ops::ControlFlow, path::PathBuf, process::ExitCode, time::Duration};
+use std::{ops::ControlFlow, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
-use rumormill_node::config::{self, Difference, Sources};
+use rumormill_node::config::{self, Difference, Refreshed, Sources};
 use rumormill_transport_api::with_causes;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
@@ -51,6 +51,8 @@ pub(super) trait Service: Sized {
     fn take_renewal(&self) -> Option<rumormill_transport_api::Result<()>>;
     /// Applies another configuration: all of it, or nothing.
     async fn reload(&self, loaded: &Self::Loaded) -> ReloadResult;
+    /// Applies the configuration in force with new credentials, which does not count as a reload.
+    async fn apply_credentials(&self, loaded: &Self::Loaded) -> ReloadResult;
     /// Returns what [`reload`](Self::reload) would change.
     fn check_reload(&self, loaded: &Self::Loaded) -> ReloadResult;
     /// Counts a reload whose configuration could not be read.
@@ -76,6 +78,7 @@ pub(super) struct Supervisor<C> {
     pub(super) hooks: Hooks,
     pub(super) notifier: Notifier,
     loader: ConfigLoader<C>,
+    in_force: Arc<C>,
     watcher: FileWatcher,
     service_signals: ServiceSignals,
     descriptors: DescriptorCheck,
@@ -122,7 +125,7 @@ pub(super) async fn start<S: Service>(
         () = signals.next() => return Ok(ControlFlow::Break(ExitCode::SUCCESS)),
         started = start_loaded::<S>(&mut loader, loaded) => started,
     };
-    let (service, inbox) = match started {
+    let (service, inbox, loaded) = match started {
         Ok(started) => started,
         Err(StartFailure::Config(error)) => {
             return Ok(ControlFlow::Break(loader.refuse(&error)));
@@ -136,6 +139,7 @@ pub(super) async fn start<S: Service>(
         watchdog: notifier.watchdog_interval().map(every),
         notifier,
         loader,
+        in_force: loaded.into(),
         watcher,
         service_signals,
         descriptors: DescriptorCheck::default(),
@@ -145,19 +149,21 @@ pub(super) async fn start<S: Service>(
 }
 
 /// Starts a service. If only its default admin socket cannot be used, it starts without admin.
+/// Also returns the configuration with which it runs.
 async fn start_loaded<S: Service>(
     loader: &mut ConfigLoader<S::Loaded>,
     loaded: S::Loaded,
-) -> std::result::Result<(S, S::Inbox), StartFailure> {
+) -> std::result::Result<(S, S::Inbox, S::Loaded), StartFailure> {
     match S::start(&loaded).await {
         Err(StartFailure::Admin { problem, .. }) if loader.has_default_socket(&loaded) => {
             output::note(format_args!(
                 "this {} has no administration: {problem}; choose a socket with --admin PATH, or use --admin off",
                 S::NAME
             ));
-            S::start(&loader.clear_default_socket(loaded)).await
+            let loaded = loader.clear_default_socket(loaded);
+            S::start(&loaded).await.map(|(service, inbox)| (service, inbox, loaded))
         }
-        started => started,
+        started => started.map(|(service, inbox)| (service, inbox, loaded)),
     }
 }
 
@@ -239,18 +245,55 @@ impl<C: LoadedConfig> Supervisor<C> {
         }
     }
 
-    /// Loads the configuration and applies it. Nothing has changed if this fails.
+    /// Loads the configuration and applies it. If this fails, only credentials have changed.
     async fn load_and_apply<S: Service<Loaded = C>>(&mut self, service: &S) -> ReloadResult {
         let before = self.loader.files(service.watched_files());
-        let loaded = self.loader.reload(&mut self.watcher, before.clone()).await;
-        let loaded = loaded.inspect_err(|_| service.reload_failed())?;
-        let changes = service.reload(&loaded).await?;
-        apply(loaded.log());
-        let files = self.loader.files(loaded.watched_files());
+        let result = match self.loader.reload(&mut self.watcher, before.clone()).await {
+            Ok(loaded) => match service.reload(&loaded).await {
+                Ok(changes) => {
+                    apply(loaded.log());
+                    self.in_force = loaded.into();
+                    Ok(changes)
+                }
+                Err(refusal) => Err(self.refresh_credentials(service, Some(loaded), refusal).await),
+            },
+            Err(refusal) => {
+                service.reload_failed();
+                Err(self.refresh_credentials(service, None, refusal).await)
+            }
+        };
+        let files = self.loader.files(service.watched_files());
         if files != before {
             self.loader.watch_files(&mut self.watcher, files).await;
         }
-        Ok(changes)
+        result
+    }
+
+    /// Applies the credentials of a reload that was refused. Returns the refusal, with what became of them.
+    async fn refresh_credentials<S: Service<Loaded = C>>(
+        &mut self,
+        service: &S,
+        edited: Option<C>,
+        refusal: String,
+    ) -> String {
+        let refreshed = self.loader.refresh_credentials(self.in_force.clone(), edited).await;
+        let Some(Refreshed { loaded, changed, problems, .. }) = refreshed else { return refusal };
+        // A broken configuration hides the problems of the files that it names.
+        let problems = problems.into_iter().filter(|it| !refusal.contains(&it.fault.to_string()));
+        let problems =
+            self.loader.describe(&config::Error { problems: problems.collect(), more: 0 });
+        let mut lines = Vec::from_iter(problems.lines().chain(refusal.lines()).map(String::from));
+        if !changed.is_empty() {
+            let keys = Vec::from_iter(changed).join(", ");
+            lines.push(match service.apply_credentials(&loaded).await {
+                Ok(_) => {
+                    self.in_force = loaded.into();
+                    format!("except for credentials and access, which are in force now: {keys}")
+                }
+                Err(error) => format!("{keys} cannot be applied either: {error}"),
+            });
+        }
+        lines.join("\n")
     }
 }
 

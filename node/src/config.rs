@@ -31,6 +31,7 @@
 
 mod settings;
 
+mod credentials;
 mod loaded;
 mod merge;
 mod sources;
@@ -87,6 +88,8 @@ use rumormill_transport_api::{Addr, Context, NodeId, Options, Timeouts};
 #[doc(hidden)]
 pub use adaptive::is_adaptive;
 pub use change::{Change, Difference, NeedsRestart};
+#[doc(hidden)]
+pub use credentials::Refreshed;
 pub(crate) use files::load_ticket;
 pub use files::{Files, Identity, Token};
 pub(crate) use issuing::Issuing;

@@ -26,7 +26,8 @@ and messages. It replies to each request with the same text. Its own messages go
 
 On SIGTERM or SIGINT the node sends queued messages and leaves the cluster, within leave.deadline; a second
 signal ends it at once. On SIGHUP, and when the configuration or a file that it names has changed, the node
-reads them again, and applies all changes, or none if one is invalid or needs a restart.
+reads them again, and applies all changes, or none if one is invalid or needs a restart. New credentials and
+revocations take effect even then.
 
 Exit codes: 0 if the node has left, 1 if it has failed or messages were left in its broker, 2 if its
 configuration is invalid.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use rumormill_endpoint::Inbox;
 use rumormill_node::{
     Node,
-    config::{self, Loaded, Log, Origin, Preset, Setting, Sources},
+    config::{self, Loaded, Log, Origin, Preset, Refreshed, Setting, Sources},
     node::StartError,
 };
 use rumormill_registry::Registry;
@@ -28,6 +28,10 @@ new cluster with `rumormill init NAME`, or join one with the line of `rumormill 
             loaded.config.node.name = defaults::host_name();
         }
         Ok(loaded)
+    }
+
+    fn refresh_credentials(&self, edited: Option<&Self>) -> Refreshed<Self> {
+        self.refresh_credentials(edited)
     }
 
     fn settings(&self) -> Vec<Setting> {
@@ -84,6 +88,10 @@ impl Service for Node {
 
     async fn reload(&self, loaded: &Loaded) -> ReloadResult {
         self.operator().reload(loaded).await.map_err(|error| with_causes(&error))
+    }
+
+    async fn apply_credentials(&self, loaded: &Loaded) -> ReloadResult {
+        self.apply_credentials(loaded).await.map_err(|error| with_causes(&error))
     }
 
     fn check_reload(&self, loaded: &Loaded) -> ReloadResult {

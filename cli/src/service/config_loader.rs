@@ -8,7 +8,9 @@ use std::{
     time::Duration,
 };
 
-use rumormill_node::config::{self, Fault, Format, Level, Log, Origin, Problem, Setting, Sources};
+use rumormill_node::config::{
+    self, Fault, Format, Level, Log, Origin, Problem, Refreshed, Setting, Sources,
+};
 use rumormill_registry::Registry;
 use rumormill_transport_api::with_causes;
 use tracing::level_filters::LevelFilter;
@@ -27,11 +29,13 @@ use crate::{
 pub(crate) type LoadResult<K> = std::result::Result<K, config::Error>;
 
 /// A loaded configuration, of a node or of a broker.
-pub(crate) trait LoadedConfig: Sized + Send + 'static {
+pub(crate) trait LoadedConfig: Sized + Send + Sync + 'static {
     /// The hint for a start that fails without a file.
     const NO_FILE: &str;
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self>;
+    /// Reads its credentials again, with the admission and the access lists of a refused edit.
+    fn refresh_credentials(&self, edited: Option<&Self>) -> Refreshed<Self>;
     fn settings(&self) -> Vec<Setting>;
     fn log(&self) -> &Log;
     fn admin(&mut self) -> &mut config::Admin;
@@ -125,6 +129,15 @@ impl<K: LoadedConfig> ConfigLoader<K> {
     ) -> Result<LoadResult<K>> {
         watcher.mark_read(self.fingerprints(files).await?);
         self.load().await
+    }
+
+    /// Reads the credentials of the configuration in force again. Returns `None` if its files hang.
+    pub(super) async fn refresh_credentials(
+        &self,
+        in_force: Arc<K>,
+        edited: Option<K>,
+    ) -> Option<Refreshed<K>> {
+        self.reader.read(move || in_force.refresh_credentials(edited.as_ref())).await.ok()
     }
 
     /// Loads what a reload would apply.

@@ -33,7 +33,9 @@ use super::{
     Admin, AdminTokens, BrokerSettings, Change, Log,
     certificates::Certificates,
     checks::Checks,
-    configure_transports, draft,
+    configure_transports,
+    credentials::{Refreshed, take_access_to_topics},
+    draft,
     files::{FileLoader, Token, load_key},
     key::Key,
     kind::{self, Checked, ConfigKind},
@@ -233,6 +235,28 @@ impl Loaded {
     /// Returns all settings, with the present values of [`config`](Self::config).
     pub fn to_settings(&self) -> Settings {
         self.read.clone().with_released(self.config.clone())
+    }
+
+    /// Reads the tokens of this configuration again, with the access lists of an edit that cannot be applied as a
+    /// whole.
+    #[doc(hidden)] // For the program, which applies the result if a reload is refused.
+    pub fn refresh_credentials(&self, edited: Option<&Self>) -> Refreshed<Self> {
+        let mut settings = self.to_settings();
+        if let Some(edited) = edited.map(Self::to_settings) {
+            take_access_to_topics(
+                (&mut settings.config.broker, &mut settings.broker),
+                (&edited.config.broker, &edited.broker),
+            );
+            if settings.config.admin.tcp.is_some() && edited.config.admin.tcp.is_some() {
+                settings.admin_read_token = edited.admin_read_token;
+            }
+        }
+        let (refreshed, ()) = self.checked.refresh(&settings.common(), |_| ());
+        let Refreshed { loaded: checked, mut changed, problems } = refreshed;
+        changed.extend(self.to_settings().change_to(&settings).live.into_iter().map(|it| it.key));
+        let files = Files { key: self.files.key.clone(), token: checked.tokens.full.clone() };
+        let loaded = Self { config: settings.to_released(), files, read: settings, checked };
+        Refreshed { loaded, changed, problems }
     }
 
     /// Returns the tokens of the admin API.

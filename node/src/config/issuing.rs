@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use rumormill_endpoint::Ticket;
-use rumormill_identity::{SecretKey, Timestamp};
+use rumormill_endpoint::{Ticket, Tickets, seal::Cluster};
+use rumormill_identity::{PublicKey, SecretKey, Timestamp};
 use rumormill_transport_api::NodeId;
 use tracing::warn;
 
@@ -44,6 +44,23 @@ impl Issuing {
         self.issuer.iter().chain(&self.of_secrets)
     }
 
+    /// Returns the keys whose credentials differ from the earlier ones. A node forgets no list of revocations.
+    pub(super) fn changes_since(
+        &self,
+        earlier: &Self,
+        has_other_ticket: bool,
+    ) -> impl Iterator<Item = Box<str>> {
+        let issuer = |issuing: &Self| issuing.issuer.as_ref().map(IssuerKey::id);
+        let is_new = |list| !earlier.revocations.contains(list);
+        let changes = [
+            (ISSUER_KEY, issuer(self) != issuer(earlier)),
+            ("admission.revocations", self.revocations.iter().any(is_new)),
+            ("admission.secrets", self.fingerprints != earlier.fingerprints),
+            (TICKET, has_other_ticket && !self.is_self_issued),
+        ];
+        changes.into_iter().filter(|(_, has_changed)| *has_changed).map(|(key, _)| key.into())
+    }
+
     /// Adds the keys to the issuers that a configuration lists.
     fn admitted_in(&self, mut config: Config) -> Config {
         if let Admission::Tickets { issuers, .. } = &mut config.admission {
@@ -60,7 +77,35 @@ impl FileLoader<'_> {
         settings: &mut Settings,
         identity: Option<Identity>,
     ) -> (Files, Issuing) {
+        let issuing = self.issuing(settings);
+        self.files_with(settings, identity, issuing, None)
+    }
+
+    /// Reads the credentials of a running node again, and keeps those whose files cannot be used.
+    pub(super) fn refresh_node_files(
+        &mut self,
+        settings: &mut Settings,
+        files: &Files,
+        earlier: &Issuing,
+    ) -> (Files, Issuing) {
         let mut issuing = self.issuing(settings);
+        if self.diagnostics.has_error(ISSUER_KEY) {
+            issuing.issuer.clone_from(&earlier.issuer);
+        }
+        if self.diagnostics.has_error(SECRET_FILE) {
+            issuing.of_secrets.clone_from(&earlier.of_secrets);
+            issuing.fingerprints.clone_from(&earlier.fingerprints);
+        }
+        self.files_with(settings, Some(files.key.clone().into()), issuing, Some(&files.ticket))
+    }
+
+    fn files_with(
+        &mut self,
+        settings: &mut Settings,
+        identity: Option<Identity>,
+        mut issuing: Issuing,
+        earlier_ticket: Option<&Bytes>,
+    ) -> (Files, Issuing) {
         let config = issuing.admitted_in(settings.config.clone());
         let identity = choose_identity(settings, identity);
         let now = Timestamp::now().0;
@@ -68,10 +113,17 @@ impl FileLoader<'_> {
         let replace =
             |ticket: &[u8]| issuing.issuer.as_ref()?.replace_expired(ticket, now, lifetime);
         let mut files = Files::read(&config, identity, replace, self);
+        if let Some(ticket) = earlier_ticket.filter(|_| self.diagnostics.has_error(TICKET)) {
+            files.ticket = ticket.clone();
+        }
         issuing.is_self_issued = files.ticket.is_empty();
-        if let Admission::Tickets { revocations, .. } = &config.admission {
+        if let Admission::Tickets { issuers, revocations } = &config.admission {
+            // A list that is refused would keep those behind it from being passed on.
+            let cluster = Cluster::named(&config.node.cluster);
+            let mut tickets = Tickets::by(issuers.iter().filter_map(|id| PublicKey::of(*id)));
             let lists =
                 revocations.iter().flat_map(|path| read_bounded(path, MAX_REVOCATIONS_BYTES));
+            let lists = lists.filter(|list| tickets.revoke(&cluster, list).is_ok());
             issuing.revocations = lists.map(Bytes::from).collect();
             take_name(&mut settings.config.node.name, &files.ticket);
         }
@@ -91,9 +143,9 @@ impl FileLoader<'_> {
 
     fn issuing(&mut self, settings: &Settings) -> Issuing {
         let cluster = &*settings.config.node.cluster;
-        let issuer = self.load("admission.issuer_key", settings.issuer_key.as_deref(), load_key);
+        let issuer = self.load(ISSUER_KEY, settings.issuer_key.as_deref(), load_key);
         let file = settings.secret_file.as_deref();
-        let of_file = self.load("admission.secret_file", file, load_secrets);
+        let of_file = self.load(SECRET_FILE, file, load_secrets);
         let secrets = settings.secrets.iter().chain(of_file.iter().flatten());
         Issuing {
             issuer: issuer.map(|key| IssuerKey::new(key, cluster)),
@@ -164,6 +216,9 @@ fn warn_if_public(path: &Path) {
 #[cfg(not(unix))]
 fn warn_if_public(_: &Path) {}
 
+const ISSUER_KEY: &str = "admission.issuer_key";
+const SECRET_FILE: &str = "admission.secret_file";
+const TICKET: &str = "node.ticket";
 const MAX_SECRET_FILE_BYTES: usize = 16 << 10;
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use super::{
     AdminTokens, Config, Identity, Preset, ProgramValues, Settings, Token,
     adaptive::{MAX_PEERS_KEY, QUOTA_KEYS},
     checks::Checks,
+    credentials::Refreshed,
     draft::Draft,
     files::{FileLoader, Files},
     issuing::Issuing,
@@ -254,6 +255,33 @@ impl Loaded {
             default_directories,
             ..edited
         })
+    }
+
+    /// Reads the credentials of this configuration again, with the admission and the access lists of an edit that
+    /// cannot be applied as a whole.
+    #[doc(hidden)] // For the program, which applies the result if a reload is refused.
+    pub fn refresh_credentials(&self, edited: Option<&Self>) -> Refreshed<Self> {
+        let mut settings = self.to_settings();
+        if let Some(edited) = edited {
+            settings.take_access(edited.to_settings());
+        }
+        let (refreshed, (files, issuing)) = self.checked.refresh(&settings.common(), |loader| {
+            loader.refresh_node_files(&mut settings, &self.files, &self.issuing)
+        });
+        let Refreshed { loaded: checked, mut changed, problems } = refreshed;
+        changed.extend(issuing.changes_since(&self.issuing, files.ticket != self.files.ticket));
+        changed.extend(self.to_settings().change_to(&settings).live.into_iter().map(|it| it.key));
+        let loaded = Self {
+            config: settings.to_released(),
+            files: Files { token: checked.tokens.full.clone(), ..files },
+            issuing,
+            file: self.file.clone(),
+            read: settings,
+            checked,
+            is_loopback_set: self.is_loopback_set,
+            default_directories: self.default_directories.clone(),
+        };
+        Refreshed { loaded, changed, problems }
     }
 
     /// Returns the token of `admin.service_token`.

@@ -202,6 +202,11 @@ impl Diagnostics {
         self.warnings.into_iter().map(|(_, problem)| problem).collect()
     }
 
+    /// Whether an error of this key is listed.
+    pub(super) fn has_error(&self, key: &str) -> bool {
+        self.found.iter().any(|(_, problem)| &*problem.key == key)
+    }
+
     /// Whether further problems are only counted.
     pub(super) fn is_full(&self) -> bool {
         self.found.len() >= MAX_PROBLEMS

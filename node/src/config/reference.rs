@@ -129,7 +129,8 @@ in which the program is started.
 each value and where it comes from; `config default` writes a file to begin with.
 
 A reload applies the keys that are marked *live*. If a key that is marked *restart* has changed, too, it applies
-none; `config check FILE --against OLD` shows that beforehand. Where a default depends on `node.preset`, that of
+none; `config check FILE --against OLD` shows that beforehand. Credentials, revocations, admission and access
+lists take effect even then. Where a default depends on `node.preset`, that of
 `lan` comes first, and those of the other presets follow.
 "#;
 const TAIL: &str = r#"

@@ -1,6 +1,6 @@
 //! The settings that nodes and brokers have in common: their checks, and the files that they name.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use super::{
     Admin,
@@ -88,6 +88,32 @@ impl FileLoader<'_> {
             }
         }
         AdminTokens { full, read, service }
+    }
+
+    /// Reads the tokens again, and keeps the earlier one of a file that cannot be used. Also returns the keys
+    /// whose tokens have changed.
+    pub(super) fn refresh_admin_tokens(
+        &mut self,
+        common: &Common,
+        earlier: &AdminTokens,
+    ) -> (AdminTokens, BTreeSet<Box<str>>) {
+        let mut tokens = self.admin_tokens(common);
+        let mut changed = BTreeSet::new();
+        let all = [tokens.full.clone(), tokens.read.clone(), tokens.service.clone()];
+        for (key, token, earlier) in [
+            (TOKEN, &mut tokens.full, &earlier.full),
+            (READ_TOKEN, &mut tokens.read, &earlier.read),
+            (SERVICE_TOKEN, &mut tokens.service, &earlier.service),
+        ] {
+            // The error of a token in two files names only one of them.
+            let is_shared = token.is_some() && all.iter().filter(|it| *it == token).count() > 1;
+            if is_shared || self.diagnostics.has_error(key) {
+                token.clone_from(earlier);
+            } else if token != earlier {
+                changed.insert(key.into());
+            }
+        }
+        (tokens, changed)
     }
 }
 

@@ -12,6 +12,15 @@ use crate::{
 };
 
 impl Node {
+    /// Applies the result of [`Loaded::refresh_credentials`]. The last reload still counts as refused.
+    ///
+    /// # Errors
+    /// [`ReloadError`]; nothing has changed.
+    #[doc(hidden)] // For the program.
+    pub async fn apply_credentials(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
+        self.try_reload(loaded).await
+    }
+
     pub(super) fn changes_of_reload(
         &self,
         loaded: &Loaded,

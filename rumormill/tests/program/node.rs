@@ -4,6 +4,7 @@ pub(crate) mod daemon;
 
 mod admin_socket;
 mod crash_restart;
+mod credentials_reload;
 mod invalid_config;
 mod reload;
 mod replacement;

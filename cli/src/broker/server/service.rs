@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use rumormill_node::{
     broker_server::BrokerServer,
-    config::{self, Log, Setting, Sources, broker::Loaded},
+    config::{self, Log, Refreshed, Setting, Sources, broker::Loaded},
     node::LastReload,
 };
 use rumormill_registry::Registry;
@@ -20,6 +20,10 @@ try `rumormill broker --topic events`";
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
         sources.load_whole_broker(registry)
+    }
+
+    fn refresh_credentials(&self, edited: Option<&Self>) -> Refreshed<Self> {
+        self.refresh_credentials(edited)
     }
 
     fn settings(&self) -> Vec<Setting> {
@@ -78,6 +82,10 @@ impl Service for BrokerServer {
         let reloaded = self.reload(loaded);
         LastReload::record(reloaded.is_ok());
         reloaded.map_err(|error| with_causes(&error))
+    }
+
+    async fn apply_credentials(&self, loaded: &Loaded) -> ReloadResult {
+        self.reload(loaded).map_err(|error| with_causes(&error))
     }
 
     fn check_reload(&self, loaded: &Loaded) -> ReloadResult {
