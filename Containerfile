@@ -14,6 +14,8 @@ COPY --from=build /out/root /
 # For --state-dir.
 COPY --from=build --chown=65532:65532 /out/empty /var/lib/rumormill
 ENV PATH=/usr/local/bin
+# The output of a container is its log, so a node prints no payloads.
+ENV RUMORMILL_NO_MESSAGES=1
 USER 65532:65532
 EXPOSE 7946/tcp 7946/udp 7947/tcp
 ENTRYPOINT ["rumormill"]

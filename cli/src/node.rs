@@ -112,7 +112,7 @@ impl Command {
 
 async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
     let format = if args.json { OutputFormat::Json } else { OutputFormat::Text };
-    let prints_messages = !args.no_messages;
+    let prints_messages = args.prints_messages();
     let ipv6_port = args.guessed_ipv6_port();
     let sources = Box::pin(args.sources_with_state(log)).await?;
     let (node, inbox, supervisor) = match Box::pin(start::<Node>(sources)).await? {

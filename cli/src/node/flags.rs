@@ -1,6 +1,6 @@
 //! Options of `rumormill node`: short forms of `--set`, and the configuration's file.
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{env, net::SocketAddr, path::PathBuf};
 
 use rumormill_node::config::Sources;
 use rumormill_transport_api::NodeId;
@@ -44,9 +44,9 @@ pub(crate) struct Args {
     /// Print JSON objects, one in each line
     #[arg(long)]
     pub(super) json: bool,
-    /// Print no rumors and messages, so that a log holds no payloads
+    /// Print no rumors and messages, so that a log holds no payloads [default: if RUMORMILL_NO_MESSAGES is 1]
     #[arg(long)]
-    pub(super) no_messages: bool,
+    no_messages: bool,
     #[command(flatten)]
     key_flags: KeyFlags,
 }
@@ -131,6 +131,11 @@ struct KeyFlags {
 }
 
 impl Args {
+    /// Whether rumors and messages are printed. An image sets the variable, since its users write the command line.
+    pub(super) fn prints_messages(&self) -> bool {
+        !self.no_messages && env::var_os("RUMORMILL_NO_MESSAGES").is_none_or(|value| value != "1")
+    }
+
     /// Returns the port that `--listen` opens in IPv6 only because the machine has no IPv4 uplink.
     pub(super) fn guessed_ipv6_port(&self) -> Option<u16> {
         defaults::guessed_ipv6_port(&self.key_flags.listen)

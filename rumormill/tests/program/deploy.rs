@@ -10,6 +10,7 @@ use crate::program::{keys::Key, node::daemon::DaemonCommand, process::run};
 const UNIT: &str = include_str!("../../../deploy/rumormill.service");
 const BROKER: &str = include_str!("../../../deploy/rumormill-broker.service");
 const HEALTH: &str = include_str!("../../../deploy/rumormill-health.conf");
+const IMAGE: &str = include_str!("../../../Containerfile");
 const ALERTS: &str = include_str!("../../../deploy/alerts.yml");
 const CHART_KEYS: &str = include_str!("../../../deploy/helm/rumormill/keys.txt");
 const MANIFEST: &str = include_str!("../../../deploy/kubernetes.yaml");
@@ -85,6 +86,32 @@ fn the_unit_starts_a_valid_command() {
     // Otherwise a node that has left with jobs in its broker would join again.
     assert_eq!(unit_values("SuccessExitStatus"), ["1"]);
     assert_eq!(unit_values("Type"), ["notify-reload"]);
+}
+
+#[test]
+fn no_shipped_node_logs_a_payload() {
+    assert!(MANIFEST.contains("- --no-messages\n"));
+    let folder = folder();
+    let path = folder.path().to_str().unwrap();
+    let start = unit_values("ExecStart")[0].replace("/etc/rumormill", path);
+    let start = start.replace("/run/rumormill", path);
+    let of_unit = DaemonCommand::new().args(&Vec::from_iter(start.split(' ').skip(2)));
+    let variables = IMAGE.lines().filter_map(|line| line.strip_prefix("ENV ")?.split_once('='));
+    let of_image = DaemonCommand::new().args(&["--admin", "off"]);
+    let of_image = variables.fold(of_image, |node, (name, value)| node.env(name, value));
+    for (index, node) in [of_unit, of_image].into_iter().enumerate() {
+        let cluster = ["--cluster", "c", "--open", "--preset", "local"];
+        let node = node.args(&cluster).args(&["--name", "shipped"]);
+        let node = node.args(&["--listen", "tcp://127.0.0.1:0"]).start();
+        let socket = format!("{path}/{index}.sock");
+        let sender = DaemonCommand::new().args(&cluster);
+        let sender = sender.args(&["--admin", &socket, "--join", &node.address()]).start();
+        sender.wait_for_stdout(|line| line.starts_with("joined "));
+        assert_eq!(run(&["request", "shipped", "payload", "--admin", &socket]).code, Some(0));
+        node.signal(rustix::process::Signal::TERM);
+        let output = format!("{:?}", node.finish());
+        assert!(!output.contains("payload"), "{output}");
+    }
 }
 
 #[test]
