@@ -38,7 +38,7 @@ use crate::{
     Node,
     admin::{
         Error,
-        conns::serve,
+        conns::{ServiceListener, serve},
         server::{AdminListeners, AdminServer, keep_inherited},
     },
     config::{self, AdminTokens},
@@ -73,9 +73,10 @@ impl ListeningServer {
         Ok(Self { server, listeners })
     }
 
-    /// Tells clients from which file the node has started.
-    pub(crate) fn set_config_file(&self, file: &str) {
-        self.server.hooks().set_config_file(file);
+    /// Also listens at the socket for services.
+    pub(crate) fn listen_for_services(&mut self, path: &std::path::Path) -> Result<(), Error> {
+        self.listeners.service_socket = Some(self.server.listen_for_services(path)?);
+        Ok(())
     }
 
     /// Serves a node or a broker, which `upgrade` returns until it has ended.
@@ -121,13 +122,16 @@ impl ListeningServer {
         target: impl Fn() -> Option<Target> + Send + Sync + 'static,
         log: watch::Receiver<EventLog>,
     ) -> AdminServer {
-        let Self { server, listeners: AdminListeners { socket, tcp } } = self;
+        let Self { server, listeners: AdminListeners { socket, service_socket, tcp } } = self;
         if let (Some(addr), Some(target)) = (server.tcp(), target()) {
             warn_of_readable_tokens(addr, &target.tokens().borrow());
         }
         let handler = Arc::new(Handler::new(target, server.hooks(), log));
         // These tasks end with the server.
         if let Some(listener) = socket {
+            drop(tokio::spawn(boxed(serve(listener, handler.clone(), server.shutdown()))));
+        }
+        if let Some(listener) = service_socket.map(ServiceListener) {
             drop(tokio::spawn(boxed(serve(listener, handler.clone(), server.shutdown()))));
         }
         if let Some(listener) = tcp {

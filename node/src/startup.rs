@@ -1,6 +1,6 @@
 //! Starts nodes and broker servers, and the admin API above them.
 
-use std::pin::Pin;
+use std::{path::Path, pin::Pin};
 
 use rumormill_endpoint::Inbox;
 use rumormill_registry::Registry;
@@ -82,20 +82,22 @@ impl Node {
         loaded: &Loaded,
         options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
+        let service_socket = loaded.to_settings().admin_service_socket;
         #[cfg(not(feature = "admin"))]
-        refuse_admin(&loaded.config.admin)?;
+        refuse_admin(&loaded.config.admin, service_socket.as_deref())?;
         // Before the node, which would otherwise meet other members although it cannot stay.
         #[cfg(feature = "admin")]
-        let admin = listen(&loaded.config.admin).await?;
+        let admin = listen(&loaded.config.admin, service_socket.as_deref()).await?;
         let started = Self::start_without_admin(registry, loaded, options).await;
         #[cfg(feature = "admin")]
         match (admin, &started) {
             (Some(admin), Ok((node, _))) => {
-                if let Some(file) = &loaded.file {
-                    admin.set_config_file(file);
-                }
                 let weak = node.downgrade();
-                node.admin().set(admin.serve(move || weak.upgrade()));
+                let server = admin.serve(move || weak.upgrade());
+                if let Some(file) = &loaded.file {
+                    server.hooks().set_config_file(file);
+                }
+                node.admin().set(server);
             }
             (Some(admin), Err(_)) => admin.give_up(),
             (None, _) => (),
@@ -138,10 +140,10 @@ mod broker {
         /// As for [`start`](Self::start).
         pub async fn start_with(registry: Registry, loaded: &Loaded) -> Result<Self, StartError> {
             #[cfg(not(feature = "admin"))]
-            super::refuse_admin(&loaded.config.admin)?;
+            super::refuse_admin(&loaded.config.admin, None)?;
             // Before the broker, which would otherwise accept clients although it cannot stay.
             #[cfg(feature = "admin")]
-            let admin = super::listen(&loaded.config.admin).await?;
+            let admin = super::listen(&loaded.config.admin, None).await?;
             let started = Self::start_without_admin(registry, loaded).await;
             #[cfg(feature = "admin")]
             match (admin, &started) {
@@ -159,15 +161,25 @@ mod broker {
 
 /// Opens the addresses of the admin API, if there are any.
 #[cfg(feature = "admin")]
-async fn listen(config: &config::Admin) -> Result<Option<ListeningServer>, admin::Error> {
-    if config.socket.is_some() || config.tcp.is_some() {
-        ListeningServer::listen(config).await.map(Some)
-    } else {
-        Ok(None)
+async fn listen(
+    config: &config::Admin,
+    service_socket: Option<&Path>,
+) -> Result<Option<ListeningServer>, admin::Error> {
+    if !has_admin(config, service_socket) {
+        return Ok(None);
     }
+    let mut server = ListeningServer::listen(config).await?;
+    if let Some(path) = service_socket {
+        server.listen_for_services(path)?;
+    }
+    Ok(Some(server))
 }
 
 #[cfg(not(feature = "admin"))]
-fn refuse_admin(config: &config::Admin) -> Result<(), NoAdmin> {
-    if config.socket.is_some() || config.tcp.is_some() { Err(NoAdmin) } else { Ok(()) }
+fn refuse_admin(config: &config::Admin, service_socket: Option<&Path>) -> Result<(), NoAdmin> {
+    if has_admin(config, service_socket) { Err(NoAdmin) } else { Ok(()) }
+}
+
+fn has_admin(config: &config::Admin, service_socket: Option<&Path>) -> bool {
+    config.socket.is_some() || config.tcp.is_some() || service_socket.is_some()
 }

@@ -34,6 +34,8 @@ pub(crate) struct Grant {
 impl Grant {
     /// The access of the user of the process.
     pub(crate) const OWNER: Self = Self { access: Access::Full, shown: None };
+    /// The access of its group, at `admin.service_socket`.
+    pub(crate) const SERVICE: Self = Self { access: Access::Service, shown: None };
     pub(crate) const NONE: Self = Self { access: Access::None, shown: None };
 
     /// Returns the access of a request over TCP.
@@ -53,6 +55,11 @@ impl Grant {
         let limit = match self.access {
             access if access >= needed => return Ok(()),
             Access::None => return Err(HttpError::unauthorized(keys)),
+            _ if self.shown.is_none() => {
+                let text =
+                    "this socket is for services, which cannot operate the node; use admin.socket";
+                return Err(HttpError::new(StatusCode::FORBIDDEN, text));
+            }
             Access::Read => "can only read",
             Access::Service | Access::Full => "is for services, which cannot operate the node",
         };

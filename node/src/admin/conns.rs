@@ -61,6 +61,8 @@ pub(crate) trait AdminListener: Send + 'static {
 /// The listener that has accepted a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ingress {
+    /// The Unix socket that the group of the process can open.
+    ServiceSocket,
     /// The Unix socket or the named pipe, whose permissions exclude other users.
     Socket,
     /// TCP, where any host may connect.
@@ -72,7 +74,7 @@ impl Ingress {
     /// replaces the oldest idle conn.
     pub(crate) fn max_conns(self) -> usize {
         let min = match self {
-            Self::Socket => 64,
+            Self::ServiceSocket | Self::Socket => 64,
             // So many conns of a flood are replaced in each grace, ahead of a probe in the backlog.
             Self::Tcp => 256,
         };
@@ -88,11 +90,24 @@ impl Ingress {
     /// How long a conn without a request keeps its permit while a further conn waits for one.
     fn grace(self) -> Duration {
         match self {
-            // Only one user can connect, who may run many commands at once.
-            Self::Socket => Duration::from_secs(1),
+            // Only chosen users can connect, who may run many commands at once.
+            Self::ServiceSocket | Self::Socket => Duration::from_secs(1),
             // Any host may connect, and a flood of conns is likely an attack.
             Self::Tcp => Duration::from_millis(100),
         }
+    }
+}
+
+/// A socket whose clients are services.
+#[derive(Debug)]
+pub(crate) struct ServiceListener<L>(pub(crate) L);
+
+impl<L: AdminListener> AdminListener for ServiceListener<L> {
+    type Stream = L::Stream;
+    const INGRESS: Ingress = Ingress::ServiceSocket;
+
+    fn accept(&mut self) -> impl Future<Output = io::Result<L::Stream>> + Send {
+        self.0.accept()
     }
 }
 

@@ -31,13 +31,13 @@ pub use hooks::{Hooks, Reload};
 pub(crate) use hooks::{MirroredMessage, OpenCall, ReloadRecord};
 #[cfg(windows)]
 pub(crate) use named_pipe::{
-    SocketListener, SocketPath, keep_inherited, listen as listen_at_socket,
+    SocketListener, SocketPath, keep_inherited, listen as listen_at_socket, listen_for_group,
 };
 #[cfg(unix)]
 pub use socket_file::inherit;
 #[cfg(unix)]
 pub(crate) use socket_file::{
-    SocketListener, SocketPath, keep_inherited, listen as listen_at_socket,
+    SocketListener, SocketPath, keep_inherited, listen as listen_at_socket, listen_for_group,
 };
 
 /// Why the admin server does not start. Nothing is left open, and no file is left behind.
@@ -79,6 +79,7 @@ pub(crate) struct AdminHandle(Mutex<Option<AdminServer>>);
 #[derive(Debug)]
 pub(crate) struct AdminServer {
     socket: Option<SocketPath>,
+    service_socket: Option<SocketPath>,
     tcp: Option<SocketAddr>,
     hooks: Hooks,
     shutdown: watch::Sender<bool>,
@@ -88,6 +89,7 @@ pub(crate) struct AdminServer {
 #[derive(Debug)]
 pub(crate) struct AdminListeners {
     pub(crate) socket: Option<SocketListener>,
+    pub(crate) service_socket: Option<SocketListener>,
     pub(crate) tcp: Option<TcpListener>,
 }
 
@@ -152,9 +154,21 @@ impl AdminServer {
             }
             None => (None, None),
         };
-        let server =
-            Self { socket, tcp: addr, hooks: Hooks::new(), shutdown: watch::Sender::new(false) };
-        Ok((server, AdminListeners { socket: listener, tcp }))
+        let server = Self {
+            socket,
+            service_socket: None,
+            tcp: addr,
+            hooks: Hooks::new(),
+            shutdown: watch::Sender::new(false),
+        };
+        Ok((server, AdminListeners { socket: listener, service_socket: None, tcp }))
+    }
+
+    /// Also listens at the socket for services.
+    pub(crate) fn listen_for_services(&mut self, path: &Path) -> Result<SocketListener, Error> {
+        let (socket, listener) = listen_for_group(path)?;
+        self.service_socket = Some(socket);
+        Ok(listener)
     }
 
     /// Connects the program to the admin API.
@@ -180,6 +194,7 @@ impl AdminServer {
     /// Stops the server, as dropping it does. The socket file is removed when this returns.
     pub(crate) fn stop(&mut self) {
         drop(self.socket.take());
+        drop(self.service_socket.take());
         self.shutdown.send_replace(true);
     }
 

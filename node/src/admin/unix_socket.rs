@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::geteuid;
+use rustix::process::{getegid, geteuid, getgroups};
 use tokio::{
     net::{UnixListener, UnixStream},
     time::{Instant, sleep_until},
@@ -49,9 +49,18 @@ pub(super) async fn connect(path: &Path) -> io::Result<(UnixStream, Option<u32>)
     };
     let uid = stream.peer_cred()?.uid();
     let own_uid = geteuid().as_raw();
-    let is_trusted =
-        uid == own_uid || uid == ROOT || (own_uid == ROOT && !is_in_shared_directory(path));
+    let is_trusted = uid == own_uid
+        || uid == ROOT
+        || ((own_uid == ROOT || is_for_own_group(path)) && !is_in_shared_directory(path));
     Ok((stream, (!is_trusted).then_some(uid)))
+}
+
+/// Whether the socket was made for a group of this process, as one for services is.
+fn is_for_own_group(socket: &Path) -> bool {
+    let directory = path::absolute(socket).ok().and_then(|path| path.parent()?.metadata().ok());
+    let is_guarded = directory.is_some_and(|found| found.mode() & WRITABLE_BY_ALL == 0);
+    let mut groups = getgroups().unwrap_or_default().into_iter().chain([getegid()]);
+    is_guarded && socket.metadata().is_ok_and(|file| groups.any(|it| it.as_raw() == file.gid()))
 }
 
 /// Whether any user can create the directory of the socket, as below `/tmp`. An attacker could do

@@ -141,6 +141,7 @@ impl Handler {
 
     fn grant(&self, ingress: Ingress, headers: &HeaderMap) -> Grant {
         match ingress {
+            Ingress::ServiceSocket => Grant::SERVICE,
             Ingress::Socket => Grant::OWNER,
             Ingress::Tcp => {
                 (self.target)().map_or(Grant::NONE, |target| Grant::of(headers, target.tokens()))

@@ -72,6 +72,8 @@ pub struct Settings {
     pub admin_read_token: Option<PathBuf>,
     /// The file of a token for services, which can call and serve but cannot operate the node. The default is none.
     pub admin_service_token: Option<PathBuf>,
+    /// A Unix socket at which the group of the process has the rights of that token. The default is none.
+    pub admin_service_socket: Option<PathBuf>,
     /// Further settings of the hosted broker.
     #[cfg(feature = "broker")]
     pub broker: BrokerSettings,
@@ -150,6 +152,7 @@ impl Settings {
             admin_origins: Vec::new(),
             admin_read_token: None,
             admin_service_token: None,
+            admin_service_socket: None,
             #[cfg(feature = "broker")]
             broker: BrokerSettings::default(),
         }

@@ -72,6 +72,8 @@ const COMMON_OF_NODE: &[Key<Draft>] = common! {
     Draft,
     "admin.service_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/service.token")), |c| c.settings.admin_service_token,
         "The file of a token for services. It can read, call, serve, publish and report health, but cannot invite, remove, drain, reload or leave.";
+    "admin.service_socket", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/service.sock")), |c| c.settings.admin_service_socket,
+        "A Unix socket for services that run as other users, and so cannot read the node's keys. The group of the process can open it, and has the rights of admin.service_token there.";
 };
 #[cfg(feature = "broker")]
 const COMMON_OF_BROKER: &[Key<super::broker::Draft>] = common!(super::broker::Draft);

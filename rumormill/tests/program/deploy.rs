@@ -9,6 +9,11 @@ use crate::program::{keys::Key, node::daemon::DaemonCommand, process::run};
 
 const UNIT: &str = include_str!("../../../deploy/rumormill.service");
 const BROKER: &str = include_str!("../../../deploy/rumormill-broker.service");
+const AGENTS: [&str; 3] = [
+    include_str!("../../../deploy/rumormill-check.service"),
+    include_str!("../../../deploy/rumormill-handle@.service"),
+    include_str!("../../../deploy/rumormill-watch@.service"),
+];
 const HEALTH: &str = include_str!("../../../deploy/rumormill-health.conf");
 const IMAGE: &str = include_str!("../../../Containerfile");
 const ALERTS: &str = include_str!("../../../deploy/alerts.yml");
@@ -36,7 +41,11 @@ fn folder() -> TempDir {
 
 /// Returns the values of a setting of the unit, in order.
 fn unit_values(key: &str) -> Vec<&str> {
-    UNIT.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix('=')).collect()
+    values_in(UNIT, key)
+}
+
+fn values_in<'a>(unit: &'a str, key: &str) -> Vec<&'a str> {
+    unit.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix('=')).collect()
 }
 
 #[test]
@@ -44,9 +53,7 @@ fn systemd_accepts_the_units() {
     check_unit(UNIT);
     check_unit(&[UNIT, HEALTH].concat());
     check_unit(BROKER);
-    check_unit(include_str!("../../../deploy/rumormill-check.service"));
-    check_unit(include_str!("../../../deploy/rumormill-handle@.service"));
-    check_unit(include_str!("../../../deploy/rumormill-watch@.service"));
+    AGENTS.into_iter().for_each(check_unit);
 }
 
 fn check_unit(unit: &str) {
@@ -86,6 +93,62 @@ fn the_unit_starts_a_valid_command() {
     // Otherwise a node that has left with jobs in its broker would join again.
     assert_eq!(unit_values("SuccessExitStatus"), ["1"]);
     assert_eq!(unit_values("Type"), ["notify-reload"]);
+}
+
+#[test]
+fn only_the_node_runs_as_its_user() {
+    for unit in AGENTS.into_iter().chain([BROKER]) {
+        for key in ["User", "Group", "StateDirectory"] {
+            assert_ne!(values_in(unit, key), unit_values(key), "{unit}");
+        }
+        assert_eq!(values_in(unit, "User").len(), 1, "{unit}");
+    }
+    let socket = |unit| values_in(unit, "Environment")[0].split_once('=').unwrap().1;
+    for unit in AGENTS {
+        assert_eq!(socket(unit), socket(UNIT));
+        assert_eq!(values_in(unit, "SupplementaryGroups"), unit_values("Group"));
+    }
+}
+
+#[test]
+fn a_handler_of_another_user_serves_but_gets_no_key_and_no_invitation() {
+    if !rustix::process::geteuid().is_root() {
+        return rumormill_testkit::skip("only root can act as two users");
+    }
+    let folder = folder();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let (program, state) = (path("rumormill"), path("state"));
+    let (admin, service) = (path("run/admin.sock"), path("run/service.sock"));
+    set_mode(folder.path(), 0o755);
+    // Other users may not reach the folder of the build.
+    fs::copy(env!("CARGO_BIN_EXE_rumormill"), &program).unwrap();
+    for (name, key) in [("state", "StateDirectoryMode"), ("run", "RuntimeDirectoryMode")] {
+        fs::create_dir(path(name)).unwrap();
+        set_mode(path(name).as_ref(), u32::from_str_radix(unit_values(key)[0], 8).unwrap());
+        std::os::unix::fs::chown(path(name), Some(61_001), Some(61_001)).unwrap();
+    }
+    let start = |id: &str, args: &[&str]| {
+        let mut command = Command::new("setpriv");
+        command.args(["--reuid", id, "--regid", id, "--groups", "61001", &program]).args(args);
+        DaemonCommand::of(command).env("RUMORMILL__ADMIN__SERVICE_SOCKET", &service).start()
+    };
+    let init = ["init", "c", "--name", "a", "--state-dir", &state, "--listen", "tcp://127.0.0.1:0"];
+    assert_eq!(start("61001", &init).finish().code, Some(0));
+    let node = start("61001", &["node", "--state-dir", &state, "--admin", &admin]);
+    node.wait_for_line("ready");
+    let script = "cat \"$0\" /proc/[0-9]*/root\"$0\" 2>/dev/null | wc -c";
+    let key = path("state/issuer.key");
+    assert!(Path::new(&key).exists());
+    let handle =
+        ["handle", "p/1", "--from", "any", "--admin", &service, "--", "sh", "-c", script, &key];
+    let handler = start("61002", &handle);
+    handler.wait_for_stderr(|line| line.contains("p/1"));
+    let reply = run(&["call", "a", "p/1", "", "--admin", &admin]);
+    assert_eq!(reply.stdout, ["0"], "{reply:?}");
+    for (socket, reason) in [(&service, "is for services"), (&admin, "Permission denied")] {
+        let refused = start("61002", &["invite", "--admin", socket]).finish();
+        assert!(refused.code == Some(1) && refused.stderr.contains(reason), "{refused:?}");
+    }
 }
 
 #[test]
@@ -241,8 +304,12 @@ fn the_chart_knows_the_keys_of_a_node() {
 }
 
 fn make_private(path: &Path) {
+    set_mode(path, 0o600);
+}
+
+fn set_mode(path: &Path, mode: u32) {
     use std::os::unix::fs::PermissionsExt;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("a mode");
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("a mode");
 }
 
 #[test]

@@ -20,6 +20,12 @@ impl SocketPath {
 /// No pipe is handed over to a process.
 pub(crate) fn keep_inherited(_: SocketListener) {}
 
+/// Fails, since a pipe has no group.
+pub(crate) fn listen_for_group(path: &Path) -> Result<(SocketPath, SocketListener), Error> {
+    let problem = "is a socket for services, which Windows lacks; use admin.service_token".into();
+    Err(Error::Path { path: path.into(), problem })
+}
+
 /// Listens at `path`, with a pipe that only this user can open.
 pub(crate) fn listen(path: &Path) -> Result<(Option<SocketPath>, SocketListener), Error> {
     let refused = |error| match error {

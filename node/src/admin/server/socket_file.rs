@@ -44,8 +44,13 @@ pub fn inherit(listener: net::UnixListener) -> Result<PathBuf, Error> {
 pub(crate) fn listen(path: &Path) -> Result<(Option<SocketPath>, SocketListener), Error> {
     match take_inherited(path)? {
         Some(inherited) => Ok((None, inherited)),
-        None => create(path).map(|(socket, listener)| (Some(socket), listener)),
+        None => create(path, OWNER).map(|(socket, listener)| (Some(socket), listener)),
     }
+}
+
+/// Listens at `path`, with a socket that the group of this process can open, too.
+pub(crate) fn listen_for_group(path: &Path) -> Result<(SocketPath, SocketListener), Error> {
+    create(path, OWNER_AND_GROUP)
 }
 
 /// Keeps a socket that was handed over for the next server.
@@ -56,25 +61,25 @@ pub(crate) fn keep_inherited(listener: SocketListener) {
     }
 }
 
-/// Creates the socket, and its directory if that is missing, for this user alone.
-fn create(path: &Path) -> Result<(SocketPath, SocketListener), Error> {
+/// Creates the socket, and its directory if that is missing, for the users of `mode`.
+fn create(path: &Path, mode: u32) -> Result<(SocketPath, SocketListener), Error> {
     let failure = |source| Error::io(format!("listening at {}", path.display()), source);
     let absolute = path::absolute(path).map_err(failure)?;
     // Checked first, so that a path that is too long leaves no directory behind.
     net::SocketAddr::from_pathname(&absolute).map_err(failure)?;
-    make_directory(&absolute)?;
+    make_directory(&absolute, if mode == OWNER { 0o700 } else { 0o750 })?;
     let refused = |error| match error {
         FileError::InUse => Error::InUse { path: path.into() },
         FileError::Io { doing, source } => Error::Io { doing, source },
         FileError::Path { problem } => Error::Path { path: path.into(), problem },
     };
-    let (file, listener) = SocketPath::create(&absolute, OWNER, super::BACKLOG).map_err(refused)?;
+    let (file, listener) = SocketPath::create(&absolute, mode, super::BACKLOG).map_err(refused)?;
     Ok((file, SocketListener::from_std(listener).map_err(failure)?))
 }
 
-fn make_directory(socket: &Path) -> Result<(), Error> {
+fn make_directory(socket: &Path, mode: u32) -> Result<(), Error> {
     let Some(directory) = socket.parent() else { return Ok(()) };
-    match DirBuilder::new().mode(0o700).create(directory) {
+    match DirBuilder::new().mode(mode).create(directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
             Err(Error::io(format!("making the directory {}", directory.display()), error))
         }
@@ -83,6 +88,7 @@ fn make_directory(socket: &Path) -> Result<(), Error> {
 }
 
 const OWNER: u32 = 0o600;
+const OWNER_AND_GROUP: u32 = 0o660;
 
 /// Takes the socket that was handed over, if it has this path. Must be called inside a tokio
 /// runtime.
@@ -122,9 +128,9 @@ mod tests {
     async fn socket_file_is_private_and_removed_with_its_listener() {
         let directory = directory();
         let path = directory.path().join("new/admin.sock");
-        let (file, listener) = create(&path).unwrap();
+        let (file, listener) = create(&path, OWNER).unwrap();
         assert_eq!((mode(&path), mode(path.parent().unwrap())), (0o600, 0o700));
-        assert!(matches!(create(&path), Err(Error::InUse { .. })));
+        assert!(matches!(create(&path, OWNER), Err(Error::InUse { .. })));
         drop((file, listener));
         assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 0);
     }
@@ -132,7 +138,7 @@ mod tests {
     #[tokio::test]
     async fn a_path_that_is_too_long_makes_no_directory() {
         let directory = directory();
-        let refused = create(&directory.path().join("new").join("x".repeat(200)));
+        let refused = create(&directory.path().join("new").join("x".repeat(200)), OWNER);
         assert!(matches!(&refused, Err(Error::Io { .. })), "{refused:?}");
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     }
@@ -141,9 +147,9 @@ mod tests {
     async fn a_directory_that_others_can_write_is_refused() {
         let directory = directory();
         fs::set_permissions(directory.path(), Permissions::from_mode(0o777)).unwrap();
-        let refused = create(&directory.path().join("admin.sock"));
+        let refused = create(&directory.path().join("admin.sock"), OWNER);
         assert!(refused.is_err_and(|error| error.to_string().contains("chmod go-w")));
         fs::set_permissions(directory.path(), Permissions::from_mode(0o1777)).unwrap();
-        assert!(create(&directory.path().join("admin.sock")).is_ok());
+        assert!(create(&directory.path().join("admin.sock"), OWNER).is_ok());
     }
 }
