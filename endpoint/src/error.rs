@@ -239,6 +239,11 @@ pub enum TransferError {
         "a message may be lost; the peer may have restarted, have a lower max_message, or run 0.7 with a full inbox"
     )]
     Lost,
+    /// The peer has no inbox, or has dropped it, so its program does not get all messages.
+    #[error(
+        "the peer has no inbox; start it with one, or open a stream to a protocol that it serves"
+    )]
+    NoInbox,
     /// Only datagrams lead to the peer, and they keep no order.
     #[error("no stream leads to the peer; use an address of a reliable transport")]
     NoStream,

@@ -104,6 +104,8 @@ impl Features {
     pub const MARKED_CODEC: Self = Self(1 << 28);
     /// The node expands compressed calls, replies, items and batches, whichever cargo features it has.
     pub const COMPRESSION: Self = Self(1 << 29);
+    /// The node says whether it has an inbox, so that a transfer to one without fails.
+    pub const INBOX_CHECKS: Self = Self(1 << 31);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN
         .difference(Self::IS_CLIENT.union(Self::IS_DEGRADED).union(Self::NO_PLAIN_FRAMES));
@@ -226,6 +228,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::FRAGMENTS, "fragments"),
     (Features::MARKED_CODEC, "marked-codec"),
     (Features::COMPRESSION, "compression"),
+    (Features::INBOX_CHECKS, "inbox-checks"),
 ];
 
 #[cfg(test)]
@@ -238,7 +241,7 @@ mod tests {
         assert_eq!(Features::PIECES.union(Features::STATE).to_bytes(), [33]);
         assert_eq!(Features(1 << 8).to_bytes(), [0, 1]);
         assert_eq!(Features::from_bytes(&[]), Features::NONE);
-        assert_eq!(Features::from_bytes(&[1, 0, 0, 0x80, 0xff]), Features::PIECES);
+        assert_eq!(Features::from_bytes(&[1, 0, 0, 0, 0, 0, 0, 0x80, 0xff]), Features::PIECES);
         assert_eq!(Features::from_bytes(&[0xff; 100]), Features::KNOWN);
     }
 

@@ -100,7 +100,9 @@ impl Kind {
     pub(crate) fn request_id(self, contents: &[u8]) -> Option<u64> {
         match self {
             Self::Request(id) => Some(id),
-            Self::Reply(NAMED_REQUEST) => contents.first_chunk().copied().map(u64::from_be_bytes),
+            Self::Reply(NAMED_REQUEST | INBOX_CHECK) => {
+                contents.first_chunk().copied().map(u64::from_be_bytes)
+            }
             _ => None,
         }
     }
@@ -157,6 +159,9 @@ pub(crate) const INBOX_CANCEL: u64 = u64::MAX - 4;
 pub(crate) const REPLY_DROPPED: u64 = u64::MAX - 5;
 /// Follows the id of that request if its receiver has no inbox. Older nodes ignore it.
 pub(crate) const NO_INBOX: u8 = 1;
+/// The id of a reply that carries the id of a request: whether its receiver has an inbox. The reply to that is
+/// empty, or [`NO_INBOX`].
+pub(crate) const INBOX_CHECK: u64 = u64::MAX - 6;
 
 const SEALED: u8 = 0x10;
 const PLAIN: u8 = 0x11;
@@ -474,6 +479,7 @@ mod tests {
             ("inbox pause", INBOX_PAUSE, &[][..]),
             ("inbox resume", INBOX_RESUME, &[]),
             ("inbox cancel", INBOX_CANCEL, &request),
+            ("inbox check", INBOX_CHECK, &request),
             ("reply dropped", REPLY_DROPPED, &request),
             ("no inbox", REPLY_DROPPED, &[&request[..], &[NO_INBOX]].concat()),
         ] {

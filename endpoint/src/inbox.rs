@@ -169,6 +169,12 @@ impl Inbox {
         Some(into.len() - before)
     }
 
+    /// Drops all further messages, as dropping the inbox does.
+    #[doc(hidden)]
+    pub fn close(&self) {
+        self.0.close();
+    }
+
     /// Calls `take` on the queue if it is not empty. Otherwise, a message or the end wakes the task.
     fn poll_take<T>(
         &mut self,

@@ -363,11 +363,17 @@ async fn a_transfer_outlasts_a_reset_beside_datagrams() {
     let bandwidth = std::num::NonZeroU64::new(12_500_000);
     cluster.network().set_default_link(Link { latency: MS, bandwidth, ..Link::default() });
     let mut nodes = Vec::new();
-    for host in ["10.0.0.1", "10.0.0.2", "10.0.0.3"] {
+    for host in ["10.0.0.1", "10.0.0.2"] {
         nodes.push(cluster.start_with(host, |node| node.preset(Preset::Lan)).await.unwrap());
     }
+    let builder = cluster.builder("10.0.0.3", rumormill::Admission::Open).unwrap();
+    let builder = builder.preset(Preset::Lan).join_all(nodes[0].addresses());
+    let (receiver, _inbox) = builder.start_with_inbox().await.unwrap();
+    nodes.push(receiver);
     pass(8 * SECOND).await;
     let chunks = vec![vec![0; 60_000]; 40];
+    let refused = nodes[1].endpoint().transfer(nodes[0].id(), None, ["chunk"], SECOND).await;
+    assert!(matches!(refused, Err(rumormill::endpoint::TransferError::NoInbox)), "{refused:?}");
     let transfer = nodes[1].endpoint().transfer(nodes[2].id(), None, chunks, 60 * SECOND);
     let reset = async {
         pass(100 * MS).await;

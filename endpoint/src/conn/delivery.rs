@@ -13,9 +13,10 @@ use crate::{
     conn::context::ConnContext,
     error::RequestFailure,
     features::Features,
+    flow::SIGNALS,
     frame::{
-        Class, INBOX_CANCEL, INBOX_PAUSE, INBOX_RESUME, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST,
-        NO_INBOX, REPLY_DROPPED, message_batch::MessageBatch, piece::Piece,
+        Class, INBOX_CANCEL, INBOX_CHECK, INBOX_PAUSE, INBOX_RESUME, Kind, Lane, NAMED_MESSAGE,
+        NAMED_REQUEST, NO_INBOX, Payload, REPLY_DROPPED, message_batch::MessageBatch, piece::Piece,
     },
     inbox::reassembly::Reassembled,
     opened_frame::OpenedFrame,
@@ -106,6 +107,21 @@ impl ConnContext {
         }
     }
 
+    /// Replies whether an inbox takes the messages that follow the check.
+    fn reply_inbox_check(&self, id: u64) {
+        let Self { shared, peer, .. } = self;
+        let reply: &[u8] = if shared.inbox(Class::Bulk).is_closed() { &[NO_INBOX] } else { &[] };
+        let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes: reply.into() };
+        // This flow has room even while the program fills the queue.
+        let queued = shared.queue(peer, Lane::Bulk, Class::Bulk, reply.len(), |outbox| {
+            outbox.push_in(Lane::Bulk, SIGNALS, payload, false)
+        });
+        if let Err(error) = queued {
+            tracing::debug!(%error, "the reply to a check of the inbox was not queued");
+            peer.lose_reply(id, Some(reply));
+        }
+    }
+
     /// Completes a request, or passes on what a reserved id carries.
     fn deliver_reply(&self, id: u64, mut bytes: Bytes) {
         let Self { shared, peer, session, .. } = self;
@@ -121,6 +137,10 @@ impl ConnContext {
             INBOX_RESUME => peer.pause.end(),
             INBOX_CANCEL => match bytes.try_get_u64() {
                 Ok(id) => shared.inbox(Class::Bulk).cancel(peer.node(), id),
+                Err(_) => shared.counters.rejected(Rejected::Malformed),
+            },
+            INBOX_CHECK => match bytes.try_get_u64() {
+                Ok(id) => self.reply_inbox_check(id),
                 Err(_) => shared.counters.rejected(Rejected::Malformed),
             },
             REPLY_DROPPED => match bytes.try_get_u64() {

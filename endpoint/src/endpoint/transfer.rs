@@ -2,24 +2,40 @@
 //!
 //! The messages keep their order, and any loss fails the transfer. So it is complete when the receipt of the last
 //! one reports its ack.
+//!
+//! A peer without an inbox acks messages, too, since acks concern whole frames. So a check of the inbox precedes
+//! the last message. One behind it would fail the transfer to a program that drops its inbox once it has read all.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::pending, mem::replace, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::{Addr, AddrUse, Delivery, NodeId, Transport};
 use tokio::time::timeout;
+use tracing::debug;
 
 use crate::{
     endpoint::Endpoint,
     error::{Error, SendError, TransferError},
+    features::Features,
     flow::{
         TRANSFERS,
         receipt::{Outcome, Receipt},
     },
-    frame::{Class, Lane, Payload},
-    peer::{Peer, id::PeerId},
+    frame::{Class, INBOX_CHECK, Kind, Lane, NO_INBOX, Payload},
+    peer::{
+        Peer, RequestOutcome,
+        id::PeerId,
+        requests::{Attempt, OutcomeReceiver},
+    },
     shared::inner::EndpointInner,
 };
+
+/// The request to a peer whether it has an inbox. Dropping it withdraws the request.
+struct InboxCheck<'a> {
+    peer: &'a Peer,
+    id: u64,
+    reply: OutcomeReceiver,
+}
 
 /// Acked transfers.
 impl Endpoint {
@@ -28,6 +44,7 @@ impl Endpoint {
     ///
     /// After `Ok`, a receiver that keeps running and reading gets each of them, once and in order. Its program
     /// may not have read them yet. If the peer is older than 0.9, some can still be lost when a conn ends.
+    /// A transfer to a node without an inbox fails, unless that is older than 0.13 and cannot report it.
     /// Concurrent transfers to one node interleave.
     ///
     /// `addr` is where the node listens. It is dialled whenever there is no conn, as [`Config::retry`] says, and
@@ -61,20 +78,7 @@ impl Endpoint {
         let endpoint = &self.inner;
         let peer = endpoint.transfer_peer(to, addr)?;
         let mut transfer = peer.transfers.begin();
-        let send = async {
-            let mut messages = messages.into_iter();
-            let Some(mut message) = messages.next().map(Into::into) else {
-                return Ok(Outcome::Acked);
-            };
-            while let Some(next) = messages.next().map(Into::into) {
-                endpoint.queue_transferred(&peer, message, None).await?;
-                message = next;
-            }
-            let (receipt, tracker) = Receipt::new();
-            endpoint.queue_transferred(&peer, message, Some(receipt)).await?;
-            let outcome = tracker.outcome().await;
-            endpoint.shared.check_open().map(|()| outcome)
-        };
+        let send = endpoint.send_transferred(&peer, messages.into_iter().map(Into::into));
         let outcome = tokio::select! {
             biased;
             () = endpoint.tasks.closed() => return Err(SendError::Closed.into()),
@@ -105,18 +109,113 @@ impl EndpointInner {
         Ok(self.found_peer(PeerId::Main(to), &addr, None)?)
     }
 
+    /// Sends all messages, and returns what has become of the last one.
+    async fn send_transferred(
+        &self,
+        peer: &Arc<Peer>,
+        mut messages: impl Iterator<Item = Bytes>,
+    ) -> Result<Outcome, TransferError> {
+        let Some(mut message) = messages.next() else { return Ok(Outcome::Acked) };
+        // Before a check is queued, so that a transfer that cannot begin sends nothing.
+        self.shared.check(peer, message.len())?;
+        let mut next = messages.next();
+        if next.is_some() {
+            // It only saves sending much data in vain.
+            let first_check = self.check_inbox(peer).await?;
+            let refused = async {
+                let Some(mut check) = first_check else { return pending().await };
+                if check.has_inbox().await != Some(false) {
+                    pending().await
+                }
+            };
+            let queueing = async {
+                while let Some(following) = next.take() {
+                    let payload = Payload::message(Class::Bulk, replace(&mut message, following));
+                    self.queue_transferred(peer, payload, None).await?;
+                    next = messages.next();
+                }
+                Ok::<_, SendError>(())
+            };
+            tokio::select! {
+                biased;
+                () = refused => return Err(TransferError::NoInbox),
+                queued = queueing => queued?,
+            }
+        }
+        let check = self.check_inbox(peer).await?;
+        let (receipt, tracker) = Receipt::new();
+        self.queue_transferred(peer, Payload::message(Class::Bulk, message), Some(receipt)).await?;
+        let outcome = tracker.outcome().await;
+        self.shared.check_open()?;
+        if outcome == Outcome::Acked && may_check_inbox(peer) {
+            self.confirm_inbox(peer, check).await?;
+        }
+        Ok(outcome)
+    }
+
+    /// Waits for the reply to the last check of a transfer whose messages are acked.
+    async fn confirm_inbox(
+        &self,
+        peer: &Arc<Peer>,
+        check: Option<InboxCheck<'_>>,
+    ) -> Result<(), TransferError> {
+        let mut reply = self.await_check(peer, check).await?;
+        // Requests end when gossip declares their peer failed, while a transfer may outlast that.
+        if reply.is_none() {
+            reply = self.await_check(peer, self.check_inbox(peer).await?).await?;
+        }
+        match reply {
+            Some(true) => Ok(()),
+            Some(false) => Err(TransferError::NoInbox),
+            None => Err(TransferError::Lost),
+        }
+    }
+
+    /// Waits for the reply to a check, and repeats the check meanwhile. A peer gives its replies up when a conn
+    /// ends and it cannot dial.
+    async fn await_check(
+        &self,
+        peer: &Arc<Peer>,
+        check: Option<InboxCheck<'_>>,
+    ) -> Result<Option<bool>, SendError> {
+        let Some(mut check) = check else { return Ok(None) };
+        let mut wait = CHECK_TIMEOUT;
+        loop {
+            if let Ok(reply) = timeout(wait, check.has_inbox()).await {
+                return Ok(reply);
+            }
+            debug!("the check of the inbox has no reply, and is repeated");
+            self.queue_transferred(peer, check.payload(), None).await?;
+            wait = wait.saturating_mul(2);
+        }
+    }
+
+    /// Queues a check behind the earlier messages of transfers, unless the peer is too old for it.
+    async fn check_inbox<'a>(
+        &self,
+        peer: &'a Arc<Peer>,
+    ) -> Result<Option<InboxCheck<'a>>, SendError> {
+        if !may_check_inbox(peer) {
+            return Ok(None);
+        }
+        let id = self.shared.next_request_id();
+        let check = InboxCheck { peer, id, reply: peer.requests.add(id, Attempt::First) };
+        self.queue_transferred(peer, check.payload(), None).await?;
+        Ok(Some(check))
+    }
+
     async fn queue_transferred(
         &self,
         peer: &Arc<Peer>,
-        message: Bytes,
+        payload: Payload,
         mut receipt: Option<Receipt>,
     ) -> Result<(), SendError> {
-        let len = message.len();
+        let len = payload.bytes.len();
         self.shared.check(peer, len)?;
         loop {
             peer.pause.wait().await;
             peer.outbox.wait_for_room(TRANSFERS, len).await?;
-            let payload = Payload::message(Class::Bulk, message.clone());
+            let payload = payload.clone();
             let queued = self.shared.queue(peer, Lane::Bulk, Class::Bulk, len, |outbox| {
                 outbox.push_with_receipt(Lane::Bulk, TRANSFERS, payload, &mut receipt)
             });
@@ -126,3 +225,33 @@ impl EndpointInner {
         }
     }
 }
+
+impl InboxCheck<'_> {
+    fn payload(&self) -> Payload {
+        let bytes = Bytes::copy_from_slice(&self.id.to_be_bytes());
+        Payload { class: Class::Bulk, kind: Kind::Reply(INBOX_CHECK), bytes }
+    }
+
+    /// Waits for the reply. Returns `None` if none can come. Cancel-safe.
+    async fn has_inbox(&mut self) -> Option<bool> {
+        match (&mut self.reply).await {
+            Ok((RequestOutcome::Reply(reply), _)) => Some(reply.first() != Some(&NO_INBOX)),
+            _ => None,
+        }
+    }
+}
+
+impl Drop for InboxCheck<'_> {
+    fn drop(&mut self) {
+        self.peer.requests.withdraw(self.id);
+    }
+}
+
+/// Whether the peer replies to checks, or no handshake has shown that yet. An older one takes a check for a
+/// late reply, and ignores it.
+fn may_check_inbox(peer: &Peer) -> bool {
+    peer.features().is_none_or(|features| features.contains(Features::INBOX_CHECKS))
+}
+
+/// How long the reply to a check may lag behind the last ack before the check is first repeated.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);

@@ -7,8 +7,8 @@ use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::long_buffers;
 
 use crate::frame::{
-    Class, HEAD, Kind, MAX_ACK_BYTES, MESSAGE_HEAD, NAMED_REQUEST, PAYLOAD_HEAD, Payload,
-    PayloadHead,
+    Class, HEAD, INBOX_CHECK, Kind, MAX_ACK_BYTES, MESSAGE_HEAD, NAMED_REQUEST, PAYLOAD_HEAD,
+    Payload, PayloadHead,
 };
 
 /// Payloads that are encoded as a frame has them, with room for its head and its end.
@@ -86,7 +86,8 @@ impl EncodedPayloads {
         self.contents += len;
         self.largest = self.largest.max(len);
         self.messages[class as usize] += u32::from(kind.is_message());
-        self.has_requests |= matches!(kind, Kind::Request(_) | Kind::Reply(NAMED_REQUEST));
+        self.has_requests |=
+            matches!(kind, Kind::Request(_) | Kind::Reply(NAMED_REQUEST | INBOX_CHECK));
     }
 
     /// Adds a payload that is no message, and whose slices begin with its head.

@@ -2,7 +2,7 @@
 
 use std::{net::Ipv4Addr, ops::Range, time::Duration};
 
-use rumormill_endpoint::{AddressedInbox, Class, Endpoint, SendError, TransferError};
+use rumormill_endpoint::{AddressedInbox, Class, Endpoint, Features, SendError, TransferError};
 use rumormill_identity::SecretKey;
 use rumormill_testkit::{Warnings, quick_or_full, soon, until};
 use rumormill_transport_api::{Addr, NodeId};
@@ -228,6 +228,47 @@ async fn a_transfer_without_an_address_needs_the_conn_of_the_peer() {
     pass(100 * SECOND).await;
     let lost = sender.transfer(receiver.node(), None, ["state"], 60 * SECOND).await;
     assert!(matches!(lost, Err(TransferError::Unreachable)), "{lost:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transfer_to_a_peer_without_an_inbox_fails() {
+    for quiet in [0, 1000] {
+        for count in [1, 2, 100, usize::MAX] {
+            let Pair { sender, receiver, inbox } = Pair::on(&network(2, QUICK)).await;
+            drop(inbox);
+            pass(quiet * SECOND).await;
+            let chunks = std::iter::repeat_n(vec![7; 10_000], count);
+            let sent =
+                sender.transfer(receiver.node(), Some(&addr(RECEIVER)), chunks, SECOND).await;
+            assert!(matches!(sent, Err(TransferError::NoInbox)), "{count}: {sent:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receiver_may_drop_its_inbox_only_after_the_last_chunk() {
+    for (count, wanted) in [(1, 1), (60, 60), (600, 3)] {
+        let Pair { sender, receiver, mut inbox } = Pair::on(&network(20, QUICK)).await;
+        let reading = async move { read(&mut inbox, 0..wanted, Duration::ZERO).await };
+        let (pushed, ()) = tokio::join!(push(&sender, &receiver, count, EVEN), reading);
+        match pushed {
+            Ok(()) => assert_eq!(count, wanted),
+            Err(error) => assert!(count > wanted && matches!(error, TransferError::NoInbox)),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transfer_awaits_no_reply_of_a_peer_that_knows_no_checks() {
+    let network = network(2, QUICK);
+    let (sender, _inbox) = start(on(&network, "sender", "stream")).await;
+    let (receiver, mut inbox) = start(on(&network, "receiver", "stream")).await;
+    receiver.mask_features(Features::SUPPORTED.difference(Features::INBOX_CHECKS));
+    // The features are known only in the second transfer.
+    for _ in 0..2 {
+        push(&sender, &receiver, 3, EVEN).await.unwrap();
+        read(&mut inbox, 0..3, Duration::ZERO).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

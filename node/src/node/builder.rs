@@ -286,7 +286,8 @@ impl NodeBuilder {
     ///
     /// # Cancel safety
     /// Dropping the future leaves nothing open.
-    pub async fn start(self) -> Result<Node, StartError> {
+    pub async fn start(mut self) -> Result<Node, StartError> {
+        self.options.has_no_inbox = true;
         self.start_with_inbox().await.map(|(node, _)| node)
     }
 

@@ -51,6 +51,8 @@ pub(crate) struct StartOptions {
     pub(crate) state: Edit,
     /// The sources that the program has built, with their names.
     pub(crate) sources: Vec<(Box<str>, AnySource)>,
+    /// Whether the program will drop the inbox.
+    pub(crate) has_no_inbox: bool,
     /// The seed of all random choices and the clock, in a simulation.
     pub(crate) simulation: Option<(u64, Clock)>,
 }
@@ -226,6 +228,10 @@ fn start_endpoint(
         (of_endpoint.seed, of_endpoint.clock) = (Some(seed), clock);
     }
     let (endpoint, inboxes) = Endpoint::start(registry.clone(), files.key.clone(), of_endpoint)?;
+    // Otherwise a transfer that arrives during the start would succeed.
+    if options.has_no_inbox {
+        inboxes.bulk.close();
+    }
     Ok((Arc::new(endpoint), inboxes, registry))
 }
 
