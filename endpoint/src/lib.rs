@@ -136,6 +136,8 @@ pub use frame::{
 pub use inbox::Inbox;
 pub use limits::queue::QueueLimits;
 #[doc(hidden)]
+pub use peer::status::Rejection;
+#[doc(hidden)]
 pub use peer::{Presence, report::PeerReport};
 pub use peer::{
     status::PeerStatus,

@@ -8,6 +8,7 @@ mod crash_checks;
 mod degraded;
 #[cfg(feature = "stream")]
 mod event_stream;
+mod exclusion;
 mod gap_log;
 mod incidents;
 mod member_list;
@@ -71,6 +72,7 @@ pub use event_stream::EventStream;
 #[cfg(feature = "stream")]
 pub use event_stream::MissedEvents;
 
+pub use exclusion::Exclusion;
 pub use rumor_channel::{RumorEvent, RumorReceiver};
 
 /// The membership of a node in its cluster, over an endpoint.
@@ -93,6 +95,7 @@ pub struct Gossip {
     counters: watch::Receiver<Counters>,
     incidents: watch::Receiver<Incidents>,
     key_conflict: watch::Receiver<Option<KeyConflict>>,
+    exclusion: watch::Sender<Option<Exclusion>>,
     unsent: Arc<AtomicU64>,
     degraded: Arc<degraded::Degraded>,
     relay: RelayHandle,
@@ -280,6 +283,7 @@ impl Gossip {
             counters,
             incidents,
             key_conflict,
+            exclusion: watch::Sender::new(None),
             unsent,
             degraded,
             relay: relay_handle,
@@ -590,7 +594,7 @@ impl Driver {
             self.check_clock(now);
             self.apply_degradation_switch(now);
             match input {
-                Some(input) => self.swim.handle(now, input, &mut rng),
+                Some(input) => self.handle_input(now, input, &mut rng),
                 None => self.swim.wake(now, &mut rng),
             }
             self.check_crashes(&mut sources.crash_checks, now, &mut rng);
@@ -663,8 +667,15 @@ impl Driver {
             () = ready(()) => (),
         }
         for Message { from, bytes, .. } in arrived {
-            self.swim.handle(now(&self.clock), Input::Received { from, bytes }, rng);
+            self.handle_input(now(&self.clock), Input::Received { from, bytes }, rng);
         }
+    }
+
+    fn handle_input(&mut self, now: Time, input: Input, rng: &mut StdRng) {
+        if let Input::Received { from, .. } = &input {
+            self.note_heard(*from);
+        }
+        self.swim.handle(now, input, rng);
     }
 
     /// Tells the state machine if the system clock was set, or the machine has slept.

@@ -108,7 +108,7 @@ pub use driver::typed_topic::TypedTopic;
 #[cfg(feature = "stream")]
 pub use driver::{EventStream, MissedEvents};
 pub use driver::{
-    Gossip, JoinError, KeyConflict, RumorEvent, RumorReceiver,
+    Exclusion, Gossip, JoinError, KeyConflict, RumorEvent, RumorReceiver,
     subscription::{GapCause, Subscription, TopicEvent, TopicGap, TopicMessage},
     topic::{Topic, TopicError},
 };

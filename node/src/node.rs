@@ -8,6 +8,7 @@ mod brokers;
 pub(crate) mod builder;
 mod deprecated;
 mod error;
+mod exclusion;
 mod health;
 mod keepalive;
 mod leave;
@@ -155,6 +156,7 @@ struct Inner {
     gossip: Arc<Gossip>,
     protocols: Protocols,
     admitter: Arc<Admitter>,
+    exclusion: Arc<exclusion::ExclusionCheck>,
     state: ClusterState,
     clients: Arc<Followers>,
     #[cfg(feature = "broker")]
@@ -853,6 +855,7 @@ impl Node {
 
     fn keep_admitted(&self) {
         self.0.address_tasks.lock().spawn(boxed(self.admission().keep_admitted()));
+        self.0.address_tasks.lock().spawn(boxed(self.0.exclusion.clone().repeat()));
     }
 }
 

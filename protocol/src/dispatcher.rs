@@ -68,6 +68,8 @@ pub(crate) struct Dispatcher {
     pub(crate) called: Called,
     /// Until when other processes may be about to serve further protocols.
     pub(crate) workers_due: Mutex<Option<Instant>>,
+    /// Why the cluster does not admit this node, while that is so.
+    pub(crate) exclusion: RwLock<Option<Box<str>>>,
 }
 
 /// A protocol that is served.
@@ -119,6 +121,7 @@ impl Dispatcher {
             stats: Mutex::default(),
             called: Called::default(),
             workers_due: Mutex::default(),
+            exclusion: RwLock::default(),
         })
     }
 

@@ -47,7 +47,7 @@ pub enum ErrorKind {
     #[error("this node has left, or its last Node or Client was dropped")]
     Closed,
     /// The protocol does not allow this node, or an [`Interceptor`](crate::Interceptor) has refused the request.
-    /// The handler has not run.
+    /// A query also fails in this way while the cluster does not admit this node. The handler has not run.
     #[error("it does not allow this node")]
     Denied,
     /// The handler has run, and its reply is too long, has no encoding, or does not have the expected type.
@@ -63,7 +63,8 @@ pub enum ErrorKind {
     /// for failed and has dropped the handler. The handler may have run.
     #[error("the request was not acked, its reply was lost, or its handler was dropped")]
     Lost,
-    /// No ready member has matched the service, or has owned the key, until the deadline. Nothing was sent.
+    /// No ready member has matched the service, or has owned the key, until the deadline. Or the cluster does not
+    /// admit this node. Nothing was sent.
     #[error("no member was ready for it in time; check the members' tags and readiness")]
     NoMember,
     /// The deadline passed while the request waited in this node. The handler has not run.

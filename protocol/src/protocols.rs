@@ -118,6 +118,13 @@ impl Protocols {
         }
     }
 
+    /// Sets why the cluster does not admit this node, or that it does again. Meanwhile queries and calls to
+    /// services and owners fail with that reason, since this node alone would answer for the whole cluster.
+    #[doc(hidden)]
+    pub fn set_exclusion(&self, reason: Option<Box<str>>) {
+        *self.0.exclusion.write() = reason;
+    }
+
     /// The counters at this moment.
     pub fn stats(&self) -> Stats {
         self.0.stats()

@@ -10,7 +10,7 @@ use tracing::Instrument;
 use crate::{
     call::EncodedCall,
     caller::Caller,
-    error::{CallError, Error, ErrorKind},
+    error::{CallError, Error, ErrorKind, Failure},
 };
 
 /// One call to many nodes at once. It yields a result for each node, so those that did not reply are named
@@ -143,6 +143,12 @@ impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
             let task = async move {
                 // The calls that hold the permits end by the same deadline.
                 let _permit = permits.acquire().await;
+                let exclusion = call.dispatcher.exclusion.read().clone();
+                if let Some(reason) = exclusion {
+                    call.dispatcher.count_error(ErrorKind::Denied);
+                    let failure = Failure::new(ErrorKind::Denied, reason);
+                    return (node, Err(failure.at(node, &call.name).into()));
+                }
                 (node, EncodedCall::clone(&call).run(node, deadline).await)
             };
             self.calls.spawn_on(task.in_current_span(), &self.call.dispatcher.tasks.runtime);

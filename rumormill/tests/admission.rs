@@ -145,7 +145,8 @@ fn lists(node: &Node, member: &Node) -> bool {
 /// Whether a broadcast of one node is delivered at another.
 async fn is_heard(from: &Node, at: &Node) -> bool {
     let mut rumors = at.rumors();
-    let id = from.broadcast("hello").await.unwrap();
+    // A node that knows of its removal refuses.
+    let Ok(id) = from.broadcast("hello").await else { return false };
     let heard = async {
         while !matches!(rumors.recv().await, Some(RumorEvent::Rumor(it)) if it.id() == id) {}
     };

@@ -17,6 +17,7 @@ mod dependencies;
 mod distant_members;
 mod dropped_streams;
 mod event_loops;
+mod exclusion;
 mod failures;
 mod features;
 mod full_records;

@@ -20,7 +20,7 @@ use crate::{
     driver::Driver,
     edit::Edit,
     error::StateError,
-    member_state::{MemberState, Readiness},
+    member_state::{MemberState, READINESS_KEY, Readiness},
     observer::Observer,
     owners::{Followed, Owners},
     ownership::Ownership,
@@ -91,6 +91,23 @@ impl ClusterState {
     pub fn update(&self, change: impl FnOnce(&mut Edit)) -> Result<(), StateError> {
         let mut edit = Edit::default();
         change(&mut edit);
+        if let Err(why) = self.driver.check_admitted() {
+            // The readiness also decides what the node itself does, as in a drain.
+            let changes_keys = self.driver.peek(|replica| {
+                let changes = edit.changes_of(replica.local());
+                changes.is_ok_and(|changes| changes.iter().any(|(key, _)| *key != READINESS_KEY))
+            });
+            if changes_keys && !self.driver.is_closed() {
+                return Err(StateError::Excluded(why));
+            }
+        }
+        self.apply(edit)
+    }
+
+    /// As [`update`](Self::update), even while the cluster does not admit this node. A reload needs that, since
+    /// it may bring the ticket that does.
+    #[doc(hidden)]
+    pub fn apply(&self, mut edit: Edit) -> Result<(), StateError> {
         if self.driver.is_leaving.load(SeqCst) {
             edit.set_readiness(Readiness::Draining);
         }

@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rumormill_endpoint::{Endpoint, Features};
-use rumormill_gossip::{Gossip, MemberInfo, Reach, ZoneSetter};
+use rumormill_gossip::{Exclusion, Gossip, MemberInfo, Reach, ZoneSetter};
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_protocol::{ErrorKind, Protocols, ServeError};
 use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
@@ -44,6 +44,7 @@ pub(crate) struct Driver {
     pub(crate) timeout: Duration,
     pub(crate) zone: ZoneSetter,
     pub(crate) reach: watch::Receiver<Reach>,
+    pub(crate) exclusion: watch::Receiver<Option<Exclusion>>,
     /// Weak, so that handles do not keep a node running.
     endpoint: Weak<Endpoint>,
     exchange: Exchange,
@@ -128,6 +129,7 @@ impl Driver {
             timeout,
             zone: gossip.zone_setter(),
             reach: gossip.watch_reach(),
+            exclusion: gossip.watch_exclusion(),
             endpoint: Arc::downgrade(endpoint),
             exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE).with_max_streams(MAX_STREAMS),
             large_exchange: Exchange::new(LARGE_CALLS, LARGE_STREAMS, MAX_MESSAGE)
@@ -203,6 +205,11 @@ impl Driver {
         self.refuses_changes.load(SeqCst)
             || self.has_ended()
             || self.locked.lock().membership.own.has_changed().is_err()
+    }
+
+    /// Fails while no member would get a change, since the cluster does not admit this node.
+    pub(crate) fn check_admitted(&self) -> Result<(), Exclusion> {
+        self.exclusion.borrow().map_or(Ok(()), Err)
     }
 
     /// Waits until the node has left.

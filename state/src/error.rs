@@ -1,5 +1,7 @@
 //! Why a change of the state or a selector is refused.
 
+use rumormill_gossip::Exclusion;
+
 use crate::member_state::{MAX_KEY, MAX_TAG_NAME, MAX_TAG_VALUE};
 
 /// Why the state of this node was not changed. None of the changes of the call has been applied.
@@ -9,6 +11,9 @@ pub enum StateError {
     /// The node has left.
     #[error("the node has left")]
     Closed,
+    /// The cluster does not admit this node, so no member would get the change.
+    #[error(transparent)]
+    Excluded(Exclusion),
     /// The key is empty, too long or reserved.
     #[error(
         "'{key}' is no key of a state; write 1 to {MAX_KEY} bytes that do not begin with 'rumormill/'"

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rumormill_gossip::Reach;
+use rumormill_gossip::{Exclusion, Reach};
 use rumormill_protocol::Protocols;
 use rumormill_transport_api::NodeId;
 use tokio::{sync::watch, task::JoinHandle};
@@ -61,6 +61,14 @@ impl Observer {
     pub(crate) fn reach(&self) -> watch::Receiver<Reach> {
         match self {
             Self::Member(driver) => driver.reach.clone(),
+            Self::Client(_) => watch::Sender::default().subscribe(),
+        }
+    }
+
+    /// Returns why the cluster does not admit it. A client owns nothing, and is never excluded.
+    pub(crate) fn exclusion(&self) -> watch::Receiver<Option<Exclusion>> {
+        match self {
+            Self::Member(driver) => driver.exclusion.clone(),
             Self::Client(_) => watch::Sender::default().subscribe(),
         }
     }

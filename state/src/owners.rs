@@ -37,7 +37,8 @@ use crate::{
 ///
 /// There are no owners until the node is [synced](crate::ClusterState::synced), or a starting node would
 /// own everything. A new `Owners` takes its first table without waiting for [`settle`](Placement::settle), so
-/// create it once, and clone it.
+/// create it once, and clone it. There are no owners either while the cluster
+/// [does not admit](rumormill_gossip::Exclusion) the node, or once it has left.
 ///
 /// ```
 /// # use rumormill_state::{ClusterState, Placement};
@@ -61,6 +62,8 @@ pub struct Owners {
 #[derive(Debug)]
 struct Latest {
     ownership: RwLock<Ownership>,
+    /// The table without owners, which applies once the task has ended.
+    vacant: Ownership,
     /// The live members. An owner that has failed is missing here before its keys have moved.
     view: RwLock<View>,
     /// Whether the task has ended.
@@ -83,6 +86,7 @@ impl Owners {
         let reported = Ownership::among(Vec::new(), &placement, observer.node());
         let latest = Arc::new(Latest {
             ownership: RwLock::new(reported.clone()),
+            vacant: reported.clone(),
             view: RwLock::new(View::default()),
             is_final: AtomicBool::new(false),
             changed: Signal::default(),
@@ -99,7 +103,7 @@ impl Owners {
 
     /// The present owners. Keep the result for many look-ups, or to use one view for all of them.
     pub fn current(&self) -> Ownership {
-        self.latest.ownership.read().clone()
+        self.latest.current()
     }
 
     /// Calls the first owner of a key, or the next of its [replicas](Placement::replicas) if that one fails
@@ -158,7 +162,14 @@ impl Owners {
     /// The first call reports all partitions of this node as gained. A slow reader gets one change for
     /// many. Returns `None` once the node has left. Cancel-safe.
     pub async fn changed(&mut self) -> Option<OwnershipChange> {
-        let new = self.wait_for(|new| new.candidates() != self.reported.candidates()).await?;
+        let check = || {
+            let is_final = self.latest.is_final.load(SeqCst);
+            // The end is reported as `None`, and not as a change to the vacant table.
+            let new = self.latest.ownership.read().clone();
+            let has_changed = new.candidates() != self.reported.candidates();
+            (has_changed || is_final).then(|| has_changed.then_some(new))
+        };
+        let new = self.latest.changed.until(check).await?;
         Some(OwnershipChange { old: std::mem::replace(&mut self.reported, new.clone()), new })
     }
 
@@ -177,6 +188,12 @@ impl Owners {
     }
 }
 
+impl Latest {
+    fn current(&self) -> Ownership {
+        if self.is_final.load(SeqCst) { self.vacant.clone() } else { self.ownership.read().clone() }
+    }
+}
+
 impl Followed {
     pub(crate) fn add(&mut self, placement: Placement, owners: &Owners) {
         self.0.retain(|(_, latest)| latest.strong_count() > 0);
@@ -186,7 +203,7 @@ impl Followed {
     /// Returns the placement with this name that was started last, and its present owners.
     pub(crate) fn current(&self, name: &str) -> Option<(&Placement, Ownership)> {
         let mut named = self.0.iter().rev().filter(|(known, _)| *known.name == *name);
-        named.find_map(|(known, latest)| Some((known, latest.upgrade()?.ownership.read().clone())))
+        named.find_map(|(known, latest)| Some((known, latest.upgrade()?.current())))
     }
 
     /// Returns the longest `settle`. It is at least the default, since callers may follow other placements.
@@ -230,7 +247,11 @@ async fn follow(
     let mut view = views.current();
     let mut reach = observer.reach();
     let own = observer.node();
-    let first = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
+    let mut exclusion = observer.exclusion();
+    let mut first = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
+    if exclusion.borrow_and_update().is_some() {
+        first.clear();
+    }
     // A joiner needs its first table at once, so it is ahead of the members for `settle` and the time of gossip.
     let own_epoch = first.iter().find(|it| it.node == own).map(|it| it.epoch);
     let is_ahead = is_joiner && first.iter().any(|other| Some(other.epoch) < own_epoch);
@@ -262,6 +283,13 @@ async fn follow(
                 view = changed;
             }
             Ok(()) = reach.changed() => (),
+            Ok(()) = exclusion.changed() => (),
+        }
+        // Nothing has to settle: the members have moved the keys of this node already.
+        if exclusion.borrow_and_update().is_some() {
+            settled = Settled::new(Vec::new(), placement.settle);
+            publisher.publish(publisher.0.vacant.clone());
+            continue;
         }
         let now = Instant::now();
         // A member that is ready when it appears has claimed its keys, too. If each joiner held on to those of the

@@ -82,6 +82,9 @@ pub enum SharedError {
         /// The name.
         name: Box<str>,
     },
+    /// The cluster does not admit this node, so no member would get the change.
+    #[error(transparent)]
+    Excluded(rumormill_gossip::Exclusion),
     /// The value of another holder cannot be used: it has another type or codec, has outgrown its limit, or
     /// makes [`Merge::merge`] panic. This node goes on with what it has.
     #[error(
@@ -158,7 +161,7 @@ impl<T: Merge> Shared<T> {
     /// is new. Never waits: changes that cannot be sent at once are merged with each other.
     ///
     /// # Errors
-    /// [`SharedError::Closed`], [`SharedError::TooLarge`], [`SharedError::Undecodable`] and
+    /// [`SharedError::Closed`], [`SharedError::Excluded`], [`SharedError::TooLarge`], [`SharedError::Undecodable`] and
     /// [`SharedError::Unencodable`]. A full value still takes the changes that do not make it longer.
     pub fn merge(&self, change: T) -> Result<(), SharedError> {
         self.0.holder.merge_local(change)

@@ -19,6 +19,7 @@ use self::health::{Failure, RouteHealth};
 use crate::{
     connect::host,
     error::{NoPeer, dial::DialError},
+    peer::status::Rejection,
 };
 
 /// A route to a peer: an address, and what is known of it.
@@ -455,6 +456,14 @@ impl Routes {
     /// Whether the peer did not admit this node in the last dial of any route.
     pub(crate) fn is_refused(&self) -> bool {
         self.list.iter().any(|route| route.health.is_refused())
+    }
+
+    /// Returns how the dials were rejected that have ended since the peer was last `heard`.
+    pub(crate) fn rejection(&self, heard: Option<Instant>) -> Option<Rejection> {
+        let rejections = self.list.iter().filter_map(|route| route.health.rejection);
+        let recent = rejections.filter(|(_, at)| heard <= Some(*at));
+        // A denial comes from the peer itself, so it outweighs a port that is closed.
+        recent.max_by_key(|(it, at)| (*it != Rejection::NoListener, *at)).map(|(it, _)| it)
     }
 
     /// Returns the addresses that do not lead to the peer, each with the reason.

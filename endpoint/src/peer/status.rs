@@ -7,6 +7,10 @@ use tokio::time::Instant;
 
 use super::{Peer, PeerState};
 use crate::link::Scope;
+use crate::{
+    admission::{Denied, refusal::RefusalReason},
+    error::{Error, NoPeer, dial::DialError},
+};
 
 /// How a peer is reached now, or why it is not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +37,33 @@ pub struct PeerStatus {
     /// Whether large messages are lost again and again while small ones arrive, as on a path with a wrong MTU.
     /// It is cleared once large messages arrive on that route again, even if that takes small TCP packets.
     pub drops_long_packets: bool,
+    /// How a dial was rejected since the peer was last heard.
+    #[doc(hidden)]
+    pub rejection: Option<Rejection>,
+}
+
+/// An answer to a dial that brings no conn. Unlike silence, it shows that the network works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub enum Rejection {
+    /// The peer does not admit this node.
+    Denied(Denied),
+    /// The host of the peer reports that nothing listens at the address.
+    NoListener,
+}
+
+impl Rejection {
+    pub(crate) fn of(error: &DialError) -> Option<Self> {
+        match error {
+            DialError::Other(Error::Refused { refusal, .. }) => match refusal.why {
+                RefusalReason::Denied(why) => Some(Self::Denied(why)),
+                _ => None,
+            },
+            DialError::Other(error) if error.is_no_listener() => Some(Self::NoListener),
+            _ => error.is(NoPeer::NoListener).then_some(Self::NoListener),
+        }
+    }
 }
 
 impl Peer {
@@ -59,6 +90,7 @@ impl Peer {
             is_stalled: links.iter().any(|link| link.is_stalled()),
             lacks_streams,
             drops_long_packets,
+            rejection: self.with_routes(|routes| routes.rejection(last_heard)),
         }
     }
 }

@@ -67,6 +67,9 @@ impl Gossip {
     /// # Cancel safety
     /// Dropping the future leaves open whether it was broadcast.
     pub async fn broadcast(&self, bytes: impl Into<Bytes>) -> Result<RumorId, BroadcastError> {
+        if self.exclusion().is_some() {
+            return Err(BroadcastError::Over);
+        }
         let (reply, result) = oneshot::channel();
         let command = Command::Broadcast(BroadcastRequest { bytes: bytes.into(), reply });
         self.commands.send(command).await.map_err(|_| BroadcastError::Over)?;

@@ -10,7 +10,7 @@ use rumormill_transport_api::sync::Mutex;
 use tokio::{sync::Notify, task::yield_now, time::timeout};
 
 use crate::{
-    MAX_RUMOR, Time, TopicError,
+    Exclusion, MAX_RUMOR, Time, TopicError,
     broadcast::{
         quota::{Quota, QuotaUsage},
         quota_config::QuotaConfig,
@@ -48,6 +48,7 @@ struct Queued {
     accepted: u64,
     /// When a publisher has last run.
     last_active: Option<Time>,
+    exclusion: Option<Exclusion>,
     is_closed: bool,
 }
 
@@ -141,6 +142,12 @@ impl PublishQueue {
         self.emptied.notify_one();
     }
 
+    /// Refuses messages for as long as the node is excluded, including those that wait for room.
+    pub(super) fn set_exclusion(&self, exclusion: Option<Exclusion>) {
+        self.queued.lock().exclusion = exclusion;
+        self.emptied.notify_one();
+    }
+
     /// The number of all messages that were accepted.
     pub(super) fn accepted(&self) -> u64 {
         self.queued.lock().accepted
@@ -151,6 +158,9 @@ impl PublishQueue {
         let mut queued = self.queued.lock();
         if queued.is_closed {
             return Err(TopicError::Ended);
+        }
+        if let Some(why) = queued.exclusion {
+            return Err(TopicError::Excluded(why));
         }
         if entry.payload.len() > self.max_len {
             return Err(TopicError::TooLong { len: entry.payload.len(), max: self.max_len });

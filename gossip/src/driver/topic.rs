@@ -10,7 +10,7 @@ use rumormill_compression::Compression;
 use rumormill_transport_api::excerpt;
 
 use crate::{
-    Gossip,
+    Exclusion, Gossip,
     driver::{
         subscription::{Decode, Subscription},
         topic_hub::TopicHub,
@@ -64,6 +64,9 @@ pub enum TopicError {
     /// its key.
     #[error("membership has ended; start it again")]
     Ended,
+    /// The cluster does not admit this node, so no member would get the message.
+    #[error(transparent)]
+    Excluded(Exclusion),
     /// The name is not allowed.
     #[error(
         "'{name}' is no name of a topic; write 1 to {MAX_TOPIC_NAME} ASCII characters without spaces, \
@@ -147,7 +150,7 @@ impl Topic {
     /// member may only be far away.
     ///
     /// # Errors
-    /// [`TopicError::Ended`] and [`TopicError::TooLong`].
+    /// [`TopicError::Ended`], [`TopicError::Excluded`] and [`TopicError::TooLong`].
     ///
     /// # Cancel safety
     /// Dropping the future leaves open whether the message was published.

@@ -70,8 +70,10 @@ pub enum BroadcastError {
         wait: Duration,
     },
     /// Membership has ended or is about to, because this node leaves or another process uses its
-    /// key.
-    #[error("membership has ended; start it again")]
+    /// key. Or the cluster [does not admit](crate::Exclusion) this node, which lasts until it does again.
+    #[error(
+        "membership has ended: this node has left, was removed, or is not admitted; its log has the reason"
+    )]
     Over,
     /// The rumor is too long.
     #[error("a rumor of {len} bytes, {most} are the limit; send it in parts, or send its address")]

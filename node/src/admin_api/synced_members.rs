@@ -90,6 +90,12 @@ pub(super) async fn within(
     })
 }
 
+/// Fails with the reason while the cluster does not admit the node.
+pub(super) fn check_admitted(node: &Node) -> Result<(), HttpError> {
+    let refusal = |why| Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why));
+    node.gossip().exclusion().map_or(Ok(()), refusal)
+}
+
 /// Waits for the tags before members are shown. An operator also has to see a node that cannot join, and members
 /// whose tags do not arrive, so this never fails.
 pub(super) async fn wait_for_tags(node: &Node) {

@@ -147,6 +147,12 @@ impl Admitter {
         own.err().filter(|why| matches!(why, Denied::Expired | Denied::Revoked))
     }
 
+    /// As [`own_denial`](Self::own_denial), but not for an expired ticket that the node is about to replace itself.
+    pub(crate) fn lasting_denial(&self) -> Option<Denied> {
+        let is_renewable = || self.policy().is_self_issued || self.replace_expired().is_some();
+        self.own_denial().filter(|why| *why != Denied::Expired || !is_renewable())
+    }
+
     /// The ticket of this node, if the cluster has tickets.
     pub(crate) fn own_ticket(&self) -> Option<Ticket> {
         self.policy().has_ticket().then_some(())?;

@@ -131,9 +131,10 @@ impl JoinStatus {
         }
     }
 
-    /// Whether a node has replied that the ticket of this one is revoked, and none was joined since.
-    pub(crate) fn is_revoked(&self) -> bool {
-        self.is_revoked.load(Relaxed)
+    /// Whether a node has replied since the last call that the ticket of this one is revoked, and none was joined
+    /// after that.
+    pub(crate) fn take_revocation(&self) -> bool {
+        self.is_revoked.swap(false, Relaxed)
     }
 
     pub(super) fn note_revocation(&self, joined: &Result<NodeId, Reason>) {

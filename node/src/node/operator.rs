@@ -4,7 +4,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use rumormill_gossip::{JoinError, KeyConflict};
+use rumormill_gossip::{Exclusion, JoinError, KeyConflict};
 use rumormill_identity::Timestamp;
 use rumormill_registry::Registry;
 use rumormill_state::Readiness;
@@ -75,11 +75,15 @@ impl<'a> Operator<'a> {
     pub fn why_not_ready(self) -> Option<NotReady> {
         let inner = self.inner();
         let has_joined = *inner.is_ready.borrow();
+        if inner.is_leaving.load(Relaxed) || inner.gossip.is_over() {
+            return Some(NotReady::Leaving);
+        }
+        // Checked now, so that a publish right after this call agrees with its result.
+        let exclusion = inner.exclusion.run();
         Some(match self.0.state().local().readiness() {
-            _ if inner.is_leaving.load(Relaxed) || inner.gossip.is_over() => NotReady::Leaving,
-            _ if self.is_removed() => NotReady::Removed,
+            _ if exclusion == Some(Exclusion::Removed) => NotReady::Removed,
             _ if inner.admitter.own_denial().is_some() => NotReady::TicketInvalid,
-            _ if inner.join_status.is_cut_off() => NotReady::Refused,
+            _ if exclusion.is_some() || inner.join_status.is_cut_off() => NotReady::Refused,
             _ if !has_joined && inner.join_status.was_refused() => NotReady::Refused,
             _ if !has_joined => NotReady::Joining,
             Readiness::Ready => return None,
@@ -321,12 +325,6 @@ impl Operator<'_> {
 impl<'a> Operator<'a> {
     fn inner(self) -> &'a Inner {
         &self.0.0
-    }
-
-    /// Whether the node was told that it is removed. That is not signed, so a live member outweighs it.
-    fn is_removed(self) -> bool {
-        self.inner().join_status.is_revoked()
-            && !self.inner().gossip.read_members(|all| all.iter().any(|it| it.status().is_live()))
     }
 
     /// Returns the addresses of streams, if there are any, since a closed port shows at once there.

@@ -59,7 +59,7 @@ impl Node {
             hosted.apply::<ReloadError>(&loaded.into())?;
         }
         let tags = self.tag_changes(&settings);
-        self.state().update(|edit| *edit = tags)?;
+        self.state().apply(tags)?;
         // The node's record has the ticket, too.
         let is_record_changed = self.0.admitter.reload(loaded) || profile != current.profile;
         self.0.gossip.set_relaying(settings.relay);

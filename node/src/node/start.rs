@@ -22,7 +22,10 @@ use rumormill_transport_api::{Addr, sync::Mutex, task::boxed};
 use tokio::sync::{Notify, OnceCell, watch};
 use tracing::warn;
 
-use super::{Inner, Node, StartError, keepalive, operator::ReloadStatus, routes, state};
+use super::{
+    Inner, Node, StartError, exclusion::ExclusionCheck, keepalive, operator::ReloadStatus, routes,
+    state,
+};
 #[cfg(feature = "broker")]
 use crate::broker::hosted::HostedBroker;
 use crate::{
@@ -143,7 +146,9 @@ impl Node {
         let layers = (&endpoint, &gossip, &registry);
         let channels = (join_addrs_receiver, ready_sender);
         let join_loop = JoinLoop::new(layers, own_addrs, channels, &settings, (sources, seed));
+        let status = &join_loop.status;
         let inner = Inner {
+            exclusion: ExclusionCheck::new(&endpoint, &gossip, &protocols, &admitter, status),
             endpoint,
             gossip,
             protocols,

@@ -128,6 +128,13 @@ impl Selection {
         self.declined.push(error);
     }
 
+    fn check_exclusion(&self, protocol: &str) -> Result<(), Error> {
+        let dispatcher = &self.client.0.protocols.0;
+        let Some(reason) = dispatcher.exclusion.read().clone() else { return Ok(()) };
+        dispatcher.count_error(ErrorKind::NoMember);
+        Err(Failure::new(ErrorKind::NoMember, reason).at(self.client.local(), protocol))
+    }
+
     /// Makes attempts until one has a reply, or no further one is allowed. Each has to end by `deadline`.
     pub(crate) async fn run<T, E, F>(
         &self,
@@ -160,6 +167,13 @@ impl Selection {
         loop {
             // It counts notifications from here on, so no change is missed after the pick.
             let changed = self.client.0.changed.notified();
+            if cause.is_some()
+                && attempts.running.is_empty()
+                && let Err(excluded) = self.check_exclusion(protocol)
+            {
+                // The caller has to learn if an earlier attempt may have run.
+                return Err(attempts.error.filter(Error::may_have_run).unwrap_or(excluded).into());
+            }
             if let Some(cause) = &mut cause {
                 attempts.begin(cause, &attempt);
             }

@@ -138,6 +138,7 @@ impl<T: Merge> Holder<T> {
         if self.driver.is_closed() {
             return Err(SharedError::Closed);
         }
+        self.driver.check_admitted().map_err(SharedError::Excluded)?;
         value.merge_local(self.driver.now(), change)?;
         if value.has_unsent() {
             self.unsent.lock().get_or_insert_with(|| self.backlog.add());

@@ -26,6 +26,7 @@ use crate::{
         dial::{DialError, dial_problem},
     },
     link::Stuck,
+    peer::status::Rejection,
     retry::Retry,
 };
 
@@ -33,6 +34,8 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RouteHealth {
     state: State,
+    /// How the last dial was rejected, and when.
+    pub(super) rejection: Option<(Rejection, Instant)>,
     /// Whether any dial has led to the peer.
     has_worked: bool,
     /// The failures since a dial has led to the peer.
@@ -133,6 +136,7 @@ impl RouteHealth {
     /// Notes that a dial has led to the peer.
     pub(crate) fn on_dialled(&mut self) {
         self.state = State::Working;
+        self.rejection = None;
         self.has_worked = true;
         self.failures = 0;
         self.failing.clear();
@@ -151,6 +155,7 @@ impl RouteHealth {
         if let Some(heard) = heard {
             self.failing.on_failed(&problem, heard, now);
         }
+        self.rejection = Rejection::of(error).map(|rejection| (rejection, now));
         let failure = match error {
             // The dial has noted that, since the route may still work with small packets.
             _ if error.is(NoPeer::ProbeLost) => return,

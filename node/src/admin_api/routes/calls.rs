@@ -14,7 +14,7 @@ use crate::{
         event_stream::{Feed, StreamState},
         query::Query,
         resolve::{ResolveError, find_member},
-        synced_members::{SyncedMembers, within},
+        synced_members::{SyncedMembers, check_admitted, within},
     },
     json::ErrorReply,
 };
@@ -74,6 +74,7 @@ pub(super) async fn query(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
     let _call = request.begin_call()?;
     let (body, permit) = request.read_call(&format!("{protocol} all {selector}"), deadline).await?;
+    check_admitted(&node)?;
     let end = Instant::now() + deadline;
     let synced = SyncedMembers::of(&node);
     let any = Selector::default();

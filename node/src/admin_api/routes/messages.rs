@@ -12,7 +12,7 @@ use super::{Reply, Request};
 use crate::{
     Node,
     admin::response::{BYTES, HttpError, bytes_response, json_response},
-    admin_api::{limit::PERMIT_TIMEOUT, resolve::find_member},
+    admin_api::{limit::PERMIT_TIMEOUT, resolve::find_member, synced_members::check_admitted},
     json,
 };
 
@@ -24,6 +24,7 @@ pub(super) async fn broadcast(mut request: Request<'_>) -> Reply {
     if let Some(topic) = topic {
         return publish(&node, topic, message).await;
     }
+    check_admitted(&node)?;
     let id = node.broadcast(message).await.map_err(broadcast_error)?;
     Ok(json_response(&json::RumorId::from(id)))
 }
@@ -51,7 +52,9 @@ pub(super) async fn request(mut request: Request<'_>) -> Reply {
 
 pub(super) fn topic_error(error: TopicError) -> HttpError {
     match error {
-        TopicError::Ended => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error),
+        TopicError::Ended | TopicError::Excluded(_) => {
+            HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error)
+        }
         TopicError::TooLong { .. } => HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error),
         _ => HttpError::bad_request(error),
     }

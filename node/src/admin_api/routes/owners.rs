@@ -10,7 +10,7 @@ use crate::{
     admin::response::{HttpError, json_response},
     admin_api::{
         query::Query,
-        synced_members::{SYNC_TIMEOUT, SyncedMembers, within},
+        synced_members::{SYNC_TIMEOUT, SyncedMembers, check_admitted, within},
     },
     json,
 };
@@ -31,6 +31,7 @@ pub(in crate::admin_api) struct RecentOwners(Mutex<VecDeque<(Placement, Owners)>
 pub(super) async fn owners(mut request: Request<'_>) -> Reply {
     let key = Key::read(&mut request.query)?;
     let node = request.node()?;
+    check_admitted(&node)?;
     let state = node.state();
     let view = within(SYNC_TIMEOUT, SyncedMembers::of(&node).view()).await?;
     let followed = state.followed_ownership(&key.name).filter(|_| key.rules.is_none());

@@ -109,6 +109,7 @@ fn payload_bytes(value: &Value) -> Option<Vec<u8>> {
 fn state_error(error: StateError) -> HttpError {
     match error {
         StateError::Closed => HttpError::node_ended(),
+        StateError::Excluded(_) => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error),
         StateError::TooLarge { .. } => HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error),
         _ => HttpError::bad_request(error),
     }
