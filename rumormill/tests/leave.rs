@@ -311,3 +311,54 @@ mod writes {
         assert_eq!(report.unfinished, ["state and shared values", "topics"]);
     }
 }
+
+/// Publishes three messages and broadcasts two rumors.
+async fn publish_five(node: &Node) {
+    for _ in 0..3 {
+        node.topic("news").unwrap().publish("message").await.unwrap();
+    }
+    for _ in 0..2 {
+        node.broadcast("rumor").await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_counts_the_broadcasts_of_a_node_that_reaches_no_member() {
+    for has_joined in [false, true] {
+        let mut cluster = Cluster::new(shifted(1));
+        cluster.start("seed").await.unwrap();
+        if !has_joined {
+            cluster.partition(&["seed"]);
+        }
+        let node = cluster.start("node").await.unwrap();
+        if has_joined {
+            cluster.converged().await;
+            publish_five(&node).await;
+            pause(5 * SECOND).await;
+            cluster.partition(&["seed"]);
+            pause(60 * SECOND).await;
+        }
+        publish_five(&node).await;
+        assert!(node.leave().await.report.unsent >= 5);
+        let report = node.operator().drain_report().unwrap();
+        assert_eq!((report.unsent_broadcasts, report.unfinished), (5, vec!["topics", "rumors"]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_counts_no_broadcasts_of_a_cluster_of_one_or_of_a_late_joiner() {
+    let mut cluster = Cluster::new(shifted(1));
+    let seed = cluster.start("seed").await.unwrap();
+    cluster.partition(&["seed"]);
+    let late = cluster.start("late").await.unwrap();
+    publish_five(&late).await;
+    cluster.heal();
+    cluster.converged().await;
+    let only = Cluster::new(shifted(2)).start("only").await.unwrap();
+    for node in [late, seed, only] {
+        publish_five(&node).await;
+        node.leave().await;
+        let report = node.operator().drain_report().unwrap();
+        assert!(report.is_complete(), "{node:?}: {report:?}");
+    }
+}

@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Waits until the node has left, for up to leave.deadline of its configuration. Exits with 1 if too few members
-have confirmed that it leaves, or if messages were left in its broker.
+have confirmed that it leaves, if no member has got its last broadcasts, or if messages were left in its broker.
 
 Example: rumormill leave --admin /run/rumormill/admin.sock")]
 pub(crate) struct Args {
@@ -47,6 +47,11 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         output::error(format_args!(
             "its broker has not delivered {left}; the node's log lists them"
         ));
+        return Ok(ExitCode::FAILURE);
+    }
+    if let Some(count) = report.unsent_broadcasts {
+        let lost = counted(count, "broadcast");
+        output::error(format_args!("the node reached no member, and has lost {lost}"));
         return Ok(ExitCode::FAILURE);
     }
     if is_confirmed(&report) { Ok(ExitCode::SUCCESS) } else { Ok(ExitCode::FAILURE) }

@@ -1,6 +1,11 @@
 //! Broadcasts and subscriptions of a running membership.
 
-use std::{collections::VecDeque, mem::replace, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    mem::replace,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -86,6 +91,18 @@ impl Gossip {
         self.topics.counters()
     }
 
+    /// The number of topic messages that this node has published since it last heard a member.
+    #[doc(hidden)]
+    pub fn unheard_topic_messages(&self) -> u64 {
+        self.topics.unheard_topics.load(Relaxed)
+    }
+
+    /// The same for its rumors.
+    #[doc(hidden)]
+    pub fn unheard_rumors(&self) -> u64 {
+        self.topics.unheard_rumors.load(Relaxed)
+    }
+
     /// The number of gaps that subscribers of topics got, for each reason.
     #[doc(hidden)]
     pub fn topic_gaps(&self) -> Vec<(&'static str, u64)> {
@@ -126,9 +143,18 @@ impl Driver {
     /// Sends a rumor at once, or refuses it.
     fn send_rumor(&mut self, BroadcastRequest { bytes, reply }: BroadcastRequest, now: Time) {
         let result = self.swim.as_dyn().broadcast(now, bytes);
+        self.broadcasts.hub.unheard_rumors.fetch_add(result.is_ok().into(), Relaxed);
         self.handle_outputs(now);
         // An error means that the caller has stopped waiting.
         reply.send(result).ok();
+    }
+
+    /// Notes a message of a peer. A live member has got the earlier broadcasts of this node, or repairs them.
+    pub(super) fn note_heard(&self, from: NodeId) {
+        if self.swim.member(from).is_some_and(|member| member.status().is_live()) {
+            self.broadcasts.hub.unheard_topics.store(0, Relaxed);
+            self.broadcasts.hub.unheard_rumors.store(0, Relaxed);
+        }
     }
 
     /// Handles a message of the tree. The chores of membership wait for its own messages and timers.
@@ -170,6 +196,7 @@ impl Driver {
             self.swim.as_dyn().set_zone(now, zone.as_deref());
             self.handle_outputs(now);
         }
+        self.broadcasts.hub.unheard_topics.fetch_add(entries.len() as u64, Relaxed);
         // The queue is closed before a leave begins, so an error means that another process has the key.
         self.swim.as_dyn().publish(now, entries).ok();
         self.handle_broadcast_outputs(now);

@@ -47,6 +47,9 @@ pub(super) struct TopicHub {
     pub(super) is_promised: AtomicBool,
     /// Whether the leave has ended before members confirmed all messages of this node.
     pub(super) has_undelivered: AtomicBool,
+    /// The topic messages and the rumors of this node since it has last heard a member.
+    pub(super) unheard_topics: AtomicU64,
+    pub(super) unheard_rumors: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -82,6 +85,8 @@ impl TopicHub {
             watermarks_changed: Notify::new(),
             is_promised: AtomicBool::new(false),
             has_undelivered: AtomicBool::new(false),
+            unheard_topics: AtomicU64::new(0),
+            unheard_rumors: AtomicU64::new(0),
         }
     }
 

@@ -91,7 +91,6 @@ impl JoinStatus {
 
     /// Whether the node is alone among `members` against its will: it is refused, or an address does not answer.
     /// A node that only remembers members counts as joined even then.
-    #[cfg(feature = "admin")]
     pub(crate) fn misses_cluster(&self, members: &[MemberInfo]) -> bool {
         let has_failed = |attempt: &Attempt| match &attempt.outcome {
             // The network works, and the member may have left before this node's restart.

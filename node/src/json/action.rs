@@ -118,8 +118,11 @@ pub struct Difference {
 pub struct LeaveReport {
     /// How many members have confirmed it, unless the node was no member any more.
     pub leave: Option<Confirmations>,
-    /// Messages that were still queued.
+    /// Messages that were still queued, or that no member has got.
     pub unsent: u64,
+    /// Those of them that are topic messages and rumors of a node that reached no member. The field is missing if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unsent_broadcasts: Option<u64>,
     /// How its broker has stopped. The field is missing if it hosted none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub broker: Option<StopReport>,

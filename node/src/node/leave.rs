@@ -3,6 +3,7 @@
 use std::{future::pending, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_endpoint::Class;
+use rumormill_gossip::MemberStatus;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tracing::{debug, warn};
 
@@ -13,7 +14,7 @@ use super::{Inner, Node, Operator, ShutdownReport};
 #[non_exhaustive]
 pub struct DrainReport {
     /// The parts that still had work when their time was over: `calls and streams`, `state and shared values`,
-    /// `topics` and `broker`. [`ShutdownReport`] lists the messages that a broker has not delivered.
+    /// `topics`, `rumors` and `broker`. [`ShutdownReport`] lists the messages that a broker has not delivered.
     pub unfinished: Vec<&'static str>,
     /// Queued calls that were refused, since no time was left for them. Their callers can safely repeat them.
     pub refused_calls: usize,
@@ -21,6 +22,9 @@ pub struct DrainReport {
     pub dropped_calls: usize,
     /// Streams that were open then, or whose handler was dropped.
     pub dropped_streams: usize,
+    /// Topic messages and rumors that no member is known to have, since the node had not joined or was cut off. They
+    /// also count as `unsent` in the [`ShutdownReport`]. A node that is a cluster of its own has none.
+    pub unsent_broadcasts: u64,
 }
 
 /// The times of a leave.
@@ -46,8 +50,19 @@ impl DrainReport {
     }
 
     fn log(&self) {
-        let Self { unfinished, refused_calls, dropped_calls, dropped_streams } = self;
-        if !self.is_complete() {
+        let Self { unfinished, refused_calls, dropped_calls, dropped_streams, unsent_broadcasts } =
+            self;
+        if *unsent_broadcasts > 0 {
+            warn!(
+                ?unfinished,
+                refused_calls,
+                dropped_calls,
+                dropped_streams,
+                unsent_broadcasts,
+                "the node has left with work unfinished: it reached no member, so its last topic messages and \
+                 rumors are lost; wait until it is ready before it publishes"
+            );
+        } else if !self.is_complete() {
             warn!(
                 ?unfinished,
                 refused_calls,
@@ -181,7 +196,15 @@ impl Node {
         let until = schedule.drain_end.max(Instant::now() + schedule.remaining() / 2);
         drained.note("state and shared values", timeout_at(until, state.flushed()).await.is_ok());
         let leave = gossip.leave(schedule.remaining()).await;
-        drained.note("topics", !gossip.has_undelivered_topics());
+        let is_confirmed = leave.is_some_and(|leave| leave.confirmed > 0);
+        let (topics, rumors) = if is_confirmed || self.is_whole_cluster() {
+            (0, 0)
+        } else {
+            (gossip.unheard_topic_messages(), gossip.unheard_rumors())
+        };
+        drained.note("topics", topics == 0 && !gossip.has_undelivered_topics());
+        drained.note("rumors", rumors == 0);
+        drained.unsent_broadcasts = topics + rumors;
         #[cfg(feature = "admin")]
         if let Some(hooks) = self.0.admin.hooks() {
             drained.note(
@@ -196,7 +219,8 @@ impl Node {
         // Only messages of applications are worth the whole deadline; queued gossip is not.
         let is_idle = endpoint.snapshot().class(Class::Bulk).in_flight() == 0;
         let limit = if is_idle { IDLE_CLOSE_TIMEOUT } else { Duration::MAX };
-        let report = endpoint.close(schedule.remaining().min(limit)).await;
+        let mut report = endpoint.close(schedule.remaining().min(limit)).await;
+        report.unsent += drained.unsent_broadcasts;
         protocols.close();
         ShutdownReport {
             leave,
@@ -204,6 +228,17 @@ impl Node {
             #[cfg(feature = "broker")]
             broker: None,
         }
+    }
+
+    /// Whether the node misses no member: it had none to join, or all have left. Its own subscribers are then the
+    /// only ones to which it owes its messages.
+    fn is_whole_cluster(&self) -> bool {
+        let Inner { gossip, is_ready, join_status, .. } = &*self.0;
+        let members = gossip.members();
+        *is_ready.borrow()
+            && gossip.exclusion().is_none()
+            && !join_status.misses_cluster(&members)
+            && members.iter().all(|member| member.status() == MemberStatus::Left)
     }
 }
 

@@ -292,3 +292,14 @@ fn no_error_repeats_a_token_that_was_given_in_place_of_its_path() {
         }
     }
 }
+
+#[test]
+fn a_leave_fails_if_no_member_has_got_a_broadcast() {
+    let seed = Agent::start("seed", None, &[]);
+    let agent = Agent::start("agent", Some(&seed), &[]);
+    seed.process.kill();
+    wait_until(|| agent.run(&["members", "--status", "failed"]).stdout.len() == 2);
+    assert_eq!(agent.run(&["broadcast", "--topic", "deploy", "v2"]).code, Some(0));
+    let left = agent.run(&["leave"]);
+    assert!(left.code == Some(1) && left.stderr.contains("has lost 1 broadcast"), "{left:?}");
+}

@@ -83,7 +83,7 @@ pub(super) async fn leave(request: Request<'_>) -> Reply {
     request.conn.set_timeout(None);
     let leaving = tokio::spawn(async move {
         match target {
-            Target::Node(node) => json_response(&leave_report(&node.leave().await)),
+            Target::Node(node) => json_response(&leave_report(&node.leave().await, &node)),
             #[cfg(feature = "broker")]
             Target::Broker(server) => json_response(&json::StopReport::from(&server.stop().await)),
         }
@@ -109,7 +109,8 @@ pub(super) async fn reload(mut request: Request<'_>) -> Reply {
     Ok(json_response(&json::Reloaded { dry_run: is_dry_run, changed }))
 }
 
-fn leave_report(report: &ShutdownReport) -> json::LeaveReport {
+fn leave_report(report: &ShutdownReport, node: &crate::Node) -> json::LeaveReport {
+    let drained = node.operator().drain_report().unwrap_or_default();
     json::LeaveReport {
         leave: report.leave.as_ref().map(|leave| json::Confirmations {
             asked: leave.asked as u64,
@@ -117,6 +118,7 @@ fn leave_report(report: &ShutdownReport) -> json::LeaveReport {
             live: leave.live as u64,
         }),
         unsent: report.report.unsent,
+        unsent_broadcasts: Some(drained.unsent_broadcasts).filter(|count| *count > 0),
         #[cfg(feature = "broker")]
         broker: report.broker.as_ref().map(Into::into),
         #[cfg(not(feature = "broker"))]
