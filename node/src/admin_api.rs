@@ -16,6 +16,7 @@ mod event_stream;
 mod call_results;
 mod member_watch;
 mod served;
+mod silence;
 mod synced_members;
 
 #[cfg(feature = "broker")]

@@ -2,6 +2,7 @@
 
 mod calls;
 mod conns;
+mod cut_off;
 mod limits;
 #[cfg(target_os = "linux")]
 mod outages;

@@ -27,7 +27,7 @@ Calls all live members that match, including the node itself and those that drai
 with the name of its member before each line, and ends with the last one. With --json, each result is one line, and has
 the exact bytes of the reply.
 
-Exit codes: 0 if all members have replied, 1 if one has failed or none matches.
+Exit codes: 0 if all members have replied, 1 if one has failed, none matches, or the node is cut off.
 
 Example: rumormill query --tag role=web load/1
          rumormill query cache/flush/1 products --deadline 30s")]

@@ -14,6 +14,7 @@ use crate::{
         event_stream::{Feed, StreamState},
         query::Query,
         resolve::{ResolveError, find_member},
+        silence::Silence,
         synced_members::{SyncedMembers, check_admitted, within},
     },
     json::ErrorReply,
@@ -80,6 +81,11 @@ pub(super) async fn query(mut request: Request<'_>) -> Reply {
     let any = Selector::default();
     let view = synced.cluster_view(&any, request.handler.discovery_end);
     let members = within(deadline, view).await?.select(&selector);
+    if Silence::at(&node) == Silence::OfAll {
+        let text = "no other member answers, so this node seems to be cut off; check its network, or \
+                    `rumormill forget` the members that are gone for good";
+        return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text));
+    }
     if members.is_empty() {
         let text = format!("no live member matches '{selector}'; `rumormill members` lists all");
         return Err(HttpError::new(StatusCode::NOT_FOUND, text));
