@@ -82,6 +82,9 @@ impl NodeLoop {
             _ if report.broker.is_some_and(|broker| !broker.left.is_empty()) => {
                 Ok(ExitCode::FAILURE)
             }
+            _ if node.operator().drain_report().is_some_and(|it| it.unsent_broadcasts > 0) => {
+                Ok(ExitCode::FAILURE)
+            }
             StopReason::Left | StopReason::Signal => Ok(ExitCode::SUCCESS),
         }
     }

@@ -29,8 +29,8 @@ signal ends it at once. On SIGHUP, and when the configuration or a file that it 
 reads them again, and applies all changes, or none if one is invalid or needs a restart. New credentials and
 revocations take effect even then.
 
-Exit codes: 0 if the node has left, 1 if it has failed or messages were left in its broker, 2 if its
-configuration is invalid.
+Exit codes: 0 if the node has left, 1 if it has failed, no member has got its last broadcasts, or messages were left
+in its broker, 2 if its configuration is invalid.
 
 Example: rumormill node --join rm1…
          rumormill node --cluster docs --open --preset local --listen tcp://127.0.0.1:0

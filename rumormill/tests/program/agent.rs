@@ -302,4 +302,5 @@ fn a_leave_fails_if_no_member_has_got_a_broadcast() {
     assert_eq!(agent.run(&["broadcast", "--topic", "deploy", "v2"]).code, Some(0));
     let left = agent.run(&["leave"]);
     assert!(left.code == Some(1) && left.stderr.contains("has lost 1 broadcast"), "{left:?}");
+    assert_eq!(agent.process.finish().code, Some(1));
 }
