@@ -7,4 +7,5 @@ cat <<'HEAD'
 # A cluster of three nodes: see README.md beside this file. Change the image first.
 # Generated from the Helm chart: deploy/generate-manifest.sh >deploy/kubernetes.yaml
 HEAD
-helm template rumormill helm/rumormill --kube-version 1.34.0 | grep -v '^# Source: '
+# For the oldest version, so that the manifest works with all.
+helm template rumormill helm/rumormill --kube-version 1.30.0 | grep -v '^# Source: '

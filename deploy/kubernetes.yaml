@@ -163,6 +163,9 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: admin }
             periodSeconds: 5
+            # Before Kubernetes 1.34, an update of a parallel set goes on as soon as a pod is ready, whatever
+            # minReadySeconds says. This delay keeps the pause. Nodes find the pod meanwhile.
+            initialDelaySeconds: 20
           # SIGTERM follows, on which the node sends its queued messages and leaves.
           lifecycle:
             preStop:

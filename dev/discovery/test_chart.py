@@ -60,6 +60,15 @@ class Templates(Case):
         other = self.pod({"settings": {"node": {"cluster": "other"}}})
         self.assertNotEqual(other["metadata"]["labels"], before["metadata"]["labels"])
 
+    def test_a_probe_keeps_the_pause_where_the_controller_does_not(self) -> None:
+        for version, delay in (("1.30.0", 45), ("1.33.4-gke.100", 45), ("1.34.0-eks-1", None), ("1.35.0", None)):
+            with self.subTest(version):
+                objects = self.render({"minReadySeconds": 45}, f"--kube-version={version}")
+                spec = next(item["spec"] for item in objects if item["kind"] == "StatefulSet")
+                self.assertEqual((spec["minReadySeconds"], spec["podManagementPolicy"]), (45, "Parallel"))
+                probe = spec["template"]["spec"]["containers"][0]["readinessProbe"]
+                self.assertEqual(probe.get("initialDelaySeconds"), delay)
+
     def test_numbers_keep_their_digits(self) -> None:
         objects = {item["kind"]: item for item in self.render({"image": {"tag": 1234567}, "cluster": 20261227})}
         image = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["image"]

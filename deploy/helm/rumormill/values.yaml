@@ -34,6 +34,7 @@ podSecurityContext:
   seccompProfile: { type: RuntimeDefault }
 
 # How long an upgrade waits after a new pod is ready. In this time older pods find one that has not found them.
+# Before Kubernetes 1.34, each pod instead takes this long to become ready.
 minReadySeconds: 20
 
 # How long a pod still serves after Kubernetes has taken it out of services, before it leaves the cluster.

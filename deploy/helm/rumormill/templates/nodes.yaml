@@ -78,6 +78,11 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: admin }
             periodSeconds: 5
+            {{- if semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version }}
+            # Before Kubernetes 1.34, an update of a parallel set goes on as soon as a pod is ready, whatever
+            # minReadySeconds says. This delay keeps the pause. Nodes find the pod meanwhile.
+            initialDelaySeconds: {{ int .Values.minReadySeconds }}
+            {{- end }}
           {{- if .Values.drainSeconds }}
           # SIGTERM follows, on which the node sends its queued messages and leaves.
           lifecycle:
