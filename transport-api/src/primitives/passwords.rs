@@ -56,15 +56,32 @@ fn may_have_password(text: &str) -> bool {
 fn find_password(scheme: Option<&str>, part: &str) -> Option<Range<usize>> {
     let at = find_last(part, AT_SIGNS)?;
     let (user, host) = (&part[..at.start], &part[at.end..]);
-    let colon = find_first(user, COLONS);
+    let skipped = scheme.and_then(|_| end_of_host(user, host)).unwrap_or(0);
+    let colon = find_first(&user[skipped..], COLONS);
     let start = match (scheme, colon) {
-        (Some(_), Some(colon)) => colon.end,
-        (Some(scheme), None) if takes_token(scheme) && !user.contains(['?', '/']) => 0,
+        (Some(_), Some(colon)) => skipped + colon.end,
+        (Some(scheme), None)
+            if skipped == 0 && takes_token(scheme) && !user.contains(['?', '/']) =>
+        {
+            0
+        }
         // Without the port, it may be the name in a certificate, as in `name:bob@example.com`.
         (None, Some(colon)) if has_port(host) && !user.contains(char::is_whitespace) => colon.end,
         _ => return None,
     };
     (start < at.start).then_some(start..at.start)
+}
+
+/// Returns the end of a host and its port in the text before an `@`. That sign is then in a path or an option, as
+/// in `ws://host:80/@team`, or is the scope 40 of an IPv6 address.
+fn end_of_host(before: &str, after: &str) -> Option<usize> {
+    let end = before.find(|c: char| "/?,".contains(c) || c.is_whitespace());
+    if before.starts_with('[') {
+        return end.or(Some(before.len()));
+    }
+    let (_, port) = before[..end?].split_once(':')?;
+    // A password may begin like a port, but then the real port follows.
+    end.filter(|_| port.parse::<u16>().is_ok() && !has_port(after))
 }
 
 /// Whether a user without a password is a token. For other schemes it is a name or a public key.
@@ -106,6 +123,8 @@ mod tests {
             "ws://a:1?proxy=http://bob:*@proxy:3128&b=c",
             "ws://a:1?proxy=http%3A%2F%2Fbob%3A*%40proxy",
             "ws://a:1?proxy=http://bob%253A*%2540proxy",
+            "ws://a:1?proxy=bob:*@proxy",
+            "ws://[::1]:1?proxy=bob:*@proxy",
             "bob:*@proxy:3128",
         ] {
             for password in ["hunter2", "hü%40nter", "hun@ter"] {
@@ -114,6 +133,7 @@ mod tests {
             }
         }
         assert_eq!(hide_password("x://bob:a b\"/?#:c@host"), "x://bob:(hidden)@host");
+        assert_eq!(hide_password("x://bob:12/ab@host:1"), "x://bob:(hidden)@host:1");
     }
 
     #[test]
@@ -124,11 +144,18 @@ mod tests {
             "name:bob@example.com",
             "stdio://ssh?args=bob@host",
             "ws://example.com/@team",
+            "ws://example.com:80/@team",
+            "nats://hub:7422?auth=/run/credentials/broker@a.service/hub",
+            "tcp://[fe80::1%40]:1",
+            "ws://[fe80::1%2540]:1",
+            "tcp://a:1,node1abc@tcp://b:1",
             "tcp://a:1 refuses bob@example.com",
             r#"{"address":"tcp://a:1","name":"a@b"}"#,
         ] {
             assert_eq!(hide_passwords(text), text);
         }
+        let sentence = "see http://a:1 or ask bob@example.com";
+        assert_eq!(excerpt(sentence), sentence);
     }
 
     #[test]
