@@ -15,7 +15,7 @@ use std::{
 use rumormill_broker::{
     Client, ClientConfig, ClientReport, PublishAckFuture, PublishError, Publisher, TopicName,
 };
-use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout};
 
 use self::{
     bounded_lines::{BoundedLines, Line},
@@ -60,12 +60,13 @@ pub(crate) struct Args {
     /// The limit of messages per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// Print how many messages the broker has queued, and wait at most 30 s for each receipt
+    /// Print how many messages the broker has queued
     #[arg(long)]
     ack: bool,
-    /// How long to wait at the end until all messages are sent and acknowledged
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
-    deadline: Duration,
+    /// How long to wait at the end until all messages are sent and acknowledged [default: until no receipt has come
+    /// for 10s]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    deadline: Option<Duration>,
     #[command(flatten)]
     message_args: MessageArgs,
     #[command(flatten)]
@@ -78,9 +79,7 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         message.as_ref().map_or(0, Vec::len).max(MAX_LINE_LEN) + args.message_args.headers_len();
     let mut config = ClientConfig { max_message, ..ClientConfig::default() };
     config.buffer.bytes = max_message + MESSAGE_OVERHEAD_LEN;
-    if !args.ack {
-        config.acknowledge = MAX_BLOCKED_TIME;
-    }
+    config.acknowledge = MAX_BLOCKED_TIME;
     // Not before: while the message is read, a signal simply ends the program.
     let mut signals = Signals::new()?;
     let client = tokio::select! {
@@ -99,18 +98,20 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
     }
     let event_printer = EventPrinter::of(&client);
     let mut publish_loop = PublishLoop::new(&client, &args);
+    let mut deadline = args.deadline;
     let published = tokio::select! {
         biased;
         () = signals.next() => {
-            let deadline = args.deadline;
+            let deadline = *deadline.get_or_insert(MAX_SILENCE);
             output::note(format_args!("ending within {deadline:?}; a second signal ends it at once"));
             Ok(())
         }
         published = publish_loop.run(message, args.count) => published,
     };
-    let settle = timeout(args.deadline, async {
+    let max_wait = deadline.unwrap_or(MAX_BLOCKED_TIME);
+    let settle = timeout(max_wait, async {
         let acked = publish_loop.wait_for_acks().await;
-        let _ = client.close(args.deadline).await;
+        let _ = client.close(max_wait).await;
         acked
     });
     let settled = tokio::select! {
@@ -118,6 +119,7 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         () = signals.next() => Ok(()),
         // The summary counts the messages that are not sent or have no ack by then.
         settled = settle => settled.unwrap_or(Ok(())),
+        () = receipts_stop(&client), if deadline.is_none() => Ok(()),
     };
     let failed = published.and(settled);
     // It is closed already, unless a signal has come or the time was over.
@@ -127,6 +129,18 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
     drop(publish_loop);
     event_printer.end().await;
     failed.map(|()| code)
+}
+
+/// Returns once no receipt has come for [`MAX_SILENCE`]. A full queue takes messages as fast as its consumers work.
+async fn receipts_stop(client: &Client) {
+    let (mut receipts, mut since) = (client.stats().acknowledged, Instant::now());
+    while since.elapsed() < MAX_SILENCE {
+        sleep(MAX_SILENCE / 100).await;
+        let now = client.stats().acknowledged;
+        if now != receipts {
+            (receipts, since) = (now, Instant::now());
+        }
+    }
 }
 
 impl Args {
@@ -333,8 +347,10 @@ fn print_summary(client: &Client, report: ClientReport, publish_loop: &PublishLo
     }
 }
 
-/// How long a full topic may hold up a message without `--ack`, before it counts as perhaps lost.
+/// How long a full topic may hold up a message, before it counts as perhaps lost.
 const MAX_BLOCKED_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+/// How long the command waits at its end for a further receipt, without `--deadline`.
+const MAX_SILENCE: Duration = Duration::from_secs(10);
 /// Messages that wait for their acks, at most.
 const MAX_UNACKED: usize = 4_096;
 /// The length of the longest line of standard input that is published, in bytes.

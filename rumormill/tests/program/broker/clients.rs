@@ -141,6 +141,24 @@ fn pub_fails_if_a_full_queue_has_not_taken_its_lines() {
 }
 
 #[test]
+fn pub_waits_as_long_as_a_full_queue_takes_its_lines() {
+    let folder = Folder::new();
+    let queue = ["--topic", "jobs:queue", "--set", "topics.jobs.buffer_size=1"];
+    let (_broker, addr) = folder.broker(&[&["--listen", "tcp://127.0.0.1:0"][..], &queue].concat());
+    let mut publisher = line_publisher(&["jobs", "--broker", &addr]);
+    let mut stdin = publisher.stdin.take().expect("standard input is a pipe");
+    stdin.write_all("job\n".repeat(13).as_bytes()).expect("it reads");
+    drop(stdin);
+    // The jobs take longer than the command waits for one receipt.
+    for _ in 0..13 {
+        thread::sleep(Duration::from_secs(1));
+        assert_eq!(run(&["sub", "jobs", "--count", "1", "--broker", &addr]).stdout, ["job"]);
+    }
+    let ended = publisher.wait_with_output().expect("it has ended");
+    assert!(ended.status.success(), "{ended:?}");
+}
+
+#[test]
 fn signals_end_clients_of_a_broker_that_hangs() {
     let folder = Folder::new();
     let (broker, addr) = folder.broker(&["--listen", "tcp://127.0.0.1:0", "--topic", "a"]);
