@@ -43,11 +43,17 @@ impl ExpectedNode {
         addr: &AdminAddr,
         process: &Process,
     ) -> Option<Result<(), String>> {
-        if process.kind != "node" {
-            return Some(Err("it is a broker".into()));
+        match (&*process.kind, &self.config) {
+            ("node", _) => self.check_file(addr, process),
+            (_, Some(_)) => Some(Err("it is a broker".into())),
+            // The file of a broker is no valid file of a node, so the address was given beside it.
+            (_, None) => self.check_file(addr, process).or(Some(Ok(()))),
         }
+    }
+
+    fn check_file(&self, addr: &AdminAddr, process: &Process) -> Option<Result<(), String>> {
         let is_local = matches!(addr, AdminAddr::Socket(_));
-        let of_command_line = || file_in_command_line(process.pid).filter(|_| is_local);
+        let of_command_line = || file_in_command_line(process).filter(|_| is_local);
         let file = process.config_file.as_ref().map(PathBuf::from).or_else(of_command_line)?;
         // Links are followed now, since Kubernetes moves them to update a file.
         let found = fs::canonicalize(&file).ok();
@@ -94,12 +100,12 @@ fn may_be_bound_as(addr: &Addr, bound: &str) -> bool {
     is_same && addr.scheme() == bound.scheme()
 }
 
-/// Returns the file that the command line or the environment of a node names, if the system shows them. Version
-/// 0.12 does not report its file.
-fn file_in_command_line(pid: u32) -> Option<PathBuf> {
+/// Returns the file that the command line or the environment of a process names, if the system shows them. A broker
+/// and version 0.12 do not report their files.
+fn file_in_command_line(Process { kind, pid, .. }: &Process) -> Option<PathBuf> {
     let process = Path::new("/proc").join(pid.to_string());
     let args = fs::read_to_string(process.join("cmdline")).ok()?;
-    let args = Vec::from_iter(args.split('\0').skip_while(|arg| *arg != "node"));
+    let args = Vec::from_iter(args.split('\0').skip_while(|arg| arg != kind));
     let option = |name: &str| {
         let next = args.windows(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
         next.or_else(|| args.iter().find_map(|arg| arg.strip_prefix(name)?.strip_prefix('=')))
