@@ -141,6 +141,14 @@ impl Admitter {
         is_changed
     }
 
+    /// Adds those revocations of a refused configuration that an issuer in force has signed.
+    pub(crate) fn take_revocations(&self, loaded: &Loaded) {
+        // One by one, since a list of another issuer would end the others.
+        for list in &loaded.issuing.revocations {
+            self.merge(std::iter::once(&list[..]));
+        }
+    }
+
     /// Returns why all members refuse this node's ticket, if it has expired or is revoked.
     pub(crate) fn own_denial(&self) -> Option<Denied> {
         let own = self.endpoint.still_admits(self.endpoint.node(), &self.endpoint.ticket());

@@ -150,13 +150,14 @@ impl BrokerServer {
     /// that have changed.
     ///
     /// # Errors
-    /// [`ReloadError`]; nothing has changed.
+    /// [`ReloadError`]; no key has changed. New tokens in the files of the admin API take effect even then.
     pub fn reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
         let mut current = self.0.settings();
         if !self.is_ready() {
             return Err(ReloadError::Over);
         }
         let settings = loaded.to_settings();
+        self.0.tokens.send_if_modified(|tokens| loaded.renew_tokens(&current, tokens));
         let change = current.change_to(&settings).into_live()?;
         self.0.hosted.apply::<ReloadError>(&loaded.into())?;
         self.0.tokens.send_replace(loaded.admin_tokens());

@@ -259,6 +259,11 @@ impl Loaded {
         Refreshed { loaded, changed, problems }
     }
 
+    /// Replaces the tokens in force whose files this configuration has read, too. Returns whether any has changed.
+    pub(crate) fn renew_tokens(&self, in_force: &Settings, tokens: &mut AdminTokens) -> bool {
+        tokens.renew(&in_force.common(), &self.to_settings().common(), self.admin_tokens())
+    }
+
     /// Returns the tokens of the admin API.
     pub(crate) fn admin_tokens(&self) -> AdminTokens {
         self.checked.tokens_with(self.files.token.clone())

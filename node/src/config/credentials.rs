@@ -2,13 +2,18 @@
 //!
 //! A reload applies all changes or none. But a revocation must not wait for a restart, nor for the repair of another
 //! file. So each credential is then read on its own, and one that cannot be used stays as it was.
+//!
+//! Such an edit opens nothing to strangers. It may also move a listener to the loopback, which has to wait.
 
 use std::collections::BTreeSet;
 
 #[cfg(feature = "broker")]
+use rumormill_broker::Access;
+
+#[cfg(feature = "broker")]
 use super::BrokerSettings;
 use super::{
-    Settings,
+    AdminTokens, Admission, Settings,
     files::FileLoader,
     kind::Checked,
     problem::{Diagnostics, Problem},
@@ -35,7 +40,7 @@ impl Settings {
         // The admission of another cluster, key or ticket would shut this node out.
         let is_same_member = (&node.cluster, &node.identity, &node.ticket, &self.state_dir)
             == (&new.cluster, &new.identity, &new.ticket, &edited.state_dir);
-        if is_same_member {
+        if is_same_member && (self.admits_all() || !edited.admits_all()) {
             self.config.admission = edited.config.admission;
             self.secrets = edited.secrets;
             self.secret_file = edited.secret_file;
@@ -52,6 +57,10 @@ impl Settings {
             (&edited.config.broker.config, &edited.broker),
         );
     }
+
+    fn admits_all(&self) -> bool {
+        self.config.admission == Admission::Open || self.permissive_admission
+    }
 }
 
 /// Takes the access lists of the topics that both brokers have.
@@ -60,15 +69,67 @@ pub(super) fn take_access_to_topics(
     into: (&mut rumormill_broker::Config, &mut BrokerSettings),
     from: (&rumormill_broker::Config, &BrokerSettings),
 ) {
-    into.1.open = from.1.open;
+    let (was_open, is_open) = (into.1.open, into.1.open && from.1.open);
+    into.1.open = is_open;
+    let adds_topics = from.0.topics.keys().any(|name| !into.0.topics.contains_key(name));
     for (name, topic) in &mut into.0.topics {
         let Some(edited) = from.0.topics.get(name) else { continue };
-        topic.publish.clone_from(&edited.publish);
-        topic.subscribe.clone_from(&edited.subscribe);
-        // Only a fanout topic has groups, and the routing changes with the restart.
-        if topic.routing == edited.routing {
-            topic.groups.clone_from(&edited.groups);
+        // Until the restart, a pattern also covers the topics that the edit gives lists of their own.
+        let may_grant = !(adds_topics && name.is_pattern());
+        for (list, new) in
+            [(&mut topic.publish, &edited.publish), (&mut topic.subscribe, &edited.subscribe)]
+        {
+            let taken =
+                take_list(in_effect(list, was_open), in_effect(new, from.1.open), may_grant);
+            if taken != *in_effect(list, is_open) {
+                *list = taken;
+            }
         }
+        // Only a fanout topic has groups, and the routing changes with the restart.
+        if may_grant && topic.routing == edited.routing {
+            topic.groups.clone_from(&edited.groups);
+        } else {
+            topic.groups.retain(|group| edited.groups.contains(group));
+        }
+    }
+}
+
+#[cfg(feature = "broker")]
+fn in_effect(list: &Access, is_open: bool) -> &Access {
+    if is_open && *list == Access::Trusted { &Access::Anybody } else { list }
+}
+
+/// Returns the list that holds until the restart. It admits no further clients, except those that it names.
+#[cfg(feature = "broker")]
+fn take_list(old: &Access, new: &Access, may_grant: bool) -> Access {
+    match (old, new) {
+        (Access::Only(old), Access::Only(new)) if !may_grant => {
+            Access::Only(old.iter().filter(|client| new.contains(client)).cloned().collect())
+        }
+        (Access::Anybody, _) | (_, Access::Only(_)) => new.clone(),
+        _ => old.clone(),
+    }
+}
+
+impl AdminTokens {
+    /// Takes the tokens whose files are the same in both configurations. Returns whether any has changed.
+    pub(super) fn renew(&mut self, in_force: &Common, edited: &Common, read: Self) -> bool {
+        let mut has_changed = false;
+        for (token, new, is_same_file) in [
+            (&mut self.full, read.full, in_force.admin.token == edited.admin.token),
+            (&mut self.read, read.read, in_force.admin_read_token == edited.admin_read_token),
+            (
+                &mut self.service,
+                read.service,
+                in_force.admin_service_token == edited.admin_service_token,
+            ),
+        ] {
+            if is_same_file && *token != new {
+                *token = new;
+                has_changed = true;
+            }
+        }
+        has_changed
     }
 }
 

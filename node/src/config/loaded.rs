@@ -284,6 +284,11 @@ impl Loaded {
         Refreshed { loaded, changed, problems }
     }
 
+    /// Replaces the tokens in force whose files this configuration has read, too. Returns whether any has changed.
+    pub(crate) fn renew_tokens(&self, in_force: &Settings, tokens: &mut AdminTokens) -> bool {
+        tokens.renew(&in_force.common(), &self.to_settings().common(), self.admin_tokens())
+    }
+
     /// Returns the token of `admin.service_token`.
     #[doc(hidden)]
     pub fn service_token(&self) -> Option<&Token> {

@@ -130,7 +130,7 @@ each value and where it comes from; `config default` writes a file to begin with
 
 A reload applies the keys that are marked *live*. If a key that is marked *restart* has changed, too, it applies
 none; `config check FILE --against OLD` shows that beforehand. Credentials, revocations, admission and access
-lists take effect even then. Where a default depends on `node.preset`, that of
+lists take effect even then, unless they admit strangers. Where a default depends on `node.preset`, that of
 `lan` comes first, and those of the other presets follow.
 "#;
 const TAIL: &str = r#"

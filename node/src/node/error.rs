@@ -104,7 +104,7 @@ impl From<RegistryError> for StartError {
     }
 }
 
-/// Why a running node did not reload its configuration. Nothing has changed.
+/// Why a running node did not reload its configuration. No key has changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {

@@ -146,13 +146,17 @@ impl<'a> Operator<'a> {
     /// when the node leaves.
     ///
     /// # Errors
-    /// [`ReloadError`]; nothing has changed.
+    /// [`ReloadError`]; no key has changed. Revocations, and new tokens in the files of the admin API, take effect
+    /// even then.
     ///
     /// # Cancel safety
     /// If the future is dropped while it waits for another change of the profile, nothing has
     /// changed. If it is dropped later, some of the configuration may be in force.
     pub async fn reload(self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
         let reloaded = self.0.try_reload(loaded).await;
+        if !matches!(reloaded, Ok(_) | Err(ReloadError::Over)) {
+            self.0.take_revocations_and_tokens(loaded);
+        }
         self.inner().reload_status.record(reloaded.is_ok());
         reloaded
     }

@@ -21,6 +21,13 @@ impl Node {
         self.try_reload(loaded).await
     }
 
+    /// Applies what must not wait for the restart, or for the repair, of a configuration that was refused.
+    pub(super) fn take_revocations_and_tokens(&self, refused: &Loaded) {
+        self.0.admitter.take_revocations(refused);
+        let in_force = self.operator().settings();
+        self.0.tokens.send_if_modified(|tokens| refused.renew_tokens(&in_force, tokens));
+    }
+
     pub(super) fn changes_of_reload(
         &self,
         loaded: &Loaded,

@@ -60,7 +60,7 @@ impl From<RegistryError> for StartError {
     }
 }
 
-/// Why a running broker did not reload its configuration. Nothing has changed.
+/// Why a running broker did not reload its configuration. No key has changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {

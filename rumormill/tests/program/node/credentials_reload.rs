@@ -147,3 +147,74 @@ fn secrets_and_access_lists_do_not_wait_for_a_restart_in_the_same_cluster() {
     let (name, secrets) = status();
     assert!(name == first.0 && secrets != first.1 && !can_publish());
 }
+
+#[test]
+fn an_edit_opens_nothing_while_its_listener_waits_for_a_restart() {
+    let secret = format!("admission.secrets = ['{}']", run(&["secret"]).stdout.concat());
+    let node = |more: &str| format!("node.cluster = 'c'\n{more}");
+    let topic =
+        |name: &str, list: &str| format!("[[topics]]\nname = '{name}'\npublish = [{list}]\n");
+    let (own, more) = ("'uid:1'", "'uid:1', 'uid:2'");
+    for (name, key, before, after) in [
+        ("node", "listen", node(&secret), node("admission = 'open'")),
+        ("node", "listen", node(&secret), node(&format!("{secret}\nadmission.permissive = true"))),
+        (
+            "broker",
+            "server.listen",
+            "topics = ['t']".into(),
+            "topics = ['t']\nserver.open = true".into(),
+        ),
+        ("broker", "server.listen", topic("t", own), topic("t", "'anybody'")),
+        ("broker", "server.listen", topic("t", own), topic("t", "'trusted'")),
+        ("broker", "server.listen", topic(">", own), topic(">", more) + &topic("secret", own)),
+    ] {
+        let files = Files(folder());
+        let write = |host: &str, more: &str| {
+            let socket = files.path(&format!("{host}.sock"));
+            files
+                .write("config", &format!("{key} = ['tcp://{host}:0', 'unix://{socket}']\n{more}"));
+        };
+        write("127.0.0.1", &before);
+        let process = files.command(name).start();
+        process.wait_for_line("ready");
+        write("127.0.0.2", &after);
+        // The file of a broker may be named beside its address, too.
+        let text = files.ask(&["reload", "--config", &files.path("config")]);
+        assert!(
+            text.contains("only with a restart") && !text.contains("in force"),
+            "{after}: {text}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_reload_of_a_program_applies_revocations_and_tokens() {
+    let (files, issuer, own) = (Files(folder()), Key::generate(), Key::generate());
+    let ticket = |args: &[&str]| {
+        let output = run(&[&["ticket"], args, &["--cluster", "c", "--key", &issuer.file]].concat());
+        assert_eq!(output.code, Some(0), "{output:?}");
+    };
+    let [list, token, own_ticket] = ["list", "token", "ticket"].map(|name| files.path(name));
+    ticket(&["issue", "--node", &own.node, "--name", "own", "--out", &own_ticket]);
+    ticket(&["revoke", "--list", &list, "1000"]);
+    let addr = admin_address(3);
+    let config = format!(
+        "listen = ['tcp://127.0.0.1:0']\n\
+         node = {{ cluster = 'c', identity = '{}', ticket = '{own_ticket}' }}\n\
+         admission = {{ issuers = ['{}'], revocations = ['{list}'] }}\n\
+         admin = {{ tcp = '{addr}', token = '{token}' }}\n",
+        own.file, issuer.node
+    );
+    files.write("config", &config);
+    files.write("token", "old-0123456789abcdef");
+    let builder = || rumormill::NodeBuilder::from_file(files.path("config"));
+    let node = builder().start().await.expect("a node");
+
+    files.write("config", &format!("{config}endpoint.max_conns = 2000"));
+    files.write("token", "new-0123456789abcdef");
+    ticket(&["revoke", "--list", &list, "1001"]);
+    node.operator().reload(&builder().load().expect("a valid edit")).await.unwrap_err();
+    let status =
+        run(&["status", "--metrics", "--admin", &format!("tcp://{addr}"), "--token", &token]);
+    assert!(status.stdout.iter().any(|line| line == "rumormill_revoked_tickets 2"), "{status:?}");
+}
