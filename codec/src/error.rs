@@ -91,6 +91,15 @@ impl CodecError {
     }
 
     #[cold]
+    pub(crate) fn lost_part([of, name]: [&str; 2]) -> Self {
+        let separator = if name.is_empty() { "" } else { "::" };
+        Self::new(format_args!(
+            "'{of}{separator}{name}' would arrive as something else; give an untagged enum a tag, let its \
+             type read what it writes, or name Codec::MessagePack"
+        ))
+    }
+
+    #[cold]
     pub(crate) fn renamed_field(field: &str) -> Self {
         Self::new(format_args!(
             "its type writes the field '{field}', but does not read it; use one name in both directions, or \

@@ -1,13 +1,16 @@
 //! Finds the values that a codec with names encodes without an error, but that would arrive as other ones.
 //!
-//! Only their type knows that, so they are decoded on trial: those with a new struct or tuple, and those with a nil
-//! inside `Some`. A type may read `Some(None)` from a plain nil, as it does for the fields of a JSON merge patch.
+//! Only their type knows that, so they are decoded on trial: those with a new struct, tuple or variant, and those with
+//! a nil inside `Some`. A type may read `Some(None)` from a plain nil, as it does for the fields of a JSON merge patch.
+//!
+//! With the default codec, each struct and variant also has to arrive. The others serve peers with other types.
 
 #[cfg(test)]
 mod tests;
 
 use std::{
     cell::{Cell, OnceCell, RefCell},
+    collections::BTreeSet,
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
 };
@@ -31,6 +34,17 @@ pub(crate) struct Shape {
     somes: Cell<usize>,
     /// Whether those are written as a plain nil even by the default codec.
     pub(crate) has_plain_nils: bool,
+    /// The parts of the value, if they are listed for a comparison.
+    parts: Option<RefCell<BTreeSet<Part>>>,
+}
+
+/// A struct, a variant or an omitted field in a value.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Part {
+    /// The second one is that of a variant, or empty.
+    pub(crate) names: [&'static str; 2],
+    /// How many fields are written; for a variant with at most one, its index.
+    pub(crate) number: usize,
 }
 
 /// What the decoding of one value on trial has met.
@@ -83,7 +97,7 @@ fn try_out<T: Serialize + DeserializeOwned>(
     shape: Shape,
 ) -> Result<Vec<u8>, CodecError> {
     let somes = shape.somes.get();
-    let fate = fate_of::<T>(codec, &bytes[start..], somes)?;
+    let fate = fate_of(codec, value, &bytes[start..], somes)?;
     if fate == Fate::Arrives {
         shape.untried.into_inner().pass();
         return Ok(bytes);
@@ -97,16 +111,17 @@ fn try_out<T: Serialize + DeserializeOwned>(
     let plain = Shape { has_plain_nils: true, ..Shape::default() };
     let limits = Limits::for_encoding(codec).with_shape(plain);
     let plain = codec.write(value, bytes[..start].to_vec(), &limits)?;
-    match (fate, fate_of::<T>(codec, &plain[start..], somes)?) {
+    match (fate, fate_of(codec, value, &plain[start..], somes)?) {
         (_, Fate::Arrives) => Ok(plain),
         (Fate::Refused, Fate::Refused) => Ok(bytes),
         _ => Err(CodecError::nil_in_some()),
     }
 }
 
-/// Decodes the bytes of a value that has so many `Some` around its nils. Fails if a field is lost.
+/// Decodes the bytes of a value that has so many `Some` around its nils. Fails if a field or a variant is lost.
 fn fate_of<T: Serialize + DeserializeOwned>(
     codec: LimitedCodec,
+    value: &T,
     bytes: &[u8],
     somes: usize,
 ) -> Result<Fate, CodecError> {
@@ -121,16 +136,56 @@ fn fate_of<T: Serialize + DeserializeOwned>(
     if somes > 0 {
         codec.write(&arrived, Vec::new(), &limits)?;
     }
-    Ok(if limits.shape().somes.get() < somes { Fate::LosesSome } else { Fate::Arrives })
+    if limits.shape().somes.get() < somes {
+        return Ok(Fate::LosesSome);
+    }
+    if codec.codec == Codec::MarkedMessagePack {
+        compare_parts(codec, value, &arrived)?;
+    }
+    Ok(Fate::Arrives)
+}
+
+/// Fails if a part of a value has not arrived, as when an earlier variant of an untagged enum fits, too.
+fn compare_parts<T: Serialize + DeserializeOwned>(
+    codec: LimitedCodec,
+    sent: &T,
+    arrived: &T,
+) -> Result<(), CodecError> {
+    // A type may read a value that it cannot write.
+    let Ok(arrived) = parts_of(codec, arrived) else { return Ok(()) };
+    let mut lost = &parts_of(codec, sent)? - &arrived;
+    // A type may also convert a value by rules of its own. It then does the same with postcard.
+    if !lost.is_empty()
+        && let Some(converted) = through_postcard(codec, sent)
+    {
+        lost = &lost & &parts_of(codec, &converted).unwrap_or_default();
+    }
+    lost.first().map_or(Ok(()), |part| Err(CodecError::lost_part(part.names)))
+}
+
+fn parts_of(codec: LimitedCodec, value: &impl Serialize) -> Result<BTreeSet<Part>, CodecError> {
+    let shape = Shape { parts: Some(RefCell::default()), ..Shape::default() };
+    let limits = Limits::for_encoding(codec).with_shape(shape);
+    codec.write(value, Vec::new(), &limits)?;
+    Ok(limits.into_shape().parts.unwrap_or_default().into_inner())
+}
+
+/// Returns what arrives of a value through postcard, if that carries it.
+fn through_postcard<T: Serialize + DeserializeOwned>(codec: LimitedCodec, value: &T) -> Option<T> {
+    let postcard = Codec::Postcard.with_max_depth(codec.max_depth);
+    let bytes = postcard.encode(value, Vec::new()).ok()?;
+    catch_unwind(|| postcard.decode(&bytes).ok()).ok()?
 }
 
 impl Shape {
-    /// Notes a struct, a tuple struct or a variant of which `len` fields are written.
     #[inline]
-    pub(crate) fn add_record(&self, codec: Codec, names: [&'static str; 2], len: usize) {
-        let [of, name] = names.map(address);
+    pub(crate) fn add_part(&self, codec: Codec, part: Part) {
+        if let Some(parts) = &self.parts {
+            return list(parts, part);
+        }
+        let [of, name] = part.names.map(address);
         // A value that has passed with one codec may still fail with another.
-        let kind = (len as u64) << 8 | codec as u64;
+        let kind = (part.number as u64) << 8 | codec as u64;
         self.untried.borrow_mut().add([of ^ name.rotate_left(32), kind]);
     }
 
@@ -138,6 +193,11 @@ impl Shape {
     pub(crate) fn add_somes(&self, count: u32) {
         self.somes.set(self.somes.get() + count as usize);
     }
+}
+
+#[cold]
+fn list(parts: &RefCell<BTreeSet<Part>>, part: Part) {
+    parts.borrow_mut().insert(part);
 }
 
 impl Trial {

@@ -11,6 +11,7 @@ use super::{Level, Nested};
 use crate::{
     Codec,
     marked::{Extension, is_byte, to_byte},
+    trial::Part,
 };
 
 impl<T: Serialize + ?Sized> Serialize for Nested<'_, &T> {
@@ -32,10 +33,12 @@ macro_rules! leaves {
 
 /// Defines the methods for values that have one part.
 macro_rules! wrappers {
-    ($($method:ident($($arg:ident: $type:ty),*), containers: $containers:literal;)*) => {$(
+    ($($method:ident($($arg:ident: $type:ty),*), containers: $containers:literal,
+        part: $names:expr, $number:expr;)*) => {$(
         #[inline]
         fn $method<T: Serialize + ?Sized>(self, $($arg: $type,)* value: &T) -> Result<S::Ok, S::Error> {
             let level = self.level.enter($containers).map_err(S::Error::custom)?;
+            self.add_name($names, $number);
             self.inner.$method($($arg,)* &level.wrap(value))
         }
     )*};
@@ -86,12 +89,11 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
         serialize_i32(value: i32) serialize_u32(value: u32)
         serialize_i64(value: i64) serialize_u64(value: u64)
         serialize_str(value: &str)
-        serialize_unit_variant(of: Name, index: u32, name: Name)
     }
 
     wrappers! {
-        serialize_newtype_struct(name: Name), containers: 0;
-        serialize_newtype_variant(of: Name, index: u32, name: Name), containers: 1;
+        serialize_newtype_struct(name: Name), containers: 0, part: [name, ""], 0;
+        serialize_newtype_variant(of: Name, index: u32, name: Name), containers: 1, part: [of, name], index;
     }
 
     records! {
@@ -107,6 +109,12 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
     collections! {
         serialize_seq -> SerializeSeq;
         serialize_map -> SerializeMap;
+    }
+
+    #[inline]
+    fn serialize_unit_variant(self, of: Name, index: u32, name: Name) -> Result<S::Ok, S::Error> {
+        self.add_name([of, name], index);
+        self.inner.serialize_unit_variant(of, index, name)
     }
 
     #[inline]
@@ -178,6 +186,7 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
     }
 
     fn serialize_unit_struct(self, name: Name) -> Result<S::Ok, S::Error> {
+        self.add_name([name, ""], 0);
         match self.level.limits.codec {
             Codec::Json => return self.nil(|inner| inner.serialize_unit_struct(name)),
             // It is an empty array there.
@@ -198,21 +207,31 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
     }
 }
 
-impl<S: Serializer> Nested<'_, S> {
+impl<S> Nested<'_, S> {
     #[inline]
     fn is_marked(&self) -> bool {
         self.level.limits.codec == Codec::MarkedMessagePack
     }
 
     #[inline]
-    fn add_record(&self, names: [Name; 2], len: usize) {
+    fn add_record(&self, names: [Name; 2], number: usize) {
         let limits = self.level.limits;
         // postcard has a check of its own.
         if limits.codec != Codec::Postcard {
-            limits.shape.add_record(limits.codec, names, len);
+            limits.shape.add_part(limits.codec, Part { names, number });
         }
     }
 
+    /// Notes a part without fields. Only the default codec looks for those on trial.
+    #[inline]
+    fn add_name(&self, names: [Name; 2], index: u32) {
+        if self.is_marked() {
+            self.add_record(names, index as usize);
+        }
+    }
+}
+
+impl<S: Serializer> Nested<'_, S> {
     /// Writes `None` or `()`. MessagePack and JSON have one nil for both, and write nothing for a `Some` around it.
     #[inline]
     fn nil(self, plain: impl FnOnce(S) -> Result<S::Ok, S::Error>) -> Result<S::Ok, S::Error> {
@@ -248,6 +267,8 @@ macro_rules! parts {
             })+
 
             $(fn $skip(&mut self, name: Name) -> Result<(), S::Error> {
+                // Values that leave out equally many fields may still leave out different ones.
+                self.add_name([name, ""], 0);
                 self.inner.$skip(name)
             })?
 

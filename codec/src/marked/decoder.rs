@@ -100,16 +100,18 @@ impl<'a, 'de> Decoder<'a, 'de> {
     /// Returns a field of the next value that a struct with these fields ignores, if it misses another one. Its type
     /// then writes a field under another name than it reads.
     #[cold]
-    fn renamed_field(mut self, fields: &[Name]) -> Decoded<Option<&'de str>> {
+    fn renamed_field(mut self, of: Name, fields: &[Name]) -> Decoded<Option<&'de str>> {
         let Token::Map(len) = self.next()? else { return Ok(None) };
         let mut known = 0;
         let mut unknown = None;
         for _ in 0..len {
             let name = <&str>::deserialize(&mut self)?;
+            // A struct with `tag` writes its own name as a further field.
+            let is_tag = matches!(self.clone().next()?, Token::Str(text) if text == of);
             IgnoredAny::deserialize(&mut self)?;
             if fields.contains(&name) {
                 known += 1;
-            } else {
+            } else if !is_tag {
                 unknown = Some(name);
             }
         }
@@ -193,12 +195,12 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_, 'de> {
     #[inline]
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _: Name,
+        name: Name,
         fields: &'static [Name],
         visitor: V,
     ) -> Decoded<V::Value> {
         if let Some(trial) = self.limits.trial()
-            && let Ok(Some(field)) = self.clone().renamed_field(fields)
+            && let Ok(Some(field)) = self.clone().renamed_field(name, fields)
         {
             trial.note_loss(CodecError::renamed_field(field));
         }

@@ -131,3 +131,102 @@ fn only_the_first_value_with_a_shape_is_decoded_on_trial() {
     }
     assert_eq!(DECODED.get(), 1);
 }
+
+#[test]
+fn a_struct_with_a_tag_may_leave_out_a_field() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    struct Ping {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        count: Option<u8>,
+    }
+
+    check(Ping { count: None }, &[], "");
+}
+
+/// Checks that the default codec refuses a value, each time and for this cause.
+#[track_caller]
+fn refuses<T: Serialize + DeserializeOwned>(value: T, cause: &str) {
+    for _ in 0..2 {
+        let error = Marked.encode(&value, Vec::new()).unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn the_default_refuses_an_untagged_variant_that_an_earlier_one_would_take() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct User(u64);
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Group(u64);
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Target {
+        User(User),
+        Group(Group),
+        Table { table: String },
+        Row { table: String, row: u64 },
+        Path(String),
+    }
+
+    check(Target::User(User(1)), &[], "");
+    check(Target::Table { table: "a".into() }, &[], "");
+    check(Target::Path("a".into()), &[], "");
+    refuses(Target::Group(Group(1)), "'Group' would arrive as something else");
+    refuses(Target::Row { table: "a".into(), row: 1 }, "'Target' would arrive as something else");
+}
+
+#[test]
+fn the_default_refuses_a_variant_whose_name_stands_for_another_one() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Command {
+        Create(u8),
+        #[serde(rename(serialize = "Create"))]
+        Delete(u8),
+        #[serde(rename(serialize = "stop"))]
+        Stop,
+        #[serde(other)]
+        Unknown,
+    }
+
+    check(Command::Create(1), &[], "");
+    check(Command::Unknown, &[], "");
+    refuses(Command::Delete(1), "would arrive as something else");
+    refuses(Command::Stop, "'Command::stop' would arrive as something else");
+}
+
+#[test]
+fn the_default_refuses_an_omitted_field_that_would_arrive_with_a_value() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Limits {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        seconds: Option<u8>,
+        #[serde(default = "three", skip_serializing_if = "Option::is_none")]
+        retries: Option<u8>,
+    }
+
+    fn three<T: From<u8>>() -> T {
+        3.into()
+    }
+
+    check(Limits { seconds: None, retries: Some(1) }, &[], "");
+    refuses(Limits { seconds: Some(1), retries: None }, "would arrive as something else");
+}
+
+#[test]
+fn a_type_may_convert_its_values_by_rules_of_its_own() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Level {
+        High,
+        Low,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Job(#[serde(deserialize_with = "lower")] Level);
+
+    fn lower<'de, D: Deserializer<'de>>(from: D) -> Result<Level, D::Error> {
+        Level::deserialize(from).map(|_| Level::Low)
+    }
+
+    let bytes = Marked.encode(&Job(Level::High), Vec::new()).unwrap();
+    assert_eq!(Marked.decode(&bytes), Ok(Job(Level::Low)));
+}
