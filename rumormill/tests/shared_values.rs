@@ -390,6 +390,46 @@ async fn a_panic_in_merge_is_an_error_from_which_the_holder_recovers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn holders_that_have_all_failed_on_each_other_are_synced_once_the_cause_is_gone() {
+    static PANICS: AtomicBool = AtomicBool::new(false);
+
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Fragile(Texts);
+
+    impl Merge for Fragile {
+        fn merge(&mut self, other: Self) -> bool {
+            assert!(!PANICS.load(Relaxed), "as planned");
+            self.0.merge(other.0)
+        }
+    }
+
+    for count in [2, 6] {
+        let mut cluster = Cluster::new(shifted(7));
+        let mut addresses = cluster.start("n1").await.unwrap().addresses();
+        cluster.leave("n1").await;
+        // Even the first node has one to join, so none is synced before it knows another holder.
+        let mut values = Vec::new();
+        for key in 0..count {
+            let join = |node: NodeBuilder| node.join_all(std::mem::take(&mut addresses));
+            let node = cluster.start_with(&format!("n{key}"), join).await.unwrap();
+            let value = node.state().shared::<Fragile>(NAME).unwrap();
+            value.merge(Fragile(text(key, 1))).unwrap();
+            values.push(value);
+        }
+        PANICS.store(true, Relaxed);
+        for value in &values {
+            let result = WAIT.soon(value.try_synced()).await;
+            assert!(matches!(result, Err(SharedError::Incompatible { .. })), "{result:?}");
+        }
+        PANICS.store(false, Relaxed);
+        for value in &values {
+            timeout(120 * SECOND, value.synced()).await.unwrap();
+            assert_eq!(value.read(|value| value.0.0.len()), values.len());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sync_ends_if_the_holder_never_sends_the_value_or_the_node_leaves() {
     let mut cluster = Cluster::new(shifted(8));
     let (nodes, _values) = start(&mut cluster, 1).await;

@@ -64,6 +64,8 @@ pub(super) struct Holder<T> {
     /// The result of the first sync, once that has ended.
     sync: Mutex<Option<Result<(), SharedError>>>,
     sync_ended: Signal,
+    /// The value on which the first sync has failed was merged since.
+    obstacle_merged: Notify,
     has_unsent: Notify,
     has_changed: Notify,
     is_released: Notify,
@@ -92,6 +94,7 @@ impl<T: Merge> Holder<T> {
             pulled: Mutex::default(),
             sync: Mutex::default(),
             sync_ended: Signal::default(),
+            obstacle_merged: Notify::new(),
             has_unsent: Notify::new(),
             has_changed: Notify::new(),
             is_released: Notify::new(),

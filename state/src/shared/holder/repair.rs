@@ -45,6 +45,7 @@ impl<T: Merge> Holder<T> {
                 biased;
                 () = self.rounds() => return,
                 () = self.unblocked(obstacle) => (),
+                () = self.obstacle_merged.notified() => (),
             }
         }
     }
@@ -222,7 +223,7 @@ impl<T: Merge> Holder<T> {
             return Ok(());
         }
         if !self.differs(to).await? {
-            self.note_merged(status.is_synced);
+            self.note_merged(to, status.is_synced);
             return Ok(());
         }
         self.fetch(to, Summary::default()).await?;
@@ -301,7 +302,7 @@ impl<T: Merge> Holder<T> {
             return Err(self.malformed());
         };
         self.merge_whole(&value, Some(&summary))?;
-        self.note_merged(is_synced);
+        self.note_merged(from, is_synced);
         Ok(is_synced)
     }
 
@@ -317,14 +318,21 @@ impl<T: Merge> Holder<T> {
                 self.request(to, &Message::Whole(ours)).await?;
             }
         }
-        self.note_merged(flags & SYNCED != 0);
+        self.note_merged(to, flags & SYNCED != 0);
         Ok(flags & SYNCED != 0)
     }
 
     /// Notes that the value includes that of another holder, which makes up for a failed first sync.
-    fn note_merged(&self, is_synced: bool) {
-        if let Some(result) = self.sync.lock().as_mut().filter(|_| is_synced) {
-            *result = Ok(());
+    fn note_merged(&self, holder: NodeId, is_synced: bool) {
+        match self.sync.lock().as_mut() {
+            Some(result) if is_synced => *result = Ok(()),
+            // All holders may have failed on each other, so that only another first sync makes one synced.
+            Some(Err(SharedError::Incompatible { node } | SharedError::NoReply { node }))
+                if *node == holder =>
+            {
+                self.obstacle_merged.notify_waiters();
+            }
+            _ => (),
         }
         self.sync_ended.notify();
     }
