@@ -1,6 +1,10 @@
 //! Splits the MessagePack of the default codec into tokens.
 
-use rmp::Marker;
+use rmp::Marker::{
+    self, Array16, Array32, Bin8, Bin16, Bin32, Ext8, Ext16, Ext32, F32, F64, False, FixArray,
+    FixExt1, FixExt2, FixExt4, FixExt8, FixExt16, FixMap, FixNeg, FixPos, FixStr, I8, I16, I32,
+    I64, Map16, Map32, Null, Reserved, Str8, Str16, Str32, True, U8, U16, U32, U64,
+};
 
 use super::Extension;
 use crate::CodecError;
@@ -51,7 +55,7 @@ impl<'de> Tokens<'de> {
     #[inline]
     pub(super) fn skip_name(&mut self, name: &str) -> bool {
         let is_name = |rest: &mut Self, marker| match marker {
-            Marker::FixStr(_) => rest.bytes(marker).filter(|bytes| *bytes == name.as_bytes()),
+            FixStr(_) => rest.bytes(marker).filter(|bytes| *bytes == name.as_bytes()),
             _ => None,
         };
         self.next_if(is_name).is_some()
@@ -60,11 +64,11 @@ impl<'de> Tokens<'de> {
     #[inline]
     pub(super) fn unsigned(&mut self, marker: Marker) -> Option<u64> {
         match marker {
-            Marker::FixPos(number) => Some(number.into()),
-            Marker::U8 => self.array().map(u8::from_be_bytes).map(u64::from),
-            Marker::U16 => self.array().map(u16::from_be_bytes).map(u64::from),
-            Marker::U32 => self.array().map(u32::from_be_bytes).map(u64::from),
-            Marker::U64 => self.array().map(u64::from_be_bytes),
+            FixPos(number) => Some(number.into()),
+            U8 => self.array().map(u8::from_be_bytes).map(u64::from),
+            U16 => self.array().map(u16::from_be_bytes).map(u64::from),
+            U32 => self.array().map(u32::from_be_bytes).map(u64::from),
+            U64 => self.array().map(u64::from_be_bytes),
             _ => None,
         }
     }
@@ -72,29 +76,27 @@ impl<'de> Tokens<'de> {
     #[inline]
     pub(super) fn signed(&mut self, marker: Marker) -> Option<i64> {
         match marker {
-            Marker::FixNeg(number) => Some(number.into()),
-            Marker::I8 => self.array().map(i8::from_be_bytes).map(i64::from),
-            Marker::I16 => self.array().map(i16::from_be_bytes).map(i64::from),
-            Marker::I32 => self.array().map(i32::from_be_bytes).map(i64::from),
-            Marker::I64 => self.array().map(i64::from_be_bytes),
+            FixNeg(number) => Some(number.into()),
+            I8 => self.array().map(i8::from_be_bytes).map(i64::from),
+            I16 => self.array().map(i16::from_be_bytes).map(i64::from),
+            I32 => self.array().map(i32::from_be_bytes).map(i64::from),
+            I64 => self.array().map(i64::from_be_bytes),
             _ => self.unsigned(marker)?.try_into().ok(),
         }
     }
 
     #[inline]
     pub(super) fn f32(&mut self, marker: Marker) -> Option<f32> {
-        self.array().filter(|_| marker == Marker::F32).map(f32::from_be_bytes)
+        self.array().filter(|_| marker == F32).map(f32::from_be_bytes)
     }
 
     #[inline]
     pub(super) fn f64(&mut self, marker: Marker) -> Option<f64> {
-        self.array().filter(|_| marker == Marker::F64).map(f64::from_be_bytes)
+        self.array().filter(|_| marker == F64).map(f64::from_be_bytes)
     }
 
     #[inline]
     pub(super) fn str(&mut self, marker: Marker) -> Option<&'de str> {
-        use Marker::*;
-
         match marker {
             FixStr(_) | Str8 | Str16 | Str32 => str::from_utf8(self.bytes(marker)?).ok(),
             _ => None,
@@ -114,8 +116,6 @@ impl<'de> Tokens<'de> {
 
     #[inline]
     fn parse(&mut self) -> Option<Token<'de>> {
-        use Marker::*;
-
         Some(match self.marker()? {
             Null => Token::Nil,
             True => Token::Bool(true),
@@ -141,7 +141,7 @@ impl<'de> Tokens<'de> {
         let data = self.0.split_off(..len)?;
         match (Extension::of_tag(tag)?, data) {
             (Extension::ByteList, _) => Some(Token::ByteList(data)),
-            (Extension::SomeNil, _) => (marker == Marker::FixExt1).then_some(Token::SomeNil),
+            (Extension::SomeNil, _) => (marker == FixExt1).then_some(Token::SomeNil),
             (Extension::I128, _) => data.try_into().ok().map(Token::I128),
             (Extension::U128, _) => data.try_into().ok().map(Token::U128),
         }
@@ -151,8 +151,6 @@ impl<'de> Tokens<'de> {
     /// for a length that the input merely claims.
     #[inline]
     fn len(&mut self, marker: Marker) -> Option<usize> {
-        use Marker::*;
-
         let len = match marker {
             FixStr(len) | FixArray(len) | FixMap(len) => len.into(),
             FixExt1 => 1,
@@ -191,5 +189,5 @@ fn malformed() -> CodecError {
     CodecError::new("it has the mark of the default codec, but no valid MessagePack follows")
 }
 
-const FIX_EXT_1: u8 = Marker::FixExt1.to_u8();
+const FIX_EXT_1: u8 = FixExt1.to_u8();
 const SOME_NIL: u8 = Extension::SomeNil as u8;
