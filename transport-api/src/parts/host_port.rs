@@ -66,7 +66,10 @@ impl HostPort {
             if hide_password(&url) == url {
                 error
             } else {
-                addr.malformed("has credentials, which no address takes; write only host:port")
+                let scheme = addr.scheme();
+                addr.malformed(format!(
+                    "has credentials, which no address takes; write {scheme}://host:port"
+                ))
             }
         })
     }
