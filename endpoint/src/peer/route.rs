@@ -325,6 +325,7 @@ impl Routes {
     pub(crate) fn on_closed_port(&mut self, addr: &Addr, now: Instant) {
         if let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) {
             route.closed_at = Some(now);
+            route.health.rejection = Some((Rejection::NoListener, now));
         }
     }
 

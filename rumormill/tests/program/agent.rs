@@ -101,7 +101,9 @@ impl Agent {
 
 fn start_node(args: &[String]) -> (Daemon, String) {
     let args: Vec<_> = args.iter().map(String::as_str).collect();
-    let process = DaemonCommand::new().args(&args).args(&["--listen", "tcp://127.0.0.1:0"]).start();
+    let listen =
+        if args.contains(&"--listen") { &[][..] } else { &["--listen", "tcp://127.0.0.1:0"] };
+    let process = DaemonCommand::new().args(&args).args(listen).start();
     let addr = process.address();
     process.wait_for_line("ready");
     (process, addr)

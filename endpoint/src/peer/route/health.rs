@@ -34,7 +34,7 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RouteHealth {
     state: State,
-    /// How the last dial was rejected, and when.
+    /// How the last dial was rejected, or that an earlier one has found the port closed, and when.
     pub(super) rejection: Option<(Rejection, Instant)>,
     /// Whether any dial has led to the peer.
     has_worked: bool,
@@ -155,7 +155,9 @@ impl RouteHealth {
         if let Some(heard) = heard {
             self.failing.on_failed(&problem, heard, now);
         }
-        self.rejection = Rejection::of(error).map(|rejection| (rejection, now));
+        // Silence does not open a port again: hosts report only some closed ones, and QUIC's dials miss the reports.
+        let closed = self.rejection.filter(|(earlier, _)| *earlier == Rejection::NoListener);
+        self.rejection = Rejection::of(error).map(|rejection| (rejection, now)).or(closed);
         let failure = match error {
             // The dial has noted that, since the route may still work with small packets.
             _ if error.is(NoPeer::ProbeLost) => return,

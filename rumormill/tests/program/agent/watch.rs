@@ -42,6 +42,23 @@ fn a_restart_of_the_node_brings_no_partial_list() {
     assert_eq!(next_list(&watch), "web-1 web-3");
 }
 
+#[cfg(all(feature = "quic", target_os = "linux"))]
+#[test]
+fn the_list_becomes_empty_if_all_servers_are_killed_and_only_quic_leads_to_them() {
+    let start = |name, seed, role| {
+        Agent::start(name, seed, &["--listen", "quic://127.0.0.1:0", "--tag", role])
+    };
+    let agent = start("balancer", None, "role=balancer");
+    let servers = ["web-1", "web-2"].map(|name| start(name, Some(&agent), "role=web"));
+    agent.wait_for_ready(3);
+    let watch = agent.command(&["watch", "--tag", "role=web"]).start();
+    assert_eq!(next_list(&watch), "web-1 web-2");
+    for server in servers {
+        server.process.kill();
+    }
+    while !next_list(&watch).is_empty() {}
+}
+
 #[test]
 fn the_last_list_stays_until_a_restarted_first_node_has_its_cluster_again() {
     let seed = Agent::start("seed", None, &[]);
