@@ -1,6 +1,8 @@
 //! Reads the list of members without copying it. A task that copies it regularly would cost a node more
 //! with each member.
 
+use std::time::Duration;
+
 use rumormill_gossip::{Gossip, MemberInfo};
 use rumormill_transport_api::NodeId;
 
@@ -13,3 +15,6 @@ pub(crate) fn find(members: &[MemberInfo], node: NodeId) -> Option<&MemberInfo> 
 pub(crate) fn member_ids(gossip: &Gossip, is_wanted: impl Fn(&MemberInfo) -> bool) -> Vec<NodeId> {
     gossip.read_members(|all| all.iter().filter(|it| is_wanted(it)).map(|it| it.node).collect())
 }
+
+/// Failures of members that are further apart have different causes.
+pub(crate) const MAX_FAILURE_SPREAD: Duration = Duration::from_secs(120);

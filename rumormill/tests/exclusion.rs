@@ -155,6 +155,37 @@ async fn a_node_that_all_members_refuse_works_again_once_they_admit_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_refusal_holds_beside_earlier_crashes_and_when_the_members_are_forgotten() {
+    let cluster = Cluster::new(shifted(1));
+    let builder =
+        |number, admission| builder(&cluster, number, admission).set("gossip.failed_kept", "5m");
+    let mut members = Vec::new();
+    for number in 0..5 {
+        members.push(Member::start(builder(number, Admission::Open)).await);
+    }
+    pause(20).await;
+    for crashed in &members[3..] {
+        crashed.node.crash().await;
+    }
+    pause(180).await;
+    for number in [0, 1] {
+        let listed = Admission::nodes([key(0).node(), key(1).node()]);
+        reload(&members[usize::from(number)], builder(number, listed)).await;
+    }
+    for seconds in [30, 400] {
+        pause(seconds).await;
+        members[2].assert_excluded(Exclusion::Refused).await;
+    }
+    assert_eq!(members[2].node.gossip().members(), []);
+
+    for number in [0, 1] {
+        reload(&members[usize::from(number)], builder(number, Admission::Open)).await;
+    }
+    pause(90).await;
+    members[2].assert_works().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_whose_ticket_has_expired_works_again_with_a_new_one() {
     let cluster = Cluster::new(shifted(1));
     let issuer = SecretKey::generate();

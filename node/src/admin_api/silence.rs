@@ -3,13 +3,11 @@
 //! Gossip declares silent members failed in both cases. But if none answers, the fault is more likely that of the
 //! one node than of all others, and its list of members must not be acted on.
 
-use std::time::Duration;
-
 use rumormill_endpoint::Rejection;
 use rumormill_gossip::{MemberInfo, MemberStatus};
 use rumormill_transport_api::NodeId;
 
-use crate::Node;
+use crate::{Node, member_lookup::MAX_FAILURE_SPREAD};
 
 /// Whether a node hears its members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,5 +67,3 @@ fn has_witness(node: &Node, members: &[MemberInfo]) -> bool {
 
 /// For how many probe intervals a message shows that its sender answers. No suspicion is over so soon.
 const WITNESS_INTERVALS: u32 = 3;
-/// Failures that are further apart have different causes.
-const MAX_FAILURE_SPREAD: Duration = Duration::from_secs(120);

@@ -13,7 +13,11 @@ use rumormill_transport_api::sync::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-use crate::{admission::Admitter, join::JoinStatus, member_lookup::member_ids};
+use crate::{
+    admission::Admitter,
+    join::JoinStatus,
+    member_lookup::{MAX_FAILURE_SPREAD, member_ids},
+};
 
 /// Decides on the exclusion of a node. It does not keep the node running.
 pub(super) struct ExclusionCheck {
@@ -27,7 +31,7 @@ pub(super) struct ExclusionCheck {
     was_removed: Mutex<bool>,
 }
 
-/// The other members that have not left, by what their conns and dials show.
+/// The other members that have not left, or failed long before the refusals, by what their conns and dials show.
 #[derive(Clone, Copy, Debug, Default)]
 struct Answers {
     reached: usize,
@@ -77,7 +81,12 @@ impl ExclusionCheck {
         }
         let answers = self.answers();
         *was_removed = answers.reached == 0 && (*was_removed || answers.revoking > 0);
+        // Members that refuse this node count as failed here, so they are forgotten in the end.
+        let is_still_refused = before == Some(Exclusion::Refused)
+            && answers.reached + answers.silent == 0
+            && (answers.refusing > 0 || self.join_status.was_refused());
         let exclusion = answers.exclusion(*was_removed, own_denial);
+        let exclusion = exclusion.or(is_still_refused.then_some(Exclusion::Refused));
         if exclusion != before {
             self.protocols.set_exclusion(exclusion.map(|why| why.to_string().into()));
             self.gossip.set_exclusion(exclusion);
@@ -106,17 +115,25 @@ impl ExclusionCheck {
         let mut answers = Answers::default();
         let live = member_ids(&self.gossip, |member| member.status().is_live());
         let failed = member_ids(&self.gossip, |member| member.status() == MemberStatus::Failed);
-        for (index, node) in live.iter().chain(&failed).enumerate() {
-            let status = self.endpoint.peer_status(*node).unwrap_or_default();
+        let live = live.into_iter().map(|node| (node, None));
+        let failed = failed.into_iter().map(|node| (node, self.gossip.status_since(node)));
+        let mut refused_for = Duration::ZERO;
+        let mut silent_for = Vec::new();
+        for (node, failed_for) in live.chain(failed) {
+            let status = self.endpoint.peer_status(node).unwrap_or_default();
             match status.rejection {
                 Some(Rejection::Denied(why)) => {
                     answers.refusing += 1;
                     answers.revoking += usize::from(why == Denied::Revoked);
+                    refused_for = refused_for.max(failed_for.unwrap_or_default());
                 }
-                _ if status.route.is_some() && index < live.len() => answers.reached += 1,
-                _ => answers.silent += 1,
+                _ if status.route.is_some() && failed_for.is_none() => answers.reached += 1,
+                _ => silent_for.push(failed_for.unwrap_or_default()),
             }
         }
+        // Members that have crashed stay listed for a day, and would outvote those that run.
+        silent_for.retain(|time| *time <= refused_for + MAX_FAILURE_SPREAD);
+        answers.silent = silent_for.len();
         answers
     }
 }
