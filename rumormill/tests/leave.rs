@@ -297,6 +297,34 @@ mod writes {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_leave_counts_the_changes_of_shared_values_that_no_member_has_got() {
+        for (has_joined, returns) in [(false, false), (true, false), (false, true), (true, true)] {
+            let mut cluster = Cluster::new(shifted(1));
+            let seed = cluster.start("seed").await.unwrap();
+            let held = seed.state().shared::<Numbers>("numbers/1").unwrap();
+            if !has_joined {
+                cluster.partition(&["seed"]);
+            }
+            let node = cluster.start("node").await.unwrap();
+            let shared = node.state().shared::<Numbers>("numbers/1").unwrap();
+            pause(5 * SECOND).await;
+            cluster.partition(&["seed"]);
+            pause(60 * SECOND).await;
+            shared.merge(Numbers([1].into())).unwrap();
+            shared.merge(Numbers([2].into())).unwrap();
+            if returns {
+                cluster.heal();
+                cluster.converged().await;
+            }
+            let unsent = node.leave().await.report.unsent;
+            let report = node.operator().drain_report().unwrap();
+            let lost = 2 - held.read(|numbers| numbers.0.len() as u64);
+            assert_eq!((lost == 0, report.is_complete()), (returns, returns), "{report:?}");
+            assert!(report.unsent_changes == lost && unsent >= lost, "{report:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn the_report_names_the_parts_that_could_not_deliver() {
         let mut cluster = Cluster::new(shifted(1));
         let configure = |node: NodeBuilder| node.preset(Preset::Lan).set("leave.deadline", "300ms");
@@ -361,4 +389,38 @@ async fn a_leave_counts_no_broadcasts_of_a_cluster_of_one_or_of_a_late_joiner() 
         let report = node.operator().drain_report().unwrap();
         assert!(report.is_complete(), "{node:?}: {report:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_node_counts_no_broadcasts_although_a_member_has_failed_before() {
+    let mut cluster = Cluster::new(shifted(1));
+    for name in ["failed", "left", "last"] {
+        cluster.start(name).await.unwrap();
+    }
+    cluster.converged().await;
+    cluster.power_off("failed").await;
+    pause(60 * SECOND).await;
+    cluster.leave("left").await;
+    pause(30 * SECOND).await;
+    assert_leaves_in_order(cluster.node("last")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_removed_its_seed_counts_no_broadcasts() {
+    let cluster = Cluster::new(shifted(1));
+    let secret = rumormill::Secret::generate();
+    let seed = cluster.builder("seed", secret.clone()).unwrap().start().await.unwrap();
+    let builder = cluster.builder("node", secret).unwrap().join_all(seed.addresses());
+    let node = builder.start().await.unwrap();
+    node.ready().await;
+    node.operator().remove(seed.id()).await.unwrap();
+    pause(60 * SECOND).await;
+    assert_leaves_in_order(&node).await;
+}
+
+async fn assert_leaves_in_order(node: &Node) {
+    publish_five(node).await;
+    node.leave().await;
+    let report = node.operator().drain_report().expect("it has left");
+    assert!(report.is_complete(), "{report:?}");
 }

@@ -45,6 +45,8 @@ pub(crate) struct Driver {
     pub(crate) zone: ZoneSetter,
     pub(crate) reach: watch::Receiver<Reach>,
     pub(crate) exclusion: watch::Receiver<Option<Exclusion>>,
+    /// The changes of shared values since a member was last heard, which a leave would lose.
+    pub(crate) unheard_changes: Arc<AtomicU64>,
     /// Weak, so that handles do not keep a node running.
     endpoint: Weak<Endpoint>,
     exchange: Exchange,
@@ -130,6 +132,7 @@ impl Driver {
             zone: gossip.zone_setter(),
             reach: gossip.watch_reach(),
             exclusion: gossip.watch_exclusion(),
+            unheard_changes: gossip.unheard_changes().clone(),
             endpoint: Arc::downgrade(endpoint),
             exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE).with_max_streams(MAX_STREAMS),
             large_exchange: Exchange::new(LARGE_CALLS, LARGE_STREAMS, MAX_MESSAGE)

@@ -3,7 +3,10 @@
 use std::{
     collections::VecDeque,
     mem::replace,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -103,6 +106,12 @@ impl Gossip {
         self.topics.unheard_rumors.load(Relaxed)
     }
 
+    /// The counter of a higher layer's changes, which is reset whenever a member is heard.
+    #[doc(hidden)]
+    pub fn unheard_changes(&self) -> &Arc<AtomicU64> {
+        &self.topics.unheard_changes
+    }
+
     /// The number of gaps that subscribers of topics got, for each reason.
     #[doc(hidden)]
     pub fn topic_gaps(&self) -> Vec<(&'static str, u64)> {
@@ -154,6 +163,7 @@ impl Driver {
         if self.swim.member(from).is_some_and(|member| member.status().is_live()) {
             self.broadcasts.hub.unheard_topics.store(0, Relaxed);
             self.broadcasts.hub.unheard_rumors.store(0, Relaxed);
+            self.broadcasts.hub.unheard_changes.store(0, Relaxed);
         }
     }
 

@@ -50,6 +50,8 @@ pub(super) struct TopicHub {
     /// The topic messages and the rumors of this node since it has last heard a member.
     pub(super) unheard_topics: AtomicU64,
     pub(super) unheard_rumors: AtomicU64,
+    /// The same for the changes that higher layers spread by themselves.
+    pub(super) unheard_changes: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
@@ -87,6 +89,7 @@ impl TopicHub {
             has_undelivered: AtomicBool::new(false),
             unheard_topics: AtomicU64::new(0),
             unheard_rumors: AtomicU64::new(0),
+            unheard_changes: Arc::default(),
         }
     }
 

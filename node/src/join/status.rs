@@ -95,6 +95,10 @@ impl JoinStatus {
         let has_failed = |attempt: &Attempt| match &attempt.outcome {
             // The network works, and the member may have left before this node's restart.
             Err(Reason::Join(JoinError::Endpoint(error))) if error.is_no_listener() => false,
+            // That node was removed.
+            Err(Reason::Join(JoinError::Endpoint(Error::Denied {
+                why: Denied::Revoked, ..
+            }))) => false,
             Err(_) => !attempt.leads_to_itself,
             Ok(_) => false,
         };

@@ -25,6 +25,8 @@ pub struct DrainReport {
     /// Topic messages and rumors that no member is known to have, since the node had not joined or was cut off. They
     /// also count as `unsent` in the [`ShutdownReport`]. A node that is a cluster of its own has none.
     pub unsent_broadcasts: u64,
+    /// The same for changes of shared values.
+    pub unsent_changes: u64,
 }
 
 /// The times of a leave.
@@ -50,17 +52,18 @@ impl DrainReport {
     }
 
     fn log(&self) {
-        let Self { unfinished, refused_calls, dropped_calls, dropped_streams, unsent_broadcasts } =
-            self;
-        if *unsent_broadcasts > 0 {
+        let Self { unfinished, refused_calls, dropped_calls, dropped_streams, .. } = self;
+        let Self { unsent_broadcasts, unsent_changes, .. } = self;
+        if unsent_broadcasts + unsent_changes > 0 {
             warn!(
                 ?unfinished,
                 refused_calls,
                 dropped_calls,
                 dropped_streams,
                 unsent_broadcasts,
-                "the node has left with work unfinished: it reached no member, so its last topic messages and \
-                 rumors are lost; wait until it is ready before it publishes"
+                unsent_changes,
+                "the node has left with work unfinished: it reached no member, so its last broadcasts or changes \
+                 of shared values are lost; wait until it is ready before it makes any"
             );
         } else if !self.is_complete() {
             warn!(
@@ -194,17 +197,20 @@ impl Node {
         state.refuse_changes();
         // A stuck handler has used up the time to drain, and must not cost these changes.
         let until = schedule.drain_end.max(Instant::now() + schedule.remaining() / 2);
-        drained.note("state and shared values", timeout_at(until, state.flushed()).await.is_ok());
+        let is_flushed = timeout_at(until, state.flushed()).await.is_ok();
         let leave = gossip.leave(schedule.remaining()).await;
         let is_confirmed = leave.is_some_and(|leave| leave.confirmed > 0);
-        let (topics, rumors) = if is_confirmed || self.is_whole_cluster() {
-            (0, 0)
+        let (topics, rumors, changes) = if is_confirmed || self.is_whole_cluster() {
+            (0, 0, 0)
         } else {
-            (gossip.unheard_topic_messages(), gossip.unheard_rumors())
+            let changes = gossip.unheard_changes().load(Relaxed);
+            (gossip.unheard_topic_messages(), gossip.unheard_rumors(), changes)
         };
+        drained.note("state and shared values", is_flushed && changes == 0);
         drained.note("topics", topics == 0 && !gossip.has_undelivered_topics());
         drained.note("rumors", rumors == 0);
         drained.unsent_broadcasts = topics + rumors;
+        drained.unsent_changes = changes;
         #[cfg(feature = "admin")]
         if let Some(hooks) = self.0.admin.hooks() {
             drained.note(
@@ -220,7 +226,7 @@ impl Node {
         let is_idle = endpoint.snapshot().class(Class::Bulk).in_flight() == 0;
         let limit = if is_idle { IDLE_CLOSE_TIMEOUT } else { Duration::MAX };
         let mut report = endpoint.close(schedule.remaining().min(limit)).await;
-        report.unsent += drained.unsent_broadcasts;
+        report.unsent += drained.unsent_broadcasts + drained.unsent_changes;
         protocols.close();
         ShutdownReport {
             leave,
@@ -230,15 +236,23 @@ impl Node {
         }
     }
 
-    /// Whether the node misses no member: it had none to join, or all have left. Its own subscribers are then the
-    /// only ones to which it owes its messages.
+    /// Whether the node misses no member: it had none to join, or the last one has left. Its own subscribers are
+    /// then the only ones to which it owes its messages.
     fn is_whole_cluster(&self) -> bool {
         let Inner { gossip, is_ready, join_status, .. } = &*self.0;
         let members = gossip.members();
+        let departures = members.iter().map(|member| {
+            (gossip.status_since(member.node), member.status() != MemberStatus::Left)
+        });
+        // A leave shows that the network has worked after the earlier failures, which stay listed for a day.
+        let misses_members = match departures.min() {
+            Some((_, has_failed)) => has_failed || join_status.is_cut_off(),
+            None => join_status.misses_cluster(&members),
+        };
         *is_ready.borrow()
             && gossip.exclusion().is_none()
-            && !join_status.misses_cluster(&members)
-            && members.iter().all(|member| member.status() == MemberStatus::Left)
+            && !misses_members
+            && !members.iter().any(|member| member.status().is_live())
     }
 }
 

@@ -144,6 +144,7 @@ impl<T: Merge> Holder<T> {
         self.driver.check_admitted().map_err(SharedError::Excluded)?;
         value.merge_local(self.driver.now(), change)?;
         if value.has_unsent() {
+            self.driver.unheard_changes.fetch_add(1, Relaxed);
             self.unsent.lock().get_or_insert_with(|| self.backlog.add());
             self.has_unsent.notify_one();
             self.has_changed.notify_one();
