@@ -26,7 +26,8 @@ impl Silence {
         if has_witness(node, &members) {
             return Self::None;
         }
-        let troubled = members.iter().filter(|member| member.status() != MemberStatus::Alive);
+        let is_alive = |member: &MemberInfo| member.status() == MemberStatus::Alive;
+        let troubled = members.iter().filter(|member| !is_alive(member));
         let age = |member: &MemberInfo| node.gossip().status_since(member.node).unwrap_or_default();
         let mut ends: Vec<_> = troubled.map(|it| (age(it), is_silent(node, it))).collect();
         ends.sort_unstable();
@@ -35,6 +36,10 @@ impl Silence {
         match (silent.next(), silent.next()) {
             (None, _) => Self::None,
             (Some(last), Some(before)) if before <= last + MAX_FAILURE_SPREAD => Self::OfAll,
+            // Members are probed one by one, so one can fail before the next is even suspected.
+            (Some(last), _) if last <= MAX_FAILURE_SPREAD && members.iter().any(is_alive) => {
+                Self::OfAll
+            }
             (Some(_), _) => Self::OfOne,
         }
     }

@@ -99,6 +99,17 @@ async fn the_list_stays_while_the_node_is_cut_off_and_while_its_members_return()
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_list_stays_if_one_server_fails_before_the_other_is_suspected() {
+    // That depends on the order of the probes.
+    for delay in 0..12 {
+        let mut site = Site::start(Preset::Lan, 2, 0).await;
+        sleep_until(Instant::now() + Duration::from_secs(delay)).await;
+        site.isolate("n0");
+        assert_eq!(lists(&mut site.watch, MINUTE).await, [0; 0], "{delay}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_server_that_has_ended_meanwhile_is_dropped_after_the_outage() {
     let mut site = Site::start(Preset::Lan, 2, 0).await;
     site.isolate("n0");
