@@ -341,6 +341,7 @@ mod writes {
 }
 
 /// Publishes three messages and broadcasts two rumors.
+#[expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 async fn publish_five(node: &Node) {
     for _ in 0..3 {
         node.topic("news").unwrap().publish("message").await.unwrap();
