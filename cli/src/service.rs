@@ -231,7 +231,7 @@ impl<C: LoadedConfig> Supervisor<C> {
             self.loader.load_for_check().await.and_then(|loaded| service.check_reload(&loaded))
         } else {
             self.notifier.reloading();
-            let reloaded = self.load_and_apply(service).await;
+            let reloaded = Box::pin(self.load_and_apply(service)).await;
             match &reloaded {
                 Ok(changes) => print_changes(changes),
                 Err(text) => text.lines().for_each(output::error),

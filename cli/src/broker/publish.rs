@@ -15,7 +15,7 @@ use std::{
 use rumormill_broker::{
     Client, ClientConfig, ClientReport, PublishAckFuture, PublishError, Publisher, TopicName,
 };
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, timeout};
 
 use self::{
     bounded_lines::{BoundedLines, Line},
@@ -133,12 +133,15 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
 
 /// Returns once no receipt has come for [`MAX_SILENCE`]. A full queue takes messages as fast as its consumers work.
 async fn receipts_stop(client: &Client) {
-    let (mut receipts, mut since) = (client.stats().acknowledged, Instant::now());
+    let mut ticks = interval(MAX_SILENCE / 100);
+    let mut receipts = client.stats().acknowledged;
+    let mut since = Instant::now();
     while since.elapsed() < MAX_SILENCE {
-        sleep(MAX_SILENCE / 100).await;
-        let now = client.stats().acknowledged;
-        if now != receipts {
-            (receipts, since) = (now, Instant::now());
+        ticks.tick().await;
+        let current = client.stats().acknowledged;
+        if current != receipts {
+            receipts = current;
+            since = Instant::now();
         }
     }
 }

@@ -77,7 +77,7 @@ pub(super) fn join_attempt(attempt: &JoinAttempt) -> json::JoinAttempt {
     json::JoinAttempt {
         address: attempt.address.redacted(),
         node: attempt.outcome.as_ref().ok().map(ToString::to_string),
-        reason: attempt.outcome.as_ref().err().map(|it| hide_passwords(&it.to_string()).into()),
+        reason: attempt.outcome.as_ref().err().map(|it| hide_passwords(it).into()),
         at: attempt.at.into(),
     }
 }

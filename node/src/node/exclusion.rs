@@ -86,7 +86,7 @@ impl ExclusionCheck {
             && answers.reached + answers.silent == 0
             && (answers.refusing > 0 || self.join_status.was_refused());
         let exclusion = answers.exclusion(*was_removed, own_denial);
-        let exclusion = exclusion.or(is_still_refused.then_some(Exclusion::Refused));
+        let exclusion = exclusion.or_else(|| is_still_refused.then_some(Exclusion::Refused));
         if exclusion != before {
             self.protocols.set_exclusion(exclusion.map(|why| why.to_string().into()));
             self.gossip.set_exclusion(exclusion);
