@@ -97,7 +97,7 @@ impl NatsConn {
         let hint = if lacks_acks { NO_ACKS } else { self.access_hint() };
         self.outbox.push_line(violation("Subscription", subject, group, hint));
         if lacks_acks {
-            let reason = format_args!("'{}'{NO_ACKS}", excerpt(subject));
+            let reason = format!("'{}'{NO_ACKS}", excerpt(subject));
             self.server.warn(&self.client, "a NATS client may not consume a queue", reason);
         }
         lacks_acks

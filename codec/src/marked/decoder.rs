@@ -15,18 +15,18 @@ use super::token::{Token, Tokens};
 use crate::{CodecError, limits::Limits};
 
 #[derive(Clone)]
-pub(super) struct Decoder<'a, 'de> {
+pub(super) struct Decoder<'de> {
     tokens: Tokens<'de>,
     /// The arrays and maps that are open.
     depth: u16,
     /// How many `Some` of the next token, a [`Token::SomeNil`], the type has taken.
     somes: u8,
-    limits: &'a Limits,
+    limits: &'de Limits,
 }
 
 /// The elements of an array or the entries of a map that remain.
-struct Parts<'b, 'a, 'de> {
-    decoder: &'b mut Decoder<'a, 'de>,
+struct Parts<'a, 'de> {
+    decoder: &'a mut Decoder<'de>,
     left: usize,
     /// The keys that are likely to come next.
     fields: &'static [Name],
@@ -35,9 +35,9 @@ struct Parts<'b, 'a, 'de> {
 type Decoded<T> = Result<T, CodecError>;
 type Name = &'static str;
 
-impl<'a, 'de> Decoder<'a, 'de> {
+impl<'de> Decoder<'de> {
     #[inline]
-    pub(super) fn new(input: &'de [u8], limits: &'a Limits) -> Self {
+    pub(super) fn new(input: &'de [u8], limits: &'de Limits) -> Self {
         Self { tokens: Tokens(input), depth: 0, somes: 0, limits }
     }
 
@@ -82,7 +82,7 @@ impl<'a, 'de> Decoder<'a, 'de> {
     fn parts<T>(
         &mut self,
         len: usize,
-        visit: impl FnOnce(&mut Parts<'_, 'a, 'de>) -> Decoded<T>,
+        visit: impl FnOnce(&mut Parts<'_, 'de>) -> Decoded<T>,
     ) -> Decoded<T> {
         if self.depth == self.limits.max_depth() {
             return Err(CodecError::too_deep(self.depth));
@@ -133,7 +133,7 @@ macro_rules! leaves {
     )*};
 }
 
-impl<'de> Deserializer<'de> for &mut Decoder<'_, 'de> {
+impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     type Error = CodecError;
 
     #[inline(never)]
@@ -236,7 +236,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_, 'de> {
     }
 }
 
-impl<'de> SeqAccess<'de> for Parts<'_, '_, 'de> {
+impl<'de> SeqAccess<'de> for Parts<'_, 'de> {
     type Error = CodecError;
 
     #[inline]
@@ -252,7 +252,7 @@ impl<'de> SeqAccess<'de> for Parts<'_, '_, 'de> {
     }
 }
 
-impl<'de> MapAccess<'de> for Parts<'_, '_, 'de> {
+impl<'de> MapAccess<'de> for Parts<'_, 'de> {
     type Error = CodecError;
 
     #[inline]
@@ -278,7 +278,7 @@ impl<'de> MapAccess<'de> for Parts<'_, '_, 'de> {
     }
 }
 
-impl<'de> EnumAccess<'de> for &mut Decoder<'_, 'de> {
+impl<'de> EnumAccess<'de> for &mut Decoder<'de> {
     type Error = CodecError;
     type Variant = Self;
 
@@ -289,7 +289,7 @@ impl<'de> EnumAccess<'de> for &mut Decoder<'_, 'de> {
     }
 }
 
-impl<'de> VariantAccess<'de> for &mut Decoder<'_, 'de> {
+impl<'de> VariantAccess<'de> for &mut Decoder<'de> {
     type Error = CodecError;
 
     fn unit_variant(self) -> Decoded<()> {
