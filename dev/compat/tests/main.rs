@@ -1,5 +1,5 @@
 //! The integration tests of this crate, in one program.
 
 mod dtls;
-mod programs;
 mod state_dirs;
+mod stored_files;

@@ -1,18 +1,14 @@
-//! Files of configuration, in which every key of the last release has its default.
-//!
-//! `rumormill config default --cluster compat` writes such a file for a node, and `rumormill config
-//! default --broker` one for a broker.
+//! Configuration files that the release 0.1 has written, in which every key has its default.
+#![cfg(unix)]
 
-use std::fs;
+use std::{error::Error, fs};
 
 use rumormill::config::Sources;
 use tempfile::tempdir;
 
-use crate::programs::Outcome;
-
 #[test]
 fn every_key_of_a_node_is_known() -> Outcome {
-    check(include_str!("node.toml"), |sources| {
+    check(include_str!("stored_files/fixtures/v0_1/node.toml"), |sources| {
         sources.load(&rumormill::registry()?)?;
         Ok(())
     })
@@ -20,7 +16,7 @@ fn every_key_of_a_node_is_known() -> Outcome {
 
 #[test]
 fn every_key_of_a_broker_is_known() -> Outcome {
-    check(include_str!("broker.toml"), |sources| {
+    check(include_str!("stored_files/fixtures/v0_1/broker.toml"), |sources| {
         sources.load_broker(&rumormill::registry()?)?;
         Ok(())
     })
@@ -36,3 +32,5 @@ fn check(file: &str, load: impl Fn(Sources) -> Outcome) -> Outcome {
     fs::write(&path, lines.join("\n"))?;
     load(Sources { file: Some(path), ..Sources::default() })
 }
+
+type Outcome<T = ()> = Result<T, Box<dyn Error>>;
