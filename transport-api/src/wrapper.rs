@@ -29,8 +29,9 @@ use crate::{AnyTransport, Context, Factory, Info, Result, Target};
 /// [`on_conn`](Self::on_conn), that clone is cloned again for the reader. The request of a dial has been encoded by
 /// then, so `encode` and `decode` each need fields of their own, such as `sent` and `received`.
 ///
-/// A node encrypts its messages before a wrapper sees them, unless the inner transport is
-/// [`secure`](crate::Caps::secure). To delay or split messages, implement [`Transport`](crate::Transport) instead.
+/// An endpoint encrypts its messages before a wrapper sees them, unless the inner transport is
+/// [`secure`](crate::Caps::secure) and proves the peer's node id. Pools and brokers pass plaintext over any
+/// transport. To delay or split messages, implement [`Transport`](crate::Transport) instead.
 ///
 /// ```
 /// # mod rumormill { pub use rumormill_transport_api as transport; }
