@@ -13,7 +13,6 @@ use tokio::{sync::Notify, time::Instant};
 
 #[doc(hidden)]
 pub use self::receipt::{Receipt, Tracker};
-pub use crate::deprecated::flow::*;
 
 /// Messages to a peer that keep their order, and take turns with those of other flows. It is not on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

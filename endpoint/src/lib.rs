@@ -97,8 +97,6 @@ mod features;
 mod restraint;
 mod retry;
 
-mod deprecated;
-
 pub use addressed::inbox::{AddressedInbox, AddressedMessage};
 #[doc(hidden)]
 pub use admission::text;
@@ -114,7 +112,6 @@ pub use builder::{AdmitBy, EndpointBuilder};
 pub use clock::{Clock, SystemClock};
 pub use config::{Config, Signing};
 pub use connect::policy::{DialDenied, DialPolicy};
-pub use deprecated::*;
 pub use endpoint::{
     CloseReport, Endpoint, Inboxes, PeerInfo,
     peer_sender::{PeerSender, TrySendError},

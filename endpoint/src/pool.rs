@@ -69,8 +69,6 @@ mod open_conn;
 mod permits;
 mod reaper;
 
-pub use crate::deprecated::pool::*;
-
 pub use error::Error;
 pub use pooled_conn::PooledConn;
 pub use stats::{Ended, Snapshot};

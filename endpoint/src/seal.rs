@@ -18,8 +18,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use rumormill_transport_api::sync::Mutex;
 
-pub use crate::deprecated::seal::*;
-
 use crate::{
     frame::{Frame, Head, Lane, Malformed, Payload, Tag, encoded_payloads::EncodedPayloads},
     opened_frame::OpenedFrame,

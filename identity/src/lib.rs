@@ -43,9 +43,6 @@ mod pki;
 #[cfg(feature = "tls")]
 pub mod tls;
 
-mod deprecated;
-
-pub use deprecated::*;
 pub use error::{Error, Result};
 #[doc(hidden)]
 pub use expiry::{Expiring, ExpiryMonitor, ExpiryWarning, Validity};

@@ -42,7 +42,6 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-pub use crate::deprecated::tls::*;
 #[doc(hidden)]
 pub use algorithms::check_key_algorithm;
 #[doc(hidden)]

@@ -278,10 +278,6 @@ pub use rumormill_node::admin;
 #[cfg(all(feature = "broker", feature = "node"))]
 #[doc(inline)]
 pub use rumormill_node::broker_server;
-#[cfg(all(feature = "broker", feature = "node"))]
-#[doc(hidden)]
-#[expect(deprecated, reason = "programs that were written for 0.1 name it")]
-pub use rumormill_node::hub;
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use rumormill_node::{
@@ -308,12 +304,9 @@ pub use rumormill_state::{Member, MemberChange, Owners, Placement, Readiness, Se
 pub use rumormill_transport_api as transport;
 pub use rumormill_transport_api::{Addr, NodeId};
 
-// Released at the root, too. The docs show them in their modules.
-#[cfg(feature = "node")]
+// `examples/own-transport` imports these from the root. The docs show them in their module.
 #[doc(hidden)]
-pub use rumormill_node::{Event, MemberInfo, MemberStatus, Settings};
-#[doc(hidden)]
-pub use rumormill_transport_api::{Batch, Listener, Reader, Target, Transport, Writer};
+pub use rumormill_transport_api::{Batch, Listener, Reader, Writer};
 
 #[doc(hidden)]
 pub use transports::wait_for_programs;

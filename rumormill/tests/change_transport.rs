@@ -37,7 +37,7 @@ async fn assert_names_transport(listener: Node, dialled: &str) {
 mod page {
     use std::{fs, path::Path};
 
-    use rumormill::{MemberInfo, NodeBuilder, NodeId};
+    use rumormill::{NodeBuilder, NodeId, gossip::MemberInfo};
     use rumormill_testkit::{in_namespaces, soon};
     use tokio::runtime::Runtime;
 

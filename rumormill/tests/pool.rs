@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use rumormill::{
-    Preset, Protocol, Target,
+    Preset, Protocol,
     endpoint::{Pool, pool::Idempotency::Idempotent},
     testing::{Cluster, Transports},
-    transport::{Limits, serve},
+    transport::{Limits, Target, serve},
 };
 use tokio::{
     task::JoinSet,

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use rumormill::{
-    Admission, MemberStatus, Node, Preset, Protocol, Readiness, Secret, StartError,
+    Admission, Node, Preset, Protocol, Readiness, Secret, StartError,
+    gossip::MemberStatus,
     node::NotReady,
     protocol::ErrorKind,
     testing::{Cluster, Event, EventKind, Link, Transports},

@@ -11,12 +11,12 @@ use std::{
 };
 
 use rumormill::{
-    Addr, Registry, RegistryError, Target,
+    Addr, Registry, RegistryError,
     endpoint::pool::{self, Idempotency, Pool},
     identity::SecretKey,
     transport::{
         AddrUse, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Caps, Error, Expect,
-        Factory, HostPort, Limits, Result, Transport, serve,
+        Factory, HostPort, Limits, Result, Target, Transport, serve,
     },
 };
 

@@ -230,10 +230,8 @@ mod primitives;
 pub mod cursor;
 
 mod compat;
-mod deprecated;
 
 pub use bytes;
-pub use deprecated::*;
 pub use inventory;
 
 // The contract.

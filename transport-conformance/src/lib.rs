@@ -48,10 +48,7 @@ mod pair;
 mod process;
 mod unrun;
 
-mod deprecated;
-
 pub use checks::{Applicable, CHECKS, Check};
-pub use deprecated::*;
 pub use fixture::{Fixture, RawStream};
 pub use rumormill_transport_faulty::{
     Faults, Faulty, FaultyListener, FaultyReader, FaultyWriter, Tally, Traffic,

@@ -15,8 +15,6 @@ mod fault_injector;
 mod inner_conn;
 mod recv_state;
 
-mod deprecated;
-
 use std::{
     fmt,
     sync::{

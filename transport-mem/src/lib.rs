@@ -82,9 +82,6 @@ mod event;
 mod rng;
 mod wait;
 
-mod deprecated;
-
-pub use deprecated::*;
 pub use event::{Event, EventKind};
 pub use link::Link;
 pub use listen::MemListener;

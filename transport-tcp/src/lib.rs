@@ -27,9 +27,6 @@
 #[cfg(feature = "tls")]
 pub mod tls;
 
-mod deprecated;
-
-pub use deprecated::*;
 pub use rumormill_tcp_socket::{ProxyProtocol, Settings};
 
 use std::{num::NonZeroUsize, sync::Arc};

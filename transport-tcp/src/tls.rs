@@ -39,7 +39,6 @@ mod dial;
 mod listen;
 mod settings;
 
-pub use crate::deprecated::tls::*;
 pub use listen::TlsListener;
 pub use rumormill_tcp_socket::tls::{ReadHalf, WriteHalf};
 pub use settings::Settings;

@@ -54,9 +54,6 @@ mod listen;
 mod path;
 mod settings;
 
-mod deprecated;
-
-pub use deprecated::*;
 pub use listen::UnixListener;
 pub use settings::Settings;
 

@@ -9,9 +9,10 @@ mod report;
 use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{
-    Admission, MemberStatus, NodeBuilder,
+    Admission, NodeBuilder,
     config::Identity,
     endpoint::{Ticket, seal},
+    gossip::MemberStatus,
     testing::{Cluster, Link, Transports},
 };
 use tokio::time::{Instant, sleep_until};

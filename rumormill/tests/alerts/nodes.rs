@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 
 use rumormill::{
-    Admission, MemberStatus, Node, NodeBuilder, Preset, Secret,
+    Admission, Node, NodeBuilder, Preset, Secret,
     config::Identity,
     discovery::{Candidate, Error, Source},
     endpoint::{Dropped, Rejected, Ticket, seal},
+    gossip::MemberStatus,
     identity::SecretKey,
     testing::{Cluster, Link, Transports},
 };

@@ -3,9 +3,9 @@
 use std::future::pending;
 
 use rumormill::{
-    Addr, Listener, Reader, Target, Transport, Writer,
+    Addr, Listener, Reader, Writer,
     testing::Cluster,
-    transport::{AnyConn, AnyReader, AnyWriter, Context},
+    transport::{AnyConn, AnyReader, AnyWriter, Context, Target, Transport},
 };
 use tokio::{sync::watch, task::JoinSet};
 

@@ -23,8 +23,5 @@ mod lock;
 mod error;
 mod file_id;
 
-mod deprecated;
-
-pub use deprecated::*;
 pub use error::{Error, Result};
 pub use socket_file::{SocketFile, is_wrong_socket_type, socket};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rand::{RngExt, rngs::StdRng};
-use rumormill::{Client, MemberStatus, Node, NodeBuilder, Readiness, state::Ownership};
+use rumormill::{Client, Node, NodeBuilder, Readiness, gossip::MemberStatus, state::Ownership};
 use rumormill_kv::Store;
 use tokio::task::JoinSet;
 

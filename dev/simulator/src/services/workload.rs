@@ -16,7 +16,8 @@ use std::{
 
 use rand::{RngExt, rngs::StdRng};
 use rumormill::{
-    Client, Member, MemberStatus, Node, Owners, Topic,
+    Client, Member, Node, Owners, Topic,
+    gossip::MemberStatus,
     protocol::Protocols,
     state::{ClusterState, Shared},
 };

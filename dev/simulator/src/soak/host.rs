@@ -9,8 +9,9 @@ use std::{
 };
 
 use rumormill::{
-    Admission, Inbox, MemberInfo, Node, NodeBuilder, NodeId, Preset,
+    Admission, Inbox, Node, NodeBuilder, NodeId, Preset,
     endpoint::{Endpoint, RequestFailure},
+    gossip::MemberInfo,
     identity::SecretKey,
     node::WeakNode,
     testing::Cluster,

@@ -18,7 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill::{Admission, Event, Node, NodeId, Preset, Protocol, Stream, TopicEvent};
+use rumormill::{Admission, Node, NodeId, Preset, Protocol, Stream, TopicEvent, gossip::Event};
 use rumormill_transport_quic as _;
 use rumormill_transport_webtransport as _;
 use rumormill_transport_ws as _;

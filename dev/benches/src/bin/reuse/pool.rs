@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use rumormill::{
-    Addr, Target, Transport,
+    Addr,
     endpoint::pool::{Idempotency, Limits, Pool},
-    transport::{Limits as ServeLimits, serve},
+    transport::{Limits as ServeLimits, Target, Transport, serve},
 };
 use rumormill_benches::{Outcome, report::print_line};
 use tokio::{
