@@ -261,28 +261,10 @@ pub enum TransferError {
     Unreachable,
 }
 
-/// Why a request has no reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RequestError {
-    /// The request was not queued.
-    #[error(transparent)]
-    NotSent(#[from] SendError),
-    /// The request never left this node: no route leads to the peer. It is safe to send it again.
-    #[error("no route leads to the peer")]
-    Unreachable,
-    /// No reply came in time, or none can come any more. The peer may have received the request and
-    /// acted on it. [`RequestFailure`] has the reasons.
-    #[error("no reply came; the peer may have received the request")]
-    Uncertain,
-}
-
-/// Why a request has no reply, in more detail than [`RequestError`].
-///
-/// Except after [`NoInbox`](Self::NoInbox), [`NotSent`](Self::NotSent) and [`Unreachable`](Self::Unreachable),
-/// the peer may have received the request and acted on it.
+/// Why a request has no reply. [`may_have_run`](Self::may_have_run) says whether it is safe to send it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum RequestFailure {
+pub enum RequestError {
     /// This node has left, or its endpoint was closed.
     #[error("this node was closed before a reply came; the peer may have received the request")]
     Closed,
@@ -321,12 +303,10 @@ pub enum RequestFailure {
     Unreachable,
 }
 
-impl From<RequestFailure> for RequestError {
-    fn from(failure: RequestFailure) -> Self {
-        match failure {
-            RequestFailure::NotSent(error) => Self::NotSent(error),
-            RequestFailure::Unreachable => Self::Unreachable,
-            _ => Self::Uncertain,
-        }
+impl RequestError {
+    /// Whether the peer's program may have received the request, and acted on it.
+    #[must_use]
+    pub fn may_have_run(self) -> bool {
+        !matches!(self, Self::NoInbox | Self::NotSent(_) | Self::Unreachable)
     }
 }

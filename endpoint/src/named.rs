@@ -14,7 +14,7 @@ use tokio::{runtime::Handle, time::Instant};
 
 use crate::{
     endpoint::{Endpoint, members::end_requests_after_leave},
-    error::{RequestFailure, SendError},
+    error::{RequestError, SendError},
     features::Features,
     flow::{Flow, FlowStatus, SIGNALS},
     frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload, REPLY_DROPPED},
@@ -74,7 +74,7 @@ impl Endpoint {
         &self.inner.tasks.runtime
     }
 
-    /// Ends all requests with [`RequestFailure::Closed`]. Returns those that a connected peer may be handling.
+    /// Ends all requests with [`RequestError::Closed`]. Returns those that a connected peer may be handling.
     #[doc(hidden)]
     pub fn abandon_requests(&self) -> Vec<(NodeId, u64)> {
         let mut sent = Vec::new();
@@ -285,11 +285,11 @@ impl NamedSender {
 
     /// Waits until a session of the peer is over, or this endpoint is closed. The session is known to have
     /// run at `heard`.
-    pub async fn session_ended(&self, session: u64, heard: Instant) -> RequestFailure {
+    pub async fn session_ended(&self, session: u64, heard: Instant) -> RequestError {
         // A request that is never sent ends for just these reasons. The checks find those that came before it.
         let mut open = self.add_request(Attempt::BoundTo(session));
         if self.endpoint.tasks.is_closed() {
-            return RequestFailure::Closed;
+            return RequestError::Closed;
         }
         if let Some(why) = self.peer.end_of_session(session, heard) {
             return why;
@@ -299,7 +299,7 @@ impl NamedSender {
                 .tasks
                 .spawn(end_requests_after_leave(self.endpoint.clone(), self.peer.clone()));
         }
-        open.reply().await.err().unwrap_or(RequestFailure::Lost)
+        open.reply().await.err().unwrap_or(RequestError::Lost)
     }
 
     /// Returns the peer, or its successor if it was removed and has returned.
@@ -335,17 +335,19 @@ impl OpenRequest<'_> {
     /// Waits for the reply, without a deadline. Cancel-safe.
     ///
     /// # Errors
-    /// Why no reply can come. [`RequestFailure::Unreachable`] means that no attempt has left this node.
-    pub async fn reply(&mut self) -> Result<Bytes, RequestFailure> {
+    /// Why no reply can come. [`RequestError::Unreachable`] means that no attempt has left this node.
+    pub async fn reply(&mut self) -> Result<Bytes, RequestError> {
         if self.ended.is_some() {
-            return Err(RequestFailure::Lost);
+            return Err(RequestError::Lost);
         }
-        let (outcome, progress) = (&mut self.outcome).await.map_err(|_| RequestFailure::Lost)?;
+        let (outcome, progress) = (&mut self.outcome).await.map_err(|_| RequestError::Lost)?;
         self.ended = Some(progress);
         match outcome.into_result() {
-            Err(
-                RequestFailure::PeerFailed | RequestFailure::PeerLeft | RequestFailure::PeerRemoved,
-            ) if progress == Progress::Queued => Err(RequestFailure::Unreachable),
+            Err(RequestError::PeerFailed | RequestError::PeerLeft | RequestError::PeerRemoved)
+                if progress == Progress::Queued =>
+            {
+                Err(RequestError::Unreachable)
+            }
             result => result,
         }
     }

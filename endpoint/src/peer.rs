@@ -44,7 +44,7 @@ use rumormill_transport_api::{
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
-    error::RequestFailure,
+    error::RequestError,
     features::Features,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
     inbox::Backlog,
@@ -436,22 +436,22 @@ impl Peer {
 
     /// Returns why a session that was heard at `heard` is over: the peer was removed, has restarted, or
     /// has failed since then.
-    pub(crate) fn end_of_session(&self, session: u64, heard: Instant) -> Option<RequestFailure> {
+    pub(crate) fn end_of_session(&self, session: u64, heard: Instant) -> Option<RequestError> {
         let state = self.lock();
         let has_failed = |membership: &Membership| {
             membership.presence == Presence::Failed && membership.since > heard
         };
         if state.is_forgotten {
-            Some(RequestFailure::PeerRemoved)
+            Some(RequestError::PeerRemoved)
         } else if state
             .sessions
             .current
             .as_ref()
             .is_some_and(|known| known.theirs.session != session)
         {
-            Some(RequestFailure::PeerRestarted)
+            Some(RequestError::PeerRestarted)
         } else {
-            state.membership.as_ref().is_some_and(has_failed).then_some(RequestFailure::PeerFailed)
+            state.membership.as_ref().is_some_and(has_failed).then_some(RequestError::PeerFailed)
         }
     }
 

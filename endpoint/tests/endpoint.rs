@@ -172,7 +172,7 @@ async fn a_restarted_peer_is_reconnected() {
             b.listen(&addr(at)).await.expect("listening");
             let b = Arc::new(b);
             let replying = tokio::spawn(echo(b.clone(), inboxes));
-            let mut reply = Err(RequestError::Uncertain);
+            let mut reply = Err(RequestError::Timeout);
             for _ in 0..3 {
                 reply = a.request(key(2).node(), "x", SECOND).await;
                 if reply.is_ok() {

@@ -5,7 +5,7 @@ use std::{borrow::Cow, fmt, pin::Pin, sync::Arc, time::Duration};
 use bytes::Bytes;
 use rumormill_compression::Compression;
 use rumormill_endpoint::{
-    RequestFailure,
+    RequestError,
     named::{NamedKind, NamedSender, OpenRequest, Unflushed},
 };
 use rumormill_transport_api::NodeId;
@@ -384,7 +384,7 @@ async fn exchange(
 }
 
 /// Returns the error of a request that has no reply.
-pub(crate) fn error_of(sender: &NamedSender, failure: RequestFailure) -> ErrorKind {
+pub(crate) fn error_of(sender: &NamedSender, failure: RequestError) -> ErrorKind {
     match ErrorKind::of_request(failure) {
         ErrorKind::Unreachable if sender.is_unsupported() => ErrorKind::Unsupported,
         kind => kind,

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 #[cfg(feature = "typed")]
 use rumormill_codec::CodecError;
-use rumormill_endpoint::{RequestFailure, SendError};
+use rumormill_endpoint::{RequestError, SendError};
 use rumormill_transport_api::{NodeId, excerpt};
 
 use crate::{
@@ -286,16 +286,16 @@ impl ErrorKind {
         }
     }
 
-    pub(crate) fn of_request(failure: RequestFailure) -> Self {
+    pub(crate) fn of_request(failure: RequestError) -> Self {
         match failure {
-            RequestFailure::Closed => Self::Closed,
-            RequestFailure::NotSent(error) => Self::of_send(error),
-            RequestFailure::PeerFailed | RequestFailure::PeerLeft | RequestFailure::PeerRemoved => {
+            RequestError::Closed => Self::Closed,
+            RequestError::NotSent(error) => Self::of_send(error),
+            RequestError::PeerFailed | RequestError::PeerLeft | RequestError::PeerRemoved => {
                 Self::PeerGone
             }
-            RequestFailure::PeerRestarted => Self::PeerRestarted,
-            RequestFailure::Timeout => Self::Timeout,
-            RequestFailure::Unreachable => Self::Unreachable,
+            RequestError::PeerRestarted => Self::PeerRestarted,
+            RequestError::Timeout => Self::Timeout,
+            RequestError::Unreachable => Self::Unreachable,
             _ => Self::Lost,
         }
     }

@@ -7,7 +7,7 @@ use std::{convert::Infallible, pin::Pin, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    RequestFailure, SendError,
+    RequestError, SendError,
     named::{NamedKind, NamedSender, OpenRequest},
 };
 use rumormill_transport_api::NodeId;
@@ -200,7 +200,7 @@ async fn repeat(
     loop {
         match timeout_at(until, open.reply()).await {
             Ok(Ok(reply)) => return Status::decode(reply).ok_or(ErrorKind::InvalidReply),
-            Ok(Err(RequestFailure::Lost | RequestFailure::ReplyDropped)) if open.bind() => (),
+            Ok(Err(RequestError::Lost | RequestError::ReplyDropped)) if open.bind() => (),
             Ok(Err(failure)) => return Err(error_of(sender, failure)),
             // The reply is lost, and the peer may forget the stream before it gets a repetition.
             Err(_) if driver.is_accepted() => return Ok((Status::Ok, Bytes::new())),

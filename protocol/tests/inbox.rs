@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rumormill_endpoint::{Class, Dropped, Endpoint, Inbox, RequestFailure, SendError};
+use rumormill_endpoint::{Class, Dropped, Endpoint, Inbox, RequestError, SendError};
 use rumormill_transport_api::NodeId;
 use tokio::{
     task::{JoinHandle, JoinSet},
@@ -96,7 +96,7 @@ async fn a_refused_reply_ends_its_request_unless_it_is_tried_again() {
         let (mut requests, start) = (JoinSet::new(), Instant::now());
         for _ in 0..64 {
             let (endpoint, to) = (a.endpoint.clone(), b.id);
-            requests.spawn(async move { endpoint.request_with_reason(to, "", 600 * SECOND).await });
+            requests.spawn(async move { endpoint.request(to, "", 600 * SECOND).await });
         }
         let (reply, mut refused) = (Bytes::from(vec![0; 1_000_000]), Vec::new());
         for _ in 0..64 {
@@ -110,7 +110,7 @@ async fn a_refused_reply_ends_its_request_unless_it_is_tried_again() {
         let failures: Vec<_> =
             requests.join_all().await.into_iter().filter_map(Result::err).collect();
         let expected = if is_tried_again { 0 } else { refused.len() };
-        assert_eq!(failures, vec![RequestFailure::ReplyDropped; expected]);
+        assert_eq!(failures, vec![RequestError::ReplyDropped; expected]);
         assert!(refused.len() > 8 && (is_tried_again || start.elapsed() < 5 * SECOND));
     }
 }
@@ -135,8 +135,8 @@ async fn a_backlog_of_one_peer_does_not_delay_the_message_of_another() {
 async fn a_request_to_a_node_without_an_inbox_fails_at_once() {
     let (a, mut b) = pair(&network(), "stream").await;
     b.inbox = None;
-    let result = a.endpoint.request_with_reason(b.id, "", 100 * MS).await;
-    assert_eq!(result, Err(RequestFailure::NoInbox));
+    let result = a.endpoint.request(b.id, "", 100 * MS).await;
+    assert_eq!(result, Err(RequestError::NoInbox));
 }
 
 /// Sends numbered messages, and waits for room.

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_endpoint::{Inbox, Message, RequestError};
+use rumormill_endpoint::{Inbox, Message};
 use rumormill_gossip::{Event, MemberStatus, RumorEvent};
 use rumormill_identity::SecretKey;
 use rumormill_node::{
@@ -305,7 +305,7 @@ async fn request(node: Node, to: NodeId) -> ChildEventKind {
             Ok(_) => {
                 return ChildEventKind::RequestFailed("the answer is to something else".into());
             }
-            Err(RequestError::Uncertain) if attempts < MAX_REQUEST_ATTEMPTS => (),
+            Err(error) if error.may_have_run() && attempts < MAX_REQUEST_ATTEMPTS => (),
             Err(error) => return ChildEventKind::RequestFailed(with_causes(&error)),
         }
     }

@@ -200,11 +200,13 @@ async fn send_requests(
                 let number = probe::number(&reply, options.size);
                 print_reply(options, pings, number, reply.len())?;
             }
-            Err(RequestError::Uncertain) => {
+            Err(error @ (RequestError::NotSent(_) | RequestError::Unreachable)) => {
+                return Err(error.into());
+            }
+            Err(_) => {
                 let wait = options.wait;
                 output::line(format_args!("no reply to seq={number} within {wait:?}"))?;
             }
-            Err(error) => return Err(error.into()),
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     conn::context::ConnContext,
-    error::RequestFailure,
+    error::RequestError,
     features::Features,
     flow::SIGNALS,
     frame::{
@@ -146,8 +146,8 @@ impl ConnContext {
             REPLY_DROPPED => match bytes.try_get_u64() {
                 Ok(id) => {
                     let why = match bytes.first() {
-                        Some(&NO_INBOX) => RequestFailure::NoInbox,
-                        _ => RequestFailure::ReplyDropped,
+                        Some(&NO_INBOX) => RequestError::NoInbox,
+                        _ => RequestError::ReplyDropped,
                     };
                     peer.complete_request(id, RequestOutcome::Ended(why));
                 }

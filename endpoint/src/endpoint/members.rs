@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use crate::{
     conn::in_use::InUse,
     endpoint::{Endpoint, PeerInfo},
-    error::RequestFailure,
+    error::RequestError,
     handshake::goal::Goal,
     link::Scope,
     peer::{Membership, Peer, Presence, conns::ConnRole, dialer::DialReason},
@@ -67,7 +67,7 @@ impl Endpoint {
                 self.inner.shared.dials.request_dial(&peer, ConnRole::Bulk, DialReason::Doubt);
             }
             _ if peer.requests.is_empty() => (),
-            Presence::Failed if is_changed => peer.requests.end_all(RequestFailure::PeerFailed),
+            Presence::Failed if is_changed => peer.requests.end_all(RequestError::PeerFailed),
             Presence::Left if is_changed => {
                 self.inner.tasks.spawn(end_requests_after_leave(self.inner.clone(), peer));
             }
@@ -179,7 +179,7 @@ pub(crate) async fn end_requests_after_leave(endpoint: Arc<EndpointInner>, peer:
     while !peer.requests.is_empty() && peer.has_left() {
         let heard = peer.reply_conns().iter().map(|link| link.health().0.max(left)).max();
         if heard.is_none_or(|heard| endpoint.config.timeouts.read <= heard.elapsed()) {
-            return peer.requests.end_all(RequestFailure::PeerLeft);
+            return peer.requests.end_all(RequestError::PeerLeft);
         }
         if timeout(LEAVE_CHECK_INTERVAL, endpoint.tasks.closed()).await.is_ok() {
             return;

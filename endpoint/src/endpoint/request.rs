@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::{
     clock::saturating_add,
     endpoint::Endpoint,
-    error::{RequestError, RequestFailure, SendError},
+    error::{RequestError, SendError},
     flow::Flow,
     frame::{Class, INBOX_CANCEL, Kind, Lane, Payload, REPLY_DROPPED, message_batch::Message},
     link::sent_frames::AckTimeouts,
@@ -30,7 +30,7 @@ impl Endpoint {
     /// arrives at most once.
     ///
     /// The wait ends early if no reply can come: the peer has restarted, failed or left, or this
-    /// endpoint is closed. [`request_with_reason`](Self::request_with_reason) reports which.
+    /// endpoint is closed.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -44,22 +44,6 @@ impl Endpoint {
         request: impl Into<Bytes>,
         deadline: Duration,
     ) -> Result<Bytes, RequestError> {
-        Ok(self.request_with_reason(to, request, deadline).await?)
-    }
-
-    /// Like [`request`](Self::request), with an error that says why no reply came.
-    ///
-    /// # Errors
-    /// [`RequestFailure`].
-    ///
-    /// # Cancel safety
-    /// As for [`request`](Self::request).
-    pub async fn request_with_reason(
-        &self,
-        to: NodeId,
-        request: impl Into<Bytes>,
-        deadline: Duration,
-    ) -> Result<Bytes, RequestFailure> {
         self.send_request(to, request.into(), deadline, 1).await
     }
 
@@ -79,14 +63,14 @@ impl Endpoint {
         deadline: Duration,
     ) -> Result<Bytes, RequestError> {
         let attempts = self.inner.config.retry.attempts.max(1);
-        Ok(self.send_request(to, request.into(), deadline, attempts).await?)
+        self.send_request(to, request.into(), deadline, attempts).await
     }
 
     /// Replies to a request. Does nothing if `to` is not a request. `Ok` means queued, not arrived.
     ///
     /// # Errors
     /// As for [`send`](Self::send). The request can then get another reply. Once the queue has had room for
-    /// two seconds without one, a caller of this version gets [`RequestFailure::ReplyDropped`].
+    /// two seconds without one, a caller of this version gets [`RequestError::ReplyDropped`].
     pub fn reply(&self, to: &Message, reply: impl Into<Bytes>) -> Result<(), SendError> {
         let Some(id) = to.question else { return Ok(()) };
         let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes: reply.into() };
@@ -112,7 +96,7 @@ impl Endpoint {
         request: Bytes,
         within: Duration,
         attempts: u32,
-    ) -> Result<Bytes, RequestFailure> {
+    ) -> Result<Bytes, RequestError> {
         let endpoint = &self.inner;
         let deadline = saturating_add(Instant::now(), within);
         let peer = endpoint.peer(to).ok_or(SendError::UnknownPeer)?;
@@ -135,7 +119,7 @@ impl Endpoint {
                 bytes: request.clone(),
             };
             match self.send_in(to, Lane::Bulk, payload) {
-                Err(SendError::Closed) if attempt > 1 => return Err(RequestFailure::Closed),
+                Err(SendError::Closed) if attempt > 1 => return Err(RequestError::Closed),
                 // The request was sent before, and its reply may still arrive.
                 Err(_) if attempt > 1 => (),
                 sent => sent?,
@@ -147,10 +131,10 @@ impl Endpoint {
             };
             let failure = match wait_for(&mut reply, until).await {
                 Err(
-                    failure @ (RequestFailure::Lost
-                    | RequestFailure::PeerRestarted
-                    | RequestFailure::ReplyDropped
-                    | RequestFailure::Timeout),
+                    failure @ (RequestError::Lost
+                    | RequestError::PeerRestarted
+                    | RequestError::ReplyDropped
+                    | RequestError::Timeout),
                 ) => failure,
                 result => return result,
             };
@@ -158,7 +142,7 @@ impl Endpoint {
             if is_last || !may_retry(endpoint) {
                 return match failure {
                     // There is no further attempt, but the reply may only be late.
-                    RequestFailure::Timeout => wait_for(&mut reply, deadline).await,
+                    RequestError::Timeout => wait_for(&mut reply, deadline).await,
                     failure => Err(failure),
                 };
             }
@@ -169,11 +153,11 @@ impl Endpoint {
 }
 
 /// Waits for the outcome of an attempt.
-async fn wait_for(reply: &mut OutcomeReceiver, until: Instant) -> Result<Bytes, RequestFailure> {
+async fn wait_for(reply: &mut OutcomeReceiver, until: Instant) -> Result<Bytes, RequestError> {
     match timeout_at(until, reply).await {
         Ok(Ok((outcome, _))) => outcome.into_result(),
-        Ok(Err(_)) => Err(RequestFailure::Lost),
-        Err(_) => Err(RequestFailure::Timeout),
+        Ok(Err(_)) => Err(RequestError::Lost),
+        Err(_) => Err(RequestError::Timeout),
     }
 }
 

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use rumormill_transport_api::sync::Mutex;
 use tokio::{sync::oneshot, time::Instant};
 
-use crate::error::RequestFailure;
+use crate::error::RequestError;
 
 /// The requests to a peer that wait for their replies, by id.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ pub(crate) enum RequestOutcome {
     /// The request never left this node.
     Unreachable,
     /// No reply can come any more, for this reason.
-    Ended(RequestFailure),
+    Ended(RequestError),
 }
 
 /// The ids of requests that have no reply yet, although one was tried.
@@ -127,7 +127,7 @@ impl Requests {
         }
         drop(pending);
         for id in &refused {
-            self.complete(*id, RequestOutcome::Ended(RequestFailure::PeerRestarted));
+            self.complete(*id, RequestOutcome::Ended(RequestError::PeerRestarted));
         }
         refused
     }
@@ -169,7 +169,7 @@ impl Requests {
     }
 
     /// Ends all requests.
-    pub(crate) fn end_all(&self, why: RequestFailure) {
+    pub(crate) fn end_all(&self, why: RequestError) {
         let all = std::mem::take(&mut *self.pending.lock());
         all.into_values().for_each(|request| _ = request.resolve(RequestOutcome::Ended(why)));
     }
@@ -182,7 +182,7 @@ impl Requests {
             if request.attempt == Attempt::First && request.progress != Progress::Queued {
                 sent.push(id);
             }
-            request.resolve(RequestOutcome::Ended(RequestFailure::Closed));
+            request.resolve(RequestOutcome::Ended(RequestError::Closed));
         }
         sent
     }
@@ -197,7 +197,7 @@ impl Requests {
         let over: Vec<u64> =
             self.pending.lock().iter().filter(is_over).map(|(id, _)| *id).collect();
         for id in over {
-            self.complete(id, RequestOutcome::Ended(RequestFailure::PeerRestarted));
+            self.complete(id, RequestOutcome::Ended(RequestError::PeerRestarted));
         }
     }
 }
@@ -212,7 +212,8 @@ impl PendingRequest {
     fn resolve(self, outcome: RequestOutcome) -> Option<Instant> {
         let outcome = match outcome {
             // An earlier attempt may have arrived.
-            RequestOutcome::Unreachable | RequestOutcome::Ended(RequestFailure::NotSent(_))
+            RequestOutcome::Unreachable
+            | RequestOutcome::Ended(RequestError::NoInbox | RequestError::NotSent(_))
                 if self.attempt != Attempt::First =>
             {
                 RequestOutcome::Lost
@@ -224,11 +225,11 @@ impl PendingRequest {
 }
 
 impl RequestOutcome {
-    pub(crate) fn into_result(self) -> Result<Bytes, RequestFailure> {
+    pub(crate) fn into_result(self) -> Result<Bytes, RequestError> {
         match self {
             Self::Reply(bytes) => Ok(bytes),
-            Self::Lost => Err(RequestFailure::Lost),
-            Self::Unreachable => Err(RequestFailure::Unreachable),
+            Self::Lost => Err(RequestError::Lost),
+            Self::Unreachable => Err(RequestError::Unreachable),
             Self::Ended(why) => Err(why),
         }
     }
@@ -276,3 +277,22 @@ impl RefusedReplies {
 
 /// The refused replies that are remembered for a peer. The callers of further ones wait for their deadline.
 const MAX_REFUSED: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::SendError;
+
+    #[test]
+    fn a_request_may_have_run_if_an_earlier_attempt_has_left() {
+        for why in [RequestError::NoInbox, RequestError::NotSent(SendError::Full)] {
+            for (attempt, may_have_run) in [(Attempt::First, false), (Attempt::Repeated, true)] {
+                let requests = Requests::default();
+                let mut receiver = requests.add(1, attempt);
+                requests.end_all(why);
+                let error = receiver.try_recv().unwrap().0.into_result().unwrap_err();
+                assert_eq!(error.may_have_run(), may_have_run, "{why:?}, {attempt:?}");
+            }
+        }
+    }
+}

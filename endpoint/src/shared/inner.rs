@@ -25,7 +25,7 @@ use crate::{
     admission::{Admission, refusal_log::RefusalLog, turns::Turns, verified::VerifiedTickets},
     config::{Config, Signing},
     connect::{local_faults::LocalFaults, tested_addrs::TestedAddrs},
-    error::{Error, RequestFailure, dial::dial_problem},
+    error::{Error, RequestError, dial::dial_problem},
     features::Features,
     flow::GossipFlows,
     handshake_message::{CookieKey, Nonce},
@@ -268,7 +268,7 @@ impl EndpointInner {
     pub(crate) fn abort(&self) {
         self.tasks.abort();
         self.shared.inboxes.iter().for_each(|inbox| inbox.close());
-        self.peers().iter().for_each(|peer| peer.requests.end_all(RequestFailure::Closed));
+        self.peers().iter().for_each(|peer| peer.requests.end_all(RequestError::Closed));
         long_buffers::clear();
     }
 

@@ -10,7 +10,7 @@ use rumormill_transport_api::{Addr, Delivery, NodeId};
 use tokio::time::Instant;
 
 use crate::{
-    error::{Error, RequestFailure},
+    error::{Error, RequestError},
     frame::Lane,
     peer::{Peer, id::PeerId, session::Session, unsent::GiveUp},
     shared::inner::EndpointInner,
@@ -164,7 +164,7 @@ impl EndpointInner {
         if let Some(node) = peer.id.node()
             && !of_node(&self.peers.read(), node).any(is_shared)
         {
-            peer.requests.end_all(RequestFailure::PeerRemoved);
+            peer.requests.end_all(RequestError::PeerRemoved);
             self.pool.evict(node);
         }
         for lane in Lane::ALL {

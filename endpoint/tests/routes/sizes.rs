@@ -120,7 +120,7 @@ async fn a_long_request_waits_out_a_short_outage_of_the_streams() {
         b.expect_message(&a, "small").await;
         a.request(&b, "by packets").await;
         let long = async |from: &Node, to: &Node| {
-            from.endpoint.request_with_reason(to.id(), vec![0; MIB], millis(10_000)).await.map(drop)
+            from.endpoint.request(to.id(), vec![0; MIB], millis(10_000)).await.map(drop)
         };
         let heal = async {
             pause(millis(3500)).await;

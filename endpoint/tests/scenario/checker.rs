@@ -181,8 +181,8 @@ impl Checker {
                 inner.coverage.unreachable += 1;
                 assert!(!inner.arrived.contains(&request), "{request:?} did leave");
             }
-            Err(RequestError::Uncertain) => inner.coverage.uncertain += 1,
-            Err(RequestError::NotSent(_)) => (),
+            Err(error) if error.may_have_run() => inner.coverage.uncertain += 1,
+            Err(error) => assert!(!inner.arrived.contains(&request), "{request:?} ran: {error}"),
         }
     }
 

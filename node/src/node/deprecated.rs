@@ -4,8 +4,7 @@ use std::time::Duration;
 #[cfg(feature = "admin")]
 use std::{net::SocketAddr, path::PathBuf};
 
-use bytes::Bytes;
-use rumormill_endpoint::{PeerSender, RequestFailure, SendError};
+use rumormill_endpoint::{PeerSender, SendError};
 #[cfg(feature = "stream")]
 use rumormill_gossip::EventStream;
 use rumormill_gossip::{Event, JoinError, KeyConflict, MemberInfo};
@@ -202,16 +201,6 @@ impl Node {
     #[doc(hidden)]
     pub fn sender(&self, to: NodeId) -> Result<PeerSender, SendError> {
         self.0.endpoint.sender(to)
-    }
-
-    #[doc(hidden)]
-    pub async fn request_with_reason(
-        &self,
-        to: NodeId,
-        request: impl Into<Bytes>,
-        deadline: Duration,
-    ) -> Result<Bytes, RequestFailure> {
-        self.0.endpoint.request_with_reason(to, request, deadline).await
     }
 
     #[doc(hidden)]

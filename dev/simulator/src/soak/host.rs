@@ -10,7 +10,7 @@ use std::{
 
 use rumormill::{
     Admission, Inbox, Node, NodeBuilder, NodeId, Preset,
-    endpoint::{Endpoint, RequestFailure},
+    endpoint::{Endpoint, RequestError},
     gossip::MemberInfo,
     identity::SecretKey,
     node::WeakNode,
@@ -97,9 +97,9 @@ impl Host {
     ///
     /// # Errors
     /// Why no reply came.
-    pub async fn request(&self, to: NodeId, text: &str) -> Result<Duration, RequestFailure> {
+    pub async fn request(&self, to: NodeId, text: &str) -> Result<Duration, RequestError> {
         let since = Instant::now();
-        self.node.request_with_reason(to, text.to_owned(), DEADLINE).await?;
+        self.node.request(to, text.to_owned(), DEADLINE).await?;
         Ok(since.elapsed())
     }
 }

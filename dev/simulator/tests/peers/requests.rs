@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_endpoint::{RequestError, RequestFailure};
+use rumormill_endpoint::RequestError;
 use rumormill_gossip::MemberInfo;
 use rumormill_simulator::{
     nodes::Transports,
@@ -21,7 +21,7 @@ async fn interrupt<T>(
     (from, to): (&Host, NodeId),
     request: &str,
     event: impl Future<Output = T>,
-) -> (Result<(), RequestFailure>, Duration) {
+) -> (Result<(), RequestError>, Duration) {
     let request = async { (from.request(to, request).await.map(drop), Instant::now()) };
     let event = async {
         pass(SECOND).await;
@@ -48,7 +48,7 @@ async fn a_request_ends_when_its_peer_restarts() {
             Box::pin(b.join(&a)).await.unwrap();
             b
         });
-        assert_eq!(outcome.await, (Err(RequestFailure::PeerRestarted), Duration::ZERO));
+        assert_eq!(outcome.await, (Err(RequestError::PeerRestarted), Duration::ZERO));
     }
 }
 
@@ -64,7 +64,7 @@ async fn a_request_ends_when_its_peer_fails() {
                 .wait_for(|members: &Vec<MemberInfo>| !members[0].status().is_live())
                 .await;
         });
-        assert_eq!(outcome.await, (Err(RequestFailure::PeerFailed), Duration::ZERO));
+        assert_eq!(outcome.await, (Err(RequestError::PeerFailed), Duration::ZERO));
     }
 }
 
@@ -74,7 +74,7 @@ async fn a_request_ends_when_its_peer_has_left() {
         let lan = Lan::new(transports);
         let (a, b) = pair(&lan).await;
         let (outcome, after) = interrupt((&a, b.id()), IGNORED, b.node.leave()).await;
-        assert_eq!(outcome, Err(RequestFailure::PeerLeft));
+        assert_eq!(outcome, Err(RequestError::PeerLeft));
         let limit = if transports == Transports::Datagram { 6 * SECOND } else { SECOND / 10 };
         assert!(after < limit, "{transports:?}: {after:?}");
     }
@@ -87,8 +87,8 @@ async fn a_request_ends_when_its_own_node_leaves() {
     let old = a.endpoint().request_idempotent(b.id(), IGNORED, 60 * SECOND);
     let (since, new) = (Instant::now(), interrupt((&a, b.id()), IGNORED, a.node.leave()));
     let (old, new) = tokio::join!(old, new);
-    assert_eq!(new, (Err(RequestFailure::Closed), Duration::ZERO));
-    assert_eq!(old, Err(RequestError::Uncertain));
+    assert_eq!(new, (Err(RequestError::Closed), Duration::ZERO));
+    assert_eq!(old, Err(RequestError::Closed));
     assert!(since.elapsed() < 5 * SECOND);
 }
 

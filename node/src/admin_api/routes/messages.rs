@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use rumormill_endpoint::{RequestFailure, SendError};
+use rumormill_endpoint::{RequestError, SendError};
 use rumormill_gossip::{BroadcastError, TopicError};
 use tokio::time::timeout;
 
@@ -46,7 +46,7 @@ pub(super) async fn request(mut request: Request<'_>) -> Reply {
     let _call = request.begin_call()?;
     let to = find_member(&node, &to)?;
     let (body, _permit) = request.read_call(&to.to_string(), deadline).await?;
-    let reply = node.endpoint().request_with_reason(to, body, deadline).await;
+    let reply = node.endpoint().request(to, body, deadline).await;
     Ok(bytes_response(StatusCode::OK, BYTES, reply.map_err(request_error)?))
 }
 
@@ -95,10 +95,10 @@ fn send_error(error: SendError) -> HttpError {
     }
 }
 
-fn request_error(error: RequestFailure) -> HttpError {
+fn request_error(error: RequestError) -> HttpError {
     match error {
-        RequestFailure::NotSent(error) => send_error(error),
-        RequestFailure::Unreachable => HttpError::new(StatusCode::BAD_GATEWAY, error),
+        RequestError::NotSent(error) => send_error(error),
+        RequestError::Unreachable => HttpError::new(StatusCode::BAD_GATEWAY, error),
         _ => HttpError::new(StatusCode::GATEWAY_TIMEOUT, error),
     }
 }
