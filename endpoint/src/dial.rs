@@ -20,10 +20,7 @@ use crate::{
         policy::DialDenied,
         race::{ATTEMPT_DELAY, Race},
     },
-    error::{
-        Error, NoPeer,
-        dial::{DialError, dial_problem},
-    },
+    error::{Error, NoPeer, dial::dial_problem},
     frame::Lane,
     handshake::{self, Established, conn::HandshakeConn, goal::Goal},
     limits::conn::LimitReached,
@@ -53,7 +50,7 @@ impl EndpointInner {
         addr: &'a Addr,
         expected: Option<&'a Arc<Peer>>,
         deadline: Instant,
-    ) -> BoxFuture<'a, Result<Established, DialError>> {
+    ) -> BoxFuture<'a, Result<Established, Error>> {
         let plan = DialPlan::default();
         Box::pin(self.dial_and_authenticate(
             addr,
@@ -79,12 +76,12 @@ impl EndpointInner {
         &'a self,
         addr: &'a Addr,
         retry: Retry,
-    ) -> BoxFuture<'a, Result<Established, DialError>> {
+    ) -> BoxFuture<'a, Result<Established, Error>> {
         let deadline = Instant::now() + self.config.timeouts.dial;
         let attempt = move || async move {
             let began = Instant::now();
             let dialled = self.connect(addr, None, deadline).await;
-            if let Some(error) = dialled.as_ref().err().and_then(DialError::of_transport) {
+            if let Some(error) = dialled.as_ref().err().and_then(Error::of_transport) {
                 self.local_faults.on_failed(FailedDial::new(addr, error, began), Instant::now());
             }
             if dialled.as_ref().is_err_and(|error| error.is(NoPeer::OwnNode)) {
@@ -97,7 +94,7 @@ impl EndpointInner {
             }
             dialled
         };
-        let delay = move |attempt, error: &DialError| {
+        let delay = move |attempt, error: &Error| {
             // The addresses to join often include the node's own, and that is no failure.
             if !error.is(NoPeer::OwnNode) {
                 self.count_failed_dial(addr, error);
@@ -123,7 +120,7 @@ impl EndpointInner {
         plan: DialPlan,
         goal: Goal<'_>,
         deadline: Instant,
-    ) -> Result<Established, DialError> {
+    ) -> Result<Established, Error> {
         let transport = self.transport(addr)?;
         let caps = transport.caps();
         let mut target = Target::new(addr.clone());
@@ -190,7 +187,7 @@ impl EndpointInner {
         let head_start = || self.conn_limiter.has_room().then_some(ATTEMPT_DELAY);
         let attempts = addrs.iter().map(|addr| (addr, self.attempt(addr, peer, role, goal)));
         Race::staggered(attempts, head_start, is_harmful, |addr, dialled, race| {
-            let failed = |error: &DialError| self.dial_failed(peer, addr, error, began);
+            let failed = |error: &Error| self.dial_failed(peer, addr, error, began);
             let established = dialled.inspect_err(failed).ok()?;
             // The addresses that were dialled before and have not answered yet are worse.
             for (slow, after) in race.running().filter(|(_, after)| *after >= ATTEMPT_DELAY) {
@@ -208,14 +205,14 @@ impl EndpointInner {
     }
 
     /// Counts and logs a failed dial.
-    pub(crate) fn count_failed_dial(&self, addr: &Addr, error: &DialError) {
+    pub(crate) fn count_failed_dial(&self, addr: &Addr, error: &Error) {
         self.counters.links.failed_dials.add(1);
         self.counters.transports.counters(addr.scheme()).failed(error);
         tracing::debug!(%addr, problem = %dial_problem(error), "a dial has failed");
     }
 
     /// Whether a dial has failed because no process listens at `addr`.
-    pub(crate) fn is_refusal(&self, addr: &Addr, error: &DialError) -> bool {
+    pub(crate) fn is_refusal(&self, addr: &Addr, error: &Error) -> bool {
         // Plug-ins that are older than `Error::no_listener` report a missing socket file only by its kind.
         let is_missing = matches!(
             error.of_transport(),
@@ -225,7 +222,7 @@ impl EndpointInner {
             || (is_missing && self.transport(addr).is_ok_and(|it| it.caps().local_only))
     }
 
-    fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &DialError, began: Instant) {
+    fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &Error, began: Instant) {
         self.count_failed_dial(addr, error);
         if let Some(error) = error.of_transport() {
             let expects_route = peer.expects_route(addr);
@@ -235,7 +232,7 @@ impl EndpointInner {
             }
         }
         // A reached limit of conns says nothing about the route.
-        if matches!(error, DialError::Other(Error::Busy { .. })) {
+        if matches!(error, Error::Busy { .. }) {
             return;
         }
         let had_worked = peer.id.is_main() && peer.with_routes(|routes| routes.works(addr));

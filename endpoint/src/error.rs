@@ -51,12 +51,12 @@ pub enum Error {
     },
     /// The node at this address is not the expected one, is of another cluster, or does not speak
     /// the protocol.
-    #[error("{} is no peer: {problem}", .addr.redacted())]
+    #[error("{} is no peer: {reason}", .addr.redacted())]
     NoPeer {
         /// The address.
         addr: Addr,
         /// What was found instead.
-        problem: &'static str,
+        reason: NoPeer,
     },
     /// The peer at this address refuses this node.
     #[error("{} refuses this node: {refusal}", .addr.redacted())]
@@ -88,52 +88,54 @@ pub enum Error {
 }
 
 /// The reason for an [`Error::NoPeer`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NoPeer {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NoPeer {
+    /// The peer was removed during the handshake.
+    #[error("it was forgotten meanwhile")]
     Forgotten,
+    /// The other side has closed the conn during the handshake.
+    #[error(
+        "it hung up: it may be of another cluster, not admit this node, be full, or use another transport; see its log"
+    )]
     HungUp,
     /// A port for datagrams is closed.
+    #[error("no node listens there")]
     NoListener,
+    /// The node has another cluster name.
+    #[error("it is of another cluster; compare the names of both clusters")]
     OtherCluster,
+    /// The node has another key than the expected one.
+    #[error("another node answers there than the expected one")]
     OtherNode,
+    /// The other side does not speak the protocol of nodes.
+    #[error("it does not speak the protocol of a node over this transport")]
     OtherProtocol,
+    /// The address leads to this node itself.
+    #[error("it is this very node")]
     OwnNode,
     /// The peer has answered the dial, but not its path probe.
+    #[error(
+        "short messages pass and long ones do not, so the path seems to drop full packets; \
+         check the MTU of tunnels, and that firewalls pass ICMP"
+    )]
     ProbeLost,
+    /// Another process has the key of this node.
+    #[error("another process uses the key of this node; give each node its own")]
     SameKey,
+    /// The messages of a handshake do not fit the datagrams of the transport.
+    #[error(
+        "its datagrams are too small for a handshake; raise the transport's max_message to 640, or use another transport"
+    )]
     SmallDatagrams,
+    /// The other side speaks TLS, and the dial does not.
+    #[error("it speaks TLS; dial it by tls://, or give the source the option scheme=tls")]
     Tls,
+    /// The node does not encrypt, and this endpoint is confidential.
+    #[error(
+        "it does not encrypt its messages, and this endpoint is confidential; update it, or use tls or quic"
+    )]
     Unencrypted,
-}
-
-impl NoPeer {
-    pub(crate) fn text(self) -> &'static str {
-        match self {
-            Self::Forgotten => "it was forgotten meanwhile",
-            Self::HungUp => {
-                "it hung up: it may be of another cluster, not admit this node, be full, or use another transport; see its log"
-            }
-            Self::NoListener => "no node listens there",
-            Self::OtherCluster => "it is of another cluster; compare the names of both clusters",
-            Self::OtherNode => "another node answers there than the expected one",
-            Self::OtherProtocol => "it does not speak the protocol of a node over this transport",
-            Self::OwnNode => "it is this very node",
-            Self::ProbeLost => {
-                "short messages pass and long ones do not, so the path seems to drop full packets; \
-                 check the MTU of tunnels, and that firewalls pass ICMP"
-            }
-            Self::SameKey => "another process uses the key of this node; give each node its own",
-            Self::SmallDatagrams => {
-                "its datagrams are too small for a handshake; raise the transport's max_message to 640, or use another transport"
-            }
-            Self::Tls => {
-                "it speaks TLS; dial it by tls://, or give the source the option scheme=tls"
-            }
-            Self::Unencrypted => {
-                "it does not encrypt its messages, and this endpoint is confidential; update it, or use tls or quic"
-            }
-        }
-    }
 }
 
 impl Error {
@@ -159,23 +161,10 @@ impl Error {
         matches!(self, Self::Refused { refusal, .. } if matches!(refusal.why, RefusalReason::Denied(_)))
     }
 
-    /// Whether the node at the address has another cluster name.
-    #[doc(hidden)]
+    /// Whether this is an [`Error::NoPeer`] with that reason.
     #[must_use]
-    pub fn is_other_cluster(&self) -> bool {
-        self.is(NoPeer::OtherCluster)
-    }
-
-    /// Whether the node at the address reports that another process has the key of this one.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_same_key(&self) -> bool {
-        self.is(NoPeer::SameKey)
-    }
-
-    /// The released variant has no room for the reason, so this is the one place that recovers it from the text.
-    fn is(&self, reason: NoPeer) -> bool {
-        matches!(self, Self::NoPeer { problem, .. } if *problem == reason.text())
+    pub fn is(&self, expected: NoPeer) -> bool {
+        matches!(self, Self::NoPeer { reason, .. } if *reason == expected)
     }
 }
 

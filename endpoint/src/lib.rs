@@ -121,7 +121,7 @@ pub use endpoint::{
     check::{Evidence, Identify, Liveness},
     route_test::RouteReport,
 };
-pub use error::{Error, RequestError, SendError, SendToError, TransferError};
+pub use error::{Error, NoPeer, RequestError, SendError, SendToError, TransferError};
 pub use features::Features;
 #[doc(hidden)]
 pub use features::Unsupported;

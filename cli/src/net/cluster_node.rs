@@ -3,7 +3,8 @@
 use std::{cell::RefCell, process::ExitCode, sync::Arc, time::Duration};
 
 use rumormill_endpoint::{
-    Admission, Config, Endpoint, Error as EndpointError, Inbox, Inboxes, RequestError, SendError,
+    Admission, Config, Endpoint, Error as EndpointError, Inbox, Inboxes, NoPeer, RequestError,
+    SendError,
 };
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
@@ -167,7 +168,7 @@ pub(super) async fn is_node(addr: &Addr, timeouts: Timeouts) -> bool {
     let mut config = Config::new("rumormill ping", Admission::Open);
     config.timeouts.dial = timeouts.dial.min(timeouts.read);
     let Ok((endpoint, _)) = Endpoint::start(Arc::new(registry), key, config) else { return false };
-    endpoint.connect_once(addr).await.is_err_and(|error| error.is_other_cluster())
+    endpoint.connect_once(addr).await.is_err_and(|error| error.is(NoPeer::OtherCluster))
 }
 
 /// Replies to each request with its own bytes.

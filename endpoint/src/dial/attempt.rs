@@ -6,7 +6,7 @@ use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    error::{Error, NoPeer, dial::DialError},
+    error::{Error, NoPeer},
     handshake::{
         Established,
         goal::Goal,
@@ -28,7 +28,7 @@ impl EndpointInner {
         peer: &Arc<Peer>,
         role: ConnRole,
         goal: Goal<'_>,
-    ) -> Result<Established, DialError> {
+    ) -> Result<Established, Error> {
         let first = plan(addr, peer, role, goal);
         let dialling = async {
             match self.follow_plan(addr, peer, role, first, goal).await {
@@ -69,7 +69,7 @@ impl EndpointInner {
         role: ConnRole,
         plan: DialPlan,
         goal: Goal<'_>,
-    ) -> Result<Established, DialError> {
+    ) -> Result<Established, Error> {
         tracing::debug!(%addr, ?role, ?plan, "dialling");
         let began = Instant::now();
         let lane = role.handshake_lane();
@@ -93,7 +93,12 @@ impl EndpointInner {
         let is_confirmed = peer.with_health(addr, |health| {
             // Otherwise, the route may still work with small packets.
             if plan.has_small_packets() {
-                health.on_failed(Failure::Probe, NoPeer::ProbeLost.text().into(), now, &mut *rng);
+                health.on_failed(
+                    Failure::Probe,
+                    NoPeer::ProbeLost.to_string().into(),
+                    now,
+                    &mut *rng,
+                );
             }
             health.on_probe_lost(now);
             health.confirms_small_mtu(began)

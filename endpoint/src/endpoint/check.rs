@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::{
     connect::race::Race,
     endpoint::Endpoint,
-    error::dial::DialError,
+    error::Error,
     link::{Link, Scope},
     peer::{Peer, conns::ConnRole, dialer::DialReason, watch::StreamEnd},
     shared::inner::EndpointInner,
@@ -278,7 +278,7 @@ impl EndpointInner {
 
     async fn try_addr(self: &Arc<Self>, peer: &Arc<Peer>, addr: &Addr, dials: Dials) -> Reaction {
         let Dials { delivery, identify, timeout, until } = dials;
-        let is_replaced = |error: &DialError| {
+        let is_replaced = |error: &Error| {
             identify != Identify::Never
                 && error.is_other_node()
                 && !peer.with_routes(|routes| routes.is_shared(addr))
@@ -322,10 +322,10 @@ impl EndpointInner {
         peer: &Arc<Peer>,
         addr: &Addr,
         role: ConnRole,
-    ) -> Result<(), DialError> {
+    ) -> Result<(), Error> {
         // Not a job of the dialer: a check needs the result of this very address, and cannot wait for another dial.
         let connected = self.connect(addr, Some(peer), self.dial_deadline()).await;
-        if connected.as_ref().is_err_and(DialError::is_other_node) {
+        if connected.as_ref().is_err_and(Error::is_other_node) {
             peer.with_routes(|routes| routes.on_other_node(addr));
         }
         let established = connected?;

@@ -19,10 +19,7 @@ use crate::{
         race::{ATTEMPT_DELAY, Race},
     },
     endpoint::Endpoint,
-    error::{
-        Error, NoPeer,
-        dial::{DialError, dial_problem},
-    },
+    error::{Error, NoPeer, dial::dial_problem},
     handshake::{
         conn::HandshakeConn,
         datagram_probes::{FURTHER_TRIALS, Loss, Probes},
@@ -123,12 +120,9 @@ impl Endpoint {
 }
 
 impl RouteReport {
-    fn failed(error: &DialError) -> Self {
-        let has_answered = matches!(
-            error,
-            DialError::NoPeer { .. }
-                | DialError::Other(Error::Denied { .. } | Error::Refused { .. })
-        );
+    fn failed(error: &Error) -> Self {
+        let has_answered =
+            matches!(error, Error::NoPeer { .. } | Error::Denied { .. } | Error::Refused { .. });
         let connects = has_answered && !error.is_no_listener();
         Self { connects, problem: Some(dial_problem(error)), ..Self::default() }
     }
@@ -143,7 +137,7 @@ impl RouteReport {
             node: Some(node),
             round_trip: Some(round_trip),
             carries_long,
-            problem: (carries_long == Some(false)).then(|| NoPeer::ProbeLost.text().into()),
+            problem: (carries_long == Some(false)).then(|| NoPeer::ProbeLost.to_string().into()),
             ..Self::default()
         }
     }
@@ -184,7 +178,7 @@ impl EndpointInner {
         let run = |source| self.run_trial(addr, member, source, Probes::first(), after);
         // A few lost packets or a pause of the peer look like a firewall or a wrong MTU.
         let trial = match run(Source::NewSocket).await {
-            Err(DialError::Other(Error::Timeout { .. })) => {
+            Err(Error::Timeout { .. }) => {
                 debug!(%addr, "a test has timed out, and is repeated as the node would dial");
                 match run(Source::Listener).await {
                     // The further probes that make a loss exact need new sockets.
@@ -260,7 +254,7 @@ impl EndpointInner {
         source: Source,
         probes: Probes,
         after: Duration,
-    ) -> Result<Trial, DialError> {
+    ) -> Result<Trial, Error> {
         let transport = self.transport(addr)?;
         let deadline = Instant::now() + after;
         let mut target = Target::new(addr.clone());

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     admission::refusal::RefusalReason,
     connect::race::begin_confirming,
-    error::{Error, NoPeer, dial::DialError},
+    error::{Error, NoPeer},
     features::Features,
     frame::{Frame, Lane},
     handshake_message::{
@@ -47,7 +47,7 @@ pub(crate) async fn initiate(
     expected: Option<&Arc<Peer>>,
     lane: Lane,
     deadline: Instant,
-) -> Result<Established, DialError> {
+) -> Result<Established, Error> {
     check_room(&conn, addr)?;
     let endpoint = conn.endpoint;
     let after = endpoint.config.timeouts.dial;
@@ -73,19 +73,19 @@ pub(crate) async fn initiate(
 }
 
 /// Checks that the messages of a handshake fit the conn.
-pub(super) fn check_room(conn: &HandshakeConn<'_>, addr: &Addr) -> Result<(), DialError> {
+pub(super) fn check_room(conn: &HandshakeConn<'_>, addr: &Addr) -> Result<(), Error> {
     if conn.is_lossy() && conn.info.caps.max_message < MAX_HANDSHAKE_MESSAGE {
-        return Err(DialError::NoPeer { addr: addr.clone(), reason: NoPeer::SmallDatagrams });
+        return Err(Error::NoPeer { addr: addr.clone(), reason: NoPeer::SmallDatagrams });
     }
     Ok(())
 }
 
 /// Returns the error of a dial whose handshake has failed.
-pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> DialError {
+pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> Error {
     let addr = addr.clone();
     let reason = match error {
-        HandshakeError::Silent => return Error::Timeout { addr, after }.into(),
-        HandshakeError::Denied(node, why) => return Error::Denied { node, why }.into(),
+        HandshakeError::Silent => return Error::Timeout { addr, after },
+        HandshakeError::Denied(node, why) => return Error::Denied { node, why },
         HandshakeError::NoRoom(error) => return error.into(),
         HandshakeError::LocalFault(error) => return error.into(),
         HandshakeError::Ended => NoPeer::HungUp,
@@ -98,14 +98,14 @@ pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) ->
             RefusalReason::OtherCluster => NoPeer::OtherCluster,
             RefusalReason::SameNode => NoPeer::OwnNode,
             RefusalReason::SameKey => NoPeer::SameKey,
-            _ => return Error::Refused { addr, refusal }.into(),
+            _ => return Error::Refused { addr, refusal },
         },
         HandshakeError::Rejected(Rejected::Cluster) => NoPeer::OtherCluster,
         HandshakeError::Rejected(Rejected::Myself) => NoPeer::OwnNode,
         HandshakeError::Rejected(Rejected::Unproven) => NoPeer::OtherNode,
         HandshakeError::Rejected(_) => NoPeer::OtherProtocol,
     };
-    DialError::NoPeer { addr, reason }
+    Error::NoPeer { addr, reason }
 }
 
 impl HandshakeConn<'_> {

@@ -18,7 +18,7 @@ use super::{
     required_packet,
 };
 use crate::{
-    error::dial::DialError,
+    error::Error,
     features::Features,
     handshake_message::{HandshakeMessage, PeerClaims},
     stats::Rejected,
@@ -47,7 +47,7 @@ pub(crate) async fn run(
     expected: Option<NodeId>,
     probes: Probes,
     deadline: Instant,
-) -> Result<Trial, DialError> {
+) -> Result<Trial, Error> {
     check_room(&conn, addr)?;
     let trial = conn.run_trial(expected, probes, deadline).await;
     let after = conn.endpoint.config.timeouts.dial;

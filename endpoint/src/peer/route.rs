@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use self::health::{Failure, RouteHealth};
 use crate::{
     connect::host,
-    error::{NoPeer, dial::DialError},
+    error::{Error, NoPeer},
     peer::status::Rejection,
 };
 
@@ -423,7 +423,7 @@ impl Routes {
     pub(crate) fn on_dial_failed(
         &mut self,
         addr: &Addr,
-        error: &DialError,
+        error: &Error,
         heard: Option<Instant>,
         peers: usize,
         now: Instant,
@@ -471,7 +471,7 @@ impl Routes {
     pub(crate) fn problems(&self) -> impl Iterator<Item = (Addr, Box<str>)> {
         self.list.iter().filter_map(|route| {
             let problem = if self.leads_back(route) {
-                NoPeer::OwnNode.text().into()
+                NoPeer::OwnNode.to_string().into()
             } else {
                 route.problem()?.into()
             };

@@ -9,7 +9,7 @@ use super::{Peer, PeerState};
 use crate::link::Scope;
 use crate::{
     admission::{Denied, refusal::RefusalReason},
-    error::{Error, NoPeer, dial::DialError},
+    error::Error,
 };
 
 /// How a peer is reached now, or why it is not.
@@ -54,14 +54,13 @@ pub enum Rejection {
 }
 
 impl Rejection {
-    pub(crate) fn of(error: &DialError) -> Option<Self> {
+    pub(crate) fn of(error: &Error) -> Option<Self> {
         match error {
-            DialError::Other(Error::Refused { refusal, .. }) => match refusal.why {
+            Error::Refused { refusal, .. } => match refusal.why {
                 RefusalReason::Denied(why) => Some(Self::Denied(why)),
                 _ => None,
             },
-            DialError::Other(error) if error.is_no_listener() => Some(Self::NoListener),
-            _ => error.is(NoPeer::NoListener).then_some(Self::NoListener),
+            _ => error.is_no_listener().then_some(Self::NoListener),
         }
     }
 }

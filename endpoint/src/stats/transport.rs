@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Counter, Error as TransportError, Histogram, sync::Mutex};
 
-use crate::error::{Error, dial::DialError};
+use crate::error::Error;
 
 /// The live counters of all transports. The set of transports is fixed at the start. Clones share
 /// the counters.
@@ -183,7 +183,7 @@ impl TransportCounters {
         self.bytes[direction as usize].add(bytes as u64);
     }
 
-    pub(crate) fn failed(&self, error: &DialError) {
+    pub(crate) fn failed(&self, error: &Error) {
         self.count_failure(reason(error));
     }
 
@@ -249,11 +249,11 @@ impl DialFailure {
     }
 }
 
-fn reason(error: &DialError) -> DialFailure {
-    let DialError::Other(error) = error else { return DialFailure::NoPeer };
+fn reason(error: &Error) -> DialFailure {
     match error {
         Error::Busy { .. } => DialFailure::Busy,
         Error::Denied { .. } | Error::Refused { .. } => DialFailure::Denied,
+        Error::NoPeer { .. } => DialFailure::NoPeer,
         Error::Registry(RegistryError::Transport(error)) => DialFailure::of(error),
         Error::Timeout { .. } => DialFailure::Timeout,
         _ => DialFailure::Unusable,

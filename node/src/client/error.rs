@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use rumormill_endpoint::{Error as EndpointError, RefusalReason};
+use rumormill_endpoint::{Error as EndpointError, NoPeer, RefusalReason};
 use rumormill_transport_api::Addr;
 
 use crate::join::dial_reason;
@@ -71,8 +71,8 @@ impl Failure {
 
     pub(super) fn of_dial(addr: &Addr, error: &EndpointError) -> Self {
         let cause = match error {
-            _ if error.is_same_key() => Cause::SameKey,
-            _ if error.is_other_cluster() => Cause::Refused,
+            _ if error.is(NoPeer::SameKey) => Cause::SameKey,
+            _ if error.is(NoPeer::OtherCluster) => Cause::Refused,
             EndpointError::Refused { refusal, .. } if refusal.why != RefusalReason::NoRoom => {
                 Cause::Refused
             }

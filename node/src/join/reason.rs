@@ -1,6 +1,6 @@
 //! Why no node was joined at an address, and how that is put for the operator.
 
-use rumormill_endpoint::Error;
+use rumormill_endpoint::{Error, NoPeer};
 use rumormill_gossip::JoinError;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Error as TransportError, HostPort, with_causes};
@@ -87,7 +87,7 @@ impl Reason {
     }
 
     pub(super) fn is_other_cluster(&self) -> bool {
-        matches!(self, Self::Join(JoinError::Endpoint(error)) if error.is_other_cluster())
+        matches!(self, Self::Join(JoinError::Endpoint(error)) if error.is(NoPeer::OtherCluster))
     }
 
     /// Whether the dial got no reply from a node.
@@ -161,7 +161,7 @@ fn refused_ipv6_port(addr: &Addr, error: &Error) -> Option<u16> {
 /// Describes an error, and names its address only if that is not the `dialled` one.
 fn without_address(dialled: &Addr, error: &Error) -> String {
     match (error, transport_error(error)) {
-        (Error::NoPeer { addr, problem }, _) if addr == dialled => (*problem).into(),
+        (Error::NoPeer { addr, reason }, _) if addr == dialled => reason.to_string(),
         (Error::Refused { addr, refusal }, _) if addr == dialled => {
             format!("it refuses this node: {refusal}")
         }
@@ -200,8 +200,8 @@ mod tests {
         reason(Error::Timeout { addr: addr(1), after: Duration::from_secs(seconds) })
     }
 
-    fn no_peer(problem: &'static str) -> Reason {
-        reason(Error::NoPeer { addr: addr(1), problem })
+    fn no_peer(why: NoPeer) -> Reason {
+        reason(Error::NoPeer { addr: addr(1), reason: why })
     }
 
     #[test]
@@ -211,7 +211,7 @@ mod tests {
         };
         for (reason, expected) in [
             (refused(addr(1)), "no peer answers: refused"),
-            (no_peer("it is of another cluster"), "it is of another cluster"),
+            (no_peer(NoPeer::OwnNode), "it is this very node"),
             (timeout(5), "it did not answer within 5s"),
             (refused(addr(12)), "no peer answers at tcp://a:12: refused"),
         ] {
@@ -228,6 +228,6 @@ mod tests {
         assert_eq!(kind(timeout(4)), kind(timeout(5)));
         assert_eq!(kind(unproven("expired 25 h ago")), kind(unproven("expired 26 h ago")));
         assert_ne!(kind(unproven("expired")), kind(unproven("unknown issuer")));
-        assert_ne!(kind(no_peer("it has no ticket")), kind(no_peer("its ticket has expired")));
+        assert_ne!(kind(no_peer(NoPeer::OtherCluster)), kind(no_peer(NoPeer::OtherNode)));
     }
 }

@@ -16,7 +16,7 @@ use tracing::debug;
 use super::RouteReport;
 use crate::{
     conn::run_connection,
-    error::{Error, dial::DialError},
+    error::Error,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
     link::Link,
     peer::{Peer, conns::ConnRole},
@@ -71,9 +71,7 @@ impl EndpointInner {
         let dialling = async {
             match self.dial_unless_in_use(addr, Some(&peer)).await {
                 // A few lost packets or a pause of the peer look like a firewall.
-                Err(DialError::Other(Error::Timeout { .. })) => {
-                    self.dial_unless_in_use(addr, Some(&peer)).await
-                }
+                Err(Error::Timeout { .. }) => self.dial_unless_in_use(addr, Some(&peer)).await,
                 dialled => dialled,
             }
         };
@@ -113,7 +111,7 @@ impl EndpointInner {
         self: &Arc<Self>,
         addr: &Addr,
         peer: Option<&Arc<Peer>>,
-    ) -> Result<Option<Arc<Link>>, DialError> {
+    ) -> Result<Option<Arc<Link>>, Error> {
         let role = ConnRole::of_conn(self.transport(addr)?.caps().delivery, Lane::Urgent);
         if peer.is_some_and(|peer| peer.with_conns(|conns| conns.link(role).is_some())) {
             return Ok(None);

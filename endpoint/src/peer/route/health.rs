@@ -21,10 +21,7 @@ use super::{
     stall_warning::StallWarning,
 };
 use crate::{
-    error::{
-        Error, NoPeer,
-        dial::{DialError, dial_problem},
-    },
+    error::{Error, NoPeer, dial::dial_problem},
     link::Stuck,
     peer::status::Rejection,
     retry::Retry,
@@ -146,7 +143,7 @@ impl RouteHealth {
     /// Notes a failed dial. It is evidence for an operator only if the peer is `heard` on another route.
     pub(super) fn on_dial_failed(
         &mut self,
-        error: &DialError,
+        error: &Error,
         heard: Option<Instant>,
         now: Instant,
         rng: &mut impl Rng,
@@ -161,8 +158,8 @@ impl RouteHealth {
         let failure = match error {
             // The dial has noted that, since the route may still work with small packets.
             _ if error.is(NoPeer::ProbeLost) => return,
-            DialError::Other(Error::Timeout { .. }) => Failure::Timeout,
-            DialError::Other(error) if error.is_not_admitted() => Failure::Refusal,
+            Error::Timeout { .. } => Failure::Timeout,
+            _ if error.is_not_admitted() => Failure::Refusal,
             _ => Failure::Dial,
         };
         self.on_failed(failure, problem, now, rng);
