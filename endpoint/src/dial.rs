@@ -6,7 +6,7 @@ mod channel;
 pub(crate) mod connector;
 mod name;
 
-use std::{io::ErrorKind, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use rumormill_transport_api::{
     Addr, End, Error as TransportError, Expect, Target, Transport, task::BoxFuture,
@@ -211,17 +211,6 @@ impl EndpointInner {
         tracing::debug!(%addr, problem = %dial_problem(error), "a dial has failed");
     }
 
-    /// Whether a dial has failed because no process listens at `addr`.
-    pub(crate) fn is_refusal(&self, addr: &Addr, error: &Error) -> bool {
-        // Plug-ins that are older than `Error::no_listener` report a missing socket file only by its kind.
-        let is_missing = matches!(
-            error.of_transport(),
-            Some(TransportError::Unreachable { source, .. }) if source.kind() == ErrorKind::NotFound
-        );
-        error.is_no_listener()
-            || (is_missing && self.transport(addr).is_ok_and(|it| it.caps().local_only))
-    }
-
     fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &Error, began: Instant) {
         self.count_failed_dial(addr, error);
         if let Some(error) = error.of_transport() {
@@ -236,7 +225,7 @@ impl EndpointInner {
             return;
         }
         let had_worked = peer.id.is_main() && peer.with_routes(|routes| routes.works(addr));
-        if had_worked && self.is_refusal(addr, error) {
+        if had_worked && error.is_no_listener() {
             self.report_lost(peer);
         }
         let heard = peer.links().iter().map(|link| link.health().0).max();

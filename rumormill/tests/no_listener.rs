@@ -52,7 +52,7 @@ async fn a_missing_socket_file_has_no_listener_and_keeps_its_cause() {
     let unix = Registry::linked().unwrap().transport("unix").unwrap();
     let error = unix.dial(&addr.into()).await.map(drop).unwrap_err();
     assert!(error.is_no_listener(), "{error:?}");
-    let Error::Unreachable { source, .. } = error else { panic!("{error:?}") };
+    let Error::NoListener { source, .. } = error else { panic!("{error:?}") };
     assert_eq!(source.kind(), io::ErrorKind::NotFound);
     assert!(source.to_string().contains("No such file"), "{source}");
 }

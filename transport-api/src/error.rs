@@ -67,6 +67,16 @@ pub enum Error {
         /// The error of the operating system.
         source: io::Error,
     },
+    /// The peer's machine has reported that nothing listens at the address. A later dial can succeed.
+    ///
+    /// [`Error::no_listener`] creates it, and says when to return it.
+    #[error("no peer answers at {}", .addr.redacted())]
+    NoListener {
+        /// Where it was dialled.
+        addr: Addr,
+        /// The underlying error.
+        source: io::Error,
+    },
     /// A text that is not a valid node ID.
     #[error("node id '{node}' {problem}")]
     Node {
@@ -126,7 +136,7 @@ pub enum Error {
     },
     /// No peer answers at the address. Nothing was opened, and a later dial can succeed.
     ///
-    /// A transport that knows that nothing listens there creates it with [`Error::no_listener`].
+    /// A transport that knows that nothing listens there returns [`NoListener`](Self::NoListener).
     #[error("no peer answers at {}", .addr.redacted())]
     Unreachable {
         /// Where it was dialled.
@@ -159,6 +169,7 @@ impl Error {
         match self {
             Self::Busy { .. }
             | Self::Cut { .. }
+            | Self::NoListener { .. }
             | Self::Timeout { .. }
             | Self::Unreachable { .. } => true,
             Self::Io { source, .. } => !is_permanent(source.kind()),
@@ -181,15 +192,15 @@ impl Error {
     /// Whether the peer's machine has reported that nothing listens at the address. That is not so
     /// for silence, a missing route or an unknown name, behind which a peer may still run.
     ///
-    /// It holds for the errors of [`no_listener`](Self::no_listener), and for an
+    /// It holds for [`NoListener`](Self::NoListener), and for an
     /// [`Unreachable`](Self::Unreachable) or a [`Cut`](Self::Cut) whose source has the kind
     /// [`ConnectionRefused`](io::ErrorKind::ConnectionRefused), by which the system reports that.
     pub fn is_no_listener(&self) -> bool {
         match self {
             Self::Cut { source: Some(source) } | Self::Unreachable { source, .. } => {
                 source.kind() == io::ErrorKind::ConnectionRefused
-                    || source.get_ref().is_some_and(|inner| inner.is::<NoListener>())
             }
+            Self::NoListener { .. } => true,
             _ => false,
         }
     }
@@ -227,6 +238,9 @@ impl Error {
     /// Creates the error of a dial over IP from that of its connect, or of its look-up of the route.
     #[doc(hidden)]
     pub fn of_dial(addr: &Addr, source: io::Error) -> Self {
+        if source.kind() == io::ErrorKind::ConnectionRefused {
+            return Self::no_listener(addr, source);
+        }
         let is_unreachable = match LocalFault::of(&source) {
             Some(fault) => fault == LocalFault::NoRoute,
             None => !is_permanent(source.kind()),
@@ -238,8 +252,7 @@ impl Error {
         }
     }
 
-    /// Creates an [`Error::Unreachable`] which says that nothing listens at `addr`: its port is
-    /// closed, for example, or its socket file is missing. `source` keeps its kind and its text.
+    /// Creates an [`Error::NoListener`]: the port of `addr` is closed, for example, or its socket file is missing.
     ///
     /// Return it from `dial`. If a dial sends nothing, as with UDP, return it from the halves of the
     /// conn. Nodes take it as evidence that the process of a member has ended, and then drop the member
@@ -259,12 +272,7 @@ impl Error {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn no_listener(addr: &Addr, source: io::Error) -> Self {
-        let source = match source.kind() {
-            // It needs no mark, and so keeps the number that the system gave it.
-            io::ErrorKind::ConnectionRefused => source,
-            kind => io::Error::new(kind, NoListener(source)),
-        };
-        Self::Unreachable { addr: addr.clone(), source }
+        Self::NoListener { addr: addr.clone(), source }
     }
 
     /// Creates an [`Error::Address`] about `addr`, which is shortened and escaped because it may
@@ -306,11 +314,6 @@ impl From<io::Error> for Error {
         source.downcast::<Self>().unwrap_or_else(|source| Self::Cut { source: Some(source) })
     }
 }
-
-/// Marks the source of an [`Error::no_listener`], since the released variant cannot get a field.
-#[derive(Debug, thiserror::Error)]
-#[error(transparent)]
-struct NoListener(io::Error);
 
 fn is_permanent(kind: io::ErrorKind) -> bool {
     use io::ErrorKind as Kind;

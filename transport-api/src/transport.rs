@@ -45,6 +45,7 @@ pub trait Transport: Send + Sync + 'static {
     /// option that this transport cannot parse, [`Unsupported`](crate::Error::Unsupported) for a
     /// request that it does not support, [`Unreachable`](crate::Error::Unreachable) if the name in
     /// the address is unknown or no peer answers and the protocol notices it,
+    /// [`NoListener`](crate::Error::NoListener) if the peer's machine reports that nothing listens,
     /// [`Busy`](crate::Error::Busy) if there is no room, [`Unproven`](crate::Error::Unproven) if
     /// another peer answers, [`Refused`](crate::Error::Refused) if the peer refuses the conn,
     /// [`Protocol`](crate::Error::Protocol) if it uses another protocol, [`Io`](crate::Error::Io)

@@ -1,6 +1,6 @@
 //! Reports a transport that notices a missing listener, but whose error does not say so.
 //!
-//! This is no entry of `CHECKS`, since transports that are older than `Error::no_listener` have to pass.
+//! This is no entry of `CHECKS`, since such a transport keeps the contract: crashes are only detected later.
 
 use std::{io, time::Duration};
 

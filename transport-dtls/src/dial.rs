@@ -35,6 +35,11 @@ pub(crate) async fn dial(
     session.on_time(now, &mut events)?;
     let established = match shake_hands(session, events, &mut udp).await {
         Ok(established) => established,
+        Err(Error::Cut { source: Some(source) })
+            if source.kind() == io::ErrorKind::ConnectionRefused =>
+        {
+            return Err(Error::no_listener(&target.addr, source));
+        }
         Err(Error::Cut { source }) => {
             let source = source.unwrap_or_else(|| io::ErrorKind::ConnectionReset.into());
             return Err(Error::Unreachable { addr: target.addr.clone(), source });

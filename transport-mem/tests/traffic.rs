@@ -78,7 +78,7 @@ async fn refused_traffic_fails_dials_and_cuts_conns_at_once() {
         let (mut dialed, mut accepted) = pair(&faulty).await;
         faulty.set_traffic(Traffic::Refused);
         let target = Target::new(accepted.info.local.clone());
-        assert!(matches!(faulty.dial(&target).await, Err(Error::Unreachable { .. })));
+        assert!(matches!(faulty.dial(&target).await, Err(Error::NoListener { .. })));
         for conn in [&mut dialed, &mut accepted] {
             let received = timeout(SECOND, conn.reader.recv(&mut Vec::new())).await;
             assert!(matches!(received, Ok(Err(Error::Cut { .. }))), "{received:?}");

@@ -14,7 +14,7 @@
 //!
 //! # Dialling
 //! - If clients come faster than the listener accepts them, a dial waits. It is
-//!   `Error::Unreachable` only if no process listens.
+//!   `Error::NoListener` only if no process listens.
 //! - The first process that listens at the name gets the connections, also if it is one of another user. No identity can be
 //!   proven here, so nodes and brokers authenticate their peers above.
 //! - Dialers have no address: theirs is `pipe://`.

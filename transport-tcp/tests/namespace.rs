@@ -53,7 +53,7 @@ async fn dials_leave_their_ports_free() {
     let closed = addr("tcp://127.0.0.1:40002");
     for _ in 0..20 {
         let dialled = Tcp::default().dial(&Target::new(closed.clone())).await;
-        assert!(matches!(dialled, Err(Error::Unreachable { .. })), "{dialled:?}");
+        assert!(matches!(dialled, Err(Error::NoListener { .. })), "{dialled:?}");
     }
     listen(&closed).await;
 

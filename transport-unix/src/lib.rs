@@ -32,7 +32,7 @@
 //! # Dialling
 //! - The kernel connects, without the listener's program. If the backlog is full, a dial is
 //!   [`Busy`](rumormill_transport_api::Error::Busy) and can be repeated later. Outside of Linux it is
-//!   [`Unreachable`](rumormill_transport_api::Error::Unreachable), as without a listener.
+//!   [`NoListener`](rumormill_transport_api::Error::NoListener), as without a listener.
 //! - The first process that listens at the path gets the connections. To be sure of its user, expect a
 //!   [`Uid`](rumormill_transport_api::Expect::Uid). Names and keys cannot be proven here.
 //! - Dialers have no address: theirs is `unix://`, even if another program has bound its socket to

@@ -118,7 +118,7 @@ async fn a_dial_without_listener_is_unreachable() {
     drop(UnixListener::bind(&stale).unwrap());
     for path in [missing, stale, directory.path().join("no/such/directory")] {
         let error = dial(&addr(&path, "")).await.unwrap_err();
-        assert!(matches!(error, Error::Unreachable { .. }) && error.is_retryable(), "{error:?}");
+        assert!(matches!(error, Error::NoListener { .. }) && error.is_retryable(), "{error:?}");
     }
 }
 

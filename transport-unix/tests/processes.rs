@@ -125,7 +125,7 @@ fn what_a_killed_process_leaves_is_replaced() {
         child.wait();
         assert!(path.exists(), "nobody could remove it");
         let error = block_on(dial(&path)).unwrap_err();
-        assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
+        assert!(matches!(error, Error::NoListener { .. }), "{error:?}");
     }
     let mut child = program.start();
     child.request(&listen, "listening");

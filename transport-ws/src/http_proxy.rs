@@ -119,8 +119,8 @@ impl Proxy {
         };
         let mut connected =
             tcp::dial_around(proxy, settings, fault).await.map_err(|error| match error {
-                // The kind of a refusal would say that nothing listens at `to`.
-                Error::Unreachable { source, .. } => {
+                // A refusal would say that nothing listens at `to`.
+                Error::NoListener { source, .. } | Error::Unreachable { source, .. } => {
                     unreachable(io::ErrorKind::Other, format!("is not reached: {source}"))
                 }
                 error => error,

@@ -250,7 +250,8 @@ impl fmt::Display for Attempts<'_> {
             let comma = if index == 0 { "" } else { "; " };
             let reason = match error {
                 ConnectAttemptError::Dial(RegistryError::Transport(
-                    TransportError::Unreachable { addr: at, source },
+                    TransportError::NoListener { addr: at, source }
+                    | TransportError::Unreachable { addr: at, source },
                 )) if at == addr => format!("no peer answers: {}", with_causes(source)),
                 _ => other_protocol(error).map_or_else(|| with_causes(error), String::from),
             };

@@ -287,7 +287,7 @@ impl EndpointInner {
         if delivery == Delivery::Datagram {
             return match timeout_at(until, self.shake_hands(peer, addr, ConnRole::Packets)).await {
                 Ok(Ok(())) => Reaction::Accepted,
-                Ok(Err(error)) if self.is_refusal(addr, &error) || is_replaced(&error) => {
+                Ok(Err(error)) if error.is_no_listener() || is_replaced(&error) => {
                     Reaction::RefusedDatagram
                 }
                 Ok(Err(_)) | Err(_) => Reaction::Other,
@@ -370,9 +370,9 @@ impl EndpointInner {
             Err(TransportError::Unsupported { .. } | TransportError::Address { .. }) => {
                 return None;
             }
-            Err(error) => error.into(),
+            Err(error) => error,
         };
-        if !self.is_refusal(addr, &error) {
+        if !error.is_no_listener() {
             return Some(Reaction::Other);
         }
         peer.with_routes(|routes| routes.on_closed_port(addr, Instant::now()));
@@ -382,7 +382,7 @@ impl EndpointInner {
     async fn try_stream(&self, addr: &Addr) -> Reaction {
         let Ok(transport) = self.transport(addr) else { return Reaction::Other };
         let dialled = transport.dial(&Target::new(addr.clone())).await;
-        match dialled.map_err(|error| self.is_refusal(addr, &error.into())) {
+        match dialled.map_err(|error| error.is_no_listener()) {
             Ok(_) => Reaction::Accepted,
             Err(true) => Reaction::RefusedStream,
             Err(false) => Reaction::Other,

@@ -46,9 +46,9 @@ pub(crate) fn dial_problem(error: &Error) -> Box<str> {
     match error {
         Error::Denied { why, .. } => problem(&format!("this node does not admit it: {why}")),
         Error::NoPeer { reason, .. } => reason.to_string().into(),
-        Error::Registry(RegistryError::Transport(TransportError::Unreachable {
-            source, ..
-        })) => problem(&with_causes(source)),
+        Error::Registry(RegistryError::Transport(
+            TransportError::NoListener { source, .. } | TransportError::Unreachable { source, .. },
+        )) => problem(&with_causes(source)),
         Error::Timeout { after, .. } => {
             format!("no answer within {:?}", Duration::from_millis(after.as_millis() as u64)).into()
         }

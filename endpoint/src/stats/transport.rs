@@ -243,7 +243,9 @@ impl DialFailure {
             }
             TransportError::Protocol { .. } | TransportError::Unproven { .. } => Self::NoPeer,
             TransportError::Timeout { .. } => Self::Timeout,
-            TransportError::Unreachable { .. } => Self::Unreachable,
+            TransportError::NoListener { .. } | TransportError::Unreachable { .. } => {
+                Self::Unreachable
+            }
             _ => Self::Unusable,
         }
     }

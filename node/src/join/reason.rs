@@ -109,9 +109,9 @@ fn named_addr(error: &Error) -> Option<&Addr> {
         | Error::Refused { addr, .. }
         | Error::Timeout { addr, .. } => Some(addr),
         _ => match transport_error(error)? {
-            TransportError::Unproven { addr, .. } | TransportError::Unreachable { addr, .. } => {
-                Some(addr)
-            }
+            TransportError::NoListener { addr, .. }
+            | TransportError::Unproven { addr, .. }
+            | TransportError::Unreachable { addr, .. } => Some(addr),
             _ => None,
         },
     }
@@ -168,7 +168,13 @@ fn without_address(dialled: &Addr, error: &Error) -> String {
         (Error::Timeout { addr, after }, _) if addr == dialled => {
             format!("it did not answer within {after:?}")
         }
-        (_, Some(TransportError::Unreachable { addr, source })) if addr == dialled => {
+        (
+            _,
+            Some(
+                TransportError::NoListener { addr, source }
+                | TransportError::Unreachable { addr, source },
+            ),
+        ) if addr == dialled => {
             format!("no peer answers: {}", with_causes(source))
         }
         _ => with_causes(error),

@@ -18,8 +18,8 @@ use crate::{
 /// Connects to the host in `to`. The first of its addresses that accepts wins.
 ///
 /// # Errors
-/// [`Error::Address`] if `to` has no host and port, [`Error::Unreachable`] if no peer answers or no route
-/// leads to it, [`Error::Io`] for another error of this side.
+/// [`Error::Address`] if `to` has no host and port, [`Error::NoListener`] if the port is closed,
+/// [`Error::Unreachable`] if no peer answers or no route leads to it, [`Error::Io`] for another error of this side.
 pub async fn dial(to: &Addr, settings: Settings) -> Result<Connected> {
     dial_around(to, settings, None).await
 }

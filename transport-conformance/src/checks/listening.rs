@@ -84,9 +84,11 @@ pub(crate) async fn dial_to_nobody(fixture: Fixture) -> Applicable {
     for _ in 0..3 {
         let target = Target::new(unused_addr(&fixture).await);
         match soon("dialling without a listener", fixture.dialling().dial(&target)).await {
-            Err(Error::Unreachable { .. }) => return Applicable::Yes,
+            Err(Error::NoListener { .. } | Error::Unreachable { .. }) => return Applicable::Yes,
             Err(error) => {
-                panic!("dialling without a listener gave {error:?} instead of Unreachable")
+                panic!(
+                    "dialling without a listener gave {error:?} instead of NoListener or Unreachable"
+                )
             }
             Ok(_) => (),
         }

@@ -32,7 +32,7 @@ async fn an_address_has_one_listener_of_each_kind() {
 async fn a_dial_without_listener_is_unreachable() {
     let mem = mem_on(&Network::new(1), "a", Delivery::Stream);
     let refused = mem.dial(&target("mem://b:7")).await;
-    let Err(Error::Unreachable { addr, source }) = refused else { panic!("{refused:?}") };
+    let Err(Error::NoListener { addr, source }) = refused else { panic!("{refused:?}") };
     assert_eq!(addr.to_string(), "mem://b:7");
     assert_eq!(source.kind(), io::ErrorKind::ConnectionRefused);
 }

@@ -79,7 +79,7 @@ fn programs_that_cannot_start_are_explained() {
     for addr in ["stdio:///no/such/program", "stdio://no-such-program", "stdio:///dev/null/program"]
     {
         let error = dial(addr);
-        assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
+        assert!(matches!(error, Error::NoListener { .. }), "{error:?}");
     }
     let error = dial("stdio:///etc/passwd");
     assert_eq!(error.to_string(), "starting the program of stdio:///etc/passwd failed");
