@@ -31,9 +31,6 @@ pub struct PeerStatus {
     pub is_refused: bool,
     /// Whether an ack is overdue, and the peer answers on none of its conns.
     pub is_stalled: bool,
-    /// Whether the last dials of all its addresses for streams have failed, and no stream is open.
-    /// Datagrams may still reach the peer. They then carry calls and large messages, too, but no transfer.
-    pub lacks_streams: bool,
     /// Whether large messages are lost again and again while small ones arrive, as on a path with a wrong MTU.
     /// It is cleared once large messages arrive on that route again, even if that takes small TCP packets.
     pub drops_long_packets: bool,
@@ -71,7 +68,6 @@ impl Peer {
         let state = self.lock();
         let links: Vec<_> = state.conns.links().cloned().collect();
         let is_refused = state.routes.is_refused();
-        let lacks_streams = state.lacks_streams();
         let failures = state.routes.problems().chain(state.excluded.iter().cloned()).collect();
         let drops_long_packets = state.drops_long_packets(Instant::now());
         let earlier = state.last_heard;
@@ -87,15 +83,15 @@ impl Peer {
             failures,
             is_refused,
             is_stalled: links.iter().any(|link| link.is_stalled()),
-            lacks_streams,
             drops_long_packets,
             rejection: self.with_routes(|routes| routes.rejection(last_heard)),
         }
     }
 }
 
-/// The facts that the status shows at once, and the [verdict](super::verdict) when they last.
+/// The facts that the [verdict](super::verdict) shows when they last.
 impl PeerState {
+    /// Whether the last dials of all addresses for streams have failed, and no stream is open.
     pub(super) fn lacks_streams(&self) -> bool {
         let has_stream = self.conns.links().any(|link| link.delivery() == Delivery::Stream);
         !has_stream && self.routes.has(Delivery::Stream) && !self.routes.may_work(Delivery::Stream)

@@ -44,7 +44,7 @@ pub struct RouteVerdict {
     /// was heard on another route. Those that were never needed are missing.
     pub failed: Vec<FailedTransport>,
     /// Whether datagrams carry the calls, since all transports for streams have failed.
-    pub lacks_streams: bool,
+    pub calls_use_datagrams: bool,
     /// Whether a route is known to drop large packets, even if smaller ones work around that.
     pub has_wrong_mtu: bool,
     /// Whether the peer is [unreachable](RouteFault::Unreachable), and the last dial of an address has timed out.
@@ -128,7 +128,7 @@ impl Peer {
             calls: calls.map(scheme),
             probes: link_for(Lane::Urgent).map(scheme),
             relay: relayed.and_then(|link| link.remote().rest().parse().ok()),
-            lacks_streams: fault.is_some()
+            calls_use_datagrams: fault.is_some()
                 && calls.is_some_and(|link| link.delivery() == Delivery::Datagram),
             has_wrong_mtu: state.drops_long_packets(now)
                 || conns.links().any(|link| link.has_small_packets()),

@@ -26,7 +26,7 @@ async fn a_blocked_transport_is_named_until_it_works_again() {
             assert_eq!(verdict.fault, Some(RouteFault::Fallback), "{blocked}: {verdict:?}");
             assert_eq!(in_use(verdict), [Some(calls), Some(probes)]);
             assert_eq!(Vec::from_iter(verdict.failed.iter().map(|it| it.scheme())), [blocked]);
-            assert_eq!(verdict.lacks_streams, calls == "udp");
+            assert_eq!(verdict.calls_use_datagrams, calls == "udp");
         }
 
         [&a, &b].iter().for_each(|node| node.set_traffic(blocked, Traffic::Open));

@@ -228,7 +228,7 @@ impl Driver {
                 %node, name, why, unreported,
                 "a member is alive, but this node cannot reach it"
             ),
-            (Change::Lost, Loss::Transport) if verdict.lacks_streams => warn!(
+            (Change::Lost, Loss::Transport) if verdict.calls_use_datagrams => warn!(
                 %node, name, why, unreported,
                 "only datagrams reach a member, which is slower and carries no transfer; check the firewall for its other addresses"
             ),

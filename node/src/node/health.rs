@@ -82,7 +82,10 @@ impl Health {
             incidents: node.gossip().incidents(),
             replaced: successors(node, &members).len(),
             unreachable: unreachable.count(),
-            without_streams: verdicts.iter().filter(|(_, verdict)| verdict.lacks_streams).count(),
+            without_streams: verdicts
+                .iter()
+                .filter(|(_, verdict)| verdict.calls_use_datagrams)
+                .count(),
             fallbacks: usual.map(|transport| (transport.into(), 0)).chain(found).collect(),
             sources: BTreeMap::new(),
         };
