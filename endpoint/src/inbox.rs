@@ -443,7 +443,7 @@ impl InboxQueue {
     fn pop_batch(&mut self) -> Option<MessageBatch> {
         let first = self.batches.front_mut()?;
         let is_cancelled = |message: MessageRef<'_>| {
-            message.question.is_some_and(|id| self.cancelled.contains(&(first.from(), id)))
+            message.request_id.is_some_and(|id| self.cancelled.contains(&(first.from(), id)))
         };
         let end =
             if self.cancelled.is_empty() { None } else { first.iter().position(is_cancelled) };
@@ -579,7 +579,7 @@ mod tests {
             inbox.recv_many(&mut taken).await;
             total.append(&mut taken);
         }
-        assert!(total.iter().map(|message| message.question).eq((0..sent).map(Some)));
+        assert!(total.iter().map(|message| message.request_id).eq((0..sent).map(Some)));
     }
 
     #[tokio::test]
@@ -592,7 +592,7 @@ mod tests {
         let mut taken = Vec::from_iter(inbox.recv().await);
         taken.extend(inbox.recv_batch().await.into_iter().flatten());
         assert_eq!(inbox.recv_many(&mut taken).await, Some(2));
-        assert!(taken.iter().filter_map(|message| message.question).eq([1, 3, 4, 6, 8]));
+        assert!(taken.iter().filter_map(|message| message.request_id).eq([1, 3, 4, 6, 8]));
         assert_eq!(counters.snapshot().class(Class::Bulk).overflowed, 5);
         assert!(inbox.0.lock().cancelled.is_empty());
     }

@@ -99,7 +99,7 @@ pub struct Snapshot {
     /// The counters of conns.
     pub links: LinksSnapshot,
     /// The counters of each transport of the registry, ordered by scheme.
-    pub carriers: Vec<TransportSnapshot>,
+    pub transports: Vec<TransportSnapshot>,
 }
 
 /// The counters of the messages of one class.
@@ -222,7 +222,7 @@ impl EndpointCounters {
                 failed_dials: self.links.failed_dials.get(),
                 retries: self.links.retries.get(),
             },
-            carriers: self.transports.snapshot(),
+            transports: self.transports.snapshot(),
         }
     }
 
@@ -247,7 +247,7 @@ impl Snapshot {
 
     /// Returns the counters of the transport with this scheme, if there is one.
     pub fn transport(&self, scheme: &str) -> Option<&TransportSnapshot> {
-        self.carriers.iter().find(|transport| *transport.scheme == *scheme)
+        self.transports.iter().find(|transport| *transport.scheme == *scheme)
     }
 
     /// Returns how many frames or conns were refused for this reason.

@@ -352,9 +352,9 @@ async fn each_transport_has_its_own_counters() {
     assert_eq!((mem.dialled, mem.accepted, mem.active), (1, 0, 1), "{mem:?}");
     assert_eq!((mem.frames_in, mem.frames_out), (1, 1), "{mem:?}");
     assert!(0 < mem.bytes_in && 0 < mem.bytes_out, "{mem:?}");
-    assert_eq!(mem.unopened(DialFailure::Unreachable), 1, "{mem:?}");
-    assert_eq!((mem.dial.count(), mem.greeting.count(), mem.round_trip.count()), (1, 1, 1));
-    assert!(2 * late <= mem.greeting.min() && 2 * late <= mem.round_trip.min(), "{mem:?}");
+    assert_eq!(mem.failed_dials(DialFailure::Unreachable), 1, "{mem:?}");
+    assert_eq!((mem.dial.count(), mem.handshake.count(), mem.round_trip.count()), (1, 1, 1));
+    assert!(2 * late <= mem.handshake.min() && 2 * late <= mem.round_trip.min(), "{mem:?}");
     let theirs = b.snapshot();
     assert_eq!(theirs.transport("mem").unwrap().accepted, 1, "{theirs:?}");
     let report = a.close(SECOND).await;

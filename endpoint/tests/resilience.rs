@@ -49,7 +49,7 @@ fn a_slow_network() -> Network {
 fn broken(snapshot: &Snapshot) -> u64 {
     let transport = snapshot.transport("mem").expect("it is linked");
     [ConnFailure::Cut, ConnFailure::Misbehaved, ConnFailure::Silent]
-        .map(|why| transport.broken(why))
+        .map(|why| transport.failed_conns(why))
         .iter()
         .sum()
 }

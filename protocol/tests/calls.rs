@@ -182,7 +182,7 @@ async fn concurrent_calls_share_frames() {
         });
     }
     callers.join_all().await;
-    let frames = [a, b].map(|peer| peer.endpoint.snapshot().carriers[0].frames_out);
+    let frames = [a, b].map(|peer| peer.endpoint.snapshot().transports[0].frames_out);
     assert!(frames.iter().all(|frames| *frames < 64 * 20 / 4), "{frames:?}");
 }
 

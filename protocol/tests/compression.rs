@@ -41,7 +41,7 @@ fn text() -> Bytes {
 }
 
 fn sent_bytes(peer: &Peer) -> usize {
-    peer.endpoint.snapshot().carriers.iter().map(|transport| transport.bytes_out as usize).sum()
+    peer.endpoint.snapshot().transports.iter().map(|transport| transport.bytes_out as usize).sum()
 }
 
 /// Returns whether each peer has sent much less than the text during some work.

@@ -30,7 +30,7 @@ fn begin(a: &Peer, b: &Peer, request: &str) -> Call {
 }
 
 fn frames_out(peer: &Peer) -> u64 {
-    peer.endpoint.snapshot().carriers.iter().map(|transport| transport.frames_out).sum()
+    peer.endpoint.snapshot().transports.iter().map(|transport| transport.frames_out).sum()
 }
 
 #[tokio::test(start_paused = true)]
@@ -85,7 +85,7 @@ async fn the_conn_finishes_a_write_for_which_its_caller_does_not_wait() {
     assert_eq!(begin(&a, &b, "later").await.unwrap(), "later");
     assert_eq!(handled(), handled_before + 2, "the dropped call was sealed, so it has to leave");
     assert_eq!(b.inbox.as_mut().unwrap().recv().await.unwrap().bytes.len(), 2000);
-    assert_eq!(a.endpoint.snapshot().carriers[0].dialled, 1);
+    assert_eq!(a.endpoint.snapshot().transports[0].dialled, 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -33,7 +33,7 @@ async fn start(cluster: &Cluster, number: u8, features: Features, seed: Option<&
 }
 
 fn received_bytes(node: &Node) -> usize {
-    node.endpoint().snapshot().carriers.iter().map(|transport| transport.bytes_in as usize).sum()
+    node.endpoint().snapshot().transports.iter().map(|transport| transport.bytes_in as usize).sum()
 }
 
 /// The record of a masked node has all features, like one that a rollback has outdated. So the handshake has to decide.

@@ -31,7 +31,7 @@ async fn check(listen: &str) {
 
     set_limit(1500);
     let packets = || -> u64 {
-        client.endpoint().snapshot().carriers.iter().map(|transport| transport.frames_out).sum()
+        client.endpoint().snapshot().transports.iter().map(|transport| transport.frames_out).sum()
     };
     // A probe has to pass first, and gossip sends packets, too.
     soon(async {

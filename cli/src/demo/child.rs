@@ -162,7 +162,7 @@ impl ChildNode {
     }
 
     fn count(&self, when: String) -> Result<()> {
-        let transports = self.node.endpoint().snapshot().carriers;
+        let transports = self.node.endpoint().snapshot().transports;
         let bytes = transports.into_iter().map(|it| (it.scheme.into(), it.bytes_in)).collect();
         emit(ChildEventKind::BytesReceived { when, bytes })
     }

@@ -174,7 +174,7 @@ pub(super) async fn is_node(addr: &Addr, timeouts: Timeouts) -> bool {
 /// Replies to each request with its own bytes.
 async fn reply_to_requests(endpoint: &Endpoint, inbox: &mut Inbox, replies: &mut u64) {
     while let Some(message) = inbox.recv().await {
-        if message.question.is_none() {
+        if !message.is_request() {
             continue;
         }
         match endpoint.reply(&message, message.bytes.clone()) {

@@ -206,7 +206,7 @@ impl NodeLoop {
             self.printer.print(&PrintedEvent::Message(message));
         }
         self.supervisor.hooks.mirror(message);
-        if message.question.is_some() {
+        if message.is_request() {
             // The endpoint counts a reply that it drops; the peer may repeat its request.
             self.node.reply(message, message.bytes.clone()).unwrap_or_default();
         }

@@ -193,7 +193,12 @@ mod tests {
 
     fn message(bytes: impl Into<bytes::Bytes>) -> Message {
         let via = std::sync::Arc::new("tcp://127.0.0.1:1".parse().unwrap());
-        Message { from: NodeId([7; 32]), via, bytes: bytes.into(), question: None }
+        Message::new(NodeId([7; 32]), via, bytes.into(), None)
+    }
+
+    fn request() -> Message {
+        let Message { from, via, bytes, .. } = message("?");
+        Message::new(from, via, bytes, Some(1))
     }
 
     #[test]
@@ -255,7 +260,7 @@ mod tests {
             member(conflict(node)),
             member(conflict(by)),
             line(PrintedEvent::Gap(&Gap { origin: node, epoch: 1, from: 2, to: 3 })),
-            line(PrintedEvent::Message(&Message { question: Some(1), ..message("?") })),
+            line(PrintedEvent::Message(&request())),
         ];
         let expected = [
             r#"{"addresses":null,"by":"B","event":"failed","name":null,"node":"A"}"#,
@@ -276,7 +281,7 @@ mod tests {
         assert_eq!((&object["event"], &object["text"]), (&json!("message"), &json!("a\n\u{1b}")));
         // `rumormill events --json` has the same field.
         assert_eq!(object["question"], false);
-        let request = Message { question: Some(1), ..message("?") };
+        let request = request();
         let object = parse(&PrintedEvent::Message(&request));
         assert_eq!((&object["event"], &object["question"]), (&json!("question"), &json!(true)));
         assert!(PrintedEvent::Message(&request).text().starts_with("request from node1"));

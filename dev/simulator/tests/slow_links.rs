@@ -242,7 +242,7 @@ impl Service {
 
     /// Returns what all nodes have sent, and what one has sent and received.
     fn bytes(&self, own: usize) -> (u64, u64) {
-        let transports = |node: &Node| node.endpoint().snapshot().carriers;
+        let transports = |node: &Node| node.endpoint().snapshot().transports;
         let total = self.nodes.iter().flat_map(transports).map(|transport| transport.bytes_out);
         let own = self.nodes.get(own).into_iter().flat_map(transports);
         (total.sum(), own.map(|transport| transport.bytes_out + transport.bytes_in).sum())

@@ -101,7 +101,7 @@ impl ConnContext {
 
     /// Reports to their callers that no inbox takes these requests.
     fn refuse_requests(&self, messages: &MessageBatch) {
-        for id in messages.iter().filter_map(|message| message.question) {
+        for id in messages.iter().filter_map(|message| message.request_id) {
             let contents = [&id.to_be_bytes()[..], &[NO_INBOX]].concat();
             self.shared.signal(&self.peer, REPLY_DROPPED, contents.into());
         }

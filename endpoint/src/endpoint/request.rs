@@ -72,7 +72,7 @@ impl Endpoint {
     /// As for [`send`](Self::send). The request can then get another reply. Once the queue has had room for
     /// two seconds without one, a caller of this version gets [`RequestError::ReplyDropped`].
     pub fn reply(&self, to: &Message, reply: impl Into<Bytes>) -> Result<(), SendError> {
-        let Some(id) = to.question else { return Ok(()) };
+        let Some(id) = to.request_id else { return Ok(()) };
         let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes: reply.into() };
         let sent = self.send_in(to.from, Lane::Bulk, payload);
         let Some(peer) = self.inner.peer(to.from) else {

@@ -17,13 +17,19 @@ pub struct Message {
     /// The contents. They may share memory with other messages: copy them to keep them for long.
     pub bytes: Bytes,
     /// The id for the reply, if the message is a request.
-    pub question: Option<u64>,
+    pub(crate) request_id: Option<u64>,
 }
 
 impl Message {
+    /// Creates a message as if it had arrived, for tests.
+    #[doc(hidden)]
+    pub fn new(from: NodeId, via: Arc<Addr>, bytes: Bytes, request_id: Option<u64>) -> Self {
+        Self { from, via, bytes, request_id }
+    }
+
     /// Whether the sender waits for a reply.
     pub fn is_request(&self) -> bool {
-        self.question.is_some()
+        self.request_id.is_some()
     }
 }
 
@@ -53,12 +59,18 @@ pub struct MessageBatch {
 
 /// A message in a [`MessageBatch`].
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct MessageRef<'a> {
     /// The contents.
     pub bytes: &'a [u8],
     /// The id for the reply, if the message is a request.
-    pub question: Option<u64>,
+    pub(crate) request_id: Option<u64>,
+}
+
+impl MessageRef<'_> {
+    /// Whether the sender waits for a reply.
+    pub fn is_request(&self) -> bool {
+        self.request_id.is_some()
+    }
 }
 
 impl MessageBatch {
@@ -112,10 +124,10 @@ impl MessageBatch {
                 && let Some((bytes, behind)) = rest[MESSAGE_HEAD..].split_at_checked(last_len)
             {
                 rest = behind;
-                return Some(MessageRef { bytes, question: None });
+                return Some(MessageRef { bytes, request_id: None });
             }
             let message = next_message(class, &mut rest)?;
-            if message.question.is_none() {
+            if message.request_id.is_none() {
                 last_len = message.bytes.len();
                 last = PayloadHead::of_message(class, last_len);
             }
@@ -156,7 +168,7 @@ impl MessageBatch {
         let mut rest = &self.payloads[..];
         let message = next_message(self.class, &mut rest).filter(|_| self.len > 0)?;
         let end = self.payloads.len() - rest.len();
-        Some((end - message.bytes.len()..end, message.question))
+        Some((end - message.bytes.len()..end, message.request_id))
     }
 
     fn remove_first(&mut self, contents: Range<usize>) {
@@ -170,10 +182,10 @@ impl Iterator for MessageBatch {
     type Item = Message;
 
     fn next(&mut self) -> Option<Message> {
-        let (contents, question) = self.first()?;
+        let (contents, request_id) = self.first()?;
         let bytes = self.payloads.slice(contents.clone());
         self.remove_first(contents);
-        Some(Message { from: self.from, via: self.via.clone(), bytes, question })
+        Some(Message { from: self.from, via: self.via.clone(), bytes, request_id })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -188,13 +200,13 @@ fn next_message<'a>(class: Class, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
         let head = PayloadHead::read(rest).ok()?;
         let (bytes, behind) = rest.split_at(head.len);
         *rest = behind;
-        let question = match head.kind {
+        let request_id = match head.kind {
             Kind::Message => None,
             Kind::Request(id) => Some(id),
             _ => continue,
         };
         if head.class == class {
-            return Some(MessageRef { bytes, question });
+            return Some(MessageRef { bytes, request_id });
         }
     }
 }

@@ -24,8 +24,8 @@ pub(crate) struct TransportCounters {
     ended: Counter,
     frames: [Counter; 2],
     bytes: [Counter; 2],
-    unopened: [Counter; REASONS.len()],
-    broken: [Counter; ENDS.len()],
+    failed_dials: [Counter; REASONS.len()],
+    failed_conns: [Counter; ENDS.len()],
     latencies: [Mutex<Histogram>; 3],
 }
 
@@ -118,26 +118,26 @@ pub struct TransportSnapshot {
     /// The bytes of `frames_out`.
     pub bytes_out: u64,
     /// Dials that failed, by reason.
-    pub unopened: Vec<(DialFailure, u64)>,
+    pub failed_dials: Vec<(DialFailure, u64)>,
     /// Conns that broke, by reason.
-    pub broken: Vec<(ConnFailure, u64)>,
+    pub failed_conns: Vec<(ConnFailure, u64)>,
     /// The duration of successful dials.
     pub dial: Histogram,
     /// The duration of successful handshakes after those dials.
-    pub greeting: Histogram,
+    pub handshake: Histogram,
     /// The time from a request to its reply, queues included.
     pub round_trip: Histogram,
 }
 
 impl TransportSnapshot {
     /// Returns how many dials failed for this reason.
-    pub fn unopened(&self, why: DialFailure) -> u64 {
-        self.unopened.iter().filter(|(reason, _)| *reason == why).map(|(_, count)| count).sum()
+    pub fn failed_dials(&self, why: DialFailure) -> u64 {
+        self.failed_dials.iter().filter(|(reason, _)| *reason == why).map(|(_, count)| count).sum()
     }
 
     /// Returns how many conns broke for this reason.
-    pub fn broken(&self, why: ConnFailure) -> u64 {
-        self.broken.iter().filter(|(reason, _)| *reason == why).map(|(_, count)| count).sum()
+    pub fn failed_conns(&self, why: ConnFailure) -> u64 {
+        self.failed_conns.iter().filter(|(reason, _)| *reason == why).map(|(_, count)| count).sum()
     }
 }
 
@@ -188,11 +188,11 @@ impl TransportCounters {
     }
 
     pub(crate) fn count_failure(&self, why: DialFailure) {
-        self.unopened[why as usize].add(1);
+        self.failed_dials[why as usize].add(1);
     }
 
     pub(crate) fn broke(&self, why: ConnFailure) {
-        self.broken[why as usize].add(1);
+        self.failed_conns[why as usize].add(1);
     }
 
     pub(crate) fn record_latency(&self, what: Latency, duration: Duration) {
@@ -218,10 +218,16 @@ impl TransportCounters {
             frames_out: self.frames[Direction::Out as usize].get(),
             bytes_in: self.bytes[Direction::In as usize].get(),
             bytes_out: self.bytes[Direction::Out as usize].get(),
-            unopened: REASONS.into_iter().zip(self.unopened.iter().map(Counter::get)).collect(),
-            broken: ENDS.into_iter().zip(self.broken.iter().map(Counter::get)).collect(),
+            failed_dials: REASONS
+                .into_iter()
+                .zip(self.failed_dials.iter().map(Counter::get))
+                .collect(),
+            failed_conns: ENDS
+                .into_iter()
+                .zip(self.failed_conns.iter().map(Counter::get))
+                .collect(),
             dial: self.latency(Latency::Dial),
-            greeting: self.latency(Latency::Handshake),
+            handshake: self.latency(Latency::Handshake),
             round_trip: self.latency(Latency::RoundTrip),
         }
     }

@@ -43,7 +43,7 @@ async fn swapped_dropped_and_repeated_frames_end_the_conn_and_are_sent_again() {
         }
         victim.expect_rejected(Rejected::Forged, 1).await;
         let snapshot = victim.endpoint.snapshot();
-        let broken = &snapshot.transport("mem").expect("it is linked").broken;
+        let broken = &snapshot.transport("mem").expect("it is linked").failed_conns;
         assert!(broken.contains(&(ConnFailure::Misbehaved, 1)), "{order:?}: {broken:?}");
     }
 }

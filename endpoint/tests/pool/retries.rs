@@ -16,7 +16,11 @@ fn millis(ms: u64) -> Duration {
 }
 
 fn failed_dials(endpoint: &Endpoint) -> u64 {
-    endpoint.snapshot().transport("mem").expect("a transport").unopened(DialFailure::Unreachable)
+    endpoint
+        .snapshot()
+        .transport("mem")
+        .expect("a transport")
+        .failed_dials(DialFailure::Unreachable)
 }
 
 #[tokio::test(start_paused = true)]

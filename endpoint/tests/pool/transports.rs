@@ -264,7 +264,7 @@ async fn the_messages_of_a_pool_count_for_its_transport(scheme: &str) {
     assert_eq!((counted.frames_in, counted.bytes_in), (2, 1003));
     assert_eq!((counted.dial.count(), counted.round_trip.count()), (1, 1));
     assert_eq!(pool.idle_by_scheme()[scheme], 1);
-    assert_eq!(pool.transports(), snapshot.carriers);
+    assert_eq!(pool.transports(), snapshot.transports);
     let closed = endpoint.close(60 * SECOND).await.snapshot;
     assert_eq!(closed.transport(scheme).expect("a transport").active, 0);
     assert_eq!(pool.idle_by_scheme()[scheme], 0);

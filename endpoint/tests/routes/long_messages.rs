@@ -136,7 +136,7 @@ async fn a_new_conn_goes_on_where_the_last_one_has_ended() {
         [&a, &b].iter().for_each(|node| node.set_traffic("tcp", Traffic::Open));
     }
     assert_eq!(arrival(&a, &b, "long").await.len, 7 * MB);
-    let sent: u64 = a.endpoint.snapshot().carriers.iter().map(|it| it.bytes_out).sum();
+    let sent: u64 = a.endpoint.snapshot().transports.iter().map(|it| it.bytes_out).sum();
     // The heads of datagrams add 7 %.
     assert!(conns(&a) >= 4 && (sent as usize) <= 7 * MB * 108 / 100, "{:?}", a.endpoint.snapshot());
     close_and_check(a, b).await;

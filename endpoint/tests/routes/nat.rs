@@ -101,7 +101,7 @@ async fn a_peer_is_dialled_in_turn_only_once_its_conn_is_unused_or_old() {
         dialer.add_peer(&listener);
         listener.add_peer(&dialer);
         let dials =
-            || listener.endpoint.snapshot().carriers.iter().map(|it| it.dialled).sum::<u64>();
+            || listener.endpoint.snapshot().transports.iter().map(|it| it.dialled).sum::<u64>();
         for round in 0..minutes {
             dialer.request(&listener, &round.to_string()).await;
             pause(Duration::from_secs(60)).await;

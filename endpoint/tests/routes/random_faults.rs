@@ -258,8 +258,9 @@ impl Runner {
             assert!(taken == counters.sent || !is_exact, "{class:?} {taken}: {counters:?}");
             self.coverage.in_doubt += counters.uncertain;
         }
-        let broke =
-            |why| snapshot.carriers.iter().map(|transport| transport.broken(why)).sum::<u64>();
+        let broke = |why| {
+            snapshot.transports.iter().map(|transport| transport.failed_conns(why)).sum::<u64>()
+        };
         self.coverage.silent += broke(ConnFailure::Silent);
         self.coverage.cut += broke(ConnFailure::Cut);
         self.closed.push((id, snapshot));

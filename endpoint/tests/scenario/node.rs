@@ -195,7 +195,7 @@ async fn read_inbox(
         let listener = if is_accepted { &at } else { &*message.via };
         let is_stream = !listener.to_string().contains("delivery=datagram");
         checker.arrived(run, class, &message, is_stream);
-        if message.question.is_some()
+        if message.is_request()
             && let Some(endpoint) = endpoint.upgrade()
         {
             let outcome = endpoint.reply(&message, message.bytes.clone());

@@ -40,7 +40,7 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
     let members =
         metrics.members.iter().map(|(status, count)| (member_status(*status), *count as u64));
     let classes = ["control", "gossip", "bulk"].into_iter().zip(&metrics.endpoint.classes);
-    let transports = metrics.endpoint.carriers.iter();
+    let transports = metrics.endpoint.transports.iter();
     let live = member_ids(node.gossip(), |member| member.status().is_live());
     let incidents = node.gossip().last_incidents();
     let mut messages: BTreeMap<String, _> =
@@ -111,7 +111,7 @@ fn transport(transport: &TransportSnapshot) -> json::TransportCounts {
         conns: transport.active,
         dialled: transport.dialled,
         accepted: transport.accepted,
-        failed_dials: total(&transport.unopened),
+        failed_dials: total(&transport.failed_dials),
         bytes_in: transport.bytes_in,
         bytes_out: transport.bytes_out,
         round_trip_seconds: round_trips(&transport.round_trip),

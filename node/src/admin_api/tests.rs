@@ -379,12 +379,12 @@ async fn event_stream_starts_with_the_node_and_finishes_with_end() {
     let left = event(next_event(&mut lines).await.unwrap());
     let fields = ["event", "name", "addresses"].map(|key| left.get(key).cloned());
     assert_eq!(fields, [json!("left"), Value::Null, Value::Null].map(Some));
-    fixture.admin.hooks().mirror(&rumormill_endpoint::Message {
-        from: member(0).node,
-        via: Arc::new("tcp://10.0.0.1:1".parse().unwrap()),
-        bytes: Bytes::from(vec![b'x'; 100_000]),
-        question: Some(1),
-    });
+    fixture.admin.hooks().mirror(&rumormill_endpoint::Message::new(
+        member(0).node,
+        Arc::new("tcp://10.0.0.1:1".parse().unwrap()),
+        Bytes::from(vec![b'x'; 100_000]),
+        Some(1),
+    ));
     let message = event(next_event(&mut lines).await.unwrap());
     assert_eq!((&message["event"], &message["bytes"]), (&json!("message"), &json!(100_000)));
     assert_eq!(message["payload"]["text"].as_str().map(str::len), Some(64 << 10));

@@ -373,7 +373,7 @@ impl EventKind {
 
     /// Encodes a message with at most `max_payload` of its bytes.
     pub fn of_message(message: &rumormill_endpoint::Message, max_payload: usize) -> Self {
-        let is_request = message.question.is_some();
+        let is_request = message.is_request();
         let rumormill_endpoint::Message { from, via, bytes, .. } = message;
         Self::Message(Message::new(*from, via, is_request, bytes, max_payload))
     }

@@ -83,10 +83,10 @@ pub(crate) const NODE: &[Family<Metrics>] = families! { |node|
         by_scheme(node, |transport| transport.accepted);
     /// Dials that failed, with their handshakes.
     Counter "rumormill_transport_dials_failed_total" ["scheme", "reason"] =>
-        by_scheme(node, |transport| by_reason(&transport.unopened));
+        by_scheme(node, |transport| by_reason(&transport.failed_dials));
     /// Conns that ended before both sides had closed them.
     Counter "rumormill_transport_conns_broken_total" ["scheme", "reason"] =>
-        by_scheme(node, |transport| by_reason(&transport.broken));
+        by_scheme(node, |transport| by_reason(&transport.failed_conns));
     /// Frames after the handshake, valid or not, and messages of the pool.
     Counter "rumormill_transport_frames_total" ["scheme", "direction"] =>
         by_scheme(node, |transport| [("in", transport.frames_in), ("out", transport.frames_out)]);
@@ -97,7 +97,7 @@ pub(crate) const NODE: &[Family<Metrics>] = families! { |node|
     Histogram "rumormill_transport_dial_seconds" ["scheme"] => by_scheme(node, |transport| &transport.dial);
     /// Duration of successful handshakes after dials.
     Histogram "rumormill_transport_greeting_seconds" ["scheme"] =>
-        by_scheme(node, |transport| &transport.greeting);
+        by_scheme(node, |transport| &transport.handshake);
     /// Time from a request to its reply, queues included.
     Histogram "rumormill_transport_round_trip_seconds" ["scheme"] =>
         by_scheme(node, |transport| &transport.round_trip);
@@ -284,7 +284,7 @@ fn by_scheme<'a, S>(
     samples: impl Fn(&'a TransportSnapshot) -> S,
 ) -> Vec<(&'a str, S)> {
     node.endpoint
-        .carriers
+        .transports
         .iter()
         .map(|transport| (&*transport.scheme, samples(transport)))
         .collect()

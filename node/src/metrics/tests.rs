@@ -24,7 +24,7 @@ async fn page() -> String {
     for micros in [50, 300, 70_000, 20_000_000] {
         times.record(Duration::from_micros(micros));
     }
-    for transport in &mut metrics.endpoint.carriers {
+    for transport in &mut metrics.endpoint.transports {
         (transport.dial, transport.round_trip) = (times.clone(), times.clone());
     }
     metrics.prometheus()

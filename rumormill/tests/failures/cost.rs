@@ -23,7 +23,7 @@ struct Cost {
 impl Cost {
     fn so_far(nodes: &[Node]) -> Self {
         let snapshots: Vec<_> = nodes.iter().map(|it| it.operator().metrics().endpoint).collect();
-        let transports = || snapshots.iter().flat_map(|snapshot| &snapshot.carriers);
+        let transports = || snapshots.iter().flat_map(|snapshot| &snapshot.transports);
         let count = nodes.len() as u64;
         Self {
             dials: transports().map(|it| it.dialled).sum::<u64>() / count,

@@ -154,7 +154,7 @@ async fn measure(
 }
 
 fn sent_bytes(node: &Node) -> u64 {
-    node.endpoint().snapshot().carriers.iter().map(|transport| transport.bytes_out).sum()
+    node.endpoint().snapshot().transports.iter().map(|transport| transport.bytes_out).sum()
 }
 
 /// Returns a list of orders, whose ids, numbers and times are random.

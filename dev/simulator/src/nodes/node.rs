@@ -337,7 +337,7 @@ async fn receive(process: ProcessId, mut inbox: Inbox, node: WeakNode, log: Shar
     while let Some(message) = inbox.recv().await {
         let label = MessageId::read(&message.bytes).expect("invariant: only labels are sent");
         log.write(LogEvent::Received { process, from: message.from, label });
-        let Some(node) = node.upgrade().filter(|_| message.question.is_some()) else {
+        let Some(node) = node.upgrade().filter(|_| message.is_request()) else {
             continue;
         };
         if node.reply(&message, message.bytes.clone()).is_ok() {

@@ -100,7 +100,7 @@ impl Process {
     }
 
     pub(super) fn traffic(&self) -> Traffic {
-        let transports = self.node.endpoint().snapshot().carriers;
+        let transports = self.node.endpoint().snapshot().transports;
         Traffic {
             sent: transports.iter().map(|transport| transport.bytes_out).sum(),
             received: transports.iter().map(|transport| transport.bytes_in).sum(),

@@ -106,7 +106,7 @@ impl Host {
 
 async fn receive(mut inbox: Inbox, node: WeakNode, received: Arc<AtomicU64>) {
     while let (Some(message), Some(node)) = (inbox.recv().await, node.upgrade()) {
-        if message.question.is_none() {
+        if !message.is_request() {
             received.fetch_add(1, Relaxed);
         } else if !message.bytes.starts_with(IGNORED.as_bytes()) {
             // The requester notices a reply that was not sent.

@@ -82,7 +82,7 @@ impl Hooks {
         let mirrored = MirroredMessage {
             from: message.from,
             via: message.via.clone(),
-            is_request: message.question.is_some(),
+            is_request: message.is_request(),
             len: message.bytes.len(),
             // A copy, since the message may be a small part of a large allocation.
             bytes: Bytes::copy_from_slice(shown),

@@ -78,9 +78,9 @@ async fn events_have_the_released_bytes() {
         fixture.events.send(event).unwrap();
         lines.push(next_event(&mut stream).await.unwrap());
     }
-    for (bytes, question) in [("café".as_bytes(), None), (b"\xff\0\0\0\0", Some(1))] {
+    for (bytes, request_id) in [("café".as_bytes(), None), (b"\xff\0\0\0\0", Some(1))] {
         let via = Arc::new("tcp://10.0.0.1:1".parse().unwrap());
-        let message = Message { from: member(0).node, via, bytes: bytes.into(), question };
+        let message = Message::new(member(0).node, via, bytes.into(), request_id);
         fixture.admin.hooks().mirror(&message);
         lines.push(next_event(&mut stream).await.unwrap());
     }
@@ -180,14 +180,14 @@ fn with_counts(mut metrics: Metrics) -> Metrics {
     (bulk.delivered, bulk.overflowed, bulk.dropped) = (8, 9, vec![(Dropped::TooLarge, 10)]);
     let mut round_trip = Histogram::default();
     [1, 1, 1, 500].map(Duration::from_millis).into_iter().for_each(|time| round_trip.record(time));
-    let tcp = metrics.endpoint.carriers.drain(..).find(|transport| &*transport.scheme == "tcp");
-    metrics.endpoint.carriers.extend(tcp.map(|tcp| TransportSnapshot {
+    let tcp = metrics.endpoint.transports.drain(..).find(|transport| &*transport.scheme == "tcp");
+    metrics.endpoint.transports.extend(tcp.map(|tcp| TransportSnapshot {
         active: 11,
         dialled: 12,
         accepted: 13,
         bytes_in: 14,
         bytes_out: 15,
-        unopened: tcp.unopened.iter().take(1).map(|(why, _)| (*why, 16)).collect(),
+        failed_dials: tcp.failed_dials.iter().take(1).map(|(why, _)| (*why, 16)).collect(),
         round_trip,
         ..tcp
     }));

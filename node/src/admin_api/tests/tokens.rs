@@ -143,7 +143,7 @@ async fn the_read_token_changes_nothing_and_sees_no_payloads() {
         let mut lines = client(&node, token).follow("/events").await.unwrap();
         next_event(&mut lines).await.unwrap();
         let (via, bytes) = (Arc::new("tcp://10.0.0.1:1".parse().unwrap()), "secret".into());
-        let message = rumormill_endpoint::Message { from: node.id(), via, bytes, question: None };
+        let message = rumormill_endpoint::Message::new(node.id(), via, bytes, None);
         node.operator().hooks().unwrap().mirror(&message);
         let shown = event(next_event(&mut lines).await.unwrap());
         assert_eq!((&shown["payload"]["text"], &shown["bytes"]), (&expected.into(), &6.into()));

@@ -40,7 +40,7 @@ async fn read_inbox(node: Node, mut inbox: Inbox) -> Outcome {
         while message.bytes == BATCHES
             && let Some(mut batch) = inbox.recv_batch().await
         {
-            if batch.iter().any(|message| message.question.is_some()) {
+            if batch.iter().any(|message| message.is_request()) {
                 batch.try_for_each(|message| reply(&message))?;
                 break;
             }

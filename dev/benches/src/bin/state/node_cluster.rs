@@ -48,7 +48,7 @@ impl NodeCluster {
 
     /// The bytes of all frames that were sent, those of the membership included.
     pub(crate) fn bytes(&self) -> u64 {
-        let transports = self.0.iter().flat_map(|node| node.endpoint().snapshot().carriers);
+        let transports = self.0.iter().flat_map(|node| node.endpoint().snapshot().transports);
         transports.map(|transport| transport.bytes_out).sum()
     }
 }

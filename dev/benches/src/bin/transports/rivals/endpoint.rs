@@ -55,7 +55,7 @@ async fn receive_in_task(
     loop {
         let mut has_requests = false;
         for message in batch.iter() {
-            if message.question.is_some() {
+            if message.is_request() {
                 has_requests = true;
             } else if payloads == Payloads::Shared || check.is_next(message.bytes) {
                 count += 1;
@@ -63,7 +63,7 @@ async fn receive_in_task(
         }
         // Only requests are taken out of the batch.
         for message in has_requests.then_some(batch).into_iter().flatten() {
-            if message.question.is_none() {
+            if !message.is_request() {
                 continue;
             }
             if message.bytes.is_empty() {
