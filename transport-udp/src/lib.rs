@@ -101,21 +101,19 @@ use std::{fmt, sync::Arc};
 
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, IpProtocol,
-    OptionSpec, Options, Result, Target, Transport, inventory, option_table::concat,
+    Result, Target, Transport, inventory,
 };
-use rumormill_udp_socket::{MAX_MESSAGE, PACKET, Sockets, check_dialled, packet_size};
+use rumormill_udp_socket::{MAX_MESSAGE, Sockets, check_dialled};
 
 /// Registers this crate under the scheme `udp`.
 pub const FACTORY: Factory = Factory {
     scheme: "udp",
     provider: concat!(env!("CARGO_PKG_NAME"), " ", env!("CARGO_PKG_VERSION")),
     caps: Caps { packet: MAX_MESSAGE, ..Caps::DATAGRAM },
-    options: &OPTIONS,
+    options: Settings::OPTIONS,
     build: |context| {
-        let settings = overridden(Settings::default(), &context.options)?;
-        let mut udp = Udp::counted(settings, context.counters.clone());
-        udp.sockets = udp.sockets.with_packet_of(&context.options)?;
-        Ok(AnyTransport::new(udp))
+        let settings = Settings::default().with(&context.options)?;
+        Ok(AnyTransport::new(Udp::counted(settings, context.counters.clone())))
     },
 };
 
@@ -185,7 +183,7 @@ impl Transport for Udp {
 
     async fn listen(&self, addr: &Addr) -> Result<UdpListener> {
         SYNTAX.parse(addr, AddrUse::Listen)?;
-        self.sockets.listen(addr, overridden(self.settings, addr.options())?, None).await
+        self.sockets.listen(addr, self.settings.with(addr.options())?, None).await
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
@@ -200,7 +198,7 @@ impl Transport for Udp {
         if purpose != AddrUse::Listen {
             check_dialled(addr.options())?;
         }
-        overridden(self.settings, addr.options())?;
+        self.settings.with(addr.options())?;
         SYNTAX.parse(addr, purpose).map(drop)
     }
 }
@@ -210,11 +208,3 @@ impl fmt::Debug for Udp {
         f.debug_struct("Udp").field("settings", &self.settings).finish_non_exhaustive()
     }
 }
-
-fn overridden(settings: Settings, options: &Options) -> Result<Settings> {
-    options.check(&OPTIONS)?;
-    packet_size(options, None)?;
-    settings.overridden(options)
-}
-
-const OPTIONS: [OptionSpec; Settings::OPTIONS.len() + 1] = concat(&[Settings::OPTIONS, &[PACKET]]);

@@ -31,6 +31,4 @@ pub use conn_inner::DatagramSender;
 pub use demux::{Gate, Verdict};
 pub use listener::UdpListener;
 pub use settings::{MAX_MESSAGE, Settings, check_dialled};
-#[doc(hidden)]
-pub use settings::{PACKET, packet_size};
 pub use sockets::Sockets;

@@ -29,7 +29,6 @@ impl UdpListener {
         scheme: &'static str,
         at: &Addr,
         settings: Settings,
-        packet: Option<usize>,
         counters: &Arc<Counters>,
         gate: Option<Arc<dyn Gate>>,
     ) -> Result<Self> {
@@ -37,7 +36,7 @@ impl UdpListener {
         let locals = HostPort::parse_for(at, AddrUse::Listen)?.resolve().await;
         for local in locals.map_err(|source| Error::io(format!("resolving {at}"), source))? {
             let accept = AcceptState::Open { listener: None, gate: gate.clone() };
-            result = Socket::open(local, settings, packet, counters.clone(), accept)
+            result = Socket::open(local, settings, counters.clone(), accept)
                 .map_err(|source| bind_error(local, source));
             if result.is_ok() {
                 break;

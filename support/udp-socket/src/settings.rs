@@ -3,8 +3,8 @@
 use std::ops::RangeInclusive;
 
 use rumormill_transport_api::{
-    Caps, Error, OptionSpec, Options, Result,
-    option_table::{Number, Size},
+    Caps, Error, Options, Result,
+    option_table::{Number, Parser, Size},
 };
 
 /// Settings of a transport over UDP, or of one listener or dial.
@@ -29,6 +29,8 @@ pub struct Settings {
     /// Whether many datagrams are sent and received in one system call where the system can (GSO
     /// and GRO on Linux), which is many times as fast. It does not change the messages.
     pub offload: bool,
+    /// Bytes that cross all paths in one packet, 640 to 65,507. `None`: 1,200, or more if a probe passes.
+    pub packet: Option<usize>,
     /// Conns of one socket, dialled and accepted, 1 to 1,048,576. A further one evicts the accepted
     /// conn that was heard from least recently. An idle conn takes about two kilobytes.
     pub peers: usize,
@@ -55,6 +57,8 @@ rumormill_transport_api::option_table! {
         max_message = "65507", Size(1..=MAX_MESSAGE),
             "the longest message, both ways, 1 to 65507 bytes";
         offload = "true", Options::flag, "give the system many datagrams in one piece";
+        packet = "auto", PacketSize,
+            "bytes that cross all paths in one packet, 640 to 65507; auto: 1200, or more if a probe passes";
         peers = "4096", Number(1..=1 << 20),
             "conns of one socket, 1 to 1048576; one more evicts another";
         recv_buffer = "1MiB", Options::kernel_buffer,
@@ -110,9 +114,7 @@ impl Settings {
 /// # Errors
 /// [`Error::Option`], also for unknown keys.
 pub fn check_dialled(options: &Options) -> Result<()> {
-    if options.get(PACKET.name).is_none() {
-        options.check(Settings::OPTIONS)?;
-    }
+    options.check(Settings::OPTIONS)?;
     match options.iter().find(|(key, _)| !CONN_OPTIONS.contains(key)) {
         Some((key, _)) => Err(Error::option(
             key,
@@ -125,25 +127,21 @@ pub fn check_dialled(options: &Options) -> Result<()> {
     }
 }
 
-/// Returns the size that the option [`PACKET`] sets, or `default` without it; `None` if the path decides.
-///
-/// # Errors
-/// [`Error::Option`] for a value that is malformed or out of range.
-#[doc(hidden)]
-pub fn packet_size(options: &Options, default: Option<usize>) -> Result<Option<usize>> {
-    if options.get(PACKET.name) == Some(PACKET.default) {
-        return Ok(None);
-    }
-    Ok(options.size(PACKET.name, 640..=MAX_MESSAGE)?.or(default))
-}
+/// A number of bytes, or `auto` for `None`.
+struct PacketSize;
 
-/// An option of a socket that is no field of [`Settings`], which cannot grow.
-#[doc(hidden)]
-pub const PACKET: OptionSpec = OptionSpec::new(
-    "packet",
-    "auto",
-    "bytes that cross all paths in one packet, 640 to 65507; auto: 1200, or more if a probe passes",
-);
+impl Parser<Option<usize>> for PacketSize {
+    fn parse(self, options: &Options, key: &str) -> Result<Option<Option<usize>>> {
+        match options.get(key) {
+            Some("auto") => Ok(Some(None)),
+            _ => Ok(Size(PACKET_BYTES).parse(options, key)?.map(Some)),
+        }
+    }
+
+    fn clamp(self, value: Option<usize>) -> Option<usize> {
+        value.map(|bytes| Size(PACKET_BYTES).clamp(bytes))
+    }
+}
 
 /// The options that the address of a dial accepts.
 const CONN_OPTIONS: &[&str] = &["conn_bytes", "conn_messages", "max_message"];
@@ -151,6 +149,9 @@ const CONN_OPTIONS: &[&str] = &["conn_bytes", "conn_messages", "max_message"];
 /// The maximum length of a message: what fits into an IPv4 packet beside the smallest headers
 /// (65,535 − 20 − 8), and into an IPv6 packet too.
 pub const MAX_MESSAGE: usize = Caps::DATAGRAM.max_message;
+
+/// A packet has room for each message of a handshake between nodes.
+const PACKET_BYTES: RangeInclusive<usize> = 640..=MAX_MESSAGE;
 
 /// The longest message fits if nothing else waits.
 const BYTES: RangeInclusive<usize> = 128 << 10..=1 << 30;
@@ -174,6 +175,9 @@ mod tests {
         assert_eq!(set, Settings { peers: 7, ..Settings::default() });
         let unset = Settings::default().with(&options("recv_buffer", "0")).unwrap();
         assert_eq!(unset.recv_buffer, None);
+        let fixed = Settings::default().with(&options("packet", "1400")).unwrap();
+        assert_eq!(fixed.packet, Some(1400));
+        assert_eq!(fixed.with(&options("packet", "auto")).unwrap().packet, None);
     }
 
     #[test]
@@ -184,6 +188,7 @@ mod tests {
             ("conn_messages", "0"),
             ("max_message", "65508"),
             ("max_message", "0"),
+            ("packet", "639"),
             ("peers", "0"),
             ("peers", "2000000"),
             ("recv_buffer", "4GiB"),
@@ -200,7 +205,7 @@ mod tests {
     #[test]
     fn a_dial_takes_options_of_conns_only() {
         assert!(check_dialled(&options("max_message", "1200")).is_ok());
-        for key in ["peers", "per"] {
+        for key in ["packet", "peers", "per"] {
             let error = check_dialled(&options(key, "1")).unwrap_err();
             assert!(matches!(error, Error::Option { .. }), "{error}");
         }

@@ -52,14 +52,13 @@ impl Socket {
     pub(crate) fn open(
         at: SocketAddr,
         settings: Settings,
-        packet: Option<usize>,
         counters: Arc<Counters>,
         accept: AcceptState,
     ) -> io::Result<Arc<Self>> {
         let batch_socket = Arc::new(BatchSocket::open(at, settings)?);
         let demux = Arc::new(Demux::new(batch_socket.clone(), settings, counters, accept));
         let driver = tokio::spawn(drive(Driver(demux.clone()))).abort_handle();
-        Ok(Arc::new(Self { batch_socket, demux, packet, driver }))
+        Ok(Arc::new(Self { batch_socket, demux, packet: settings.packet, driver }))
     }
 
     pub(crate) fn local(&self) -> SocketAddr {

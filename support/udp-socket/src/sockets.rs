@@ -8,7 +8,7 @@ use std::{
 };
 
 use rumormill_transport_api::{
-    Addr, Conn, Counters, Error, HostPort, LocalFault, Options, Result, Target, interface_error,
+    Addr, Conn, Counters, Error, HostPort, LocalFault, Result, Target, interface_error,
     sync::{Mutex, MutexGuard},
 };
 
@@ -18,7 +18,6 @@ use crate::{
     Gate, Settings, UdpListener, UdpReader, UdpWriter, conn,
     demux::AcceptState,
     path::Path,
-    settings::packet_size,
     socket::{Route, Socket},
 };
 
@@ -29,7 +28,6 @@ use crate::{
 pub struct Sockets {
     scheme: &'static str,
     settings: Settings,
-    packet: Option<usize>,
     counters: Arc<Counters>,
     dial_sockets: Mutex<DialSockets>,
     /// The sockets of listeners, by the address that they are bound to. Adding one removes all that
@@ -49,16 +47,7 @@ impl Sockets {
     /// those of sockets for dials, and `counters` counts what is dropped.
     pub fn new(scheme: &'static str, settings: Settings, counters: Arc<Counters>) -> Self {
         let (dial_sockets, listening) = Default::default();
-        Self { scheme, settings, packet: None, counters, dial_sockets, listening }
-    }
-
-    /// Takes the option [`PACKET`](crate::PACKET) for all sockets. The address of a listener overrides it.
-    ///
-    /// # Errors
-    /// [`Error::Option`] for a value that is malformed or out of range.
-    #[doc(hidden)]
-    pub fn with_packet_of(self, options: &Options) -> Result<Self> {
-        Ok(Self { packet: packet_size(options, None)?, ..self })
+        Self { scheme, settings, counters, dial_sockets, listening }
     }
 
     /// Opens a conn to `target`, whose expectation and options the caller has checked. It sends
@@ -96,9 +85,7 @@ impl Sockets {
         settings: Settings,
         gate: Option<Arc<dyn Gate>>,
     ) -> Result<UdpListener> {
-        let packet = packet_size(addr.options(), self.packet)?;
-        let listener =
-            UdpListener::bind(self.scheme, addr, settings, packet, &self.counters, gate).await?;
+        let listener = UdpListener::bind(self.scheme, addr, settings, &self.counters, gate).await?;
         self.add_listener(listener.socket());
         Ok(listener)
     }
@@ -111,9 +98,7 @@ impl Sockets {
 
     /// Returns the routes to `remotes`, at least one.
     fn routes(&self, target: &Target, remotes: &[SocketAddr]) -> Result<VecDeque<Route>> {
-        let open = |at| {
-            Socket::open(at, self.settings, self.packet, self.counters.clone(), AcceptState::Shut)
-        };
+        let open = |at| Socket::open(at, self.settings, self.counters.clone(), AcceptState::Shut);
         match &target.from {
             None => existing_routes(target, remotes, |remote| {
                 lock(&self.dial_sockets).socket_for(remote, open)
