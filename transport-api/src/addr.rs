@@ -10,13 +10,13 @@ use std::{
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-use crate::{Error, NodeId, Options, Result, compat, excerpt, hide_password};
+use crate::{AddrSyntax, Error, NodeId, Options, Result, excerpt, hide_password};
 
 /// An address of any transport: `scheme://rest?option=value&option=value`.
 ///
 /// The scheme is the name of the transport in the registry. Only that transport interprets `rest`
 /// and the options. A transport whose `rest` begins with a host parses it with its
-/// [`AddrSyntax`](crate::AddrSyntax).
+/// [`AddrSyntax`].
 ///
 /// # Text form
 /// - `scheme`: a lower-case letter, then lower-case letters, digits, `+`, `-` or `.`; at most
@@ -199,9 +199,9 @@ impl Addr {
     /// Returns the path: what follows the host in `wss://example.com/events`. For `ws`, `wss` and `wt`, and
     /// wrappers such as `x+ws`, it may be in the option `path` instead.
     ///
-    /// This does not ask the transport. A transport itself calls [`AddrSyntax::path`](crate::AddrSyntax::path).
+    /// This does not ask the transport. A transport itself calls [`AddrSyntax::path`].
     pub fn path(&self) -> Option<&str> {
-        self.path_of(self.split_path().1, compat::has_path_option(self))
+        self.path_of(self.split_path().1, self.has_path_option())
     }
 
     /// Chooses between the path behind the host and that in the option `path`.
@@ -297,7 +297,7 @@ impl Addr {
     pub fn for_peers(&self) -> Self {
         let plain = self.clone().without_options();
         // For a plug-in, even a final slash may have a meaning.
-        let is_default = |path: &str| path == "/" && compat::syntax(self).is_url();
+        let is_default = |path: &str| path == "/" && AddrSyntax::assumed(self).is_url();
         let path = self.path().filter(|path| path.starts_with('/') && !is_default(path));
         let rest = format!("{}{}", self.split_path().0, path.unwrap_or_default());
         Self::new(&self.scheme, &rest).unwrap_or(plain)
@@ -309,7 +309,7 @@ impl Addr {
 
     /// Splits the rest into the host with its port, and the path, which may be empty.
     pub(crate) fn split_path(&self) -> (&str, &str) {
-        compat::syntax(self).split(self)
+        AddrSyntax::assumed(self).split(self)
     }
 
     /// Returns this address with `path` behind its host, and the same options.
@@ -597,7 +597,7 @@ mod tests {
         assert_eq!(HostPort::parse(&resolved).unwrap(), HostPort::Socket(socket));
         let named = HostPort::parse_named(&resolved.without_options()).unwrap();
         assert_eq!(named, HostPort::Name { host: "a.example".into(), port: 8443 });
-        let url = crate::AddrSyntax::Url { default_port: 443 };
+        let url = AddrSyntax::Url { default_port: 443 };
         let is_default = |text| url.has_default_port(&addr(text).resolved_to(socket).unwrap());
         assert!(is_default("wss://a.example/x") && !is_default("wss://a.example:443/x"));
         for literal in ["tls://127.0.0.1:8443", "tls://[::1]:8443"] {

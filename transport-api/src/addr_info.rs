@@ -1,6 +1,6 @@
 //! What an address means in the network, as its transport describes it.
 
-use crate::{Addr, AddrSyntax, HostPort, Result, compat};
+use crate::{Addr, AddrSyntax, HostPort, Result};
 
 /// The hosts in an address, and how they are reached: the result of
 /// [`Transport::describe_addr`](crate::Transport::describe_addr).
@@ -82,12 +82,12 @@ impl AddrInfo {
     /// As [`HostPort::parse`], and if the path of a plug-in has a `.`, `:` or `@`. It may then name a further host,
     /// which no dial policy would see.
     pub fn from_host_port(addr: &Addr) -> Result<Self> {
-        if compat::may_hide_host(addr) {
+        if addr.may_hide_host() {
             return Err(addr.malformed(
                 "may have a further host in its path; its transport has to implement describe_addr",
             ));
         }
-        compat::syntax(addr).describe(addr)
+        AddrSyntax::assumed(addr).describe(addr)
     }
 
     pub(crate) fn of_syntax(syntax: AddrSyntax, host: HostPort, path: Option<&str>) -> Self {

@@ -1,5 +1,7 @@
 //! What the addresses of a transport may contain.
 
+mod assumed;
+
 use crate::{Addr, AddrInfo, AddrUse, HostPort, Result};
 
 /// What the addresses of a transport over IP may contain.

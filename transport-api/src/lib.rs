@@ -229,8 +229,6 @@ mod primitives;
 #[doc(hidden)]
 pub mod cursor;
 
-mod compat;
-
 pub use bytes;
 pub use inventory;
 

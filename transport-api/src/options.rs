@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::{
-    Error, Result, compat, excerpt, hide_password, nearest,
+    Error, Result, excerpt, hide_password, nearest,
     quantity::{
         duration_problem, format_duration, format_size, parse_duration, parse_size, size_problem,
     },
@@ -55,7 +55,7 @@ impl OptionSpec {
     #[doc(hidden)]
     pub fn default_keepalive(&self) -> Option<Duration> {
         let is_declared = *self == Self { default: self.default, ..Self::KEEPALIVE };
-        parse_duration(self.default).filter(|_| is_declared || compat::is_keepalive(self))
+        parse_duration(self.default).filter(|_| is_declared)
     }
 }
 
@@ -78,7 +78,7 @@ impl Options {
 
     /// Not generic, so that the code of the map is compiled only here.
     fn set(&mut self, key: String, value: String) -> Option<String> {
-        let replaced = compat::other_spelling(&key).and_then(|other| self.0.remove(other));
+        let replaced = other_spelling(&key).and_then(|other| self.0.remove(other));
         self.0.insert(key, value).or(replaced)
     }
 
@@ -90,7 +90,7 @@ impl Options {
     /// Returns `key` as it was written, or unchanged if it is not set.
     #[doc(hidden)]
     pub fn spelling<'a>(&self, key: &'a str) -> &'a str {
-        compat::other_spelling(key).filter(|other| self.0.contains_key(*other)).unwrap_or(key)
+        other_spelling(key).filter(|other| self.0.contains_key(*other)).unwrap_or(key)
     }
 
     /// Returns an iterator over all options, ordered by key.
@@ -269,6 +269,15 @@ fn decimal(text: &str) -> Cow<'_, str> {
     match octal.map(|digits| u64::from_str_radix(digits, 8)) {
         Some(Ok(number)) => number.to_string().into(),
         _ => text.into(),
+    }
+}
+
+/// Returns the other spelling of an option that configurations have in two ways.
+fn other_spelling(key: &str) -> Option<&'static str> {
+    match key {
+        "keepalive" => Some("keep_alive"),
+        "keep_alive" => Some("keepalive"),
+        _ => None,
     }
 }
 

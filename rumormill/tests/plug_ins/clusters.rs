@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use rumormill::{
     Admission, Node,
     testing::{TransportCheckError, check_transport},
-    transport::{AddrInfo, Caps, End, HostPort, NameLookup},
+    transport::{AddrInfo, AddrSyntax, Caps, End, NameLookup},
 };
 use rumormill_testkit::soon;
 
@@ -51,7 +51,7 @@ async fn names_reach_the_proxy_without_a_look_up() {
 #[tokio::test]
 async fn a_name_is_joined_at_the_default_port_of_its_transport() {
     let plug_in = PlugIn::new(Caps::STREAM, |addr| {
-        let host = HostPort::parse_with_default_port(addr, 22)?;
+        let host = AddrSyntax::Url { default_port: 22 }.describe(addr)?.hosts()[0].clone();
         Ok(AddrInfo::new([host]).with_name_lookup(NameLookup::Required))
     });
     let builder = || Node::builder("c", Admission::Open).registry(plug_in.registry());

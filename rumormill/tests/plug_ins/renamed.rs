@@ -112,15 +112,9 @@ fn their_configurations_have_the_same_errors_and_warnings() {
 async fn a_node_lowers_each_keepalive_that_is_declared() {
     const SLOW: OptionSpec = OptionSpec { default: "2h", ..OptionSpec::KEEPALIVE };
     const FAST: OptionSpec = OptionSpec { default: "5s", ..OptionSpec::KEEPALIVE };
-    const RELEASED: OptionSpec = OptionSpec::new("keepalive", "30s", "as for tcp");
     const UNRELATED: OptionSpec = OptionSpec::new("keepalive", "2h", "how long a session lasts");
     let mut registry = registry();
-    for (scheme, options) in [
-        ("slow", &[SLOW]),
-        ("fast", &[FAST]),
-        ("released", &[RELEASED]),
-        ("unrelated", &[UNRELATED]),
-    ] {
+    for (scheme, options) in [("slow", &[SLOW]), ("fast", &[FAST]), ("unrelated", &[UNRELATED])] {
         registry.register(Factory { scheme, options, ..TCP }).unwrap();
     }
     let node = builder().registry(registry).start().await.unwrap();

@@ -8,8 +8,8 @@ use std::{
 
 use super::name_lookup::look_up;
 use crate::{
-    Addr, AddrUse, Error, Result, addr::looks_like_ipv6, addr_syntax::lacks_port, canonical,
-    compat, excerpt, hide_password, race,
+    Addr, AddrSyntax, AddrUse, Error, Result, addr::looks_like_ipv6, addr_syntax::lacks_port,
+    canonical, excerpt, hide_password, race,
 };
 
 /// The `host:port` in the rest of an address: a literal IP address or a name to resolve.
@@ -35,20 +35,12 @@ impl HostPort {
     /// Parses the rest of `addr`. Its [path](Addr::path) is ignored, and a URL without a port
     /// has the default one of its scheme.
     ///
-    /// This does not ask the transport. A transport itself calls [`AddrSyntax::parse`](crate::AddrSyntax::parse).
+    /// This does not ask the transport. A transport itself calls [`AddrSyntax::parse`].
     ///
     /// # Errors
     /// [`Error::Address`], which says what to write instead.
     pub fn parse(addr: &Addr) -> Result<Self> {
-        compat::syntax(addr).host_port(addr)
-    }
-
-    /// Parses the rest of `addr`, which may leave out its port.
-    ///
-    /// # Errors
-    /// As [`parse`](Self::parse).
-    pub fn parse_with_default_port(addr: &Addr, port: u16) -> Result<Self> {
-        Self::parse_text_or_port(addr, addr.split_path().0, port)
+        AddrSyntax::assumed(addr).host_port(addr)
     }
 
     pub(crate) fn parse_text_or_port(addr: &Addr, text: &str, port: u16) -> Result<Self> {
