@@ -356,6 +356,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// [`Error::TooManyPeers`].
+    #[doc(hidden)]
     pub fn set_advertised_addrs(
         &self,
         node: NodeId,
@@ -386,6 +387,7 @@ impl Endpoint {
     }
 
     /// Clears the back-off of all routes to a peer, so that the next message tries them at once.
+    #[doc(hidden)]
     pub fn reset_backoff(&self, node: NodeId) {
         if let Some(peer) = self.inner.peer(node) {
             peer.reset_failures();

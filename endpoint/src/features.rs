@@ -22,6 +22,7 @@ use rumormill_transport_api::NodeId;
 /// assert_eq!(Features::PIECES.union(Features::SEQUENCE).to_string(), "pieces, sequence");
 /// ```
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+#[doc(hidden)]
 pub struct Features(u64);
 
 /// A peer lacks features that a call needs. Nothing was sent.

@@ -42,7 +42,7 @@
 //!   counted by reason ([`Dropped`]); one that a transport had accepted when its connection died is
 //!   *uncertain*. A [`request`](Endpoint::request) and a [`transfer`](Endpoint::transfer) are the acked forms.
 //! - **Progress:** long messages travel in pieces, however slow the link is, and a new conn goes on
-//!   where the last one has ended. That needs a peer with [`Features::PIECES`].
+//!   where the last one has ended.
 //! - **Bounds:** [`Config`] bounds every queue and table, and their overflow is counted.
 //!
 //! Nodes of version 0.1 sign their frames instead, which others on the path can read. With
@@ -122,9 +122,8 @@ pub use endpoint::{
     route_test::RouteReport,
 };
 pub use error::{Error, NoPeer, RequestError, SendError, SendToError, TransferError};
-pub use features::Features;
 #[doc(hidden)]
-pub use features::Unsupported;
+pub use features::{Features, Unsupported};
 #[doc(inline)]
 pub use frame::{
     Class,

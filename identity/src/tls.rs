@@ -51,8 +51,11 @@ pub use certificate_files::{CertificateFiles, CertificatePaths};
 pub use dates::check_dates;
 #[doc(hidden)]
 pub use dates::validity;
+#[doc(hidden)]
 pub use dtls_credentials::DtlsCredentials;
+#[doc(hidden)]
 pub use ecdsa_certificate::EcdsaCertificate;
+#[doc(hidden)]
 pub use error::{CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, alert_error, handshake_error};
 pub use live_credentials::LiveCredentials;
 #[doc(hidden)]

@@ -20,7 +20,7 @@
 //! # Identity
 //!
 //! DTLS takes ECDSA keys only. A node makes one on the curve P-256 when it starts, and shows a certificate for
-//! it that the node's own key has signed: see [`DtlsCredentials`](rumormill_identity::tls::DtlsCredentials).
+//! it that the node's own key has signed.
 //! With authorities, a peer proves a name, as
 //! over `tls`. Its key must be an ECDSA key on the curve P-256 or P-384, and one of the listed authorities must
 //! have issued its certificate, since no others are sent.

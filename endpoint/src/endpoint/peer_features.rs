@@ -7,16 +7,14 @@ use crate::{
     features::{Features, Unsupported},
 };
 
+/// For the layers above, whose messages depend on the version of a peer.
+#[doc(hidden)]
 impl Endpoint {
     /// Returns the features of a peer; `None` if it has neither stated nor advertised any yet.
     pub fn peer_features(&self, node: NodeId) -> Option<Features> {
         self.inner.peer(node)?.features()
     }
-}
 
-/// For the layers above, whose messages depend on the version of a peer.
-#[doc(hidden)]
-impl Endpoint {
     /// States [`Features::IS_CLIENT`] in all later handshakes.
     pub fn declare_client(&self) {
         self.inner.role.get_or_init(|| Features::IS_CLIENT);

@@ -33,6 +33,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// [`SendError`]; the message was not queued.
+    #[doc(hidden)]
     pub fn send_over_stream(
         &self,
         to: NodeId,

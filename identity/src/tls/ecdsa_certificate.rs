@@ -15,6 +15,7 @@ use crate::{
 };
 
 /// A self-signed certificate with a new key.
+#[doc(hidden)]
 pub struct EcdsaCertificate {
     /// The certificate, DER (RFC 5280).
     pub certificate: Vec<u8>,

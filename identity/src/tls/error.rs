@@ -10,6 +10,7 @@ use super::algorithms::SIGNATURES;
 use crate::Timestamp;
 
 /// Converts the error of a handshake with the listener at `addr`.
+#[doc(hidden)]
 pub fn handshake_error(addr: &Addr, error: &rustls::Error) -> Error {
     use rustls::Error as Tls;
     let unproven =
@@ -49,6 +50,7 @@ pub fn handshake_error(addr: &Addr, error: &rustls::Error) -> Error {
 }
 
 /// Converts the alert with which a peer ended the conn (RFC 8446, section 6.2).
+#[doc(hidden)]
 pub fn alert_error(alert: AlertDescription) -> Error {
     use AlertDescription as Alert;
     let refused = |problem: &str| Error::Refused { problem: problem.into() };
@@ -84,10 +86,12 @@ pub fn alert_error(alert: AlertDescription) -> Error {
 
 /// The problem of [`Error::Refused`] if the listener has a certificate of an authority, and expects
 /// one from the dialer, which has only the key of a node.
+#[doc(hidden)]
 pub const CERTIFICATE_NEEDED: &str =
     "it asks for a certificate of an authority, and this side has none";
 /// The problem of [`Error::Unproven`] if none of the authorities that the dialer trusts has signed the
 /// certificate of the listener.
+#[doc(hidden)]
 pub const UNKNOWN_AUTHORITY: &str = "no authority that this side trusts has signed its certificate";
 
 const OTHER_PROTOCOL: &str = "it speaks TLS, but not for rumormill (ALPN)";
