@@ -21,6 +21,7 @@ use crate::{
 };
 
 /// Which frames of one lane have arrived over a conn.
+// Complete: the wire format fixes its fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
     /// The lane.

@@ -22,6 +22,7 @@ use crate::{
 
 /// Which nodes may be members. It is checked before a peer is added to any table.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Admission {
     /// Every node that knows the cluster's name. For tests, and for networks that no attacker
     /// reaches.
@@ -41,6 +42,7 @@ pub struct Tickets {
 }
 
 /// The permission for a node to be a member, signed with a key of the cluster.
+// Complete: its signed form fixes its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     /// The node.
@@ -54,6 +56,7 @@ pub struct Ticket {
 }
 
 /// The revoked tickets of one key of the cluster, signed with that key.
+// Complete: its signed form fixes its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revocations {
     /// The key that has issued the tickets.
@@ -66,6 +69,7 @@ pub struct Revocations {
 
 /// Why a node is not admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
 pub enum Denied {
     /// The ticket has expired.
     #[error("its ticket has expired")]

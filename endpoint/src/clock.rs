@@ -29,6 +29,7 @@ enum TimeOfDay {
 }
 
 /// A time by two clocks, which part when a machine has slept or was restored from a snapshot.
+// Complete: a node has two clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Moment {
     /// The monotonic clock.
@@ -141,6 +142,7 @@ const MAX_DIFFERENCE: Duration = Duration::from_millis(250);
 const DECADE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// The system clock, which may go back.
+// Complete: it has no state.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 

@@ -15,6 +15,9 @@ use crate::{
 };
 
 /// The configuration of an endpoint.
+///
+/// Later versions may add fields, so build it from another value: `Config { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The name of the cluster. There is no default: two clusters that meet on recycled addresses
@@ -83,6 +86,7 @@ pub struct Config {
 
 /// Which frames are signed. Messages that nodes pass on are signed by their origin in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Signing {
     /// All frames, as in version 0.1. They are not encrypted.
     Always,

@@ -80,6 +80,7 @@ pub struct Endpoint {
 }
 
 /// The inboxes of an endpoint, one for each class of messages.
+// Complete: each class has one inbox.
 #[derive(Debug)]
 pub struct Inboxes {
     /// Probes.
@@ -92,6 +93,7 @@ pub struct Inboxes {
 
 /// The final state of a closed endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct CloseReport {
     /// The counters after the close.
     pub snapshot: Snapshot,
@@ -102,6 +104,7 @@ pub struct CloseReport {
 
 /// The state of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PeerInfo {
     /// The peer's id.
     pub node: NodeId,

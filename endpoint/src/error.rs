@@ -176,6 +176,7 @@ impl From<TransportError> for Error {
 
 /// Why a message was not queued. Nothing was sent, and nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum SendError {
     /// The endpoint is closed.
     #[error("the endpoint is closed")]

@@ -33,6 +33,7 @@ pub struct Frame {
 
 /// A sequence of frames with its own counters. Messages of a lane keep their order, and never wait
 /// for those of another lane.
+// Complete: the wire format fixes its variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Lane {
     /// Small messages that must not wait: [`Class::Control`] and [`Class::Gossip`].
@@ -44,6 +45,7 @@ pub enum Lane {
 }
 
 /// The class of a message, which decides its lane and its inbox.
+// Complete: the wire format fixes its variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Class {
     /// Probes: small, urgent, and useless when they are late.
@@ -55,6 +57,7 @@ pub enum Class {
 }
 
 /// The kind of a payload.
+// Complete: the wire format fixes its variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// A message.
@@ -73,6 +76,7 @@ pub enum Kind {
 }
 
 /// A payload of a frame.
+// Complete: the wire format fixes its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Payload {
     /// The class of the message.
@@ -118,6 +122,7 @@ pub type Tag = [u8; 8];
 
 /// Why a frame cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
 pub enum Malformed {
     /// The frame has more than [`MAX_PAYLOADS`] payloads.
     #[error("a frame has too many payloads")]
@@ -212,6 +217,7 @@ impl Lane {
 }
 
 /// The head of a frame.
+// Complete: the wire format fixes its fields.
 pub struct Head {
     /// See [`Frame::lane`].
     pub lane: Lane,

@@ -21,6 +21,7 @@ use crate::{
 };
 
 /// The messages that both sides exchange before they seal frames.
+// Complete: the wire format fixes its variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HandshakeMessage {
     /// The first message of the dialer.
@@ -34,6 +35,7 @@ pub enum HandshakeMessage {
 }
 
 /// The first message of a dialer.
+// Complete: the wire format fixes its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// The node that the dialer claims to be.
@@ -45,6 +47,7 @@ pub struct Hello {
 }
 
 /// The reply of a listener to a [`Hello`].
+// Complete: the wire format fixes its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HelloReply {
     /// The node that the listener claims to be.
@@ -56,6 +59,7 @@ pub struct HelloReply {
 }
 
 /// What a node claims about itself.
+// Complete: the wire format fixes its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerClaims {
     /// The [`Cluster::mark`] of its cluster.
@@ -69,6 +73,7 @@ pub struct PeerClaims {
 }
 
 /// The reply to a Hello whose source address is not validated yet.
+// Complete: the wire format fixes its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Challenge {
     /// The nonce of the Hello.
@@ -78,6 +83,7 @@ pub struct Challenge {
 }
 
 /// The reply to a frame for a session that has ended.
+// Complete: the wire format fixes its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatelessReset {
     /// The tag of the frame.

@@ -103,6 +103,7 @@ use crate::{
 pub struct Pool(Arc<PoolGuard>);
 
 /// Whether a peer may receive a request twice.
+// Complete: a request may be repeated or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Idempotency {
     /// The request has the same effect if it is received twice.
@@ -112,6 +113,9 @@ pub enum Idempotency {
 }
 
 /// The limits and timeouts of a [`Pool`].
+///
+/// Later versions may add fields, so build it from another value: `Limits { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The maximum number of open conns, in use and idle together. At the limit, an idle conn is

@@ -26,6 +26,9 @@ use crate::clock::saturating_add;
 /// # Ok(())
 /// # }
 /// ```
+///
+/// Later versions may add fields, so build it from another value: `Retry { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retry {
     /// The maximum number of attempts, the first one included. At least one is made.
@@ -41,6 +44,7 @@ pub struct Retry {
 /// The random part of a delay `w`. It keeps many clients that fail together from returning
 /// together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Jitter {
     /// From `w` to `1.5 w`.
     Half,

@@ -29,6 +29,7 @@ use crate::{
 pub struct Cluster([u8; 32]);
 
 /// A node in one of its sessions: from one start to the next.
+// Complete: the wire format fixes its fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct NodeSession {
     /// The id of the node.
@@ -39,6 +40,7 @@ pub struct NodeSession {
 
 /// Why a frame was not opened. No state has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
 pub enum OpenError {
     /// The signature is not by the sender, or not for this frame, these sessions and this cluster.
     #[error("the signature does not verify")]
@@ -175,6 +177,7 @@ pub struct Opener {
 }
 
 /// Whether frames have to be signed.
+// Complete: a frame is signed or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Require {
     /// They have to be: only the signature proves the sender.

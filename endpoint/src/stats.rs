@@ -43,6 +43,7 @@ pub(crate) struct LinkCounters {
 
 /// Why a message that was accepted for sending never left this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Dropped {
     /// The endpoint was closed before the message was sent.
     Closed,
@@ -58,6 +59,7 @@ pub enum Dropped {
 
 /// Why a received frame or conn was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Rejected {
     /// It is from another cluster.
     Cluster,
@@ -89,6 +91,7 @@ pub enum Rejected {
 
 /// A copy of all counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Snapshot {
     /// The counters of each class, in the order of [`Class`].
     pub classes: [ClassSnapshot; CLASSES],
@@ -104,6 +107,7 @@ pub struct Snapshot {
 
 /// The counters of the messages of one class.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClassSnapshot {
     /// Messages that were accepted for sending.
     pub sent: u64,
@@ -123,6 +127,7 @@ pub struct ClassSnapshot {
 
 /// The counters of conns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct LinksSnapshot {
     /// Conns that this node has dialled successfully.
     pub dialled: u64,

@@ -12,6 +12,7 @@ pub use self::load::{
 
 /// The files of a public key infrastructure, in PEM. With them, peers are verified by names that an
 /// authority has certified, not by their nodes' keys.
+// Complete: TLS needs these three files, and programs name them all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PkiFiles {
     /// The certificates of the authorities that may have issued peers' certificates.

@@ -14,6 +14,7 @@ use crate::SecretKey;
 
 /// What a signature is for. A signature for one purpose is invalid for any other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Purpose {
     /// An accusation: a member suspects another one, or has declared it failed.
     Accusation,
@@ -33,6 +34,7 @@ pub enum Purpose {
 
 /// A side of a conn, which signs the session keys that both agree on. No signature of one side is
 /// valid for the other.
+// Complete: a connection has two ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Side {
     /// The node that has dialled.

@@ -6,10 +6,12 @@ use std::{
 };
 
 /// A time of day in seconds since 1970, shown as `2026-11-21T23:08:00Z` (RFC 3339).
+// Complete: it is one number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timestamp(pub u64);
 
 /// The time of day on two machines, shown as their difference and both times.
+// Complete: it compares two clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockDifference {
     /// The time at the peer.

@@ -123,6 +123,7 @@ enum Trust {
 
 /// Whether handshakes may resume earlier sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Sessions {
     /// Every handshake is a full one.
     Never,

@@ -280,9 +280,9 @@ impl ErrorKind {
     pub(crate) fn of_send(error: SendError) -> Self {
         match error {
             SendError::Closed => Self::Closed,
-            SendError::Full => Self::NotSent,
             SendError::TooLarge { .. } => Self::TooLarge,
             SendError::UnknownPeer => Self::Unreachable,
+            _ => Self::NotSent,
         }
     }
 

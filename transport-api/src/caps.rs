@@ -4,6 +4,7 @@
 ///
 /// Start from one of the constants, so that fields added later have a sensible value:
 /// `Caps { secure: true, ..Caps::STREAM }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caps {
     /// Whether messages may be lost or reordered.
@@ -71,6 +72,7 @@ impl Caps {
 }
 
 /// What may happen to messages between `send` and `recv`.
+// Complete: all code above a transport handles both, so a third would be another contract.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Delivery {
     /// Each message arrives whole and unaltered or not at all, perhaps twice, perhaps late. `send`
@@ -82,6 +84,7 @@ pub enum Delivery {
 }
 
 /// How the reader learns of the end of a conn.
+// Complete: a conn has two directions, which end separately, together or not at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum End {
     /// Not at all: a peer that has left is only silent. If the network reports that the peer is

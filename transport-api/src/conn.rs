@@ -8,6 +8,7 @@ use crate::{Addr, Caps, Error, NodeId, Result};
 /// cuts its direction off (see [`Writer`](crate::Writer)). Dropping the reader loses what the peer
 /// still sends: the peer's `send` then waits forever, or fails with [`Error::Cut`]. The socket is
 /// released when both halves are dropped, and on a protocol with a closing handshake after that.
+// Complete: transports name all its fields; further facts go into `Info`.
 #[derive(Debug)]
 pub struct Conn<R, W> {
     /// The addresses, the identity of the peer and the capabilities.
@@ -19,6 +20,9 @@ pub struct Conn<R, W> {
 }
 
 /// The properties of a conn, which are known as soon as it is open.
+///
+/// Later versions may add fields, so build it from another value: `Info { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug)]
 pub struct Info {
     /// The local address, as far as the transport knows it. For an accepted conn it is at least the
@@ -67,6 +71,9 @@ pub enum PathFault {
 }
 
 /// The peer to dial, and the conditions of the dial.
+///
+/// Later versions may add fields, so build it from another value: `Target { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug)]
 pub struct Target {
     /// The address to dial.
@@ -156,6 +163,7 @@ impl From<Addr> for Target {
 }
 
 /// The identity that a dialled peer must prove.
+// Complete: a transport has to handle each variant, or refuse it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Expect {
     /// Any peer.
@@ -170,6 +178,7 @@ pub enum Expect {
 }
 
 /// The identity of a peer, as verified by the transport.
+// Complete: it has a variant for each proof that `Expect` can ask for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum PeerIdentity {
     /// The peer holds a certificate for this name, issued by an authority that the transport

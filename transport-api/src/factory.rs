@@ -24,6 +24,7 @@ use crate::{AnyTransport, Caps, NodeId, OptionSpec, Options, Result};
 /// its code names it: a line in Cargo.toml is not enough, `use my_transport as _;` is. Where
 /// registration at start-up does not work (a `staticlib` in a C program, some wasm targets), the
 /// program passes the constant to the registry itself.
+// Complete: plug-ins name all its fields in a constant.
 #[derive(Clone, Copy, Debug)]
 pub struct Factory {
     /// The name of the transport, and the scheme of its addresses: see [`Addr`](crate::Addr).
@@ -46,6 +47,9 @@ pub struct Factory {
 inventory::collect!(Factory);
 
 /// The input from which a transport is built.
+///
+/// Later versions may add fields, so build it from another value: `Context { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug, Default)]
 pub struct Context {
     /// The options of the transport.
@@ -64,6 +68,7 @@ pub struct Context {
 ///
 /// The crate `rumormill-identity` creates them from a node's key, or from files of a certificate
 /// authority. Its `SecretKey::from_credentials` returns the node's Ed25519 key.
+// Complete: it has all that a TLS handshake needs, and programs name each field.
 pub struct Credentials {
     /// The node's public key. Without authorities it is also the key of the certificate.
     pub node: NodeId,
@@ -110,6 +115,7 @@ impl fmt::Debug for Extensions {
 /// The driver of a conn counts its messages, bytes and errors. These counters cover what is dropped
 /// inside the transport: each drop increments one of them.
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct Counters {
     /// Conns that a full table dropped to admit a newer one.
     pub conns_evicted: Counter,

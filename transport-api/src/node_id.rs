@@ -28,6 +28,7 @@ use crate::{Error, Result, excerpt};
 /// assert_eq!((id, id.to_string().as_str()), (NodeId([1; 32]), text));
 /// # Ok::<(), rumormill_transport_api::Error>(())
 /// ```
+// Complete: it is a public key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct NodeId(pub [u8; 32]);
 

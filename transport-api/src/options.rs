@@ -28,6 +28,9 @@ use crate::{
 pub struct Options(BTreeMap<String, String>);
 
 /// The description of one option, as shown to users.
+///
+/// Later versions may add fields, so build it with [`new`](Self::new), or from another value.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OptionSpec {
     /// The key: lower-case letters, digits, `_` and `-`.

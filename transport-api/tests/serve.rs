@@ -87,7 +87,9 @@ async fn messages_are_handled_and_get_replies() {
     assert_eq!(request(&mut two, "b").await.unwrap(), "B");
     drop((one, two));
     let stats = server.stop(Duration::from_secs(5)).await;
-    assert_eq!(stats, ServerStats { accepted: 2, messages: 2, ..ServerStats::default() });
+    let mut expected = ServerStats::default();
+    (expected.accepted, expected.messages) = (2, 2);
+    assert_eq!(stats, expected);
 }
 
 #[tokio::test(start_paused = true)]
@@ -186,10 +188,9 @@ async fn a_stop_sends_pending_replies_and_reads_until_the_peer_closes() {
     };
     let before = Instant::now();
     let (stats, ()) = tokio::join!(stopping, leaving);
-    assert_eq!(
-        stats,
-        ServerStats { accepted: 1, messages: 1, discarded: 2, ..ServerStats::default() }
-    );
+    let mut expected = ServerStats::default();
+    (expected.accepted, expected.messages, expected.discarded) = (1, 1, 2);
+    assert_eq!(stats, expected);
     assert_eq!(before.elapsed(), Duration::ZERO);
 }
 

@@ -18,6 +18,7 @@ pub(crate) use messages::MAX_ALLOCATED_MESSAGE;
 
 /// One check of the contract.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub struct Check {
     /// The name of the check, which is also the name of the test.
     pub name: &'static str,
@@ -30,6 +31,7 @@ pub struct Check {
 }
 
 /// Whether a check applied to a transport.
+// Complete: a check applies or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applicable {
     /// The check applied, and the transport passed.

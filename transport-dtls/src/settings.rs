@@ -9,6 +9,9 @@ use rumormill_transport_api::{
 use rumormill_udp_socket::Settings as UdpSettings;
 
 /// Settings of a [`Dtls`](crate::Dtls) transport, or of one listener or dial.
+///
+/// Later versions may add fields, so build it from another value: `Settings { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The timeout of a handshake at a listener, 1 ms to 1 h. A dial fails after 20 s without an answer,
@@ -26,6 +29,7 @@ pub struct Settings {
 
 /// A version of DTLS.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Version {
     /// DTLS 1.2 (RFC 6347), for listeners that do not speak 1.3.
     V12,

@@ -9,6 +9,9 @@ use rumormill_transport_api::{Caps, Delivery};
 /// Shares are between 0 and 1. Lower values mean never, higher ones always. A message suffers at
 /// most one of cut, drop, duplicate and reorder, which are drawn in this order: of the messages
 /// that are not dropped, the share `duplicate` arrives twice.
+///
+/// Later versions may add fields, so build it from another value: `Faults { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Faults {
     /// The seed of all random numbers: see [`Faulty`](crate::Faulty).

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The number of messages and conns of a [`Faulty`](crate::Faulty) transport that suffered each
 /// fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Tally {
     /// Messages that were dropped, without those lost by a cut.
     pub dropped: u64,

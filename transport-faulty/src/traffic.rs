@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 /// directions. If each node has an instance, one of them can be kept from receiving while the
 /// others still receive its messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Traffic {
     /// All traffic passes, with the faults of the instance.
     #[default]

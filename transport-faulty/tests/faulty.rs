@@ -123,7 +123,9 @@ async fn a_cut_at_a_sent_message_ends_everything_behind_it() {
     assert!(matches!(near.reader.recv(&mut got).await, Err(Error::Closed)));
     assert!(matches!(near.writer.send(&mut batch(0..1)).await, Err(Error::Closed)));
     assert!(matches!(near.writer.close().await, Err(Error::Closed)));
-    assert_eq!(faulty.tally(), Tally { cut: 1, ..Tally::default() });
+    let mut expected = Tally::default();
+    expected.cut = 1;
+    assert_eq!(faulty.tally(), expected);
 }
 
 #[tokio::test(start_paused = true)]
@@ -181,7 +183,7 @@ async fn every_message_is_accounted_for_when_everything_happens() {
     let late = Faults { delay: ms(3), jitter: ms(4), ..seeded() };
     let faults = Faults { drop: 0.1, duplicate: 0.1, reorder: 0.2, ..late };
     let run = transfer(faults, Direction::In, Calls::Dropped).await;
-    let Tally { dropped, duplicated, reordered, delayed, cut } = run.tally;
+    let Tally { dropped, duplicated, reordered, delayed, cut, .. } = run.tally;
     assert!(2000 < run.dropped && 0 < reordered && cut == 0);
     assert_eq!(distinct(&run.got), u64::from(N) - dropped);
     assert_eq!(delayed, u64::from(N) - dropped + duplicated);

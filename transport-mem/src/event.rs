@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 /// An event on a [`Network`](crate::Network).
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Event {
     /// The time since the first dial on the network.
     pub at: Duration,
@@ -30,6 +31,7 @@ pub struct Event {
 
 /// The kind of an [`Event`]. Lengths are those of messages, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum EventKind {
     /// A reader was dropped before the peer had closed. `from` is the peer.
     Abandoned,

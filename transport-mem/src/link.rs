@@ -14,6 +14,9 @@ use std::{num::NonZeroU64, time::Duration};
 /// | `duplicate` | arrive twice | no effect |
 /// | `reorder` | arrive later than the following ones | no effect |
 /// | `bandwidth` | wait for their turn, and are lost if that takes long | wait for their turn |
+///
+/// Later versions may add fields, so build it from another value: `Link { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Link {
     /// The propagation delay of a message. Timers of tokio tick in milliseconds, so a reader that

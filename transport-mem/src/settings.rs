@@ -10,6 +10,9 @@ use rumormill_transport_api::{
 use crate::mem_addr::check_host;
 
 /// Settings of a [`Mem`](crate::Mem) transport, or of one listener or dial.
+///
+/// Later versions may add fields, so build it from another value: `Settings { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The number of conns that may wait to be accepted. Further dialers are refused as

@@ -17,6 +17,9 @@ use rumormill_transport_api::{
 ///
 /// The options `congestion` and `early` have no field. Set them in the configuration, or in the
 /// address of a listener.
+///
+/// Later versions may add fields, so build it from another value: `Settings { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Conns at a listener that may wait to be accepted, 1 to 65,536. Further ones wait in their

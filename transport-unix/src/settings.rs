@@ -7,6 +7,9 @@ use rumormill_transport_api::{
 };
 
 /// Settings of a [`Unix`](crate::Unix) transport, or of one listener or dial.
+///
+/// Later versions may add fields, so build it from another value: `Settings { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Conns that may wait to be accepted, 1 to 65,535. Further dials are [`Busy`](Error::Busy).

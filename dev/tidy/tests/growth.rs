@@ -14,7 +14,7 @@ fn new_public_types_can_grow() {
             closed.entry((folder, found.name)).or_default().push(found.finding);
         }
     }
-    assert!(closed.contains_key(&("transport-api", "Caps")), "the rule finds nothing");
+    assert!(files.iter().any(|file| released_crate(&file.path).is_some()), "no file is checked");
     closed.retain(|(folder, name), findings| findings.len() > released(folder, name));
     assert_clean(closed.into_values().flatten());
 }
@@ -44,21 +44,11 @@ const RELEASED: &[(&str, &str)] = &[
          UndeliveredState Welcome",
     ),
     (
-        "endpoint",
-        "Ack Admission Challenge Class ClassSnapshot CloseReport Cluster Config ConnFailure \
-         CookieKey Denied DialFailure DialPolicy Dropped EncryptedHead Ended Event \
-         HandshakeMessage Head Hello HelloReply Idempotency Inboxes Jitter Kind Lane Limits \
-         LinksSnapshot Malformed Message Moment NodeSession OpenError Payload PeerClaims \
-         PeerInfo QueueLimits Rejected RequestError Require Retry Revocations SendError Signing \
-         Snapshot Snapshot StatelessReset SystemClock Ticket TransportSnapshot",
-    ),
-    (
         "gossip",
         "BroadcastError Config Counters Dissemination Event Gap Grant Input JoinError \
          LeaveReport Lifeguard Malformed MemberInfo MemberStatus MissedEvents Output Profile \
          ProfileError RecordState RumorEvent RumorId Start TestSigner Time Version Via",
     ),
-    ("identity", "ClockDifference EcdsaCertificate PkiFiles Purpose Sessions Side Timestamp"),
     (
         "node",
         "Admin AdminAddr AdminAddrParseError Admission Broker Change Config Config Difference \
@@ -66,21 +56,4 @@ const RELEASED: &[(&str, &str)] = &[
          Node NotListening Origin Preset Problem Reload Server Setting ShutdownReport Sources \
          Value",
     ),
-    ("support/named-pipe", "Error"),
-    ("support/socket-file", "Error"),
-    ("support/tcp-socket", "Settings"),
-    ("support/udp-socket", "Settings Verdict"),
-    ("support/web-listener", "WebFiles"),
-    (
-        "transport-api",
-        "Buffers Caps Conn Context Counters Credentials Delivery End Expect Factory Framing \
-         HostPort Info Limits NodeId OptionSpec PeerIdentity ServerStats Target Timeouts",
-    ),
-    ("transport-conformance", "Applicable Check"),
-    ("transport-dtls", "Settings Version"),
-    ("transport-faulty", "Faults Tally Traffic"),
-    ("transport-mem", "Event EventKind Link Settings"),
-    ("transport-quic", "Settings"),
-    ("transport-tcp", "Settings"),
-    ("transport-unix", "Settings"),
 ];

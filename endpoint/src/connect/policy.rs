@@ -34,6 +34,9 @@ use rumormill_transport_api::{
 /// assert!(policy.allows(&"tcp://169.254.169.254:80".parse()?, &Caps::STREAM).is_err());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+/// Later versions may add fields, so build it from another value: `DialPolicy { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DialPolicy {
     /// The schemes that are dialled. The default is `None`: all that are linked.

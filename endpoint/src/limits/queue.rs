@@ -1,6 +1,7 @@
 //! The limits of an inbox or an outbox.
 
 /// The limits of one queue.
+// Complete: a queue holds messages, which have bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueLimits {
     /// The maximum number of messages.

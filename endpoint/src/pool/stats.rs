@@ -2,6 +2,7 @@
 
 /// Why a conn of a pool was closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Ended {
     /// The pool was closed or dropped.
     Closed,
@@ -22,6 +23,7 @@ pub enum Ended {
 
 /// A copy of the counters of a pool: `created = active + idle + closed`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Snapshot {
     /// Conns that were dialled successfully.
     pub created: u64,

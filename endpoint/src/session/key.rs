@@ -55,6 +55,7 @@ struct Half {
 }
 
 /// The head of an encrypted frame. It is authenticated, but not encrypted.
+// Complete: the wire format fixes its fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EncryptedHead {
     /// The lane, which has its own counters.

@@ -382,6 +382,7 @@ fn can_reach(from: &Addr, to: &Addr) -> bool {
 
 /// An event of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Event {
     /// The peer was authenticated on a conn.
     Connected(NodeId),

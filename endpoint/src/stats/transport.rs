@@ -57,6 +57,7 @@ pub(crate) struct ActiveConnGuard<'a>(&'a TransportCounters);
 
 /// Why a dial has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum DialFailure {
     /// The peer accepts no more conns for now, or this node has reached its own limit.
     Busy,
@@ -76,6 +77,7 @@ pub enum DialFailure {
 
 /// Why a conn ended before both sides had closed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum ConnFailure {
     /// The transport has failed.
     Cut,
@@ -100,6 +102,7 @@ const REASONS: [DialFailure; 7] = [
 /// A copy of the counters of one transport. They include the conns of the pool, whose messages count
 /// as frames.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TransportSnapshot {
     /// The scheme of the transport.
     pub scheme: Box<str>,

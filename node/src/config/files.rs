@@ -242,7 +242,7 @@ impl FileLoader<'_> {
         let now = SystemClock.nanos() / 1_000_000_000;
         let checked = match admission {
             endpoint::Admission::Tickets(_) => admission.admit(&cluster, key.node(), ticket, now),
-            endpoint::Admission::Nodes(_) | endpoint::Admission::Open => Ok(None),
+            _ => Ok(None),
         };
         if let Err(denied) = checked {
             let location = self.location("node.ticket", None);

@@ -6,6 +6,7 @@ use std::io;
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// Why a pipe could not be created. Nothing is left open.
+// Complete: its callers convert each variant, and must not miss a new one.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Another listener has the name, or a stream of an earlier one is still open.

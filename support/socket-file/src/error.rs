@@ -6,6 +6,7 @@ use std::io;
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// Why a socket could not be created. Nothing is left open, and no file is left behind.
+// Complete: its callers convert each variant, and must not miss a new one.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A running process listens at the path.

@@ -12,6 +12,9 @@ use tokio::net::TcpSocket;
 use crate::ProxyProtocol;
 
 /// Settings of a transport over TCP, or of one listener or dial.
+///
+/// Later versions may add fields, so build it from another value: `Settings { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Conns that may wait to be accepted, 1 to 65,535. The kernel slows down or refuses further

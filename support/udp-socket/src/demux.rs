@@ -33,6 +33,7 @@ pub trait Gate: Send + Sync + 'static {
 }
 
 /// What happens to a datagram of a peer that has no conn.
+// Complete: a stranger gets a conn, a reply or nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// It opens a conn, and is its first message.

@@ -13,6 +13,9 @@ use rumormill_transport_api::{
 /// only those that concern one conn: [`max_message`](Self::max_message),
 /// [`conn_messages`](Self::conn_messages) and [`conn_bytes`](Self::conn_bytes). A number out of
 /// range is refused in an option. In a field it counts as the nearest value in range.
+///
+/// Later versions may add fields, so build it from another value: `Settings { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Conns at a listener that may wait to be accepted, 1 to 65,536. A further one evicts the one

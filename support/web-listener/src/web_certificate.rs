@@ -10,6 +10,7 @@ use rumormill_transport_api::{Credentials, Error, Options, Result};
 use rustls::{ServerConfig, server::ServerSessionMemoryCache, version::TLS13};
 
 /// The files of a certificate that browsers accept, in PEM.
+// Complete: a server needs a certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebFiles {
     /// The certificate, followed by those between it and the authority.

@@ -25,6 +25,9 @@ pub use writer::FrameWriter;
 use crate::{Buffers, Caps, OptionSpec, Options, Result};
 
 /// The limits of a framed stream.
+///
+/// Later versions may add fields, so build it from another value: `Framing { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Framing {
     /// The maximum length of a message in both directions, in bytes. The format allows at most 4

@@ -16,6 +16,7 @@ use crate::{
 ///
 /// IPv6 literals are in brackets: `[::1]:7946`. A link-local address has its network interface behind
 /// a `%`, by name or by number: `[fe80::1%eth0]:7946`.
+// Complete: a host is a name or an IP address.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum HostPort {
     /// A name, to be resolved at each dial.

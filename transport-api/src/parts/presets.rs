@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 /// Timeouts for the driver of a conn. Transports have no such timeouts.
+///
+/// Later versions may add fields, so build it from another value: `Timeouts { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
     /// The timeout for opening a conn.
@@ -47,6 +50,7 @@ impl Default for Timeouts {
 /// Buffer sizes in bytes, for transports that can choose how much they read or gather at a time.
 ///
 /// A busy conn holds about this much in each direction. An idle conn holds next to nothing.
+// Complete: it only holds constants.
 pub struct Buffers;
 
 impl Buffers {

@@ -30,6 +30,9 @@ use crate::{
 };
 
 /// Limits of a [`Server`].
+///
+/// Later versions may add fields, so build it from another value: `Limits { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The maximum number of conns that are served at once. While it is reached, a new conn takes the
@@ -54,6 +57,7 @@ impl Default for Limits {
 
 /// Counters of a [`Server`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ServerStats {
     /// Accepted conns.
     pub accepted: u64,

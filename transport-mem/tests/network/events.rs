@@ -41,7 +41,7 @@ async fn events_tell_what_happened() {
 }
 
 fn describe(event: Event) -> String {
-    let Event { at, conn, from, to, kind } = event;
+    let Event { at, conn, from, to, kind, .. } = event;
     format!("{at:?} {from}-{to} {conn} {kind:?}")
 }
 

@@ -10,6 +10,9 @@ use rumormill_transport_api::{
 use super::FACTORY;
 
 /// Settings of a [`Tls`](super::Tls) transport, or of one listener or dial.
+///
+/// Later versions may add fields, so build it from another value: `Settings { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The timeout of a handshake at a listener, 1 ms to 1 h. The timeout of a dial is up to the

@@ -23,7 +23,7 @@ pub(crate) fn count(event: &Event, counts: &mut Counts) {
             "datagrams unwanted"
         }
         EventKind::Dialed => "dials",
-        EventKind::Abandoned | EventKind::Accepted | EventKind::Closed => return,
+        _ => return,
     };
     counts.add(name, 1);
 }

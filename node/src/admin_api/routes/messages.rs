@@ -84,14 +84,12 @@ fn broadcast_error(error: BroadcastError) -> HttpError {
 fn send_error(error: SendError) -> HttpError {
     match error {
         SendError::Closed => HttpError::node_ended(),
-        SendError::Full => {
-            HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, error, PERMIT_TIMEOUT)
-        }
         SendError::TooLarge { .. } => HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error),
         SendError::UnknownPeer => {
             let text = "no such member is known; `rumormill members` lists all";
             HttpError::new(StatusCode::NOT_FOUND, text)
         }
+        _ => HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, error, PERMIT_TIMEOUT),
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_endpoint::{Dropped, Message, RecentRefusal, Rejected, TransportSnapshot};
+use rumormill_endpoint::{Dropped, Message, RecentRefusal, Rejected};
 use rumormill_gossip::{Event, Gap, MemberStatus, RumorEvent, Version};
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::{Histogram, NodeId, json_line};
@@ -181,15 +181,12 @@ fn with_counts(mut metrics: Metrics) -> Metrics {
     let mut round_trip = Histogram::default();
     [1, 1, 1, 500].map(Duration::from_millis).into_iter().for_each(|time| round_trip.record(time));
     let tcp = metrics.endpoint.transports.drain(..).find(|transport| &*transport.scheme == "tcp");
-    metrics.endpoint.transports.extend(tcp.map(|tcp| TransportSnapshot {
-        active: 11,
-        dialled: 12,
-        accepted: 13,
-        bytes_in: 14,
-        bytes_out: 15,
-        failed_dials: tcp.failed_dials.iter().take(1).map(|(why, _)| (*why, 16)).collect(),
-        round_trip,
-        ..tcp
+    metrics.endpoint.transports.extend(tcp.map(|mut tcp| {
+        (tcp.active, tcp.dialled, tcp.accepted) = (11, 12, 13);
+        (tcp.bytes_in, tcp.bytes_out) = (14, 15);
+        tcp.failed_dials = vec![(tcp.failed_dials[0].0, 16)];
+        tcp.round_trip = round_trip;
+        tcp
     }));
     metrics
 }
