@@ -242,6 +242,7 @@ impl PeerClaims {
 }
 
 /// Makes and checks cookies without storing any.
+// Complete: it is one key.
 pub struct CookieKey([u8; 32]);
 
 impl CookieKey {

@@ -25,6 +25,7 @@ use crate::{
 };
 
 /// A cluster, identified by a hash of its name. Nodes of different clusters refuse each other.
+// Complete: it is one hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Cluster([u8; 32]);
 
