@@ -6,6 +6,7 @@
 use std::{
     env, fs,
     io::{self, BufRead, BufReader, Write},
+    iter::repeat_n,
     process::{Child, Command, Stdio},
 };
 
@@ -47,6 +48,7 @@ async fn near() {
             assert_eq!(conn.writer.packet_range(), Some(1200..=packet));
             check_lengths(&mut conn, packet).await;
             check_batches(&mut conn).await;
+            check_lengths(&mut conn, packet).await;
         }
     }
     check_configured_packet().await;
@@ -77,12 +79,18 @@ async fn check_configured_packet() {
 /// Checks that no size is probed that this system or the router would fragment.
 async fn check_range_beyond_router() {
     let udp = Udp::default();
-    for (to, headers) in [("udp://10.8.2.1:9", 28), ("udp://[fd08::1]:9", 48)] {
-        let mut conn = dial(&udp, &addr(to)).await.expect("there is a route");
-        assert_eq!(conn.writer.packet_range(), Some(1200..=1500 - headers));
-        // The router reports that its next link is narrower.
-        send(&mut conn.writer, &vec![0; 1500 - headers]).await;
-        until(|| conn.writer.packet_range() == Some(1200..=1400 - headers)).await;
+    // A datagram alone, with a shorter one, in a group, and alone again. Each has a new destination.
+    for (host, (full, short)) in (1..).zip([(1, 0), (1, 1), (3, 0), (1, 0)]) {
+        for (ip, headers) in [(format!("10.8.2.{host}"), 28), (format!("[fd08::{host}]"), 48)] {
+            let to = addr(&format!("udp://{ip}:9"));
+            let mut conn = dial(&udp, &to).await.expect("there is a route");
+            assert_eq!(conn.writer.packet_range(), Some(1200..=1500 - headers));
+            let lens = repeat_n(1500 - headers, full).chain(repeat_n(50, short));
+            let mut batch: Batch = lens.map(|len| vec![0; len]).collect();
+            soon(conn.writer.send(&mut batch)).await.expect("sending");
+            // The router reports that its next link is narrower, unless it may fragment the packets.
+            until(|| conn.writer.packet_range() == Some(1200..=1400 - headers)).await;
+        }
     }
     let setting = "/proc/sys/net/ipv4/ip_no_pmtu_disc";
     fs::write(setting, "1").expect("the namespace is this test's own");

@@ -25,6 +25,7 @@ use rumormill_transport_api::request_buffer_size;
 
 use crate::{
     Settings,
+    fragmentation::{Fragmentation, FragmentationSwitch},
     kernel::{self, IcmpError},
     recv_batch::RecvBatch,
 };
@@ -36,6 +37,8 @@ pub(crate) struct BatchSocket {
     local: SocketAddr,
     /// `quinn-udp` gives up its own number for good at any EINVAL, which a missing route or address causes, too.
     max_segments: AtomicUsize,
+    /// `None` for IPv6, which routers never fragment, and where the system is not to set don't-fragment at all.
+    fragmentation: Option<FragmentationSwitch>,
 }
 
 impl BatchSocket {
@@ -48,9 +51,18 @@ impl BatchSocket {
             let _ = kernel::disable_gro(&socket);
         }
         let _ = kernel::enable_icmp_errors(&socket, at);
-        let io = UdpSocket::from_std(socket.into())?;
+        let socket = socket.into();
+        let has_switch = at.is_ipv4() && !kernel::lets_routers_fragment(&socket);
+        let fragmentation = has_switch.then(FragmentationSwitch::new);
+        let io = UdpSocket::from_std(socket)?;
         let max_segments = if settings.offload { state.max_gso_segments() } else { 1 };
-        Ok(Self { local: io.local_addr()?, io, state, max_segments: max_segments.into() })
+        Ok(Self {
+            local: io.local_addr()?,
+            io,
+            state,
+            max_segments: max_segments.into(),
+            fragmentation,
+        })
     }
 
     pub(crate) fn local(&self) -> SocketAddr {
@@ -79,8 +91,7 @@ impl BatchSocket {
 
     /// Sends datagrams without waiting: all of them, or none.
     pub(crate) fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        let send = || self.state.try_send(UdpSockRef::from(&self.io), transmit);
-        let attempt = || self.io.try_io(Interest::WRITABLE, send);
+        let attempt = || self.io.try_io(Interest::WRITABLE, || self.send_once(transmit));
         // The call may report an ICMP error of an earlier datagram instead of sending this one. If
         // several go together, "too long" is about these.
         let is_icmp_error = |error: &io::Error| {
@@ -97,6 +108,22 @@ impl BatchSocket {
                 self.max_segments.store(1, Relaxed);
             }
         })
+    }
+
+    /// Gives datagrams to the system, with don't-fragment if they fit the path.
+    fn send_once(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let send = || self.state.try_send(UdpSockRef::from(&self.io), transmit);
+        let Some(switch) = &self.fragmentation else { return send() };
+        if transmit.segment_size.is_some() {
+            return switch.send_in(Fragmentation::Forbidden, &self.io, send);
+        }
+        // A datagram that fits leaves alike in both modes, so the traffic of an endpoint never changes back.
+        match send() {
+            Err(error) if kernel::is_too_long(&error) => {
+                switch.send_in(Fragmentation::Allowed, &self.io, send)
+            }
+            sent => sent,
+        }
     }
 }
 

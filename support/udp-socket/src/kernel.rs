@@ -15,6 +15,8 @@ use quinn_udp::UdpSocketState;
 use socket2::Socket;
 use tokio::net::UdpSocket;
 
+use crate::fragmentation::Fragmentation;
+
 /// An ICMP error about a datagram that was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IcmpError {
@@ -46,6 +48,7 @@ by_system! {
     fn may_be_icmp_error(error: &io::Error) -> bool;
     fn mtu(connected: &std::net::UdpSocket) -> Option<usize>;
     fn read_icmp_errors(socket: &UdpSocket, max: usize, into: &mut Vec<IcmpError>) -> usize;
+    fn set_fragmentation(socket: &UdpSocket, mode: Fragmentation) -> io::Result<()>;
     fn set_up(socket: &Socket, at: SocketAddr) -> io::Result<UdpSocketState>;
     fn wakes_per_datagram() -> bool;
 }

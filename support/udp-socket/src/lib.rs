@@ -15,6 +15,7 @@ mod settings;
 
 mod path;
 
+mod fragmentation;
 mod gso;
 mod socket;
 

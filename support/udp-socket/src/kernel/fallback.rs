@@ -7,7 +7,7 @@ use std::{
 
 use quinn_udp::UdpSocketState;
 
-use crate::kernel::IcmpError;
+use crate::{fragmentation::Fragmentation, kernel::IcmpError};
 
 /// Whether a socket that was read empty becomes ready with each datagram that arrives. Unknown
 /// here.
@@ -23,6 +23,11 @@ pub(crate) fn mtu(_connected: &UdpSocket) -> Option<usize> {
 /// Returns `true`, since don't-fragment is not set.
 pub(crate) fn lets_routers_fragment(_connected: &UdpSocket) -> bool {
     true
+}
+
+/// Does nothing: datagrams are always fragmented.
+pub(crate) fn set_fragmentation<S>(_socket: &S, _mode: Fragmentation) -> io::Result<()> {
+    Ok(())
 }
 
 /// Returns no interfaces, since they are unknown.

@@ -24,7 +24,7 @@ use rustix::net::sockopt::{
 
 use tokio::{io::Interest, task::yield_now};
 
-use crate::kernel::IcmpError;
+use crate::{fragmentation::Fragmentation, kernel::IcmpError};
 
 /// Whether a socket that was read empty becomes ready with each datagram that arrives.
 pub(crate) fn wakes_per_datagram() -> bool {
@@ -45,6 +45,15 @@ pub(crate) fn mtu(connected: &UdpSocket) -> Option<usize> {
 pub(crate) fn lets_routers_fragment(connected: &UdpSocket) -> bool {
     connected.local_addr().is_ok_and(|local| local.is_ipv4())
         && !matches!(ip_mtu_discover(connected), Ok(Ipv4PathMtuDiscovery::WANT))
+}
+
+/// Sets what an IPv4 socket does with long datagrams.
+pub(crate) fn set_fragmentation(socket: &impl AsFd, mode: Fragmentation) -> io::Result<()> {
+    let mode = match mode {
+        Fragmentation::Allowed => Ipv4PathMtuDiscovery::WANT,
+        Fragmentation::Forbidden => Ipv4PathMtuDiscovery::DO,
+    };
+    Ok(set_ip_mtu_discover(socket, mode)?)
 }
 
 /// Returns the addresses of all interfaces, each with its netmask.
