@@ -44,7 +44,7 @@ pub struct RouteReport {
     pub carries_long: Option<bool>,
     /// The share of small probes without a reply; `None` if the transport hides losses, or the peer is too old.
     pub loss: Option<f64>,
-    /// Why the test has failed, if it has.
+    /// Why the test has failed, or which part of it this node could not run.
     pub problem: Option<Box<str>>,
     /// Whether datagrams pass from the socket of this node's listener, as its traffic does, but not from a new one.
     pub only_own_socket: bool,
@@ -160,17 +160,57 @@ impl EndpointInner {
 
     /// Tests a route on which `link` works. A trial from a new socket shows its loss, and whether new flows pass.
     async fn test_beside(self: &Arc<Self>, link: &Link, addr: &Addr, node: NodeId) -> RouteReport {
-        // The peer has just answered. Behind a firewall for other ports, the test of each member waits this long.
-        let after = self.config.timeouts.dial / 2;
-        match self.run_trial(addr, Some(node), Source::NewSocket, Probes::first(), after).await {
+        match self.run_short_trial(addr, node).await {
             Ok(trial) if trial.carries_long == Some(true) => self.complete(addr, trial).await,
             // A few lost packets look like a wrong MTU, and an older peer echoes no probe.
             Ok(_) => self.test_by_trial(addr, Some(node)).await,
             Err(error) => {
-                debug!(%addr, ?error, "only the listener's socket reaches a peer");
-                RouteReport { only_own_socket: true, ..self.test_conn(link, node).await }
+                debug!(%addr, ?error, "a test from a new socket has failed, and is repeated");
+                let of_listener = self.test_conn(link, node).await;
+                self.retry_new_socket(addr, node, of_listener).await
             }
         }
+    }
+
+    /// Repeats a failed trial from a new socket, once the listener's socket has had its test.
+    ///
+    /// A pause of the peer looks like a firewall for other ports, unless the peer has just shown that it is awake.
+    async fn retry_new_socket(
+        self: &Arc<Self>,
+        addr: &Addr,
+        node: NodeId,
+        of_listener: RouteReport,
+    ) -> RouteReport {
+        let error = match self.run_short_trial(addr, node).await {
+            Ok(trial) => {
+                let carries_long = trial.carries_long.max(of_listener.carries_long);
+                return self.complete(addr, Trial { carries_long, ..trial }).await;
+            }
+            Err(error) => error,
+        };
+        debug!(%addr, ?error, "a test from a new socket has failed again");
+        if of_listener.round_trip.is_none() {
+            of_listener
+        } else if error.is_no_listener() || matches!(error, Error::Timeout { .. }) {
+            RouteReport { only_own_socket: true, ..of_listener }
+        } else if error.of_transport().is_some() {
+            // The dial of a connectionless transport sends nothing, so its error says nothing about the route.
+            let local =
+                format!("this node cannot send from a new socket: {}", dial_problem(&error));
+            RouteReport {
+                problem: of_listener.problem.or_else(|| Some(local.into())),
+                ..of_listener
+            }
+        } else {
+            RouteReport::failed(&error)
+        }
+    }
+
+    /// Runs a trial from a new socket with a node that has just answered. Behind a firewall for other ports, it takes
+    /// all of its time.
+    async fn run_short_trial(&self, addr: &Addr, node: NodeId) -> Result<Trial, Error> {
+        let after = self.config.timeouts.dial / 2;
+        self.run_trial(addr, Some(node), Source::NewSocket, Probes::first(), after).await
     }
 
     async fn test_by_trial(self: &Arc<Self>, addr: &Addr, member: Option<NodeId>) -> RouteReport {
@@ -183,8 +223,9 @@ impl EndpointInner {
                 match run(Source::Listener).await {
                     // The further probes that make a loss exact need new sockets.
                     Ok(trial) if self.own_socket_towards(addr).is_some() => {
-                        let report = self.complete(addr, Trial { loss: None, ..trial }).await;
-                        return RouteReport { only_own_socket: true, ..report };
+                        let node = trial.node;
+                        let of_listener = self.complete(addr, Trial { loss: None, ..trial }).await;
+                        return self.retry_new_socket(addr, node, of_listener).await;
                     }
                     trial => trial,
                 }

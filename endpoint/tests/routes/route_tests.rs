@@ -1,6 +1,6 @@
 //! Tests of `test_route`, by which an operator finds out why two nodes cannot talk.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, io, time::Duration};
 
 use rumormill_endpoint::{Admission, Class, Config, Endpoint, Features, Signing};
 use rumormill_identity::SecretKey;
@@ -12,6 +12,7 @@ use rumormill_transport_mem::{Link, Network};
 use crate::routes::{
     node::{CLASSES, Node, close_and_check, config, millis, pause},
     sizes::two_in,
+    transports::DialFault,
 };
 use crate::versions;
 
@@ -146,6 +147,42 @@ async fn a_blocked_route_and_a_refusal_are_told_apart() {
         assert_eq!((refused.connects, refused.node), (true, None), "{refused:?}");
         assert!(refused.problem.is_some_and(|problem| problem.contains("not on the list")));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_reply_is_not_taken_for_a_firewall() {
+    // The peer stops before the first trial: beside an open conn, or as a stranger.
+    for (is_known, begin, length) in [(true, 25, 1800), (false, 0, 3500)] {
+        let network = Network::new(7);
+        network.set_default_link(Link { latency: millis(10), ..Link::default() });
+        let a = Node::start(&network, "a", 1, &["udp"]).await;
+        let b = Node::start(&network, "b", 2, &["udp"]).await;
+        if is_known {
+            a.add_peer(&b);
+            a.request(&b, "open").await;
+        }
+        let pausing = async {
+            pause(millis(begin)).await;
+            b.endpoint.pause_tasks();
+            pause(millis(length)).await;
+            b.endpoint.resume_tasks();
+        };
+        let ((), report) = tokio::join!(pausing, a.endpoint.test_route(&b.at[0], None));
+        assert_eq!((report.node, report.only_own_socket), (Some(b.id()), false), "{report:?}");
+        assert_eq!(report.problem, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_local_error_is_not_taken_for_a_firewall() {
+    let (a, b) = two_in(&Network::new(7), &["udp"]).await;
+    a.request(&b, "open").await;
+    let fault = DialFault { kind: io::ErrorKind::OutOfMemory, after: Duration::ZERO };
+    a.transports.set_dial_fault("udp", Some(fault));
+    let report = a.endpoint.test_route(&b.at[0], Some(b.id())).await;
+    assert_eq!((report.carries_long, report.only_own_socket), (Some(true), false), "{report:?}");
+    let expected = "this node cannot send from a new socket: out of memory";
+    assert_eq!(report.problem.as_deref(), Some(expected));
 }
 
 #[tokio::test]

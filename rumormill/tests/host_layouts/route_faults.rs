@@ -259,7 +259,7 @@ fn assert_all_find(hosts: &Hosts, texts: &[&str]) -> Daemon {
     let joiner = join(hosts);
     for output in [of_first, assert_finds(hosts, 4, texts)] {
         let mut healthy = output.lines().filter(|line| line.starts_with("n2  "));
-        assert!(healthy.clone().count() == 2 && healthy.all(|it| it.contains("  ok")), "{output}");
+        assert!(healthy.clone().count() == 2 && healthy.all(|it| it.ends_with(" ok")), "{output}");
     }
     joiner
 }

@@ -86,9 +86,15 @@ pub(super) fn notes(survey: &Survey, faults: &[Fault]) -> Vec<String> {
     let notes = notes.into_iter().filter(|(_, members)| !members.is_empty());
     let mut notes: Vec<_> =
         notes.map(|(what, members)| format!("{what}: {}", names(members))).collect();
-    let mut tests = survey.members.iter().flat_map(|it| &it.tests).peekable();
-    let hides_loss =
-        |test: &RouteTest| test.admitted && test.loss.is_none() && !test.only_own_socket;
+    let tests = survey.members.iter().flat_map(|it| &it.tests);
+    // A route that has passed has a problem only if this node could not run a part of its test.
+    let mut passed = tests.clone().filter(|test| test.long_messages == Some(true));
+    let local = passed.find_map(|test| test.problem.as_deref());
+    notes.extend(local.map(|problem| format!("the packet loss was not measured: {problem}")));
+    let mut tests = tests.peekable();
+    let hides_loss = |test: &RouteTest| {
+        test.admitted && test.loss.is_none() && !test.only_own_socket && local.is_none()
+    };
     if tests.peek().is_some() && tests.all(hides_loss) {
         notes.push("the packet loss was not measured, which needs a transport of datagrams".into());
     }

@@ -138,6 +138,18 @@ fn a_node_that_is_alone_has_a_fault_only_while_it_tries_to_join() {
 }
 
 #[test]
+fn a_local_error_is_a_note_and_no_fault() {
+    let mut survey = healthy(3);
+    for test in survey.members.iter_mut().flat_map(|member| &mut member.tests) {
+        test.loss = None;
+        test.long_messages = Some(true);
+        test.problem = test.address.starts_with("udp").then(|| "no socket".into());
+    }
+    assert_eq!(texts(&survey), [""; 0]);
+    assert_eq!(notes(&survey, &[]), ["the packet loss was not measured: no socket"]);
+}
+
+#[test]
 fn a_closed_port_is_told_from_a_firewall_that_admits_only_the_port_of_nodes() {
     // Takes the pairs between which udp passes only from the dialer's own port.
     let with = |needs_own_port: fn(usize, usize) -> bool| {
