@@ -105,6 +105,8 @@ impl Features {
     pub const MARKED_CODEC: Self = Self(1 << 28);
     /// The node expands compressed calls, replies, items and batches, whichever cargo features it has.
     pub const COMPRESSION: Self = Self(1 << 29);
+    /// A listener answers the path probe of a stream whatever its padding is, so that need not compress.
+    pub const PROBE_PADDING: Self = Self(1 << 30);
     /// The node says whether it has an inbox, so that a transfer to one without fails.
     pub const INBOX_CHECKS: Self = Self(1 << 31);
     /// All features of this version.
@@ -229,6 +231,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::FRAGMENTS, "fragments"),
     (Features::MARKED_CODEC, "marked-codec"),
     (Features::COMPRESSION, "compression"),
+    (Features::PROBE_PADDING, "probe-padding"),
     (Features::INBOX_CHECKS, "inbox-checks"),
 ];
 

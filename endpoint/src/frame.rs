@@ -6,6 +6,7 @@
 pub(crate) mod encoded_payloads;
 pub mod fragment;
 pub(crate) mod message_batch;
+pub(crate) mod padding;
 pub mod piece;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};

@@ -194,10 +194,9 @@ impl<'a> FrameSender<'a> {
         let is_due = pending_acks.is_due() || (link.state() == DRAINING && pending_acks.make_due());
         let is_probe = matches!(next, NextAction::Probe | NextAction::Retransmit);
         if is_probe {
-            let class = self.context.lane.classes()[0];
-            let sent_frames = &mut self.state.sent_frames;
-            self.payloads.push(class, Kind::Probe, &vec![0; sent_frames.take_padding()]);
-            sent_frames.on_probe_sent(now);
+            let padding = self.state.sent_frames.take_padding();
+            self.add_probe(padding);
+            self.state.sent_frames.on_probe_sent(now);
         }
         if is_probe || (is_due && self.add_acks(self.context.lane)) {
             self.seal(self.context.lane, is_probe, now);

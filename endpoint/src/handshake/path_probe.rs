@@ -4,7 +4,7 @@
 //! probe between the listener's answer and its own confirmation, and the listener sends one back. The answer has just
 //! shown that the peer is awake and that small packets pass.
 //!
-//! The probe is a constant, and no part of the key exchange.
+//! The probe is no part of the key exchange.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tracing::debug;
 use super::conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected};
 use crate::{
     features::Features,
-    frame::VERSION,
+    frame::{VERSION, padding::padding},
     handshake::goal::Goal,
     peer::{Peer, route::health::Probe},
     session::exchange::KeyAnswer,
@@ -32,9 +32,9 @@ impl HandshakeConn<'_> {
         answer: &KeyAnswer,
     ) -> HandshakeResult<Duration> {
         let max_frame = self.info.caps.max_message.min(answer.claim.max_frame as usize);
-        let is_possible = !self.is_lossy()
-            && max_frame >= PROBE.len()
-            && self.endpoint.unmasked(answer.offer().features).contains(Features::PATH_PROBES);
+        let features = self.endpoint.unmasked(answer.offer().features);
+        let is_possible =
+            !self.is_lossy() && max_frame >= PROBE_LEN && features.contains(Features::PATH_PROBES);
         if self.probe == Probe::None || !is_possible || self.goal.is_obsolete() {
             return Ok(Duration::ZERO);
         }
@@ -59,7 +59,7 @@ impl HandshakeConn<'_> {
             // If the probe is lost, a dial with small packets follows.
             peer.expect_stream_until(due + timeout / 2);
         }
-        self.send(Bytes::from_static(&PROBE), deadline).await?;
+        self.send(stream_probe(0, features), deadline).await?;
         let mut reply = self.next(due).await;
         let is_busy = || peer.backlog_moved_at() >= Some(sent) || self.goal.is_obsolete();
         if matches!(reply, Err(HandshakeError::Silent)) && is_busy() {
@@ -95,13 +95,25 @@ impl HandshakeConn<'_> {
 }
 
 pub(super) fn is_probe(message: &[u8]) -> bool {
-    message == PROBE
+    message.len() == PROBE_LEN && message.starts_with(&[VERSION, KIND])
+}
+
+/// Returns the probe with this number for a stream to a listener with these features.
+pub(super) fn stream_probe(number: u64, features: Features) -> Bytes {
+    let mut probe = vec![VERSION, KIND];
+    if features.contains(Features::PROBE_PADDING) {
+        probe.extend(padding(number, PROBE_LEN - probe.len()));
+    } else {
+        // A listener of 0.12 refuses anything but zeros.
+        probe.resize(PROBE_LEN, 0);
+    }
+    probe.into()
 }
 
 /// Returns the probe for datagrams with this number and length.
 pub(super) fn datagram_probe(number: u16, len: usize) -> Bytes {
     let mut probe = [[VERSION, KIND], number.to_le_bytes()].concat();
-    probe.resize(len.max(probe.len()), 0);
+    probe.extend(padding(number.into(), len.saturating_sub(probe.len())));
     probe.into()
 }
 
@@ -117,12 +129,6 @@ pub(super) fn number_of_probe(message: &[u8]) -> Option<u16> {
 /// It fills a jumbo frame, and fits the first congestion window of TCP.
 pub(crate) const PROBE_LEN: usize = 9000;
 const KIND: u8 = 10;
-pub(super) static PROBE: [u8; PROBE_LEN] = {
-    let mut probe = [0; PROBE_LEN];
-    probe[0] = VERSION;
-    probe[1] = KIND;
-    probe
-};
 /// The reply to an urgent probe may take so much of the read timeout, and so many round trips. That allows for a retransmission.
 const TIMEOUT_PERCENT: u32 = 10;
 const ROUND_TRIPS: u32 = 4;

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::time::Instant;
 use tracing::debug;
@@ -14,7 +13,9 @@ use super::{
     conn::{HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected},
     datagram_probes::{Loss, Probes},
     initiator::{MAX_HELLOS, check_room, dial_error},
-    path_probe::{MAX_PROBE_TIMEOUT, PROBE, PROBE_LEN, datagram_probe, is_probe, number_of_probe},
+    path_probe::{
+        MAX_PROBE_TIMEOUT, PROBE_LEN, datagram_probe, is_probe, number_of_probe, stream_probe,
+    },
     required_packet,
 };
 use crate::{
@@ -84,7 +85,7 @@ impl HandshakeConn<'_> {
             && features.contains(Features::PATH_PROBES)
             && max_frame >= PROBE_LEN
         {
-            self.probe_stream(&mut trial).await?;
+            self.probe_stream(&mut trial, features).await?;
         }
         Ok(trial)
     }
@@ -117,12 +118,12 @@ impl HandshakeConn<'_> {
         Err(HandshakeError::Silent)
     }
 
-    async fn probe_stream(&mut self, trial: &mut Trial) -> HandshakeResult<()> {
+    async fn probe_stream(&mut self, trial: &mut Trial, features: Features) -> HandshakeResult<()> {
         let deadline = Instant::now() + MAX_PROBE_TIMEOUT;
         trial.carries_long = Some(false);
-        for _ in 0..STREAM_PROBES {
+        for number in 0..STREAM_PROBES {
             let sent = Instant::now();
-            self.send(Bytes::from_static(&PROBE), deadline).await?;
+            self.send(stream_probe(number, features), deadline).await?;
             match self.next(deadline).await {
                 Err(HandshakeError::Silent) => break,
                 Err(error) => return Err(error),
@@ -185,7 +186,7 @@ impl HandshakeConn<'_> {
 }
 
 /// The first one may wait for the congestion window, or for the listener's key exchange.
-const STREAM_PROBES: usize = 2;
+const STREAM_PROBES: u64 = 2;
 /// After each burst, the next probes wait for its echo, or for this time.
 const BURST_TIMEOUT: Duration = Duration::from_millis(10);
 const MAX_IN_FLIGHT: usize = 128;

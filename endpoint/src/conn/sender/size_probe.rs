@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use super::FrameSender;
 use crate::{
     conn::context::ConnContext,
-    frame::{Kind, Lane, PAYLOAD_HEAD},
+    frame::{Kind, Lane, PAYLOAD_HEAD, padding::padding},
     link::{OPEN, packet_size::Packet},
 };
 
@@ -36,11 +36,18 @@ impl FrameSender<'_> {
             return;
         }
         debug_assert!(self.payloads.is_empty(), "no message travels in the probe");
-        self.payloads.push(lane.classes()[0], Kind::Probe, &vec![0; self.room_in(limit)]);
+        self.add_probe(self.room_in(limit));
         // Nothing waits for its ack, so its loss is neither congestion nor a stall.
         let Some(counter) = self.seal(*lane, false, now) else { return };
         let round_trip = self.state.sent_frames.window().rtt().latest();
         let packet = Packet { len: limit, sent: now };
         self.state.sent_frames.packet_size_mut().on_probe_sent(*lane, counter, packet, round_trip);
+    }
+
+    /// Adds a probe with `len` bytes of padding to the next frame.
+    pub(super) fn add_probe(&mut self, len: usize) {
+        let ConnContext { session, lane, .. } = self.context;
+        let padding = padding(session.sealer.last_counter(*lane), len);
+        self.payloads.push(lane.classes()[0], Kind::Probe, &padding);
     }
 }

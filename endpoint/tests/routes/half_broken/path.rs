@@ -16,6 +16,8 @@ pub(super) enum Fault {
     None,
     /// A direction of a conn stops at its first large packet.
     SmallMtu,
+    /// The same for the dialer's direction, behind a wrapper in which zeros take no room.
+    SmallMtuWithCompression,
     /// Nothing passes from the shared source port.
     DeadPort,
     /// A conn passes its handshake and a path probe, and stops soon after.
@@ -124,6 +126,11 @@ impl Reader for Half<AnyReader> {
 
 impl Writer for Half<AnyWriter> {
     async fn send(&mut self, batch: &mut Batch) -> Result<()> {
+        if self.flow.path.lock().fault == Fault::SmallMtuWithCompression {
+            let messages = (0..batch.len()).filter_map(|at| batch.get(at));
+            let bytes = messages.flat_map(|message| message.slices()).flatten();
+            self.flow.is_stuck |= bytes.filter(|byte| **byte != 0).count() > 1400;
+        }
         if !self.flow.passes(batch.bytes()) {
             batch.clear();
         }
@@ -144,7 +151,7 @@ impl Flow {
             Fault::SmallMtu => self.is_stuck |= has_full_packets && len > 1400,
             Fault::DeadPort => self.is_stuck |= self.avoids.is_none(),
             Fault::Filter => self.is_stuck |= self.bytes > 12_000,
-            Fault::None => (),
+            Fault::None | Fault::SmallMtuWithCompression => (),
         }
         if has_full_packets && !self.is_stuck && len > 1400 {
             path.used_at = Some(Instant::now());
