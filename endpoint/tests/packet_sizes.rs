@@ -6,6 +6,7 @@ mod path;
 use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
 
 use bytes::{Buf, Bytes};
+use rand::{SeedableRng, rngs::StdRng};
 use rumormill_endpoint::{
     Admission, Class, Clock, Config, Endpoint, Features, Rejected, Signing,
     frame::fragment::Fragment,
@@ -38,6 +39,57 @@ async fn a_narrow_path_fails_no_call_and_costs_only_a_few_probes() {
         let report = pair.client.test_route(&pair.server.addresses()[0], None).await;
         assert_eq!((report.carries_long, report.problem), (Some(true), None));
         pair.assert_is_healthy(&warnings);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_path_that_drops_half_of_the_large_packets_delays_few_calls() {
+    for seed in 0..quick_or_full(1, 6) {
+        let warnings = Warnings::capture();
+        let pair = Pair::start(Setup { seed, ..Setup::default() }).await;
+        pair.path.lock().large_loss = 0.5;
+        let delayed = pair.count_slower(20 * MS, 10_000, 300).await;
+        assert!(delayed < 30, "SEED={seed}: {delayed}");
+        pair.assert_is_healthy(&warnings);
+
+        pair.path.lock().large_loss = 0.0;
+        pause(60_000 * MS).await;
+        pair.call(1300, 1, 10, 50 * MS).await;
+        pair.assert_calls_take_one_packet().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn random_loss_does_not_end_jumbo_frames() {
+    for seed in 0..quick_or_full(1, 6) {
+        let warnings = Warnings::capture();
+        let pair = Pair::start(Setup { seed, ..Setup::default() }).await;
+        pair.path.lock().limit = JUMBO;
+        pair.path.lock().range = Some(SAFE..=JUMBO);
+        pair.network.set_default_link(Link { loss: 0.05, ..link() });
+        // A tenth of the calls loses one of its two packets. With small ones, a third would.
+        let delayed = pair.count_slower(25 * MS, 4000, 1000).await;
+        let probes = pair.take_sent_beyond(JUMBO - 100);
+        assert!(delayed < 150 && probes < 50, "SEED={seed}: {delayed} {probes}");
+        assert_eq!(warnings.all(), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_probe_passes_a_narrow_path_by_compression() {
+    for has_range in [true, false] {
+        // Encryption would hide the padding.
+        let pair =
+            Pair::start(Setup { has_range, signing: Signing::Always, ..Setup::default() }).await;
+        pair.path.lock().limit = 1300;
+        pair.path.lock().compresses = true;
+        if has_range {
+            assert_eq!(pair.count_slower(20 * MS, 2000, 10).await, 0);
+        } else {
+            let (_, of_conn) = pair.client.test_open_conn(pair.server.node()).await.unwrap();
+            let of_trial = pair.client.test_route(&pair.server.addresses()[0], None).await;
+            assert_eq!([of_conn.carries_long, of_trial.carries_long], [Some(false); 2]);
+        }
     }
 }
 
@@ -243,6 +295,9 @@ impl Pair {
         let range = setup.has_range.then_some(SAFE..=FULL);
         let path = Path {
             limit: FULL,
+            large_loss: 0.0,
+            rng: StdRng::seed_from_u64(setup.seed),
+            compresses: false,
             max_fragments: usize::MAX,
             declared: setup.declared,
             range,
@@ -299,6 +354,22 @@ impl Pair {
             pause(interval).await;
         }
         calls.join_all().await.iter().filter(|reply| reply.is_err()).count()
+    }
+
+    /// Makes 50 calls a second, which all have to succeed. Returns how many have taken longer than `limit`.
+    async fn count_slower(&self, limit: Duration, len: usize, count: usize) -> usize {
+        let mut calls = JoinSet::new();
+        for _ in 0..count {
+            let client = self.client.clone();
+            let server = self.server.node();
+            calls.spawn(async move {
+                let since = Instant::now();
+                client.request(server, vec![7; len], DEADLINE).await.unwrap();
+                since.elapsed()
+            });
+            pause(20 * MS).await;
+        }
+        calls.join_all().await.iter().filter(|time| **time > limit).count()
     }
 
     /// Narrows the path while full packets are in flight.
@@ -394,5 +465,6 @@ async fn pause(duration: Duration) {
 
 const SAFE: usize = 1200;
 const FULL: usize = 1472;
+const JUMBO: usize = 8972;
 const MS: Duration = Duration::from_millis(1);
 const DEADLINE: Duration = Duration::from_secs(10);

@@ -255,8 +255,8 @@ impl<'a> WriteLoop<'a> {
                 frame,
                 if is_urgent { GiveUp::Outdated } else { GiveUp::Undeliverable },
             );
-            if let Some(packet) = frame.packet() {
-                self.context.note_lost_frame(packet.len);
+            if let Some(len) = frame.packet_len() {
+                self.context.note_lost_frame(len);
             }
         }
         // A piece never arrives although the conn works.

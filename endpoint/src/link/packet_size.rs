@@ -1,17 +1,10 @@
-//! Decides how large the datagrams of a conn are: only as large as the path has proved (RFC 8899). Pure.
+//! Decides how large the datagrams of a conn are: only as large as the path keeps proving (RFC 8899). Pure.
 //!
-//! | event | consequence |
-//! |---|---|
-//! | the conn has more to send than fits a safe packet | It probes the largest size that the system does not fragment. |
-//! | that probe is acked | The conn uses that size. |
-//! | it is not | Nothing, since it is no [sent frame](super::sent_frames). The next probe waits longer. |
-//! | a large frame is lost, and no later one of its length is acked | The conn returns to the safe size. |
-//! | the system begins to fragment that size | The same. |
+//! A conn probes the largest size that the system does not fragment, and keeps it while the path loses less than a
+//! fifth of the large packets. Up to that, the loss may be random, and more packets for each message would only
+//! meet more of it. quinn lets one later ack explain all losses, so it keeps a size of which every second packet passes.
 //!
-//! A loss by chance may look like a narrower path. That costs one probe, so no rule tells the two apart.
-//!
-//! The frames in flight are then too long, and need [fragments](crate::frame::fragment). So a conn to a peer without
-//! that feature keeps to the safe size.
+//! When the size falls, the frames in flight are too long, and need [fragments](crate::frame::fragment).
 
 use rumormill_transport_api::backoff_delay;
 use tokio::time::{Duration, Instant};
@@ -20,38 +13,27 @@ use tracing::debug;
 use crate::{ack::AnyAck, frame::Lane};
 
 /// The length of the longest new frame of a conn of datagrams.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct PacketSize {
     safe: usize,
     current: usize,
     /// From when on a large frame has the limit of the system checked; `None` if the size is fixed.
     next_check: Option<Instant>,
-    /// The latest probe, until it is acked.
-    probe: Option<Probe>,
-    /// The probes since one was acked.
-    probes: u32,
-    /// The latest packet beyond the safe size that is acked.
-    passed: Option<Packet>,
-}
-
-/// A datagram that was sent.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Packet {
-    pub(crate) len: usize,
-    pub(crate) sent: Instant,
-}
-
-#[derive(Debug)]
-struct Probe {
-    lane: Lane,
-    counter: u64,
-    packet: Packet,
+    /// The lane, counter and length of the latest probe, until it is acked.
+    probe: Option<(Lane, u64, usize)>,
+    /// The probes that were lost since a size has last held until its next check.
+    lost_probes: u32,
+    /// The probes that still have to pass in a row, after losses have ended a size.
+    missing_probes: u32,
+    /// The acks that would make up for the lost packets, and the length of the shortest of those.
+    missing_acks: usize,
+    lost_len: usize,
 }
 
 impl PacketSize {
     /// Returns a size that never changes.
     pub(crate) fn fixed(size: usize) -> Self {
-        Self { safe: size, current: size, next_check: None, probe: None, probes: 0, passed: None }
+        Self { safe: size, current: size, ..Self::default() }
     }
 
     /// Returns a size that begins at `safe`, and follows the path.
@@ -73,76 +55,78 @@ impl PacketSize {
     }
 
     /// Notes the longest datagram that the system does not fragment. Returns whether to probe that size.
-    pub(crate) fn check(&mut self, limit: usize, now: Instant) -> bool {
-        self.next_check = Some(now + CHECK_INTERVAL);
-        // The system may have sent that probe in fragments.
-        self.probe.take_if(|probe| probe.packet.len > limit);
-        if limit < self.current {
-            self.reset("the system would fragment them", now);
+    pub(crate) fn check(&mut self, limit: usize, round_trip: Duration, now: Instant) -> bool {
+        if self.probe.take().is_some() {
+            self.lost_probes = self.lost_probes.saturating_add(1);
+            self.missing_probes = if self.missing_probes > 0 { PROBES_AFTER_LOSSES } else { 0 };
         }
+        if limit < self.current {
+            self.fall_back("the system would fragment larger ones", now);
+        } else if limit == self.current {
+            self.lost_probes = 0;
+        }
+        let first = (2 * round_trip).clamp(MIN_PROBE_INTERVAL, MAX_PROBE_INTERVAL);
+        let backoff = backoff_delay(first, MAX_PROBE_INTERVAL, self.lost_probes);
+        self.next_check = Some(now + if limit > self.current { backoff } else { CHECK_INTERVAL });
         limit > self.current
     }
 
-    /// Notes the frame with a probe, which is padded to the length of `packet`.
-    pub(crate) fn on_probe_sent(
-        &mut self,
-        lane: Lane,
-        counter: u64,
-        packet: Packet,
-        round_trip: Duration,
-    ) {
-        debug_assert!(packet.len > self.current);
-        debug!(len = packet.len, earlier = self.probes, "probing a larger packet size");
-        let first = (2 * round_trip).clamp(MIN_PROBE_INTERVAL, MAX_PROBE_INTERVAL);
-        self.next_check = Some(packet.sent + backoff_delay(first, MAX_PROBE_INTERVAL, self.probes));
-        self.probes = self.probes.saturating_add(1);
-        self.probe = Some(Probe { lane, counter, packet });
+    /// Notes the frame with a probe, which is padded to `len`.
+    pub(crate) fn on_probe_sent(&mut self, lane: Lane, counter: u64, len: usize) {
+        debug!(len, lost = self.lost_probes, "probing a larger packet size");
+        self.probe = Some((lane, counter, len));
     }
 
-    /// Uses the size of the probe if this ack of the conn names it.
+    /// Uses the size of the probe if this ack of the conn names it, and no further probe has to pass.
     pub(crate) fn on_ack(&mut self, ack: &AnyAck, now: Instant) {
-        let is_named = |probe: &mut Probe| probe.lane == ack.lane() && ack.names(probe.counter);
-        let Some(Probe { packet, .. }) = self.probe.take_if(is_named) else { return };
-        debug!(len = packet.len, "the path carries larger packets");
-        self.current = packet.len;
-        self.probes = 0;
-        self.next_check = Some(now + CHECK_INTERVAL);
-        self.on_passed(packet);
-    }
-
-    /// Notes a packet that is acked.
-    pub(crate) fn on_passed(&mut self, packet: Packet) {
-        let is_later = |passed: Packet| (packet.sent, packet.len) > (passed.sent, passed.len);
-        if packet.len > self.safe && self.passed.is_none_or(is_later) {
-            self.passed = Some(packet);
+        let named =
+            self.probe.take_if(|(lane, counter, _)| *lane == ack.lane() && ack.names(*counter));
+        let Some((.., len)) = named else { return };
+        self.missing_probes = self.missing_probes.saturating_sub(1);
+        self.next_check = Some(now);
+        if self.missing_probes == 0 {
+            debug!(len, "the path carries larger packets");
+            self.current = len;
+            self.missing_acks = 0;
+            self.next_check = Some(now + CHECK_INTERVAL);
         }
     }
 
-    /// Whether a packet may be missing because the path has become too narrow for it.
-    pub(crate) fn may_be_too_long(&self, packet: Packet) -> bool {
-        let refutes = |passed: Packet| passed.sent >= packet.sent && passed.len >= packet.len;
-        self.next_check.is_some() && packet.len > self.safe && !self.passed.is_some_and(refutes)
-    }
-
-    /// Notes a packet that is lost.
-    pub(crate) fn on_lost(&mut self, packet: Packet, now: Instant) {
-        if packet.len <= self.current && self.may_be_too_long(packet) {
-            self.reset("a large packet is lost", now);
+    /// Notes a packet that is acked. It makes up for no longer one, since the path may end between their lengths.
+    pub(crate) fn on_passed(&mut self, len: usize) {
+        if len >= self.lost_len {
+            self.missing_acks = self.missing_acks.saturating_sub(1);
         }
     }
 
-    fn reset(&mut self, reason: &str, now: Instant) {
-        if self.current > self.safe {
-            debug!(from = self.current, to = self.safe, reason, "returning to small packets");
-            self.current = self.safe;
-            self.next_check = Some(now);
+    /// Notes a packet that is lost while `window` bytes may be in flight.
+    pub(crate) fn on_lost(&mut self, len: usize, window: usize, now: Instant) {
+        if len <= self.safe || len > self.current {
+            return;
         }
+        self.lost_len = if self.missing_acks == 0 { len } else { self.lost_len.min(len) };
+        self.missing_acks += ACKS_PER_LOSS;
+        // A full queue drops many packets of a large flight, and they are found only after the acks of the rest.
+        if self.missing_acks >= (MIN_LOSSES * ACKS_PER_LOSS).max(window / self.current) {
+            self.missing_probes = PROBES_AFTER_LOSSES;
+            self.fall_back("too many larger ones are lost", now);
+        }
+    }
+
+    fn fall_back(&mut self, reason: &str, now: Instant) {
+        debug!(from = self.current, to = self.safe, reason, "using small packets");
+        self.current = self.safe;
+        self.next_check = Some(now);
     }
 }
 
+const ACKS_PER_LOSS: usize = 4;
+const MIN_LOSSES: usize = 4;
+/// They pass in two of three attempts at 5 % loss, and in one of 256 if half of the large packets are lost.
+const PROBES_AFTER_LOSSES: u32 = 8;
 /// How often a conn that sends large packets asks whether the system has learned of a narrower path.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The time between two probes doubles from two round trips, within these bounds.
+/// The time after a lost probe doubles from two round trips, within these bounds.
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -151,59 +135,40 @@ mod tests {
     use super::*;
     use crate::ack::RangeAck;
 
-    const MS: Duration = Duration::from_millis(1);
-
-    fn ack(lane: Lane, counter: u64) -> AnyAck {
-        AnyAck::Ranges(RangeAck::new(lane, counter))
-    }
-
-    fn probing(now: Instant) -> PacketSize {
-        let mut size = PacketSize::probed(1200, now);
-        assert!(size.check(1472, now));
-        size.on_probe_sent(Lane::Urgent, 7, Packet { len: 1472, sent: now }, MS);
-        size
+    /// Sends a probe, and gets an ack of this frame. Returns the size.
+    fn probe(size: &mut PacketSize, lane: Lane, counter: u64) -> usize {
+        assert!(size.check(1472, Duration::ZERO, Instant::now()));
+        size.on_probe_sent(Lane::Urgent, 7, 1472);
+        size.on_ack(&AnyAck::Ranges(RangeAck::new(lane, counter)), Instant::now());
+        size.current()
     }
 
     #[test]
-    fn only_the_ack_of_the_probe_raises_the_size() {
-        let now = Instant::now();
-        let mut size = probing(now);
-        for (lane, counter, expected) in
-            [(Lane::Bulk, 7, 1200), (Lane::Urgent, 99, 1200), (Lane::Urgent, 7, 1472)]
-        {
-            size.on_ack(&ack(lane, counter), now);
-            assert_eq!(size.current(), expected, "{lane:?} {counter}");
-        }
+    fn one_acked_probe_raises_the_size_and_after_losses_eight_in_a_row_do() {
+        let mut size = PacketSize::probed(1200, Instant::now());
+        let acks = [(Lane::Bulk, 7), (Lane::Urgent, 99), (Lane::Urgent, 7)];
+        assert_eq!(acks.map(|(lane, counter)| probe(&mut size, lane, counter)), [1200, 1200, 1472]);
+        (0..4).for_each(|_| size.on_lost(1472, 0, Instant::now()));
+        let mut acked = [7; 7].into_iter().chain([99]).chain([7; 8]);
+        assert_eq!(acked.position(|ack| probe(&mut size, Lane::Urgent, ack) > 1200), Some(15));
     }
 
     #[test]
-    fn a_size_that_the_system_fragments_is_not_used() {
-        let now = Instant::now();
-        for is_acked_before in [true, false] {
-            let mut size = probing(now);
-            if is_acked_before {
-                size.on_ack(&ack(Lane::Urgent, 7), now);
-            }
-            assert!(!size.check(1200, now));
-            size.on_ack(&ack(Lane::Urgent, 7), now);
-            assert_eq!(size.current(), 1200);
-        }
-    }
-
-    #[test]
-    fn a_loss_resets_the_size_unless_a_later_packet_of_its_length_has_passed() {
-        let now = Instant::now();
-        for (lost_len, passed_len, passed_after, expected) in [
-            (1200, 100, 3, 1472),
-            (1400, 1400, 3, 1472),
-            (1400, 1399, 3, 1200),
-            (1400, 1472, 1, 1200),
+    fn losses_end_a_size_unless_enough_packets_of_their_length_pass() {
+        for (lost_len, passed_len, passed, window, expected) in [
+            (1200, 100, 0, 0, 1472),
+            (1400, 1400, 4, 0, 1472),
+            (1400, 1400, 3, 0, 1200),
+            (1400, 1399, 99, 0, 1200),
+            (1400, 1400, 0, 1 << 20, 1472),
         ] {
-            let mut size = probing(now);
-            size.on_ack(&ack(Lane::Urgent, 7), now);
-            size.on_passed(Packet { len: passed_len, sent: now + passed_after * MS });
-            size.on_lost(Packet { len: lost_len, sent: now + 2 * MS }, now);
-            assert_eq!(size.current(), expected, "{lost_len} {passed_len} {passed_after}");
+            let mut size = PacketSize::probed(1200, Instant::now());
+            probe(&mut size, Lane::Urgent, 7);
+            for _ in 0..50 {
+                size.on_lost(lost_len, window, Instant::now());
+                (0..passed).for_each(|_| size.on_passed(passed_len));
+            }
+            assert_eq!(size.current(), expected, "{lost_len} {passed_len} {passed} {window}");
         }
     }
 }

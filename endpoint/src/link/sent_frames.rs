@@ -509,12 +509,9 @@ impl SentFrames {
                 self.worked_at = self.worked_at.max(frame.sent);
                 acked += frame.flight.len;
                 // A bitmap says nothing of a datagram that is far below it.
-                if let Some(packet) = frame.packet().filter(|_| !is_far_back(&frame)) {
-                    outcome.longest = outcome.longest.max(packet.len);
-                    // The copy that has arrived may be an earlier one, even that of another conn.
-                    if !frame.is_retransmit {
-                        self.packet_size.on_passed(packet);
-                    }
+                if let Some(len) = frame.packet_len().filter(|_| !is_far_back(&frame)) {
+                    outcome.longest = outcome.longest.max(len);
+                    self.packet_size.on_passed(len);
                 }
                 self.on_arrived(frame, &mut outcome);
             } else if frame.is_out_of_range || is_far_back(&frame) {

@@ -3,6 +3,7 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use bytes::Bytes;
+use rand::{RngExt, rngs::StdRng};
 use rumormill_endpoint::frame::fragment::Fragment;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Batch, Caps, Conn, Listener,
@@ -14,6 +15,11 @@ use rumormill_transport_api::{
 pub(super) struct Path {
     /// The longest datagram that passes.
     pub(super) limit: usize,
+    /// The share of datagrams beyond the safe size that is dropped, and what chooses them.
+    pub(super) large_loss: f64,
+    pub(super) rng: StdRng,
+    /// Whether zeros take no room, as behind a wrapper that compresses.
+    pub(super) compresses: bool,
     /// How many fragments of one burst pass, as behind a short queue.
     pub(super) max_fragments: usize,
     /// The packet size of the conns.
@@ -38,6 +44,17 @@ pub(super) struct PathListener {
 pub(super) const SCHEME: &str = "udp";
 
 type PathConn = Conn<AnyReader, OverPath<AnyWriter>>;
+
+impl Path {
+    fn carries(&mut self, datagram: &[u8]) -> bool {
+        let len = if self.compresses {
+            datagram.iter().filter(|byte| **byte != 0).count()
+        } else {
+            datagram.len()
+        };
+        len <= self.limit && (len <= super::SAFE || !self.rng.random_bool(self.large_loss))
+    }
+}
 
 impl<T> OverPath<T> {
     fn wrap(&self, Conn { mut info, reader, writer }: AnyConn) -> Result<PathConn> {
@@ -92,7 +109,10 @@ impl Writer for OverPath<AnyWriter> {
         {
             let mut path = self.path.lock();
             let mut fragments = 0;
-            for datagram in datagrams.iter().filter(|datagram| datagram.len() <= path.limit) {
+            for datagram in &datagrams {
+                if !path.carries(datagram) {
+                    continue;
+                }
                 let is_fragment = matches!(Fragment::parse(datagram), Ok(Some(_)));
                 fragments += usize::from(is_fragment);
                 if !is_fragment || fragments <= path.max_fragments {

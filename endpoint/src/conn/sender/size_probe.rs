@@ -7,7 +7,7 @@ use super::FrameSender;
 use crate::{
     conn::context::ConnContext,
     frame::{Kind, Lane, PAYLOAD_HEAD, padding::padding},
-    link::{OPEN, packet_size::Packet},
+    link::OPEN,
 };
 
 impl FrameSender<'_> {
@@ -32,16 +32,15 @@ impl FrameSender<'_> {
         }
         let range = self.state.writer.as_ref().and_then(Writer::packet_range);
         let limit = range.map_or(0, |range| *range.end()).min(*max_frame);
-        if !self.state.sent_frames.packet_size_mut().check(limit, now) {
+        let round_trip = self.state.sent_frames.window().rtt().latest();
+        if !self.state.sent_frames.packet_size_mut().check(limit, round_trip, now) {
             return;
         }
         debug_assert!(self.payloads.is_empty(), "no message travels in the probe");
         self.add_probe(self.room_in(limit));
         // Nothing waits for its ack, so its loss is neither congestion nor a stall.
         let Some(counter) = self.seal(*lane, false, now) else { return };
-        let round_trip = self.state.sent_frames.window().rtt().latest();
-        let packet = Packet { len: limit, sent: now };
-        self.state.sent_frames.packet_size_mut().on_probe_sent(*lane, counter, packet, round_trip);
+        self.state.sent_frames.packet_size_mut().on_probe_sent(*lane, counter, limit);
     }
 
     /// Adds a probe with `len` bytes of padding to the next frame.

@@ -5,8 +5,8 @@ use tokio::time::Instant;
 
 use super::{SentFrame, SentFrames};
 use crate::{
-    frame::fragment::Fragment,
-    link::packet_size::{Packet, PacketSize},
+    frame::{Lane, fragment::Fragment},
+    link::packet_size::PacketSize,
 };
 
 impl SentFrames {
@@ -36,14 +36,14 @@ impl SentFrames {
     pub(super) fn deserves_retransmit(&self, frame: &SentFrame) -> bool {
         frame.messages != [0; 3]
             && frame.retransmits == 0
-            && frame.packet().is_some_and(|packet| self.packet_size.may_be_too_long(packet))
+            && frame.packet_len().is_some_and(|len| len > self.packet_size.safe())
     }
 }
 
 impl SentFrame {
-    /// Returns the datagram in which the frame was last sent; `None` if it was split.
-    pub(crate) fn packet(&self) -> Option<Packet> {
-        (!self.is_split).then_some(Packet { len: self.wire_len, sent: self.last_sent })
+    /// Returns the length of the datagram in which the frame was last sent; `None` if it was split.
+    pub(crate) fn packet_len(&self) -> Option<usize> {
+        (!self.is_split).then_some(self.wire_len)
     }
 
     /// Returns the fragments of the frame; `None` if it leaves whole.
@@ -51,7 +51,10 @@ impl SentFrame {
     /// They always have the safe size, so the peer can combine those of all retransmits.
     pub(super) fn split(&mut self, size: &PacketSize) -> Option<Vec<Bytes>> {
         self.is_split = false;
-        let bytes = self.bytes.as_ref().filter(|bytes| bytes.len() > size.current())?;
+        // One loss may be chance. After two, or at its last attempt, a frame does not wait for the size to fall.
+        let is_doubted = self.retransmits >= if self.lane == Lane::Urgent { 1 } else { 2 };
+        let max = if is_doubted { size.safe() } else { size.current() };
+        let bytes = self.bytes.as_ref().filter(|bytes| bytes.len() > max)?;
         let mut fragments = Fragment::split(bytes, self.number, size.safe())?;
         // A short queue drops the end of each burst. So the retransmits begin at 1/2, 1/4, 3/4 of the frame, and so on.
         let first = (usize::from(self.retransmits.reverse_bits()) * fragments.len()) >> u8::BITS;

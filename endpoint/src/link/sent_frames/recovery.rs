@@ -40,8 +40,8 @@ impl SentFrames {
                 self.window.on_removed(take(&mut frame.flight));
                 self.window.on_lost(frame.last_sent, now);
             }
-            if let Some(packet) = frame.packet() {
-                self.packet_size.on_lost(packet, now);
+            if let Some(len) = frame.packet_len() {
+                self.packet_size.on_lost(len, self.window.size(), now);
             }
             // The fragments of a stream's frame may not pass either, and must not hold up newer messages for long.
             let least = if self.has_fragments { ETHERNET_MTU } else { 0 };
