@@ -56,7 +56,7 @@ pub struct RouteTest {
     pub long_messages: Option<bool>,
     /// The share of small probes without a reply, from 0 to 1. Only datagrams to a node of 0.11 or later show it.
     pub loss: Option<f64>,
-    /// Why the test has failed, if it has.
+    /// Why the test has failed, or which part of it this node could not run.
     pub problem: Option<String>,
     /// Whether datagrams pass from the node's own port, as its traffic does, but not from another one. The loss is
     /// not measured then.
