@@ -101,6 +101,14 @@ impl PacketSize {
 
     /// Notes a packet that is lost while `window` bytes may be in flight.
     pub(crate) fn on_lost(&mut self, len: usize, window: usize, now: Instant) {
+        if len <= self.safe && self.missing_probes > 0 {
+            // Half of the loss that has ended the size shows that its cause was not the size.
+            self.missing_acks += 2 * ACKS_PER_LOSS;
+            if self.missing_acks >= 2 * MIN_LOSSES * ACKS_PER_LOSS {
+                debug!("small packets are lost, too, so one probe suffices");
+                *self = Self::probed(self.safe, now);
+            }
+        }
         if len <= self.safe || len > self.current {
             return;
         }
@@ -109,6 +117,8 @@ impl PacketSize {
         // A full queue drops many packets of a large flight, and they are found only after the acks of the rest.
         if self.missing_acks >= (MIN_LOSSES * ACKS_PER_LOSS).max(window / self.current) {
             self.missing_probes = PROBES_AFTER_LOSSES;
+            self.missing_acks = 0;
+            self.lost_len = 0;
             self.fall_back("too many larger ones are lost", now);
         }
     }
