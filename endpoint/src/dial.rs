@@ -214,7 +214,7 @@ impl EndpointInner {
     fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &Error, began: Instant) {
         self.count_failed_dial(addr, error);
         if let Some(error) = error.of_transport() {
-            let expects_route = peer.expects_route(addr);
+            let expects_route = peer.expects_route();
             let dial = FailedDial { expects_route, ..FailedDial::new(addr, error, began) };
             if self.local_faults.on_failed(dial, Instant::now()) {
                 return;

@@ -205,31 +205,42 @@ impl RetryBudget {
     }
 }
 
-/// The budget that the dials of all peers share. It is full again after a quiet time: conns that work need no dials,
-/// so a healthy cluster would never earn its retries back.
+/// The budget for the retries of dials. Each fault begins with a full one: conns that work need no dials, so nothing
+/// would earn back what an earlier outage has spent.
 #[derive(Debug, Default)]
-pub(crate) struct SharedRetries {
+pub(crate) struct DialRetries {
     budget: RetryBudget,
-    /// When a dial last needed a retry.
-    needed_at: Option<Instant>,
+    failed_at: Option<Instant>,
 }
 
-impl SharedRetries {
-    pub(crate) fn earn(&mut self) {
+impl DialRetries {
+    /// Counts a first attempt.
+    pub(crate) fn earn(&mut self, now: Instant) {
+        // A dial that hangs is no pause of the fault, so only a first attempt can tell.
+        if self.is_fault_over(now) {
+            *self = Self::default();
+        }
         self.budget.earn();
     }
 
+    pub(crate) fn on_failed(&mut self, now: Instant) {
+        self.failed_at = Some(now);
+    }
+
     /// Takes a retry. Returns whether there was one.
-    pub(crate) fn spend(&mut self, now: Instant) -> bool {
-        if self.needed_at.replace(now).is_some_and(|last| now - last >= REFILL_TIMEOUT) {
-            self.budget = RetryBudget::default();
-        }
+    pub(crate) fn spend(&mut self) -> bool {
         self.budget.spend()
+    }
+
+    /// Whether the last failure is so old that another one would begin a new fault.
+    pub(crate) fn is_fault_over(&self, now: Instant) -> bool {
+        self.failed_at.is_some_and(|at| now - at > MAX_FAULT_PAUSE)
     }
 }
 
+/// Failures that are at most this far apart belong to one fault. A route that has worked is searched for more often.
+pub(crate) const MAX_FAULT_PAUSE: Duration = Duration::from_secs(3);
 const WHOLE: u32 = 1000;
-const REFILL_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

@@ -13,12 +13,12 @@ use rumormill_transport_api::{
 };
 use tokio::time::Instant;
 
-use crate::{connect::host, error::dial::problem};
+use crate::{connect::host, error::dial::problem, retry::MAX_FAULT_PAUSE};
 
 /// The hosts that conns have reached, and the addresses to which this host has lately failed to send.
 pub(crate) struct LocalFaults {
     tables: Mutex<Tables>,
-    /// After so long without a failure, the next one begins another fault.
+    /// After longer than this without a failure, the next one begins another fault.
     max_pause: Duration,
 }
 
@@ -55,7 +55,7 @@ impl<'a> FailedDial<'a> {
 impl LocalFaults {
     /// An endpoint dials a failed route only every few seconds, and still has to find that its fault lasts.
     pub(crate) fn of_endpoint() -> Self {
-        Self::new(LOCAL_FAULT_TIMEOUT)
+        Self::new(MAX_FAULT_PAUSE)
     }
 
     /// A pool dials only for its callers, so it does not see a fault end while none of them waits.
@@ -90,7 +90,7 @@ impl LocalFaults {
             return false;
         }
         let was_reached = reached.contains_key(host(addr));
-        let is_current = |fault: &Fault| now - fault.last < self.max_pause;
+        let is_current = |fault: &Fault| now - fault.last <= self.max_pause;
         let known = faults.get(addr).copied().filter(is_current);
         let fault = Fault { first: known.map_or(now, |fault| fault.first), last: now };
         if known.is_none() {

@@ -35,7 +35,7 @@ use super::{
 use crate::{
     clock::saturating_add,
     connect::local_faults::REDIAL_DELAY,
-    retry::{Retry, RetryBudget},
+    retry::{DialRetries, Retry},
 };
 
 /// The jobs that dial one peer, and the history that their decisions need.
@@ -46,7 +46,7 @@ pub(crate) struct Dialer {
     /// How often in a row messages were given up or a conn has ended at once.
     give_ups: u32,
     /// Pays for the retries of a channel or of bulk messages, so that a dead address takes none from others.
-    budget: RetryBudget,
+    retries: DialRetries,
     /// The dials of a watched peer since its stream has lasted, and when the last one began.
     watch_dials: Option<(u32, Instant)>,
     accepted_at: Option<Instant>,
@@ -235,9 +235,12 @@ impl Dialer {
             }
             DialEvent::Reached => {
                 self.give_ups = 0;
-                self.budget = RetryBudget::default();
+                self.retries = DialRetries::default();
             }
-            DialEvent::HungUp => self.give_ups = self.give_ups.saturating_add(1),
+            DialEvent::HungUp => {
+                self.give_ups = self.give_ups.saturating_add(1);
+                self.retries.on_failed(now);
+            }
             DialEvent::KeyLost => self.key_lost_at = Some(now),
             DialEvent::WatchedOverStream => {
                 self.watch_dials.take_if(|(_, last)| now - *last >= MIN_STABLE_LIFETIME);
@@ -359,6 +362,9 @@ impl Dialer {
     /// Returns how long to wait after the peer could not be reached, so that frequent sends do not cause frequent
     /// dials.
     fn cool_down(&self, input: &mut Input<'_>) -> Duration {
+        if input.facts.has_own_budget() && self.retries.is_fault_over(input.now) {
+            return Duration::ZERO;
+        }
         let retry = input.facts.retry;
         Retry { cap: retry.cap.min(MAX_COOL_DOWN), ..retry }.wait(self.give_ups, input.rng)
     }

@@ -1,6 +1,6 @@
 //! What tells a peer that is slow from one that is gone, and so decides how much a dial of it is worth.
 
-use rumormill_transport_api::{Addr, Delivery};
+use rumormill_transport_api::Delivery;
 use tokio::time::Instant;
 
 use super::{Peer, Presence, conns::ConnRole};
@@ -34,16 +34,14 @@ impl Peer {
     }
 
     /// Whether a member should be reachable once this host has a network, although no dial has led to it yet. In a
-    /// large cluster, most members have never been dialled. Others were heard through a relay.
-    pub(crate) fn expects_route(&self, addr: &Addr) -> bool {
+    /// large cluster, most members have never been dialled. Failed dials do not count against that, since an earlier
+    /// outage may have caused them.
+    pub(crate) fn expects_route(&self) -> bool {
         if !self.is_live_member() {
             return false;
         }
-        let state = self.lock();
-        let routes = &state.routes;
-        let has_worked =
-            routes.has_worked(Delivery::Stream) || routes.has_worked(Delivery::Datagram);
-        !has_worked && (routes.may_accept(addr) || state.last_heard.is_some())
+        let routes = &self.lock().routes;
+        !routes.has_worked(Delivery::Stream) && !routes.has_worked(Delivery::Datagram)
     }
 
     pub(crate) fn has_accepted_since(&self, since: Instant) -> bool {

@@ -260,11 +260,6 @@ impl Routes {
         self.of(delivery).any(|route| route.health.has_worked())
     }
 
-    /// Whether the last dial of this address has not failed.
-    pub(crate) fn may_accept(&self, addr: &Addr) -> bool {
-        self.list.iter().any(|route| route.addr == *addr && route.health.may_accept())
-    }
-
     /// Whether any route with this delivery is known to lead to the peer.
     pub(crate) fn is_working(&self, delivery: Delivery) -> bool {
         self.of(delivery).any(|route| route.health.is_working())

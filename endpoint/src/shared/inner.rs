@@ -38,7 +38,7 @@ use crate::{
         session::Session,
     },
     pool::{Pool, dialer::Dialer},
-    retry::{RetryBudget, SharedRetries},
+    retry::{DialRetries, RetryBudget},
     seal::{Cluster, NodeSession},
     session::exchange,
     shared::{
@@ -96,7 +96,7 @@ pub(crate) struct EndpointInner {
     /// The turns to dial a member that is suspected or gone.
     pub(crate) doubtful_dials: Semaphore,
     pub(crate) answered_hellos: AnsweredHellos,
-    pub(crate) dial_retries: Mutex<SharedRetries>,
+    pub(crate) dial_retries: Mutex<DialRetries>,
     pub(crate) local_faults: LocalFaults,
     pub(crate) tested_addrs: TestedAddrs,
     /// The retries of idempotent requests, which the dials of dead peers must not use up.

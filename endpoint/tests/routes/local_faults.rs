@@ -70,6 +70,19 @@ async fn time_to_fail(from: &Node, to: &Node) -> Duration {
     since.elapsed()
 }
 
+/// Returns two nodes at the end of an outage, in which the first one has given up many messages.
+async fn after_long_outage(schemes: &[&'static str], class: Class) -> (Node, Node) {
+    let (one, other) = quiet_peers(schemes).await;
+    set_fault(&one, Some(NO_ROUTE));
+    for _ in 0..30 {
+        let mut events = one.endpoint.events();
+        one.send(&other, class, "lost");
+        assert_eq!(events.recv().await, Ok(Event::Unreachable(other.id())));
+    }
+    set_fault(&one, None);
+    (one, other)
+}
+
 #[tokio::test(start_paused = true)]
 async fn messages_of_all_classes_outlast_each_short_fault() {
     for schemes in [&["tcp"][..], &["udp"], &["udp", "tcp"], &["udp", "tcp", "quic"]] {
@@ -180,22 +193,50 @@ async fn the_first_call_to_a_live_member_outlasts_a_short_fault() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_without_a_route_is_waited_for_again_only_if_it_was_heard_in_another_way() {
-    let (one, other) = strangers(&["udp", "tcp"]).await;
-    one.endpoint.set_peer_addrs(other.id(), vec![other.at[1].clone()]).unwrap();
-    set_live(&one, &other);
-    set_fault(&one, Some(NO_ROUTE));
-    time_to_fail(&one, &other).await;
-    pause(IDLE).await;
-    assert!(time_to_fail(&one, &other).await < 2 * ATTEMPTS);
+async fn a_member_that_was_never_reached_is_waited_for_once_in_each_fault() {
+    for schemes in [&["tcp"][..], &["udp"], &["udp", "tcp"]] {
+        for pause_between in [SHORT + millis(100), 5 * SHORT] {
+            let (one, other) = strangers(schemes).await;
+            set_live(&one, &other);
+            set_fault(&one, Some(NO_ROUTE));
+            time_to_fail(&one, &other).await;
+            assert!(time_to_fail(&one, &other).await < SHORT, "the fault is known by now");
+            pause(pause_between).await;
+            without_route(&one, one.request(&other, "later")).await;
+        }
+    }
+}
 
-    // These datagrams come from another host than the route has, as a relayed conn does.
-    other.send(&one, Class::Control, "heard");
-    one.expect_message(&other, "heard").await;
-    other.set_traffic("udp", Traffic::Blackholed);
-    one.set_traffic("udp", Traffic::Blackholed);
-    pause(6 * IDLE).await;
+#[tokio::test(start_paused = true)]
+async fn a_fault_soon_after_a_lasting_one_is_waited_for_again() {
+    let (one, other) = after_long_outage(&["tcp"], Class::Bulk).await;
+    pause(SHORT + millis(100)).await;
     without_route(&one, one.request(&other, "later")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_outage_leaves_retries_for_a_later_silent_fault() {
+    for scheme in ["tcp", "udp"] {
+        // Small datagrams of the other classes are not retransmitted.
+        for class in CLASSES.into_iter().filter(|class| scheme == "tcp" || *class == Class::Bulk) {
+            let (one, other) = after_long_outage(&[scheme], class).await;
+            pause(SHORT + millis(100)).await;
+            one.set_traffic(scheme, Traffic::Blackholed);
+            one.send(&other, class, "later");
+            // The first dial times out, so only a retry delivers the message.
+            pause(config(1).timeouts.dial + millis(50)).await;
+            one.set_traffic(scheme, Traffic::Open);
+            other.expect_message(&one, "later").await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_outage_delays_no_later_request() {
+    let (one, other) = after_long_outage(&["tcp"], Class::Bulk).await;
+    pause(SHORT + millis(100)).await;
+    let took = one.request(&other, "later").await;
+    assert!(took < millis(20), "{took:?}");
 }
 
 #[tokio::test(start_paused = true)]

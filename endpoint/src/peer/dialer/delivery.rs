@@ -112,6 +112,12 @@ impl Dialer {
     /// Begins the back-off before the next attempt, or gives up.
     fn schedule(&mut self, job: &mut Job, input: &mut Input<'_>) -> Step {
         let has_routes = input.routes.len() > 0;
+        if job.attempt > 0 && has_routes {
+            self.retries.on_failed(input.now);
+            if !input.facts.is_channel {
+                input.shared_retries.on_failed(input.now);
+            }
+        }
         // A peer without addresses is not dialled. It must not use up the retry budget of the others.
         if let Some(delay) = input.facts.retry.delay(job.attempt, input.rng)
             && (!has_routes || self.pay_for(job.attempt, input))
@@ -130,18 +136,16 @@ impl Dialer {
 
     /// Charges an attempt to a budget. Returns whether it may be made.
     fn pay_for(&mut self, attempt: u32, input: &mut Input<'_>) -> bool {
-        // Many members can fail at once, so their dials share a budget. But one reset of all conns uses that up,
-        // and must not cost the program its messages.
-        let has_own_budget = input.facts.is_channel || input.facts.has_bulk_work;
+        let has_own_budget = input.facts.has_own_budget();
         match attempt {
-            0 if has_own_budget => self.budget.earn(),
-            0 => input.shared_retries.earn(),
+            0 if has_own_budget => self.retries.earn(input.now),
+            0 => input.shared_retries.earn(input.now),
             // A node that has refused this one would do so again.
             _ if input.facts.is_channel => {
-                return !input.routes.is_refused() && self.budget.spend();
+                return !input.routes.is_refused() && self.retries.spend();
             }
-            _ if has_own_budget && self.budget.spend() => (),
-            _ => return input.shared_retries.spend(input.now),
+            _ if has_own_budget && self.retries.spend() => (),
+            _ => return input.shared_retries.spend(),
         }
         true
     }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::{
     peer::{conns::PeerConns, route::Routes},
-    retry::{Retry, SharedRetries},
+    retry::{DialRetries, Retry},
 };
 
 /// All that a poll reads or uses up beside the dialer.
@@ -17,7 +17,7 @@ pub(crate) struct Input<'a> {
     pub(crate) conns: &'a PeerConns,
     pub(crate) now: Instant,
     pub(crate) rng: &'a mut StdRng,
-    pub(crate) shared_retries: &'a mut SharedRetries,
+    pub(crate) shared_retries: &'a mut DialRetries,
 }
 
 /// A copy of what the decisions of a job depend on, beside the routes and conns of its peer.
@@ -54,6 +54,12 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
+    /// Whether the peer pays for its retries itself. Many members can fail at once, so their dials share a budget.
+    /// But one reset of all conns uses that up, and must not cost the program its messages.
+    pub(super) fn has_own_budget(&self) -> bool {
+        self.is_channel || self.has_bulk_work
+    }
+
     /// Whether the messages wait for the end of a fault of this host, which uses up no attempts.
     pub(super) fn awaits_route(&self) -> bool {
         let awaits_route = !self.is_closed && self.has_program_work && self.has_passing_fault;

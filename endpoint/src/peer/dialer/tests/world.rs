@@ -15,7 +15,7 @@ use crate::{
         dialer::{Action, DialEvent, DialReason, Dialer, Facts, Input, JobId},
         route::{Route, Routes, health::Failure},
     },
-    retry::SharedRetries,
+    retry::DialRetries,
 };
 
 /// One peer of an endpoint. After each call, all its jobs wait.
@@ -30,7 +30,7 @@ pub(super) struct World {
     drivers: Vec<Driver>,
     routes: Routes,
     conns: PeerConns,
-    shared_retries: SharedRetries,
+    shared_retries: DialRetries,
     local_faults: LocalFaults,
     /// The lanes with messages that no conn has taken.
     queued: Vec<Lane>,
@@ -73,7 +73,7 @@ impl World {
             drivers: Vec::new(),
             routes: Routes::default(),
             conns: PeerConns::default(),
-            shared_retries: SharedRetries::default(),
+            shared_retries: DialRetries::default(),
             local_faults: LocalFaults::of_endpoint(),
             queued: Vec::new(),
             port: 0,
