@@ -44,8 +44,9 @@ use crate::{
 /// are [`io::Error`]s that wrap an [`Error`].
 ///
 /// Bytes that were written before a `flush` arrive before that reset: the reader gets them, and then
-/// [`ConnectionReset`](io::ErrorKind::ConnectionReset). A flush never waits. Instead, the dropped stream goes on
-/// sending, at most one window and for at most a minute, while its node runs. A leave waits for that.
+/// [`ConnectionReset`](io::ErrorKind::ConnectionReset). A flush waits for no ack. Instead, the dropped stream goes on
+/// sending **while its node runs**, and gives up after a minute without progress. A leave waits for it until its
+/// deadline. While dropped streams have a backlog, a flush to the same node waits until its own bytes have been sent.
 pub struct Stream {
     pub(crate) driver: Arc<Driver>,
     peer: NodeId,
@@ -240,8 +241,20 @@ impl AsyncWrite for Stream {
 
     /// Marks the written bytes, so that they are sent even if the stream is dropped. It does not wait for their
     /// ack, which would cost each message a round trip.
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.driver.state.lock().send.flush();
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.driver.state.lock();
+        state.send.flush();
+        if state.send.unsent_len() == 0 {
+            return Poll::Ready(Ok(()));
+        }
+        if let Some(kind) = state.error {
+            return Poll::Ready(Err(self.error(kind)));
+        }
+        // Each new stream takes some bytes at once, so nothing else holds back a writer that drops each of them.
+        if self.driver.peer.has_backlog() {
+            state.writer = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
         Poll::Ready(Ok(()))
     }
 

@@ -1,10 +1,16 @@
 //! Streams that are flushed and then dropped without a shutdown, as libraries for sockets do.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::{io, num::NonZeroU64, time::Duration};
+use std::{io, num::NonZeroU64, sync::Arc, time::Duration};
 
+use bytes::{Buf, Bytes};
+use rumormill_endpoint::{
+    Endpoint,
+    named::{NamedKind, NamedReceiver},
+};
 use rumormill_protocol::{Protocol, Stream};
-use rumormill_transport_mem::Link;
+use rumormill_transport_api::NodeId;
+use rumormill_transport_mem::{Link, Network};
 use tokio::{
     io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, split},
     sync::mpsc,
@@ -154,25 +160,91 @@ async fn a_handler_is_not_cancelled_for_dropping_its_stream() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_stream_gives_up_after_a_minute_even_if_its_peer_replies() {
+async fn dropped_streams_go_on_as_long_as_their_link_makes_progress() {
     let network = network();
     let (a, b) = pair(&network, "stream").await;
     let mut streams = Vec::new();
     for _ in 0..100 {
         streams.push(open(&a, &b).await);
     }
-    // The link needs 80 s for all their bytes.
-    let bandwidth = NonZeroU64::new(20_000);
-    network.set_default_link(Link { bandwidth, ..network.link("h1", "h2") });
+    // The link needs 80 s for the first piece of each stream, so the last ones wait that long for their turn.
+    set_bandwidth(&network, 20_000);
+    let (writers, readers): (Vec<_>, Vec<_>) = streams.into_iter().unzip();
+    for writer in writers {
+        write_and_drop(writer, 30_000).await;
+    }
+    for reader in readers {
+        read_to_reset(reader, 30_000).await;
+    }
+    assert_eq!(a.protocols.stats().abandoned_streams, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_that_flushes_and_drops_streams_waits_for_a_slow_link() {
+    let network = network();
+    let (a, b) = pair(&network, "stream").await;
+    set_bandwidth(&network, 62_500);
+    let mut readers = Vec::new();
+    for _ in 0..100 {
+        let (from, to) = open(&a, &b).await;
+        write_and_drop(from, 30_000).await;
+        readers.push(to);
+    }
+    // The link needs 48 s for all of them.
+    assert!(a.protocols.drain(Instant::now() + 10 * SECOND).await);
+    a.protocols.close();
+    for reader in readers {
+        read_to_reset(reader, 30_000).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_fails_if_its_bytes_will_never_be_sent() {
+    let (a, b) = pair(&network(), "stream").await;
+    let (mut from, _to) = open(&a, &b).await;
+    from.write_all(b"late").await.unwrap();
+    a.protocols.close();
+    assert_eq!(from.flush().await.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_stream_gives_up_after_a_minute_without_progress_even_if_its_peer_replies() {
+    let (a, b) = pair(&network(), "stream").await;
+    let mut streams = Vec::new();
+    // Some of them find the congestion window full, and never get a turn.
+    for _ in 0..20 {
+        streams.push(open(&a, &b).await);
+    }
+    let receiver = Arc::new(AcksNothing(b.endpoint.clone()));
+    b.endpoint.set_named_receiver(Arc::<AcksNothing>::downgrade(&receiver));
     let (writers, _readers): (Vec<_>, Vec<_>) = streams.into_iter().unzip();
     for writer in writers {
         write_and_drop(writer, 16_000).await;
     }
     let start = Instant::now();
-    a.protocols.finish_dropped_streams().await;
-    assert_eq!(start.elapsed().as_secs(), 60);
-    assert!(a.protocols.drain(Instant::now() + MS).await);
-    assert!(a.protocols.stats().abandoned_streams > 0);
+    timeout(130 * SECOND, a.protocols.finish_dropped_streams()).await.unwrap();
+    assert!(start.elapsed() >= 60 * SECOND);
+    assert_eq!(a.protocols.stats().abandoned_streams, 20);
+}
+
+/// Replies to each piece and each probe of a stream with an ack of no bytes.
+struct AcksNothing(Arc<Endpoint>);
+
+impl NamedReceiver for AcksNothing {
+    fn on_request(&self, _: NodeId, _: u64, _: Bytes) {}
+
+    fn on_message(&self, from: NodeId, mut message: Bytes) {
+        if message.get_u8() == 1 {
+            let stream = message.get_u64() ^ 1;
+            let ack = [&[2][..], &stream.to_be_bytes(), &[0; 24]].concat();
+            self.0.named_sender(from).unwrap().send_or_drop(NamedKind::Message, ack.into());
+        }
+    }
+}
+
+fn set_bandwidth(network: &Network, bytes_per_second: u64) {
+    let bandwidth = NonZeroU64::new(bytes_per_second);
+    network.set_default_link(Link { bandwidth, ..network.link("h1", "h2") });
 }
 
 fn bytes(len: usize) -> Vec<u8> {

@@ -17,6 +17,8 @@ pub(super) struct Congestion {
     /// Since when the window is as small as it can be.
     least_since: Option<Instant>,
     in_flight: u64,
+    /// When bytes have last left the window.
+    advanced_at: Instant,
     /// The bytes since the last piece that has ended its frame.
     unflushed: u64,
     /// The round trip without a queue of these streams. A shorter one shows only when they pause.
@@ -54,6 +56,7 @@ impl Congestion {
             window: INITIAL_WINDOW,
             least_since: None,
             in_flight: 0,
+            advanced_at: now,
             unflushed: 0,
             base: Duration::MAX,
             rates: [0.0; 2],
@@ -98,8 +101,15 @@ impl Congestion {
     }
 
     /// Removes bytes that were acked or given up.
-    pub(super) fn on_removed(&mut self, bytes: u64) {
+    pub(super) fn on_removed(&mut self, bytes: u64, now: Instant) {
         self.in_flight -= bytes;
+        if bytes > 0 {
+            self.advanced_at = now;
+        }
+    }
+
+    pub(super) fn advanced_at(&self) -> Instant {
+        self.advanced_at
     }
 
     /// Takes the round trip of the endpoint before the first sample, whose piece has had a queue already.

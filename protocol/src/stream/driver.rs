@@ -31,7 +31,7 @@ pub(crate) struct Driver {
     pub(crate) link: Link,
     /// The id of the stream at its peer.
     remote_id: u64,
-    peer: Arc<PeerStreams>,
+    pub(super) peer: Arc<PeerStreams>,
     pub(super) state: Mutex<State>,
     opening: Mutex<Opening>,
     /// Wake the loop that sends probes, and the one that sends pieces.
@@ -61,6 +61,8 @@ pub(super) struct State {
     /// The memory that the window has reserved.
     grown: Vec<OwnedSemaphorePermit>,
     last_heard: Instant,
+    /// When the peer has last acked further bytes, or the wait for its ack has begun.
+    advanced_at: Instant,
     /// Whether the peer has sent a piece or a reset, and so has accepted the stream.
     is_accepted: bool,
     /// Since when the next probe is awaited, and how many were sent without progress.
@@ -92,6 +94,7 @@ impl Driver {
             writer: None,
             grown: Vec::new(),
             last_heard: now,
+            advanced_at: now,
             is_accepted: false,
             probe_since: now,
             probes: 0,
@@ -206,8 +209,12 @@ impl Driver {
         let now = Instant::now();
         let unacked = state.send.unacked();
         let had_probed = state.probes > 0;
+        let position = state.send.acked();
         let (has_progress, sample) = state.send.on_ack(ack, now);
         state.last_heard = now;
+        if state.send.acked() > position {
+            state.advanced_at = now;
+        }
         if has_progress {
             state.probe_since = now;
             state.probes = 0;
@@ -307,7 +314,7 @@ impl Driver {
 
     async fn control_loop(&self) -> Result<(), ErrorKind> {
         let mut timer = pin!(sleep_until(Instant::now()));
-        let mut linger_end = None;
+        let mut dropped = None;
         loop {
             let probe = {
                 let mut state = self.state.lock();
@@ -318,8 +325,11 @@ impl Driver {
                 let probe = state.take_probe(now)?;
                 let mut due = state.probe_at();
                 if state.is_dropped {
+                    let (dropped_at, _) = dropped.get_or_insert_with(|| {
+                        (now, self.peer.add_backlog(state.send.unsent_len()))
+                    });
                     // A peer that answers probes could otherwise keep a stream that has no owner for ever.
-                    let linger_end = *linger_end.get_or_insert(now + LINGER_TIMEOUT);
+                    let linger_end = self.last_progress(&state).max(*dropped_at) + LINGER_TIMEOUT;
                     if now >= linger_end {
                         return Err(ErrorKind::Timeout);
                     }
@@ -340,6 +350,15 @@ impl Driver {
                 () = &mut timer => (),
             }
         }
+    }
+
+    /// Returns when the stream has last come closer to its end.
+    fn last_progress(&self, state: &State) -> Instant {
+        if state.send.awaits_ack() {
+            return state.advanced_at;
+        }
+        // It waits for its turn, which comes closer with each ack of another stream.
+        state.advanced_at.max(self.peer.congestion.lock().advanced_at())
     }
 
     async fn data_loop(&self) -> ErrorKind {
@@ -369,6 +388,7 @@ impl Driver {
             let mut state = self.state.lock();
             let now = Instant::now();
             if !state.send.awaits_ack() {
+                state.advanced_at = now;
                 state.probe_since = now;
                 state.probes = 0;
                 if now + state.send.probe_timeout() < state.wakes_at {
@@ -383,8 +403,9 @@ impl Driver {
                     kind = NamedKind::Flushed;
                 }
             }
-            let may_write = state.send.has_room();
-            (piece, state.writer.take_if(|_| may_write))
+            // A flush may wait for the last piece, even if that fills the window.
+            let may_go_on = state.send.has_room() || state.send.unsent_len() == 0;
+            (piece, state.writer.take_if(|_| may_go_on))
         };
         writer.into_iter().for_each(Waker::wake);
         piece.map_or(Ok(()), |piece| self.peer.send(|| self.link.send(kind, piece)))
@@ -441,5 +462,5 @@ const MAX_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// An idle stream asks this often whether its peer still has it, since a reset can be lost.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a dropped stream goes on sending. It is then reset, and counted.
+/// How long a dropped stream goes on without progress. It is then reset, and counted.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(60);

@@ -25,9 +25,14 @@ pub(crate) struct PeerStreams {
     opened: Notify,
     /// The messages that streams have sent.
     sent: AtomicU64,
+    /// The bytes that the lingering streams had not sent when they were dropped.
+    backlog: AtomicU64,
     /// The bytes by which windows may still grow: those of this peer, and those of the node.
     growth: [Arc<Semaphore>; 2],
 }
+
+/// Counts the bytes of a dropped stream in the backlog of its peer, until it is dropped itself.
+pub(super) struct BacklogGuard<'a>(&'a AtomicU64, u64);
 
 impl PeerStreams {
     pub(crate) fn new(node_growth: Arc<Semaphore>) -> Self {
@@ -36,6 +41,7 @@ impl PeerStreams {
             turn: tokio::sync::Mutex::default(),
             opened: Notify::new(),
             sent: AtomicU64::new(0),
+            backlog: AtomicU64::new(0),
             growth: [Arc::new(Semaphore::new(MAX_PEER_GROWTH)), node_growth],
         }
     }
@@ -63,7 +69,7 @@ impl PeerStreams {
     pub(super) fn on_acked(&self, link: &Link, bytes: u64, sample: Option<Sample>, now: Instant) {
         let others = link.queued().saturating_sub(self.sent.load(SeqCst));
         let mut congestion = self.congestion.lock();
-        congestion.on_removed(bytes);
+        congestion.on_removed(bytes, now);
         congestion.observe(others, now);
         congestion.begin(|| link.round_trip());
         sample.into_iter().for_each(|sample| congestion.on_sample(sample, now));
@@ -74,6 +80,16 @@ impl PeerStreams {
         }
     }
 
+    pub(super) fn add_backlog(&self, bytes: u64) -> BacklogGuard<'_> {
+        self.backlog.fetch_add(bytes, SeqCst);
+        BacklogGuard(&self.backlog, bytes)
+    }
+
+    /// Whether the dropped streams have so much to send that no further one should be added.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.backlog.load(SeqCst) > MAX_BACKLOG
+    }
+
     /// Reserves memory for a larger window, if both the peer and the node have it.
     pub(super) fn reserve(&self, bytes: u64) -> Option<[OwnedSemaphorePermit; 2]> {
         let reserve = |growth: &Arc<Semaphore>| growth.clone().try_acquire_many_owned(bytes as u32);
@@ -82,5 +98,13 @@ impl PeerStreams {
     }
 }
 
+impl Drop for BacklogGuard<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, SeqCst);
+    }
+}
+
+/// The unsent bytes of the dropped streams to one peer. Beyond it, a flush waits until its bytes are sent.
+const MAX_BACKLOG: u64 = 256 << 10;
 /// The bytes by which the windows of one peer's streams grow. Beyond it, they keep their size.
 const MAX_PEER_GROWTH: usize = 64 << 20;

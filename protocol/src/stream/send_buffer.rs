@@ -127,6 +127,11 @@ impl SendBuffer {
         self.flushed = self.written;
     }
 
+    /// Returns how many written bytes were never sent. They fit the peer's window, so they do not wait for its reader.
+    pub(crate) fn unsent_len(&self) -> u64 {
+        self.written.saturating_sub(self.sent)
+    }
+
     /// Whether the peer has what a flush or a shutdown has promised it.
     pub(crate) fn is_delivered(&self) -> bool {
         if self.is_shut_down { self.is_done() } else { self.acked >= self.flushed }
@@ -148,6 +153,11 @@ impl SendBuffer {
     /// Whether an ack is awaited, for what was sent or for a larger window.
     pub(crate) fn awaits_ack(&self) -> bool {
         self.acked < self.sent || (self.sent == self.limit && !self.is_shut_down)
+    }
+
+    /// Returns the position up to which the peer has the bytes.
+    pub(crate) fn acked(&self) -> u64 {
+        self.acked
     }
 
     pub(crate) fn unacked(&self) -> u64 {
