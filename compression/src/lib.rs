@@ -29,8 +29,8 @@ pub use decoder::{ExpandError, expand, expanded_len};
 /// random, or would not shrink by an eighth. Metadata, streams of bytes and the request of a `StreamCall` are never
 /// compressed.
 ///
-/// The size of a message, the queue of a protocol and the quota of topics count the expanded bytes, so no larger
-/// message passes. Send queues and flow-control windows count the compressed ones.
+/// The size of a message and the quota of topics count the expanded bytes, so no larger message passes. Queues of
+/// calls, send queues and flow-control windows count the compressed ones.
 ///
 /// # Mixed clusters
 ///

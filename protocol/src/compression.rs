@@ -80,11 +80,6 @@ impl Body {
         Ok(Self { expanded_len: stated.transpose().map_err(refusal)?, bytes })
     }
 
-    /// The bytes that it counts for in a queue.
-    pub(crate) fn cost(&self) -> usize {
-        self.bytes.len().max(self.expanded_len.unwrap_or(0))
-    }
-
     /// Returns what the caller has sent. The error is the reply.
     pub(crate) fn expand(self) -> Result<Bytes, Bytes> {
         let Some(len) = self.expanded_len else { return Ok(self.bytes) };

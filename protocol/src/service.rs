@@ -168,7 +168,9 @@ impl Service {
         // Calls that wait only for a thread are within the concurrency, and take no room of the queue.
         let unused = if is_ready { state.handlers.unused() } else { 0 };
         state.queue.set_max_len(self.limits.queue.saturating_add(unused));
-        let cost = job.body.cost() + job.metadata.encoded().len() + CALL_OVERHEAD;
+        // A compressed body counts as it is held. No link paces its expanded bytes, so a burst would fill the queue.
+        let len = job.body.bytes.len() + job.metadata.encoded().len() + CALL_OVERHEAD;
+        let cost = if state.queue.len() < unused { 0 } else { len };
         self.shed(&mut state, from, job.arrival);
         let refused = state.queue.push(from, job.id, job, cost);
         Self::refuse(state, refused);

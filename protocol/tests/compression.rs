@@ -1,6 +1,6 @@
 //! Compressed requests, replies and items.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
@@ -38,6 +38,15 @@ fn serve_raw(peer: &Peer, reply: fn(&[u8]) -> Vec<u8>) -> Arc<RawServer> {
 
 fn text() -> Bytes {
     "0123456789".repeat(LEN / 10).into()
+}
+
+/// Returns a protocol that drops each request, and replies after some time.
+fn discard(work: Duration) -> Protocol {
+    Protocol::bytes(NAME, work, async |work, _, request| {
+        drop(request);
+        pause(work).await;
+        Ok(Bytes::new())
+    })
 }
 
 fn sent_bytes(peer: &Peer) -> usize {
@@ -132,19 +141,14 @@ async fn no_longer_message_passes_than_without_compression() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_queue_of_a_protocol_counts_expanded_bytes() {
+async fn the_queue_of_a_protocol_counts_the_compressed_bytes_that_it_holds() {
     let (a, b) = pair(&network(), "stream").await;
-    let slow = async |(), _, _| {
-        pause(SECOND).await;
-        Ok(Bytes::new())
-    };
-    b.serve(Protocol::bytes(NAME, (), slow).concurrency(1));
+    b.serve(discard(SECOND).concurrency(1));
     a.protocols.set_compression(NAME, Compression::Lz4);
+    // Expanded, they would exceed its 64 MiB.
     let call = |_| a.protocols.call_bytes(b.id, NAME, vec![0; 9 << 20]).timeout(600 * SECOND);
     let calls: JoinSet<_> = (0..10).map(call).map(IntoFuture::into_future).collect();
-    let errors = calls.join_all().await.into_iter().filter_map(|result| result.err()?.kind());
-    // One runs, and seven fit into 64 MiB.
-    assert_eq!(errors.collect::<Vec<_>>(), [ErrorKind::Busy; 2]);
+    assert_eq!(calls.join_all().await, vec![Ok(Bytes::new()); 10]);
 }
 
 #[tokio::test(start_paused = true)]

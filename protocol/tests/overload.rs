@@ -187,3 +187,17 @@ async fn handlers_that_hold_their_thread_get_their_share_beside_busy_tasks() {
     // With one handler in each round, there would be 30 for each call.
     assert!(polls.load(Relaxed) < 10 * 200, "{polls:?}");
 }
+
+#[tokio::test]
+async fn large_calls_that_wait_only_for_a_thread_take_no_room_of_the_queue() {
+    let (a, _b) = pair(&network(), "stream").await;
+    a.serve(Protocol::bytes("compute/1", (), async |(), _, _| {
+        // Handlers that hold their thread take turns, as those do whose requests have to be expanded.
+        std::thread::sleep(10 * MS);
+        Ok(Bytes::new())
+    }));
+    let call = |len| a.protocols.call_bytes(a.id, "compute/1", vec![0; len]).timeout(600 * SECOND);
+    call(0).await.unwrap();
+    let calls: JoinSet<_> = (0..14).map(|_| call(8 << 20).into_future()).collect();
+    assert_eq!(calls.join_all().await, vec![Ok(Bytes::new()); 14]);
+}
