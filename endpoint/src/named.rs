@@ -154,11 +154,6 @@ impl NamedSender {
         self.peer.outbox.base_round_trip()
     }
 
-    /// Whether the peer is known to run a version without named protocols.
-    pub fn is_unsupported(&self) -> bool {
-        self.lacks(Features::PROTOCOLS)
-    }
-
     /// Whether the peer is known to run a version without a feature.
     pub fn lacks(&self, feature: Features) -> bool {
         self.peer.features().is_some_and(|features| !features.contains(feature))

@@ -4,16 +4,13 @@ use std::{borrow::Cow, fmt, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_compression::Compression;
-use rumormill_endpoint::{
-    RequestError,
-    named::{NamedKind, NamedSender, OpenRequest, Unflushed},
-};
+use rumormill_endpoint::named::{NamedKind, NamedSender, OpenRequest, Unflushed};
 use rumormill_transport_api::NodeId;
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep_until, timeout_at},
 };
-use tracing::{Instrument, Span, debug, field::Empty, info_span};
+use tracing::{Instrument, Span, field::Empty, info_span};
 
 use crate::{
     caller::Caller,
@@ -190,27 +187,13 @@ impl<T, E> EncodedCall<T, E> {
         deadline: Instant,
     ) -> Result<T, CallError<E>> {
         let Self { dispatcher, name, .. } = self;
-        let metadata = self.metadata_for(to, queueing);
         let span = info_span!("call", protocol = &**name, %to, call = Empty);
-        let explain = |kind| explain(dispatcher, to, kind);
-        let compressed =
-            request.as_ref().ok().and_then(|request| self.compress(to, request, &metadata));
-        let reply = match (request, compressed) {
-            (Ok(plain), Some(compressed)) => {
-                let exchange = self.exchange_compressed(to, compressed, plain, &metadata, deadline);
-                Box::pin(exchange.instrument(span)).await.map_err(explain)
-            }
-            (Ok(request), None) if metadata.is_empty() => {
+        let reply = match request.map(|request| self.complete(to, queueing, request)) {
+            Ok(request) => {
                 let exchange = exchange(dispatcher, to, name, request, deadline);
-                exchange.instrument(span).await.map_err(explain)
+                exchange.instrument(span).await.map_err(|kind| explain(dispatcher, to, kind))
             }
-            (Ok(request), None) => {
-                let exchange =
-                    exchange_with_metadata(dispatcher, to, name, request, &metadata, deadline);
-                // Boxed, so that calls without metadata have no larger future.
-                Box::pin(exchange.instrument(span)).await.map_err(explain)
-            }
-            (Err(failure), _) => Err(failure),
+            Err(failure) => Err(failure),
         };
         let decoded =
             reply.and_then(|reply| decode_reply(reply, dispatcher.max_message, self.decode));
@@ -225,6 +208,20 @@ impl<T, E> EncodedCall<T, E> {
         result.map_err(|failure| failure.at(to, name))?.map_err(CallError::Failed)
     }
 
+    /// Returns a request as it is sent: with the metadata of its attempt, and compressed if that is chosen.
+    fn complete(&self, to: NodeId, queueing: Queueing, request: Vec<u8>) -> Vec<u8> {
+        let mut metadata = Cow::Borrowed(&self.metadata);
+        if queueing == Queueing::Refused {
+            // If the metadata have no room for this, the call may be queued after all.
+            metadata.to_mut().insert(NO_QUEUE, "").unwrap_or_default();
+        }
+        match self.compress(to, &request, &metadata) {
+            Some(compressed) => compressed,
+            None if metadata.is_empty() => request,
+            None => Request::with_metadata(&request, &metadata),
+        }
+    }
+
     /// Returns the compressed request with its metadata, if the program has chosen that and it pays.
     fn compress(&self, to: NodeId, request: &[u8], metadata: &Metadata) -> Option<Vec<u8>> {
         let compression = self.dispatcher.tasks.compression.get(&self.name);
@@ -233,43 +230,11 @@ impl<T, E> EncodedCall<T, E> {
         }
         let link = self.dispatcher.link_for_request(to, &self.name).ok()?;
         let Link::Remote(sender) = &link else { return None };
-        // A request that is too long has to fail as it does without compression, or at an older node.
-        if link.lacks_compression() || !sender.carries(Request::len_with(request, metadata)) {
+        // A request that is too long has to fail as it does without compression.
+        if !sender.carries(Request::len_with(request, metadata)) {
             return None;
         }
         Request::compress(request, metadata, compression)
-    }
-
-    /// Sends a compressed request. If the node turns out to be older, as after a rollback, it has not understood the
-    /// request, and gets the plain one.
-    async fn exchange_compressed(
-        &self,
-        to: NodeId,
-        compressed: Vec<u8>,
-        plain: Vec<u8>,
-        metadata: &Metadata,
-        deadline: Instant,
-    ) -> Result<(Status, Bytes), ErrorKind> {
-        let Self { dispatcher, name, .. } = self;
-        let reply = exchange(dispatcher, to, name, compressed, deadline).await?;
-        // A node that waits for its workers replies `Busy` to unknown protocols.
-        let is_refused = matches!(reply.0, Status::UnknownProtocol | Status::Busy);
-        if is_refused && dispatcher.link(to).is_ok_and(|link| link.lacks_compression()) {
-            debug!("the node is too old for a compressed request; sending the plain one");
-            return exchange_with_metadata(dispatcher, to, name, plain, metadata, deadline).await;
-        }
-        Ok(reply)
-    }
-
-    /// Returns the metadata of an attempt. If they have no room, or the node is older, it may be queued anyway.
-    fn metadata_for(&self, to: NodeId, queueing: Queueing) -> Cow<'_, Metadata> {
-        let mut metadata = Cow::Borrowed(&self.metadata);
-        if queueing == Queueing::Refused
-            && self.dispatcher.link(to).is_ok_and(|link| !link.lacks_balancing())
-        {
-            metadata.to_mut().insert(NO_QUEUE, "").unwrap_or_default();
-        }
-        metadata
     }
 }
 
@@ -325,27 +290,6 @@ pub(crate) fn explain_refusal(
     failure
 }
 
-/// Sends a request with its metadata, or without them to an older node. If that shows its version only by
-/// refusing the request, no handler has run, and the request is sent again.
-async fn exchange_with_metadata(
-    dispatcher: &Dispatcher,
-    to: NodeId,
-    name: &str,
-    request: Vec<u8>,
-    metadata: &Metadata,
-    deadline: Instant,
-) -> Result<(Status, Bytes), ErrorKind> {
-    let link = dispatcher.link_for_request(to, name)?;
-    if !link.lacks_metadata() {
-        let request = Request::with_metadata(&request, metadata);
-        let reply = exchange(dispatcher, to, name, request, deadline).await?;
-        if reply.0 != Status::UnknownProtocol || !link.lacks_metadata() {
-            return Ok(reply);
-        }
-    }
-    exchange(dispatcher, to, name, request, deadline).await
-}
-
 /// Sends a request, and returns the status and the body of its reply.
 async fn exchange(
     dispatcher: &Dispatcher,
@@ -373,7 +317,7 @@ async fn exchange(
         if let Some(waiting) = queued.map(|queued| Box::pin(sent.wait_in_queue(queued, deadline))) {
             return waiting.await;
         }
-        sent.open.reply().await.map_err(|failure| error_of(sender, failure))
+        sent.open.reply().await.map_err(ErrorKind::of_request)
     };
     let Ok(reply) = timeout_at(deadline, replying).await else {
         return Err(if sent.open.withdraw() { ErrorKind::Timeout } else { ErrorKind::NotSent });
@@ -381,14 +325,6 @@ async fn exchange(
     let reply = reply?;
     sent.has_reply = true;
     Status::decode(reply).ok_or(ErrorKind::InvalidReply)
-}
-
-/// Returns the error of a request that has no reply.
-pub(crate) fn error_of(sender: &NamedSender, failure: RequestError) -> ErrorKind {
-    match ErrorKind::of_request(failure) {
-        ErrorKind::Unreachable if sender.is_unsupported() => ErrorKind::Unsupported,
-        kind => kind,
-    }
 }
 
 /// Passes a request to a protocol of this node, and returns the status and the body of its reply.
@@ -446,7 +382,7 @@ impl SentRequest<'_> {
         let mut queued = queued?;
         let reply = tokio::select! {
             biased;
-            reply = self.open.reply() => reply.map_err(|failure| error_of(self.sender, failure)),
+            reply = self.open.reply() => reply.map_err(ErrorKind::of_request),
             Err(kind) = queued.sent() => Err(kind),
         };
         queued.complete();

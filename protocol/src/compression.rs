@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use rumormill_compression::{Compression, ExpandError, expand, expanded_len};
-use rumormill_endpoint::{Features, named::NamedSender};
 use rumormill_transport_api::sync::RwLock;
 use tracing::debug;
 
@@ -34,7 +33,7 @@ impl Protocols {
     ///
     /// The name is not checked, since a caller does not know which protocols others serve. A misspelt one has no effect.
     ///
-    /// Other nodes need no setting, and may be of any version. [`Compression`] says why it is off by default.
+    /// Other nodes need no setting. [`Compression`] says why it is off by default.
     ///
     /// ```
     /// # mod rumormill { pub use rumormill_protocol::Compression; }
@@ -60,15 +59,6 @@ impl CompressionTable {
     /// Returns what the program has chosen for a protocol.
     pub(crate) fn get(&self, name: &str) -> Compression {
         self.0.read().get(name).copied().unwrap_or_default()
-    }
-
-    /// Returns the same, unless the peer runs a version that cannot expand it.
-    pub(crate) fn for_peer(&self, name: &str, peer: &NamedSender) -> Compression {
-        let compression = self.get(name);
-        if compression != Compression::Off && peer.lacks(Features::COMPRESSION) {
-            return Compression::Off;
-        }
-        compression
     }
 }
 

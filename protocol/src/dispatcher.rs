@@ -138,8 +138,7 @@ impl Dispatcher {
             return Ok(Link::Local(to, self.this.upgrade().ok_or(ErrorKind::Closed)?));
         }
         let sender = self.endpoint.upgrade().ok_or(ErrorKind::Closed)?.named_sender(to);
-        let sender = sender.map_err(ErrorKind::of_send)?;
-        if sender.is_unsupported() { Err(ErrorKind::Unsupported) } else { Ok(Link::Remote(sender)) }
+        sender.map(Link::Remote).map_err(ErrorKind::of_send)
     }
 
     /// Returns the link for a request to the protocol `name` of a node, unless it cannot have a reply.
@@ -267,10 +266,9 @@ impl Dispatcher {
                             return reply_to.send_now(refusal);
                         }
                     };
-                    // Decided now, while the features of the peer are those of the session that has called.
                     let reply_compression = match &reply_to {
                         ReplyTo::Local(_) => Compression::Off,
-                        ReplyTo::Remote(sender, _) => self.tasks.compression.for_peer(name, sender),
+                        ReplyTo::Remote(..) => self.tasks.compression.get(name),
                     };
                     let arrival = Instant::now();
                     let deadline = arrival + timeout;

@@ -101,8 +101,8 @@ pub enum ErrorKind {
     /// The other node is unknown or has left, or no route leads to it. The request was not sent.
     #[error("the node is unknown or has left, or no route leads to it")]
     Unreachable,
-    /// The other node runs a version without named protocols. The request was not sent.
-    #[error("the node runs a version without named protocols; upgrade it")]
+    /// The other node runs a version that lacks a feature which the request needs. The request was not sent.
+    #[error("the node runs a version that does not support the request; upgrade it")]
     Unsupported,
 }
 
@@ -203,7 +203,7 @@ impl Error {
     }
 
     /// Whether the node is [`Busy`](ErrorKind::Busy) because it is leaving, and not for overload. Then there is
-    /// no need to back off, and no use in trying that node again. Nodes before version 0.5 do not say so.
+    /// no need to back off, and no use in trying that node again.
     ///
     /// A node that waits for a worker of its admin API refuses calls in the same way, until that worker connects.
     pub fn is_leaving(&self) -> bool {

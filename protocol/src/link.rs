@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    Features, SendError,
+    SendError,
     flow::FlowStatus,
     named::{NamedKind, NamedReceiver, NamedSender, Unflushed},
 };
@@ -14,7 +14,6 @@ use tokio::{sync::oneshot, time::Instant};
 use crate::{
     error::{Cause, ErrorKind},
     send_queue::{Outgoing, Queued, SendQueues},
-    wire::Status,
 };
 
 /// The way to one node.
@@ -93,26 +92,6 @@ impl Link {
         }
     }
 
-    /// Whether the other node is known to run a version without metadata.
-    pub(crate) fn lacks_metadata(&self) -> bool {
-        matches!(self, Self::Remote(sender) if sender.lacks(Features::METADATA))
-    }
-
-    /// Whether the other node is known to run a version that queues each call.
-    pub(crate) fn lacks_balancing(&self) -> bool {
-        matches!(self, Self::Remote(sender) if sender.lacks(Features::BALANCING))
-    }
-
-    /// Whether the other node is known to run a version that expands nothing.
-    pub(crate) fn lacks_compression(&self) -> bool {
-        matches!(self, Self::Remote(sender) if sender.lacks(Features::COMPRESSION))
-    }
-
-    /// Whether the other node may take back the window of an idle stream.
-    pub(crate) fn takes_windows_back(&self) -> bool {
-        !matches!(self, Self::Remote(sender) if sender.lacks(Features::WINDOWS))
-    }
-
     /// The length of the longest message.
     pub(crate) fn max_message(&self) -> usize {
         match self {
@@ -156,16 +135,6 @@ impl ReplyTo {
         if let Self::Remote(sender, id) = self {
             sender.report_dropped(*id);
         }
-    }
-
-    /// Returns a reply as its caller understands it. An older one tries another member after `Busy`.
-    pub(crate) fn compatible(&self, reply: Bytes) -> Bytes {
-        if Status::of_reply(&reply) == Some(Status::Unavailable)
-            && matches!(self, Self::Remote(sender, _) if sender.lacks(Features::BALANCING))
-        {
-            return Status::Busy.with_body(&reply[1..]);
-        }
-        reply
     }
 
     /// Returns why a reply of this length cannot be sent at all, if that is so.

@@ -13,7 +13,7 @@ pub const MAX_METADATA: usize = 8 << 10;
 
 /// Keys and values that travel beside a request, such as `traceparent` or a token.
 ///
-/// A member of version 0.3 gets the request without them. `Debug` shows only the keys.
+/// `Debug` shows only the keys.
 ///
 /// ```
 /// # mod rumormill { pub use rumormill_protocol as protocol; }

@@ -14,7 +14,7 @@ use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    call::{error_of, explain, explain_refusal, local},
+    call::{explain, explain_refusal, local},
     caller::Caller,
     dispatcher::Dispatcher,
     error::{CallError, Error, ErrorKind, Failure},
@@ -101,33 +101,15 @@ impl PendingOpen {
         }
     }
 
-    /// Opens the stream with its metadata, or without them at an older node, as a call does.
-    async fn open_at(&self, to: NodeId, deadline: Instant) -> Result<Stream, Failure> {
-        let dispatcher = &*self.protocols.0;
-        let metadata = self.metadata.as_ref().map_err(Clone::clone)?;
-        let link = dispatcher.link_for_request(to, &self.name)?;
-        if !metadata.is_empty() && !link.lacks_metadata() {
-            match self.attempt(to, metadata, deadline).await {
-                Err(Failure { kind: ErrorKind::UnknownProtocol, .. }) if link.lacks_metadata() => {}
-                opened => return opened,
-            }
-        }
-        self.attempt(to, &Metadata::new(), deadline).await
-    }
-
     /// Counts a failure, and returns its error.
     pub(crate) fn fail(&self, to: NodeId, failure: Failure) -> Error {
         self.protocols.0.count_error(failure.kind);
         failure.at(to, &self.name)
     }
 
-    async fn attempt(
-        &self,
-        to: NodeId,
-        metadata: &Metadata,
-        deadline: Instant,
-    ) -> Result<Stream, Failure> {
+    async fn open_at(&self, to: NodeId, deadline: Instant) -> Result<Stream, Failure> {
         let dispatcher = &*self.protocols.0;
+        let metadata = self.metadata.as_ref().map_err(Clone::clone)?;
         let link = dispatcher.link_for_request(to, &self.name)?;
         // Added before the request, since the other side may write before its reply arrives.
         let id = dispatcher.next_id();
@@ -201,7 +183,7 @@ async fn repeat(
         match timeout_at(until, open.reply()).await {
             Ok(Ok(reply)) => return Status::decode(reply).ok_or(ErrorKind::InvalidReply),
             Ok(Err(RequestError::Lost | RequestError::ReplyDropped)) if open.bind() => (),
-            Ok(Err(failure)) => return Err(error_of(sender, failure)),
+            Ok(Err(failure)) => return Err(ErrorKind::of_request(failure)),
             // The reply is lost, and the peer may forget the stream before it gets a repetition.
             Err(_) if driver.is_accepted() => return Ok((Status::Ok, Bytes::new())),
             Err(_) => {

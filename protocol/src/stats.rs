@@ -37,7 +37,7 @@ pub struct ProtocolStats {
     pub panicked: u64,
     /// Requests that were refused for overload, or since this node leaves.
     pub busy: u64,
-    /// Calls whose handler has said that it is unavailable. Those of callers before version 0.5 count as busy.
+    /// Calls whose handler has said that it is unavailable.
     pub unavailable: u64,
     /// Calls from this node's zone that went on to other members, since no handler was free.
     pub spilled: u64,

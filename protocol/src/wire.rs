@@ -119,7 +119,7 @@ pub(crate) struct Ack {
 pub(crate) const RESERVED: &str = "rumormill/";
 /// The key in the metadata of a call that gets `Busy` unless a handler is free. Its handler does not see it.
 pub(crate) const NO_QUEUE: &str = "rumormill/no-queue";
-/// The text after [`Status::Busy`] by which a node says that it is leaving. Older callers only show it.
+/// The text after [`Status::Busy`] by which a node says that it is leaving.
 pub(crate) const LEAVING: &[u8] = b"it is leaving";
 /// The same if replies wait for the link. It is short, since refusals share that link. Without a text, the calls
 /// wait for handlers.
@@ -168,8 +168,7 @@ impl Request {
         encoded[9..13].copy_from_slice(&millis.to_be_bytes());
     }
 
-    /// Returns an encoded request with metadata, which follow an empty name. So an older node finds a
-    /// well-formed request for an unknown protocol.
+    /// Returns an encoded request with metadata, which follow an empty name.
     pub(crate) fn with_metadata(encoded: &[u8], metadata: &Metadata) -> Vec<u8> {
         if metadata.is_empty() {
             return encoded.to_vec();
@@ -375,11 +374,10 @@ fn take_name(bytes: &mut Bytes) -> Option<(Encoding, Bytes)> {
 /// The length of a [`Message::Data`] without its bytes.
 pub(crate) const DATA_HEAD: usize = 18;
 const REQUEST_HEAD: usize = 14;
-/// To an older node, this is an empty name and an impossible length of metadata. It replies that it does not know the
-/// protocol, whereas it would ignore another kind of request, and let its caller wait.
+/// It is before the name of a compressed request, and reads as an empty name and an impossible length of metadata.
 const COMPRESSED_MARK: &[u8] = &[0, 0xff, 0xff];
-/// It is before the name of a request with the default codec, and has the same effect on an older node. The features
-/// of the peer cannot decide that, since it may be rolled back while the request waits for a conn.
+/// The same for a request with the default codec. A node of version 0.12 replies that it does not know the protocol.
+/// The features of the peer cannot decide that, since it may be rolled back while the request waits for a conn.
 const CODEC_MARK: &[u8] = &[0, 0xff, 0xfe];
 
 const CANCEL: u8 = 0;

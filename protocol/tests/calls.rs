@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill_endpoint::{Class, Features};
+use rumormill_endpoint::Features;
 use rumormill_protocol::{CallError, Caller, ErrorKind, Protocol, Protocols, ServeError};
 use rumormill_transport_api::NodeId;
 use rumormill_transport_mem::Network;
@@ -83,13 +83,11 @@ async fn a_call_that_no_route_carries_is_unreachable() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_of_an_older_version_is_not_called() {
+async fn a_member_whose_record_has_no_room_for_its_features_is_called() {
     let (a, b) = pair(&network(), "stream").await;
+    b.serve(echo("echo/1", MS));
     a.endpoint.set_advertised_features(b.id, 1, Features::NONE);
-    let error = a.protocols.call_bytes(b.id, "echo/1", "").await.unwrap_err();
-    assert_eq!(error.kind(), Some(ErrorKind::Unsupported));
-    assert_eq!(a.protocols.open(b.id, "echo/1").await.unwrap_err().kind(), ErrorKind::Unsupported);
-    assert_eq!(a.endpoint.snapshot().class(Class::Bulk).sent, 0);
+    assert_eq!(a.protocols.call_bytes(b.id, "echo/1", "hello").await.unwrap(), "hello");
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,12 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    Endpoint, Features,
+    Endpoint,
     named::{NamedKind, NamedReceiver},
 };
 use rumormill_protocol::{CallError, Caller, Compression, ErrorKind, Protocol};
 use rumormill_transport_api::NodeId;
-use tokio::task::JoinSet;
+use tokio::{runtime::Builder, task::JoinSet};
 
 use crate::peer::{MS, Peer, SECOND, echo, network, pair, pause};
 
@@ -98,36 +98,6 @@ async fn metadata_and_errors_of_handlers_pass_beside_a_compressed_body() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_older_node_gets_plain_requests_and_replies() {
-    let (a, b) = pair(&network(), "stream").await;
-    b.endpoint.mask_features(Features::V0_11);
-    a.serve(echo(NAME, MS));
-    b.serve(echo(NAME, MS));
-    a.protocols.set_compression(NAME, Compression::Lz4);
-    assert_eq!(who_compresses([&a, &b], check_echo(&b, &a)).await, [false, false]);
-    assert_eq!(who_compresses([&a, &b], check_echo(&a, &b)).await, [false, false]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_request_that_was_compressed_before_a_rollback_is_sent_again_plain() {
-    // Version 0.11 finds an empty name. It does not know that protocol, or is busy while it waits for its workers.
-    let unknown = |request: &[u8]| if request[13] == 0 { vec![2] } else { plain_echo(request) };
-    let busy = |request: &[u8]| if request[13] == 0 { vec![3] } else { plain_echo(request) };
-    for reply in [unknown, busy] {
-        let (a, b) = pair(&network(), "stream").await;
-        b.endpoint.mask_features(Features::V0_11);
-        let _server = serve_raw(&b, reply);
-        a.endpoint.set_advertised_features(b.id, 1, Features::SUPPORTED);
-        a.protocols.set_compression(NAME, Compression::Lz4);
-        check_echo(&a, &b).await;
-    }
-}
-
-fn plain_echo(request: &[u8]) -> Vec<u8> {
-    [&[0], &request[14 + NAME.len()..]].concat()
-}
-
-#[tokio::test(start_paused = true)]
 async fn no_longer_message_passes_than_without_compression() {
     let (a, b) = pair(&network(), "stream").await;
     b.serve(Protocol::bytes(NAME, (), async |(), _, _| Ok(vec![0; MAX_MESSAGE].into())));
@@ -149,6 +119,32 @@ async fn the_queue_of_a_protocol_counts_the_compressed_bytes_that_it_holds() {
     let call = |_| a.protocols.call_bytes(b.id, NAME, vec![0; 9 << 20]).timeout(600 * SECOND);
     let calls: JoinSet<_> = (0..10).map(call).map(IntoFuture::into_future).collect();
     assert_eq!(calls.join_all().await, vec![Ok(Bytes::new()); 10]);
+}
+
+#[test]
+fn a_caller_does_not_keep_its_request_while_the_handler_runs() {
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let (a, b) = runtime.block_on(async { pair(&network(), "stream").await });
+    b.serve(discard(8 * SECOND));
+    let kept_by_calls = |len| {
+        // Handlers of earlier calls would end meanwhile, and free their memory.
+        runtime.block_on(pause(10 * SECOND));
+        let calls = async {
+            for _ in 0..100 {
+                let call = a.protocols.call_bytes(b.id, NAME, vec![0; len]);
+                tokio::spawn(call.metadata("tenant", "acme").into_future());
+                pause(20 * MS).await;
+            }
+        };
+        allocation_counter::measure(|| runtime.block_on(calls)).bytes_current
+    };
+    let overhead = kept_by_calls(0);
+    for compression in [Compression::Off, Compression::Lz4] {
+        a.protocols.set_compression(NAME, compression);
+        // Longer buffers are pooled for the whole process, and so shared with other tests.
+        let kept = kept_by_calls(30_000) - overhead;
+        assert!(kept < 1_000_000, "{compression:?}: {kept} bytes");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -192,7 +188,7 @@ async fn a_damaged_oversized_or_nested_reply_is_invalid() {
 
 #[cfg(feature = "typed")]
 #[tokio::test(start_paused = true)]
-async fn items_are_compressed_unless_their_caller_is_older() {
+async fn items_and_the_error_after_them_are_compressed() {
     use rumormill_protocol::{ItemSender, StreamCall};
 
     #[derive(serde::Serialize, serde::Deserialize)]
@@ -214,17 +210,14 @@ async fn items_are_compressed_unless_their_caller_is_older() {
         Err(CallError::Failed("b".repeat(len)))
     }
 
-    for (features, is_compressed) in [(Features::SUPPORTED, true), (Features::V0_11, false)] {
-        let (a, b) = pair(&network(), "stream").await;
-        a.endpoint.mask_features(features);
-        b.serve(Protocol::stream_calls((), repeat));
-        b.protocols.set_compression(Repeat::NAME, Compression::Lz4);
-        let call = async {
-            let mut items = a.protocols.call_stream(b.id, Repeat(LEN)).await.unwrap();
-            assert!(items.next().await == Some(Ok("a".repeat(LEN))));
-            assert!(items.next().await == Some(Ok("short".into())));
-            assert!(items.next().await == Some(Err(CallError::Failed("b".repeat(LEN)))));
-        };
-        assert_eq!(who_compresses([&a, &b], call).await[1], is_compressed);
-    }
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(Protocol::stream_calls((), repeat));
+    b.protocols.set_compression(Repeat::NAME, Compression::Lz4);
+    let call = async {
+        let mut items = a.protocols.call_stream(b.id, Repeat(LEN)).await.unwrap();
+        assert!(items.next().await == Some(Ok("a".repeat(LEN))));
+        assert!(items.next().await == Some(Ok("short".into())));
+        assert!(items.next().await == Some(Err(CallError::Failed("b".repeat(LEN)))));
+    };
+    assert!(who_compresses([&a, &b], call).await[1]);
 }

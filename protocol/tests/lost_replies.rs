@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use rumormill_endpoint::Features;
 use rumormill_protocol::{ErrorKind, Protocol};
 use rumormill_transport_mem::Network;
 use tokio::{task::JoinHandle, time::timeout};
@@ -87,30 +86,4 @@ async fn large_calls_and_replies_reach_a_peer_without_routes_over_datagrams() {
     caller.serve(echo("echo/1", MS));
     let request = server.protocols.call_bytes(caller.id, "echo/1", vec![0; 100_000]);
     assert_eq!(request.await.unwrap().len(), 100_000);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_call_or_reply_too_long_for_the_datagrams_of_0_4_fails_at_once() {
-    let (caller, server) = start(&network(), "datagram").await;
-    caller.endpoint.mask_features(Features::V0_4);
-    server.serve(Protocol::bytes("long/1", (), async |(), _, _| Ok(vec![0; 100_000].into())));
-    let reply = caller.protocols.call_bytes(server.id, "long/1", "");
-    let error = reply.timeout(100 * MS).await.unwrap_err();
-    assert_eq!(error.kind(), Some(ErrorKind::InvalidReply));
-    assert!(error.to_string().contains("tcp or quic"), "{error}");
-
-    let request = server.protocols.call_bytes(caller.id, "any/1", vec![0; 100_000]);
-    let error = request.timeout(100 * MS).await.unwrap_err();
-    assert_eq!(error.kind(), Some(ErrorKind::TooLarge));
-    assert!(error.to_string().contains("tcp or quic"), "{error}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_large_call_that_waits_for_its_conn_fails_once_that_shows_the_datagrams_of_0_4() {
-    let (caller, server) = start(&network(), "datagram").await;
-    server.endpoint.mask_features(Features::V0_4);
-    let request = caller.protocols.call_bytes(server.id, "echo/1", vec![0; 100_000]);
-    let error = request.timeout(100 * MS).await.unwrap_err();
-    assert_eq!(error.kind(), Some(ErrorKind::TooLarge));
-    assert!(error.to_string().contains("tcp or quic"), "{error}");
 }

@@ -2,8 +2,6 @@
 
 use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
-use rumormill_endpoint::Features;
 use rumormill_protocol::{
     Caller, ErrorKind, MAX_METADATA, Metadata, MetadataError, Propagator, Protocol, Protocols,
 };
@@ -107,17 +105,6 @@ async fn metadata_have_a_limit() {
     assert!(matches!(metadata.insert("token", &full), Err(MetadataError::TooLarge { .. })));
     assert_eq!(metadata.get("token"), Some("secret"));
     assert_eq!(format!("{metadata:?}"), r#"{"token"}"#);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_without_the_feature_gets_the_request_alone() {
-    let (a, b) = pair(&network(), "stream").await;
-    b.serve(mirror("call/1"));
-    a.endpoint.set_advertised_features(b.id, 1, Features::SUPPORTED.difference(Features::METADATA));
-    let call = || a.protocols.call_bytes(b.id, "call/1", "").metadata("k", "v");
-    assert_eq!(call().await, Ok(Bytes::new()));
-    // The handshake has overruled what was advertised.
-    assert_eq!(call().await.unwrap(), "k=v;");
 }
 
 #[tokio::test(start_paused = true)]

@@ -184,7 +184,7 @@ where
     let tasks = stream.tasks.clone();
     let compression = match &stream.driver.link {
         Link::Local(..) => Compression::Off,
-        Link::Remote(sender) => tasks.compression.for_peer(C::NAME, sender),
+        Link::Remote(_) => tasks.compression.get(C::NAME),
     };
     let writer = Writer {
         stream,
@@ -231,7 +231,7 @@ where
     let last = last.unwrap_or_else(|| Some(item::seal(item::head(Status::Panicked))));
     let Some(writer) = writer.lock().await.take() else { return Status::Ok };
     let unavailable = unavailable.filter(|_| !writer.has_sent);
-    let unavailable = unavailable.map(|cause| refusal(writer.stream.driver.unavailable(), &cause));
+    let unavailable = unavailable.map(|cause| refusal(Status::Unavailable, &cause));
     writer.finish(unavailable.or(last)).await
 }
 

@@ -213,7 +213,6 @@ impl Service {
         unflushed: &mut Unflushed,
     ) {
         let Job { from, arrival, deadline, reply_to, reply_compression, .. } = job;
-        let reply = reply.map(|reply| reply_to.compatible(reply));
         let reply = reply.map(|reply| match reply_to.too_long(reply.len()) {
             Some(cause) => Status::InvalidReply.with_body(cause.as_bytes()),
             None => reply,

@@ -80,7 +80,7 @@ impl Driver {
         opening: Opening,
     ) -> Self {
         let now = Instant::now();
-        let mut send = SendBuffer::new(remote_id, link.max_message(), link.takes_windows_back());
+        let mut send = SendBuffer::new(remote_id, link.max_message());
         if matches!(link, Link::Remote(_)) {
             send.set_link_piece(link.status().map_or(INITIAL_PIECE, |status| status.max_piece));
         }
@@ -143,11 +143,6 @@ impl Driver {
     /// Returns the reply with which the handler has declined the stream.
     pub(crate) fn refusal(&self) -> Option<Bytes> {
         self.open_reply().filter(|reply| *reply != Status::Ok.encode())
-    }
-
-    /// Returns the status of a handler that is unavailable, as the peer understands it.
-    pub(crate) fn unavailable(&self) -> Status {
-        if self.link.lacks_balancing() { Status::Busy } else { Status::Unavailable }
     }
 
     pub(crate) fn is_accepted(&self) -> bool {

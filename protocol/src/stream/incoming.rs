@@ -28,7 +28,7 @@ impl IncomingStream {
     /// opens it at another member, as it repeats a call after [`Caller::unavailable`].
     pub fn unavailable(self, error: impl fmt::Debug) {
         let cause = Cause::of_unavailable(format_args!("{error:?}"));
-        let status = self.0.driver.unavailable();
+        let status = Status::Unavailable;
         self.0.slot.iter().for_each(|slot| slot.count(status));
         self.0.driver.reply_to_open(status.with_body(cause.as_bytes()));
     }

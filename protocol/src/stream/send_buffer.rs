@@ -40,7 +40,6 @@ pub(crate) struct SendBuffer {
     limit: u64,
     /// The position at which the window was last given back.
     released_at: Option<u64>,
-    may_release: bool,
     /// The end of the last piece that has asked for an ack.
     asked: u64,
     /// What the pieces in flight count for in the congestion window.
@@ -64,7 +63,7 @@ struct Piece {
 }
 
 impl SendBuffer {
-    pub(crate) fn new(stream: u64, max_message: usize, may_release: bool) -> Self {
+    pub(crate) fn new(stream: u64, max_message: usize) -> Self {
         let max_piece = max_message.saturating_sub(DATA_HEAD).clamp(1, MAX_PIECE);
         Self {
             stream,
@@ -81,7 +80,6 @@ impl SendBuffer {
             acked: 0,
             limit: INITIAL_WINDOW,
             released_at: None,
-            may_release,
             asked: 0,
             unacked: 0,
             is_shut_down: false,
@@ -232,10 +230,7 @@ impl SendBuffer {
 
     /// Whether all is acked, and the peer keeps memory for a window that has grown.
     pub(crate) fn has_unused_window(&self) -> bool {
-        self.may_release
-            && self.acked == self.written
-            && !self.is_shut_down
-            && self.limit > self.sent + INITIAL_WINDOW
+        self.acked == self.written && !self.is_shut_down && self.limit > self.sent + INITIAL_WINDOW
     }
 
     /// How long an ack may take before a probe asks for it.
