@@ -33,18 +33,9 @@ pub struct Protocols(pub(crate) Arc<Dispatcher>);
 
 impl Protocols {
     /// Starts to receive the requests that arrive at `endpoint`, in place of any earlier `Protocols`.
-    pub fn start(endpoint: &Arc<Endpoint>) -> Self {
-        Self::start_with(endpoint, None)
-    }
-
-    /// Like [`start`](Self::start), with a hook that fills and reads the metadata of all requests.
-    pub fn start_with(endpoint: &Arc<Endpoint>, propagator: Option<Arc<dyn Propagator>>) -> Self {
-        Self::start_with_hooks(endpoint, propagator, None)
-    }
-
-    /// Like [`start_with`](Self::start_with), with a further hook around all handlers.
-    #[doc(hidden)]
-    pub fn start_with_hooks(
+    ///
+    /// The `propagator` fills and reads the metadata of all requests, and the `interceptor` runs around all handlers.
+    pub fn start(
         endpoint: &Arc<Endpoint>,
         propagator: Option<Arc<dyn Propagator>>,
         interceptor: Option<Arc<dyn Interceptor>>,

@@ -44,8 +44,7 @@ impl Interceptor for Users {
 async fn start() -> (Peer, Peer, Ended) {
     let (a, mut b) = pair(&network(), "datagram").await;
     let ended = Ended::default();
-    b.protocols =
-        Protocols::start_with_hooks(&b.endpoint, None, Some(Arc::new(Users(ended.clone()))));
+    b.protocols = Protocols::start(&b.endpoint, None, Some(Arc::new(Users(ended.clone()))));
     b.serve(Protocol::bytes("call/1", (), |(), _, request| {
         ready(if request.is_empty() { Ok(USER.get().into()) } else { Err(request) })
     }));

@@ -52,7 +52,7 @@ async fn the_hook_and_the_call_site_fill_the_metadata_of_each_kind_of_request() 
     let (mut a, mut b) = pair(&network(), "datagram").await;
     let users = Arc::new(Users::default());
     for peer in [&mut a, &mut b] {
-        peer.protocols = Protocols::start_with(&peer.endpoint, Some(users.clone()));
+        peer.protocols = Protocols::start(&peer.endpoint, Some(users.clone()), None);
         peer.serve(mirror("call/1").concurrency(1));
         peer.serve(mirror("rumormill/own/1").reserved());
         peer.serve(stream_mirror());

@@ -48,7 +48,13 @@ impl Peer {
         let (endpoint, inboxes) = Endpoint::start(registry.into(), key, config).unwrap();
         let (endpoint, inbox) = (Arc::new(endpoint), Some(inboxes.bulk));
         let addr = endpoint.listen(&format!("mem://h{n}:1").parse().unwrap()).await.unwrap();
-        Self { id: endpoint.node(), protocols: Protocols::start(&endpoint), endpoint, addr, inbox }
+        Self {
+            id: endpoint.node(),
+            protocols: Protocols::start(&endpoint, None, None),
+            endpoint,
+            addr,
+            inbox,
+        }
     }
 
     pub(crate) fn add(&self, other: &Self) {

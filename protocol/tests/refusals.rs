@@ -50,7 +50,7 @@ async fn a_request_that_an_interceptor_refuses_goes_to_no_other_member() {
     let (caller, mut servers) = start().await;
     for server in &mut servers {
         let deny = Arc::new(|_: &Incoming<'_>| Err(Denial::new("")));
-        server.protocols = Protocols::start_with_hooks(&server.endpoint, None, Some(deny));
+        server.protocols = Protocols::start(&server.endpoint, None, Some(deny));
         server.serve(echo("echo/1", MS));
     }
     let (service, _sender) = service(&caller, &servers);
@@ -67,7 +67,7 @@ async fn a_member_whose_interceptor_refuses_or_panics_at_once_attracts_no_calls(
     for interceptor in [Arc::new(deny) as Arc<dyn Interceptor>, Arc::new(panic)] {
         let (caller, mut servers) = start().await;
         let broken = &mut servers[0];
-        broken.protocols = Protocols::start_with_hooks(&broken.endpoint, None, Some(interceptor));
+        broken.protocols = Protocols::start(&broken.endpoint, None, Some(interceptor));
         servers.iter().for_each(|server| server.serve(echo("work/1", 50 * MS)));
         let (service, _sender) = service(&caller, &servers);
         let mut calls = JoinSet::new();

@@ -63,7 +63,7 @@ pub(crate) struct StartOptions {
 impl StartOptions {
     /// Starts the protocols, and returns them with the seed.
     fn apply(self, endpoint: &Arc<Endpoint>) -> Result<(Protocols, Option<u64>), StartError> {
-        let protocols = Protocols::start_with_hooks(endpoint, self.propagator, self.interceptor);
+        let protocols = Protocols::start(endpoint, self.propagator, self.interceptor);
         self.protocols.into_iter().try_for_each(|protocol| protocols.serve(protocol))?;
         Ok((protocols, self.simulation.map(|(seed, _)| seed)))
     }

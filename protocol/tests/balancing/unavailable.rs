@@ -179,7 +179,7 @@ async fn an_interceptor_that_waits_keeps_the_mark() {
     }
 
     let (a, mut b) = pair(&network(), "stream").await;
-    b.protocols = Protocols::start_with_hooks(&b.endpoint, None, Some(Arc::new(Audit)));
+    b.protocols = Protocols::start(&b.endpoint, None, Some(Arc::new(Audit)));
     b.serve(Protocol::bytes("fail/1", (), |(), caller, error| {
         _ = caller.unavailable("no café");
         _ = caller.unavailable(Bytes::from("no thé"));

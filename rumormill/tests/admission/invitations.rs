@@ -110,7 +110,7 @@ async fn an_invitation_is_good_for_nothing_but_a_ticket() {
     assert!(a.endpoint().admits(invited.node(), &invited.ticket()).is_err(), "it makes no member");
     invited.connect(&a.addresses()[0]).await.unwrap();
 
-    let protocols = Protocols::start(&invited);
+    let protocols = Protocols::start(&invited, None, None);
     for name in ["echo/1", "rumormill/revocations/1"] {
         let error = protocols.call_bytes(a.id(), name, [0; 32]).await.unwrap_err();
         assert_eq!(error.kind(), Some(ErrorKind::Denied), "{name}");

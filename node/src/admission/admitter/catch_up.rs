@@ -56,7 +56,7 @@ impl Admitter {
         addrs: Vec<Addr>,
         dial_timeout: Duration,
     ) -> usize {
-        let protocols = Protocols::start(&endpoint);
+        let protocols = Protocols::start(&endpoint, None, None);
         let mut asking = JoinSet::new();
         for addr in addrs {
             asking.spawn(self.clone().ask(endpoint.clone(), protocols.clone(), addr));

@@ -146,7 +146,7 @@ impl<'a> Client<'a> {
     ) -> Result<Bytes, Failure> {
         let redeem = Redeem::new(key, endpoint.node(), setup.name(), setup.name.is_none());
         let request = TicketRequest::Redeem(redeem).encode();
-        let protocols = Protocols::start(endpoint);
+        let protocols = Protocols::start(endpoint, None, None);
         let reply = protocols.call_bytes(inviter, TICKETS_PROTOCOL, request).timeout(timeout).await;
         self.is_uncertain = !matches!(reply, Err(CallError::Failed(_)));
         let unusable = |reasons: String| SetupError::Unreachable { reasons: reasons.into() };
