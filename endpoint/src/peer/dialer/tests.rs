@@ -8,7 +8,7 @@ use rand::{RngExt, seq::IndexedRandom};
 use tokio::time::Instant;
 
 use self::world::{DIAL_TIMEOUT, Network, World};
-use super::{Action, DialReason};
+use super::{Action, DialEvent, DialReason};
 use crate::{frame::Lane, peer::conns::ConnRole};
 
 #[test]
@@ -99,6 +99,8 @@ fn the_dialer_of_a_removed_peer_does_nothing() {
 fn a_close_leaves_only_the_last_messages_the_time_of_a_dial() {
     for_seeds(|world| {
         (0..STEPS / 4).for_each(|_| random_step(world));
+        // A reply at this very instant would extend the close.
+        world.pass(millis(1));
         world.close_endpoint();
         assert!(world.jobs().all(|job| job.reason == DialReason::NoConn));
         world.pass(DIAL_TIMEOUT);
@@ -165,12 +167,14 @@ fn for_seeds(check: impl Fn(&mut World)) {
         let mut world = World::new(seed);
         let schemes = SCHEMES.choose(&mut world.rng).unwrap();
         world.move_peer(schemes);
+        world.is_channel = seed % 4 == 3;
         check(&mut world);
     }
 }
 
 fn random_step(world: &mut World) {
-    match world.rng.random_range(0..100) {
+    let role = *ConnRole::ALL.choose(&mut world.rng).unwrap();
+    match world.rng.random_range(0..120) {
         0..30 => {
             let lane = *Lane::ALL.choose(&mut world.rng).unwrap();
             world.queue(lane);
@@ -185,6 +189,20 @@ fn random_step(world: &mut World) {
             let schemes = SCHEMES.choose(&mut world.rng).unwrap();
             world.move_peer(schemes);
         }
+        // A peer that only dials has no addresses.
+        80..82 => world.move_peer(&[]),
+        82..86 => world.accept_conn(role),
+        86..90 => world.close_conn(role),
+        90..94 => {
+            let event = *[DialEvent::HungUp, DialEvent::KeyLost].choose(&mut world.rng).unwrap();
+            world.report(event);
+            world.close_conn(role);
+        }
+        94..98 => {
+            let event = *[DialEvent::Accepted, DialEvent::Extended].choose(&mut world.rng).unwrap();
+            world.report(event);
+        }
+        98..100 => world.has_room = !world.has_room,
         _ => {
             let max = *[10, 300, 4000].choose(&mut world.rng).unwrap();
             let pause = millis(world.rng.random_range(0..max));

@@ -1,6 +1,9 @@
 //! A dialer with drivers that do what the connector does, over a network that is only a state.
+//!
+//! A job is polled only when its task would run: at its deadline, at the end of its dial, and after [`World::wake_jobs`].
+//! The calls of that are those of `Peer::wake_jobs`.
 
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use rand::{SeedableRng, rngs::StdRng};
 use rumormill_transport_api::{Addr, Caps, Delivery, Error, Info, NodeId};
@@ -23,6 +26,9 @@ pub(super) struct World {
     pub(super) now: Instant,
     pub(super) rng: StdRng,
     pub(super) network: Network,
+    pub(super) is_channel: bool,
+    /// Whether the limit of conns leaves room for another one.
+    pub(super) has_room: bool,
     /// All actions so far, except for waits.
     pub(super) actions: Vec<Action>,
     pub(super) max_dials_of_a_role: usize,
@@ -50,6 +56,8 @@ pub(super) enum Network {
 
 struct Driver {
     job: JobId,
+    /// Whether its task runs, or is about to.
+    is_awake: bool,
     deadline: Option<Instant>,
     dial: Option<Dial>,
 }
@@ -67,6 +75,8 @@ impl World {
             now: Instant::now(),
             rng: StdRng::seed_from_u64(seed),
             network: Network::Up,
+            is_channel: false,
+            has_room: true,
             actions: Vec::new(),
             max_dials_of_a_role: 0,
             dialer: Dialer::default(),
@@ -106,18 +116,40 @@ impl World {
         self.routes = self.routes.replaced_by(schemes.iter().map(route).collect());
         self.conns.clear_substituted();
         self.notify(DialEvent::RoutesChanged);
+        self.wake_jobs();
         self.dial_for_all();
         self.settle();
     }
 
     pub(super) fn close_conns(&mut self) {
-        self.conns.clear().for_each(drop);
-        self.dial_for_all();
+        let links: Vec<_> = self.conns.links().cloned().collect();
+        links.iter().for_each(|link| self.withdraw(link));
+        self.settle();
+    }
+
+    pub(super) fn close_conn(&mut self, role: ConnRole) {
+        if let Some(link) = self.conns.link(role).cloned() {
+            self.withdraw(&link);
+        }
+        self.settle();
+    }
+
+    /// Adds a conn that the peer has dialled.
+    pub(super) fn accept_conn(&mut self, role: ConnRole) {
+        let scheme = if role == ConnRole::Packets { "udp" } else { "tcp" };
+        self.offer(role, &Addr::new(scheme, "192.0.2.1:65535").unwrap());
+        self.settle();
+    }
+
+    /// Reports an event for which no job is woken.
+    pub(super) fn report(&mut self, event: DialEvent) {
+        self.notify(event);
         self.settle();
     }
 
     pub(super) fn remove_peer(&mut self) {
         self.notify(DialEvent::Removed);
+        self.wake_jobs();
         self.settle();
     }
 
@@ -125,10 +157,11 @@ impl World {
         self.is_closed = true;
         let last: Vec<_> = self.jobs().filter(|job| job.reason == DialReason::NoConn).collect();
         last.into_iter().for_each(|job| self.notify(DialEvent::Closing(job)));
+        self.wake_jobs();
         self.settle();
     }
 
-    /// Lets time pass, and polls the jobs only at their deadlines and at the ends of their dials.
+    /// Lets time pass.
     pub(super) fn pass(&mut self, time: Duration) {
         let end = self.now + time;
         while let Some(next) = self.next_wake().filter(|next| *next <= end) {
@@ -173,10 +206,14 @@ impl World {
         self.dialer.handle(event, self.now);
     }
 
+    fn wake_jobs(&mut self) {
+        self.drivers.iter_mut().for_each(|driver| driver.is_awake = true);
+    }
+
     fn add_job(&mut self, role: ConnRole, reason: DialReason) {
         let job = JobId { role, reason };
         if !self.is_closed && self.dialer.request(job, self.now) {
-            self.drivers.push(Driver { job, deadline: None, dial: None });
+            self.drivers.push(Driver { job, is_awake: true, deadline: None, dial: None });
         }
     }
 
@@ -194,25 +231,44 @@ impl World {
     fn settle(&mut self) {
         for _ in 0..MAX_STEPS {
             self.queued.retain(|lane| !self.conns.carries(*lane));
-            if !(0..self.drivers.len()).any(|index| self.end_dial(index) || self.poll(index)) {
-                return;
+            let Some(index) = self.drivers.iter().position(|driver| driver.is_due(self.now)) else {
+                return self.assert_no_lost_wake_up();
+            };
+            self.drivers[index].is_awake = true;
+            if !self.end_dial(index) {
+                self.step(index);
             }
         }
         panic!("the jobs never wait: {:?}", self.dialer);
     }
 
-    /// Takes the next action of a job. Returns false if that is to wait.
-    fn poll(&mut self, index: usize) -> bool {
-        let job = self.drivers[index].job;
+    /// Checks that no job would do anything else if it were woken now.
+    fn assert_no_lost_wake_up(&mut self) {
+        for index in 0..self.drivers.len() {
+            let Driver { job, deadline, .. } = self.drivers[index];
+            assert!(!self.dialer.is_cancelled(job.role), "a cancelled dial goes on beside {job:?}");
+            assert_eq!(self.poll(job), Action::Wait(deadline), "{job:?} was not woken");
+        }
+    }
+
+    fn poll(&mut self, job: JobId) -> Action {
         let facts = self.facts(job.role);
         let Self { routes, conns, now, rng, shared_retries, .. } = self;
         let mut input = Input { facts: &facts, routes, conns, now: *now, rng, shared_retries };
-        let action = self.dialer.poll(job, &mut input);
+        self.dialer.poll(job, &mut input)
+    }
+
+    /// Takes the next action of a job.
+    fn step(&mut self, index: usize) {
+        let job = self.drivers[index].job;
+        let action = self.poll(job);
         match action {
             Action::Wait(deadline) => {
                 self.drivers[index].deadline = deadline;
-                return false;
+                self.drivers[index].is_awake = false;
+                return;
             }
+            Action::Cancel => self.wake_jobs(),
             Action::Dial => self.begin_dial(index),
             Action::Substitute { may_be_dialled } => {
                 self.conns.substitute(job.role, may_be_dialled);
@@ -224,6 +280,7 @@ impl World {
             }
             Action::End => {
                 self.drivers.remove(index);
+                self.wake_jobs();
                 if job.reason.is_for_messages() {
                     self.dial_for_all();
                 }
@@ -231,7 +288,6 @@ impl World {
             _ => (),
         }
         self.actions.push(action);
-        true
     }
 
     fn facts(&self, role: ConnRole) -> Facts {
@@ -239,7 +295,8 @@ impl World {
         let is_substituted = self.conns.link(role).is_none() && self.conns.carries(role.lane());
         Facts {
             is_closed: self.is_closed,
-            has_room: true,
+            is_channel: self.is_channel,
+            has_room: self.has_room,
             has_waiting: self.conns.waiting_for(role).any(|lane| self.is_waiting(lane)),
             has_bulk_work: self.is_waiting(Lane::Bulk),
             has_program_work: self.is_waiting(Lane::Bulk),
@@ -286,17 +343,29 @@ impl World {
             None => (),
         }
         self.notify(DialEvent::Failed(job));
+        self.wake_jobs();
         true
     }
 
     fn connect(&mut self, job: JobId, addr: &Addr) {
+        self.routes.on_success(addr, caps_of(addr));
+        self.notify(DialEvent::Connected(job));
+        self.offer(job.role, addr);
+    }
+
+    fn offer(&mut self, role: ConnRole, addr: &Addr) {
         let info = Info::new(addr.clone(), addr.clone(), caps_of(addr));
         let link = Link::new(NodeId([1; 32]), &info, None, Scope::Network, Duration::ZERO, 0);
-        self.routes.on_success(addr, info.caps);
         self.local_faults.on_reached(addr, self.now);
-        self.notify(DialEvent::Connected(job));
-        self.conns.offer(job.role, &link).unwrap();
+        self.conns.offer(role, &link).unwrap();
+        self.wake_jobs();
         self.notify(DialEvent::Reached);
+        self.dial_for_all();
+    }
+
+    fn withdraw(&mut self, link: &Arc<Link>) {
+        self.conns.withdraw(link, 0);
+        self.wake_jobs();
         self.dial_for_all();
     }
 
@@ -309,6 +378,14 @@ impl World {
         if !self.local_faults.on_failed(FailedDial::new(addr, &error, dial.began), self.now) {
             self.routes.on_failure(addr, Failure::Dial, "failed".into(), self.now, &mut self.rng);
         }
+    }
+}
+
+impl Driver {
+    fn is_due(&self, now: Instant) -> bool {
+        self.is_awake
+            || self.deadline.is_some_and(|deadline| deadline <= now)
+            || self.dial.as_ref().is_some_and(|dial| dial.ends <= now)
     }
 }
 
