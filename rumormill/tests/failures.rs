@@ -5,6 +5,7 @@
 mod cost;
 mod firewall;
 mod former_members;
+mod long_paths;
 mod mixes;
 
 use std::{collections::BTreeSet, ops::Range, time::Duration};
