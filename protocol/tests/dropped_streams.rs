@@ -183,12 +183,15 @@ async fn dropped_streams_go_on_as_long_as_their_link_makes_progress() {
 async fn a_writer_that_flushes_and_drops_streams_waits_for_a_slow_link() {
     let network = network();
     let (a, b) = pair(&network, "stream").await;
-    set_bandwidth(&network, 62_500);
-    let mut readers = Vec::new();
+    let mut streams = Vec::new();
     for _ in 0..100 {
-        let (from, to) = open(&a, &b).await;
-        write_and_drop(from, 30_000).await;
-        readers.push(to);
+        streams.push(open(&a, &b).await);
+    }
+    set_bandwidth(&network, 62_500);
+    let (writers, readers): (Vec<_>, Vec<_>) = streams.into_iter().unzip();
+    for writer in writers {
+        write_and_drop(writer, 30_000).await;
+        pause(MS).await;
     }
     // The link needs 48 s for all of them.
     assert!(a.protocols.drain(Instant::now() + 10 * SECOND).await);

@@ -74,7 +74,8 @@ async fn time_to_fail(from: &Node, to: &Node) -> Duration {
 async fn after_long_outage(schemes: &[&'static str], class: Class) -> (Node, Node) {
     let (one, other) = quiet_peers(schemes).await;
     set_fault(&one, Some(NO_ROUTE));
-    for _ in 0..30 {
+    // Each tenth message earns a retry, so the next one finds only a part of one.
+    for _ in 0..25 {
         let mut events = one.endpoint.events();
         one.send(&other, class, "lost");
         assert_eq!(events.recv().await, Ok(Event::Unreachable(other.id())));
@@ -223,8 +224,8 @@ async fn a_long_outage_leaves_retries_for_a_later_silent_fault() {
             pause(SHORT + millis(100)).await;
             one.set_traffic(scheme, Traffic::Blackholed);
             one.send(&other, class, "later");
-            // The first dial times out, so only a retry delivers the message.
-            pause(config(1).timeouts.dial + millis(50)).await;
+            // The first dial times out even after a cool-down, so only a retry delivers the message.
+            pause(config(1).timeouts.dial + millis(1100)).await;
             one.set_traffic(scheme, Traffic::Open);
             other.expect_message(&one, "later").await;
         }

@@ -5,7 +5,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use rand::{SeedableRng, rngs::StdRng};
+use rand::{SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use rumormill_transport_api::{Addr, Caps, Delivery, Error, Info, NodeId};
 use tokio::time::Instant;
 
@@ -231,7 +231,9 @@ impl World {
     fn settle(&mut self) {
         for _ in 0..MAX_STEPS {
             self.queued.retain(|lane| !self.conns.carries(*lane));
-            let Some(index) = self.drivers.iter().position(|driver| driver.is_due(self.now)) else {
+            // Tasks run in any order. In a fixed one, an earlier wake-up could always stand in for a lost one.
+            let due = (0..self.drivers.len()).filter(|index| self.drivers[*index].is_due(self.now));
+            let Some(index) = due.choose(&mut self.rng) else {
                 return self.assert_no_lost_wake_up();
             };
             self.drivers[index].is_awake = true;
@@ -292,7 +294,6 @@ impl World {
 
     fn facts(&self, role: ConnRole) -> Facts {
         let is_passing = |addr: &Addr| self.local_faults.is_passing(addr, self.now);
-        let is_substituted = self.conns.link(role).is_none() && self.conns.carries(role.lane());
         Facts {
             is_closed: self.is_closed,
             is_channel: self.is_channel,
@@ -301,7 +302,7 @@ impl World {
             has_bulk_work: self.is_waiting(Lane::Bulk),
             has_program_work: self.is_waiting(Lane::Bulk),
             has_passing_fault: self.routes.addrs().iter().any(is_passing),
-            has_better_route: is_substituted && self.routes.has(role.delivery()),
+            has_better_route: self.conns.carries(role.lane()) && self.routes.has(role.delivery()),
             dial_timeout: DIAL_TIMEOUT,
             slowdown: 1,
             head_start: Duration::from_millis(100),
