@@ -44,7 +44,7 @@ use tokio::sync::broadcast;
 pub use self::membership::{ClusterBrokers, Membership};
 pub use self::{
     builders::{PublishBuilder, RequestBuilder, SubscribeBuilder},
-    config::{AckPolicy, ClientConfig, SubscribeOptions},
+    config::{AckPolicy, ClientConfig},
     delivery::{Delivery, Gap, SubscriptionEvent},
     delivery_batch::{DeliveryBatch, DeliveryRef, DeliveryRefs, SubscriptionBatch},
     error::{
@@ -307,16 +307,6 @@ impl Client {
     /// [`SubscribeError`]. The broker needs a pattern in its configuration that covers `_INBOX.>`.
     pub async fn requester(&self) -> Result<Requester, SubscribeError> {
         Requester::open(Arc::clone(&self.handle)).await
-    }
-
-    pub(crate) async fn open_subscription(
-        &self,
-        topic: TopicName,
-        group: Option<&TopicName>,
-        start: Option<StartAt>,
-        options: SubscribeOptions,
-    ) -> Result<Subscription, SubscribeError> {
-        Subscription::open(Arc::clone(&self.handle), topic, group, start, options).await
     }
 
     /// Returns a receiver of the client's events from now on. A slow receiver misses the oldest

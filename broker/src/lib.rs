@@ -56,8 +56,6 @@ mod memory;
 mod server;
 mod topic;
 
-mod deprecated;
-
 pub use backoff::Backoff;
 pub use broker::Broker;
 pub use client::{
@@ -65,8 +63,7 @@ pub use client::{
     ConnectAttemptError, ConnectError, Delivery, DeliveryBatch, DeliveryRef, DeliveryRefs,
     DisconnectReason, Ended, Gap, HeaderError, Headers, Message, PublishAckFuture, PublishBatch,
     PublishBuilder, PublishError, Publisher, Receipt, RequestBuilder, RequestError, Requester,
-    SubscribeBuilder, SubscribeError, SubscribeOptions, Subscription, SubscriptionBatch,
-    SubscriptionEvent, connect,
+    SubscribeBuilder, SubscribeError, Subscription, SubscriptionBatch, SubscriptionEvent, connect,
 };
 #[doc(hidden)]
 pub use client::{ClusterBrokers, Membership};
@@ -74,7 +71,6 @@ pub use config::{
     Access, Config, GroupPermission, Limits, OverflowPolicy, Principal, Retention, Routing,
     TopicConfig,
 };
-pub use deprecated::*;
 pub use error::{ConfigError, ConfigFault, ListenError, ServeError};
 pub use proof::{Side, proof_digest};
 pub use report::{Changes, ConnStats, CutReason, Discarded, Stats, StopReport, Undelivered};

@@ -29,7 +29,6 @@ pub use self::{
     pull::{InProgress, Pull, PullStart, PullState, Recall},
     reason::{EndReason, GapReason, RefusedWhy},
 };
-pub use crate::deprecated::wire::*;
 
 /// The first four bytes of a Hello: the protocol and its version.
 pub const MAGIC: [u8; 4] = *b"rmb1";

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::{
-    AckPolicy, ClientError, Delivery, Message, PublishError, Receipt, RequestError,
-    SubscribeOptions, Subscription, handle::ClientHandle, inner::ClientInner, outbox::Ticket,
+    AckPolicy, ClientError, Delivery, Message, PublishError, Receipt, RequestError, Subscription,
+    config::SubscribeOptions, handle::ClientHandle, inner::ClientInner, outbox::Ticket,
     replies::Replies,
 };
 use crate::{NameError, TopicName, wire::StartAt};

@@ -78,15 +78,14 @@ impl Default for ClientConfig {
     }
 }
 
-/// The options of the deprecated ways to subscribe. [`SubscribeBuilder`](crate::SubscribeBuilder) has
-/// the same.
+/// The options that a [`SubscribeBuilder`](crate::SubscribeBuilder) sets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SubscribeOptions {
+pub(super) struct SubscribeOptions {
     /// Bytes that may be in flight or unacked. With `None`, the default, [`ClientConfig::window`].
     /// With 1, each message is sent after the one before is acked.
-    pub window: Option<u32>,
+    pub(super) window: Option<u32>,
     /// How messages of a queue are acked.
-    pub settle: AckPolicy,
+    pub(super) settle: AckPolicy,
 }
 
 /// How messages of a queue are acked. It has no effect for fanout topics.

@@ -5,7 +5,9 @@ use std::{collections::HashMap, sync::Arc};
 use rumormill_transport_api::{sync::Mutex, task::boxed};
 use tokio::{sync::oneshot, task::JoinSet};
 
-use super::{Delivery, SubscribeOptions, Subscription, SubscriptionEvent, handle::ClientHandle};
+use super::{
+    Delivery, Subscription, SubscriptionEvent, config::SubscribeOptions, handle::ClientHandle,
+};
 use crate::SubscribeError;
 
 /// Gives each reply to the request that waits for it. It subscribes with the first request, and again

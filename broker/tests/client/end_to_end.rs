@@ -5,8 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_broker::{
     AckPolicy, Backoff, Client, ClientConfig, Config, Ended, OverflowPolicy, PublishAckFuture,
-    PublishError, Publisher, Receipt, SubscribeError, SubscribeOptions, Subscription,
-    SubscriptionEvent, TopicConfig,
+    PublishError, Publisher, Receipt, SubscribeError, Subscription, SubscriptionEvent, TopicConfig,
     wire::{EndReason, GapReason, RefusedWhy},
 };
 use rumormill_endpoint::QueueLimits;
@@ -16,6 +15,7 @@ use tokio::{
     task::JoinSet,
 };
 
+use crate::client::test_broker::subscribe_error;
 use crate::client::{
     scripted_broker::message,
     test_broker::{TRANSPORTS, TestBroker, name, topics},
@@ -57,7 +57,7 @@ fn conns_in_event_loops_go_on_while_the_brokers_runtime_stands_still() {
     let registry = Arc::clone(&server.registry);
     let connecting = clients.spawn(async move {
         let client = Client::connect(registry, [addr], ClientConfig::default()).await.unwrap();
-        let subscribed = client.subscribe(name("fan"), SubscribeOptions::default()).await;
+        let subscribed = client.subscribe_to("fan").await;
         (client, subscribed.unwrap())
     });
     let (client, mut subscription) = own.block_on(soon(connecting)).unwrap();
@@ -149,9 +149,9 @@ async fn refusals_are_typed_and_touch_nothing_else() {
     }
     let unknown = soon(client.publisher(name("unknown")).publish_acknowledged("m")).await;
     assert_eq!(unknown, Err(PublishError::Refused(RefusedWhy::UnknownTopic)));
-    let unknown = soon(client.subscribe(name("unknown"), SubscribeOptions::default())).await;
+    let unknown = soon(client.subscribe_to("unknown")).await;
     let expected = SubscribeError::Refused(RefusedWhy::UnknownTopic);
-    assert_eq!(unknown.expect_err("there is none"), expected);
+    assert_eq!(subscribe_error(unknown.expect_err("there is none")), expected);
     let stats = client.stats();
     assert_eq!((stats.published, stats.acknowledged), (301, 200));
     assert_eq!(stats.refused.values().sum::<u64>(), 101);
@@ -167,9 +167,8 @@ async fn a_topic_that_blocks_loses_nothing_and_the_buffer_fills() {
     let server = TestBroker::with("mem", config).await;
     let buffer = QueueLimits { messages: 50, bytes: 1 << 20 };
     let client = server.client_with(ClientConfig { buffer, ..ClientConfig::default() }).await;
-    let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
     let reader = server.client().await;
-    let mut subscription = soon(reader.subscribe(name("block"), options)).await.unwrap();
+    let mut subscription = soon(reader.subscribe_to("block").window(1)).await.unwrap();
     let publisher = client.publisher(name("block"));
     let publishing = tokio::spawn(async move {
         for number in 0..2000_u32 {
@@ -187,8 +186,7 @@ async fn a_client_reconnects_to_a_restarted_broker() {
     for scheme in TRANSPORTS {
         let mut server = TestBroker::new(scheme).await;
         let client = server.client().await;
-        let mut subscription =
-            soon(client.subscribe(name("fan"), SubscribeOptions::default())).await.unwrap();
+        let mut subscription = soon(client.subscribe_to("fan")).await.unwrap();
         let publisher = client.publisher(name("fan"));
         soon(publisher.publish_acknowledged("before")).await.unwrap();
         assert_eq!(message(&mut subscription).await.payload, "before");
@@ -206,8 +204,7 @@ async fn a_client_reconnects_to_a_restarted_broker() {
 async fn a_removed_topic_ends_its_subscriptions() {
     let server = TestBroker::new("tcp").await;
     let client = server.client().await;
-    let mut subscription =
-        soon(client.subscribe(name("fan"), SubscribeOptions::default())).await.unwrap();
+    let mut subscription = soon(client.subscribe_to("fan")).await.unwrap();
     let mut config = server.broker.config();
     config.topics.remove("fan");
     let _ = server.broker.reload(config).unwrap();
@@ -231,10 +228,10 @@ async fn a_queue_shares_and_redelivers() {
         let server = TestBroker::new(scheme).await;
         let client = server.client().await;
         let publisher = client.publisher(name("queue"));
-        let options = SubscribeOptions { settle: AckPolicy::Manual, window: None };
         // A consumer that acks nothing and then disconnects.
         let bad = server.client().await;
-        let mut taken = soon(bad.subscribe(name("queue"), options)).await.unwrap();
+        let mut taken =
+            soon(bad.subscribe_to("queue").ack_policy(AckPolicy::Manual)).await.unwrap();
         for number in 0..100 {
             soon(publisher.submit_when_room(format!("{number}"))).await.unwrap().await.unwrap();
         }
@@ -262,8 +259,8 @@ async fn a_nacked_message_is_redelivered() {
     let server = TestBroker::new("mem").await;
     server.broker.set_backoff([(name("queue"), Backoff::off())].into());
     let client = server.client().await;
-    let options = SubscribeOptions { settle: AckPolicy::Manual, window: None };
-    let mut subscription = soon(client.subscribe(name("queue"), options)).await.unwrap();
+    let mut subscription =
+        soon(client.subscribe_to("queue").ack_policy(AckPolicy::Manual)).await.unwrap();
     let publisher = client.publisher(name("queue"));
     soon(publisher.publish_acknowledged("again")).await.unwrap();
     for redelivered in 0..3 {
@@ -346,8 +343,7 @@ async fn kill_at_random(server: Arc<TestBroker>) {
     let mut rng = StdRng::seed_from_u64(9);
     loop {
         let client: Client = server.client().await;
-        let options = SubscribeOptions::default();
-        let mut subscription = client.subscribe(name("fan"), options).await.expect("it is there");
+        let mut subscription = client.subscribe_to("fan").await.expect("it is there");
         for _ in 0..rng.random_range(0..2000) {
             let next = subscription.next();
             if tokio::time::timeout(Duration::from_millis(20), next).await.is_err() {

@@ -4,13 +4,13 @@ use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_broker::{
     Access, Client, Config, Gap, Limits, OverflowPolicy, PublishError, Receipt, Routing,
-    SubscribeError, SubscribeOptions, Subscription, SubscriptionEvent, TopicConfig,
-    UndeliveredState,
+    SubscribeError, Subscription, SubscriptionEvent, TopicConfig, UndeliveredState,
     wire::{EndReason, GapReason, RefusedWhy},
 };
 use rumormill_testkit::{soon, until};
 use tokio::{sync::mpsc, task::JoinSet};
 
+use crate::client::test_broker::subscribe_error;
 use crate::client::test_broker::{TRANSPORTS, TestBroker, name};
 
 fn config<'a>(topics: impl IntoIterator<Item = (&'a str, TopicConfig)>) -> Config {
@@ -28,12 +28,11 @@ async fn publish(client: &Client, topic: &str, message: &str) -> Result<Receipt,
 }
 
 async fn subscribe(client: &Client, topic: &str) -> Result<Subscription, SubscribeError> {
-    soon(client.subscribe(name(topic), SubscribeOptions::default())).await
+    soon(client.subscribe_to(topic)).await.map_err(subscribe_error)
 }
 
 async fn join(client: &Client, topic: &str, group: &str) -> Subscription {
-    let options = SubscribeOptions::default();
-    soon(client.subscribe_group(name(topic), name(group), options)).await.expect("a member")
+    soon(client.subscribe_to(topic).group(group)).await.expect("a member")
 }
 
 /// Returns the next message with its topic and number.
@@ -154,8 +153,7 @@ async fn a_slow_subscriber_gets_a_gap_that_names_its_topic() {
     let small = TopicConfig { max_messages: 2, ..TopicConfig::default() };
     let server = TestBroker::with("mem", config([("a.>", small)])).await;
     let (client, other) = (server.client().await, server.client().await);
-    let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
-    let mut all = soon(client.subscribe(name("a.>"), options)).await.expect("covered");
+    let mut all = soon(client.subscribe_to("a.>").window(1)).await.expect("covered");
     publish(&other, "a.b", "0").await.expect("accepted");
     // The first message is in flight, and uses the window. It was taken out of the queue.
     until(|| server.broker.stats().topics[&name("a.>")].queued.messages == 0).await;
@@ -206,8 +204,7 @@ async fn each_group_gets_every_message_once() {
 async fn messages_of_a_member_that_leaves_go_to_the_others() {
     let server = broker("mem", &["jobs"]).await;
     let (slow, fast) = (server.client().await, server.client().await);
-    let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
-    let slow = slow.subscribe_group(name("jobs"), name("g"), options);
+    let slow = slow.subscribe_to("jobs").group("g").window(1);
     let slow = soon(slow).await.expect("a member");
     let other = server.client().await;
     for index in 0..10 {
@@ -232,8 +229,7 @@ async fn entries_that_count_for_no_covered_topic_refuse_and_admit_no_client() {
         subscribe(&client, pattern).await.expect("access to all that it covers");
     }
     join(&client, "b", "g").await;
-    let options = SubscribeOptions::default();
-    let refused = client.subscribe_group(name("tasks"), name("g"), options).await.map(drop);
+    let refused = client.subscribe_to("tasks").group("g").await.map(drop).map_err(subscribe_error);
     assert_eq!(refused, Err(SubscribeError::Refused(RefusedWhy::UnknownTopic)));
     let refused = subscribe(&client, "c.*").await.map(drop);
     assert_eq!(refused, Err(SubscribeError::Refused(RefusedWhy::NotAllowed)));
@@ -243,9 +239,8 @@ async fn entries_that_count_for_no_covered_topic_refuse_and_admit_no_client() {
 async fn members_with_a_message_each(server: &TestBroker) -> [Subscription; 2] {
     let mut members = Vec::new();
     for _ in 0..2 {
-        let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
         let client = server.client().await;
-        let member = client.subscribe_group(name("jobs"), name("g"), options);
+        let member = client.subscribe_to("jobs").group("g").window(1);
         members.push(soon(member).await.expect("a member"));
     }
     let client = server.client().await;
@@ -330,8 +325,7 @@ async fn a_blocking_topic_waits_for_a_subscription_to_a_pattern() {
     let block = TopicConfig { policy, max_messages: 1, ..TopicConfig::default() };
     let server = TestBroker::with("mem", config([("a.>", block)])).await;
     let (client, other) = (server.client().await, server.client().await);
-    let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
-    let mut all = soon(client.subscribe(name("a.>"), options)).await.expect("covered");
+    let mut all = soon(client.subscribe_to("a.>").window(1)).await.expect("covered");
     let publisher = other.publisher(name("a.b"));
     let receipts: Vec<_> =
         (0..20).map(|index| publisher.submit(index.to_string()).expect("room")).collect();

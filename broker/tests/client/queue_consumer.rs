@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    AckPolicy, Client, ClientConfig, Routing, SubscribeOptions, Subscription, SubscriptionBatch,
+    AckPolicy, Client, ClientConfig, Routing, Subscription, SubscriptionBatch,
     wire::{AckKind, BrokerFrame, ClientFrame, EndReason},
 };
 use rumormill_testkit::soon;
@@ -16,8 +16,7 @@ async fn consumer(
     settle: AckPolicy,
 ) -> (Client, ScriptedConn, Subscription) {
     let (client, mut peer) = server.client(ClientConfig::default()).await;
-    let options = SubscribeOptions { settle, window: Some(1000) };
-    let subscribing = client.subscribe(topic(), options);
+    let subscribing = client.subscribe_to(topic()).ack_policy(settle).window(1000);
     let (subscription, _) = tokio::join!(subscribing, peer.accept_subscribe(Routing::Queue, 5, 10));
     (client, peer, subscription.expect("it is subscribed"))
 }
@@ -133,8 +132,7 @@ async fn acks_for_messages_of_a_lost_conn_are_not_sent() {
 async fn a_small_window_is_settled_at_once() {
     let mut server = ScriptedBroker::new().await;
     let (client, mut peer) = server.client(ClientConfig::default()).await;
-    let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
-    let subscribing = client.subscribe(topic(), options);
+    let subscribing = client.subscribe_to(topic()).window(1);
     let (subscription, _) = tokio::join!(subscribing, peer.accept_subscribe(Routing::Queue, 5, 1));
     let mut subscription = subscription.unwrap();
     let taking = tokio::spawn(async move {

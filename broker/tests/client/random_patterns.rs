@@ -7,8 +7,8 @@ use std::{
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use rumormill_broker::{
-    Client, Config, OverflowPolicy, SubscribeError, SubscribeOptions, Subscription,
-    SubscriptionEvent, TopicConfig, TopicName,
+    Client, ClientError, Config, OverflowPolicy, SubscribeError, Subscription, SubscriptionEvent,
+    TopicConfig, TopicName,
 };
 use rumormill_testkit::{quick_or_full, soon};
 use tokio::time::advance;
@@ -100,18 +100,16 @@ impl RandomTest {
     async fn subscribe(&mut self) {
         let pattern = self.random_name(&["a", "b", "*", ">"]);
         let group = self.rng.random_bool(0.5).then(|| name("g"));
-        let window = Some(self.rng.random_range(1..200));
-        let options = SubscribeOptions { window, ..SubscribeOptions::default() };
+        let window = self.rng.random_range(1..200);
         let client = self.clients.choose(&mut self.rng).expect("clients");
+        let subscribing = client.subscribe_to(&pattern).window(window);
         let subscribed = match &group {
-            Some(group) => {
-                soon(client.subscribe_group(pattern.clone(), group.clone(), options)).await
-            }
-            None => soon(client.subscribe(pattern.clone(), options)).await,
+            Some(group) => soon(subscribing.group(group)).await,
+            None => soon(subscribing).await,
         };
         let member = match subscribed {
             Ok(member) => member,
-            Err(SubscribeError::Already(_)) => return,
+            Err(ClientError::Subscribe(SubscribeError::Already(_))) => return,
             Err(error) => panic!("{error}"),
         };
         let is_it =

@@ -1,8 +1,8 @@
 //! Tests of messages that a topic keeps for later subscribers.
 
 use rumormill_broker::{
-    Client, Gap, SubscribeError, SubscribeOptions, Subscription, SubscriptionEvent,
-    wire::{GapReason, RefusedWhy, StartAt},
+    Client, ClientError, Gap, Subscription, SubscriptionEvent,
+    wire::{GapReason, StartAt},
 };
 use rumormill_testkit::soon;
 
@@ -12,7 +12,7 @@ use crate::client::{
 };
 
 async fn from(client: &Client, start: StartAt) -> Subscription {
-    let subscribed = client.subscribe_from(name("fan"), start, SubscribeOptions::default());
+    let subscribed = client.subscribe_to("fan").start(start);
     soon(subscribed).await.expect("a topic")
 }
 
@@ -45,8 +45,7 @@ async fn later_subscribers_get_the_messages_that_are_kept() {
 #[tokio::test]
 async fn patterns_begin_with_new_messages() {
     let server = TestBroker::new("mem").await;
-    let options = SubscribeOptions::default();
     let client = server.client().await;
-    let refused = client.subscribe_from(name("*"), StartAt::Last, options).await.map(drop);
-    assert_eq!(refused, Err(SubscribeError::Refused(RefusedWhy::BadName)));
+    let refused = client.subscribe_to("*").start(StartAt::Last).await.map(drop);
+    assert!(matches!(refused, Err(ClientError::Start)), "{refused:?}");
 }

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    AckPolicy, Client, ClientConfig, Gap, Routing, SubscribeOptions, Subscription,
-    SubscriptionEvent,
+    AckPolicy, Client, ClientConfig, Gap, Routing, Subscription, SubscriptionEvent,
     wire::{AckKind, BrokerFrame, ClientFrame, EndReason, GapReason, RefusedWhy},
 };
 use rumormill_testkit::{soon, until};
@@ -18,8 +17,7 @@ async fn subscribed(
     settle: AckPolicy,
 ) -> (Client, ScriptedConn, Subscription) {
     let (client, mut peer) = server.client(ClientConfig::default()).await;
-    let options = SubscribeOptions { settle, window: Some(1000) };
-    let subscribing = client.subscribe(topic(), options);
+    let subscribing = client.subscribe_to(topic()).ack_policy(settle).window(1000);
     let (subscription, _) = tokio::join!(subscribing, peer.accept_subscribe(routing, 5, 10));
     (client, peer, subscription.expect("it is subscribed"))
 }
@@ -214,7 +212,7 @@ async fn a_topic_that_ends_during_an_unsubscribe_can_be_subscribed_to_again() {
         let since = Instant::now();
         soon(leaving).await.unwrap();
         assert!(since.elapsed() < Duration::from_secs(1), "it need not wait in vain");
-        let subscribing = client.subscribe(topic(), SubscribeOptions::default());
+        let subscribing = client.subscribe_to(topic());
         let (again, _) = tokio::join!(subscribing, peer.accept_subscribe(Routing::Fanout, 6, 1));
         again.expect("it is subscribed");
     }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use rumormill_broker::{
     Client, ClientConfig, ClientEvent, ConnectAttemptError, ConnectError, Ended, Gap, PublishError,
-    Routing, Side, SubscribeError, SubscribeOptions, SubscriptionEvent, proof_digest,
+    Routing, Side, SubscribeError, SubscriptionEvent, proof_digest,
     wire::{
         BrokerFrame, ClientFrame, EndReason, GapReason, LENGTH_PREFIX_LEN, NONCE, RefusedWhy,
         Resume, Welcome,
@@ -14,6 +14,7 @@ use rumormill_identity::{PublicKey, Purpose, SecretKey};
 use rumormill_testkit::{soon, until};
 use tokio::time::timeout;
 
+use crate::client::test_broker::subscribe_error;
 use crate::client::{
     publishing::ack_first_message,
     scripted_broker::{ScriptedBroker, ScriptedConn, delivery, message, topic, welcome},
@@ -23,7 +24,7 @@ async fn subscribed(
     server: &mut ScriptedBroker,
 ) -> (Client, ScriptedConn, rumormill_broker::Subscription) {
     let (client, mut peer) = server.client(ClientConfig::default()).await;
-    let subscribing = client.subscribe(topic(), SubscribeOptions::default());
+    let subscribing = client.subscribe_to(topic());
     let (subscription, _) =
         tokio::join!(subscribing, peer.accept_subscribe(Routing::Fanout, 5, 10));
     (client, peer, subscription.expect("it is subscribed"))
@@ -179,7 +180,7 @@ async fn ends_have_reasons() {
         assert_eq!(soon(subscription.next()).await, None);
         assert_eq!(subscription.ended(), Some(Ended::Broker(reason)));
         drop(subscription);
-        let subscribing = client.subscribe(topic(), SubscribeOptions::default());
+        let subscribing = client.subscribe_to(topic());
         let (again, _) = tokio::join!(subscribing, peer.accept_subscribe(Routing::Fanout, 5, 11));
         assert!(again.is_ok());
     }
@@ -203,9 +204,8 @@ async fn a_closed_client_ends_its_subscriptions() {
 async fn subscribing_fails_with_reasons() {
     let mut server = ScriptedBroker::new().await;
     let (client, mut peer, subscription) = subscribed(&mut server).await;
-    let options = SubscribeOptions::default();
-    let twice = client.subscribe(topic(), options).await.expect_err("one per topic");
-    assert_eq!(twice, SubscribeError::Already(topic()));
+    let twice = client.subscribe_to(topic()).await.expect_err("one per topic");
+    assert_eq!(subscribe_error(twice), SubscribeError::Already(topic()));
 
     let (why, text) = (RefusedWhy::UnknownTopic, "".into());
     let refusing = async {
@@ -214,11 +214,11 @@ async fn subscribing_fails_with_reasons() {
             .await;
     };
     let name: rumormill_broker::TopicName = "u".parse().unwrap();
-    let (refused, ()) = tokio::join!(client.subscribe(name.clone(), options), refusing);
-    assert_eq!(refused.expect_err("unknown"), SubscribeError::Refused(why));
+    let (refused, ()) = tokio::join!(client.subscribe_to(&name), refusing);
+    assert_eq!(subscribe_error(refused.expect_err("unknown")), SubscribeError::Refused(why));
 
-    let silence = client.subscribe(name.clone(), options).await.expect_err("no answer");
-    assert_eq!(silence, SubscribeError::Timeout(Duration::from_secs(5)));
+    let silence = client.subscribe_to(&name).await.expect_err("no answer");
+    assert_eq!(subscribe_error(silence), SubscribeError::Timeout(Duration::from_secs(5)));
     let frames = [peer.recv().await, peer.recv().await];
     assert!(matches!(ClientFrame::decode(&frames[0]), Ok(ClientFrame::Subscribe(_))));
     assert_eq!(ClientFrame::decode(&frames[1]), Ok(ClientFrame::Unsubscribe { topic: "u" }));
@@ -226,8 +226,8 @@ async fn subscribing_fails_with_reasons() {
     drop(subscription);
     let report = client.close(Duration::ZERO).await;
     assert_eq!(report.unsent, 0);
-    let closed = client.subscribe(name, options).await.expect_err("closed");
-    assert_eq!(closed, SubscribeError::Closed);
+    let closed = client.subscribe_to(name).await.expect_err("closed");
+    assert_eq!(subscribe_error(closed), SubscribeError::Closed);
 }
 
 #[tokio::test(start_paused = true)]
@@ -237,7 +237,7 @@ async fn a_new_subscription_gets_no_messages_of_the_old_one() {
     drop(subscription);
     let frame = peer.recv().await;
     assert_eq!(ClientFrame::decode(&frame), Ok(ClientFrame::Unsubscribe { topic: "t" }));
-    let subscribing = client.subscribe(topic(), SubscribeOptions::default());
+    let subscribing = client.subscribe_to(topic());
     let answering = async {
         // A message of the old subscription.
         peer.deliver(10, &["old"]).await;

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rumormill_broker::{
-    Broker, Client, ClientConfig, Config, OverflowPolicy, Routing, Subscription, TopicConfig,
-    TopicName,
+    Broker, Client, ClientConfig, ClientError, Config, OverflowPolicy, Routing, SubscribeError,
+    Subscription, TopicConfig, TopicName,
 };
 use rumormill_registry::Registry;
 use rumormill_testkit::soon;
@@ -104,4 +104,12 @@ fn registry() -> Arc<Registry> {
     context.extensions.insert(Network::new(1));
     registry.configure("mem", context).expect("not built yet");
     Arc::new(registry)
+}
+
+/// Returns why a subscription with valid names has failed.
+pub(crate) fn subscribe_error(error: ClientError) -> SubscribeError {
+    match error {
+        ClientError::Subscribe(error) => error,
+        other => panic!("no subscription was tried: {other}"),
+    }
 }

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_broker::{
-    Access, CutReason, Limits, SubscribeOptions, TopicConfig, Traffic, wire::StartAt,
-};
+use rumormill_broker::{Access, CutReason, Limits, TopicConfig, Traffic, wire::StartAt};
 use rumormill_testkit::{soon, until};
 
 use super::raw_client::{RawClient, any_topic, config, publish, request, start};
@@ -37,8 +35,7 @@ async fn they_are_kept_for_later_subscribers() {
         let (test, addr) = start(config([(entry, topic)]), "").await;
         RawClient::with(&addr, &request("a", "kept")).await;
         let client = test.client().await;
-        let subscribed =
-            client.subscribe_from(name("a"), StartAt::Last, SubscribeOptions::default());
+        let subscribed = client.subscribe_to("a").start(StartAt::Last);
         let mut ours = soon(subscribed).await.expect("covered");
         assert_eq!(message(&mut ours).await.payload, "kept");
     }

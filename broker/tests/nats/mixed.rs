@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_broker::{
-    Limits, Message, OverflowPolicy, RequestError, SubscribeOptions, SubscriptionEvent, TopicConfig,
+    Limits, Message, OverflowPolicy, RequestError, SubscriptionEvent, TopicConfig,
 };
 use rumormill_testkit::{soon, until};
 
@@ -55,7 +55,7 @@ async fn a_group_has_members_of_both_protocols() {
     const MESSAGES: usize = 500;
     let (test, addr) = start(any_topic(Limits::default()), "").await;
     let client = test.client().await;
-    let joined = client.subscribe_group(name("jobs"), name("workers"), SubscribeOptions::default());
+    let joined = client.subscribe_to("jobs").group("workers");
     let mut ours = soon(joined).await.expect("covered");
     let mut nats = RawClient::with(&addr, "SUB jobs workers 1\r\n").await;
     let (mut publisher, mut counts) = (RawClient::with(&addr, "").await, [0, 0]);
@@ -110,7 +110,7 @@ async fn groups_of_one_name_on_different_patterns_share_their_messages() {
 async fn a_group_with_one_of_our_clients_is_not_joined_to_others_of_its_name() {
     let (test, addr) = start(any_topic(Limits::default()), "").await;
     let client = test.client().await;
-    let joined = client.subscribe_group(name("a.*"), name("q"), SubscribeOptions::default());
+    let joined = client.subscribe_to("a.*").group("q");
     let mut ours = soon(joined).await.expect("covered");
     // The receipt comes after the client has become a member.
     soon(client.publish(&Message::new(name("b"), "")).expect("room")).await.expect("accepted");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rumormill_broker::{Limits, OverflowPolicy, SubscribeOptions, TopicConfig};
+use rumormill_broker::{Limits, OverflowPolicy, TopicConfig};
 use rumormill_testkit::{soon, until};
 use tokio::task::JoinSet;
 
@@ -103,9 +103,8 @@ async fn a_publisher_waits_for_a_topic_that_blocks() {
     let (policy, block_timeout) = (OverflowPolicy::Block, std::time::Duration::from_secs(60));
     let blocking = TopicConfig { policy, block_timeout, max_messages: 4, ..TopicConfig::default() };
     let (test, addr) = start(config([(">", blocking)]), "").await;
-    let one_by_one = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
     let client = test.client().await;
-    let mut slow = soon(client.subscribe(name("a.0"), one_by_one)).await.expect("covered");
+    let mut slow = soon(client.subscribe_to("a.0").window(1)).await.expect("covered");
     let mut subscriber = RawClient::with(&addr, "SUB a.* 1\r\n").await;
     let mut publisher = RawClient::open(&addr).await;
     let messages = numbered(0, MESSAGES, 2);
