@@ -12,7 +12,6 @@
 mod addr;
 mod client;
 mod dashboard;
-mod deprecated;
 mod expected_node;
 
 #[cfg(windows)]
@@ -39,7 +38,6 @@ pub use addr::default_broker_socket;
 pub use addr::{AdminAddr, AdminAddrParseError, default_socket};
 pub use client::{Client, ClientError, Lines};
 pub use dashboard::Dashboard;
-pub use deprecated::*;
 #[doc(hidden)]
 pub use expected_node::ExpectedNode;
 #[doc(hidden)]

@@ -67,11 +67,10 @@ mod topic;
 mod topic_stub;
 
 mod change;
+mod conversion;
 mod problem;
 mod reference;
 mod template;
-
-mod deprecated;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -107,7 +106,7 @@ pub use sources::{Setting, Sources};
 pub use template::{sample, sample_without_admission};
 pub use value::Value;
 
-use self::deprecated::is_transport;
+use self::conversion::is_transport;
 #[cfg(not(feature = "broker"))]
 use self::topic_stub as topic;
 

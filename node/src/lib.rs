@@ -29,8 +29,6 @@ mod route_findings;
 mod startup;
 pub mod tickets;
 
-mod deprecated;
-
 #[doc(hidden)]
 pub use addresses::advertise::{has_ipv4_uplink, has_only_ipv6, has_only_ipv6_uplinks};
 pub use admission::{Admission, Setup, SetupError};
@@ -42,8 +40,6 @@ pub use client::recode_client_frame;
 pub use client::{Client, FollowError};
 #[doc(inline)]
 pub use config::{Preset, Settings};
-#[cfg(feature = "broker")]
-pub use deprecated::*;
 #[doc(inline)]
 pub use node::{Node, StartError, builder::NodeBuilder};
 #[doc(no_inline)]

@@ -89,7 +89,6 @@ pub use crate::{
     join::{JoinAttempt, SourceStatus},
     metrics::{LastReload, Metrics},
 };
-pub use deprecated::*;
 pub use error::{ReloadError, StartError};
 pub use leave::DrainReport;
 pub use metrics::metrics_reference;

@@ -9,7 +9,7 @@ use rumormill_registry::Registry;
 use crate::no_admin::NoAdmin;
 use crate::{
     Node,
-    config::{self, Config, Identity, Loaded},
+    config::{self, Loaded},
     node::{StartError, StartOptions},
 };
 #[cfg(feature = "admin")]
@@ -18,50 +18,12 @@ use crate::{admin, admin_api::ListeningServer};
 type Starting<'a> = Pin<Box<dyn Future<Output = Result<(Node, Inbox), StartError>> + Send + 'a>>;
 
 impl Node {
-    /// Starts a node with the transports of this program. The inbox receives the messages that
-    /// applications on other nodes send to it. Returns once the node listens;
-    /// [`ready`](Self::ready) waits until it has joined. Must be called inside a tokio runtime.
+    /// Starts a node with the transports of `registry`, none of which may have been built yet.
     ///
     /// # Errors
     /// [`StartError`]; nothing is left open.
-    ///
-    /// # Cancel safety
-    /// Dropping the future leaves nothing open.
-    #[doc(hidden)] // Released; `builder` is the way that the docs show.
-    pub async fn start(config: Config) -> Result<(Self, Inbox), StartError> {
-        let registry = Registry::linked()?;
-        let loaded = Loaded::of(config, &registry)?;
-        Self::start_with(registry, &loaded).await
-    }
-
-    /// Starts a node like [`start`](Self::start), with a key that the program has in memory.
-    ///
-    /// # Errors
-    /// As for [`start`](Self::start).
-    ///
-    /// # Cancel safety
-    /// As for [`start`](Self::start).
-    #[doc(hidden)] // Released; `builder` is the way that the docs show.
-    pub async fn start_as(
-        identity: impl Into<Identity>,
-        config: Config,
-    ) -> Result<(Self, Inbox), StartError> {
-        let registry = Registry::linked()?;
-        let loaded = Loaded::with_identity(identity, config, &registry)?;
-        Self::start_with(registry, &loaded).await
-    }
-
-    /// Starts a node with the transports of `registry`, none of which may have been built yet, and a
-    /// configuration that [`Sources`](config::Sources) have loaded. Most programs use
-    /// [`builder`](Self::builder), which calls this.
-    ///
-    /// # Errors
-    /// [`StartError`]; nothing is left open.
-    ///
-    /// # Cancel safety
-    /// Dropping the future leaves nothing open.
-    #[doc(hidden)] // Released; `builder` is the way that the docs show.
-    pub async fn start_with(
+    #[doc(hidden)] // For the program, which keeps the configuration to watch and reload its files.
+    pub async fn start_loaded(
         registry: Registry,
         loaded: &Loaded,
     ) -> Result<(Self, Inbox), StartError> {

@@ -9,10 +9,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill::{
-    Node,
-    config::{Admission, Config, Preset},
-};
+use rumormill::{Admission, Node, NodeBuilder, Preset};
 use rumormill_testkit::{in_namespaces, soon, until};
 use tokio::time::{interval, timeout};
 
@@ -280,9 +277,8 @@ fn wait_for_output(folder: &Path, number: usize, args: &[&str], expected: &str) 
 }
 
 async fn start(listen: &[&str]) -> Node {
-    let listen = listen.iter().map(|addr| addr.parse().expect("an address")).collect();
-    let config = Config { listen, ..Config::preset("c", Admission::Open, Preset::Local) };
-    Node::start(config).await.expect("a node").0
+    let builder = Node::builder("c", Admission::Open).preset(Preset::Local);
+    listen.iter().fold(builder, NodeBuilder::listen).start().await.expect("a node")
 }
 
 /// Waits until the node advertises these addresses.

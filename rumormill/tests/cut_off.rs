@@ -5,29 +5,25 @@
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use rumormill::{
-    Addr, Node,
+    Addr, Node, NodeBuilder, Preset,
     admin::{AdminAddr, Client},
-    config::{Admission, Config, Loaded, Preset},
+    config::{Admission, Loaded},
     identity::SecretKey,
 };
 use tokio::time::{interval, timeout};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
-fn config(admission: Admission, join: &[Addr]) -> Config {
-    let mut config = Config::preset("cut off", admission, Preset::Local);
-    config.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
-    config.join = join.to_vec();
-    config
+fn builder(join: &[Addr]) -> NodeBuilder {
+    let builder = Node::builder("cut off", rumormill::Admission::Open).preset(Preset::Local);
+    builder.listen("tcp://127.0.0.1:0").join_all(join)
 }
 
 /// Starts a node with a key of its own, which a list needs.
 async fn start_seed(folder: &Path) -> Node {
-    let mut config = config(Admission::Open, &[]);
     let identity = folder.join("seed.key");
     SecretKey::generate().save(&identity).unwrap();
-    config.node.identity = Some(identity);
-    Node::start(config).await.unwrap().0
+    builder(&[]).identity_file(identity).start().await.unwrap()
 }
 
 /// Lets the node admit itself alone.
@@ -36,7 +32,8 @@ async fn close_cluster(seed: &Node) {
 }
 
 async fn set_admission(node: &Node, admission: Admission) {
-    let config = Config { admission, ..node.config() };
+    let mut config = node.operator().settings().config;
+    config.admission = admission;
     let loaded = Loaded::of(config, &rumormill::registry().unwrap()).unwrap();
     node.reload(&loaded).await.unwrap();
 }
@@ -62,9 +59,8 @@ async fn a_node_that_is_cut_off_is_not_ready_until_it_is_admitted_again() {
     let folder = tempfile::tempdir().unwrap();
     let seed = start_seed(folder.path()).await;
     let socket = folder.path().join("admin.sock");
-    let mut member = config(Admission::Open, &seed.addresses());
-    member.admin.socket = Some(socket.clone());
-    let (member, _inbox) = Node::start(member).await.unwrap();
+    let member = builder(&seed.addresses()).set("admin.socket", socket.display());
+    let member = member.start().await.unwrap();
     let client = Client::new(AdminAddr::Socket(socket));
     timeout(TEST_TIMEOUT, member.ready()).await.unwrap();
     assert!(client.get("/readyz").await.is_ok());
@@ -85,7 +81,7 @@ async fn a_node_that_is_cut_off_is_not_ready_until_it_is_admitted_again() {
 #[tokio::test]
 async fn a_node_without_addresses_to_join_notices_that_it_is_cut_off() {
     let folder = tempfile::tempdir().unwrap();
-    let (member, _inbox) = Node::start(config(Admission::Open, &[])).await.unwrap();
+    let member = builder(&[]).start().await.unwrap();
     let seed = start_seed(folder.path()).await;
     seed.join(&member.addresses()[0]).await.unwrap();
     assert!(member.is_ready());
@@ -101,15 +97,13 @@ async fn each_address_that_cannot_be_joined_is_kept_with_its_reason() {
     let folder = tempfile::tempdir().unwrap();
     let strict = start_seed(folder.path()).await;
     close_cluster(&strict).await;
-    let mut another = config(Admission::Open, &[]);
-    another.node.cluster = "another".into();
-    let (another, _inbox) = Node::start(another).await.unwrap();
-    let (gone, _inbox) = Node::start(config(Admission::Open, &[])).await.unwrap();
+    let another = builder(&[]).set("node.cluster", "another").start().await.unwrap();
+    let gone = builder(&[]).start().await.unwrap();
     let silent = gone.addresses();
     gone.leave().await;
 
     let join = [strict.addresses(), another.addresses(), silent].concat();
-    let (node, _inbox) = Node::start(config(Admission::Open, &join)).await.unwrap();
+    let node = builder(&join).start().await.unwrap();
     wait_until("not all were tried", async || node.join_attempts().len() == 3).await;
     let attempts = node.join_attempts();
     for (addr, expected) in

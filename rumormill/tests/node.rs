@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
 
 use rumormill::{
-    Addr, Node,
+    Addr, Node, NodeBuilder,
     config::{Admission, Config, Loaded, Preset},
     endpoint::Inbox,
     gossip::{Event, MemberStatus, RumorEvent},
@@ -17,16 +17,14 @@ use tokio::time::timeout;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-fn config(name: &str, listen: &[&str], join: &[Addr]) -> Config {
-    let mut config = Config::preset("test", Admission::Open, Preset::Local);
-    config.node.name = name.into();
-    config.listen = listen.iter().map(|addr| addr.parse().unwrap()).collect();
-    config.join = join.to_vec();
-    config
+fn builder(name: &str, listen: &[&str]) -> NodeBuilder {
+    let builder =
+        Node::builder("test", rumormill::Admission::Open).name(name).preset(Preset::Local);
+    listen.iter().fold(builder, NodeBuilder::listen)
 }
 
 async fn start(name: &str, listen: &[&str], join: &[Addr]) -> (Node, Inbox) {
-    Node::start(config(name, listen, join)).await.unwrap()
+    builder(name, listen).join_all(join).start_with_inbox().await.unwrap()
 }
 
 fn loaded(config: &Config) -> Loaded {
@@ -129,12 +127,8 @@ async fn a_node_without_live_members_joins_again() {
     let directory = tempfile::tempdir().unwrap();
     let identity = directory.path().join("key");
     SecretKey::generate().save(&identity).unwrap();
-    let first = |listen: &str| {
-        let mut first = config("first", &[listen], &[]);
-        first.node.identity = Some(identity.clone());
-        first
-    };
-    let (node, inbox) = Node::start(first("tcp://127.0.0.1:0")).await.unwrap();
+    let first = |listen: &str| builder("first", &[listen]).identity_file(&identity);
+    let (node, inbox) = first("tcp://127.0.0.1:0").start_with_inbox().await.unwrap();
     let (id, addr) = (node.id(), node.addresses()[0].clone());
     let (other, _o) = start("other", &["udp://127.0.0.1:0"], std::slice::from_ref(&addr)).await;
     wait_for_live_members(&node, 1).await;
@@ -143,7 +137,7 @@ async fn a_node_without_live_members_joins_again() {
     drop((node, inbox));
     wait_for_status(&other, id, MemberStatus::Left).await;
     // The first node has forgotten the other one, which has to find it by itself.
-    let (node, _inbox) = Node::start(first(&addr.to_string())).await.unwrap();
+    let node = first(&addr.to_string()).start().await.unwrap();
     wait_for_live_members(&node, 1).await;
     wait_for_live_members(&other, 1).await;
 }
@@ -153,14 +147,13 @@ async fn a_reload_is_all_or_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let identity = directory.path().join("key");
     SecretKey::generate().save(&identity).unwrap();
-    let mut alice_config = config("alice", &["tcp://127.0.0.1:0"], &[]);
-    alice_config.node.identity = Some(identity);
-    let (alice, _a) = Node::start(alice_config).await.unwrap();
+    let alice =
+        builder("alice", &["tcp://127.0.0.1:0"]).identity_file(identity).start().await.unwrap();
     let (bob, _b) = start("bob", &["tcp://127.0.0.1:0"], &alice.addresses()).await;
     wait_for_live_members(&alice, 1).await;
     alice.set_metadata("of the program").await.unwrap();
 
-    let before = alice.config();
+    let before = alice.operator().settings().config;
     let mut wanted = before.clone();
     wanted.node.name = "alicia".into();
     wanted.endpoint.max_conns += 1;
@@ -168,7 +161,7 @@ async fn a_reload_is_all_or_nothing() {
         Err(ReloadError::NeedsRestart(needs)) => assert_eq!(&*needs.keys[0], "endpoint.max_conns"),
         other => panic!("{other:?}"),
     }
-    assert_eq!(alice.config(), before);
+    assert_eq!(alice.operator().settings().config, before);
 
     wanted.endpoint.max_conns -= 1;
     let changed = alice.reload(&loaded(&wanted)).await.unwrap();
@@ -199,8 +192,8 @@ async fn a_reload_is_all_or_nothing() {
 
 #[tokio::test]
 async fn advertised_addresses_follow_a_reload() {
-    let mut config = config("alice", &["tcp://127.0.0.1:0"], &[]);
-    let (alice, _a) = Node::start(config.clone()).await.unwrap();
+    let (alice, _a) = start("alice", &["tcp://127.0.0.1:0"], &[]).await;
+    let mut config = alice.operator().settings().config;
     assert_eq!(alice.advertised(), alice.addresses());
     config.advertise = vec!["tcp://192.0.2.1:7946".parse().unwrap()];
     alice.reload(&loaded(&config)).await.unwrap();
@@ -212,9 +205,8 @@ async fn reload_refuses_another_identity_key() {
     let directory = tempfile::tempdir().unwrap();
     let identity = directory.path().join("key");
     SecretKey::generate().save(&identity).unwrap();
-    let mut config = config("", &["tcp://127.0.0.1:0"], &[]);
-    config.node.identity = Some(identity.clone());
-    let (node, _inbox) = Node::start(config.clone()).await.unwrap();
+    let node = builder("", &["tcp://127.0.0.1:0"]).identity_file(&identity).start().await.unwrap();
+    let config = node.operator().settings().config;
     assert!(node.reload(&loaded(&config)).await.unwrap().is_empty());
     fs::remove_file(&identity).unwrap();
     SecretKey::generate().save(&identity).unwrap();
@@ -223,18 +215,20 @@ async fn reload_refuses_another_identity_key() {
 
 #[tokio::test]
 async fn failed_start_explains_why_and_frees_its_addresses() {
-    let mut wrong = config("", &["tcp://127.0.0.1:0"], &[]);
-    wrong.gossip.probe_timeout = 2 * wrong.gossip.probe_interval;
-    wrong.node.cluster = "".into();
-    let error = Node::start(wrong).await.unwrap_err().to_string();
-    assert!(error.contains("node.cluster is not set"), "{error}");
+    let wrong = builder("", &["tcp://127.0.0.1:0"]).settings(|settings| {
+        let config = &mut settings.config;
+        config.gossip.probe_timeout = 2 * config.gossip.probe_interval;
+        config.node.cluster = "".into();
+    });
+    let error = wrong.start().await.unwrap_err().to_string();
+    assert!(error.contains("node.cluster is \"\""), "{error}");
     assert!(error.contains("gossip.probe_timeout"), "{error}");
 
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let taken_addr = format!("tcp://{}", taken.local_addr().unwrap());
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let first = format!("tcp://{free}");
-    match Node::start(config("", &[&first, &taken_addr], &[])).await {
+    match builder("", &[&first, &taken_addr]).start().await {
         Err(StartError::Listen { addr, .. }) => assert_eq!(addr.to_string(), taken_addr),
         other => panic!("{other:?}"),
     }
@@ -271,15 +265,13 @@ async fn failed_admin_start_removes_the_node_socket_at_once() {
     let socket = folder.path().join("admin.sock");
     let _taken = std::os::unix::net::UnixListener::bind(&socket).unwrap();
     let listen = format!("unix://{}/node.sock", folder.path().display());
-    let free = config("bob", &[&listen], &[]);
-    let mut taken = free.clone();
-    taken.admin.socket = Some(socket);
+    let free = || builder("bob", &[&listen]);
     for _ in 0..20 {
-        let refused = Node::start(taken.clone()).await;
+        let refused = free().set("admin.socket", socket.display()).start().await;
         assert!(matches!(refused, Err(StartError::Admin(_))), "{refused:?}");
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
-    Node::start(free).await.unwrap();
+    free().start().await.unwrap();
 }
 
 #[cfg(feature = "broker")]
@@ -287,11 +279,13 @@ async fn failed_admin_start_removes_the_node_socket_at_once() {
 async fn a_node_hosts_a_broker_until_it_leaves() {
     use rumormill::broker::{Client, ClientConfig, TopicConfig};
 
-    let mut config = config("host", &["tcp://127.0.0.1:0"], &[]);
-    config.broker.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
-    let topics = &mut config.broker.config.topics;
-    topics.insert("tasks".parse().unwrap(), TopicConfig::default());
-    let (node, _inbox) = Node::start(config.clone()).await.unwrap();
+    let host = builder("host", &["tcp://127.0.0.1:0"]).settings(|settings| {
+        let broker = &mut settings.config.broker;
+        broker.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
+        broker.config.topics.insert("tasks".parse().unwrap(), TopicConfig::default());
+    });
+    let node = host.start().await.unwrap();
+    let mut config = node.operator().settings().config;
     let registry = Arc::new(rumormill::registry().unwrap());
     let client_config = ClientConfig { expect_broker: Some(node.id()), ..ClientConfig::default() };
     let client = Client::connect(registry, node.broker_addresses(), client_config).await.unwrap();

@@ -3,11 +3,7 @@
 
 use std::time::Duration;
 
-use rumormill::{
-    Addr, Node,
-    config::{Admission, Config, Preset},
-    endpoint::Inbox,
-};
+use rumormill::{Admission, Node, Preset, endpoint::Inbox};
 use tokio::time::timeout;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -17,12 +13,12 @@ async fn nodes_with_the_preset_local_reach_each_other_over_unix_sockets() {
     let folder = tempfile::tempdir().unwrap();
     let (mut nodes, mut inboxes) = (Vec::<Node>::new(), Vec::<Inbox>::new());
     for name in ["alice", "bob", "carol"] {
-        let addr: Addr = format!("unix://{}/{name}.sock", folder.path().display()).parse().unwrap();
-        let mut config = Config::preset("test", Admission::Open, Preset::Local);
-        config.listen = vec![addr];
-        // Each knows only the one before, and learns of the others by gossip.
-        config.join = nodes.last().map(Node::addresses).unwrap_or_default();
-        let (node, inbox) = Node::start(config).await.unwrap();
+        let builder = Node::builder("test", Admission::Open)
+            .preset(Preset::Local)
+            .listen(format!("unix://{}/{name}.sock", folder.path().display()))
+            // Each knows only the one before, and learns of the others by gossip.
+            .join_all(nodes.last().map(Node::addresses).unwrap_or_default());
+        let (node, inbox) = builder.start_with_inbox().await.unwrap();
         nodes.push(node);
         inboxes.push(inbox);
     }

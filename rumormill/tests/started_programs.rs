@@ -4,8 +4,7 @@
 use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
 use rumormill::{
-    Node,
-    config::{Admission, Config, Preset},
+    Admission, Node, Preset,
     gossip::{MemberInfo, MemberStatus, Profile, pack},
 };
 use tokio::time::timeout;
@@ -16,13 +15,16 @@ async fn an_advertised_program_is_never_started() {
     let [program, started] = ["program", "started"].map(|name| folder.path().join(name));
     fs::write(&program, format!("#!/bin/sh\ntouch '{}'\n", started.display())).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-    let mut config = Config::preset("test", Admission::Open, Preset::Local);
-    config.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
-    // The victim would dial any socket file.
-    (config.reach.local, config.reach.directories) = (true, vec!["/".into()]);
-    let (alice, _inbox) = Node::start(config.clone()).await.unwrap();
-    config.join = alice.addresses();
-    let (mallory, _inbox) = Node::start(config).await.unwrap();
+    let builder = || {
+        Node::builder("test", Admission::Open)
+            .preset(Preset::Local)
+            .listen("tcp://127.0.0.1:0")
+            // The victim would dial any socket file.
+            .set("reach.local", true)
+            .set("reach.directories", "/")
+    };
+    let alice = builder().start().await.unwrap();
+    let mallory = builder().join_all(alice.addresses()).start().await.unwrap();
     let addr = format!("stdio://{}", program.display()).parse().unwrap();
     let addresses = pack(&addr).into_iter().collect();
     mallory.gossip().change(Profile { addresses, ..Profile::default() }).await.unwrap();

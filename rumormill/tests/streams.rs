@@ -6,9 +6,8 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use rumormill::{
-    Node,
+    Admission, Node, Preset,
     broker::{Broker, Client, ClientConfig, SubscriptionEvent, TopicConfig},
-    config::{Admission, Config, Preset},
     endpoint::Inbox,
     gossip::{Event, RumorEvent},
 };
@@ -18,11 +17,11 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts two nodes that know each other.
 async fn pair() -> [(Node, Inbox); 2] {
-    let mut config = Config::preset("streams", Admission::Open, Preset::Local);
-    config.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
-    let first = Node::start(config.clone()).await.unwrap();
-    config.join = first.0.addresses();
-    let second = Node::start(config).await.unwrap();
+    let builder = || {
+        Node::builder("streams", Admission::Open).preset(Preset::Local).listen("tcp://127.0.0.1:0")
+    };
+    let first = builder().start_with_inbox().await.unwrap();
+    let second = builder().join_all(first.0.addresses()).start_with_inbox().await.unwrap();
     for (node, _) in [&first, &second] {
         let is_enough = |members: &Vec<_>| !members.is_empty();
         timeout(TEST_TIMEOUT, node.wait_for_members(is_enough)).await.unwrap();

@@ -1,7 +1,6 @@
 //! `rumormill demo-member`: a node of the demo, in a process of its own.
 
 use std::{
-    collections::BTreeSet,
     io::{self, BufRead},
     process::ExitCode,
     thread,
@@ -11,10 +10,7 @@ use std::{
 use rumormill_endpoint::{Inbox, Message};
 use rumormill_gossip::{Event, MemberStatus, RumorEvent};
 use rumormill_identity::SecretKey;
-use rumormill_node::{
-    Node,
-    config::{Admission, Config, Loaded, Preset},
-};
+use rumormill_node::{Admission, Node, NodeBuilder, Preset};
 use rumormill_transport_api::{Addr, NodeId, Timeouts, task::boxed, with_causes};
 use rumormill_transport_faulty::Traffic;
 use tokio::{
@@ -115,12 +111,12 @@ impl ChildNode {
         let names = start.nodes.iter().map(|(name, id)| Ok((name.clone(), id.parse()?)));
         let names: Vec<(String, NodeId)> =
             names.collect::<std::result::Result<_, rumormill_transport_api::Error>>()?;
-        let config = node_config(&start, names.iter().map(|(_, node)| *node).collect())?;
-        let key = config.node.identity.as_ref().map(SecretKey::load).transpose()?;
-        let id = key.map_or(NodeId([0; 32]), |key| key.node());
-        let (registry, switches) = faults::registry(start.chaos, id)?;
-        let loaded = Loaded::of(config, &registry).map_err(Error::from)?;
-        let (node, inbox) = Node::start_with(registry, &loaded).await.map_err(Error::from)?;
+        let key_file = start.folder.join(format!("{}.key", start.name));
+        let (registry, switches) =
+            faults::registry(start.chaos, SecretKey::load(&key_file)?.node())?;
+        let admission = Admission::nodes(names.iter().map(|(_, node)| *node));
+        let builder = node_builder(start, admission).identity_file(key_file).registry(registry);
+        let (node, inbox) = builder.start_with_inbox().await.map_err(Error::from)?;
         let tasks = JoinSet::new();
         Ok((Self { node, switches, names, request_target: None, is_draining: false, tasks }, inbox))
     }
@@ -244,19 +240,17 @@ impl ChildNode {
     }
 }
 
-fn node_config(start: &ChildConfig, nodes: BTreeSet<NodeId>) -> Result<Config> {
+fn node_builder(start: ChildConfig, admission: Admission) -> NodeBuilder {
     let ChildConfig { cluster, name, folder, listen, chaos, .. } = start;
-    let mut config = Config::preset(cluster, Admission::Nodes(nodes), Preset::Local);
-    config.node.name = name.as_str().into();
-    config.node.identity = Some(folder.join(format!("{name}.key")));
-    config.admin.socket = Some(admin_socket(folder, name));
-    config.reach.directories = vec![folder.clone()];
-    config.listen =
-        listen.iter().map(|addr| addr.parse()).collect::<std::result::Result<_, _>>()?;
-    config.endpoint.timeouts = timeouts(*chaos);
-    // Both directions are delayed.
-    config.gossip.probe_timeout += 2 * chaos.delay;
-    Ok(config)
+    let builder = Node::builder(cluster, admission).name(&name).preset(Preset::Local);
+    listen.iter().fold(builder, NodeBuilder::listen).settings(move |settings| {
+        let config = &mut settings.config;
+        config.admin.socket = Some(admin_socket(&folder, &name));
+        config.reach.directories = vec![folder.clone()];
+        config.endpoint.timeouts = timeouts(chaos);
+        // Both directions are delayed.
+        config.gossip.probe_timeout += 2 * chaos.delay;
+    })
 }
 
 /// Returns timeouts that are shorter than those of a data centre, so that the demo does not take

@@ -63,7 +63,7 @@ impl Service for Node {
 
     async fn start(loaded: &Loaded) -> Result<(Self, Inbox), StartFailure> {
         let registry = Registry::linked().map_err(|error| StartFailure::Other(error.into()))?;
-        Self::start_with(registry, loaded).await.map_err(|error| match error {
+        Self::start_loaded(registry, loaded).await.map_err(|error| match error {
             #[cfg(feature = "admin")]
             StartError::Admin(ref cause) => {
                 let problem = with_causes(cause);

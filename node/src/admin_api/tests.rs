@@ -34,7 +34,6 @@ use crate::{
     Node, NodeBuilder,
     admin::{AdminAddr, Client, ClientError, Lines, response::line, server::AdminServer},
     config,
-    config::{Admission, Config},
     node::StartError,
 };
 
@@ -441,16 +440,14 @@ async fn the_event_of_a_member_that_has_left_has_its_tags() {
 async fn a_node_without_its_admin_socket_opens_nothing_else() {
     let fixture = Fixture::with(0).await;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let addr = format!("tcp://{}", taken.local_addr().unwrap()).parse().unwrap();
-    let mut config = Config::new("admin", Admission::Open);
-    config.listen = vec![addr];
-    config.admin.socket = Some(fixture.socket.clone());
+    let addr = format!("tcp://{}", taken.local_addr().unwrap());
+    let start =
+        |socket: &Path| builder().listen(&addr).set("admin.socket", socket.display()).start();
     // If it had begun with its own address, that one would be the problem.
-    let refused = Node::start(config.clone()).await.map(drop);
+    let refused = start(&fixture.socket).await.map(drop);
     assert!(matches!(refused, Err(StartError::Admin(_))), "{refused:?}");
     let free = fixture.socket.with_file_name("free.sock");
-    config.admin.socket = Some(free.clone());
-    let refused = Node::start(config).await.map(drop);
+    let refused = start(&free).await.map(drop);
     assert!(matches!(refused, Err(StartError::Listen { .. })), "{refused:?}");
     assert!(!free.exists(), "nothing is left behind");
 }

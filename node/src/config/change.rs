@@ -58,8 +58,8 @@ impl Change {
         if !keys.is_empty() {
             warn!(
                 keys = keys.join(", "),
-                "`loaded.config` cannot hold these keys; `start_with(registry, &loaded)` and \
-                 `Node::builder` apply them"
+                "`loaded.config` cannot hold these keys; `Node::builder` and \
+                 `BrokerServer::start_with` apply them"
             );
         }
     }

@@ -106,28 +106,7 @@ impl Loaded {
     /// # Errors
     /// [`Error`] with all problems.
     pub fn of(config: Config, registry: &Registry) -> Result<Self, Error> {
-        Self::of_settings(None, config.into(), registry)
-    }
-
-    /// Checks a configuration like [`of`](Self::of), for a node whose key the program has in memory.
-    /// The configuration then names no file of a key.
-    ///
-    /// # Errors
-    /// [`Error`] with all problems.
-    pub fn with_identity(
-        identity: impl Into<Identity>,
-        config: Config,
-        registry: &Registry,
-    ) -> Result<Self, Error> {
-        Self::of_settings(Some(identity.into()), config.into(), registry)
-    }
-
-    pub(crate) fn of_settings(
-        identity: Option<Identity>,
-        settings: Settings,
-        registry: &Registry,
-    ) -> Result<Self, Error> {
-        Self::of_settings_with(identity, settings, |_| false, registry)
+        Self::of_settings_with(None, config.into(), |_| false, registry)
     }
 
     /// The keys for which `is_set` holds count as set even if they have their defaults.

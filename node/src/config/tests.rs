@@ -290,14 +290,12 @@ fn a_reload_is_live_or_needs_a_restart() {
 }
 
 #[test]
-#[expect(deprecated, reason = "the released accessors go on working")]
 fn relaying_is_a_live_setting() {
     let config = |text: &str| {
         let text = format!("node.cluster = \"c\"\nadmission = \"open\"\n{text}");
         load(&text).expect("it is valid").config
     };
     let (on, off) = (config(""), config("gossip.relay = false"));
-    assert!(on.relays() && !off.relays());
     let live = Change::between(&on, &off).into_live().expect("it needs no restart");
     assert_eq!(live.iter().map(|it| &*it.key).collect::<Vec<_>>(), ["gossip.relay"]);
     let registry = Registry::linked().expect("transports are linked");
@@ -306,7 +304,7 @@ fn relaying_is_a_live_setting() {
     let settings = loaded.settings();
     let shown = settings.iter().find(|setting| &*setting.key == "gossip.relay");
     assert_eq!(shown.map(|setting| setting.value.to_string()).as_deref(), Some("false"));
-    assert!(!loaded.config.relays());
+    assert!(!loaded.to_settings().relay);
 }
 
 #[test]

@@ -10,15 +10,11 @@ use std::{
 use rumormill_transport_api::Histogram;
 
 use super::*;
-use crate::{
-    Node,
-    config::{Admission, Config},
-    node::metrics_reference,
-};
+use crate::{Admission, Node, node::metrics_reference};
 
 /// Returns the page of a node with some measured latencies.
 async fn page() -> String {
-    let (node, _inbox) = Node::start(Config::new("metrics", Admission::Open)).await.unwrap();
+    let node = Node::builder("metrics", Admission::Open).start().await.unwrap();
     let mut metrics = node.operator().metrics();
     let mut times = Histogram::default();
     for micros in [50, 300, 70_000, 20_000_000] {

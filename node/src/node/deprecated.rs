@@ -14,8 +14,7 @@ use rumormill_transport_api::{Addr, NodeId};
 use tokio::sync::broadcast;
 
 use super::{
-    InviteError, JoinAttempt, LastReload, Metrics, Node, ReloadError, RemoveError, ShutdownReport,
-    SourceStatus,
+    InviteError, JoinAttempt, LastReload, Metrics, Node, ReloadError, RemoveError, SourceStatus,
 };
 #[cfg(feature = "admin")]
 use crate::admin::Hooks;
@@ -23,33 +22,6 @@ use crate::{
     config::{Config, Difference, Loaded, Settings, Token},
     tickets::Invitation,
 };
-
-/// [`ShutdownReport`].
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ShutdownReport`")]
-pub type Farewell = ShutdownReport;
-
-impl Node {
-    /// [`Operator::check_reload`](super::Operator::check_reload).
-    ///
-    /// # Errors
-    /// As there.
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `check_reload`")]
-    pub fn rehearse(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        self.check_reload(loaded)
-    }
-
-    /// [`wait_for_members`](Self::wait_for_members).
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `wait_for_members`")]
-    pub async fn wait_for(
-        &self,
-        is_enough: impl FnMut(&Vec<MemberInfo>) -> bool,
-    ) -> Vec<MemberInfo> {
-        self.wait_for_members(is_enough).await
-    }
-}
 
 // The docs show these as methods of `Operator`, `Gossip` and `Endpoint`. `config` has become `settings`.
 impl Node {

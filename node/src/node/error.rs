@@ -50,18 +50,6 @@ pub enum StartError {
     #[cfg(not(feature = "admin"))]
     #[error(transparent)]
     NoAdmin(#[from] super::NoAdmin),
-    /// Not returned any more. A node that listens at an unspecified address (`0.0.0.0`, `[::]`)
-    /// starts without a default route, too, and advertises what addresses the machine has.
-    #[doc(hidden)]
-    #[deprecated(note = "no longer returned: a node starts without a default route, too")]
-    #[error(
-        "{addr} is any address, and this machine has no route out that would tell one; set advertise \
-         to where others reach this node"
-    )]
-    Nowhere {
-        /// The address at which the node listens.
-        addr: Addr,
-    },
     /// A record cannot hold the name, addresses or metadata of the node.
     #[error(transparent)]
     Profile(#[from] ProfileError),

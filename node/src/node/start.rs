@@ -70,7 +70,7 @@ impl StartOptions {
 }
 
 impl Node {
-    /// Starts a node as [`start_with`](Self::start_with) does, but without its admin API.
+    /// Starts a node as the builder does, but without its admin API.
     pub(crate) async fn start_without_admin(
         registry: Registry,
         loaded: &Loaded,

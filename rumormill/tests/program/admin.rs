@@ -3,8 +3,8 @@
 use std::{fs, path::PathBuf, process::Command};
 
 use rumormill::{
-    Node, NodeId, Placement,
-    config::{self, Admission, Config, Loaded, Preset},
+    Admission, Node, NodeBuilder, NodeId, Placement, Preset,
+    config::Loaded,
     endpoint::Inbox,
     gossip::{MemberInfo, RumorEvent},
     state::{Edit, View},
@@ -29,27 +29,26 @@ pub(crate) struct AdminNode {
 impl AdminNode {
     /// Starts a node with this name, which joins another one if there is one.
     pub(crate) async fn start(name: &str, join: Option<&Node>) -> Self {
-        Self::start_with(name, join, |_, _| ()).await
+        Self::start_with(name, join, |builder, _| builder).await
     }
 
     pub(crate) async fn start_with(
         name: &str,
         join: Option<&Node>,
-        configure: impl FnOnce(&mut Config, &TempDir),
+        configure: impl FnOnce(NodeBuilder, &TempDir) -> NodeBuilder,
     ) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let socket = directory.path().join("admin.sock");
-        let mut config = Config {
-            listen: vec!["tcp://127.0.0.1:0".parse().expect("an address")],
-            join: join.map(Node::addresses).unwrap_or_default(),
-            admin: config::Admin { socket: Some(socket.clone()), ..config::Admin::default() },
-            ..Config::preset("administered", Admission::Open, Preset::Local)
-        };
-        config.node.name = name.into();
-        // On a busy machine, the timings of `local` would get members suspected.
-        config.gossip = rumormill::gossip::Config::lan();
-        configure(&mut config, &directory);
-        let (node, inbox) = Node::start(config).await.expect("a node");
+        let builder = Node::builder("administered", Admission::Open)
+            .name(name)
+            .preset(Preset::Local)
+            .listen("tcp://127.0.0.1:0")
+            .join_all(join.map(Node::addresses).unwrap_or_default())
+            .set("admin.socket", socket.display())
+            // On a busy machine, the timings of `local` would get members suspected.
+            .settings(|settings| settings.config.gossip = rumormill::gossip::Config::lan());
+        let (node, inbox) =
+            configure(builder, &directory).start_with_inbox().await.expect("a node");
         timeout(DEADLINE, node.ready()).await.expect("in time");
         if let Some(other) = join {
             let joined = other.wait_for_members(|members| !members.is_empty());
@@ -288,9 +287,8 @@ async fn call_prints_the_reply_of_a_protocol_or_the_reason() {
 async fn join_prints_the_node_or_the_reason() {
     let first = AdminNode::start("first", None).await;
     let second = AdminNode::start("second", None).await;
-    let other = AdminNode::start_with("other", None, |config, _| {
-        config.node.cluster = "another".into();
-    });
+    let other =
+        AdminNode::start_with("other", None, |builder, _| builder.set("node.cluster", "another"));
     let other = other.await;
     let addr = |node: &AdminNode| node.node.addresses()[0].to_string();
     let joined = first.run(&["join", &addr(&second)]).await;
@@ -370,7 +368,9 @@ async fn admin_over_tcp_needs_the_token() {
 
     // Another token takes the place of the first without a restart.
     write_private(&path, "0123456789abcdef-tokem");
-    let loaded = Loaded::of(node.node.config(), &rumormill::registry().unwrap()).unwrap();
+    let loaded =
+        Loaded::of(node.node.operator().settings().config, &rumormill::registry().unwrap())
+            .unwrap();
     node.node.reload(&loaded).await.unwrap();
     let good = run_at(&["members", "--token", other.to_str().unwrap()], &addr).await;
     assert_eq!(good.code, Some(0), "{good:?}");
@@ -388,11 +388,10 @@ async fn variables_of_the_configuration_lead_to_the_node() {
 }
 
 /// Configures a TCP address for admin, with a token.
-pub(crate) fn by_tcp(config: &mut Config, directory: &TempDir) {
+pub(crate) fn by_tcp(builder: NodeBuilder, directory: &TempDir) -> NodeBuilder {
     let path = directory.path().join("token");
     write_private(&path, TOKEN);
-    config.admin.tcp = Some("127.0.0.1:0".parse().expect("an address"));
-    config.admin.token = Some(path);
+    builder.set("admin.tcp", "127.0.0.1:0").set("admin.token", path.display())
 }
 
 fn write_private(path: &std::path::Path, text: &str) {
@@ -506,7 +505,7 @@ async fn ping_tests_the_routes_to_a_member_or_an_address() {
     let ping = first.run(&["ping", "second", "-c", "3", "-i", "1ms"]).await;
     assert_eq!((ping.code, ping.stdout.len()), (Some(0), 4), "{ping:?}");
     let stranger =
-        AdminNode::start_with("stranger", None, |config, _| config.node.cluster = "other".into())
+        AdminNode::start_with("stranger", None, |builder, _| builder.set("node.cluster", "other"))
             .await;
     let ping = first.run(&["ping", &stranger.node.addresses()[0].to_string()]).await;
     assert!(ping.code == Some(1) && ping.stdout[2].contains("another cluster"), "{ping:?}");

@@ -144,8 +144,8 @@ async fn without_a_token_only_health_checks_are_served() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_body_without_end_is_refused_at_the_limit() {
-    let node = AdminNode::start_with("long", None, |config, _| {
-        config.endpoint.max_message = 64 << 10;
+    let node = AdminNode::start_with("long", None, |builder, _| {
+        builder.set("endpoint.max_message", "64KiB")
     });
     let node = node.await;
     serve_healthy_calls(&node);

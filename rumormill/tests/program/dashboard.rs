@@ -35,11 +35,9 @@ fn header<'a>(response: &'a str, name: &str) -> Option<&'a str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(deprecated, reason = "the released accessors go on working")]
 async fn the_admin_port_serves_the_page_to_browsers_but_no_data_without_the_token() {
-    let configure = |config: &mut _, directory: &_| {
-        by_tcp(config, directory);
-        config.set_admin_origins(&["https://ops.example".into()]);
+    let configure = |builder, directory: &_| {
+        by_tcp(builder, directory).set("admin.origins", "https://ops.example")
     };
     let node = AdminNode::start_with("page", None, configure).await;
     let addr = node.node.admin_tcp().expect("a port");

@@ -22,7 +22,7 @@ use crate::{
         members_json::count_unreachable,
         node_json,
     },
-    config::{Admission, Config, Difference, Value},
+    config::{Difference, Value},
     json,
     node::{JoinAttempt, Metrics},
 };
@@ -194,9 +194,8 @@ fn with_counts(mut metrics: Metrics) -> Metrics {
 /// Returns a refusal with fixed values. Only an endpoint can make one.
 async fn refusal() -> RecentRefusal {
     let key = SecretKey::generate();
-    let mut config = Config::new("admin", Admission::Nodes([key.node()].into()));
-    config.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
-    let (stranger, _inbox) = Node::start_as(key, config).await.unwrap();
+    let stranger = Node::builder("admin", crate::Admission::nodes([key.node()])).identity(key);
+    let stranger = stranger.listen("tcp://127.0.0.1:0").start().await.unwrap();
     let node = builder().join_all(stranger.addresses()).start().await.unwrap();
     let recorded = async {
         loop {
