@@ -29,8 +29,7 @@ use crate::{
 pub(crate) struct ConnectArgs {
     /// The address of the broker [default: tcp://127.0.0.1:4322, then the brokers of the cluster of a node
     /// on this machine]
-    // The aliases are the names of the first release, in `pub` and in `sub`.
-    #[arg(long, value_name = "ADDR", aliases = ["to", "from"])]
+    #[arg(long, value_name = "ADDR")]
     broker: Option<Addr>,
     /// Use the brokers of the cluster of the node with this admin address, and act for that node: the path
     /// of its socket, or tcp://HOST:PORT

@@ -32,7 +32,7 @@ impl Fixture {
     fn start() -> Self {
         let folder = Folder::new();
         let (broker, addr) = folder.broker(&["--listen", "tcp://127.0.0.1:0", "--topic", TOPIC]);
-        let published = run(&["pub", TOPIC, "x", "--count", "12345", "--ack", "--to", &addr]);
+        let published = run(&["pub", TOPIC, "x", "--count", "12345", "--ack", "--broker", &addr]);
         assert_eq!(published.code, Some(0), "{published:?}");
         let node = |name: &str, more: &[&str]| {
             let socket = folder.path(name);

@@ -232,15 +232,6 @@ fn a_line_that_is_too_long_does_not_hold_up_the_next_one() {
 }
 
 #[test]
-fn the_address_of_a_broker_has_its_earlier_names_too() {
-    let folder = Folder::new();
-    let (broker, addr) = folder.broker(&["--listen", "tcp://127.0.0.1:0", "--topic", "a:queue"]);
-    assert_eq!(run(&["pub", "a", "x", "--ack", "--to", &addr]).code, Some(0));
-    assert_eq!(run(&["sub", "a", "-n", "1", "--from", &addr]).stdout, ["x"]);
-    assert_eq!(stop(broker).code, Some(0));
-}
-
-#[test]
 fn a_subscriber_that_has_enough_says_nothing_of_the_broker() {
     let folder = Folder::new();
     let (broker, addr) = folder.broker(&["--listen", "quic://127.0.0.1:0", "--topic", "a"]);
