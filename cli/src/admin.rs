@@ -45,7 +45,7 @@ use std::{
 };
 
 use rumormill_node::{
-    admin::{AdminAddr, Client, ClientError, ExpectedNode, Unknown, default_socket},
+    admin::{AdminAddr, Client, ClientError, ExpectedNode, default_socket},
     config::{Loaded, Sources, Token},
 };
 use rumormill_registry::Registry;
@@ -376,25 +376,6 @@ fn print_json(reply: &Value) -> Result<()> {
 /// fields that the node's version has.
 fn typed<T: DeserializeOwned>(client: &Client, reply: &Value) -> Result<T> {
     T::deserialize(reply).map_err(|_| ClientError::Foreign { place: client.addr().clone() }.into())
-}
-
-/// Names the version of the node as the cause if it lacks the route of a command.
-fn explain_missing_route(error: ClientError) -> crate::Error {
-    explain_route_since("0.5", error)
-}
-
-/// As [`explain_missing_route`], for the routes of `watch`, `handle` and `query`.
-fn explain_route_of_agent(error: ClientError) -> crate::Error {
-    explain_route_since("0.6", error)
-}
-
-fn explain_route_since(version: &'static str, error: ClientError) -> crate::Error {
-    match Unknown::of(&error) {
-        Some(Unknown::Path) => Error::OldNode { version }.into(),
-        // Since these routes were added, only 0.7 has given them further parameters.
-        Some(Unknown::Parameter) => Error::OldNode { version: "0.7" }.into(),
-        _ => error.into(),
-    }
 }
 
 /// Encodes the NODE argument of a command for the query of a URL.

@@ -26,7 +26,6 @@ pub(crate) mod page;
 pub(crate) mod response;
 pub(crate) mod server;
 pub(crate) mod tcp_table;
-pub(crate) mod unknown;
 
 #[cfg(unix)]
 pub use self::server::inherit;
@@ -40,5 +39,3 @@ pub use client::{Client, ClientError, Lines};
 pub use dashboard::Dashboard;
 #[doc(hidden)]
 pub use expected_node::ExpectedNode;
-#[doc(hidden)]
-pub use unknown::Unknown;

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, path::PathBuf};
 
-use rumormill_node::admin::{AdminAddr, Client, ClientError, Unknown, default_broker_socket};
+use rumormill_node::admin::{AdminAddr, Client, ClientError, default_broker_socket};
 
 use super::error::Error;
 use crate::Result;
@@ -34,7 +34,10 @@ impl BrokerArgs {
 pub(super) fn explain(error: ClientError) -> crate::Error {
     match error {
         ClientError::Nobody { place: addr, source } => Error::NoBroker { addr, source }.into(),
-        error if Unknown::of(&error) == Some(Unknown::Path) => Error::OldBroker.into(),
+        // A broker of 0.12 lacks the routes for queues. Only the text distinguishes that from a missing queue.
+        ClientError::Refused { status: 404, text } if text.starts_with("no such path") => {
+            Error::OldBroker.into()
+        }
         error => error.into(),
     }
 }

@@ -61,9 +61,6 @@ pub(super) enum Error {
     #[cfg(feature = "broker")]
     #[error("the broker is too old for this command; upgrade it to version 0.13 or later")]
     OldBroker,
-    /// The admin API of the node lacks the route of the command.
-    #[error("the node is too old for this command; upgrade it to version {version} or later")]
-    OldNode { version: &'static str },
     /// The stream of a query has ended before its last result.
     #[error(
         "the node has ended the query before all members had a result; their handlers may have run"

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use rumormill_node::json::KeyOwners;
 
-use super::{AdminArgs, explain_missing_route, percent_encode, print_json, typed};
+use super::{AdminArgs, percent_encode, print_json, typed};
 use crate::{
     Result,
     output::{self, columns::escape},
@@ -67,10 +67,7 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
     let key = percent_encode(&args.key);
     let rules = args.rules.query();
     let client = args.admin.client()?;
-    let reply = client
-        .get_json(&format!("/owners?placement={placement}&key={key}{rules}"))
-        .await
-        .map_err(explain_missing_route)?;
+    let reply = client.get_json(&format!("/owners?placement={placement}&key={key}{rules}")).await?;
     let found: KeyOwners = typed(&client, &reply)?;
     if args.admin.json {
         print_json(&reply)?;

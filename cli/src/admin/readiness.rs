@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use rumormill_node::json::ReadinessSet;
 
-use super::{AdminArgs, explain_missing_route, print_json, typed};
+use super::{AdminArgs, print_json, typed};
 use crate::{
     Result,
     output::{self, columns::escape},
@@ -35,7 +35,7 @@ pub(crate) struct ReadyArgs {
 
 pub(super) async fn run(admin: &AdminArgs, path: &str) -> Result<ExitCode> {
     let client = admin.client()?;
-    let reply = client.post_json(path, "").await.map_err(explain_missing_route)?;
+    let reply = client.post_json(path, "").await?;
     let set: ReadinessSet = typed(&client, &reply)?;
     let obstacle = set.not_ready.filter(|_| set.readiness != "draining");
     if admin.json {

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
 use self::survey::Survey;
-use super::{AdminArgs, Error, explain_missing_route, percent_encode, print_json, typed};
+use super::{AdminArgs, Error, percent_encode, print_json, typed};
 use crate::{
     Result,
     net::ping::EchoArgs,
@@ -31,7 +31,7 @@ pub(crate) async fn run(admin: &AdminArgs, echo: &EchoArgs, to: &str) -> Result<
     let mut passes = false;
     for round in 1..=count {
         let next = Instant::now() + interval;
-        let reply = client.post_json(&path, "").await.map_err(explain_missing_route)?;
+        let reply = client.post_json(&path, "").await?;
         let routes: Vec<RouteTest> = typed(&client, &reply)?;
         passes |= has_passed(&routes);
         if admin.json {

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use rumormill_node::json::{MemberState, Payload};
 
-use super::{AdminArgs, explain_missing_route, natural_order, percent_encode, print_json, typed};
+use super::{AdminArgs, natural_order, percent_encode, print_json, typed};
 use crate::{
     Result,
     output::{
@@ -35,10 +35,8 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
     let prefix = percent_encode(&args.prefix.unwrap_or_default());
     let node = args.node.map(|node| format!("&node={}", percent_encode(&node)));
     let client = args.admin.client()?;
-    let reply = client
-        .get_json(&format!("/state?prefix={prefix}{}", node.unwrap_or_default()))
-        .await
-        .map_err(explain_missing_route)?;
+    let reply =
+        client.get_json(&format!("/state?prefix={prefix}{}", node.unwrap_or_default())).await?;
     if args.admin.json {
         print_json(&reply)?;
         return Ok(ExitCode::SUCCESS);

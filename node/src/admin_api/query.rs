@@ -10,7 +10,7 @@ use rumormill_transport_api::{Options, excerpt};
 use serde_json::{Map, Value};
 use tracing::debug;
 
-use crate::admin::{response::HttpError, unknown::UNKNOWN_PARAMETER};
+use crate::admin::response::HttpError;
 
 /// The parameters of a query. Reading one removes it.
 pub(super) struct Query<'a>(BTreeMap<Cow<'a, str>, String>);
@@ -157,7 +157,7 @@ impl<'a> Query<'a> {
     /// Refuses parameters that were not read.
     pub(super) fn refuse_unread(&self) -> Result<(), HttpError> {
         let Some(name) = self.0.keys().next() else { return Ok(()) };
-        Err(HttpError::bad_request(format!("'{}' {UNKNOWN_PARAMETER}", excerpt(name))))
+        Err(HttpError::bad_request(format!("'{}' is not known here", excerpt(name))))
     }
 }
 

@@ -22,7 +22,7 @@ use hyper::{Method, StatusCode};
 
 pub(super) use self::owners::RecentOwners;
 use super::handler::{Reply, Request};
-use crate::admin::{auth::Access, response::HttpError, unknown::UNKNOWN_PATH};
+use crate::admin::{auth::Access, response::HttpError};
 
 /// The handler of a route.
 type Handle = for<'a> fn(Request<'a>) -> Handling<'a>;
@@ -132,10 +132,7 @@ fn at_once<'a>(reply: Reply) -> Handling<'a> {
 fn no_such_path() -> HttpError {
     let routes: Vec<_> =
         ROUTES.iter().map(|(method, path, query, _)| format!("{method} {path}{query}")).collect();
-    HttpError::new(
-        StatusCode::NOT_FOUND,
-        format!("{UNKNOWN_PATH}; there are {}", routes.join(", ")),
-    )
+    HttpError::new(StatusCode::NOT_FOUND, format!("no such path; there are {}", routes.join(", ")))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     Result,
-    admin::{AdminArgs, explain_route_since},
+    admin::AdminArgs,
     output::{self, columns::escape, quantity},
     signals::Signals,
 };
@@ -137,7 +137,7 @@ async fn report_repeatedly(
                     logged = Some(text);
                 }
             }
-            Err(error) => return Err(explain_route_since("0.7", error)),
+            Err(error) => return Err(error.into()),
         }
     }
 }

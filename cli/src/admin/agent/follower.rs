@@ -9,11 +9,7 @@ use rumormill_node::{
 use tokio::time::{Instant, sleep_until};
 use tracing::debug;
 
-use crate::{
-    Result,
-    admin::{AdminArgs, explain_route_of_agent},
-    output,
-};
+use crate::{Result, admin::AdminArgs, output};
 
 /// A stream that is opened again whenever it ends. Each loss is logged once, with its reason.
 pub(super) struct Follower<'a> {
@@ -98,7 +94,7 @@ impl<'a> Follower<'a> {
                     }
                     // The node may start after this command.
                     Err(error) if is_temporary(&error) || self.was_open => error.into(),
-                    Err(error) => return Err(explain_route_of_agent(error)),
+                    Err(error) => return Err(error.into()),
                 },
                 Err(error) if self.was_open => error,
                 Err(error) => return Err(error),

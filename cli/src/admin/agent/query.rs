@@ -14,7 +14,7 @@ use super::among;
 use crate::{
     Result,
     admin::{
-        Error, TextOrStdin, explain_route_of_agent, percent_encode, print_json,
+        Error, TextOrStdin, percent_encode, print_json,
         request::{GRACE, ReplyArgs},
         typed,
     },
@@ -51,7 +51,7 @@ pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
     let protocol = percent_encode(&args.protocol);
     let among = among(&args.tag);
     let path = format!("/query?protocol={protocol}&{among}&deadline={}ms", deadline.as_millis());
-    let mut lines = client.post_and_follow(&path, request).await.map_err(explain_route_of_agent)?;
+    let mut lines = client.post_and_follow(&path, request).await?;
     let mut members = 0;
     let mut replies = 0;
     loop {

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     Result,
-    admin::{explain_route_since, natural_order, percent_encode},
+    admin::{natural_order, percent_encode},
     output::columns::Style,
 };
 
@@ -138,12 +138,12 @@ impl Surveyed {
 }
 
 async fn members(client: &Client) -> Result<Vec<Member>> {
-    client.get_as("/routes").await.map_err(|error| explain_route_since("0.11", error))
+    Ok(client.get_as("/routes").await?)
 }
 
 async fn test(client: Client, node: String) -> Result<Vec<RouteTest>> {
     let path = format!("/ping-transports?to={}", percent_encode(&node));
-    client.post_as(&path, "").await.map_err(|error| explain_route_since("0.11", error))
+    Ok(client.post_as(&path, "").await?)
 }
 
 /// Asks a member for its faults, and has it test the members in `tested`. This node cannot dial those in `missed`.
