@@ -98,7 +98,7 @@ impl Node {
 
     #[doc(hidden)]
     pub async fn remove(&self, member: NodeId) -> Result<(), RemoveError> {
-        self.operator().remove(member).await
+        self.operator().remove(member).await.map(drop)
     }
 
     #[doc(hidden)]

@@ -222,14 +222,6 @@ impl Operator<'_> {
         self.0.admission().records().await
     }
 
-    /// Removes a member as [`remove_with_report`](Self::remove_with_report) does, without the report.
-    ///
-    /// # Errors
-    /// [`RemoveError`].
-    pub async fn remove(self, member: NodeId) -> Result<(), RemoveError> {
-        self.remove_with_report(member).await.map(drop)
-    }
-
     /// Removes a member from the cluster for good, whether it runs or not: no ticket admits its key any
     /// more. This node needs the issuer's key or the cluster's secret.
     ///
@@ -241,7 +233,7 @@ impl Operator<'_> {
     ///
     /// # Cancel safety
     /// Dropping the future may or may not prevent it.
-    pub async fn remove_with_report(self, member: NodeId) -> Result<Removal, RemoveError> {
+    pub async fn remove(self, member: NodeId) -> Result<Removal, RemoveError> {
         let removal = self.0.admission().remove(member).await?;
         self.inner().gossip.recheck_tickets().await;
         let unlisted =

@@ -156,12 +156,12 @@ async fn two_issuers_give_each_name_once() {
         assert_eq!(machines.redeem_as("x", Some(name), &b).await, Err(IssueRefusal::NameTaken));
     }
     let (db, _) = machines.saved_ticket("db").unwrap();
-    assert_eq!(&*b.operator().remove_with_report(db.node).await.unwrap().name, "db");
+    assert_eq!(&*b.operator().remove(db.node).await.unwrap().name, "db");
     machines.redeem_as("x", Some("db"), &b).await.unwrap();
     let a = machines.restart("a").await;
     converged(&[&a, &b]).await;
     assert_eq!(machines.redeem_as("y", Some("db"), &a).await, Err(IssueRefusal::NameTaken));
-    assert!(a.operator().remove_with_report(b.id()).await.unwrap().has_issuer_key);
+    assert!(a.operator().remove(b.id()).await.unwrap().has_issuer_key);
 }
 
 #[tokio::test(start_paused = true)]

@@ -69,7 +69,7 @@ async fn a_removal_covers_a_ticket_that_no_ledger_has_and_counts_the_members_tha
     let key = machines.issuer_key("a");
     let out = machines.with_ticket("out", &key, 3650 * 86_400, &[key.node()]).await;
     machines.cut(&["away"], &["a", "b"]);
-    let removal = a.operator().remove_with_report(out.id()).await.unwrap();
+    let removal = a.operator().remove(out.id()).await.unwrap();
     assert_eq!((removal.live, removal.confirmed), (2, 1));
     assert!(removal.is_saved && !removal.is_ticket_known && !removal.has_issuer_key);
 
@@ -137,7 +137,7 @@ async fn a_removed_node_that_has_nothing_to_join_is_not_ready() {
     let b = machines.start("b", machines.builder("b", secret.clone().into())).await;
     converged(&[&a, &b]).await;
     WAIT.until(|| machines.dir("a").path().join("members").exists()).await;
-    assert!(b.operator().remove_with_report(a.id()).await.unwrap().has_secret);
+    assert!(b.operator().remove(a.id()).await.unwrap().has_secret);
     a.crash().await;
     let a = machines.start("a", first()).await;
     WAIT.until(|| !a.operator().join_attempts().is_empty()).await;

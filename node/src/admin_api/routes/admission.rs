@@ -62,7 +62,7 @@ pub(super) async fn remove(mut request: Request<'_>) -> Reply {
     let _permit = request.acquire(|limits| &limits.actions).await?;
     request.conn.set_timeout(None);
     let id = find_to_remove(&node, &text).await?;
-    let removal = node.operator().remove_with_report(id).await.map_err(conflict)?;
+    let removal = node.operator().remove(id).await.map_err(conflict)?;
     Ok(json_response(&json::Removed {
         node: id.to_string(),
         name: removal.name.into(),
