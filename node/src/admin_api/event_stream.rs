@@ -13,7 +13,6 @@ use http_body_util::BodyExt;
 use hyper::{
     Response,
     body::{Body, Frame},
-    header::{ACCEPT_ENCODING, HeaderMap, USER_AGENT},
 };
 use rumormill_gossip::{Subscription, TopicError};
 
@@ -59,7 +58,6 @@ pub(super) struct StreamState {
     pub(super) head: Option<Snapshot>,
     /// The bytes of a payload that the client wants.
     pub(super) max_payload: usize,
-    max_spaces: usize,
     feed: Feed,
     /// The events of the node. Its sender is dropped when the stream has to end.
     log: watch::Receiver<EventLog>,
@@ -154,10 +152,7 @@ impl StreamState {
     /// Returns a stream without a head, which has whole payloads.
     pub(super) fn new(request: &Request<'_>, feed: Feed, permit: RequestPermit) -> Self {
         let counters = request.handler.counters.clone();
-        // The released example for Python would end for good when its node crashes. It ignores unknown events.
-        let needs_lines = matches!(feed, Feed::Calls(_)) && yields_cut_lines(request.headers);
         Self {
-            max_spaces: if needs_lines { 0 } else { MAX_SPACES },
             head: None,
             max_payload: usize::MAX,
             feed,
@@ -169,7 +164,8 @@ impl StreamState {
     }
 
     pub(super) fn into_response(self) -> Response<response::Body> {
-        let max_spaces = self.max_spaces;
+        // Python's `http.client` yields the spaces of a broken stream as a last line, which would end a worker.
+        let max_spaces = if matches!(self.feed, Feed::Calls(_)) { 0 } else { MAX_SPACES };
         stream_response(EventStream::new(self.next(), max_spaces).boxed_unsync())
     }
 
@@ -217,12 +213,6 @@ impl StreamState {
             event = next => event,
         }
     }
-}
-
-/// Whether a request is from Python's `http.client`, which yields the spaces of a broken stream as a last line.
-fn yields_cut_lines(headers: &HeaderMap) -> bool {
-    !headers.contains_key(USER_AGENT)
-        && headers.get(ACCEPT_ENCODING).is_some_and(|value| value == "identity")
 }
 
 fn now(kind: EventKind) -> Event {

@@ -79,7 +79,7 @@ pub enum EventKind {
     Call(IncomingCall),
     /// The result of one member, in a stream of `/query`.
     Result(QueryResult),
-    /// Nothing has happened for hours. It ends the line of spaces with which a quiet stream stays open.
+    /// The stream is quiet. `/serve` has it every 2 s. Other streams stay open with spaces, and have it after hours.
     Heartbeat,
     /// An event of a later version.
     #[serde(other)]

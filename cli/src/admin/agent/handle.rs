@@ -133,6 +133,7 @@ impl Handler {
             (EventKind::Call(call), Some(client)) => {
                 calls.spawn(self.clone().handle(call, client.clone()));
             }
+            (EventKind::Heartbeat, _) => (),
             (event, _) => debug!(?event, "an event runs no program"),
         }
     }

@@ -64,29 +64,35 @@ async fn a_conn_is_kept_alive_unless_its_client_may_read_to_its_end() {
 #[tokio::test(start_paused = true)]
 async fn a_quiet_stream_has_heartbeats_and_each_line_stays_json() {
     let server = start().await;
-    let mut stream = server.send(&request("POST /serve?protocol=a/1 HTTP/1.0", "")).await;
+    let mut stream = server.send(&request("GET /events?topic=a HTTP/1.0", "")).await;
     let mut head = Vec::new();
-    while !head.ends_with(b"\r\n\r\n   ") {
+    while !head.ends_with(b"\n   ") {
         head.push(timeout(Duration::from_secs(3), stream.read_u8()).await.unwrap().unwrap());
     }
-    let headers = format!("traceparent: 00-1-2-01\r\nbaggage: {}\r\n", "x".repeat(8192));
-    let call = request("POST /call?protocol=a/1&among= HTTP/1.1", &headers);
-    let _caller = server.send(&call).await;
+    let broadcast = request("POST /broadcast?topic=a HTTP/1.0", "Content-Length: 1\r\n") + "x";
+    let _publisher = server.send(&broadcast).await;
     let line = BufReader::new(stream).lines().next_line().await.unwrap().unwrap();
-    assert_eq!(
-        serde_json::from_str::<Value>(&line).unwrap()["metadata"]["traceparent"],
-        "00-1-2-01"
-    );
+    assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["payload"]["text"], "x");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_released_example_for_python_gets_whole_lines_as_heartbeats() {
-    let server = start().await;
-    let request = request("POST /serve?protocol=a/1 HTTP/1.0", "Accept-Encoding: identity\r\n");
-    let mut lines = BufReader::new(server.send(&request).await).lines();
-    while !lines.next_line().await.unwrap().unwrap().is_empty() {}
-    let line = timeout(Duration::from_secs(3), lines.next_line()).await.unwrap().unwrap().unwrap();
-    assert!(line.contains(r#""event":"heartbeat""#), "{line}");
+async fn each_client_that_serves_gets_whole_lines_as_heartbeats() {
+    for headers in ["", "User-Agent: curl/8\r\n", "Accept-Encoding: identity\r\n"] {
+        let server = start().await;
+        let stream = server.send(&request("POST /serve?protocol=a/1 HTTP/1.0", headers)).await;
+        let mut lines = BufReader::new(stream).lines();
+        while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+        let mut next = async || {
+            let line = timeout(Duration::from_secs(3), lines.next_line()).await.unwrap();
+            serde_json::from_str::<Value>(&line.unwrap().unwrap()).unwrap()
+        };
+        assert_eq!(next().await["event"], "heartbeat");
+
+        let headers = format!("traceparent: 00-1-2-01\r\nbaggage: {}\r\n", "x".repeat(8192));
+        let call = request("POST /call?protocol=a/1&among= HTTP/1.1", &headers);
+        let _caller = server.send(&call).await;
+        assert_eq!(next().await["metadata"]["traceparent"], "00-1-2-01");
+    }
 }
 
 #[tokio::test(start_paused = true)]

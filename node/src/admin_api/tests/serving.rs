@@ -33,8 +33,17 @@ impl Fixture {
     }
 }
 
+/// Returns the next event that is no heartbeat.
 pub(super) async fn next(lines: &mut Lines) -> Value {
-    event(soon(lines.next()).await.unwrap())
+    let next = async {
+        loop {
+            let event = event(lines.next().await.unwrap());
+            if event["event"] != "heartbeat" {
+                return event;
+            }
+        }
+    };
+    soon(next).await
 }
 
 #[tokio::test]

@@ -50,9 +50,9 @@ async fn no_call_fails_while_each_worker_and_each_node_restarts() {
     // Three heartbeats take longer than nginx waits, and the streams of the workers are as quiet meanwhile.
     let mut quiet = UnixStream::connect(hosts[0].agent.path("nginx.sock")).await.unwrap();
     quiet.write_all(b"POST /serve?protocol=quiet/1 HTTP/1.0\r\n\r\n").await.unwrap();
-    let mut response = Vec::new();
-    while !response.ends_with(b"\r\n\r\n   ") {
-        response.push(soon(quiet.read_u8()).await.unwrap());
+    let mut response = String::new();
+    while response.matches("heartbeat").count() < 3 {
+        response.push(soon(quiet.read_u8()).await.unwrap().into());
     }
 
     let restarts = spawn_blocking(|| hosts.map(Host::restart_all));
