@@ -171,7 +171,9 @@ impl NodeLoop {
         for event in batch {
             match event {
                 Ok(event) => self.on_event(&event, &members),
-                Err(RecvError::Lagged(count)) => self.printer.print(&PrintedEvent::Missed(count)),
+                Err(RecvError::Lagged(count)) => {
+                    self.printer.print(&PrintedEvent::Missed { what: "events", count })
+                }
                 Err(RecvError::Closed) => return Some(StopReason::Left),
             }
         }
@@ -196,7 +198,7 @@ impl NodeLoop {
             RumorEvent::Rumor(_) if !self.prints_messages => return,
             RumorEvent::Rumor(rumor) => PrintedEvent::Rumor(rumor),
             RumorEvent::Gap(gap) => PrintedEvent::Gap(gap),
-            RumorEvent::Missed(count) => PrintedEvent::Missed(*count),
+            RumorEvent::Missed(count) => PrintedEvent::Missed { what: "rumors", count: *count },
         });
     }
 

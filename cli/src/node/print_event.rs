@@ -1,10 +1,13 @@
 //! What a node prints: events, rumors and messages, as text or as JSON.
 
-use std::io;
+use std::{io, time::SystemTime};
 
 use rumormill_endpoint::Message;
 use rumormill_gossip::{Event, Gap, MemberInfo, Rumor, RumorEvent};
-use rumormill_node::{json::EventKind, node::Tags};
+use rumormill_node::{
+    json::{EventKind, Time},
+    node::Tags,
+};
 use rumormill_transport_api::{Addr, NodeId, json_line};
 use serde_json::{Value, json};
 
@@ -25,7 +28,9 @@ pub(super) struct NonBlockingPrinter {
 
 impl NonBlockingPrinter {
     pub(super) fn of_stdout(format: OutputFormat) -> io::Result<Self> {
-        let gap_line = Box::new(move |count| format.line(&PrintedEvent::Missed(count)) + "\n");
+        let gap_line = Box::new(move |count| {
+            format.line(&PrintedEvent::Missed { what: "lines", count }) + "\n"
+        });
         let stream = Stream { name: "stdout", dropped: &DROPPED_FROM_STDOUT, gap_line, on_error };
         Ok(Self { format, lines: LineQueue::spawn(stream, io::stdout())? })
     }
@@ -58,8 +63,11 @@ pub(super) enum PrintedEvent<'a> {
     /// An event of the membership, all members by id, and the tags of the one that it is about.
     Member(&'a Event, &'a [MemberInfo], Tags),
     Message(&'a Message),
-    /// Lines or events that were dropped, because they were not taken in time.
-    Missed(u64),
+    /// `lines`, `events` or `rumors` that were dropped, because they were not taken in time.
+    Missed {
+        what: &'static str,
+        count: u64,
+    },
     Ready,
     Rumor(&'a Rumor),
     Started {
@@ -74,10 +82,11 @@ pub(super) enum PrintedEvent<'a> {
 impl OutputFormat {
     /// Formats an event that happens now.
     pub(super) fn line(self, event: &PrintedEvent<'_>) -> String {
-        let time = timestamp::now();
         match self {
             Self::Json => {
+                let Time { at_ms, time, .. } = SystemTime::now().into();
                 let mut object = event.object();
+                object["at_ms"] = at_ms.into();
                 object["time"] = time.into();
                 json_line(&object)
             }
@@ -86,8 +95,10 @@ impl OutputFormat {
                 PrintedEvent::Started { .. } | PrintedEvent::Listening(_) | PrintedEvent::Ready => {
                     event.text()
                 }
-                PrintedEvent::Missed(_) => format!("{} until {time}", event.text()),
-                _ => format!("{time} {}", event.text()),
+                PrintedEvent::Missed { .. } => {
+                    format!("{} until {}", event.text(), timestamp::now())
+                }
+                _ => format!("{} {}", timestamp::now(), event.text()),
             },
         }
     }
@@ -104,7 +115,7 @@ impl PrintedEvent<'_> {
             Self::Message(message) => {
                 event_text(&EventKind::of_message(message, MAX_PAYLOAD_BYTES))
             }
-            Self::Missed(count) => format!("missed {}", counted(*count, "line")),
+            Self::Missed { count, .. } => format!("missed {}", counted(*count, "line")),
             Self::Ready => "ready".into(),
             Self::Rumor(rumor) => of_rumor(RumorEvent::Rumor((*rumor).clone())),
             Self::Started { node, name, cluster } => {
@@ -115,23 +126,26 @@ impl PrintedEvent<'_> {
         }
     }
 
+    /// Returns the event as the admin API has it, without its time.
     fn object(&self) -> Value {
-        let of_rumor = |event| printed_object(&EventKind::of_rumor(&event, usize::MAX));
+        let of_rumor = |event| json!(EventKind::of_rumor(&event, usize::MAX));
         match *self {
             Self::Gap(gap) => of_rumor(RumorEvent::Gap(*gap)),
             Self::Listening(addr) => json!({ "event": "listening", "address": addr.to_string() }),
             Self::Member(event, members, ref tags) => {
-                printed_object(&membership(event, members, tags))
+                json!(membership(event, members, tags))
             }
-            Self::Message(message) => printed_object(&EventKind::of_message(message, usize::MAX)),
-            Self::Missed(count) => json!({ "event": "missed", "count": count }),
+            Self::Message(message) => json!(EventKind::of_message(message, usize::MAX)),
+            Self::Missed { what, count } => {
+                json!({ "event": "missed", "what": what, "count": count })
+            }
             Self::Ready => json!({ "event": "ready" }),
             Self::Rumor(rumor) => of_rumor(RumorEvent::Rumor(rumor.clone())),
             Self::Started { node, name, cluster } => {
                 let node = node.to_string();
                 json!({ "event": "started", "node": node, "name": name, "cluster": cluster })
             }
-            Self::Status(event) => printed_object(event),
+            Self::Status(event) => json!(event),
         }
     }
 }
@@ -163,25 +177,6 @@ fn event_text(event: &EventKind) -> String {
     let what = event.member().map(|_| json!(event)["event"].take()).unwrap_or_default();
     let text = EventText { id: &str::to_owned, name: &|_| None, max_payload: usize::MAX };
     text.of(what.as_str().unwrap_or_default(), event)
-}
-
-/// Returns an event of the admin API in the released form of `rumormill node --json`, which differs in
-/// the place of payloads, in two names, and in that all events of a member have `by`.
-fn printed_object(event: &EventKind) -> Value {
-    let Value::Object(mut fields) = json!(event) else { return Value::Null };
-    if let Some(Value::Object(payload)) = fields.remove("payload") {
-        fields.remove("bytes");
-        fields.extend(payload);
-    }
-    if event.member().is_some() {
-        fields.entry("by").or_insert(Value::Null);
-    }
-    match event {
-        EventKind::Message(message) if message.is_request => fields["event"] = "question".into(),
-        EventKind::NameConflict(_) => fields["event"] = "name-conflict".into(),
-        _ => (),
-    }
-    fields.into()
 }
 
 /// Bytes of a payload that are shown in text.
@@ -248,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_have_the_released_bytes() {
+    fn objects_are_those_of_the_admin_api() {
         let (node, by) = (NodeId([7; 32]), NodeId([8; 32]));
         let line = |event: PrintedEvent<'_>| {
             json_line(&event.object()).replace(&node.to_string(), "A").replace(&by.to_string(), "B")
@@ -264,10 +259,10 @@ mod tests {
         ];
         let expected = [
             r#"{"addresses":null,"by":"B","event":"failed","name":null,"node":"A"}"#,
-            r#"{"addresses":null,"by":null,"event":"conflict","name":null,"node":"A"}"#,
-            r#"{"event":"name-conflict","holder":"A","name":"n","rival":"B"}"#,
+            r#"{"addresses":null,"event":"conflict","name":null,"node":"A"}"#,
+            r#"{"event":"name_conflict","holder":"A","name":"n","rival":"B"}"#,
             r#"{"epoch":1,"event":"gap","from":2,"origin":"A","to":3}"#,
-            r#"{"base64":null,"event":"question","from":"A","question":true,"text":"?","via":"tcp://127.0.0.1:1"}"#,
+            r#"{"bytes":1,"event":"message","from":"A","payload":{"base64":null,"text":"?"},"question":true,"via":"tcp://127.0.0.1:1"}"#,
         ];
         assert_eq!(found, expected);
     }
@@ -278,22 +273,19 @@ mod tests {
             serde_json::from_str::<Value>(&OutputFormat::Json.line(event)).unwrap()
         };
         let object = parse(&PrintedEvent::Message(&message("a\n\u{1b}")));
-        assert_eq!((&object["event"], &object["text"]), (&json!("message"), &json!("a\n\u{1b}")));
-        // `rumormill events --json` has the same field.
+        assert_eq!(object["payload"]["text"], "a\n\u{1b}");
         assert_eq!(object["question"], false);
         let request = request();
-        let object = parse(&PrintedEvent::Message(&request));
-        assert_eq!((&object["event"], &object["question"]), (&json!("question"), &json!(true)));
         assert!(PrintedEvent::Message(&request).text().starts_with("request from node1"));
         let object = parse(&PrintedEvent::Message(&message(vec![0xff; 3])));
-        assert_eq!((&object["base64"], &object["text"]), (&json!("////"), &Value::Null));
+        assert_eq!(object["payload"], json!({ "base64": "////", "text": null }));
         let node = NodeId([7; 32]);
         let joined = parse(&PrintedEvent::Member(&Event::Joined(node), &[], Tags::default()));
         let fields = joined.as_object().map(|it| it.keys().cloned().collect::<Vec<_>>());
-        assert_eq!(fields.unwrap(), ["addresses", "by", "event", "name", "node", "time"]);
+        assert_eq!(fields.unwrap(), ["addresses", "at_ms", "event", "name", "node", "time"]);
         let controls = "a\nb\u{9b}2J\u{7f}\u{202e}\u{e0001}é";
         let line = OutputFormat::Json.line(&PrintedEvent::Message(&message(controls)));
         assert!(!line.contains(['\n', '\u{9b}', '\u{7f}', '\u{202e}', '\u{e0001}']), "{line:?}");
-        assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["text"], controls);
+        assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["payload"]["text"], controls);
     }
 }
