@@ -42,6 +42,7 @@ mod client;
 
 #[cfg(feature = "nats")]
 pub mod nats;
+#[doc(hidden)]
 pub mod wire;
 
 mod backoff;
@@ -72,6 +73,7 @@ pub use config::{
     TopicConfig,
 };
 pub use error::{ConfigError, ConfigFault, ListenError, ServeError};
+#[doc(hidden)]
 pub use proof::{Side, proof_digest};
 pub use report::{Changes, ConnStats, CutReason, Discarded, Stats, StopReport, Undelivered};
 #[doc(hidden)]
@@ -79,4 +81,5 @@ pub use server::ClusterMembers;
 pub use server::{ParkedJob, QueueError};
 pub use stats::{ConnId, Dropped, TopicStats, Traffic, UndeliveredRange, UndeliveredState};
 pub use topic_name::{NameError, TopicName};
-pub use wire::StartAt;
+#[doc(inline)]
+pub use wire::{EndReason, GapReason, Malformed, RefusedWhy, StartAt};

@@ -6,6 +6,7 @@ use crate::wire::NONCE;
 
 /// The side that signs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum Side {
     /// The broker, in its Welcome.
     Broker,
@@ -22,6 +23,7 @@ pub enum Side {
 /// client knows which broker it expects. Over a transport without encryption, an attacker who can
 /// change the traffic can still send frames in the client's name after the handshake: see
 /// docs/operate/security.md.
+#[doc(hidden)]
 pub fn proof_digest(
     side: Side,
     client: Option<NodeId>,
