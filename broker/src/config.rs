@@ -6,7 +6,8 @@ use rumormill_transport_api::{NodeId, PeerIdentity};
 
 use crate::{Backoff, TopicName, wire::encoded_len};
 
-/// The topics and limits of a broker.
+// Complete: programs build it with `..base`, so a new field breaks none of them.
+/// The topics and limits of a broker. Later versions add fields, so build one with `..Config::default()`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
     /// The topics. If a name is a pattern, such as `orders.>`, the topics that it covers begin when a
@@ -19,7 +20,9 @@ pub struct Config {
     pub limits: Limits,
 }
 
-/// The limits of a whole broker, and how it writes.
+// Complete: programs build it with `..base`, so a new field breaks none of them.
+/// The limits of a whole broker, and how it writes. Later versions add fields, so build one with
+/// `..Limits::default()`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The maximum number of conns at once, 1 to 1,000,000; 65,536 by default. Further ones are
@@ -55,6 +58,7 @@ pub struct Limits {
     pub flush_interval: Duration,
 }
 
+// Complete: programs build it with `..base`, so a new field breaks none of them.
 /// The configuration of a topic. Later versions add fields, so build one with `..TopicConfig::default()`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
@@ -129,6 +133,7 @@ impl Default for Retention {
     }
 }
 
+// Complete: a message goes to all subscribers or to one.
 /// Which subscribers get a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Routing {
@@ -139,6 +144,7 @@ pub enum Routing {
     Queue,
 }
 
+// Complete: a full topic waits, disconnects, or drops a message at one of its ends.
 /// What happens to a message for which there is no room.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OverflowPolicy {
@@ -155,6 +161,7 @@ pub enum OverflowPolicy {
     DropNewest,
 }
 
+// Complete: a topic admits the trusted clients, all of them, or those of a list.
 /// Which clients may publish or subscribe to a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Access {
@@ -175,6 +182,7 @@ pub enum Access {
     OnlyTrusted(Vec<Principal>),
 }
 
+// Complete: these are the parts of a `PeerIdentity`, and a node has to show each one in its configuration.
 /// An identity that a transport or a signature can prove.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Principal {

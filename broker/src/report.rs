@@ -12,6 +12,7 @@ use crate::{
 
 /// The counters and the current state of a broker.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct Stats {
     /// Current conns.
     pub conns: usize,
@@ -88,6 +89,7 @@ pub enum CutReason {
 
 /// The current state of a conn.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ConnStats {
     /// The remote address and the proven identities.
     pub label: Box<str>,
@@ -105,6 +107,7 @@ pub struct ConnStats {
 
 /// What a reload has changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Changes {
     /// New topics.
     pub added: Vec<TopicName>,
@@ -127,6 +130,7 @@ impl Changes {
 
 /// How a broker stopped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct StopReport {
     /// Messages that were not delivered, or of which this is not known.
     pub left: Vec<Undelivered>,
@@ -136,6 +140,7 @@ pub struct StopReport {
 
 /// Messages of a topic that were not delivered, or of which this is not known.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Undelivered {
     /// The label of the subscriber that should have got them, or of the publisher of parked ones.
     /// `None` if they were for no particular conn.

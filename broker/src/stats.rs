@@ -6,6 +6,7 @@ use crate::{OverflowPolicy, Routing, TopicName, wire::RefusedWhy};
 
 /// The counters of a topic since it began, and its current state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TopicStats {
     /// Whether a message goes to all subscribers or to one.
     pub routing: Routing,
@@ -56,6 +57,7 @@ pub struct TopicStats {
     pub ignored: u64,
 }
 
+// Complete: traffic is counted in messages and in bytes.
 /// A number of messages, and their bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
@@ -67,6 +69,7 @@ pub struct Traffic {
 
 /// Dropped messages, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Dropped {
     /// The oldest messages of a full queue, dropped to make room.
     pub oldest: u64,
@@ -167,6 +170,7 @@ impl fmt::Display for ConnId {
 
 /// A range of messages that a topic has not delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct UndeliveredRange {
     /// The topic. For messages to NATS clients that had none, the pattern of the configuration.
     pub topic: TopicName,
@@ -183,6 +187,7 @@ pub struct UndeliveredRange {
     pub state: UndeliveredState,
 }
 
+// Complete: these are all places where a broker holds a message.
 /// How far an undelivered message came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum UndeliveredState {

@@ -267,7 +267,7 @@ impl AdminArgs {
         };
         let loaded = load(&file)?;
         let expected = Some(ExpectedNode::new(file, Some(&loaded)));
-        let configured = role.choose(loaded.files.token.as_ref(), loaded.service_token());
+        let configured = role.choose(loaded.token(), loaded.service_token());
         let token = token.or_else(|| configured.map(|token| token.reveal().to_owned()));
         let Loaded { config, .. } = loaded;
         let addr = match (config.admin.socket, config.admin.tcp) {

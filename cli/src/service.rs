@@ -303,7 +303,7 @@ fn print_changes(changes: &[Difference]) {
             "reloaded: no key has changed; the files that the configuration names were read again",
         );
     }
-    for Difference { key, from, to } in changes {
+    for Difference { key, from, to, .. } in changes {
         let [from, to] =
             [from, to].map(|it| it.as_ref().map_or_else(|| "none".into(), ToString::to_string));
         output::note(format_args!("reloaded: {key}: {from} -> {to}"));

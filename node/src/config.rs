@@ -89,8 +89,8 @@ pub use adaptive::is_adaptive;
 pub use change::{Change, Difference, NeedsRestart};
 #[doc(hidden)]
 pub use credentials::Refreshed;
-pub(crate) use files::load_ticket;
-pub use files::{Files, Identity, Token};
+pub(crate) use files::{Files, load_ticket};
+pub use files::{Identity, Token};
 pub(crate) use issuing::Issuing;
 pub use loaded::Loaded;
 pub(crate) use nats_listener::NatsListener;
@@ -112,6 +112,7 @@ use self::topic_stub as topic;
 
 /// The settings of a node that version 0.1 has. [`Settings`] adds the newer ones.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Config {
     /// The node itself.
     pub node: Node,
@@ -151,6 +152,7 @@ pub struct Config {
 
 /// The identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Node {
     /// The name of the cluster. There is no default: two clusters that meet on recycled addresses
     /// must not merge.
@@ -170,6 +172,7 @@ pub struct Node {
 
 /// Which nodes may be members of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Admission {
     /// All nodes that know the name of the cluster. For tests, and networks that no attacker
     /// reaches.
@@ -187,6 +190,7 @@ pub enum Admission {
 
 /// A kind of network, which decides the defaults of gossip, of timeouts, and of `reach`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Preset {
     /// One data centre.
     #[default]
@@ -203,6 +207,7 @@ pub enum Preset {
 
 /// Messages to other nodes. [`endpoint::Config`] says what happens at each limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Endpoint {
     /// Whether frames are signed one by one, or encrypted with session keys, which is the default.
     pub signing: Signing,
@@ -233,6 +238,7 @@ pub struct Endpoint {
 /// The broker that a node hosts.
 #[cfg(feature = "broker")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Broker {
     /// The addresses at which the broker listens; none, the default, for no broker.
     pub listen: Vec<Addr>,
@@ -242,6 +248,7 @@ pub struct Broker {
 
 /// The admin API of a running process. By default there is none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Admin {
     /// A Unix socket, which only the user of the process can open.
     pub socket: Option<PathBuf>,
@@ -253,6 +260,7 @@ pub struct Admin {
 
 /// What a process logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Log {
     /// The lowest level that is logged; the default is warnings.
     pub level: Level,
@@ -260,6 +268,7 @@ pub struct Log {
     pub format: Format,
 }
 
+// Complete: these are the levels of `tracing`.
 /// The lowest level that is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
@@ -279,6 +288,7 @@ pub enum Level {
 
 /// The format of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Format {
     /// A line of text, for humans.
     Text,
@@ -288,6 +298,7 @@ pub enum Format {
 
 /// How a node leaves.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Leave {
     /// How long the leave may take in all: members confirm it, and queued messages are sent.
     pub deadline: Duration,
@@ -328,7 +339,7 @@ impl Config {
     }
 
     /// Returns the configuration of the node's endpoint, with the contents of the [`Files`].
-    pub fn endpoint(&self, files: &Files) -> endpoint::Config {
+    pub(crate) fn endpoint(&self, files: &Files) -> endpoint::Config {
         let Endpoint { signing, confidential, max_message, outbox, inbox, .. } = self.endpoint;
         let Endpoint { max_peers, max_conns, max_accepted, timeouts, idle, retry, .. } =
             self.endpoint;

@@ -5,4 +5,5 @@
 #[error(
     "administration is not part of this build; turn the feature admin on, or admin.socket and admin.tcp off"
 )]
+#[non_exhaustive]
 pub struct NoAdmin;

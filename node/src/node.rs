@@ -140,6 +140,7 @@ pub struct WeakNode(Weak<Inner>);
 
 /// How a node has shut down.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ShutdownReport {
     /// How many members have confirmed the leave; `None` if membership had ended before.
     pub leave: Option<LeaveReport>,

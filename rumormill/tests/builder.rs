@@ -128,21 +128,21 @@ fn local() -> NodeBuilder {
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-#[test]
-fn the_limits_of_members_and_peers_follow_each_other_or_conflict() {
-    let load = |keys: &[(&str, usize)]| {
+#[tokio::test]
+async fn the_limits_of_members_and_peers_follow_each_other_or_conflict() {
+    let load = async |keys: &[(&str, usize)]| {
         let builder = Node::builder("limits", Admission::Open);
         let builder = keys.iter().fold(builder, |builder, (key, value)| builder.set(key, value));
         let loaded = builder.load().unwrap();
         let warnings = loaded.warnings().iter().map(ToString::to_string);
         let conflicts = warnings.filter(|text| text.contains("endpoint.max_peers")).count();
-        (loaded.config.endpoint(&loaded.files).max_peers, conflicts)
+        (builder.start().await.unwrap().endpoint().max_peers(), conflicts)
     };
     let (members, peers) = (("gossip.members_max", 20_000), ("endpoint.max_peers", 100));
-    assert_eq!(load(&[]), (rumormill::gossip::Config::lan().members_max, 0));
-    assert_eq!(load(&[members]), (20_000, 0));
-    assert_eq!(load(&[peers]), (100, 0));
-    assert_eq!(load(&[members, peers]), (100, 1));
+    assert_eq!(load(&[]).await, (rumormill::gossip::Config::lan().members_max, 0));
+    assert_eq!(load(&[members]).await, (20_000, 0));
+    assert_eq!(load(&[peers]).await, (100, 0));
+    assert_eq!(load(&[members, peers]).await, (100, 1));
 }
 
 #[tokio::test]

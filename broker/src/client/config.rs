@@ -8,7 +8,8 @@ use rumormill_transport_api::{Expect, NodeId, Timeouts};
 
 use super::Membership;
 
-/// The configuration of a client.
+// Complete: programs build it with `..base`, so a new field breaks none of them.
+/// The configuration of a client. Later versions add fields, so build one with `..ClientConfig::default()`.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
     /// The client's key. With `None`, the default, the client has the identity that the transport
@@ -90,6 +91,7 @@ pub(super) struct SubscribeOptions {
 
 /// How messages of a queue are acked. It has no effect for fanout topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum AckPolicy {
     /// A message is acked when the next one is asked for, unless the program has
     /// [nacked](crate::Subscription::nack) it by then.

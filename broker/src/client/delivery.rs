@@ -10,6 +10,7 @@ use crate::{
     wire::{Annotation, GapReason},
 };
 
+// Complete: a subscriber gets a message or learns that it is missing, and programs match both.
 /// The next item of a subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SubscriptionEvent {
@@ -52,6 +53,7 @@ impl Delivery {
     }
 }
 
+// Complete: it is a range with a reason, and the reasons can grow.
 /// Messages that a subscriber misses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {

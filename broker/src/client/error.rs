@@ -55,6 +55,7 @@ pub enum ClientError {
 
 /// Why the client could not connect. Nothing is left open.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ConnectError {
     /// No address was given.
     #[error("no address of a broker was given")]
@@ -66,6 +67,7 @@ pub enum ConnectError {
 
 /// Why an attempt to connect to one address failed.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ConnectAttemptError {
     /// The transport broke during the handshake. Perhaps the other end is not a broker.
     #[error("{}", broken_handshake(.0))]
@@ -114,6 +116,7 @@ pub enum ConnectAttemptError {
 
 /// Why a conn was lost.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum DisconnectReason {
     /// The transport broke, or the broker closed the conn.
     #[error(transparent)]
@@ -143,6 +146,7 @@ pub enum DisconnectReason {
 
 /// Why a message was not published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum PublishError {
     /// The client is closed.
     #[error("the client is closed")]
@@ -192,6 +196,7 @@ pub enum RequestError {
 
 /// Why a subscription failed. No subscription is left behind.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum SubscribeError {
     /// This client is already subscribed to the topic. Share that subscription, or use another
     /// client.
@@ -213,6 +218,7 @@ pub enum SubscribeError {
 
 /// Why a subscription has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum Ended {
     /// The broker has ended it.
     #[error(transparent)]

@@ -14,6 +14,7 @@ use crate::PublishError;
 
 /// A message is queued in the broker's memory for all subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Receipt {
     /// The sequence number of the message. In a topic that blocks publishers the real one may be
     /// higher, if messages of other publishers came between those of one block.

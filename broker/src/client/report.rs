@@ -12,6 +12,7 @@ use crate::{
 
 /// An event of a client.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum ClientEvent {
     /// The client is connected to a broker.
     Connected {
@@ -48,6 +49,7 @@ pub enum ClientEvent {
 /// `published` is `waiting` + `in_flight` + `acknowledged` + `sent` + all of `refused` +
 /// `uncertain` + `unsent`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClientStats {
     /// Messages that the client has accepted.
     pub published: u64,
@@ -144,6 +146,7 @@ impl ClientStats {
 /// What a client has left behind when it was closed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[must_use]
+#[non_exhaustive]
 pub struct ClientReport {
     /// Messages that were never sent.
     pub unsent: u64,

@@ -5,6 +5,7 @@ pub(super) use rumormill_transport_api::cursor::{array, take};
 
 /// Why bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum Malformed {
     /// There are bytes after the end of the frame.
     #[error("there are bytes behind the end of the frame")]

@@ -7,6 +7,7 @@ macro_rules! reasons {
     ($(#[$doc:meta])* $name:ident, $what:literal, $($(#[$each:meta])* $reason:ident = $code:literal, $words:literal;)*) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
+        #[non_exhaustive]
         pub enum $name {
             $($(#[$each])* #[error($words)] $reason = $code,)*
         }

@@ -64,7 +64,7 @@ fn conns_in_event_loops_go_on_while_the_brokers_runtime_stands_still() {
     clients.block_on(async {
         let publisher = client.publisher(name("fan"));
         let receipt = soon(publisher.publish_acknowledged("one")).await;
-        assert_eq!(receipt, Ok(Receipt { seq: 1, subscribers: 1 }));
+        assert!(matches!(receipt, Ok(Receipt { seq: 1, subscribers: 1, .. })), "{receipt:?}");
         assert_eq!(message(&mut subscription).await.payload, "one");
     });
 }
@@ -77,7 +77,7 @@ async fn acknowledged_messages_have_numbers() {
         let client = server.client().await;
         let publisher = client.publisher(name("fan"));
         let receipt = soon(publisher.publish_acknowledged("one")).await;
-        assert_eq!(receipt, Ok(Receipt { seq: 1, subscribers: 1 }));
+        assert!(matches!(receipt, Ok(Receipt { seq: 1, subscribers: 1, .. })), "{receipt:?}");
         let submitted: Vec<_> = (0..500).map(|_| publisher.submit("more").unwrap()).collect();
         for (index, submitted) in submitted.into_iter().enumerate() {
             assert_eq!(soon(submitted).await.unwrap().seq, 2 + index as u64);

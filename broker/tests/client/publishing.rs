@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill_broker::{
-    Client, ClientConfig, ClientEvent, ClientReport, DisconnectReason, PublishError, Receipt,
+    Client, ClientConfig, ClientEvent, ClientReport, DisconnectReason, PublishError,
     wire::{BrokerFrame, ClientFrame, LENGTH_PREFIX_LEN, RefusedWhy},
 };
 use rumormill_endpoint::QueueLimits;
@@ -231,7 +231,8 @@ async fn a_receipt_acknowledges_all_messages_of_its_block() {
     }
     for (index, submitted) in submitted.into_iter().enumerate() {
         let seq = 1 + index as u64;
-        assert_eq!(soon(submitted).await, Ok(Receipt { seq, subscribers: 1 }));
+        let receipt = soon(submitted).await.unwrap();
+        assert_eq!((receipt.seq, receipt.subscribers), (seq, 1));
     }
     let acknowledged = tokio::spawn({
         let publisher = publisher.clone();

@@ -183,6 +183,7 @@ fn print_event(event: &ClientEvent) {
                 counted((*messages).into(), "message")
             ));
         }
+        event => tracing::debug!(?event, "an event of the client is not printed"),
     }
 }
 

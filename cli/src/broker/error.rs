@@ -98,6 +98,7 @@ impl CommandError for ConnectError {
         match self {
             Self::NoAddress => true,
             Self::Nobody(tried) => tried.iter().all(|(_, error)| is_usage(error)),
+            _ => false,
         }
     }
 

@@ -15,9 +15,8 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rumormill_broker::{
-    AckPolicy, Client, ClientConfig, ClientError, Delivery, Gap, Routing, SubscribeError,
-    Subscription, SubscriptionEvent, TopicName,
-    wire::{RefusedWhy, StartAt},
+    AckPolicy, Client, ClientConfig, ClientError, Delivery, Gap, RefusedWhy, Routing, StartAt,
+    SubscribeError, Subscription, SubscriptionEvent, TopicName,
 };
 use rumormill_transport_api::{json_line, sync::Mutex};
 use serde_json::json;

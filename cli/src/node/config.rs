@@ -231,7 +231,7 @@ fn compare(change: &Change) -> Result<ExitCode> {
     }
     let rows = |word: &'static str, differences: &[Difference]| {
         differences.iter().try_for_each(|difference| {
-            let Difference { key, from, to } = difference;
+            let Difference { key, from, to, .. } = difference;
             let [from, to] = [from, to]
                 .map(|it| it.as_ref().map_or_else(|| "none".into(), ConfigValue::to_string));
             output::line(format_args!("{word:<7} {key}: {from} -> {to}"))
@@ -262,7 +262,7 @@ fn print(args: PrintArgs) -> Result<ExitCode> {
         // Tables of topics come last, since the keys before them belong to no table.
         let (topic_settings, others): (Vec<_>, Vec<_>) =
             settings.into_iter().partition(|setting| setting.key.starts_with("topics["));
-        for Setting { key, value, origin } in others {
+        for Setting { key, value, origin, .. } in others {
             // The output has to mean the same as the sources.
             let is_comment = origin == Origin::Default
                 && (config::is_adaptive(&key) || ADMIN_ADDRESS_KEYS.contains(&&*key));
@@ -278,7 +278,7 @@ fn print(args: PrintArgs) -> Result<ExitCode> {
 /// Prints a table for each topic.
 fn print_topics(settings: &[Setting]) -> Result<()> {
     let mut last = "";
-    for Setting { key, value, origin } in settings {
+    for Setting { key, value, origin, .. } in settings {
         let Some((topic, name)) = key.split_once("].") else { continue };
         if topic != last {
             output::line("[[topics]]")?;
@@ -340,7 +340,7 @@ fn report(error: &config::Error, sources: &Sources) -> ExitCode {
 }
 
 fn as_value(setting: &Setting) -> Value {
-    let Setting { key, value, origin } = setting;
+    let Setting { key, value, origin, .. } = setting;
     json!({ "key": key, "value": to_json(value), "origin": origin.to_string() })
 }
 

@@ -51,7 +51,9 @@ impl FlagNames {
         let option = self.0.iter().find(|(_, key)| is_for(key));
         match (option, &problem.origin) {
             (Some((option, _)), Origin::Flag) => {
-                format!("{option}: {}", Problem { origin: Origin::Default, ..problem.clone() })
+                let mut problem = problem.clone();
+                problem.origin = Origin::Default;
+                format!("{option}: {problem}")
             }
             _ => problem.to_string(),
         }

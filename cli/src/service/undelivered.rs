@@ -17,7 +17,7 @@ pub(crate) fn print(report: &StopReport) {
     }
 }
 
-fn line(Undelivered { conn, left }: &Undelivered) -> String {
+fn line(Undelivered { conn, left, .. }: &Undelivered) -> String {
     let topic = escape(left.topic.as_str());
     let messages = counted(left.messages, "message");
     let range = match (left.from, left.to) {

@@ -13,6 +13,7 @@ use super::named_pipe as socket;
 #[cfg(unix)]
 use super::unix_socket as socket;
 
+// Complete: the API is reached by a path or over TCP.
 /// The address of an admin API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminAddr {
@@ -25,6 +26,7 @@ pub enum AdminAddr {
 /// A text that is not the address of an admin API.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{text}' names no administration; write the path of a socket, or tcp://HOST:PORT")]
+#[non_exhaustive]
 pub struct AdminAddrParseError {
     /// The text, shortened and escaped.
     pub text: Box<str>,

@@ -42,6 +42,7 @@ pub(crate) use socket_file::{
 
 /// Why the admin server does not start. Nothing is left open, and no file is left behind.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum Error {
     /// Another process listens at the socket.
     #[error("{} is the socket of a running process; end that, or choose another path", .path.display())]

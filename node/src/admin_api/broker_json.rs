@@ -32,7 +32,7 @@ pub(super) fn conns(conns: &[ConnStats]) -> Vec<json::Conn> {
 }
 
 pub(super) fn topic(name: &str, stats: &TopicStats) -> json::Topic {
-    let Dropped { oldest, newest, ended, abandoned } = stats.dropped;
+    let Dropped { oldest, newest, ended, abandoned, .. } = stats.dropped;
     let routing = match stats.routing {
         Routing::Fanout => "fanout",
         Routing::Queue => "queue",

@@ -48,6 +48,7 @@ pub(crate) enum HostError {
 /// An address at which a broker cannot listen.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen at {addr}")]
+#[non_exhaustive]
 pub struct NotListening {
     /// The address.
     pub addr: Addr,

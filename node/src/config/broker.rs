@@ -55,6 +55,7 @@ pub use super::settings::of_broker::Settings;
 
 /// The settings of a broker that version 0.1 has. [`Settings`] adds the newer ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Config {
     /// The addresses, the key and the stop of the broker.
     pub server: Server,
@@ -72,6 +73,7 @@ pub struct Config {
 
 /// The addresses, the key and the stop of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Server {
     /// The TCP address at which the broker listens, if any.
     pub bind_address: Option<SocketAddr>,
@@ -137,7 +139,7 @@ pub struct Loaded {
     /// The settings that version 0.2 has; [`to_settings`](Self::to_settings) returns all.
     pub config: Config,
     /// The contents of the files that it names.
-    pub files: Files,
+    pub(crate) files: Files,
     /// All settings as they were read. A program may have changed `config` since.
     read: Settings,
     checked: Checked,
@@ -145,11 +147,11 @@ pub struct Loaded {
 
 /// The contents of the files that a broker's configuration names, read and checked.
 #[derive(Clone, Debug)]
-pub struct Files {
+pub(crate) struct Files {
     /// The broker's key; `None` if no file is named.
-    pub key: Option<SecretKey>,
+    pub(crate) key: Option<SecretKey>,
     /// The token that clients of the admin API show over TCP.
-    pub token: Option<Token>,
+    pub(crate) token: Option<Token>,
 }
 
 impl Sources {

@@ -20,6 +20,7 @@ use super::{
 /// nothing is changed. The files that a configuration names are read at each reload, also if their
 /// paths are the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Change {
     /// Differences that take effect while the node runs.
     pub live: Vec<Difference>,
@@ -29,6 +30,7 @@ pub struct Change {
 
 /// A key whose value has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Difference {
     /// The key.
     pub key: Box<str>,
@@ -41,6 +43,7 @@ pub struct Difference {
 /// A running node cannot apply a change. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("nothing was changed: {} can change only with a restart", .keys.join(", "))]
+#[non_exhaustive]
 pub struct NeedsRestart {
     /// The keys that need a restart.
     pub keys: Vec<Box<str>>,

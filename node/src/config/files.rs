@@ -25,15 +25,15 @@ use crate::tickets::{is_ticket_text, ticket_from_text};
 
 /// The contents of the files that a node's configuration names, read and checked.
 #[derive(Clone, Debug)]
-pub struct Files {
+pub(crate) struct Files {
     /// The node's key; a fresh one if no file is named.
-    pub key: SecretKey,
+    pub(crate) key: SecretKey,
     /// The node's ticket; empty if no file is named.
-    pub ticket: Bytes,
+    pub(crate) ticket: Bytes,
     /// Which nodes may be members, with the revoked tickets.
-    pub admission: endpoint::Admission,
+    pub(crate) admission: endpoint::Admission,
     /// The token that clients of the admin API show over TCP.
-    pub token: Option<Token>,
+    pub(crate) token: Option<Token>,
 }
 
 /// The key of a node, and its ticket if the cluster has tickets, in memory instead of in files.

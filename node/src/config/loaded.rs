@@ -47,7 +47,7 @@ pub struct Loaded {
     /// The settings that version 0.2 has; [`to_settings`](Self::to_settings) returns all.
     pub config: Config,
     /// The contents of the files that it names.
-    pub files: Files,
+    pub(crate) files: Files,
     pub(crate) issuing: Issuing,
     /// The absolute path of its file; empty if its sources have none, and `None` if that is not known.
     pub(crate) file: Option<String>,
@@ -106,11 +106,11 @@ impl Loaded {
     /// # Errors
     /// [`Error`] with all problems.
     pub fn of(config: Config, registry: &Registry) -> Result<Self, Error> {
-        Self::of_settings_with(None, config.into(), |_| false, registry)
+        Self::of_settings(None, config.into(), |_| false, registry)
     }
 
     /// The keys for which `is_set` holds count as set even if they have their defaults.
-    fn of_settings_with(
+    fn of_settings(
         identity: Option<Identity>,
         settings: Settings,
         is_set: impl Fn(&str) -> bool,
@@ -226,7 +226,7 @@ impl Loaded {
         // The program may have added a directory that the default has already.
         let mut listed = BTreeSet::new();
         settings.config.reach.directories.retain(|directory| listed.insert(directory.clone()));
-        let edited = Self::of_settings_with(identity, settings, |key| self.is_set(key), registry)?;
+        let edited = Self::of_settings(identity, settings, |key| self.is_set(key), registry)?;
         let default_directories = self.default_directories.clone();
         Ok(Self {
             file: self.file.clone(),
@@ -266,6 +266,12 @@ impl Loaded {
     /// Replaces the tokens in force whose files this configuration has read, too. Returns whether any has changed.
     pub(crate) fn renew_tokens(&self, in_force: &Settings, tokens: &mut AdminTokens) -> bool {
         tokens.renew(&in_force.common(), &self.to_settings().common(), self.admin_tokens())
+    }
+
+    /// Returns the token of `admin.token`.
+    #[doc(hidden)]
+    pub fn token(&self) -> Option<&Token> {
+        self.files.token.as_ref()
     }
 
     /// Returns the token of `admin.service_token`.

@@ -13,6 +13,7 @@ use super::Preset;
 
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Origin {
     /// The default: no source sets the key.
     Default,

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::tickets::{has_secret, hide_secrets};
 
+// Complete: it is a bounded list, and its problems can grow.
 /// Why a configuration cannot be used: all of its problems, first those of the file, then those of
 /// the environment and of the flags. Nothing was opened or changed.
 ///
@@ -24,6 +25,7 @@ pub struct Error {
 
 /// A problem of a configuration. `Display` writes one line: where, what, and how to correct it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Problem {
     /// Where the key was set; [`Origin::Default`] if it is missing.
     pub origin: Origin,

@@ -26,7 +26,9 @@ use super::{
 };
 use crate::tickets::StateDir;
 
-/// The sources of a configuration. Each overrides those before it.
+// Complete: programs build it with `..base`, so a new field breaks none of them.
+/// The sources of a configuration. Each overrides those before it. Later versions add fields, so build one
+/// with `..Sources::default()`.
 #[derive(Clone, Default)]
 pub struct Sources {
     /// A TOML file; `-` is the standard input.
@@ -40,6 +42,7 @@ pub struct Sources {
 
 /// A key, its value, and where the value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Setting {
     /// The key.
     pub key: Box<str>,

@@ -10,6 +10,7 @@ use toml::{
 
 use super::pasted;
 
+// Complete: a key has a value of TOML that is no table, and times and sizes are text.
 /// The value of a key. `Display` writes it as TOML.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {

@@ -10,6 +10,7 @@ use super::{Family, VERSION, by_variant, families, page, process_page};
 
 /// The metrics of a node at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Metrics {
     /// The node.
     pub node: NodeId,

@@ -39,6 +39,7 @@ pub(crate) struct ReloadRecord {
 
 /// A request to read the configuration again.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Reload {
     /// Whether to report only what would change.
     pub is_dry_run: bool,

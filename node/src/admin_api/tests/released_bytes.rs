@@ -107,44 +107,49 @@ async fn events_have_the_released_bytes() {
 }
 
 #[cfg(feature = "broker")]
-#[test]
-fn responses_of_brokers_have_the_released_bytes() {
-    use rumormill_broker::{
-        ConnStats, Stats, StopReport, TopicStats, Traffic, Undelivered, UndeliveredRange,
-        UndeliveredState, wire::RefusedWhy,
-    };
+#[tokio::test]
+async fn responses_of_brokers_have_the_released_bytes() {
+    use rumormill_broker::{RefusedWhy, Stats, TopicStats, Traffic, UndeliveredState};
     use serde_json::to_value;
 
     use crate::admin_api::broker_json;
 
     let traffic = |messages| Traffic { messages, bytes: 100 + messages };
-    let topic = TopicStats {
-        subscribers: 1,
-        next: 2,
-        published: traffic(3),
-        delivered: traffic(4),
-        confirmed: 5,
-        redelivered: 6,
-        given_up: 7,
-        dead_lettered: 8,
-        dropped: rumormill_broker::Dropped { oldest: 9, newest: 10, ended: 11, abandoned: 12 },
-        refused: [(RefusedWhy::TooLarge, 13), (RefusedWhy::Full, 0)].into(),
-        queued: traffic(14),
-        deepest: traffic(15),
-        parked: traffic(16),
-        blocked: true,
-        gaps: 17,
-        parked_jobs: traffic(18),
-        purged: 19,
-        ..TopicStats::default()
-    };
-    let stats = Stats { topics: [("t".parse().unwrap(), topic)].into(), ..Stats::default() };
-    let [age, silent] = [1000, 2500].map(Duration::from_millis);
-    let conn = ConnStats { label: "c".into(), age, silent, subscriptions: 3, waiting: 4 };
-    let (topic, state) = ("t".parse().unwrap(), UndeliveredState::Unconfirmed);
-    let left = UndeliveredRange { topic, conn: None, from: 1, to: 5, messages: 3, state };
-    let report =
-        StopReport { left: vec![Undelivered { conn: Some("c".into()), left }], aborted: 2 };
+    let mut topic = TopicStats::default();
+    topic.subscribers = 1;
+    topic.next = 2;
+    topic.published = traffic(3);
+    topic.delivered = traffic(4);
+    topic.confirmed = 5;
+    topic.redelivered = 6;
+    topic.given_up = 7;
+    topic.dead_lettered = 8;
+    topic.dropped.oldest = 9;
+    topic.dropped.newest = 10;
+    topic.dropped.ended = 11;
+    topic.dropped.abandoned = 12;
+    topic.refused = [(RefusedWhy::TooLarge, 13), (RefusedWhy::Full, 0)].into();
+    topic.queued = traffic(14);
+    topic.deepest = traffic(15);
+    topic.parked = traffic(16);
+    topic.blocked = true;
+    topic.gaps = 17;
+    topic.parked_jobs = traffic(18);
+    topic.purged = 19;
+    let mut stats = Stats::default();
+    stats.topics.insert("t".parse().unwrap(), topic);
+    let (mut conn, mut report) = conn_and_stop_report().await;
+    conn.label = "c".into();
+    conn.age = Duration::from_millis(1000);
+    conn.silent = Duration::from_millis(2500);
+    conn.subscriptions = 3;
+    conn.waiting = 4;
+    report.aborted = 2;
+    let undelivered = &mut report.left[0];
+    undelivered.conn = Some("c".into());
+    undelivered.left.to = 5;
+    undelivered.left.messages = 3;
+    undelivered.left.state = UndeliveredState::Unconfirmed;
     let values = [
         to_value(broker_json::topics(&stats)),
         to_value(broker_json::conns(&[conn])),
@@ -153,6 +158,20 @@ fn responses_of_brokers_have_the_released_bytes() {
     ];
     let text = values.map(|value| json_line(&value.unwrap()) + "\n").concat();
     assert_lines(&text, include_str!("broker.jsonl"));
+}
+
+/// Returns a conn, and the report of a stop with one job left in the queue `t`. Only a broker can make these.
+#[cfg(feature = "broker")]
+async fn conn_and_stop_report() -> (rumormill_broker::ConnStats, rumormill_broker::StopReport) {
+    use rumormill_broker::{Broker, Config, TopicConfig, connect};
+
+    let topics = [("t".parse().unwrap(), TopicConfig::queue())].into();
+    let registry = rumormill::registry().unwrap().into();
+    let broker = Broker::start(registry, None, Config { topics, ..Config::default() }).unwrap();
+    let addr = broker.listen(&"tcp://127.0.0.1:0".parse().unwrap()).await.unwrap();
+    let client = connect(addr.to_string()).await.unwrap();
+    client.publish_to("t", "job").await.unwrap();
+    (broker.conns().remove(0), broker.stop(Duration::ZERO).await)
 }
 
 /// Returns the responses to `/send` and `/forget`, with the ids of made-up members for those of the peers.
