@@ -36,7 +36,7 @@ async fn an_issuer_and_its_invited_node_form_their_cluster_again() -> Outcome {
             [("invited", machines.id("invited")?), ("removed", machines.id("removed")?)]
         );
         assert_eq!(invited.endpoint().ticket(), fs::read(fixture(release, "invited/node.ticket"))?);
-        assert_eq!(invited.ticket_expires().map(|end| end.0), Some(ledger[0].not_after));
+        assert_eq!(invited.operator().ticket_expires().map(|end| end.0), Some(ledger[0].not_after));
     }
     Ok(())
 }
@@ -64,7 +64,7 @@ async fn each_node_remembers_its_members() -> Outcome {
             let remembered = async {
                 loop {
                     ticks.tick().await;
-                    let mut sources = node.sources().into_iter();
+                    let mut sources = node.operator().sources().into_iter();
                     if let Some(it) = sources.find(|it| &*it.source == "remembered" && it.found > 0)
                     {
                         return it;
@@ -104,9 +104,12 @@ async fn a_removed_node_stays_out_because_of_the_saved_revocations() -> Outcome 
                 }
                 let node = machines.start(member).await?;
                 let removed = machines.start(removed).await?;
-                let joined = timeout(DEADLINE, removed.join(&node.addresses()[0])).await?;
+                let joined =
+                    timeout(DEADLINE, removed.operator().join(&node.addresses()[0])).await?;
                 assert_eq!(joined.is_err(), has_file, "{member}: {joined:?}");
-                assert!(!has_file || node.members().iter().all(|it| it.node != removed.id()));
+                assert!(
+                    !has_file || node.gossip().members().iter().all(|it| it.node != removed.id())
+                );
             }
         }
     }
@@ -129,13 +132,15 @@ async fn an_open_invitation_still_works_and_a_used_one_does_not() -> Outcome {
 
 #[tokio::test(start_paused = true)]
 async fn a_drained_node_starts_draining_because_of_its_file() -> Outcome {
-    for (has_file, readiness) in [(true, Readiness::Draining), (false, Readiness::Starting)] {
-        let machines = Machines::new("v0_6")?;
-        if !has_file {
-            fs::remove_file(machines.path("drained/drained"))?;
+    for release in ["v0_6", "v0_12"] {
+        for (has_file, readiness) in [(true, Readiness::Draining), (false, Readiness::Starting)] {
+            let machines = Machines::new(release)?;
+            if !has_file {
+                fs::remove_file(machines.path("drained/drained"))?;
+            }
+            let node = machines.start("drained").await?;
+            assert_eq!(node.state().local().readiness(), readiness);
         }
-        let node = machines.start("drained").await?;
-        assert_eq!(node.state().local().readiness(), readiness);
     }
     Ok(())
 }
@@ -232,6 +237,6 @@ fn copy(from: &Path, to: &Path) -> Outcome {
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
-const RELEASES: [&str; 3] = ["v0_3", "v0_4", "v0_6"];
+const RELEASES: [&str; 4] = ["v0_3", "v0_4", "v0_6", "v0_12"];
 /// The deadline of everything that is waited for, in virtual time.
 const DEADLINE: Duration = Duration::from_secs(60);
