@@ -65,7 +65,7 @@ use self::{
     inner::{ClientInner, FIRST_CONN},
     replies::Replies,
 };
-use crate::{TopicName, wire::StartAt};
+use crate::TopicName;
 
 /// Connects to the broker at an address, over any transport that the program links. The client
 /// reconnects when its connection is lost.

@@ -39,13 +39,13 @@ pub use broker::server as broker_server;
 pub use client::recode_client_frame;
 pub use client::{Client, FollowError};
 #[doc(inline)]
-pub use config::{Preset, Settings};
+pub use config::Preset;
 #[doc(inline)]
 pub use node::{Node, StartError, builder::NodeBuilder};
 #[doc(no_inline)]
 pub use rumormill_endpoint::{Inbox, Message};
 #[doc(no_inline)]
-pub use rumormill_gossip::{Event, MemberInfo, MemberStatus, Rumor, RumorEvent, Topic, TopicEvent};
+pub use rumormill_gossip::{Event, Rumor, RumorEvent, Topic, TopicEvent};
 #[doc(inline)]
 pub use tickets::Secret;
 

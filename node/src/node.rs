@@ -6,7 +6,6 @@ mod broker_client;
 #[cfg(feature = "broker")]
 mod brokers;
 pub(crate) mod builder;
-mod deprecated;
 mod error;
 mod exclusion;
 mod health;
@@ -783,6 +782,12 @@ impl Node {
     /// ```
     pub fn gossip(&self) -> &Gossip {
         &self.0.gossip
+    }
+
+    /// [`Gossip::events`].
+    #[doc(hidden)]
+    pub fn events(&self) -> tokio::sync::broadcast::Receiver<rumormill_gossip::Event> {
+        self.0.gossip.events()
     }
 
     /// The endpoint of the node, which sends batches of messages, and knows the routes to its peers.

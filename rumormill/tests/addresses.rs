@@ -284,7 +284,8 @@ async fn start(listen: &[&str]) -> Node {
 /// Waits until the node advertises these addresses.
 async fn wait_for(node: &Node, addresses: &[impl AsRef<str>]) {
     let expected: Vec<_> = addresses.iter().map(|addr| addr.as_ref().to_owned()).collect();
-    let advertised = || node.advertised().iter().map(ToString::to_string).collect::<Vec<_>>();
+    let advertised =
+        || node.operator().advertised().iter().map(ToString::to_string).collect::<Vec<_>>();
     let mut polls = interval(Duration::from_millis(50));
     let is_advertised = async {
         while advertised() != expected {

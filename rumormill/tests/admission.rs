@@ -80,7 +80,7 @@ impl Machines {
     }
 
     async fn invited(&self, host: &str, by: &Node) -> Node {
-        self.redeem(host, &by.invite(HOUR).unwrap()).await.unwrap();
+        self.redeem(host, &by.operator().invite(HOUR).unwrap()).await.unwrap();
         self.restart(host).await
     }
 
@@ -130,16 +130,16 @@ const WAIT: Wait = Wait::within(Duration::from_secs(300)).every(Duration::from_m
 /// Waits until these nodes are ready, and are each other's only live members.
 async fn converged(nodes: &[&Node]) {
     let sees_all = |node: &&Node| {
-        let live = node.live_members();
+        let live = node.gossip().live_members();
         let is_seen =
             |other: &&Node| other.id() == node.id() || live.iter().any(|it| it.node == other.id());
-        node.is_ready() && live.len() + 1 == nodes.len() && nodes.iter().all(is_seen)
+        node.operator().is_ready() && live.len() + 1 == nodes.len() && nodes.iter().all(is_seen)
     };
     WAIT.until(|| nodes.iter().all(sees_all)).await;
 }
 
 fn lists(node: &Node, member: &Node) -> bool {
-    node.members().iter().any(|it| it.node == member.id())
+    node.gossip().members().iter().any(|it| it.node == member.id())
 }
 
 /// Whether a broadcast of one node is delivered at another.
@@ -162,7 +162,7 @@ async fn a_removal_reaches_a_member_that_was_away_and_survives_a_restart() {
     converged(&[&a, &b, &away, &out]).await;
     assert!(is_heard(&out, &b).await);
     away.crash().await;
-    a.remove(out.id()).await.unwrap();
+    a.operator().remove(out.id()).await.unwrap();
     assert!(!lists(&a, &out));
     pause(1).await;
     assert!(!lists(&b, &out), "it takes less than a second");
@@ -176,7 +176,7 @@ async fn a_removal_reaches_a_member_that_was_away_and_survives_a_restart() {
     let is_denied =
         |node: &Node| node.endpoint().admits(out.id(), &out.endpoint().ticket()).is_err();
     WAIT.until(|| is_denied(&away)).await;
-    WAIT.until(|| !out.is_ready()).await;
+    WAIT.until(|| !out.operator().is_ready()).await;
 
     b.crash().await;
     away.crash().await;
@@ -195,7 +195,7 @@ async fn a_removed_node_is_not_heard_through_a_member_that_does_not_know() {
     pause(1).await;
     out.state().set("key", "before").unwrap();
     WAIT.until(|| a.state().of(out.id()).is_some_and(|it| it.get("key").is_some())).await;
-    a.remove(out.id()).await.unwrap();
+    a.operator().remove(out.id()).await.unwrap();
     out.state().set("key", "after").unwrap();
     assert!(is_heard(&out, &stale).await && is_heard(&stale, &a).await);
     assert!(!is_heard(&out, &a).await && !lists(&a, &out));
@@ -208,8 +208,8 @@ async fn a_node_with_another_secret_is_refused() {
     let start =
         async |host| machines.start(host, machines.builder(host, Secret::generate().into())).await;
     let (a, b) = (start("a").await, start("b").await);
-    WAIT.until(|| b.join_attempts().iter().any(|it| it.outcome.is_err())).await;
-    assert!(a.members().is_empty() && !b.is_ready());
+    WAIT.until(|| b.operator().join_attempts().iter().any(|it| it.outcome.is_err())).await;
+    assert!(a.gossip().members().is_empty() && !b.operator().is_ready());
 }
 
 #[tokio::test(start_paused = true)]
@@ -236,7 +236,7 @@ async fn nodes_whose_tickets_have_expired_are_not_ready() {
     );
     machines.pass_days(1).await;
     for _ in 0..60 {
-        assert!(!a.is_ready() && !b.is_ready());
+        assert!(!a.operator().is_ready() && !b.operator().is_ready());
         pause(1).await;
     }
 }

@@ -48,12 +48,12 @@ async fn messages_to_a_node_without_an_inbox_are_counted_and_block_no_sender() {
     let deaf = small().listen("tcp://127.0.0.1:0").start().await.unwrap();
     let node = small().join_all(deaf.addresses()).start().await.unwrap();
     timeout(TIMEOUT, node.ready()).await.unwrap();
-    let sender = node.sender(deaf.id()).unwrap();
+    let sender = node.endpoint().sender(deaf.id()).unwrap();
     for _ in 0..COUNT {
         timeout(TIMEOUT, sender.send("unread")).await.expect("the sender is blocked").unwrap();
     }
     let all_are_counted = async {
-        while deaf.metrics().endpoint.class(Class::Bulk).overflowed != COUNT {
+        while deaf.operator().metrics().endpoint.class(Class::Bulk).overflowed != COUNT {
             tokio::task::yield_now().await;
         }
     };
@@ -116,10 +116,10 @@ async fn typed_settings_are_checked_applied_and_reloaded() {
         settings.config.transports.clear();
     });
     let node = builder.start().await.unwrap();
-    assert!(!node.settings().relay);
-    let changed = node.reload(&local().load().unwrap()).await.unwrap();
+    assert!(!node.operator().settings().relay);
+    let changed = node.operator().reload(&local().load().unwrap()).await.unwrap();
     assert_eq!(changed.iter().map(|it| &*it.key).collect::<Vec<_>>(), ["gossip.relay"]);
-    assert!(node.settings().relay);
+    assert!(node.operator().settings().relay);
 }
 
 fn local() -> NodeBuilder {

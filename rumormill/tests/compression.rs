@@ -27,7 +27,7 @@ async fn start(cluster: &Cluster, number: u8, features: Features, seed: Option<&
     let node = builder.start().await.unwrap();
     node.endpoint().mask_features(features);
     if let Some(seed) = seed {
-        node.join(&seed.addresses()[0]).await.unwrap();
+        node.operator().join(&seed.addresses()[0]).await.unwrap();
     }
     node
 }

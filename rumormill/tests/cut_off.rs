@@ -35,7 +35,7 @@ async fn set_admission(node: &Node, admission: Admission) {
     let mut config = node.operator().settings().config;
     config.admission = admission;
     let loaded = Loaded::of(config, &rumormill::registry().unwrap()).unwrap();
-    node.reload(&loaded).await.unwrap();
+    node.operator().reload(&loaded).await.unwrap();
 }
 
 async fn wait_until(what: &str, holds: impl AsyncFn() -> bool) {
@@ -50,7 +50,7 @@ async fn wait_until(what: &str, holds: impl AsyncFn() -> bool) {
 
 /// Returns why the last attempt to join has failed.
 fn reason(node: &Node) -> String {
-    let attempt = node.join_attempts().into_iter().next();
+    let attempt = node.operator().join_attempts().into_iter().next();
     attempt.and_then(|attempt| attempt.outcome.err()).unwrap_or_default().into()
 }
 
@@ -64,17 +64,17 @@ async fn a_node_that_is_cut_off_is_not_ready_until_it_is_admitted_again() {
     let client = Client::new(AdminAddr::Socket(socket));
     timeout(TEST_TIMEOUT, member.ready()).await.unwrap();
     assert!(client.get("/readyz").await.is_ok());
-    assert_eq!(member.join_attempts()[0].outcome, Ok(seed.id()));
+    assert_eq!(member.operator().join_attempts()[0].outcome, Ok(seed.id()));
 
     close_cluster(&seed).await;
-    wait_until("it is still ready", async || !member.is_ready()).await;
+    wait_until("it is still ready", async || !member.operator().is_ready()).await;
     assert!(client.get("/readyz").await.is_err());
     // It may learn of the refusal from a probe, before it tries to join again.
     wait_until("no reason", async || reason(&member).contains("not on the list of nodes")).await;
-    assert!(seed.is_ready(), "the cluster itself goes on");
+    assert!(seed.operator().is_ready(), "the cluster itself goes on");
 
     set_admission(&seed, Admission::Open).await;
-    wait_until("it is not ready again", async || member.is_ready()).await;
+    wait_until("it is not ready again", async || member.operator().is_ready()).await;
     assert!(client.get("/readyz").await.is_ok());
 }
 
@@ -83,13 +83,13 @@ async fn a_node_without_addresses_to_join_notices_that_it_is_cut_off() {
     let folder = tempfile::tempdir().unwrap();
     let member = builder(&[]).start().await.unwrap();
     let seed = start_seed(folder.path()).await;
-    seed.join(&member.addresses()[0]).await.unwrap();
-    assert!(member.is_ready());
+    seed.operator().join(&member.addresses()[0]).await.unwrap();
+    assert!(member.operator().is_ready());
 
     close_cluster(&seed).await;
-    wait_until("it is still ready", async || !member.is_ready()).await;
+    wait_until("it is still ready", async || !member.operator().is_ready()).await;
     set_admission(&seed, Admission::Open).await;
-    wait_until("it is not ready again", async || member.is_ready()).await;
+    wait_until("it is not ready again", async || member.operator().is_ready()).await;
 }
 
 #[tokio::test]
@@ -104,8 +104,8 @@ async fn each_address_that_cannot_be_joined_is_kept_with_its_reason() {
 
     let join = [strict.addresses(), another.addresses(), silent].concat();
     let node = builder(&join).start().await.unwrap();
-    wait_until("not all were tried", async || node.join_attempts().len() == 3).await;
-    let attempts = node.join_attempts();
+    wait_until("not all were tried", async || node.operator().join_attempts().len() == 3).await;
+    let attempts = node.operator().join_attempts();
     for (addr, expected) in
         join.iter().zip(["not on the list of nodes", "of another cluster", "refused"])
     {
@@ -113,5 +113,5 @@ async fn each_address_that_cannot_be_joined_is_kept_with_its_reason() {
         let reason = attempt.outcome.as_ref().unwrap_err();
         assert!(reason.contains(expected), "{addr}: {reason}");
     }
-    assert!(!node.is_ready());
+    assert!(!node.operator().is_ready());
 }

@@ -68,7 +68,7 @@ async fn new_and_old(cluster: &mut Cluster) -> (Node, Node) {
     let new = cluster.start("new").await.unwrap();
     let old = cluster.builder("old", Admission::Open).unwrap().start().await.unwrap();
     old.endpoint().mask_features(Features::SUPPORTED.difference(Features::MARKED_CODEC));
-    old.join(&new.addresses()[0]).await.unwrap();
+    old.operator().join(&new.addresses()[0]).await.unwrap();
     soon(old.synced()).await;
     (new, old)
 }

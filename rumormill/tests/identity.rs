@@ -42,7 +42,7 @@ async fn listed_nodes_start_with_keys_in_memory() {
     timeout(TEST_TIMEOUT, bob.ready()).await.expect("it joins");
 
     let loaded = joiner().name("bob").load().unwrap();
-    bob.reload(&loaded).await.expect("the key is the same");
+    bob.operator().reload(&loaded).await.expect("the key is the same");
     assert_eq!(&*bob.name(), "bob");
 }
 

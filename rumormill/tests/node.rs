@@ -57,7 +57,7 @@ async fn wait_for_status(node: &Node, member: NodeId, status: MemberStatus) {
 #[tokio::test]
 async fn three_nodes_find_each_other_and_talk() {
     let (alice, _a) = start("alice", &["tcp://127.0.0.1:0", "udp://127.0.0.1:0"], &[]).await;
-    assert!(timeout(TEST_TIMEOUT, alice.ready()).await.is_ok() && alice.is_ready());
+    assert!(timeout(TEST_TIMEOUT, alice.ready()).await.is_ok() && alice.operator().is_ready());
     let by_tcp = by_name(&alice.addresses()[0]);
     let (bob, mut inbox) = start("bob", &["udp://127.0.0.1:0"], &[by_tcp]).await;
     timeout(TEST_TIMEOUT, bob.ready()).await.unwrap();
@@ -84,15 +84,15 @@ async fn three_nodes_find_each_other_and_talk() {
     };
     let (reply, ()) = tokio::join!(alice.request(bob.id(), "who?", TEST_TIMEOUT), replying);
     assert_eq!(reply.unwrap(), "bob");
-    assert!(1 < alice.metrics().endpoint.links.verified);
-    assert_eq!(alice.metrics().members[0], (MemberStatus::Alive, 2));
+    assert!(1 < alice.operator().metrics().endpoint.links.verified);
+    assert_eq!(alice.operator().metrics().members[0], (MemberStatus::Alive, 2));
 
-    let mut events = bob.events();
+    let mut events = bob.gossip().events();
     let report = timeout(TEST_TIMEOUT, carol.leave()).await.unwrap();
     assert!(report.leave.is_some_and(|leave| leave.is_success()), "{report:?}");
     assert_eq!(timeout(TEST_TIMEOUT, carol.leave()).await.unwrap(), report);
-    timeout(TEST_TIMEOUT, carol.left()).await.unwrap();
-    assert!(!carol.is_ready() && carol.send(bob.id(), "late").is_err());
+    timeout(TEST_TIMEOUT, carol.operator().left()).await.unwrap();
+    assert!(!carol.operator().is_ready() && carol.send(bob.id(), "late").is_err());
     wait_for_status(&alice, carol.id(), MemberStatus::Left).await;
     wait_for_status(&bob, carol.id(), MemberStatus::Left).await;
     while let Ok(event) = events.try_recv() {
@@ -107,7 +107,7 @@ async fn a_node_that_can_join_only_itself_becomes_ready() {
     let own = format!("tcp://127.0.0.1:{port}");
     let (node, _inbox) = start("first", &[&own], &[own.parse().unwrap()]).await;
     timeout(TEST_TIMEOUT, node.ready()).await.expect("it waits for others");
-    assert!(node.members().is_empty());
+    assert!(node.gossip().members().is_empty());
 }
 
 #[tokio::test]
@@ -115,7 +115,7 @@ async fn joining_is_retried_until_a_member_answers() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let addr = format!("tcp://127.0.0.1:{port}");
     let (early, _e) = start("early", &["udp://127.0.0.1:0"], &[addr.parse().unwrap()]).await;
-    assert!(!early.is_ready());
+    assert!(!early.operator().is_ready());
     let (late, _l) = start("late", &[&addr], &[]).await;
     wait_for_live_members(&early, 1).await;
     wait_for_live_members(&late, 1).await;
@@ -157,14 +157,14 @@ async fn a_reload_is_all_or_nothing() {
     let mut wanted = before.clone();
     wanted.node.name = "alicia".into();
     wanted.endpoint.max_conns += 1;
-    match alice.reload(&loaded(&wanted)).await {
+    match alice.operator().reload(&loaded(&wanted)).await {
         Err(ReloadError::NeedsRestart(needs)) => assert_eq!(&*needs.keys[0], "endpoint.max_conns"),
         other => panic!("{other:?}"),
     }
     assert_eq!(alice.operator().settings().config, before);
 
     wanted.endpoint.max_conns -= 1;
-    let changed = alice.reload(&loaded(&wanted)).await.unwrap();
+    let changed = alice.operator().reload(&loaded(&wanted)).await.unwrap();
     assert_eq!(changed.iter().map(|it| &*it.key).collect::<Vec<_>>(), ["node.name"]);
     let is_renamed = |members: &Vec<rumormill::gossip::MemberInfo>| {
         members.iter().any(|member| {
@@ -178,7 +178,7 @@ async fn a_reload_is_all_or_nothing() {
 
     // A node that is no longer listed is removed from the peers.
     wanted.admission = Admission::Nodes(BTreeSet::from([alice.id()]));
-    alice.reload(&loaded(&wanted)).await.unwrap();
+    alice.operator().reload(&loaded(&wanted)).await.unwrap();
     let removed = async {
         while alice.endpoint().peers().iter().any(|peer| peer.node == bob.id()) {
             tokio::task::yield_now().await;
@@ -187,17 +187,17 @@ async fn a_reload_is_all_or_nothing() {
     timeout(TEST_TIMEOUT, removed).await.expect("it is still a peer");
 
     timeout(TEST_TIMEOUT, alice.leave()).await.unwrap();
-    assert!(matches!(alice.reload(&loaded(&wanted)).await, Err(ReloadError::Over)));
+    assert!(matches!(alice.operator().reload(&loaded(&wanted)).await, Err(ReloadError::Over)));
 }
 
 #[tokio::test]
 async fn advertised_addresses_follow_a_reload() {
     let (alice, _a) = start("alice", &["tcp://127.0.0.1:0"], &[]).await;
     let mut config = alice.operator().settings().config;
-    assert_eq!(alice.advertised(), alice.addresses());
+    assert_eq!(alice.operator().advertised(), alice.addresses());
     config.advertise = vec!["tcp://192.0.2.1:7946".parse().unwrap()];
-    alice.reload(&loaded(&config)).await.unwrap();
-    assert_eq!(alice.advertised(), config.advertise);
+    alice.operator().reload(&loaded(&config)).await.unwrap();
+    assert_eq!(alice.operator().advertised(), config.advertise);
 }
 
 #[tokio::test]
@@ -207,10 +207,13 @@ async fn reload_refuses_another_identity_key() {
     SecretKey::generate().save(&identity).unwrap();
     let node = builder("", &["tcp://127.0.0.1:0"]).identity_file(&identity).start().await.unwrap();
     let config = node.operator().settings().config;
-    assert!(node.reload(&loaded(&config)).await.unwrap().is_empty());
+    assert!(node.operator().reload(&loaded(&config)).await.unwrap().is_empty());
     fs::remove_file(&identity).unwrap();
     SecretKey::generate().save(&identity).unwrap();
-    assert!(matches!(node.reload(&loaded(&config)).await, Err(ReloadError::AnotherKey(_))));
+    assert!(matches!(
+        node.operator().reload(&loaded(&config)).await,
+        Err(ReloadError::AnotherKey(_))
+    ));
 }
 
 #[tokio::test]
@@ -288,20 +291,21 @@ async fn a_node_hosts_a_broker_until_it_leaves() {
     let mut config = node.operator().settings().config;
     let registry = Arc::new(rumormill::registry().unwrap());
     let client_config = ClientConfig { expect_broker: Some(node.id()), ..ClientConfig::default() };
-    let client = Client::connect(registry, node.broker_addresses(), client_config).await.unwrap();
+    let client =
+        Client::connect(registry, node.operator().broker_addresses(), client_config).await.unwrap();
     let tasks = client.publisher("tasks".parse().unwrap());
     tasks.publish_acknowledged("one").await.unwrap();
 
     // A reload adds a topic.
     config.broker.config.topics.insert("more".parse().unwrap(), TopicConfig::default());
-    let changed = node.reload(&loaded(&config)).await.unwrap();
+    let changed = node.operator().reload(&loaded(&config)).await.unwrap();
     assert_eq!(changed.iter().map(|it| &*it.key).collect::<Vec<_>>(), ["topics.more"]);
     client.publisher("more".parse().unwrap()).publish_acknowledged("two").await.unwrap();
     let stats = node.broker().unwrap().stats();
     assert_eq!(stats.topics.values().map(|topic| topic.published.messages).sum::<u64>(), 2);
     config.broker.listen.clear();
     config.broker.config.topics.clear();
-    let refused = node.reload(&loaded(&config)).await.unwrap_err();
+    let refused = node.operator().reload(&loaded(&config)).await.unwrap_err();
     assert!(matches!(refused, ReloadError::NeedsRestart(_)), "{refused}");
 
     let report = timeout(TEST_TIMEOUT, node.leave()).await.unwrap();

@@ -86,10 +86,10 @@ async fn check_cluster(
     let first = url("a").parse().expect("an address");
     let mut ticks = interval(Duration::from_millis(100));
     let join = async {
-        while b.join(&first).await.is_err() || c.join(&first).await.is_err() {
+        while b.operator().join(&first).await.is_err() || c.operator().join(&first).await.is_err() {
             ticks.tick().await;
         }
-        while !b.live_members().iter().any(|member| member.node == c.id()) {
+        while !b.gossip().live_members().iter().any(|member| member.node == c.id()) {
             ticks.tick().await;
         }
     };

@@ -135,8 +135,10 @@ async fn nodes_that_use_no_state_send_nothing_for_it() {
     let mut cluster = Cluster::new(shifted(4));
     let nodes = start(&mut cluster, 3, |node| node).await;
     pause(MINUTE).await;
-    let bulk = |node: &Node| node.metrics().endpoint.class(rumormill::endpoint::Class::Bulk).sent;
-    assert!(nodes.iter().all(|node| node.is_ready() && bulk(node) == 0));
+    let bulk = |node: &Node| {
+        node.operator().metrics().endpoint.class(rumormill::endpoint::Class::Bulk).sent
+    };
+    assert!(nodes.iter().all(|node| node.operator().is_ready() && bulk(node) == 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,7 +283,7 @@ async fn a_reload_changes_the_configured_tags_and_keeps_the_others() {
     let builder = || Node::builder("tags", Admission::Open).preset(Preset::Local).tag("kept", 1);
     let node = builder().tag("role", "db").tag("old", 1).start().await.unwrap();
     node.state().update(|edit| _ = edit.set_tag("kept", "2").set_tag("own", "3")).unwrap();
-    node.reload(&builder().tag("role", "web").load().unwrap()).await.unwrap();
+    node.operator().reload(&builder().tag("role", "web").load().unwrap()).await.unwrap();
     assert!(node.state().local().tags().eq([("kept", "2"), ("own", "3"), ("role", "web")]));
 }
 
@@ -296,18 +298,21 @@ async fn owners_agree_and_follow_readiness() {
     let mut owners: Vec<_> = nodes.iter().map(|node| node.owners(placement.clone())).collect();
     assert_eq!(owners[2].current().owner("key"), None);
     assert_eq!(WAIT.soon(owners[2].changed()).await.unwrap().gained().count(), 0);
-    assert!(!late.is_ready());
+    assert!(!late.operator().is_ready());
 
     late.state().set_readiness(Readiness::Ready).unwrap();
     let gained: Vec<_> = WAIT.soon(owners[2].changed()).await.unwrap().gained().collect();
     pause(MINUTE).await;
     let all: Vec<_> = owners.iter().map(rumormill::Owners::current).collect();
-    assert!(late.is_ready() && all.iter().all(|one| one.fingerprint() == all[0].fingerprint()));
+    assert!(
+        late.operator().is_ready()
+            && all.iter().all(|one| one.fingerprint() == all[0].fingerprint())
+    );
     assert_eq!(all.iter().map(|one| one.my_partitions().count()).sum::<usize>(), 64);
 
     late.state().set_readiness(Readiness::Draining).unwrap();
     let change = WAIT.soon(owners[2].changed()).await.unwrap();
-    assert!(!gained.is_empty() && change.lost().eq(gained) && !late.is_ready());
+    assert!(!gained.is_empty() && change.lost().eq(gained) && !late.operator().is_ready());
 }
 
 #[tokio::test(start_paused = true)]

@@ -45,7 +45,7 @@ async fn a_dropped_stream_of_an_inbox_takes_no_message_along() {
 #[tokio::test]
 async fn rumors_and_events_end_when_the_node_leaves() {
     let [(alice, _a), (bob, _b)] = pair().await;
-    let (mut rumors, events) = (bob.rumors(), bob.event_stream());
+    let (mut rumors, events) = (bob.rumors(), bob.gossip().event_stream());
     for text in ["one", "two"] {
         alice.broadcast(text).await.unwrap();
         let rumor = timeout(TEST_TIMEOUT, rumors.by_ref().take(1).next()).await.unwrap();
@@ -57,7 +57,7 @@ async fn rumors_and_events_end_when_the_node_leaves() {
         members.iter().all(|member| !member.standing.is_live())
     };
     timeout(TEST_TIMEOUT, bob.wait_for_members(is_left)).await.unwrap();
-    assert!(bob.live_members().is_empty() && bob.members().len() == 1);
+    assert!(bob.gossip().live_members().is_empty() && bob.gossip().members().len() == 1);
 
     bob.leave().await;
     let (rumors, events) = (rumors.collect::<Vec<_>>(), events.collect::<Vec<_>>());

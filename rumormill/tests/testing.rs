@@ -161,7 +161,7 @@ async fn a_partition_holds_although_an_option_of_mem_is_set() {
     cluster.converged().await;
     cluster.partition(&["a"]);
     pause(60 * SECOND).await;
-    assert!(nodes.iter().all(|node| node.members()[0].status() == MemberStatus::Failed));
+    assert!(nodes.iter().all(|node| node.gossip().members()[0].status() == MemberStatus::Failed));
 }
 
 #[tokio::test(start_paused = true)]
@@ -175,7 +175,7 @@ async fn a_node_that_starts_during_a_partition_is_on_one_side_of_it() {
     cluster.start("later").await.unwrap();
     cluster.start("c").await.unwrap();
     pause(60 * SECOND).await;
-    let live = |name| cluster.node(name).live_members().len();
+    let live = |name| cluster.node(name).gossip().live_members().len();
     assert_eq!(["a", "b", "c", "d", "later"].map(live), [2, 2, 2, 1, 1]);
     cluster.heal();
     cluster.start("after").await.unwrap();
@@ -194,7 +194,7 @@ async fn a_node_of_the_builder_is_on_one_side_of_a_partition() {
         pause(5 * SECOND).await;
         cluster.partition(&[side]);
         pause(60 * SECOND).await;
-        let live = || [&a, &b, &own].map(|node| node.live_members().len());
+        let live = || [&a, &b, &own].map(|node| node.gossip().live_members().len());
         assert_eq!(live(), expected, "{side}");
         cluster.heal();
         pause(60 * SECOND).await;
@@ -211,7 +211,7 @@ async fn a_paused_node_is_reported_failed_and_suspects_no_other() {
     cluster.converged().await;
     cluster.pause("c");
     pause(60 * SECOND).await;
-    let live = |name| cluster.node(name).live_members().len();
+    let live = |name| cluster.node(name).gossip().live_members().len();
     assert_eq!(["a", "b", "c"].map(live), [1, 1, 2]);
     cluster.resume("c");
     cluster.converged().await;
@@ -317,7 +317,7 @@ async fn events_of(seed: u64) -> Vec<String> {
     let link = Link { latency: SECOND / 100, jitter: SECOND / 100, loss: 0.02, ..Link::default() };
     cluster.network().set_default_link(link);
     let first: Node = cluster.start("a").await.unwrap();
-    let (mut events, mut seen) = (first.events(), Vec::new());
+    let (mut events, mut seen) = (first.gossip().events(), Vec::new());
     let record = async {
         while let Ok(event) = events.recv().await {
             seen.push(format!("{:?} {event:?}", start.elapsed()));

@@ -140,7 +140,8 @@ impl Run {
             pass(SETTLE_TIME).await;
             for (number, host) in (0..).zip(&self.stayers) {
                 let loaded = self.builder(&host.name, number, trusted, issuer).load();
-                let reloaded = host.node.reload(&loaded.expect("invariant: it is valid")).await;
+                let reloaded =
+                    host.node.operator().reload(&loaded.expect("invariant: it is valid")).await;
                 self.report.check("a reload", reloaded);
             }
         }
@@ -216,7 +217,7 @@ impl Run {
         pass(12 * SETTLE_TIME).await;
         self.check_requests("at the end").await;
         for host in &self.stayers {
-            let live = host.node.live_members().len();
+            let live = host.node.gossip().live_members().len();
             let is_right = live + 1 == self.stayers.len();
             self.report.check("live members at the end", is_right.then_some(()).ok_or(live));
             self.report.received += host.received();
@@ -227,7 +228,7 @@ impl Run {
 }
 
 fn count_members(host: &Host, status: MemberStatus) -> usize {
-    host.node.members().iter().filter(|member| member.status() == status).count()
+    host.node.gossip().members().iter().filter(|member| member.status() == status).count()
 }
 
 fn bytes_received(host: &Host) -> u64 {

@@ -204,7 +204,7 @@ async fn start(
         nodes.push(node);
     }
     pass(Duration::from_secs(5)).await;
-    assert!(nodes.iter().all(|node| node.live_members().len() + 1 == hosts.len()));
+    assert!(nodes.iter().all(|node| node.gossip().live_members().len() + 1 == hosts.len()));
     nodes
 }
 

@@ -62,7 +62,7 @@ async fn cluster(builders: impl Iterator<Item = NodeBuilder>) -> Vec<Host> {
 
 async fn assert_all_reach_each_other(hosts: &[Host]) {
     for from in hosts {
-        assert_eq!(from.node.live_members().len(), hosts.len() - 1, "{}", from.name);
+        assert_eq!(from.node.gossip().live_members().len(), hosts.len() - 1, "{}", from.name);
         for to in hosts.iter().filter(|to| to.id() != from.id()) {
             let reply = from.request(to.id(), "?").await;
             assert!(reply.is_ok(), "{} to {}: {reply:?}", from.name, to.name);

@@ -441,9 +441,8 @@ async fn a_node_without_its_admin_socket_opens_nothing_else() {
     let fixture = Fixture::with(0).await;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = format!("tcp://{}", taken.local_addr().unwrap());
-    let start = |socket: &std::path::Path| {
-        builder().listen(&addr).set("admin.socket", socket.display()).start()
-    };
+    let start =
+        |socket: &Path| builder().listen(&addr).set("admin.socket", socket.display()).start();
     // If it had begun with its own address, that one would be the problem.
     let refused = start(&fixture.socket).await.map(drop);
     assert!(matches!(refused, Err(StartError::Admin(_))), "{refused:?}");

@@ -340,7 +340,7 @@ mod tests {
         builder().load().unwrap();
         assert!(!dir.exists(), "loading writes nothing");
         let first = builder().start().await.unwrap();
-        assert_eq!(first.reload(&builder().load().unwrap()).await.unwrap(), []);
+        assert_eq!(first.operator().reload(&builder().load().unwrap()).await.unwrap(), []);
         assert_eq!(builder().start().await.unwrap().id(), first.id());
         fs::write(dir.join("version"), "2\n").unwrap();
         let error = builder().start().await.unwrap_err().to_string();

@@ -23,7 +23,7 @@ pub(super) fn refusal(result: Result<(), SetupError>) -> IssueRefusal {
 async fn an_invitation_works_once_even_across_restarts() {
     let machines = Machines::new();
     let a = machines.init("a").await;
-    let invitation = a.invite(HOUR).unwrap();
+    let invitation = a.operator().invite(HOUR).unwrap();
     machines.redeem("b", &invitation).await.unwrap();
     let ticket = machines.dir("b").path().join("node.ticket");
     let first = fs::read(&ticket).unwrap();
@@ -45,7 +45,7 @@ async fn an_invitation_works_once_even_across_restarts() {
 async fn an_expired_invitation_is_refused_by_the_clock_of_the_issuer() {
     let machines = Machines::new();
     let a = machines.init("a").await;
-    let invitation = a.invite(HOUR).unwrap();
+    let invitation = a.operator().invite(HOUR).unwrap();
     machines.pass_days(1).await;
     let error = machines.redeem("b", &invitation).await.unwrap_err().to_string();
     assert!(error.contains("the invitation has expired there"), "{error}");
@@ -56,7 +56,7 @@ async fn an_issuer_that_cannot_note_an_invitation_does_not_use_it_up() {
     let machines = Machines::new();
     let a = machines.init("a").await;
     let (invitation, ledger) =
-        (a.invite(HOUR).unwrap(), machines.dir("a").path().join("issuer.key.issued"));
+        (a.operator().invite(HOUR).unwrap(), machines.dir("a").path().join("issuer.key.issued"));
     fs::create_dir(&ledger).unwrap();
     assert_eq!(refusal(machines.redeem("b", &invitation).await), IssueRefusal::NotSaved);
     fs::remove_dir(&ledger).unwrap();
@@ -73,7 +73,7 @@ async fn a_name_has_one_holder_until_that_is_removed() {
         (setup.name, setup.default_name) = (name.map(Into::into), "db".into());
         machines
             .dir(host)
-            .join(&a.invite(HOUR).unwrap(), &setup, machines.registry(host))
+            .join(&a.operator().invite(HOUR).unwrap(), &setup, machines.registry(host))
             .await
             .map(drop)
     };
@@ -81,7 +81,7 @@ async fn a_name_has_one_holder_until_that_is_removed() {
     join("other", None).await.unwrap();
     assert_eq!(&*machines.restart("other").await.name(), "db-2");
 
-    a.remove(db.id()).await.unwrap();
+    a.operator().remove(db.id()).await.unwrap();
     db.crash().await;
     join("db", None).await.unwrap();
     let again = machines.restart("db").await;
@@ -124,7 +124,7 @@ async fn an_invitation_is_good_for_nothing_but_a_ticket() {
         invited.send(a.id(), class, "no gossip").unwrap();
     }
     pause(5).await;
-    let metrics = a.metrics();
+    let metrics = a.operator().metrics();
     assert_eq!(
         (metrics.gossip.malformed, metrics.endpoint.class(Class::Bulk).overflowed),
         (0, overflowed)
@@ -136,5 +136,5 @@ async fn an_invitation_is_good_for_nothing_but_a_ticket() {
             .iter()
             .any(|(why, count)| *why == rumormill::endpoint::Rejected::Denied && *count > 0)
     );
-    assert_eq!(a.members().len(), 1);
+    assert_eq!(a.gossip().members().len(), 1);
 }

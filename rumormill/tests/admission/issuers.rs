@@ -200,7 +200,7 @@ async fn a_second_issuer_without_a_ticket_issues_its_own() {
     fs::remove_file(dir.path().join("node.ticket")).unwrap();
     let again = machines.start("b", NodeBuilder::from_state_dir(&dir).name("b")).await;
     let member = machines.invited("member", &again).await;
-    WAIT.until(|| member.live_members().iter().any(|it| it.node == b.id())).await;
+    WAIT.until(|| member.gossip().live_members().iter().any(|it| it.node == b.id())).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -226,7 +226,7 @@ impl Model {
             }
             Command::Remove => {
                 let key = self.key_to_remove();
-                if let Some(Ok(())) = cut(polls, operator().remove(key)).await {
+                if let Some(Ok(_)) = cut(polls, operator().remove(key)).await {
                     self.removed.entry(key).or_default().insert(issuer);
                 }
             }
@@ -281,7 +281,11 @@ impl Model {
             Vec::from_iter(records.tickets.into_iter().map(|it| (it.name, it.node)))
         };
         let sees = |one, other| {
-            self.nodes[one].live_members().iter().any(|it| it.node == self.nodes[other].id())
+            self.nodes[one]
+                .gossip()
+                .live_members()
+                .iter()
+                .any(|it| it.node == self.nodes[other].id())
         };
         let settled = async {
             while !(sees("a", "b") && sees("b", "a") && tickets("a").await == tickets("b").await) {

@@ -37,13 +37,13 @@ async fn tickets_are_renewed_for_two_years_and_removed_nodes_stay_out() {
     pass_months(&machines, 6, &[&a, &b, &c, &out]).await;
 
     machines.cut(&["c", "out"], &["a", "b"]);
-    a.remove(out.id()).await.unwrap();
+    a.operator().remove(out.id()).await.unwrap();
     pass_months(&machines, 1, &[&a, &b, &c]).await;
     assert!(is_heard(&out, &c).await, "that side cannot know");
     machines.heal(&["c", "out"], &["a", "b"]);
     converged(&[&a, &b, &c]).await;
     for _ in 0..4 {
-        assert!(!is_heard(&out, &c).await && !lists(&c, &out) && !out.is_ready());
+        assert!(!is_heard(&out, &c).await && !lists(&c, &out) && !out.operator().is_ready());
         pass_months(&machines, 4, &[&a, &b, &c]).await;
     }
     b.crash().await;
@@ -65,8 +65,8 @@ async fn a_secret_lasts_for_two_years_and_is_replaced_without_a_refusal() {
 
     // Both sides of a partition remove a node at the same time.
     machines.cut(&["c", "out"], &["a", "b", "other"]);
-    a.remove(out.id()).await.unwrap();
-    c.remove(other.id()).await.unwrap();
+    a.operator().remove(out.id()).await.unwrap();
+    c.operator().remove(other.id()).await.unwrap();
     pass_months(&machines, 1, &[&a, &b, &c]).await;
     machines.heal(&["c", "out"], &["a", "b", "other"]);
     converged(&[&a, &b, &c]).await;
@@ -76,16 +76,21 @@ async fn a_secret_lasts_for_two_years_and_is_replaced_without_a_refusal() {
     for secrets in [vec![old.clone(), new.clone()], vec![new.clone(), old.clone()], vec![new]] {
         for node in [&a, &b, &c] {
             let builder = machines.builder(&node.name(), Admission::Secrets(secrets.clone()));
-            node.reload(&builder.load().unwrap()).await.unwrap();
+            node.operator().reload(&builder.load().unwrap()).await.unwrap();
             pause(2).await;
-            assert!([&a, &b, &c].iter().all(|node| node.live_members().len() == 2));
+            assert!([&a, &b, &c].iter().all(|node| node.gossip().live_members().len() == 2));
         }
     }
     let hostile = start("hostile").await;
     pass_months(&machines, 12, &[&a, &b, &c]).await;
     converged(&[&a, &b, &c]).await;
     check_none_was_refused(&[&a, &b, &c]);
-    let denied =
-        a.metrics().endpoint.rejected.iter().any(|it| it.0 == Rejected::Denied && it.1 > 0);
-    assert!(denied && !hostile.is_ready() && !is_heard(&out, &a).await);
+    let denied = a
+        .operator()
+        .metrics()
+        .endpoint
+        .rejected
+        .iter()
+        .any(|it| it.0 == Rejected::Denied && it.1 > 0);
+    assert!(denied && !hostile.operator().is_ready() && !is_heard(&out, &a).await);
 }

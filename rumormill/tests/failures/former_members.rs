@@ -27,7 +27,7 @@ async fn a_forgotten_or_removed_member_is_neither_remembered_nor_dialled() {
         pass(20 * SECOND).await;
         match end {
             "forgotten" => node.gossip().forget(gone).await.unwrap(),
-            "removed" => node.operator().remove(gone).await.unwrap(),
+            "removed" => drop(node.operator().remove(gone).await.unwrap()),
             _ => pass(120 * SECOND).await,
         }
         pass(5 * SECOND).await;

@@ -338,7 +338,7 @@ async fn leave_prints_the_confirmations_and_ends_the_node() {
     let left = second.run(&["leave"]).await;
     let expected = "the node has left; 1 of 1 members have confirmed it";
     assert_eq!((left.code, &*left.stdout), (Some(0), &[expected.to_owned()][..]), "{left:?}");
-    timeout(DEADLINE, second.node.left()).await.unwrap();
+    timeout(DEADLINE, second.node.operator().left()).await.unwrap();
     assert!(!second.socket.exists());
     let events = spawn_blocking(|| events.finish()).await.unwrap();
     assert_eq!(events.code, Some(0), "{events:?}");
@@ -353,7 +353,7 @@ async fn leave_prints_the_confirmations_and_ends_the_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn admin_over_tcp_needs_the_token() {
     let node = AdminNode::start_with("tcp", None, by_tcp).await;
-    let addr = format!("tcp://{}", node.node.admin_tcp().unwrap());
+    let addr = format!("tcp://{}", node.node.operator().admin_tcp().unwrap());
     let without = run_at(&["members"], &addr).await;
     assert_eq!(without.code, Some(2), "{without:?}");
     assert!(without.stderr.contains("needs a token; name its file with --token"), "{without:?}");
@@ -371,7 +371,7 @@ async fn admin_over_tcp_needs_the_token() {
     let loaded =
         Loaded::of(node.node.operator().settings().config, &rumormill::registry().unwrap())
             .unwrap();
-    node.node.reload(&loaded).await.unwrap();
+    node.node.operator().reload(&loaded).await.unwrap();
     let good = run_at(&["members", "--token", other.to_str().unwrap()], &addr).await;
     assert_eq!(good.code, Some(0), "{good:?}");
 }
@@ -380,7 +380,9 @@ async fn admin_over_tcp_needs_the_token() {
 async fn variables_of_the_configuration_lead_to_the_node() {
     let node = AdminNode::start_with("tcp", None, by_tcp).await;
     let mut command = Command::new(env!("CARGO_BIN_EXE_rumormill"));
-    command.arg("members").env("RUMORMILL__ADMIN__TCP", node.node.admin_tcp().unwrap().to_string());
+    command
+        .arg("members")
+        .env("RUMORMILL__ADMIN__TCP", node.node.operator().admin_tcp().unwrap().to_string());
     command.env("RUMORMILL__ADMIN__TOKEN", node.directory.path().join("token"));
     let output = spawn_blocking(move || command.output()).await.unwrap().unwrap();
     assert!(output.status.success(), "{output:?}");

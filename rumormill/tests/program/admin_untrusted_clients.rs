@@ -108,7 +108,7 @@ async fn invalid_http_requests_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_token_only_health_checks_are_served() {
     let node = AdminNode::start_with("tcp", None, by_tcp).await;
-    let addr = node.node.admin_tcp().unwrap();
+    let addr = node.node.operator().admin_tcp().unwrap();
     run_blocking(&node, move |_| {
         let send = |method: &str, path: &str, more: &str| {
             let mut stream = TcpStream::connect(addr).unwrap();
@@ -139,7 +139,7 @@ async fn without_a_token_only_health_checks_are_served() {
         assert_eq!(status(&send("GET", "/nothing", &right)), "404");
     })
     .await;
-    assert!(node.node.is_ready());
+    assert!(node.node.operator().is_ready());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -218,7 +218,7 @@ async fn a_client_that_disconnects_frees_its_permit() {
 async fn a_flood_of_requests_does_not_disturb_membership() {
     let first = AdminNode::start("first", None).await;
     let second = AdminNode::start("second", Some(&first.node)).await;
-    let mut events = [first.node.events(), second.node.events()];
+    let mut events = [first.node.gossip().events(), second.node.gossip().events()];
     serve_healthy_calls(&second);
     let flood = |socket: PathBuf| {
         let paths = ["/members", "/metrics", "/status", "/nothing"];
@@ -247,6 +247,6 @@ async fn a_flood_of_requests_does_not_disturb_membership() {
             }
         }
     }
-    assert_eq!(first.node.members().len(), 1);
-    assert!(first.node.members()[0].standing.is_live());
+    assert_eq!(first.node.gossip().members().len(), 1);
+    assert!(first.node.gossip().members()[0].standing.is_live());
 }

@@ -40,7 +40,7 @@ async fn the_admin_port_serves_the_page_to_browsers_but_no_data_without_the_toke
         by_tcp(builder, directory).set("admin.origins", "https://ops.example")
     };
     let node = AdminNode::start_with("page", None, configure).await;
-    let addr = node.node.admin_tcp().expect("a port");
+    let addr = node.node.operator().admin_tcp().expect("a port");
     let checks = spawn_blocking(move || {
         let page = send(addr, "GET /", &["Host: node"]);
         assert!(status(&page) == "200" && page.contains("page/main.js"), "{page}");
@@ -108,5 +108,5 @@ async fn the_dashboard_opens_once_and_only_for_its_own_page() {
         assert_eq!(program.finish().code, Some(0));
     });
     checks.await.expect("all checks pass");
-    assert!(node.node.is_ready());
+    assert!(node.node.operator().is_ready());
 }

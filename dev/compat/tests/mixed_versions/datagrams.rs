@@ -39,7 +39,7 @@ pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
 
         let replace = || server.replace().map_err(|error| error.to_string());
         let server = spawn_blocking(replace).await??;
-        caller.join(&server.addr.parse()?).await?;
+        caller.operator().join(&server.addr.parse()?).await?;
         wait_for_replies(&replies).await?;
         assert_eq!(has_fragments(), Some(!is_older(release, "0.12")));
         assert!(load.try_join_next().is_none(), "a reply was wrong");

@@ -35,7 +35,7 @@ pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
 
         let replace = || server.replace().map_err(|error| error.to_string());
         let server = spawn_blocking(replace).await??;
-        caller.join(&server.addr.parse()?).await?;
+        caller.operator().join(&server.addr.parse()?).await?;
         wait_for_error(&caller, id, expected).await?;
         if has_protocols {
             check_metadata_are_left_out(&caller, &server).await?;

@@ -52,7 +52,7 @@ pub(crate) fn check_large(programs: &Programs) -> Outcome {
 
     let member = member.replace()?;
     writer.state().set("during", "the rollback")?;
-    runtime.block_on(writer.join(&member.addr.parse()?))?;
+    runtime.block_on(writer.operator().join(&member.addr.parse()?))?;
     for step in ["1", "2"] {
         writer.state().update(|edit| {
             edit.set("step", step).set_tag("step", step).set_readiness(Readiness::Draining);

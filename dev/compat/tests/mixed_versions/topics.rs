@@ -103,7 +103,7 @@ pub(crate) fn check_quota(programs: &Programs, release: &str) -> Outcome {
     let load = runtime.spawn(publish_forever(origin.topic("load")?));
 
     let member = member.replace()?;
-    runtime.block_on(origin.join(&member.addr.parse()?))?;
+    runtime.block_on(origin.operator().join(&member.addr.parse()?))?;
     member.wait_for("joined", &origin.id().to_string())?;
     let events = member.command(&["events", "--topic", "news", "--json"])?;
     events.wait_for(&json!({ "event": "node" }))?;

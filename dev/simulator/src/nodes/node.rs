@@ -143,7 +143,7 @@ impl Node {
         let (process, cluster, log) = (setup.process, setup.cluster, context.log.clone());
         log.write(LogEvent::Started { process, node: node.id(), cluster });
         let (mut tasks, mut receiving) = (JoinSet::new(), JoinSet::new());
-        tasks.spawn(log_membership(process, node.clone(), node.events(), log.clone()));
+        tasks.spawn(log_membership(process, node.clone(), node.gossip().events(), log.clone()));
         tasks.spawn(log_degradation(process, node.clone(), log.clone()));
         tasks.spawn(log_rumors(process, node.rumors(), log.clone()));
         let rng = StdRng::seed_from_u64(seed(context.seed, process));
@@ -193,7 +193,7 @@ impl Node {
         self.metadata.push('+');
         let builder = self.setup.builder(context).name(name).set("node.metadata", &self.metadata);
         let loaded = builder.load().expect("invariant: these settings are valid");
-        self.node.reload(&loaded).await.expect("invariant: both keys are live");
+        self.node.operator().reload(&loaded).await.expect("invariant: both keys are live");
     }
 
     pub(crate) async fn leave(&self) -> Option<LeaveReport> {
@@ -209,7 +209,7 @@ impl Node {
         let snapshot = self.node.endpoint().snapshot();
         let links = snapshot.links;
         let gauge = NodeStats {
-            members: self.node.members().len() as u64,
+            members: self.node.gossip().members().len() as u64,
             peers: self.node.endpoint().peers().len() as u64,
             conns: (links.dialled + links.accepted).saturating_sub(links.ended),
             waiting: snapshot.classes.iter().map(|class| class.in_flight()).sum(),
@@ -266,7 +266,7 @@ async fn log_membership(
         while let Ok(event) = events.try_recv() {
             log.write(LogEvent::MemberEvent { process, event });
         }
-        log_member_changes(process, &node.members(), &mut logged, &log);
+        log_member_changes(process, &node.gossip().members(), &mut logged, &log);
     }
 }
 
@@ -291,7 +291,7 @@ fn log_member_changes(
 /// live member is left.
 async fn join_loop(serial: usize, node: rumormill::Node, join_addrs: JoinAddrs, mut rng: StdRng) {
     while let Some(addr) = join_addrs.pick_older(serial, &mut rng) {
-        let contact = timeout(JOIN_TIMEOUT, node.join(&addr)).await;
+        let contact = timeout(JOIN_TIMEOUT, node.operator().join(&addr)).await;
         if let Ok(Ok(contact)) = contact {
             let is_there = |members: &Vec<MemberInfo>| {
                 members.iter().any(|member| member.node == contact && member.standing.is_live())

@@ -169,7 +169,12 @@ impl NodeCluster {
         let host = Host::start(builder.join_all(addr)).await;
         let (node, rumors, mut counting) = (host.node.clone(), Arc::default(), JoinSet::new());
         counting.spawn(count_rumors(node.rumors(), Arc::clone(&rumors)));
-        self.running.push(Watched { host, events: node.events(), rumors, _counting: counting });
+        self.running.push(Watched {
+            host,
+            events: node.gossip().events(),
+            rumors,
+            _counting: counting,
+        });
         self.started += 1;
         node
     }
@@ -215,7 +220,7 @@ impl NodeCluster {
     fn wrong_views(&self) -> u64 {
         let running: BTreeSet<NodeId> = self.hosts().map(Host::id).collect();
         let is_wrong = |host: &&Host| {
-            let live = host.node.live_members();
+            let live = host.node.gossip().live_members();
             live.len() + 1 != running.len() || live.iter().any(|it| !running.contains(&it.node))
         };
         self.hosts().filter(is_wrong).count() as u64

@@ -87,7 +87,7 @@ impl Host {
     /// Why the node is no member.
     pub async fn join(&self, seed: &Self) -> Result<(), String> {
         let addr = seed.node.addresses().pop().ok_or("the seed has no address")?;
-        self.node.join(&addr).await.map_err(|error| error.to_string())?;
+        self.node.operator().join(&addr).await.map_err(|error| error.to_string())?;
         let is_here = |member: &MemberInfo| member.node == self.id() && member.status().is_live();
         let known = seed.node.wait_for_members(|members| members.iter().any(is_here));
         timeout(DEADLINE, known).await.map(drop).map_err(|_| "the seed does not list it".into())

@@ -22,7 +22,7 @@ fn with_ticket(lan: &Lan, number: u64, trusted: &[u64], issuer: u64) -> NodeBuil
 }
 
 async fn reload(host: &Host, builder: NodeBuilder) {
-    host.node.reload(&builder.load().expect("valid settings")).await.expect("live keys");
+    host.node.operator().reload(&builder.load().expect("valid settings")).await.expect("live keys");
 }
 
 #[tokio::test(start_paused = true)]

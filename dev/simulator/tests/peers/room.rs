@@ -45,7 +45,9 @@ async fn a_failed_member_whose_peer_was_removed_is_still_found() {
     lan.network().partition_both("h0", "h1");
     pass(60 * SECOND).await;
     for (host, other) in [(&hosts[0], &hosts[1]), (&hosts[1], &hosts[0])] {
-        assert!(host.node.live_members().is_empty() && host.endpoint().remove_peer(other.id()));
+        assert!(
+            host.node.gossip().live_members().is_empty() && host.endpoint().remove_peer(other.id())
+        );
     }
     lan.network().heal_both("h0", "h1");
     pass(30 * SECOND).await;

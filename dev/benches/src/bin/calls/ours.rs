@@ -90,7 +90,8 @@ impl Client {
 
     /// Returns the messages a second from `send` to `recv`.
     pub(crate) async fn send_singly(&self, len: usize, time: Duration) -> Outcome<f64> {
-        let (sender, message) = (self.node.sender(self.server)?, Bytes::from(vec![7; len]));
+        let (sender, message) =
+            (self.node.endpoint().sender(self.server)?, Bytes::from(vec![7; len]));
         let (start, mut count) = (Instant::now(), 0);
         while start.elapsed() < time {
             for _ in 0..64 {
@@ -104,7 +105,7 @@ impl Client {
     /// Returns the messages a second from `send_batch` to `recv_batch`.
     pub(crate) async fn send_batches(&self, len: usize, time: Duration) -> Outcome<f64> {
         self.node.request(self.server, BATCHES, TIMEOUT).await?;
-        let (sender, message) = (self.node.sender(self.server)?, vec![7; len]);
+        let (sender, message) = (self.node.endpoint().sender(self.server)?, vec![7; len]);
         let (start, mut count, mut batch) = (Instant::now(), 0, Batch::default());
         while start.elapsed() < time {
             while batch.bytes() < 64 << 10 {
@@ -118,7 +119,7 @@ impl Client {
 
     /// Ends a round with a request, which the server takes after all messages.
     async fn rate(&self, count: usize, start: Instant) -> Outcome<f64> {
-        self.node.sender(self.server)?.ready().await?;
+        self.node.endpoint().sender(self.server)?.ready().await?;
         self.node.request(self.server, "", TIMEOUT).await?;
         Ok(count as f64 / start.elapsed().as_secs_f64())
     }
