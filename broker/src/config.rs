@@ -6,7 +6,7 @@ use rumormill_transport_api::{NodeId, PeerIdentity};
 
 use crate::{Backoff, TopicName, wire::encoded_len};
 
-// Complete: programs build it with `..base`, so a new field breaks none of them.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 /// The topics and limits of a broker. Later versions add fields, so build one with `..Config::default()`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
@@ -20,7 +20,7 @@ pub struct Config {
     pub limits: Limits,
 }
 
-// Complete: programs build it with `..base`, so a new field breaks none of them.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 /// The limits of a whole broker, and how it writes. Later versions add fields, so build one with
 /// `..Limits::default()`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct Limits {
     pub flush_interval: Duration,
 }
 
-// Complete: programs build it with `..base`, so a new field breaks none of them.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 /// The configuration of a topic. Later versions add fields, so build one with `..TopicConfig::default()`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfig {

@@ -4,6 +4,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::wire::NONCE;
 
+// Complete: a conn has two ends.
 /// The side that signs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]

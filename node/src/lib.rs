@@ -45,7 +45,7 @@ pub use node::{Node, StartError, builder::NodeBuilder};
 #[doc(no_inline)]
 pub use rumormill_endpoint::{Inbox, Message};
 #[doc(no_inline)]
-pub use rumormill_gossip::{Event, Rumor, RumorEvent, Topic, TopicEvent};
+pub use rumormill_gossip::{Rumor, RumorEvent, Topic, TopicEvent};
 #[doc(inline)]
 pub use tickets::Secret;
 

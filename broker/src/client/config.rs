@@ -8,7 +8,7 @@ use rumormill_transport_api::{Expect, NodeId, Timeouts};
 
 use super::Membership;
 
-// Complete: programs build it with `..base`, so a new field breaks none of them.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 /// The configuration of a client. Later versions add fields, so build one with `..ClientConfig::default()`.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {

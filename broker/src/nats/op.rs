@@ -2,6 +2,7 @@
 
 use memchr::{memchr, memchr3};
 
+// Complete: the protocol of NATS fixes it.
 /// An operation of a client. Its parts are slices of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op<'a> {
@@ -31,6 +32,7 @@ pub enum Op<'a> {
     },
 }
 
+// Complete: the protocol of NATS fixes it.
 /// A message that a client publishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Publish<'a> {

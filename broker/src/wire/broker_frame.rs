@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{Routing, TopicName};
 
+// Complete: the wire format fixes it.
 /// A frame from a broker. Names are borrowed from its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BrokerFrame<'a> {
@@ -81,6 +82,7 @@ pub enum BrokerFrame<'a> {
     },
 }
 
+// Complete: the wire format fixes it.
 /// The reply of a broker to a Hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
@@ -96,6 +98,7 @@ pub struct Welcome {
     pub broker: Option<(NodeId, [u8; SIGNATURE_LEN])>,
 }
 
+// Complete: the wire format fixes it.
 /// Messages for a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deliver<'a> {
@@ -109,6 +112,7 @@ pub struct Deliver<'a> {
     pub block: Block,
 }
 
+// Complete: the wire format fixes it.
 /// The reply of a broker to a Subscribe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribed<'a> {

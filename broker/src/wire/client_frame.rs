@@ -12,6 +12,7 @@ use super::{
     features,
 };
 
+// Complete: the wire format fixes it.
 /// A frame from a client. Names are borrowed from its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientFrame<'a> {
@@ -55,6 +56,7 @@ pub enum ClientFrame<'a> {
     },
 }
 
+// Complete: the wire format fixes it.
 /// The first frame of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
@@ -66,6 +68,7 @@ pub struct Hello {
     pub node: Option<NodeId>,
 }
 
+// Complete: the wire format fixes it.
 /// Messages for a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publish<'a> {
@@ -77,6 +80,7 @@ pub struct Publish<'a> {
     pub block: Block,
 }
 
+// Complete: the wire format fixes it.
 /// A request for the messages of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribe<'a> {
@@ -88,6 +92,7 @@ pub struct Subscribe<'a> {
     pub resume: Option<Resume>,
 }
 
+// Complete: the wire format fixes it.
 /// Where an earlier subscription ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resume {
@@ -138,6 +143,7 @@ impl From<StartAt> for Resume {
     }
 }
 
+// Complete: the wire format fixes it.
 /// Whether a message of a queue is acked or nacked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AckKind {

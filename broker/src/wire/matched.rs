@@ -11,6 +11,7 @@ use super::{
 };
 use crate::TopicName;
 
+// Complete: the wire format fixes it.
 /// A frame of a topic for a subscription to a pattern or of a group. Only clients that have such a
 /// subscription get it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +54,7 @@ impl<'a> Matched<'a> {
     }
 }
 
+// Complete: the wire format fixes it.
 /// The name of a subscription to a pattern or of a group, where frames have the name of a topic: the
 /// pattern, and the group after a space.
 #[derive(Clone, Debug, PartialEq, Eq)]

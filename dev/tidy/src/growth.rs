@@ -4,25 +4,15 @@
 
 use crate::{Finding, tree::File};
 
-/// A public struct or enum that can never grow, and does not say why it is complete.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct ClosedType<'a> {
-    /// The name of the type.
-    pub name: &'a str,
-    /// Its place, and what to do.
-    pub finding: Finding,
-}
-
 /// Returns the types of a file that can never grow, except for those below `// Complete: reason`.
-pub fn closed_types(file: &File) -> Vec<ClosedType<'_>> {
+pub fn closed_types(file: &File) -> Vec<Finding> {
     let lines: Vec<&str> = file.text.lines().collect();
     let closed = |at: usize| {
         let (keyword, name) = declaration(lines[at])?;
         let is_open = keyword == "struct" && has_private_field(&lines[at..]);
         let wrong = format!("the public {keyword} {name} can never grow");
         let finding = Finding::new(&file.path, at + 1, wrong, REMEDY);
-        (!is_open && !is_marked(&lines[..at])).then_some(ClosedType { name, finding })
+        (!is_open && !is_marked(&lines[..at])).then_some(finding)
     };
     (0..lines.len()).filter_map(closed).collect()
 }

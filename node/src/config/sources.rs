@@ -26,7 +26,7 @@ use super::{
 };
 use crate::tickets::StateDir;
 
-// Complete: programs build it with `..base`, so a new field breaks none of them.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 /// The sources of a configuration. Each overrides those before it. Later versions add fields, so build one
 /// with `..Sources::default()`.
 #[derive(Clone, Default)]
