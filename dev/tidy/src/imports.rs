@@ -14,7 +14,7 @@ pub fn layers<'a>(page: &'a str, intro: &str) -> Vec<Vec<&'a str>> {
 pub fn upward(file: &File, src: &str, layers: &[Vec<&str>]) -> Vec<Finding> {
     let Some(path) = file.path.strip_prefix(src) else { return Vec::new() };
     let own = path.split(['/', '.']).next().unwrap_or(path);
-    if UNLAYERED.contains(&own) || path.split(['/', '.']).any(|part| part == "tests") {
+    if own == "lib" || path.split(['/', '.']).any(|part| part == "tests") {
         return Vec::new();
     }
     let row = |module: &str| layers.iter().position(|row| row.contains(&module));
@@ -30,7 +30,7 @@ pub fn upward(file: &File, src: &str, layers: &[Vec<&str>]) -> Vec<Finding> {
         let line = code[..at].matches('\n').count() + 1;
         for name in first_segments(&code[at + root.len()..]) {
             // A name at the root has no row, and would hide where it comes from.
-            if name != own && name != "deprecated" && row(name) <= row(own) {
+            if name != own && row(name) <= row(own) {
                 let wrong = format!("`{name}` is not below `{own}`");
                 findings.push(Finding::new(&file.path, line, wrong, "move the item down"));
             }
@@ -63,9 +63,6 @@ fn first_segments(text: &str) -> Vec<&str> {
     }
     names
 }
-
-/// The files that name items of all layers.
-const UNLAYERED: [&str; 2] = ["deprecated", "lib"];
 
 #[cfg(test)]
 mod tests {

@@ -55,8 +55,7 @@ pub fn unbiased_selects(file: &File) -> Vec<Finding> {
         .collect()
 }
 
-/// Returns the lines of `use` statements that import everything, except for `use super::*` and
-/// deprecated names: to name one is a warning.
+/// Returns the lines of `use` statements that import everything, except for `use super::*`.
 fn glob_imports(file: &File) -> Vec<usize> {
     let mut globs = Vec::new();
     for (at, _) in file.text.match_indices("use ") {
@@ -64,10 +63,7 @@ fn glob_imports(file: &File) -> Vec<usize> {
         let import = file.text[at..].split(';').next().unwrap_or_default();
         let is_import = before.is_empty() || before.starts_with("pub");
         let is_glob = import.split(['{', ',', ':']).any(|part| part.trim().starts_with('*'));
-        let is_exempt = import == "use super::*"
-            || import.contains("deprecated::")
-            || file.path.ends_with("deprecated.rs");
-        if is_import && is_glob && !is_exempt {
+        if is_import && is_glob && import != "use super::*" {
             globs.push(1 + file.text[..at].matches('\n').count());
         }
     }

@@ -47,14 +47,13 @@ fn the_stand_ins_of_examples_have_only_what_rumormill_shows() {
 }
 
 #[test]
-fn deprecated_items_are_hidden() {
+fn no_item_is_deprecated() {
     let mut findings = Vec::new();
-    for file in &sources() {
-        let lines: Vec<_> = file.text.lines().map(str::trim).collect();
-        for (index, line) in lines.iter().enumerate() {
-            if line.starts_with("#[deprecated") && !is_hidden(&lines, index) {
-                let remedy = "add #[doc(hidden)]";
-                findings.push(Finding::new(&file.path, index + 1, line, remedy));
+    for file in &tree::files("rs") {
+        for (line, text) in (1..).zip(file.text.lines().map(str::trim)) {
+            if text.starts_with("#[deprecated") || text.starts_with("#![deprecated") {
+                let remedy = "delete the item, and give the upgrade step in CHANGELOG.md";
+                findings.push(Finding::new(&file.path, line, text, remedy));
             }
         }
     }
