@@ -28,7 +28,7 @@ pub(crate) fn check(programs: &Programs, version: Version) -> Outcome {
     for _ in listen {
         let listening = |line: &str| Some(line.split_once("listening on ")?.1.to_owned());
         let addr = broker.wait_for_line("address", listening)?;
-        let subscribe = ["sub", "news", "--from", &addr, "--count", "2"];
+        let subscribe = ["sub", "news", "--broker", &addr, "--count", "2"];
         // One subscriber has the version of the broker, so that both versions get each message.
         let subscribers = [client, programs.path(version)]
             .map(|program| Process::start(program, &subscribe))
@@ -39,7 +39,7 @@ pub(crate) fn check(programs: &Programs, version: Version) -> Outcome {
             subscriber.wait_for_line("subscription", subscribed)?;
         }
         for message in ["first", "second"] {
-            let publish = ["pub", "news", message, "--to", &addr, "--ack"];
+            let publish = ["pub", "news", message, "--broker", &addr, "--ack"];
             if message == "second" && matches!(version, Version::Current) {
                 // A released subscriber gets the payload of a message with headers.
                 let publish =
@@ -56,8 +56,8 @@ pub(crate) fn check(programs: &Programs, version: Version) -> Outcome {
                 "{lines:?}"
             );
         }
-        Process::start(client, &["pub", "jobs", "a job", "--to", &addr, "--ack"])?.finish()?;
-        let jobs = Process::start(client, &["sub", "jobs", "--from", &addr, "--count", "1"])?;
+        Process::start(client, &["pub", "jobs", "a job", "--broker", &addr, "--ack"])?.finish()?;
+        let jobs = Process::start(client, &["sub", "jobs", "--broker", &addr, "--count", "1"])?;
         assert!(jobs.finish()?.contains(&"a job".into()));
         check_backlog(programs, version, &addr)?;
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
@@ -87,10 +87,10 @@ pub(crate) fn check_access(programs: &Programs) -> Outcome {
     let _member =
         start_node(released, &["--admin", "off", "--identity", &member, "--join", &seed])?;
 
-    let publish = ["pub", "jobs", "a job", "--to", &addr, "--ack"];
+    let publish = ["pub", "jobs", "a job", "--broker", &addr, "--ack"];
     assert!(Process::start(released, &publish)?.finish().is_err());
     Process::start(released, &[&publish[..], &["--identity", &listed]].concat())?.finish()?;
-    let subscribe = ["sub", "jobs", "--from", &addr, "--count", "1", "--identity", &member];
+    let subscribe = ["sub", "jobs", "--broker", &addr, "--count", "1", "--identity", &member];
     assert!(Process::start(released, &subscribe)?.finish()?.contains(&"a job".into()));
     Ok(())
 }
@@ -126,11 +126,11 @@ fn check_backlog(programs: &Programs, broker: Version, addr: &str) -> Outcome {
     // A released broker gives up the jobs that it has sent five times.
     let workers = if matches!(broker, Version::Current) { 12 } else { 4 };
     let jobs = (workers * 3).to_string();
-    let publish = ["pub", "jobs", "job", "--count", &jobs, "--to", addr, "--ack"];
+    let publish = ["pub", "jobs", "job", "--count", &jobs, "--broker", addr, "--ack"];
     Process::start(programs.path(broker), &publish)?.finish()?;
     let mut done = BTreeSet::new();
     for version in [broker.other(), broker].into_iter().cycle().take(workers) {
-        let subscribe = ["sub", "jobs", "--from", addr, "--count", "3", "--json"];
+        let subscribe = ["sub", "jobs", "--broker", addr, "--count", "3", "--json"];
         let lines = Process::start(programs.path(version), &subscribe)?.finish()?;
         let printed = lines.iter().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         done.extend(printed.filter_map(|job| job["seq"].as_u64()));
