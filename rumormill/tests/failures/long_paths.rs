@@ -53,7 +53,7 @@ async fn check_outage(preset: Preset, round_trip: Duration, transports: Transpor
         if tenth % 5 == 0 {
             calls.spawn(nodes[tenth % 2].call_bytes(nodes[2].id(), ECHO, "hello").into_future());
         }
-        assert!(nodes.iter().all(|node| node.live_members().len() == 2), "{case}");
+        assert!(nodes.iter().all(|node| node.gossip().live_members().len() == 2), "{case}");
         pass(100 * MS).await;
     }
     for reply in calls.join_all().await {
