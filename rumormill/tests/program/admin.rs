@@ -611,14 +611,14 @@ async fn a_command_that_the_broker_lacks_asks_for_an_upgrade() {
     let body = r#"{"error":"no such path; there are GET /healthz, GET /readyz"}"#;
     let head = "HTTP/1.1 404 Not Found\r\ncontent-type: application/json";
     let response = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-    for args in [["parked", "jobs"], ["purge", "jobs"]] {
+    for args in [&["parked", "list", "jobs"][..], &["purge", "jobs"]] {
         let old_broker = async {
             let (mut conn, _) = listener.accept().await.unwrap();
             conn.read_u8().await.unwrap();
             conn.write_all(response.as_bytes()).await.unwrap();
             conn
         };
-        let (refused, _conn) = tokio::join!(run_at(&args, &socket), old_broker);
+        let (refused, _conn) = tokio::join!(run_at(args, &socket), old_broker);
         assert!(refused.code == Some(1) && refused.stderr.contains("upgrade"), "{refused:?}");
     }
 }
