@@ -10,14 +10,14 @@ mod any;
 mod ranges;
 
 use bytes::{Buf, Bytes};
+use rumormill_transport_api::Delivery;
 use tokio::time::{Duration, Instant};
 
 pub(crate) use self::any::AnyAck;
 #[doc(hidden)]
 pub use self::ranges::RangeAck;
-use crate::{
-    features::Features,
-    frame::{ACK_LEN, Class, Lane, Malformed, PAYLOAD_HEAD, encoded_payloads::EncodedPayloads},
+use crate::frame::{
+    ACK_LEN, Class, Lane, Malformed, PAYLOAD_HEAD, encoded_payloads::EncodedPayloads,
 };
 
 /// Which frames of one lane have arrived over a conn.
@@ -137,10 +137,10 @@ pub(crate) struct PendingAcks {
 }
 
 impl PendingAcks {
-    pub(crate) fn new(now: Instant) -> Self {
+    pub(crate) fn new(delivery: Delivery, now: Instant) -> Self {
         Self {
             lanes: Default::default(),
-            has_ranges: false,
+            has_ranges: delivery == Delivery::Datagram,
             opened: now,
             arrived: [now; 3],
             is_pending: [false; 3],
@@ -154,11 +154,6 @@ impl PendingAcks {
             last_busy: now,
             last_backlog: None,
         }
-    }
-
-    /// Has all acks name ranges.
-    pub(crate) fn use_ranges(&mut self) {
-        self.has_ranges = true;
     }
 
     /// Notes a received frame. Returns whether an ack has become due now.
@@ -297,18 +292,13 @@ impl PendingAcks {
 
     /// Appends the pending acks to a frame with payloads of `class`. Returns whether there were
     /// any.
-    pub(crate) fn take(
-        &mut self,
-        class: Class,
-        features: Features,
-        into: &mut EncodedPayloads,
-    ) -> bool {
+    pub(crate) fn take(&mut self, class: Class, into: &mut EncodedPayloads) -> bool {
         let before = into.count();
         for ack in self.lanes.iter_mut().flatten() {
             let lane = ack.lane() as usize;
             if std::mem::take(&mut self.is_pending[lane]) {
                 let arrival = (self.arrived[lane] - self.opened).as_millis() as u32;
-                ack.put(arrival, class, features, into);
+                ack.put(arrival, class, into);
             }
         }
         self.since = None;
@@ -383,7 +373,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_ack_is_due_after_a_delay_or_many_frames() {
         let now = Instant::now();
-        let mut pending = PendingAcks::new(now);
+        let mut pending = PendingAcks::new(Delivery::Stream, now);
         assert!(!pending.on_received(Lane::Bulk, 1, 10, AckUrgency::No, now));
         assert_eq!((pending.due(), pending.make_due()), (None, false));
         assert!(!pending.on_received(Lane::Bulk, 2, 10, AckUrgency::Soon, now));
@@ -391,9 +381,9 @@ mod tests {
         assert!(pending.on_received(Lane::Bulk, 3, 10, AckUrgency::Now, now), "at once");
         assert!(!pending.on_received(Lane::Bulk, 4, 10, AckUrgency::Now, now), "it is due already");
         let mut payloads = EncodedPayloads::default();
-        pending.take(Class::Bulk, Features::NONE, &mut payloads);
+        pending.take(Class::Bulk, &mut payloads);
         assert_eq!(payloads.count(), 1, "frames of one lane have arrived");
-        let ack = Ack::parse(&payloads.pop().unwrap().bytes).unwrap();
+        let (ack, _) = Ack::parse_timed(&payloads.pop().unwrap().bytes).unwrap();
         assert_eq!(ack, Ack { lane: Lane::Bulk, highest: 4, seen: 7 });
         assert_eq!((pending.due(), pending.is_due()), (None, false));
         assert!(!pending.on_received(Lane::Urgent, 1, 10, AckUrgency::Late, now));
@@ -403,7 +393,7 @@ mod tests {
             "it goes with the next message,"
         );
         assert!(pending.make_due(), "or with the close");
-        pending.take(Class::Bulk, Features::NONE, &mut payloads);
+        pending.take(Class::Bulk, &mut payloads);
         let more =
             (5..).take_while(|at| !pending.on_received(Lane::Bulk, *at, 1, AckUrgency::Soon, now));
         assert_eq!(more.count() + 1, MAX_UNACKED_FRAMES);

@@ -88,7 +88,7 @@ pub struct Config {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Signing {
-    /// All frames, as in version 0.1. They are not encrypted.
+    /// All frames. They are not encrypted.
     Always,
     /// All frames except those that are protected otherwise. That is so with each peer that can
     /// agree on a session key, which encrypts the frames, unless the transport has

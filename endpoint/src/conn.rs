@@ -39,7 +39,6 @@ use crate::{
         input_limiter::InputLimiter,
         write_loop::WriteLoop,
     },
-    features::Features,
     frame::Lane,
     handshake::Established,
     limits::{
@@ -110,7 +109,6 @@ async fn run_established(
         sequence: established.sequence,
         is_dialled: link.dialer() == endpoint.us.node,
         is_invited: endpoint.is_only_invited(peer),
-        accepts_streams: endpoint.accepts_streams(),
         runtime: Handle::current(),
         link: link.clone(),
         holder,
@@ -124,12 +122,11 @@ async fn run_established(
     });
     let info = &context.info;
     let conn = Conn { endpoint, context: &context };
-    if context.has_ack_ranges() {
-        link.lock().use_ack_ranges(context.max_packet());
-    }
     if context.is_lossy() {
         let size = context.packet_size(&writer, Instant::now());
-        link.lock().sent_frames.set_packet_size(size, context.has_fragments());
+        let sent_frames = &mut link.lock().sent_frames;
+        sent_frames.set_max_packet(context.max_packet());
+        sent_frames.set_packet_size(size);
     }
     conn.begin(role);
     endpoint.stalled.lock().on_conn_opened(&context.session.reassembly);
@@ -191,7 +188,7 @@ impl Conn<'_> {
         let endpoint = self.endpoint;
         let ConnContext { peer, link, session, offer, key, is_dialled, .. } = &**self.context;
         peer.on_features_stated(session.theirs.session, offer.features);
-        peer.set_answers_probes(key.is_some() && offer.features.contains(Features::PATH_PROBES));
+        peer.set_answers_probes(key.is_some());
         if let Some(addr) = link.route() {
             peer.with_routes(|routes| routes.set_answered(addr, true));
         }

@@ -111,6 +111,9 @@ pub enum NoPeer {
     /// The other side does not speak the protocol of nodes.
     #[error("it does not speak the protocol of a node over this transport")]
     OtherProtocol,
+    /// The node lacks a [required feature](crate::Features::REQUIRED).
+    #[error("it runs rumormill 0.11 or older; upgrade it to 0.12 first")]
+    Outdated,
     /// The address leads to this node itself.
     #[error("it is this very node")]
     OwnNode,
@@ -128,12 +131,17 @@ pub enum NoPeer {
         "its datagrams are too small for a handshake; raise the transport's max_message to 640, or use another transport"
     )]
     SmallDatagrams,
+    /// One side accepts only frames that have no room for a piece of a message.
+    #[error(
+        "its transport carries too few bytes in a message; raise the transport's max_message to 256 on both sides"
+    )]
+    SmallFrames,
     /// The other side speaks TLS, and the dial does not.
     #[error("it speaks TLS; dial it by tls://, or give the source the option scheme=tls")]
     Tls,
     /// The node does not encrypt, and this endpoint is confidential.
     #[error(
-        "it does not encrypt its messages, and this endpoint is confidential; update it, or use tls or quic"
+        "it does not encrypt its messages, and this endpoint is confidential; remove its endpoint.signing, or use tls or quic"
     )]
     Unencrypted,
 }
@@ -223,11 +231,8 @@ pub enum TransferError {
     /// The address cannot be dialled, or the table of peers is full. Nothing was sent.
     #[error(transparent)]
     Address(#[from] Error),
-    /// A bulk message to the peer was dropped, or given up without an ack. Or a conn has ended while a peer
-    /// of 0.7 or older had a full inbox.
-    #[error(
-        "a message may be lost; the peer may have restarted, have a lower max_message, or run 0.7 with a full inbox"
-    )]
+    /// A bulk message to the peer was dropped, or given up without an ack.
+    #[error("a message may be lost; the peer may have restarted, or have a lower max_message")]
     Lost,
     /// The peer has no inbox, or has dropped it, so its program does not get all messages.
     #[error(

@@ -1,4 +1,4 @@
-//! The features of a node: what it understands beyond the messages of the first releases.
+//! The features of a node: the parts of the protocol that it understands.
 
 use std::fmt;
 
@@ -38,7 +38,7 @@ pub struct Unsupported {
 }
 
 impl Features {
-    /// No feature, as in versions 0.1 and 0.2.
+    /// No feature.
     pub const NONE: Self = Self(0);
     /// Long messages travel in pieces.
     pub const PIECES: Self = Self(1 << 0);
@@ -75,7 +75,7 @@ impl Features {
     pub const WINDOWS: Self = Self(1 << 15);
     /// A call may ask not to be queued, and its handler may reply that it is unavailable.
     pub const BALANCING: Self = Self(1 << 16);
-    /// The member accepts topic messages at the default quota of version 0.5.
+    /// The member accepts topic messages at the default quota.
     pub const HIGH_QUOTA: Self = Self(1 << 17);
     /// A handshake may name a channel, so that several conns of one kind serve a pair of nodes.
     pub const CHANNELS: Self = Self(1 << 18);
@@ -112,18 +112,10 @@ impl Features {
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN
         .difference(Self::IS_CLIENT.union(Self::IS_DEGRADED).union(Self::NO_PLAIN_FRAMES));
-    /// The features of version 0.11, for [`mask_features`](crate::Endpoint::mask_features).
-    #[doc(hidden)]
-    pub const V0_11: Self = Self::V0_10.union(Self::ACK_RANGES).union(Self::DATAGRAM_PROBES);
-    /// The same for version 0.10.
-    #[doc(hidden)]
-    pub const V0_10: Self = Self::V0_9.union(Self::PATH_PROBES);
-    /// The same for version 0.9.
-    #[doc(hidden)]
-    pub const V0_9: Self = Self::REWINDS.with_earlier().difference(Self::PATH_PROBES);
-    /// The same for version 0.4.
-    #[doc(hidden)]
-    pub const V0_4: Self = Self::LARGE_STATE.with_earlier().difference(Self::PATH_PROBES);
+    /// The features of version 0.12. A handshake refuses a peer that lacks one of them.
+    ///
+    /// Each offer of that version has them, whatever its options are. A record may have fewer.
+    pub const REQUIRED: Self = Self(0x2eef_efff);
     const KNOWN: Self = {
         let mut all = Self::NONE;
         let mut index = 0;
@@ -150,16 +142,6 @@ impl Features {
     #[must_use]
     pub const fn difference(self, other: Self) -> Self {
         Self(self.0 & !other.0)
-    }
-
-    /// Returns the features that are in both sets.
-    pub(crate) const fn intersection(self, other: Self) -> Self {
-        Self(self.0 & other.0)
-    }
-
-    /// Returns this feature and all supported ones with lower bits.
-    const fn with_earlier(self) -> Self {
-        Self(self.0 | (self.0 - 1)).intersection(Self::SUPPORTED)
     }
 
     pub(crate) const fn bits(self) -> u64 {
@@ -250,9 +232,8 @@ mod tests {
     }
 
     #[test]
-    fn older_versions_have_the_features_that_they_were_released_with() {
-        let versions = [Features::V0_4, Features::V0_9, Features::V0_10, Features::V0_11];
-        assert_eq!(versions.map(Features::bits), [0x67ff, 0xef_e7ff, 0xef_efff, 0x6ef_efff]);
+    fn this_version_has_the_required_features() {
+        assert!(Features::SUPPORTED.contains(Features::REQUIRED));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! docs/reference/wire.md specifies it, with test vectors. All numbers are big-endian. No memory is allocated
 //! for a length that was not received yet, and payloads are slices of the received frame.
 
-pub(crate) mod encoded_payloads;
+pub mod encoded_payloads;
 pub mod fragment;
 pub(crate) mod message_batch;
 pub(crate) mod padding;
@@ -346,7 +346,7 @@ impl Iterator for Payloads {
 
 impl Payloads {
     /// Returns the payloads of a frame of `lane` from `at` to its end.
-    pub(crate) fn of(body: Bytes, at: usize, lane: Lane) -> Self {
+    pub fn of(body: Bytes, at: usize, lane: Lane) -> Self {
         Self { body, at, lane, split: 0 }
     }
 

@@ -1,8 +1,8 @@
 //! The handshake of a conn, which authenticates both nodes.
 //!
 //! The dialer sends a Hello, the listener replies, and then each side proves that it is the node
-//! that it claims to be, and agrees on a [session key](crate::session) with the other. If either is
-//! of version 0.1, both sign the nonce of the other instead, in a sealed frame. Recorded
+//! that it claims to be, and agrees on a [session key](crate::session) with the other. If either has
+//! `Signing::Always`, both sign the nonce of the other instead, in a sealed frame. Recorded
 //! messages prove nothing. Over datagrams messages may get lost, so the dialer repeats them, and a
 //! cookie is exchanged first.
 //!
@@ -65,8 +65,8 @@ pub(crate) struct Established {
     pub(crate) key: Option<Arc<SessionKey>>,
     /// What the peer accepts.
     pub(crate) offer: Offer,
-    /// The beginning of each direction; `None` if frames are not encrypted, or the peer lacks the feature.
-    pub(crate) sequence: Option<Sequence>,
+    /// The beginning of each direction, for frames that are encrypted.
+    pub(crate) sequence: Sequence,
     /// The node that has dialled the conn.
     pub(crate) dialer: NodeId,
     pub(crate) info: Info,
@@ -121,7 +121,7 @@ impl Established {
 
     /// Like [`link`](Self::link), with a scope that the transport does not tell.
     pub(crate) fn link_in(&self, route: Option<Addr>, scope: Scope) -> Arc<Link> {
-        let packet = required_packet(&self.info, &self.writer, self.offer.features);
+        let packet = required_packet(&self.info, &self.writer);
         Link::new(self.dialer, &self.info, route, scope, self.handshake_time, packet)
     }
 }
@@ -140,13 +140,10 @@ impl HandshakeConn<'_> {
         !self.info.caps.secure && !self.info.caps.local_only
     }
 
-    /// Checks whether the frames of the peer with this offer are protected well enough.
-    fn check_offer(&self, offer: Offer) -> HandshakeResult<()> {
-        if !offer.sends_unprotected_frames(&self.info) {
-            return Ok(());
-        }
-        tracing::debug!(remote = %self.info.remote, "the peer takes this conn for secure, and will not encrypt");
-        self.check_unencrypted()
+    /// Checks that the frames which both sides accept have room for a piece of a message.
+    fn check_max_frame(&self, claims: &PeerClaims) -> HandshakeResult<()> {
+        let max_frame = self.info.caps.max_message.min(claims.max_frame as usize);
+        if max_frame < MIN_MAX_FRAME { Err(HandshakeError::SmallFrames) } else { Ok(()) }
     }
 
     /// Returns the session to seal for, for a node that was dialled and claims to be `theirs`. The
@@ -256,8 +253,7 @@ impl HandshakeConn<'_> {
         }
     }
 
-    /// Returns the length of the longest frame that this node accepts. It tells peers that read no
-    /// offer which messages are too long.
+    /// Returns the length of the longest frame that this node accepts.
     fn max_frame(&self) -> usize {
         let message = self.endpoint.config.max_message.max(MAX_SHORT_MESSAGE);
         self.info.caps.max_message.min(HEAD + PAYLOAD_HEAD + message + SIGNATURE_LEN)
@@ -266,30 +262,26 @@ impl HandshakeConn<'_> {
     fn offer(&self) -> Offer {
         let role = self.endpoint.role.get().copied().unwrap_or_default();
         let mut features = self.endpoint.unmasked(Features::SUPPORTED).union(role);
-        // The transport may report a proof to the peer, even if it reports none to this side.
+        // Without this bit, a peer of 0.12 would accept plain frames if the transport proves this node to it.
         if !self.info.caps.secure {
             features = features.union(Features::NO_PLAIN_FRAMES);
         }
-        Offer { features, max_message: self.endpoint.config.max_message, channel: None }
+        Offer::new(features, self.endpoint.config.max_message)
     }
 
-    /// Returns the frame that signs the nonce of the peer, and the offer of this node. Older nodes
-    /// ignore the second payload.
+    /// Returns the frame that signs the nonce of the peer, and the offer of this node.
     fn confirm(&self, session: &Session, lane: Lane, nonce: &Nonce) -> Bytes {
         let payloads = [Bytes::copy_from_slice(nonce), self.offer().encode()]
             .map(|bytes| Payload { class: lane.classes()[0], kind: Kind::Confirm, bytes });
         session.sealer.seal(lane, payloads.iter(), Some(&self.endpoint.shared.key))
     }
 
-    /// Notes what the authenticated peer has offered. `transcript` is that of a key exchange.
-    fn on_offer(&mut self, session: &Session, offer: Offer, transcript: Option<&[u8; 32]>) {
-        let offer = Offer { features: self.endpoint.unmasked(offer.features), ..offer };
-        // All handshakes of a session have the same offer, except for what describes their conn.
-        let features = offer.features.difference(Features::NO_PLAIN_FRAMES);
-        session.offer.get_or_init(|| Offer { features, ..offer });
-        let transcript = transcript.filter(|_| offer.features.contains(Features::SEQUENCE));
-        self.sequence = transcript.map(|it| Sequence::new(it, self.info.caps.delivery));
-        self.peer_offer = offer;
+    /// Notes what the authenticated peer has offered.
+    fn on_offer(&mut self, session: &Session, offer: Offer) {
+        // All handshakes of a session have the same features, except for the one that describes their conn.
+        let features = self.endpoint.unmasked(offer.features).difference(Features::NO_PLAIN_FRAMES);
+        self.peer_offer = Offer { features, ..offer };
+        session.offer.get_or_init(|| self.peer_offer);
     }
 
     fn into_established(
@@ -342,11 +334,14 @@ impl EndpointInner {
     }
 }
 
-/// Returns the length of the packets that a path has to carry, or large messages are lost. A peer before 0.12 sends
-/// those that its transport declares.
-fn required_packet(info: &Info, writer: &AnyWriter, features: Features) -> usize {
-    let range = features.contains(Features::FRAGMENTS).then(|| writer.packet_range()).flatten();
-    range.map_or(info.caps.packet, |range| *range.start())
+/// Returns the length of the packets that a path has to carry, or large messages are lost.
+fn required_packet(info: &Info, writer: &AnyWriter) -> usize {
+    writer.packet_range().map_or(info.caps.packet, |range| *range.start())
+}
+
+/// Checks that the peer with this offer is of a version that this one works with.
+fn check_offer(offer: Offer) -> HandshakeResult<()> {
+    if offer.features.contains(Features::REQUIRED) { Ok(()) } else { Err(HandshakeError::Outdated) }
 }
 
 fn check_expected(expected: Option<&Arc<Peer>>, node: NodeId) -> HandshakeResult<()> {
@@ -375,3 +370,6 @@ fn is_confirmed(session: &Session, whole: &Bytes, nonce: &Nonce) -> HandshakeRes
     let Ok(frame) = Frame::parse(whole.clone()) else { return Ok(false) };
     confirms(session, &frame, nonce)
 }
+
+/// The lowest limit for the frames of a conn. It leaves room for the heads, the acks, a signature and a few bytes.
+const MIN_MAX_FRAME: usize = 256;

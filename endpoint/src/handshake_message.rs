@@ -8,7 +8,7 @@
 //! a [`Challenge`], which is shorter than the Hello and needs no memory. Only a Hello with the
 //! cookie of a challenge gets a [`HelloReply`], and it is padded so that the reply is not longer.
 
-pub(crate) mod offer;
+pub mod offer;
 
 use std::net::IpAddr;
 

@@ -45,7 +45,7 @@
 //!   where the last one has ended.
 //! - **Bounds:** [`Config`] bounds every queue and table, and their overflow is counted.
 //!
-//! Nodes of version 0.1 sign their frames instead, which others on the path can read. With
+//! Nodes with [`Signing::Always`] sign their frames instead, which others on the path can read. With
 //! [`Config::confidential`], an endpoint refuses them over transports that do not encrypt.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

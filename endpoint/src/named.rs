@@ -1,7 +1,6 @@
 //! What the crate `rumormill-protocol` needs of an endpoint: payloads that bypass the inbox.
 //!
-//! They travel as replies with two reserved ids. A node of any version takes replies out of a frame
-//! first, and ignores one that it does not expect, so a peer that was rolled back is not disturbed.
+//! They travel as replies with two reserved ids. A node takes replies out of a frame first.
 
 use std::{
     sync::{Arc, Weak},
@@ -166,17 +165,12 @@ impl NamedSender {
 
     /// The length of the longest payload.
     pub fn max_message(&self) -> usize {
-        self.endpoint.shared.max_message_to(&self.peer, usize::MAX).min(self.peer.max_call())
-    }
-
-    /// Whether it is the routes to the peer that limit a payload, and not a setting of either node.
-    pub fn is_limited_by_routes(&self) -> bool {
-        self.max_message() == self.peer.max_message().min(self.peer.max_call())
+        self.endpoint.shared.max_message_to(&self.peer, usize::MAX)
     }
 
     /// Whether a payload of this length can be sent at all. For a short one, that takes no lock.
     pub fn carries(&self, len: usize) -> bool {
-        len <= self.endpoint.shared.max_message_to(&self.peer, len).min(self.peer.max_call())
+        len <= self.endpoint.shared.max_message_to(&self.peer, len)
     }
 
     /// Queues a payload. Never waits.

@@ -9,7 +9,6 @@ mod features;
 mod flow_status;
 pub(crate) mod id;
 pub(crate) mod lost_replies;
-mod only_datagrams;
 pub(crate) mod outbox;
 pub(crate) mod pause;
 pub(crate) mod report;
@@ -113,8 +112,6 @@ pub(crate) struct Peer {
     is_wanted: AtomicBool,
     /// The length of the longest message that any known route can carry.
     max_message: AtomicUsize,
-    /// The length of the longest call that the only conn can carry, if no stream can come.
-    max_call: AtomicUsize,
     /// Whether its membership is [`Presence::Left`], for calls to read without the lock.
     is_reported_left: AtomicBool,
     /// The bits of its features while it is connected, and otherwise 0.
@@ -198,7 +195,6 @@ impl Peer {
             may_have_retransmits: AtomicBool::new(false),
             is_wanted: AtomicBool::new(false),
             max_message: AtomicUsize::new(usize::MAX),
-            max_call: AtomicUsize::new(usize::MAX),
             is_reported_left: AtomicBool::new(false),
             connected_features: AtomicU64::new(0),
             awaits_long_ack: AtomicBool::new(false),
@@ -625,8 +621,6 @@ impl Peer {
 
     fn on_conns_changed(&self, state: &PeerState) {
         self.wake_jobs();
-        // The limit of calls holds only for the conn that has set it.
-        self.max_call.store(usize::MAX, Relaxed);
         self.update_connected_features(state);
         let roles = [ConnRole::UrgentStream, ConnRole::Bulk, ConnRole::Packets];
         if let Some(role) = roles.into_iter().find(|role| state.conns.link(*role).is_some()) {

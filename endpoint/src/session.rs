@@ -15,6 +15,6 @@ mod sequence;
 pub use key::{EncryptedHead, SessionKey};
 pub(crate) use ring::{CachedKey, KeyRing};
 pub use schedule::Cipher;
-pub(crate) use sequence::{Position, Sequence};
+pub use sequence::{Position, Sequence};
 
 pub use crate::clock::Moment;

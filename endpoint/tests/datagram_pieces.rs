@@ -3,7 +3,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use rumormill_endpoint::{Admission, Class, Config, Endpoint, Features, Inbox, Inboxes};
+use rumormill_endpoint::{Admission, Class, Config, Endpoint, Inbox, Inboxes};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Context};
@@ -148,11 +148,10 @@ async fn no_message_needs_more_than_a_packet() {
 }
 
 #[tokio::test]
-async fn the_frames_of_a_dead_stream_to_0_11_hold_nothing_up_on_a_path_without_fragments() {
+async fn the_frames_of_a_dead_stream_hold_nothing_up_on_a_path_without_fragments() {
     let network = Network::new(7);
     let (a, _inboxes) = start(&network, 1);
     let (b, inboxes) = start(&network, 2);
-    b.mask_features(Features::V0_11);
     let at = "udp://127.0.0.1:0?packet=1200".parse().unwrap();
     a.listen(&at).await.unwrap();
     let mut tasks = JoinSet::new();
@@ -167,9 +166,8 @@ async fn the_frames_of_a_dead_stream_to_0_11_hold_nothing_up_on_a_path_without_f
         a.send(to, Class::Bulk, vec![7; 3000]).unwrap();
         pause(2).await;
     }
-    rumormill_testkit::until(|| a.snapshot().class(Class::Bulk).uncertain > 0).await;
-    // One by one, the frames would take minutes to be given up.
     a.request(to, vec![7; 100_000], LONG).await.unwrap();
+    assert_eq!(a.snapshot().class(Class::Bulk).uncertain, 0);
 }
 
 #[tokio::test(start_paused = true)]

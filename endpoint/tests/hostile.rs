@@ -1,11 +1,11 @@
 //! Tests of hostile peers, senders and networks: an endpoint counts their input, and keeps serving
 //! honest peers.
 
+mod features;
 mod floods;
 mod frames;
 mod handshakes;
 mod insecure_proofs;
-mod older_peers;
 mod raw_peer;
 mod refusals;
 mod sequence;

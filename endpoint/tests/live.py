@@ -16,10 +16,8 @@ from peer.faults import FAULTS
 from peer.handshake import Peer, send_hello
 from peer.keys import Cipher
 from peer.memory import Handshake
-from peer.messages import NO_CHANNEL, Class, Feature, KeyAnswer, Lane, Offer, Payload, PayloadKind, RefusedError
+from peer.messages import NO_CHANNEL, Class, KeyAnswer, Lane, Payload, PayloadKind, RefusedError
 from peer.transports import Listener, Transport, connect
-
-OFFER = Offer(Feature.SEQUENCE | Feature.CHANNELS)
 
 
 @dataclass(frozen=True)
@@ -61,14 +59,12 @@ def dial(setup: Setup) -> None:
     # With the 17 bytes before them, some of these end around a block of either cipher.
     for length in (0, 46, 47, 48, 1000):
         ping(conn, os.urandom(length))
-    assert conn.has_sequence == bool(setup.peer.offer)
     assert conn.key.cipher is setup.expected_cipher()
 
 
 def listen(setup: Setup) -> None:
     conn = setup.serve_ping()
     ping(conn)
-    assert conn.has_sequence == bool(setup.peer.offer)
     assert conn.key.cipher is setup.expected_cipher()
 
 
@@ -112,7 +108,10 @@ def dial_channel(setup: Setup) -> None:
     _, reply = wait_for(main, PayloadKind.REPLY)
     assert reply.contents == b"pong again"
     _, ack = wait_for(conn, PayloadKind.ACK)
-    assert ack.contents == bytes([Lane.BULK]) + (1).to_bytes(8) + bytes(8)
+    expected = conn.ack(Lane.BULK, 1)
+    # Both formats begin with the lane and the counter. Only the bitmap is followed by its time.
+    assert ack.contents[:9] == expected[:9]
+    assert len(ack.contents) == len(expected) + (4 if conn.transport.is_stream else 0)
 
 
 def accept_channel(setup: Setup) -> None:
@@ -146,7 +145,7 @@ def other_node(setup: Setup) -> None:
 
 
 def correct_peer() -> Peer:
-    return Peer("test", os.urandom(32), OFFER, has_aes=False)
+    return Peer("test", os.urandom(32), has_aes=False)
 
 
 def ping(conn: Conn, text: bytes = b"") -> Frame:
@@ -197,12 +196,10 @@ def main() -> None:
     parser.add_argument("node", type=bytes.fromhex, help="the id of the endpoint, in hexadecimal")
     parser.add_argument("addr", help="its address, such as tcp://127.0.0.1:7946")
     parser.add_argument("--aes", action="store_true", help="claim to have instructions for AES")
-    parser.add_argument("--no-offer", action="store_true", help="speak as version 0.2 does")
     parser.add_argument("--fault", choices=FAULTS)
     arguments = parser.parse_args()
     peer_type, refusal = FAULTS.get(arguments.fault, (Peer, ""))
-    offer = None if arguments.no_offer else OFFER
-    peer = peer_type("test", bytes([1]) * 32, offer, has_aes=arguments.aes)
+    peer = peer_type("test", bytes([1]) * 32, has_aes=arguments.aes)
     CASES[arguments.case](Setup(peer, arguments.node, arguments.addr, refusal))
 
 

@@ -176,22 +176,10 @@ async fn a_plug_in_keeps_the_size_that_it_declares() {
 
 #[tokio::test(start_paused = true)]
 async fn the_test_of_a_route_finds_a_path_that_is_too_narrow_for_a_fixed_size() {
-    let declared = Setup { has_range: false, ..Setup::default() };
-    for setup in [declared, Setup { server: Features::V0_11, ..Setup::default() }] {
-        let pair = Pair::start(setup).await;
-        pair.path.lock().limit = 1422;
-        let report = pair.client.test_route(&pair.server.addresses()[0], None).await;
-        assert_eq!(report.carries_long, Some(false));
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn small_calls_to_an_older_peer_keep_to_the_safe_size() {
-    for server in [Features::V0_11, Features::V0_10, Features::V0_4] {
-        let pair = Pair::start(Setup { server, ..Setup::default() }).await;
-        assert_eq!(pair.call(200, 20, 5, 50 * MS).await, 0);
-        assert_eq!(pair.take_sent_beyond(SAFE), 0, "{server}");
-    }
+    let pair = Pair::start(Setup { has_range: false, ..Setup::default() }).await;
+    pair.path.lock().limit = 1422;
+    let report = pair.client.test_route(&pair.server.addresses()[0], None).await;
+    assert_eq!(report.carries_long, Some(false));
 }
 
 #[tokio::test(start_paused = true)]
@@ -211,7 +199,7 @@ async fn a_fragment_for_a_conn_that_has_ended_is_not_counted_as_malformed() {
 /// The replies that were stuck on the stream then arrive in datagrams, with their acks of large frames.
 #[tokio::test(start_paused = true)]
 async fn a_path_without_ip_fragments_takes_over_from_a_blocked_stream() {
-    for server in [Features::V0_11, Features::SUPPORTED] {
+    for server in [Features::REQUIRED, Features::SUPPORTED] {
         for seed in 0..quick_or_full(4, 12) {
             let setup = Setup { seed, server, has_stream: true, reply_len: 8, ..Setup::default() };
             let pair = Pair::start(setup).await;
@@ -226,8 +214,8 @@ async fn a_path_without_ip_fragments_takes_over_from_a_blocked_stream() {
             let (in_flight, later) = tokio::join!(pair.call(200, 15, 20, 50 * MS), block);
             assert_eq!(later, 0, "SEED={seed} {server}");
             let has_fragments = pair.path.lock().sent.iter().any(|it| it.starts_with(&[1, 0x13]));
-            assert_eq!(has_fragments, server.contains(Features::FRAGMENTS));
-            assert!(in_flight == 0 || !has_fragments, "SEED={seed}: {in_flight}");
+            assert!(has_fragments);
+            assert_eq!(in_flight, 0, "SEED={seed} {server}");
         }
     }
 }

@@ -9,7 +9,7 @@ from dataclasses import replace
 from peer.conn import Conn
 from peer.handshake import Ephemeral, Peer
 from peer.memory import Handshake
-from peer.messages import Class, Feature, Hello, Kind, Lane, Offer, Payload, PayloadKind
+from peer.messages import Class, Hello, Kind, Lane, Payload, PayloadKind
 
 Rows = dict[str, bytes]
 
@@ -17,8 +17,8 @@ Rows = dict[str, bytes]
 class FixedPeer(Peer):
     """Node 1 or 2 of the page, with its values in place of random ones."""
 
-    def __init__(self, number: int, offer: Offer | None, *, has_aes: bool = False) -> None:
-        super().__init__("test", bytes([number]) * 32, offer, has_aes=has_aes)
+    def __init__(self, number: int, *, has_aes: bool) -> None:
+        super().__init__("test", bytes([number]) * 32, has_aes=has_aes)
         self.party = replace(self.party, session=(11 * number).to_bytes(8))
         self.x25519_key = bytes([5 + number]) * 32
 
@@ -29,35 +29,27 @@ class FixedPeer(Peer):
         return Ephemeral(self.x25519_key)
 
 
-def without_offers(prefix: str, *, has_aes: bool) -> Rows:
-    handshake = Handshake(FixedPeer(1, None, has_aes=has_aes), FixedPeer(2, None, has_aes=has_aes))
-    conn = handshake.dialled.result()
-    rows = messages(prefix, handshake)
-    rows["marked Hello"] = rows.pop(f"{prefix}Hello")
-    rows[f"{prefix}transcript"] = conn.transcript
-    rows[f"{prefix}key tag"] = conn.key.tag
-    rows[f"{prefix}encrypted frame"] = frame(conn, handshake.accepted.result())
-    return rows
-
-
-def with_offers() -> Rows:
-    offer = Offer(Feature.PIECES | Feature.SEQUENCE)
-    one = FixedPeer(1, offer)
-    two = FixedPeer(2, offer)
+def exchanges(prefix: str, *, has_aes: bool) -> Rows:
+    one = FixedPeer(1, has_aes=has_aes)
+    two = FixedPeer(2, has_aes=has_aes)
     first = Handshake(one, two)
     sender = first.dialled.result()
     receiver = first.accepted.result()
-    rows = messages("offering ", first)
+    rows = messages(prefix, first)
+    rows["marked Hello"] = rows.pop(f"{prefix}Hello")
+    rows[f"{prefix}transcript"] = sender.transcript
+    rows[f"{prefix}key tag"] = sender.key.tag
     sender.channel.counters[Lane.URGENT] = 4
-    rows["offering first frame"] = frame(sender, receiver)
-    rows["offering second frame"] = frame(sender, receiver)
+    rows[f"{prefix}first frame"] = frame(sender, receiver)
+    rows[f"{prefix}second frame"] = frame(sender, receiver)
     sender.transport.is_stream = False
     receiver.transport.is_stream = False
-    rows["offering datagram"] = frame(sender, receiver)
+    rows[f"{prefix}encrypted datagram"] = frame(sender, receiver)
 
-    second = Handshake(two, one)
-    rows |= messages("known-key ", second)
-    rows["known-key frame"] = frame(second.dialled.result(), second.accepted.result())
+    if not has_aes:
+        second = Handshake(two, one)
+        rows |= messages("known-key ", second)
+        rows["known-key frame"] = frame(second.dialled.result(), second.accepted.result())
     return rows
 
 
@@ -82,7 +74,7 @@ def frame(sender: Conn, receiver: Conn) -> bytes:
 
 def main() -> None:
     page = sys.stdin.buffer.read().decode().splitlines()
-    rows = without_offers("", has_aes=False) | without_offers("AES ", has_aes=True) | with_offers()
+    rows = exchanges("", has_aes=False) | exchanges("AES ", has_aes=True)
     for name, value in rows.items():
         row = f"{name}: {value.hex()}"
         if row not in page:

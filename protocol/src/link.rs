@@ -167,11 +167,7 @@ impl ReplyTo {
 
 /// Returns the limit that a request or a reply has exceeded, with the advice that helps against it.
 pub(crate) fn too_long(what: &str, sender: &NamedSender) -> Cause {
-    let advice = if sender.is_limited_by_routes() {
-        "that the routes between the nodes carry; use a stream, or let the nodes listen on tcp or quic, too"
-    } else {
-        "that the nodes allow; use a stream, or raise endpoint.max_message on both"
-    };
+    let advice = "that the nodes allow; use a stream, or raise endpoint.max_message on both";
     let max = sender.max_message();
     Cause::new(format_args!("the {what} is too long for the {max} bytes {advice}"))
 }

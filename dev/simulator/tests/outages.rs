@@ -50,11 +50,9 @@ fn a_missing_route_loses_nothing() {
 }
 
 #[test]
-fn outages_lose_no_message_while_a_member_has_older_features() {
-    for oldest in rows([Features::V0_10], [Features::V0_9, Features::V0_4]) {
-        for fault in rows([Fault::Streams], [Fault::All, Fault::OneWay, Fault::Reset]) {
-            check_with(fault, oldest);
-        }
+fn outages_lose_no_message_while_a_member_has_the_features_of_0_12() {
+    for fault in rows([Fault::Streams], [Fault::All, Fault::OneWay, Fault::Reset]) {
+        check_with(fault, Features::REQUIRED);
     }
 }
 
@@ -111,11 +109,7 @@ fn check_with(fault: Fault, oldest: Features) {
         };
         let case = Case { seed, fault, schemes, has_large: seed % 4 >= 2, oldest };
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
-        let Ledger { arrivals, mut failures, .. } = runtime.expect("a runtime").block_on(run(case));
-        // A backlog of large messages can move a late datagram out of the 64 on which an older ack reports.
-        if fault == Fault::Streams && case.has_large && !oldest.contains(Features::ACK_RANGES) {
-            failures.remove("calls Some(Lost)");
-        }
+        let Ledger { arrivals, failures, .. } = runtime.expect("a runtime").block_on(run(case));
         if !failures.is_empty() {
             failed
                 .lock()

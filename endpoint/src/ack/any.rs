@@ -4,15 +4,13 @@ use super::{
     Ack,
     ranges::{self, RangeAck},
 };
-use crate::{
-    features::Features,
-    frame::{ACK_LEN, Class, Kind, Lane, Malformed, encoded_payloads::EncodedPayloads},
-};
+use crate::frame::{ACK_LEN, Class, Kind, Lane, Malformed, encoded_payloads::EncodedPayloads};
 
 #[derive(Clone, Debug)]
 pub(crate) enum AnyAck {
-    /// Over streams, and with peers before 0.11.
+    /// Made for a stream. A frame that is handed over may carry it on in datagrams.
     Bitmap(Ack),
+    /// Made for datagrams.
     Ranges(RangeAck),
 }
 
@@ -57,13 +55,8 @@ impl AnyAck {
     }
 
     /// Whether a counter is below a bitmap. Only a stream is sure to have delivered that frame.
-    pub(crate) fn is_far_back(&self, counter: u64) -> bool {
+    fn is_far_back(&self, counter: u64) -> bool {
         matches!(self, Self::Bitmap(ack) if ack.highest.saturating_sub(counter) > u64::BITS.into())
-    }
-
-    /// Whether the lowest frame of a bitmap is missing, so that the gap may go on below it.
-    pub(crate) fn ends_in_gap(&self) -> bool {
-        matches!(self, Self::Bitmap(ack) if ack.seen.leading_zeros() > 0)
     }
 
     pub(super) fn mark(&mut self, counter: u64) {
@@ -80,17 +73,11 @@ impl AnyAck {
         }
     }
 
-    /// Appends the ack to a frame for a peer with these features.
-    pub(super) fn put(
-        &mut self,
-        arrival: u32,
-        class: Class,
-        features: Features,
-        into: &mut EncodedPayloads,
-    ) {
+    /// Appends the ack to a frame.
+    pub(super) fn put(&mut self, arrival: u32, class: Class, into: &mut EncodedPayloads) {
         match self {
             Self::Bitmap(ack) => {
-                let is_timed = ack.lane != Lane::Urgent && features.contains(Features::WINDOWS);
+                let is_timed = ack.lane != Lane::Urgent;
                 let time = if is_timed { &arrival.to_be_bytes()[..] } else { &[] };
                 into.push_slices(
                     class,

@@ -1,4 +1,4 @@
-//! Acks that name ranges of counters, for datagrams to a peer with [`Features::ACK_RANGES`](crate::Features::ACK_RANGES).
+//! Acks that name ranges of counters, for datagrams.
 //!
 //! As with TCP's selective acks (RFC 2018), they have the ranges that have grown last. So every frame is reported soon
 //! after it arrives, however many gaps there are. Some gaps never close, since their frames took another conn.

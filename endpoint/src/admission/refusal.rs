@@ -29,6 +29,8 @@ pub enum RefusalReason {
     NoRoom,
     /// The node is of another cluster.
     OtherCluster,
+    /// The node lacks a [required feature](crate::Features::REQUIRED).
+    Outdated,
     /// Another process uses the key of the node that refuses.
     SameKey,
     /// The node has dialled itself.
@@ -70,7 +72,7 @@ impl RefusalReason {
     }
 
     /// What the operator of the refused node can do.
-    fn remedy(self) -> &'static str {
+    pub(super) fn remedy(self) -> &'static str {
         match self {
             Self::Denied(Denied::Expired) => "have a new one issued",
             Self::Denied(Denied::Foreign | Denied::Malformed | Denied::NoTicket) => {
@@ -80,9 +82,10 @@ impl RefusalReason {
             Self::Denied(Denied::Revoked) => "have a new one issued if it is to come back",
             Self::NoRoom => "raise max_peers there",
             Self::OtherCluster => "check the names of both clusters",
+            Self::Outdated => "upgrade it to 0.12 first",
             Self::SameKey => "give each node a key of its own",
             Self::SameNode => "use the address of another node",
-            Self::Unencrypted => "update it, or use tls or quic",
+            Self::Unencrypted => "remove its endpoint.signing, or use tls or quic",
             Self::Unknown(_) => "see the log there",
         }
     }
@@ -107,6 +110,7 @@ impl fmt::Display for RefusalReason {
             Self::Denied(why) => why.fmt(f),
             Self::NoRoom => f.write_str("there is no room for another peer"),
             Self::OtherCluster => f.write_str("it is of another cluster"),
+            Self::Outdated => f.write_str("it runs rumormill 0.11 or older"),
             Self::SameKey => f.write_str("another process has its key"),
             Self::SameNode => f.write_str("it is this very node"),
             Self::Unencrypted => f.write_str("it does not encrypt its messages"),
@@ -116,7 +120,7 @@ impl fmt::Display for RefusalReason {
 }
 
 /// The reasons with their numbers, which never change.
-const REASONS: [(u8, RefusalReason); 11] = [
+const REASONS: [(u8, RefusalReason); 12] = [
     (1, RefusalReason::Denied(Denied::Expired)),
     (2, RefusalReason::Denied(Denied::Foreign)),
     (3, RefusalReason::Denied(Denied::Malformed)),
@@ -128,6 +132,7 @@ const REASONS: [(u8, RefusalReason); 11] = [
     (9, RefusalReason::SameNode),
     (10, RefusalReason::SameKey),
     (11, RefusalReason::Unencrypted),
+    (12, RefusalReason::Outdated),
 ];
 
 #[cfg(test)]

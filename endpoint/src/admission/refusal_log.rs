@@ -74,17 +74,21 @@ impl RefusalLog {
             RefusalReason::SameNode => None,
             _ => self.admit(Kind::Refused(node, why.number()), now),
         };
-        let clocks = clocks.filter(|_| why.is_date()).map(|clocks| format!("; {clocks}"));
-        let clocks = clocks.unwrap_or_default();
+        let details = match (why, clocks) {
+            // That node cannot read the reason, so its own log has no remedy.
+            (RefusalReason::Outdated, _) => format!("; {}", why.remedy()),
+            (_, Some(clocks)) if why.is_date() => format!("; {clocks}"),
+            _ => String::new(),
+        };
         if why != RefusalReason::SameNode {
             // Without the clocks, which differ each time.
             self.recent.record(RecentRefusal::new(addr, Some(node), why.to_string()), now);
         }
         match admitted {
             Some(unlogged) => {
-                tracing::warn!(%node, %addr, "refused a node: {why}{clocks}{unlogged}");
+                tracing::warn!(%node, %addr, "refused a node: {why}{details}{unlogged}");
             }
-            None => tracing::debug!(%node, %addr, "refused a node: {why}{clocks}"),
+            None => tracing::debug!(%node, %addr, "refused a node: {why}{details}"),
         }
     }
 

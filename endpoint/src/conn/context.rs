@@ -8,7 +8,6 @@ use tokio::{runtime::Handle, time::Instant};
 use crate::{
     config::Signing,
     conn::{coop::FrameCost, read_ahead::Acked},
-    features::Features,
     frame::Lane,
     handshake_message::{MAX_HANDSHAKE_MESSAGE, offer::Offer},
     inbox::overflow::Reservation,
@@ -34,14 +33,12 @@ pub(crate) struct ConnContext {
     pub(crate) key: Option<Weak<SessionKey>>,
     /// What the peer accepts.
     pub(crate) offer: Offer,
-    /// The beginning of each direction, if the handshake has agreed on a sequence.
-    pub(crate) sequence: Option<Sequence>,
+    /// The beginning of each direction, for frames that are encrypted.
+    pub(crate) sequence: Sequence,
     /// Whether this node has dialled the conn.
     pub(crate) is_dialled: bool,
     /// Whether the peer has an invitation in place of a ticket.
     pub(crate) is_invited: bool,
-    /// Whether the peer could dial a stream to this node when the conn began.
-    pub(crate) accepts_streams: bool,
     /// The runtime of the conn's task.
     pub(crate) runtime: Handle,
     pub(crate) info: Info,
@@ -76,20 +73,10 @@ impl ConnContext {
         self.info.caps.delivery == Delivery::Datagram
     }
 
-    /// Whether these are datagrams whose acks name ranges. No new frame exceeds a packet then.
-    pub(crate) fn has_ack_ranges(&self) -> bool {
-        self.is_lossy() && self.offer.features.contains(Features::ACK_RANGES)
-    }
-
     /// Returns the length of the longest datagram that the transport declares to need no IP fragments. The path has
     /// carried a handshake.
     pub(crate) fn max_packet(&self) -> usize {
         self.info.caps.packet.max(MAX_HANDSHAKE_MESSAGE).min(self.max_frame)
-    }
-
-    /// Whether these are datagrams to a peer that takes frames in fragments.
-    pub(crate) fn has_fragments(&self) -> bool {
-        self.has_ack_ranges() && self.offer.features.contains(Features::FRAGMENTS)
     }
 
     /// Returns the size with which datagrams begin.
@@ -98,12 +85,12 @@ impl ConnContext {
             return PacketSize::fixed(self.max_packet());
         };
         let safe = MAX_HANDSHAKE_MESSAGE.max(*range.start()).min(self.max_frame);
-        if self.has_fragments() { PacketSize::probed(safe, now) } else { PacketSize::fixed(safe) }
+        PacketSize::probed(safe, now)
     }
 
     /// Whether frames open only in the order in which they were sent, and without a gap.
     pub(crate) fn is_sequenced(&self) -> bool {
-        self.sequence.is_some() && !self.is_lossy()
+        self.key.is_some() && !self.is_lossy()
     }
 
     /// Whether the transport has authenticated the peer, and encrypts.
@@ -113,16 +100,10 @@ impl ConnContext {
             && self.info.proof == Some(PeerIdentity::Node(self.peer.node()))
     }
 
-    /// Whether the peer leaves the protection of its frames to the transport. If it does so wrongly, a
-    /// confidential endpoint has refused it in the handshake.
-    pub(crate) fn peer_relies_on_transport(&self) -> bool {
-        self.is_authenticated_by_transport() || self.offer.sends_unprotected_frames(&self.info)
-    }
-
     /// Whether frames of the peer that are not encrypted have to be signed; `None` if they are
     /// refused, because a genuine peer encrypts.
     pub(crate) fn unencrypted(&self) -> Option<Require> {
-        match (self.peer_relies_on_transport(), &self.key) {
+        match (self.is_authenticated_by_transport(), &self.key) {
             (true, Some(_)) => Some(Require::Nothing),
             (false, Some(_)) => None,
             (true, None) if self.shared.config.signing == Signing::UnlessSecure => {

@@ -12,7 +12,6 @@ use tokio::time::{Instant, timeout};
 use crate::{
     conn::context::ConnContext,
     error::RequestError,
-    features::Features,
     flow::SIGNALS,
     frame::{
         Class, INBOX_CANCEL, INBOX_CHECK, INBOX_PAUSE, INBOX_RESUME, Kind, Lane, NAMED_MESSAGE,
@@ -25,12 +24,9 @@ use crate::{
 };
 
 impl ConnContext {
-    /// Whether a piece must not be acked, since its message cannot be completed. An older sender would
-    /// repeat it without end, so its message is dropped instead.
+    /// Whether a piece must not be acked, since its message cannot be completed.
     pub(super) fn refuses(&self, lane: Lane, piece: &Piece) -> bool {
-        !self.is_lossy()
-            && self.offer.features.contains(Features::REWINDS)
-            && self.session.reassembly.lock().lacks_beginning(lane as usize, piece)
+        !self.is_lossy() && self.session.reassembly.lock().lacks_beginning(lane as usize, piece)
     }
 
     /// Adds a piece to its message. Returns the messages that are complete now: a datagram may have held up several.

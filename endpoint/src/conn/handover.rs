@@ -10,8 +10,6 @@ use tokio::time::Instant;
 
 use crate::{
     conn::context::ConnContext,
-    error::TransferError,
-    features::Features,
     frame::Lane,
     link::sent_frames::{AckTimeouts, Unacked},
     peer::{retransmits::Holder, unsent::GiveUp},
@@ -55,14 +53,6 @@ impl ConnContext {
         let mut state = link.lock();
         if !link.held().has(lane) {
             return;
-        }
-        // Before 0.8, which has brought this feature, a receiver drops the acked frame that waits for its inbox.
-        if lane == Lane::Bulk
-            && !session.offer.get().is_some_and(|it| it.features.contains(Features::JOINS))
-            && state.sent_frames.is_bulk_ack_repeated()
-        {
-            tracing::debug!("the conn of an older receiver has ended while its inbox was full");
-            peer.transfers.fail(|| TransferError::Lost);
         }
         let ack_timeouts = AckTimeouts::of(link.delivery(), shared.config.timeouts);
         let Unacked { retransmits, lost } =

@@ -19,7 +19,6 @@ use tokio::{
 
 use crate::{
     conn::context::ConnContext,
-    features::Features,
     frame::{Class, INBOX_PAUSE, INBOX_RESUME, Lane, message_batch::MessageBatch},
     inbox::{Room, SLOW_INTERVAL, Undelivered, overflow::Reservation},
     limits::conn::Place,
@@ -144,8 +143,7 @@ impl ConnContext {
 
     /// Whether anything may follow on the conn that does not need the inbox.
     fn expects_more(&self) -> bool {
-        !self.peer.requests.is_empty()
-            || (self.shared.has_protocols() && self.offer.features.contains(Features::PROTOCOLS))
+        !self.peer.requests.is_empty() || self.shared.has_protocols()
     }
 }
 

@@ -23,7 +23,7 @@ use crate::{
     handshake_message::{HandshakeMessage, StatelessReset},
     link::{ABORTED, state::ConnState},
     opened_frame::OpenedFrame,
-    peer::{conns::ConnRole, unsent::GiveUp},
+    peer::conns::ConnRole,
     seal::OpenError,
     session::{CachedKey, EncryptedHead, Sequence, exchange},
     stats::{
@@ -48,8 +48,8 @@ struct Arrivals {
 struct Decryption {
     /// The session key of the last frame.
     key: CachedKey,
-    /// The position of the next frame, if the handshake has agreed on a sequence.
-    sequence: Option<Sequence>,
+    /// The position of the next frame.
+    sequence: Sequence,
     /// A frame is copied here if other messages share its buffer.
     memory: BytesMut,
 }
@@ -84,7 +84,7 @@ impl ConnContext {
         let mut partial_frames = PartialFrames::new(self.max_frame);
         let mut had_due = false;
         let mut narrow_lanes =
-            [Lane::Heavy, Lane::Bulk].map(|lane| self.has_ack_ranges().then_some(lane));
+            [Lane::Heavy, Lane::Bulk].map(|lane| self.is_lossy().then_some(lane));
         let mut timer = pin!(sleep_until(Instant::now() + IDLE_GRACE_PERIOD));
         loop {
             let bytes = arrived.iter().map(Bytes::len).sum();
@@ -95,7 +95,7 @@ impl ConnContext {
                 self.join_fragments(&mut arrived, &mut partial_frames, now);
             }
             budget.consume(bytes).await;
-            if arrived.len() > 1 && !self.peer_relies_on_transport() {
+            if arrived.len() > 1 && !self.is_authenticated_by_transport() {
                 decryption.memory.reserve(bytes.min(MAX_MEMORY));
             }
             for whole in arrived.drain(..) {
@@ -266,7 +266,7 @@ impl ConnContext {
         whole: Bytes,
         Decryption { key, sequence, memory }: &mut Decryption,
     ) -> Result<OpenedFrame, Rejected> {
-        let position = sequence.as_mut().map(Sequence::advance);
+        let position = sequence.advance();
         let lane = head.lane;
         let counter = head.counter;
         let opener = &self.session.opener;
@@ -277,13 +277,13 @@ impl ConnContext {
         }
         let payloads = match whole.try_into_mut() {
             Ok(mut own) => {
-                key.open_in_place(head, position, &mut own)?;
+                key.open_in_place(position, &mut own)?;
                 long_buffers::keep_after_use(own.freeze())
             }
             Err(shared) => {
                 memory.clear();
                 memory.extend_from_slice(&shared);
-                key.open_in_place(head, position, memory)?;
+                key.open_in_place(position, memory)?;
                 memory.split().freeze()
             }
         };
@@ -397,7 +397,7 @@ impl ConnContext {
     /// Whether a frame that was opened before comes from the peer itself, which sends unacked frames
     /// again when one conn replaces another. That is no fault, so it is not counted as one.
     fn is_retransmit(&self, state: &ConnState, lane: Lane, counter: u64) -> bool {
-        if self.is_sequenced() || self.peer_relies_on_transport() {
+        if self.is_sequenced() || self.is_authenticated_by_transport() {
             return true;
         }
         // A third party can repeat datagrams, too, so only the first of each on a new conn passes.
@@ -432,7 +432,7 @@ impl ConnContext {
         let was_full =
             sent_frames.is_full() || sent_frames.is_window_full() || sent_frames.is_held_back();
         let round_trip = sent_frames.window().rtt().latest();
-        let outcome = sent_frames.on_ack(ack, arrival, &self.ack_timeouts, now);
+        let outcome = sent_frames.on_ack(ack, arrival, now);
         // Timeouts grow with the latest round trip. If a pause has held this ack up, they would stay long for as long
         // as the conn is idle, and a lost path would be noticed late. Another ack shows whether the link is slow.
         if sent_frames.window().rtt().latest() > round_trip + MAX_ROUND_TRIP_JUMP
@@ -449,7 +449,6 @@ impl ConnContext {
         }
         self.shared.counters.carried(outcome.carried);
         self.note_acked_frame(outcome.longest);
-        self.peer.give_up_frames(&outcome.lost, GiveUp::Unreported);
         for piece in &outcome.pieces {
             if let Some(message) = self.peer.outbox.on_piece_acked(ack.lane(), *piece) {
                 self.shared.counters.carried(message.class.one_message());

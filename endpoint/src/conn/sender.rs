@@ -31,7 +31,7 @@ use crate::{
         unflushed::MAX_FLUSHED_BYTES,
     },
     peer::{conns::ConnRole, dialer::DialReason},
-    session::{Sequence, SessionKey},
+    session::SessionKey,
     stats::transport::Direction,
 };
 
@@ -205,8 +205,7 @@ impl<'a> FrameSender<'a> {
 
     /// Adds the pending acks to a frame of `lane`. Returns whether there were any.
     fn add_acks(&mut self, lane: Lane) -> bool {
-        let features = self.context.offer.features;
-        self.state.pending_acks.take(lane.classes()[0], features, &mut self.payloads)
+        self.state.pending_acks.take(lane.classes()[0], &mut self.payloads)
     }
 
     /// Adds a probe to a frame of messages if the window or a transfer needs its ack. Returns whether the peer acks the
@@ -221,16 +220,16 @@ impl<'a> FrameSender<'a> {
         let is_needed = lane != Lane::Urgent
             && self.payloads.messages() != [0; 3]
             && len <= self.context.max_frame
-            && (is_awaited || self.state.sent_frames.needs_ack(lane, len));
+            && (is_awaited || self.state.sent_frames.window().needs_ack(len));
         if is_needed {
             self.payloads.push(lane.classes()[0], Kind::Probe, &[]);
         }
         is_needed
     }
 
-    /// Adds the next frame to the batch. Returns its counter; `None` if the conn is aborted instead.
-    fn seal(&mut self, lane: Lane, is_ack_eliciting: bool, now: Instant) -> Option<u64> {
-        let ConnContext { shared, peer, session, link, .. } = self.context;
+    /// Adds the next frame to the batch. Returns its counter.
+    fn seal(&mut self, lane: Lane, is_ack_eliciting: bool, now: Instant) -> u64 {
+        let ConnContext { shared, session, link, .. } = self.context;
         debug_assert!(link.held().has(lane) || self.payloads.messages() == [0; 3]);
         let sealer = &session.sealer;
         let is_prompt = self.ask_for_ack(lane);
@@ -242,20 +241,13 @@ impl<'a> FrameSender<'a> {
             self.state.has_coalesced = messages[Class::Bulk as usize] > 1;
         }
         let is_encrypted_by_transport = self.context.is_authenticated_by_transport();
-        let mut position = None;
+        let mut encryption = None;
         let (counter, frame) = match self.sealing.as_ref().filter(|_| !is_encrypted_by_transport) {
             Some(key) => {
                 let counter = sealer.next_counter(lane);
-                position = self.state.sequence.as_mut().map(Sequence::advance);
-                let Some(frame) = key.seal_payloads((lane, counter), position, payloads) else {
-                    tracing::warn!(node = %peer.node(), "renewing a key that has refused a nonce");
-                    shared.counters.uncertain(messages);
-                    peer.transfers.fail(|| TransferError::Lost);
-                    key.retire();
-                    link.abort();
-                    return None;
-                };
-                (counter, frame)
+                let position = self.state.sequence.advance();
+                encryption = Some((key.clone(), position));
+                (counter, key.seal_payloads((lane, counter), position, payloads))
             }
             None => {
                 let sign = self.sealing.is_none().then_some(&shared.key);
@@ -270,13 +262,13 @@ impl<'a> FrameSender<'a> {
                 .with_piece(self.piece.take())
                 .with_prompt_ack(is_prompt)
                 .with_receipts(receipts)
-                .sealed_with(&self.sealing, position);
+                .with_encryption(encryption);
             self.state.sent_frames.on_sent(sent_frame);
             self.state.last_frame = now;
             link.expect_ack();
         }
         self.state.batch.push(frame);
-        Some(counter)
+        counter
     }
 
     /// Whether the transfers to the peer let this conn send bulk messages now.
@@ -342,10 +334,9 @@ impl<'a> FrameSender<'a> {
         packet.saturating_sub(HEAD + signature + MESSAGE_HEAD)
     }
 
-    /// Whether the conn sends all that it has at once, since it closes. Datagrams would overflow the link, so they
-    /// do that only to an older peer.
+    /// Whether a stream sends all that it has at once, since it closes. Datagrams would overflow the link.
     fn ignores_window(&self) -> bool {
-        self.context.link.state() != OPEN && !self.context.has_ack_ranges()
+        self.context.link.state() != OPEN && !self.is_lossy()
     }
 
     fn is_lossy(&self) -> bool {

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{
     conn::context::ConnContext,
-    features::Features,
     flow::PROGRESS_TIMEOUT,
     link::{Link, Scope},
     peer::{Peer, conns::ConnRole, dialer::DialReason, retransmits::Holder, route::health::Stall},
@@ -21,8 +20,8 @@ use crate::{
 impl ConnContext {
     /// Waits until this conn is silent although its peer answers elsewhere. Cancel-safe.
     pub(super) async fn stalled(&self, role: ConnRole) {
-        // Datagrams have a short timeout. A peer without pieces is silent while it sends a long frame.
-        if self.is_lossy() || !self.offer.features.contains(Features::PIECES) {
+        // Datagrams have a short timeout.
+        if self.is_lossy() {
             return pending().await;
         }
         let read = self.shared.config.timeouts.read;

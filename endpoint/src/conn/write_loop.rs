@@ -176,9 +176,7 @@ impl<'a> WriteLoop<'a> {
     fn drain_once_acked(&mut self, state: &mut ConnState) {
         let ConnContext { peer, link, .. } = &**self.context;
         let sent_frames = &mut state.sent_frames;
-        let has_pieces =
-            || self.context.is_lossy() && peer.outbox.has_begun_long(Lane::Bulk) == Some(true);
-        let lanes: &[Lane] = if self.context.has_ack_ranges() || has_pieces() {
+        let lanes: &[Lane] = if self.context.is_lossy() {
             &[Lane::Heavy, Lane::Bulk]
         } else if peer.outbox.is_addressed() {
             &[Lane::Heavy]

@@ -20,8 +20,8 @@ impl Endpoint {
         self.inner.role.get_or_init(|| Features::IS_CLIENT);
     }
 
-    /// Has the endpoint offer and use only the features in `mask`, as an older version does. This is for tests.
-    /// It changes what is negotiated, and brings back no other behaviour of that version.
+    /// Has the endpoint offer and use only the features in `mask`, so that tests can speak as version 0.12
+    /// with [`Features::REQUIRED`]. It changes what is negotiated, and brings back no other behaviour of that version.
     ///
     /// # Panics
     /// If the endpoint has a mask already, or has used its features in a handshake.

@@ -162,7 +162,7 @@ impl EndpointInner {
     async fn test_beside(self: &Arc<Self>, link: &Link, addr: &Addr, node: NodeId) -> RouteReport {
         match self.run_short_trial(addr, node).await {
             Ok(trial) if trial.carries_long == Some(true) => self.complete(addr, trial).await,
-            // A few lost packets look like a wrong MTU, and an older peer echoes no probe.
+            // A few lost packets look like a wrong MTU, and a trial may have sent no probe.
             Ok(_) => self.test_by_trial(addr, Some(node)).await,
             Err(error) => {
                 debug!(%addr, ?error, "a test from a new socket has failed, and is repeated");

@@ -43,7 +43,7 @@ impl Endpoint {
     /// most `deadline`. It takes them from the iterator as fast as the link and the receiving program allow.
     ///
     /// After `Ok`, a receiver that keeps running and reading gets each of them, once and in order. Its program
-    /// may not have read them yet. If the peer is older than 0.9, some can still be lost when a conn ends.
+    /// may not have read them yet.
     /// A transfer to a node without an inbox fails, unless that is older than 0.13 and cannot report it.
     /// Concurrent transfers to one node interleave.
     ///

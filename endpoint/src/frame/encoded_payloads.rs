@@ -16,7 +16,7 @@ use crate::frame::{
 /// Short messages are copied here when they are queued, and their frame is then made in place. That
 /// costs less than an allocation for each message.
 #[derive(Debug, Default)]
-pub(crate) struct EncodedPayloads {
+pub struct EncodedPayloads {
     /// At least [`HEAD`] bytes that are not used, then the payloads.
     buffer: Vec<u8>,
     /// The position of the first payload.
@@ -46,7 +46,8 @@ impl EncodedPayloads {
         encoded
     }
 
-    pub(crate) fn of<'a>(payloads: impl Iterator<Item = &'a Payload> + Clone) -> Self {
+    /// Encodes these payloads.
+    pub fn of<'a>(payloads: impl Iterator<Item = &'a Payload> + Clone) -> Self {
         let len = payloads.clone().map(|payload| PAYLOAD_HEAD + payload.bytes.len()).sum();
         let mut encoded = Self::with_capacity(len);
         payloads.for_each(|payload| encoded.push(payload.class, payload.kind, &payload.bytes));

@@ -51,8 +51,8 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) refusal: Option<Refusal>,
     /// What the peer accepts, once it is authenticated.
     pub(crate) peer_offer: Offer,
-    /// The sequence of frames, if both sides have agreed on one.
-    pub(crate) sequence: Option<Sequence>,
+    /// The sequence of encrypted frames, which begins with a key exchange.
+    pub(crate) sequence: Sequence,
     /// The admission rules at the beginning of the handshake.
     pub(crate) rules: RulesVersion,
     /// The turn of a dialer that has presented an invitation.
@@ -91,6 +91,10 @@ pub(crate) enum HandshakeError {
     Forgotten,
     /// The maximum number of peers is known.
     NoRoom(Error),
+    /// The peer lacks a required feature.
+    Outdated,
+    /// The conn's frames would have no room for a piece.
+    SmallFrames,
     /// The peer cannot encrypt frames, and neither does the transport.
     Unencrypted,
 }
@@ -99,7 +103,7 @@ pub(crate) enum HandshakeError {
 pub(crate) enum ListenerReply {
     /// An answer with a key, by which both sides agree on a session key.
     Key(KeyAnswer),
-    /// Any message of version 0.1.
+    /// Any other message.
     Message(HandshakeMessage),
 }
 
@@ -109,22 +113,6 @@ pub(crate) struct Claimed {
     pub(crate) party: NodeSession,
     /// The random number that the peer has drawn.
     pub(crate) nonce: Nonce,
-    pub(crate) reader: CanRead,
-}
-
-/// Whether a peer can read a [`RefusalMessage`]. Nodes of version 0.1 take it for a violation
-/// of the protocol on a stream, and would report that instead of a refusal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CanRead {
-    Yes,
-    No,
-}
-
-impl CanRead {
-    /// Whether the sender of a Hello of `len` bytes can: it has padded it.
-    pub(crate) fn of_dialer(hello: &Hello, len: usize) -> Self {
-        if min_len(hello) < len { Self::Yes } else { Self::No }
-    }
 }
 
 impl From<ExchangeError> for HandshakeError {
@@ -153,7 +141,7 @@ impl<'a> HandshakeConn<'a> {
             claimed: None,
             refusal: None,
             peer_offer: Offer::NONE,
-            sequence: None,
+            sequence: Sequence::default(),
             rules: endpoint.rules_version(),
             turn: None,
             eviction: None,
@@ -333,8 +321,8 @@ impl<'a> HandshakeConn<'a> {
         }
     }
 
-    /// Encodes a Hello. Over datagrams its padding allows longer replies. Over streams a single zero
-    /// shows that this node can read a [`RefusalMessage`].
+    /// Encodes a Hello. Over datagrams its padding allows longer replies. Over streams, a listener
+    /// of 0.12 sends a [`RefusalMessage`] only if the Hello has padding, so it gets a single zero.
     pub(crate) fn encode_hello(&self, hello: &Hello) -> Bytes {
         let padded = match self.info.caps.delivery {
             Delivery::Stream => min_len(hello) + 1,
@@ -343,26 +331,32 @@ impl<'a> HandshakeConn<'a> {
         HandshakeMessage::Hello(hello.clone()).encode(padded)
     }
 
-    /// If `error` means that this node refuses the peer, logs that and tells the peer, unless it
-    /// cannot read that.
+    /// If `error` means that this node refuses the peer, logs that and tells the peer.
     pub(crate) async fn refuse(&mut self, error: &HandshakeError) {
-        let Some(Claimed { party, nonce, reader }) = self.claimed else { return };
+        let Some(Claimed { party, nonce }) = self.claimed else { return };
         let own = self.endpoint.us;
         let why = match error {
             HandshakeError::Denied(_, why) => RefusalReason::Denied(*why),
             HandshakeError::NoRoom(_) => RefusalReason::NoRoom,
+            HandshakeError::Outdated => RefusalReason::Outdated,
             HandshakeError::Unencrypted => RefusalReason::Unencrypted,
             HandshakeError::Rejected(Rejected::Cluster) => RefusalReason::OtherCluster,
             HandshakeError::Rejected(Rejected::Myself) if party == own => RefusalReason::SameNode,
             HandshakeError::Rejected(Rejected::Myself) => RefusalReason::SameKey,
             _ => return,
         };
-        let clocks = match reader {
-            CanRead::Yes => self.send_refusal(why, nonce).await,
-            CanRead::No => None,
-        };
+        let clocks = self.send_refusal(why, nonce).await;
+        self.log_refusal(party.node, why, clocks);
+    }
+
+    pub(super) fn log_refusal(
+        &self,
+        node: NodeId,
+        why: RefusalReason,
+        clocks: Option<ClockDifference>,
+    ) {
         let addr = self.dialled.as_ref().unwrap_or(&self.info.remote);
-        self.endpoint.refusal_log.refused(party.node, addr, why, clocks, Instant::now());
+        self.endpoint.refusal_log.refused(node, addr, why, clocks, Instant::now());
     }
 
     /// Returns the refusal if the peer has sent one and then nothing else, and otherwise `error`.

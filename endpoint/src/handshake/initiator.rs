@@ -10,17 +10,14 @@ use tokio::{
 use tracing::{Instrument, debug, debug_span, trace};
 
 use super::{
-    Established, HandshakeData, check_expected,
-    conn::{
-        CanRead, Claimed, HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected,
-    },
+    Established, HandshakeData, check_expected, check_offer,
+    conn::{Claimed, HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected},
     is_confirmed, offer_in,
 };
 use crate::{
     admission::refusal::RefusalReason,
     connect::race::begin_confirming,
     error::{Error, NoPeer},
-    features::Features,
     frame::{Frame, Lane},
     handshake_message::{
         HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce,
@@ -29,7 +26,7 @@ use crate::{
     limits::conn::Permit,
     peer::{Peer, conns::ConnRole, dialer::DialEvent, session::Session},
     session::{
-        SessionKey,
+        Sequence, SessionKey,
         exchange::{DialerExchange, KeyAnswer, is_marked},
     },
     shared::inner::EndpointInner,
@@ -93,6 +90,8 @@ pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) ->
         HandshakeError::ProbeLost => NoPeer::ProbeLost,
         HandshakeError::Tls => NoPeer::Tls,
         HandshakeError::Forgotten => NoPeer::Forgotten,
+        HandshakeError::Outdated => NoPeer::Outdated,
+        HandshakeError::SmallFrames => NoPeer::SmallFrames,
         HandshakeError::Unencrypted => NoPeer::Unencrypted,
         HandshakeError::Refused(refusal) => match refusal.why {
             RefusalReason::OtherCluster => NoPeer::OtherCluster,
@@ -160,8 +159,7 @@ impl HandshakeConn<'_> {
             }
         };
         let theirs = reply.claim.party;
-        self.claimed =
-            Some(Claimed { party: theirs, nonce: reply.challenge, reader: CanRead::Yes });
+        self.claimed = Some(Claimed { party: theirs, nonce: reply.challenge });
         let expires = self.check(&reply.claim)?;
         // From here on the listener expects frames.
         self.claimed = None;
@@ -172,12 +170,17 @@ impl HandshakeConn<'_> {
             return rejected(Rejected::Forged);
         }
         self.check_unencrypted()?;
+        self.check_max_frame(&reply.claim)?;
         let session = self.session_for(theirs).ok_or(HandshakeError::Rejected(Rejected::Forged))?;
         let confirm = self.confirm(&session, lane, &reply.challenge);
         let is_reply = |_: &Self, whole: &_| is_confirmed(&session, whole, &nonce);
         let confirmed = Frame::parse(self.request_reply(confirm, deadline, is_reply).await?);
+        let offer = confirmed.map_or(Offer::NONE, |frame| offer_in(&frame));
+        // The listener expects frames, so it is not sent the reason.
+        check_offer(offer)
+            .inspect_err(|_| self.log_refusal(theirs.node, RefusalReason::Outdated, None))?;
         let (peer, session) = self.register_peer(session, expected, &reply.claim, None)?;
-        self.on_offer(&session, confirmed.map_or(Offer::NONE, |frame| offer_in(&frame)), None);
+        self.on_offer(&session, offer);
         let dialer = self.endpoint.us.node;
         let peer_max = reply.claim.max_frame;
         let key = None;
@@ -207,12 +210,13 @@ impl HandshakeConn<'_> {
         let endpoint = self.endpoint;
         let theirs = claim.party;
         let nonce = answer.refusal_nonce();
-        self.claimed = Some(Claimed { party: theirs, nonce, reader: CanRead::Yes });
+        self.claimed = Some(Claimed { party: theirs, nonce });
         let expires = self.check(claim)?;
+        check_expected(expected, theirs.node)?;
+        check_offer(answer.offer())?;
+        self.check_max_frame(claim)?;
         // From here on the listener expects a confirmation.
         self.claimed = None;
-        check_expected(expected, theirs.node)?;
-        self.check_offer(answer.offer())?;
         let mut _confirmation = None;
         if let Some(peer) = expected {
             // The timeout of a dial has no room for a further round trip on a long path.
@@ -222,9 +226,7 @@ impl HandshakeConn<'_> {
             }
         }
         begin_confirming();
-        let has_channels =
-            self.endpoint.unmasked(answer.offer().features).contains(Features::CHANNELS);
-        let channel = expected.and_then(|peer| peer.id.channel()).filter(|_| has_channels);
+        let channel = expected.and_then(|peer| peer.id.channel());
         let main = expected.filter(|peer| peer.id.is_main());
         let (_turn, session, known) = endpoint.shared_key(main, answer, deadline).await?;
         // Under a shared key, a frame of one channel could be replayed on another.
@@ -232,17 +234,14 @@ impl HandshakeConn<'_> {
         let now = endpoint.config.clock.moment();
         let keys = (&endpoint.shared.key, session.opener.peer().clone());
         let said = (&endpoint.cluster, hello, answer);
-        let (exchange, confirm) = DialerExchange::confirm_with(
-            said,
-            (lane, Offer { channel, ..self.offer() }),
-            keys,
-            known,
-        )?;
+        let (exchange, confirm) =
+            DialerExchange::confirm(said, (lane, Offer { channel, ..self.offer() }), keys, known)?;
         self.request_reply(confirm, deadline, |_, whole| Ok(exchange.is_confirmed(whole)?)).await?;
         let (peer, session) = self.register_peer(session, expected, claim, channel)?;
         let key = exchange.key(now);
         session.keys.add(&key);
-        self.on_offer(&session, answer.offer(), Some(exchange.transcript()));
+        self.on_offer(&session, answer.offer());
+        self.sequence = Sequence::new(exchange.transcript(), self.info.caps.delivery);
         let dialer = endpoint.us.node;
         let peer_max = claim.max_frame;
         let key = Some(key);

@@ -33,8 +33,7 @@ impl HandshakeConn<'_> {
     ) -> HandshakeResult<Duration> {
         let max_frame = self.info.caps.max_message.min(answer.claim.max_frame as usize);
         let features = self.endpoint.unmasked(answer.offer().features);
-        let is_possible =
-            !self.is_lossy() && max_frame >= PROBE_LEN && features.contains(Features::PATH_PROBES);
+        let is_possible = !self.is_lossy() && max_frame >= PROBE_LEN;
         if self.probe == Probe::None || !is_possible || self.goal.is_obsolete() {
             return Ok(Duration::ZERO);
         }

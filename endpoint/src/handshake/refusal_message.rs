@@ -1,8 +1,6 @@
 //! The handshake messages by which nodes tell each other why one refuses the other.
 //!
-//! They are not authenticated, so they explain a failure and never cause one. Version 0.1
-//! does not know them: over datagrams it ignores them, and over streams it gets none, because its
-//! [`Hello`](super::message::Hello) has no padding there.
+//! They are not authenticated, so they explain a failure and never cause one.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -101,7 +99,7 @@ mod tests {
             let bytes = message.encode();
             assert!(bytes.len() <= MAX_LEN);
             assert_eq!(RefusalMessage::parse(&bytes), Some(message));
-            assert_eq!(HandshakeMessage::parse(&bytes), Ok(None), "as the first release reads it");
+            assert_eq!(HandshakeMessage::parse(&bytes), Ok(None));
             for len in 0..bytes.len() {
                 assert_eq!(RefusalMessage::parse(&bytes[..len]), None, "{len} bytes");
             }

@@ -8,10 +8,8 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, debug, debug_span, trace};
 
 use super::{
-    Established, HandshakeData, check_expected, confirms,
-    conn::{
-        CanRead, Claimed, HandshakeConn, HandshakeError, HandshakeResult, parse_message, rejected,
-    },
+    Established, HandshakeData, check_expected, check_offer, confirms,
+    conn::{Claimed, HandshakeConn, HandshakeError, HandshakeResult, parse_message, rejected},
     offer_in,
     path_probe::{is_probe, number_of_probe},
 };
@@ -19,11 +17,14 @@ use crate::{
     features::Features,
     frame::{Frame, Lane, fragment::is_fragment},
     handshake::LastFlight,
-    handshake_message::{HandshakeMessage, Hello, HelloReply, Nonce, StatelessReset, reset_token},
+    handshake_message::{
+        HandshakeMessage, Hello, HelloReply, Nonce, StatelessReset, offer::asks_for_offer,
+        reset_token,
+    },
     limits::accept::source_of,
     peer::{Peer, session::Session},
     session::{
-        EncryptedHead,
+        EncryptedHead, Sequence,
         exchange::{Confirmed, ExchangeError, ListenerExchange, is_marked, is_message},
     },
     shared::inner::EndpointInner,
@@ -116,7 +117,8 @@ async fn authenticate_dialer(
             endpoint.refusal_log.refused_by(&conn.info.remote, refusal, Instant::now());
             return None;
         }
-        HandshakeError::Denied(..) => Rejected::Denied,
+        HandshakeError::Denied(..) | HandshakeError::Outdated => Rejected::Denied,
+        HandshakeError::SmallFrames => Rejected::Malformed,
         HandshakeError::Unencrypted => Rejected::Unsigned,
         HandshakeError::NoRoom(_) => Rejected::Crowded,
         HandshakeError::Rejected(why) => *why,
@@ -269,8 +271,7 @@ impl HandshakeConn<'_> {
         {
             return self.send(pending.reply.clone(), deadline).await;
         }
-        let reader = CanRead::of_dialer(&hello, len);
-        self.claimed = Some(Claimed { party: hello.claim.party, nonce: hello.nonce, reader });
+        self.claimed = Some(Claimed { party: hello.claim.party, nonce: hello.nonce });
         let expires = self.check(&hello.claim)?;
         let session = self.endpoint.peek_session(hello.claim.party);
         let session = session.ok_or(HandshakeError::Rejected(Rejected::Forged))?;
@@ -283,7 +284,7 @@ impl HandshakeConn<'_> {
     }
 
     /// Returns the answer to a Hello, with a key for the exchange if both sides can do one. A marked
-    /// nonce is never signed in the old form, so no attacker can prevent the exchange.
+    /// nonce is never signed in a sealed frame, so no attacker can prevent the exchange.
     fn answer(
         &mut self,
         hello: &Hello,
@@ -294,8 +295,12 @@ impl HandshakeConn<'_> {
         let nonce = hello.nonce;
         let endpoint = self.endpoint;
         if endpoint.has_session_keys() && is_marked(&nonce) {
+            // A dialer that cannot read an offer has none either.
+            if !asks_for_offer(&nonce) {
+                return Err(HandshakeError::Outdated);
+            }
             let known = session.keys.resumable(endpoint.config.clock.moment());
-            let (exchange, answer) = ListenerExchange::answer_with(
+            let (exchange, answer) = ListenerExchange::answer(
                 &endpoint.cluster,
                 hello,
                 (claim, self.offer()),
@@ -324,7 +329,8 @@ impl HandshakeConn<'_> {
             DialerProof::Frame(frame) => offer_in(frame),
             DialerProof::Exchange(confirmed, _) => confirmed.offer,
         };
-        self.check_offer(offer)?;
+        check_offer(offer)?;
+        self.check_max_frame(&hello.claim)?;
         // A new session would count as a restart of the member, and end the calls to it.
         if offer.features.contains(Features::IS_CLIENT)
             && self.endpoint.peer(session.theirs.node).is_some_and(|peer| peer.is_live_member())
@@ -336,14 +342,14 @@ impl HandshakeConn<'_> {
         // Signed frames are bound to no channel, so they could be replayed on another.
         let channel = offer.channel.filter(|_| matches!(proof, DialerProof::Exchange(..)));
         let (peer, session) = self.register_peer(session, expected, &hello.claim, channel)?;
+        self.on_offer(&session, offer);
         let (lane, key, reply, confirm) = match proof {
             DialerProof::Frame(frame) => {
-                self.on_offer(&session, offer, None);
                 let reply = self.confirm(&session, frame.lane, &hello.nonce);
                 (frame.lane, None, reply, frame.whole().clone())
             }
             DialerProof::Exchange(Confirmed { lane, key, reply, transcript, .. }, confirm) => {
-                self.on_offer(&session, offer, Some(&transcript));
+                self.sequence = Sequence::new(&transcript, self.info.caps.delivery);
                 // The dialer may send frames as soon as it has the reply.
                 session.keys.add(&key);
                 (lane, Some(key), reply, confirm)

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::{
+    check_offer,
     conn::{HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected},
     datagram_probes::{Loss, Probes},
     initiator::{MAX_HELLOS, check_room, dial_error},
@@ -73,18 +74,18 @@ impl HandshakeConn<'_> {
         let features = self.endpoint.unmasked(features);
         let mut trial =
             Trial { node, answer_time, round_trip: None, carries_long: None, loss: None };
+        // The peer may be of a version that echoes no probes. No such version has this feature.
+        if !features.contains(Features::FRAGMENTS) {
+            return Ok(trial);
+        }
         let max_frame = self.info.caps.max_message.min(claim.max_frame as usize);
-        if self.is_lossy() && features.contains(Features::DATAGRAM_PROBES) {
-            let len =
-                required_packet(&self.info, &self.writer, features).min(max_frame).min(PROBE_LEN);
+        if self.is_lossy() {
+            let len = required_packet(&self.info, &self.writer).min(max_frame).min(PROBE_LEN);
             let probes = self.probe_datagrams(probes, len).await?;
             trial.round_trip = probes.round_trip();
             trial.carries_long = Some(probes.has_large_echo());
             trial.loss = Some(probes.loss());
-        } else if !self.is_lossy()
-            && features.contains(Features::PATH_PROBES)
-            && max_frame >= PROBE_LEN
-        {
+        } else if max_frame >= PROBE_LEN {
             self.probe_stream(&mut trial, features).await?;
         }
         Ok(trial)
@@ -102,7 +103,7 @@ impl HandshakeConn<'_> {
             match self.send_hello(self.encode_hello(&hello), deadline, is_reply).await?.1 {
                 ListenerReply::Key(answer) => {
                     let offer = answer.offer();
-                    self.check_offer(offer)?;
+                    check_offer(offer)?;
                     return Ok((answer.claim, Some(offer.features), sent.elapsed()));
                 }
                 ListenerReply::Message(HandshakeMessage::Answer(reply)) => {

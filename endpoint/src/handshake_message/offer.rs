@@ -3,13 +3,12 @@
 use std::num::NonZeroU64;
 
 use bytes::{Buf, Bytes};
-use rumormill_transport_api::{Info, PeerIdentity};
 
 use crate::{features::Features, frame::Malformed, handshake_message::Nonce};
 
 /// What a node accepts. Its signature or proof covers the offer, so no third party can alter it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Offer {
+pub struct Offer {
     pub(crate) features: Features,
     /// The length of the longest message that it receives.
     pub(crate) max_message: usize,
@@ -21,18 +20,17 @@ pub(crate) struct Offer {
 pub(crate) type ChannelId = NonZeroU64;
 
 impl Offer {
-    /// Stands for the offer of a node that makes none.
+    /// Stands for a missing offer, which lacks the required features.
     pub(crate) const NONE: Self =
         Self { features: Features::NONE, max_message: usize::MAX, channel: None };
 
-    /// Whether the peer with this offer sends plain frames although the conn is not secure. Versions up to 0.9
-    /// take any proof of a node id for encryption.
-    pub(crate) fn sends_unprotected_frames(self, info: &Info) -> bool {
-        has_insecure_proof(info) && !self.features.contains(Features::NO_PLAIN_FRAMES)
+    /// Creates an offer that names no channel.
+    pub fn new(features: Features, max_message: usize) -> Self {
+        Self { features, max_message, channel: None }
     }
 
     /// Encodes the offer, with a byte of length before it.
-    pub(crate) fn encode(self) -> Bytes {
+    pub fn encode(self) -> Bytes {
         let max_message = u32::try_from(self.max_message).unwrap_or(u32::MAX).to_be_bytes();
         let mut features = self.features.to_bytes();
         if let Some(channel) = self.channel {
@@ -53,14 +51,9 @@ impl Offer {
     }
 }
 
-/// Whether a transport proves the peer's node id, but does not protect the conn.
-fn has_insecure_proof(info: &Info) -> bool {
-    !info.caps.secure && !info.early && matches!(info.proof, Some(PeerIdentity::Node(_)))
-}
-
 /// Marks the nonce of a Hello whose sender can read an offer in a key exchange. The transcript covers
 /// the nonce, so the exchange fails if an attacker removes the mark.
-pub(crate) fn ask_for_offer(nonce: &mut Nonce) {
+pub fn ask_for_offer(nonce: &mut Nonce) {
     nonce[8..12].copy_from_slice(&MARK);
 }
 

@@ -4,7 +4,6 @@
 //! arrived. Over datagrams, urgent messages are not retransmitted: a late probe is worthless, and
 //! gossip repeats itself.
 
-mod bitmap_acks;
 mod foreign_acks;
 mod measurement;
 mod packets;
@@ -32,12 +31,14 @@ use crate::{
         window::{AckTiming, Flight, MAX_WINDOW, SendWindow},
     },
     seal::replay_window,
-    session::{EncryptedHead, Position, Sequence, SessionKey},
+    session::{Position, Sequence, SessionKey},
 };
 
 /// The frames that were sent over a conn and not acked yet, in order.
 #[derive(Debug)]
 pub(crate) struct SentFrames {
+    /// Whether the frames are datagrams.
+    is_lossy: bool,
     frames: VecDeque<SentFrame>,
     /// The total length of the frames whose bytes are kept.
     bytes: usize,
@@ -65,19 +66,15 @@ pub(crate) struct SentFrames {
     last_activity: Instant,
     /// When a frame was last acked while half of the window was used.
     backlog_acked_at: Option<Instant>,
-    /// Until when datagrams work off the backlog of a conn that has ended.
-    catching_up_until: Option<Instant>,
     window: SendWindow,
     /// For each lane; `None` until a piece is sent as a datagram.
     datagram_pieces: [Option<Box<DatagramPieces>>; 3],
-    /// The length of a packet, if these are datagrams whose acks name ranges.
-    max_packet: Option<usize>,
+    /// The length of the longest datagram that needs no IP fragments.
+    max_packet: usize,
     /// When a longer frame was last acked, and whether such frames are only lost.
     fragments_acked_at: Option<Instant>,
     loses_fragments: bool,
     packet_size: PacketSize,
-    /// Whether frames beyond that size leave in fragments of their own, and so need no IP fragments.
-    has_fragments: bool,
 }
 
 /// A sent frame, which may have to be sent again over another conn. Its receiver opens it only
@@ -102,8 +99,6 @@ pub(crate) struct SentFrame {
     is_ack_eliciting: bool,
     /// Whether the peer has acked later frames, but not this one.
     is_reported_missing: bool,
-    /// Whether acks no longer report on it.
-    is_out_of_range: bool,
     /// Whether the peer acks it at once.
     is_prompt: bool,
     /// Whether it waits to be sent again over this conn, and how often it was.
@@ -116,10 +111,8 @@ pub(crate) struct SentFrame {
     number: u64,
     /// The number of the latest frame when it was last sent.
     last_number: u64,
-    /// The session key that was in use.
-    key: Option<Arc<SessionKey>>,
-    /// Its position in the sequence of its conn, if there is one.
-    position: Option<Position>,
+    /// The session key and the position with which it is encrypted, if it is.
+    encryption: Option<(Arc<SessionKey>, Position)>,
     /// The piece that it has. Another conn cuts it from its message again, so only a datagram is kept.
     pub(crate) piece: Option<SentPiece>,
     flight: Flight,
@@ -136,8 +129,6 @@ pub(crate) struct AckOutcome {
     /// The number of messages in each class of which the ack shows for the first time that they
     /// have left this node.
     pub(crate) carried: [u32; 3],
-    /// Frames that have not arrived, although later ones have.
-    pub(crate) lost: Vec<SentFrame>,
     /// The pieces that have arrived, in order.
     pub(crate) pieces: Vec<SentPiece>,
     /// The length of the longest frame that has arrived whole.
@@ -211,7 +202,6 @@ impl SentFrame {
             is_split: false,
             is_ack_eliciting: false,
             is_reported_missing: false,
-            is_out_of_range: false,
             is_prompt: false,
             is_lost: false,
             retransmits: 0,
@@ -219,8 +209,7 @@ impl SentFrame {
             last_sent: now,
             number: 0,
             last_number: 0,
-            key: None,
-            position: None,
+            encryption: None,
             piece: None,
             flight: Flight::default(),
             stalled_conns: 0,
@@ -228,12 +217,8 @@ impl SentFrame {
     }
 
     /// Sets the session key with which the frame is encrypted, if it is, and for which position.
-    pub(crate) fn sealed_with(
-        self,
-        key: &Option<Arc<SessionKey>>,
-        position: Option<Position>,
-    ) -> Self {
-        Self { key: key.clone(), position, ..self }
+    pub(crate) fn with_encryption(self, encryption: Option<(Arc<SessionKey>, Position)>) -> Self {
+        Self { encryption, ..self }
     }
 
     /// Sets the piece that the frame has, if any.
@@ -261,21 +246,15 @@ impl SentFrame {
     pub(crate) fn encrypt(
         &mut self,
         key: &Arc<SessionKey>,
-        sequence: Option<&mut Sequence>,
+        sequence: &mut Sequence,
     ) -> Option<Bytes> {
         let bytes = self.bytes.as_ref()?;
-        let has_key =
-            !is_plain(bytes) && self.key.as_ref().is_some_and(|own| Arc::ptr_eq(own, key));
-        if has_key && sequence.is_none() && self.position.is_none() {
-            return Some(bytes.clone());
-        }
         let mut payloads = EncodedPayloads::default();
         payloads.push_encoded(&[&self.body(bytes)?]);
-        let position = sequence.map(Sequence::advance);
-        let frame = key.seal_payloads((self.lane, self.counter), position, payloads)?;
+        let position = sequence.advance();
+        let frame = key.seal_payloads((self.lane, self.counter), position, payloads);
         self.bytes = Some(frame.clone());
-        self.key = Some(key.clone());
-        self.position = position;
+        self.encryption = Some((key.clone(), position));
         Some(frame)
     }
 
@@ -284,8 +263,8 @@ impl SentFrame {
         if is_plain(bytes) {
             return Some(bytes.slice(HEAD.min(bytes.len())..));
         }
-        let head = EncryptedHead::parse(bytes).ok()??;
-        self.key.as_ref()?.open_own(head, self.position, bytes)
+        let (key, position) = self.encryption.as_ref()?;
+        key.open_own(*position, bytes)
     }
 
     /// Sets the number of its messages in each class, and whether the peer has to ack the frame.
@@ -309,7 +288,6 @@ impl SentFrame {
             is_lost: false,
             retransmits: 0,
             is_unopened,
-            is_out_of_range: false,
             ..self
         }
     }
@@ -318,6 +296,7 @@ impl SentFrame {
 impl SentFrames {
     pub(crate) fn new(delivery: Delivery, handshake_time: Duration, now: Instant) -> Self {
         Self {
+            is_lossy: delivery == Delivery::Datagram,
             frames: VecDeque::new(),
             bytes: 0,
             fresh: 0,
@@ -335,23 +314,17 @@ impl SentFrames {
             highest: [0; 3],
             last_activity: now,
             backlog_acked_at: None,
-            catching_up_until: None,
             window: SendWindow::new(delivery, handshake_time, now),
             datagram_pieces: Default::default(),
-            max_packet: None,
+            max_packet: usize::MAX,
             fragments_acked_at: None,
             loses_fragments: false,
             packet_size: PacketSize::fixed(usize::MAX),
-            has_fragments: false,
         }
     }
 
-    pub(crate) fn use_ack_ranges(&mut self, max_packet: usize) {
-        self.max_packet = Some(max_packet);
-    }
-
-    fn has_ack_ranges(&self) -> bool {
-        self.max_packet.is_some()
+    pub(crate) fn set_max_packet(&mut self, max_packet: usize) {
+        self.max_packet = max_packet;
     }
 
     /// Notes that a frame is about to be sent.
@@ -429,8 +402,7 @@ impl SentFrames {
     /// Whether a counter is near enough to all unacked ones, and to one that is `waiting` for another conn. The peer
     /// does not open a frame below its replay window.
     pub(crate) fn admits(&mut self, lane: Lane, counter: u64, waiting: Option<u64>) -> bool {
-        let width =
-            if self.has_ack_ranges() { replay_window::MAX_WIDTH } else { replay_window::WIDTH };
+        let width = if self.is_lossy { replay_window::MAX_WIDTH } else { replay_window::WIDTH };
         let is_near = self
             .oldest(lane)
             .into_iter()
@@ -463,26 +435,15 @@ impl SentFrames {
         &mut self,
         ack: &AnyAck,
         arrival: Option<u32>,
-        timeouts: &AckTimeouts,
         now: Instant,
     ) -> AckOutcome {
         if self.is_foreign(ack) {
             return self.on_foreign_ack(ack);
         }
-        let is_lossy = timeouts.probe.is_some();
         let lane = ack.lane();
-        let is_far_back =
-            |frame: &SentFrame| is_lossy && frame.lane == lane && ack.is_far_back(frame.counter);
-        let has_arrived = |frame: &SentFrame| {
-            // A frame that was reported missing has not arrived, even if it is below the range of
-            // the ack by now. A burst of losses may be longer than that range.
-            let is_doubtful = frame.is_reported_missing
-                || frame.has_datagram_piece()
-                || (lane != Lane::Urgent && ack.ends_in_gap());
-            frame.lane == lane && ack.acks(frame.counter) && !(is_doubtful && is_far_back(frame))
-        };
+        let has_arrived = |frame: &SentFrame| frame.lane == lane && ack.acks(frame.counter);
         self.is_held_back = false;
-        self.end_measurement(ack, is_lossy, now);
+        self.end_measurement(ack, now);
         self.packet_size.on_ack(ack, now);
         let covered = self.covered_by(ack);
         let latest = self
@@ -508,14 +469,11 @@ impl SentFrames {
             if has_arrived(&frame) {
                 self.worked_at = self.worked_at.max(frame.sent);
                 acked += frame.flight.len;
-                // A bitmap says nothing of a datagram that is far below it.
-                if let Some(len) = frame.packet_len().filter(|_| !is_far_back(&frame)) {
+                if let Some(len) = frame.packet_len() {
                     outcome.longest = outcome.longest.max(len);
                     self.packet_size.on_passed(len);
                 }
                 self.on_arrived(frame, &mut outcome);
-            } else if frame.is_out_of_range || is_far_back(&frame) {
-                outcome.lost.extend(self.on_out_of_range(frame, now));
             } else {
                 frame.is_reported_missing |= frame.lane == lane;
                 self.frames.push_back(frame);
@@ -523,7 +481,7 @@ impl SentFrames {
         }
         self.frames.rotate_left(later);
         // Beyond a router, a frame may exceed the declared packet and still need no fragments.
-        if self.max_packet.is_some_and(|max| outcome.longest > max.max(ETHERNET_MTU)) {
+        if outcome.longest > self.max_packet.max(ETHERNET_MTU) {
             self.fragments_acked_at = Some(now);
         }
         self.last_ack = Some(now);
@@ -646,13 +604,11 @@ impl SentFrames {
         let has_max_frames = self.frames.len() + MAX_FRAMES >= MAX_WINDOW_FRAMES;
         let has_max_pieces = self.datagram_pieces.iter().flatten().any(|pieces| pieces.is_full());
         // Beyond these bounds, a lost datagram could not be repaired.
-        if has_max_pieces || (self.has_ack_ranges() && (has_max_frames || self.bytes >= MAX_WINDOW))
-        {
+        if has_max_pieces || (self.is_lossy && (has_max_frames || self.bytes >= MAX_WINDOW)) {
             return true;
         }
         // A program that sends before it reads its full inbox would wait for its own acks for ever.
-        !self.is_read_paused
-            && (self.window.is_full() || has_max_frames || self.is_ack_range_full())
+        !self.is_read_paused && (self.window.is_full() || has_max_frames)
     }
 
     /// Whether a stream must wait for acks before it sends more. Messages of frames that are not
@@ -834,38 +790,12 @@ mod tests {
     #[test]
     fn a_frame_that_fits_an_ethernet_packet_does_not_show_that_fragments_pass() {
         let now = Instant::now();
-        let timeouts = timeouts(Delivery::Datagram);
         let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, now);
-        sent_frames.use_ack_ranges(1200);
+        sent_frames.set_max_packet(1200);
         for (counter, len, expected) in [(1, 1400, None), (2, 3000, Some(now))] {
             sent_frames.on_sent(SentFrame::new(Lane::Bulk, counter, vec![0; len].into(), now));
-            sent_frames.on_ack(&range_ack(Lane::Bulk, counter), None, &timeouts, now);
+            sent_frames.on_ack(&range_ack(Lane::Bulk, counter), None, now);
             assert_eq!(sent_frames.fragments_acked_at, expected, "{len}");
-        }
-    }
-
-    #[test]
-    fn a_datagram_below_the_bitmap_does_not_show_that_its_length_passes() {
-        let now = Instant::now();
-        let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, now);
-        sent_frames.on_sent(SentFrame::new(LANE, 1, vec![0; 3000].into(), now));
-        sent_frames.on_sent(frame(100, now));
-        let outcome = sent_frames.on_ack(&ack(100, 0), None, &timeouts(Delivery::Datagram), now);
-        assert_eq!(outcome.longest, 100);
-    }
-
-    #[test]
-    fn a_gap_that_reaches_the_end_of_a_bitmap_is_not_taken_to_end_there() {
-        for (seen, expected) in [(u64::MAX, None), (1, Some(1))] {
-            let now = Instant::now();
-            let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, now);
-            for counter in [1, 100] {
-                sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(counter, now) });
-            }
-            let ack = AnyAck::Bitmap(Ack { lane: Lane::Bulk, highest: 100, seen });
-            sent_frames.on_ack(&ack, None, &timeouts(Delivery::Datagram), now);
-            assert_eq!(sent_frames.oldest(Lane::Bulk), expected);
-            assert_eq!(sent_frames.take_retransmits(now).len(), expected.iter().len());
         }
     }
 
@@ -879,31 +809,10 @@ mod tests {
         assert_eq!(sent_frames.carried(), [0, 0, 0], "counted once");
         now += Duration::from_secs(4);
         sent_frames.on_sent(frame(4, now));
-        let outcome = sent_frames.on_ack(&ack(4, 0b111), None, &timeouts, now);
-        assert_eq!((outcome.carried, outcome.lost.len()), ([0, 1, 0], 0));
+        let outcome = sent_frames.on_ack(&ack(4, 0b111), None, now);
+        assert_eq!(outcome.carried, [0, 1, 0]);
         assert_eq!(sent_frames.next_action(&timeouts, now), NextAction::Wait(None));
         assert!(sent_frames.take_unacked(LANE, &timeouts, now).retransmits.is_empty());
-    }
-
-    #[test]
-    fn a_backlog_that_builds_a_queue_stays_within_the_range_of_an_ack() {
-        let ms = Duration::from_millis(1);
-        for (has_taken_over, round_trip, expected) in
-            [(true, 5, true), (true, 1, false), (false, 5, false)]
-        {
-            let now = Instant::now();
-            let mut sent_frames = SentFrames::new(Delivery::Datagram, ms, now);
-            if has_taken_over {
-                sent_frames.on_taken_over(now);
-            }
-            for counter in 1..=66 {
-                let frame = frame(counter, now).with_prompt_ack(true);
-                sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame });
-            }
-            let ack = AnyAck::Bitmap(Ack { lane: Lane::Bulk, highest: 1, seen: 0 });
-            sent_frames.on_ack(&ack, None, &timeouts(Delivery::Datagram), now + round_trip * ms);
-            assert_eq!(sent_frames.is_window_full(), expected, "{has_taken_over} {round_trip}");
-        }
     }
 
     #[test]
@@ -920,12 +829,7 @@ mod tests {
             (Lane::Bulk, 2, false),
             (Lane::Bulk, 2, true),
         ] {
-            sent_frames.on_ack(
-                &AnyAck::Bitmap(Ack { lane, highest, seen: 0 }),
-                None,
-                &timeouts(Delivery::Stream),
-                now,
-            );
+            sent_frames.on_ack(&AnyAck::Bitmap(Ack { lane, highest, seen: 0 }), None, now);
             assert_eq!(sent_frames.is_bulk_ack_repeated(), expected, "{lane:?} {highest}");
         }
         sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(3, now) });
@@ -941,7 +845,7 @@ mod tests {
         let at = |seconds: u64| start + Duration::from_millis(seconds * 1000 + 10);
         assert!(matches!(sent_frames.next_action(&timeouts, at(4)), NextAction::Wait(Some(_))));
         assert_eq!(sent_frames.next_action(&timeouts, at(5)), NextAction::Silent);
-        sent_frames.on_ack(&ack(1, 0), None, &timeouts, at(5));
+        sent_frames.on_ack(&ack(1, 0), None, at(5));
         assert!(
             matches!(sent_frames.next_action(&timeouts, at(19)), NextAction::Wait(Some(_))),
             "it lives, and twice its round trip of 5 s is added to the timeout"
@@ -982,12 +886,7 @@ mod tests {
         sent_frames.take_lost(&timeouts, half);
         assert_eq!(sent_frames.next_action(&timeouts, half), NextAction::Probe, "late is not lost");
         let acked = start + Duration::from_millis(40);
-        sent_frames.on_ack(
-            &AnyAck::Bitmap(Ack { lane: Lane::Bulk, highest: 3, seen: 0 }),
-            None,
-            &timeouts,
-            acked,
-        );
+        sent_frames.on_ack(&range_ack(Lane::Bulk, 3), None, acked);
         let due = start + Duration::from_millis(77);
         assert_eq!(sent_frames.next_action(&timeouts, acked), NextAction::Wait(Some(due)));
         sent_frames.take_lost(&timeouts, due);
@@ -999,7 +898,8 @@ mod tests {
         sent_frames.on_probe_sent(due);
         sent_frames.on_sent(frame(4, due));
         let due = due + Duration::from_millis(40);
-        sent_frames.on_ack(&ack(4, u64::MAX), None, &timeouts, due);
+        sent_frames.on_ack(&range_ack(LANE, 4), None, due);
+        sent_frames.on_ack(&range_ack(LANE, 1), None, due);
         let window = sent_frames.window.size();
         assert!(sent_frames.take_lost(&timeouts, due).is_empty());
         assert_eq!(sent_frames.window.size(), window * 7 / 10);
@@ -1021,12 +921,12 @@ mod tests {
         let start = Instant::now();
         let timeouts = timeouts(Delivery::Datagram);
         let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::from_millis(1), start);
-        sent_frames.use_ack_ranges(1200);
+        sent_frames.set_max_packet(1200);
         sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(1, start) });
         let given_up = (1..=350).find_map(|counter| {
             let now = start + Duration::from_millis(10 * counter);
             sent_frames.on_sent(frame(counter, now));
-            sent_frames.on_ack(&range_ack(LANE, counter), None, &timeouts, now);
+            sent_frames.on_ack(&range_ack(LANE, counter), None, now);
             let mut given_up = sent_frames.take_lost(&timeouts, now);
             sent_frames.take_retransmits(now);
             given_up.pop()
@@ -1043,7 +943,7 @@ mod tests {
         let mut sent_frames = SentFrames::new(Delivery::Datagram, round_trip, start);
         sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(1, start) });
         sent_frames.on_sent(frame(1, start));
-        sent_frames.on_ack(&ack(1, 0), None, &timeouts, start + round_trip);
+        sent_frames.on_ack(&range_ack(LANE, 1), None, start + round_trip);
         assert!(sent_frames.loss_time(&timeouts) >= Some(start + round_trip * 5 / 4));
     }
 
@@ -1055,36 +955,22 @@ mod tests {
         let later = start + Duration::from_secs(3);
         sent_frames.on_sent(frame(2, later));
         sent_frames.carried();
-        let outcome = sent_frames.on_ack(&ack(2, 0), None, &timeouts, later);
+        let outcome = sent_frames.on_ack(&range_ack(LANE, 2), None, later);
         assert_eq!((outcome.carried, sent_frames.take_lost(&timeouts, later).len()), ([0; 3], 1));
         assert_eq!(sent_frames.next_action(&timeouts, later), NextAction::Wait(None));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_frame_reported_missing_is_lost_whatever_follows() {
+    async fn a_frame_reported_missing_is_lost_even_if_its_lane_is_handed_over() {
         let (start, timeouts) = (Instant::now(), timeouts(Delivery::Datagram));
         let later = start + Duration::from_secs(90);
-        for follow_up in [FollowUp::Nothing, FollowUp::FarBack] {
-            let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, start);
-            (1..=2).for_each(|counter| sent_frames.on_sent(frame(counter, start)));
-            sent_frames.carried();
-            sent_frames.on_ack(&ack(2, 0), None, &timeouts, start);
-            let lost = match follow_up {
-                FollowUp::Nothing => sent_frames.take_unacked(LANE, &timeouts, later).lost,
-                FollowUp::FarBack => {
-                    sent_frames.on_ack(&ack(99, u64::MAX), None, &timeouts, start).lost
-                }
-            };
-            let counters: Vec<u64> = lost.iter().map(|frame| frame.counter).collect();
-            assert_eq!(counters, [1], "{follow_up:?}");
-        }
-    }
-
-    /// What follows after the peer has reported a frame missing.
-    #[derive(Clone, Copy, Debug)]
-    enum FollowUp {
-        Nothing,
-        FarBack,
+        let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, start);
+        (1..=2).for_each(|counter| sent_frames.on_sent(frame(counter, start)));
+        sent_frames.carried();
+        sent_frames.on_ack(&range_ack(LANE, 2), None, start);
+        let lost = sent_frames.take_unacked(LANE, &timeouts, later).lost;
+        let counters: Vec<u64> = lost.iter().map(|frame| frame.counter).collect();
+        assert_eq!(counters, [1]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -1093,10 +979,8 @@ mod tests {
         let mut sent_frames = SentFrames::new(Delivery::Datagram, Duration::ZERO, start);
         sent_frames.on_sent(frame(1, start));
         sent_frames.on_sent(frame(2, start));
-        assert!(
-            sent_frames.on_ack(&ack(2, 0), None, &timeouts, start).lost.is_empty(),
-            "it may be late"
-        );
+        sent_frames.on_ack(&range_ack(LANE, 2), None, start);
+        assert!(sent_frames.take_lost(&timeouts, start).is_empty(), "it may be late");
         let due = start + timeouts.silence;
         assert_eq!(sent_frames.next_action(&timeouts, start), NextAction::Wait(Some(due)));
         assert_eq!(sent_frames.take_lost(&timeouts, due).len(), 1);

@@ -38,8 +38,8 @@ pub(crate) struct ConnState {
     pub(crate) last_write: Write,
     /// The session key of the last frame.
     pub(crate) key: CachedKey,
-    /// The position of the next frame, if the handshake has agreed on a sequence.
-    pub(crate) sequence: Option<Sequence>,
+    /// The position of the next encrypted frame.
+    pub(crate) sequence: Sequence,
 
     /// For each lane, an id that is new whenever the conn takes it over. Pieces then resume at their last ack.
     pub(crate) holder_ids: [u64; 3],
@@ -77,13 +77,13 @@ impl ConnState {
     pub(crate) fn new(delivery: Delivery, handshake_time: Duration, now: Instant) -> Self {
         Self {
             sent_frames: SentFrames::new(delivery, handshake_time, now),
-            pending_acks: PendingAcks::new(now),
+            pending_acks: PendingAcks::new(delivery, now),
             handshake_messages: VecDeque::new(),
             writer: None,
             batch: Batch::default(),
             last_write: Write::Accepted,
             key: CachedKey::default(),
-            sequence: None,
+            sequence: Sequence::default(),
             holder_ids: [0; 3],
             turns: [Lane::Heavy, Lane::Bulk],
             taken: Vec::new(),
@@ -94,11 +94,6 @@ impl ConnState {
             last_message: now,
             last_frame: now,
         }
-    }
-
-    pub(crate) fn use_ack_ranges(&mut self, max_packet: usize) {
-        self.sent_frames.use_ack_ranges(max_packet);
-        self.pending_acks.use_ranges();
     }
 
     /// Returns when anything was sent or received last.

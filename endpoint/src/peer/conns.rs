@@ -31,8 +31,6 @@ pub(crate) enum ConnRole {
 #[derive(Debug, Default)]
 pub(crate) struct PeerConns {
     slots: [ConnSlot; 3],
-    /// Whether a stream has led to the peer, which may then come again in the same way.
-    pub(super) has_had_stream: bool,
     /// Until when a handshake that is under way may bring a new stream.
     pub(super) stream_expected_until: Option<Instant>,
 }
@@ -165,7 +163,6 @@ impl PeerConns {
         link: &Arc<Link>,
     ) -> Result<Option<Arc<Link>>, Declined> {
         if role.delivery() == Delivery::Stream {
-            self.has_had_stream = true;
             self.stream_expected_until = None;
         }
         let slot = &mut self.slots[role as usize];

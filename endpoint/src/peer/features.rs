@@ -2,8 +2,6 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use rumormill_transport_api::Delivery;
-
 use super::{Peer, PeerState, unsent::GiveUp};
 use crate::{features::Features, frame::Lane};
 
@@ -13,7 +11,7 @@ impl Peer {
     }
 
     /// Returns the features of the last handshake, unless its conns have ended and the peer advertises
-    /// another session. For a connected peer that has any, that takes no lock.
+    /// another session. For a connected peer, that takes no lock.
     pub(crate) fn features(&self) -> Option<Features> {
         debug_assert!(self.is_copy_current(&self.lock()), "a change of the conns was not followed");
         if let bits @ 1.. = self.connected_features.load(Relaxed) {
@@ -39,7 +37,7 @@ impl Peer {
         self.lock().answers_probes = answers_probes;
     }
 
-    /// Whether it is connected and has any feature. That takes no lock.
+    /// Whether it is connected, as the copy of its features shows. That takes no lock.
     pub(crate) fn has_connected_features(&self) -> bool {
         self.connected_features.load(Relaxed) != 0
     }
@@ -66,19 +64,14 @@ impl Peer {
         }
     }
 
-    /// Returns the length of the longest message that may reach the peer. In pieces, a conn carries
-    /// more than its longest frame.
+    /// Returns the length of the longest message that the peer is known to accept.
     pub(crate) fn max_long_message(&self) -> usize {
-        let features = self.features().unwrap_or(Features::SUPPORTED);
         let is_connected = self.is_connected();
         let state = self.lock();
-        let is_unbounded = features.contains(Features::PIECES)
-            && (features.contains(Features::WINDOWS) || state.routes.has(Delivery::Stream));
-        let carried = if is_unbounded { usize::MAX } else { self.max_message() };
         // Without a conn, the peer may have restarted with another limit.
         let offer =
             state.sessions.current.as_ref().filter(|_| is_connected).and_then(|it| it.offer.get());
-        offer.map_or(carried, |offer| offer.max_message.min(carried))
+        offer.map_or(usize::MAX, |offer| offer.max_message)
     }
 }
 

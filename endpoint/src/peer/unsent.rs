@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::{
-    error::{SendError, TransferError},
+    error::TransferError,
     frame::{Class, Kind, Lane, Payload},
     link::sent_frames::SentFrame,
     peer::{Peer, RequestOutcome, outbox::long::GivenUp, retransmits::Retransmit},
@@ -30,8 +30,6 @@ pub(crate) enum GiveUp {
     Undeliverable,
     /// All dials have failed.
     Unreachable,
-    /// It is too far back for the peer's acks to report on it.
-    Unreported,
 }
 
 impl Peer {
@@ -59,19 +57,6 @@ impl Peer {
             self.on_reply_too_long(payload);
         } else {
             self.on_reply_lost(payload);
-        }
-    }
-
-    /// Fails the queued requests beyond `max` bytes, for which no stream is expected.
-    pub(crate) fn refuse_long_requests(&self, max: usize) {
-        for request in self.outbox.take_long_requests(max) {
-            let len = request.bytes.len();
-            tracing::debug!(len, max, "refused a request: only datagrams lead to the peer");
-            self.counters.dropped(request.class, Dropped::TooLarge, 1);
-            if let Some(id) = request.kind.request_id(&request.bytes) {
-                let failure = SendError::TooLarge { len, max }.into();
-                self.complete_request(id, RequestOutcome::Ended(failure));
-            }
         }
     }
 

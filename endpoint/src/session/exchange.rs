@@ -4,9 +4,9 @@
 //! sides sign, and a proof by each that it has the result. The transcript covers the cluster, the
 //! ids and sessions of both nodes, and everything else that they have said.
 //!
-//! A dialer begins with the [`Hello`] of version 0.1. Its random number ends with a
+//! A dialer begins with a [`Hello`]. Its random number ends with a
 //! [`mark`], by which a listener recognizes that it can do this exchange; that of the listener
-//! ends with it, too. A node signs no marked number in the old form, so an attacker between two
+//! ends with it, too. A node signs no marked number in a sealed frame, so an attacker between two
 //! nodes cannot have them use that (RFC 8446, section 4.1.3).
 //!
 //! A second mark asks the listener for its [features](crate::Features), and the dialer then states its
@@ -28,10 +28,7 @@ use super::{
 use crate::{
     clock::Moment,
     frame::{Lane, Malformed, Tag, VERSION, array},
-    handshake_message::{
-        Hello, MAX_HANDSHAKE_MESSAGE, Nonce, PeerClaims,
-        offer::{Offer, asks_for_offer},
-    },
+    handshake_message::{Hello, MAX_HANDSHAKE_MESSAGE, Nonce, PeerClaims, offer::Offer},
     seal::Cluster,
 };
 
@@ -49,7 +46,8 @@ pub struct KeyAnswer {
     pub known: Tag,
     /// The X25519 key of the listener.
     pub share: Share,
-    /// The encoded offer of the listener, with what this version does not know; empty if there is none.
+    /// The encoded offer of the listener, with what this version does not know; empty if the listener is
+    /// too old to make one, so that the dialer can report that.
     offer: Bytes,
 }
 
@@ -135,7 +133,7 @@ impl KeyAnswer {
         let known = array(&mut rest)?;
         let share = array(&mut rest)?;
         let offer = rest;
-        if !rest.is_empty() && asks_for_offer(&nonce) {
+        if !rest.is_empty() {
             Offer::read(&mut rest)?;
         }
         if !rest.is_empty() {
@@ -201,21 +199,11 @@ impl DialerExchange {
     /// [`ExchangeError::Forged`] if the listener's key is not valid.
     pub fn confirm(
         (cluster, hello, answer): (&Cluster, &Hello, &KeyAnswer),
-        lane: Lane,
-        (key, listener): (&SecretKey, PublicKey),
-        known: Option<Arc<SessionKey>>,
-    ) -> Result<(Self, Bytes), ExchangeError> {
-        Self::confirm_with((cluster, hello, answer), (lane, Offer::NONE), (key, listener), known)
-    }
-
-    /// Like [`confirm`](Self::confirm), with an offer if the listener has made one.
-    pub(crate) fn confirm_with(
-        (cluster, hello, answer): (&Cluster, &Hello, &KeyAnswer),
         (lane, offer): (Lane, Offer),
         (key, listener): (&SecretKey, PublicKey),
         known: Option<Arc<SessionKey>>,
     ) -> Result<(Self, Bytes), ExchangeError> {
-        let offer = if answer.offer.is_empty() { Bytes::new() } else { offer.encode() };
+        let offer = offer.encode();
         let said = said(cluster, hello, &answer.encode());
         if let Some(known) = known {
             let head =
@@ -268,7 +256,7 @@ impl DialerExchange {
     }
 
     /// The hash of the handshake, which no other conn has.
-    pub(crate) fn transcript(&self) -> &[u8; 32] {
+    pub fn transcript(&self) -> &[u8; 32] {
         self.agreed.secrets().transcript()
     }
 }
@@ -277,8 +265,6 @@ impl DialerExchange {
 pub struct ListenerExchange {
     said: Vec<u8>,
     refusal_nonce: Nonce,
-    /// Whether this side has made an offer, so that the confirmation has one.
-    has_offered: bool,
     /// Serves a single exchange, so it is used only for a confirmation that the dialer has signed.
     own: Option<Ephemeral>,
     /// The result, which a forged proof must not destroy.
@@ -306,21 +292,10 @@ impl ListenerExchange {
     pub fn answer(
         cluster: &Cluster,
         hello: &Hello,
-        claim: PeerClaims,
-        known: Option<&SessionKey>,
-    ) -> (Self, Bytes) {
-        Self::answer_with(cluster, hello, (claim, Offer::NONE), known)
-    }
-
-    /// Like [`answer`](Self::answer), with an offer if the dialer asks for one.
-    pub(crate) fn answer_with(
-        cluster: &Cluster,
-        hello: &Hello,
         (claim, offer): (PeerClaims, Offer),
         known: Option<&SessionKey>,
     ) -> (Self, Bytes) {
-        let has_offered = asks_for_offer(&hello.nonce);
-        let offer = if has_offered { offer.encode() } else { Bytes::new() };
+        let offer = offer.encode();
         let own = Ephemeral::generate();
         let nonce = hello.nonce;
         let has_aes = Cipher::has_aes();
@@ -329,7 +304,7 @@ impl ListenerExchange {
         let answer = KeyAnswer { claim, nonce, has_aes, known, share, offer }.encode();
         let said = said(cluster, hello, &answer);
         let refusal_nonce = refusal_nonce(&share);
-        (Self { said, refusal_nonce, has_offered, own: Some(own), agreed: None }, answer)
+        (Self { said, refusal_nonce, own: Some(own), agreed: None }, answer)
     }
 
     /// The random number that a refusal of this side repeats.
@@ -359,7 +334,7 @@ impl ListenerExchange {
             _ => return Err(Malformed::Unknown.into()),
         };
         let share: Share = array(&mut rest)?;
-        let offer = self.read_offer(&mut rest)?;
+        let offer = Offer::read(&mut rest)?;
         let transcript = transcript(&[&self.said, &whole[..whole.len() - rest.len()]]);
         let signature: [u8; SIGNATURE_LEN] = array(&mut rest)?;
         if !dialer.verifies_session(Side::Dialer, &transcript, &signature) {
@@ -377,10 +352,6 @@ impl ListenerExchange {
         Ok(Some(Confirmed { lane, key, reply, offer, transcript }))
     }
 
-    fn read_offer(&self, rest: &mut &[u8]) -> Result<Offer, Malformed> {
-        if self.has_offered { Offer::read(rest) } else { Ok(Offer::NONE) }
-    }
-
     fn on_known_key(
         &self,
         whole: &[u8],
@@ -389,7 +360,7 @@ impl ListenerExchange {
     ) -> Result<Confirmed, ExchangeError> {
         let mut proof = &whole[CONFIRM_HEAD..];
         let tag = array(&mut proof)?;
-        let offer = self.read_offer(&mut proof)?;
+        let offer = Offer::read(&mut proof)?;
         // Under a key that it shares, a channel would repeat nonces and accept replays.
         let key = find(tag).filter(|_| offer.channel.is_none()).ok_or(ExchangeError::Forged)?;
         let transcript = transcript(&[&self.said, &whole[..whole.len() - proof.len()]]);

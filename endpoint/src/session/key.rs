@@ -12,7 +12,6 @@ use std::{
 use bytes::{Buf, Bytes, BytesMut};
 use ring::aead::{self, Aad, LessSafeKey, NONCE_LEN, UnboundKey};
 use rumormill_identity::Side;
-use rumormill_transport_api::sync::Mutex;
 use tokio::time::Instant;
 
 use super::{
@@ -22,23 +21,19 @@ use super::{
 use crate::{
     clock::Moment,
     frame::{
-        Lane, Malformed, Payload, Payloads, Tag, VERSION, array,
+        Lane, Malformed, Tag, VERSION, array,
         encoded_payloads::{EncodedPayloads, UnsealedFrame},
     },
-    seal::{OpenError, replay_window::ReplayWindow},
+    seal::OpenError,
 };
 
 /// A key that two sessions have agreed on, with one half for each direction.
 ///
-/// The key itself sees to it that an endpoint uses no nonce twice. For a peer with
-/// [`Features::SEQUENCE`](crate::Features::SEQUENCE), it numbers its frames. Older peers take the lane and
-/// the counter for the nonce, so the key refuses a counter that it may have sealed before.
+/// The key numbers its frames, and the number is the nonce. So it uses no nonce twice, whatever counters it is given.
 pub struct SessionKey {
     tag: Tag,
     sealing: Half,
     opening: Half,
-    /// The counters of each lane that have served as nonces; allocated for older peers only.
-    used: Mutex<Option<Box<[ReplayWindow; 3]>>>,
     /// Proves in later handshakes of the same sessions that both still have the key.
     resumption: [u8; 32],
     made: Moment,
@@ -110,7 +105,6 @@ impl SessionKey {
             tag: secrets.expand(b"rumormill 1 key tag"),
             sealing,
             opening,
-            used: Mutex::default(),
             resumption: secrets.expand(b"rumormill 1 resumption"),
             made: now,
             is_confirmed: AtomicBool::new(side == Side::Dialer),
@@ -126,80 +120,35 @@ impl SessionKey {
         &self.resumption
     }
 
-    /// Returns an encrypted frame with these payloads, whose classes must all belong to `lane`.
-    ///
-    /// This is the frame of version 0.2, for tests and tools; endpoints do not call it. Its nonce is the
-    /// lane and the counter, so the caller must never use a counter twice in a lane.
-    pub fn seal<'a>(
-        &self,
-        lane: Lane,
-        counter: u64,
-        payloads: impl Iterator<Item = &'a Payload> + Clone,
-    ) -> Bytes {
-        let head = EncryptedHead { lane, key: self.tag, counter };
-        self.sealing.encrypt(head, None, EncodedPayloads::of(payloads).into_frame(&head.encode()))
-    }
-
-    /// Returns an encrypted frame, which opens only at `position`. Without a position the counter is
-    /// the nonce, and the result is `None` if it may have been used before.
-    pub(crate) fn seal_payloads(
+    /// Returns an encrypted frame, which opens only at `position`. The classes of the payloads must
+    /// all belong to `lane`.
+    pub fn seal_payloads(
         &self,
         (lane, counter): (Lane, u64),
-        position: Option<Position>,
+        position: Position,
         payloads: EncodedPayloads,
-    ) -> Option<Bytes> {
-        if position.is_none() {
-            self.used.lock().get_or_insert_default()[lane as usize].advance(counter).ok()?;
-        }
-        let head = EncryptedHead { lane, key: self.tag, counter };
+    ) -> Bytes {
         let mut clear = [0; NUMBERED_HEAD];
+        let head = EncryptedHead { lane, key: self.tag, counter };
         clear[..EncryptedHead::LEN].copy_from_slice(&head.encode());
-        let frame = payloads.into_frame(&clear[..clear_len(position)]);
-        Some(self.sealing.encrypt(head, position, frame))
-    }
-
-    /// Has the key seal no more frames, so that a new one is agreed on.
-    pub(crate) fn retire(&self) {
-        self.sealing.bytes.fetch_max(MAX_BYTES, Relaxed);
-    }
-
-    /// Opens a frame of [`seal`](Self::seal), and returns its payloads in order. The caller has to check
-    /// that no frame with the same [lane and counter](EncryptedHead) was opened before.
-    ///
-    /// # Errors
-    /// [`OpenError`].
-    pub fn open(&self, frame: &[u8]) -> Result<Vec<Payload>, OpenError> {
-        let head = EncryptedHead::parse(frame)?.ok_or(Malformed::Unknown)?;
-        let mut frame = BytesMut::from(frame);
-        self.open_in_place(head, None, &mut frame)?;
-        Ok(Payloads::of(frame.freeze(), 0, head.lane).collect::<Result<_, _>>()?)
+        self.sealing.encrypt(position, payloads.into_frame(&clear))
     }
 
     /// Replaces a frame of the peer by its payloads in the clear.
     ///
     /// # Errors
     /// [`OpenError::Forged`], also if the frame was sealed for another position.
-    pub(crate) fn open_in_place(
-        &self,
-        head: EncryptedHead,
-        position: Option<Position>,
-        frame: &mut BytesMut,
-    ) -> Result<(), OpenError> {
+    pub fn open_in_place(&self, position: Position, frame: &mut BytesMut) -> Result<(), OpenError> {
         let len = frame.len();
-        self.opening.decrypt(head, position, frame)?;
+        self.opening.decrypt(position, frame)?;
         self.opening.count(len);
         Ok(())
     }
 
     /// Returns the payloads of a frame that this side has sealed, in the clear.
-    pub(crate) fn open_own(
-        &self,
-        head: EncryptedHead,
-        position: Option<Position>,
-        frame: &[u8],
-    ) -> Option<Bytes> {
+    pub(crate) fn open_own(&self, position: Position, frame: &[u8]) -> Option<Bytes> {
         let mut frame = BytesMut::from(frame);
-        self.sealing.decrypt(head, position, &mut frame).ok()?;
+        self.sealing.decrypt(position, &mut frame).ok()?;
         Some(frame.freeze())
     }
 
@@ -273,79 +222,38 @@ impl Half {
         self.frames.fetch_add(1, Relaxed)
     }
 
-    /// Encrypts a frame that begins with its head, and with its number if it has a position.
-    fn encrypt(
-        &self,
-        head: EncryptedHead,
-        position: Option<Position>,
-        mut frame: UnsealedFrame,
-    ) -> Bytes {
+    /// Encrypts a frame that begins with its head, and with room for its number.
+    fn encrypt(&self, position: Position, mut frame: UnsealedFrame) -> Bytes {
         let bytes = frame.as_mut_slice();
         let number = self.count(bytes.len() + TAG_LEN);
-        let (clear, body) = bytes.split_at_mut(clear_len(position));
-        if position.is_some() {
-            clear[EncryptedHead::LEN..].copy_from_slice(&number.to_be_bytes());
-        }
-        let (nonce, aad) = self.nonce_and_aad(head, position, clear);
+        let (clear, body) = bytes.split_at_mut(NUMBERED_HEAD);
+        clear[EncryptedHead::LEN..].copy_from_slice(&number.to_be_bytes());
+        let (nonce, aad) = self.nonce_and_aad(position, clear);
         let tag = self.key.seal_in_place_separate_tag(nonce, aad, body);
         frame.finish(tag.expect("invariant: frames are bounded far below 64 GiB").as_ref())
     }
 
     /// Replaces a frame by its payloads in the clear.
-    fn decrypt(
-        &self,
-        head: EncryptedHead,
-        position: Option<Position>,
-        frame: &mut BytesMut,
-    ) -> Result<(), OpenError> {
-        let (clear, body) =
-            frame.split_at_mut_checked(clear_len(position)).ok_or(OpenError::Forged)?;
-        let (nonce, aad) = self.nonce_and_aad(head, position, clear);
+    fn decrypt(&self, position: Position, frame: &mut BytesMut) -> Result<(), OpenError> {
+        let (clear, body) = frame.split_at_mut_checked(NUMBERED_HEAD).ok_or(OpenError::Forged)?;
+        let (nonce, aad) = self.nonce_and_aad(position, clear);
         let len = self.key.open_in_place(nonce, aad, body).map_err(|_| OpenError::Forged)?.len();
-        frame.advance(clear_len(position));
+        frame.advance(NUMBERED_HEAD);
         frame.truncate(len);
         Ok(())
     }
 
-    /// The first byte of a nonce keeps numbers and counters apart.
-    fn nonce_and_aad(
-        &self,
-        head: EncryptedHead,
-        position: Option<Position>,
-        clear: &[u8],
-    ) -> (aead::Nonce, Aad<AssociatedData>) {
+    /// Returns the nonce of a frame, and what is authenticated with it: its head, its number and its position.
+    fn nonce_and_aad(&self, position: Position, clear: &[u8]) -> (aead::Nonce, Aad<[u8; AAD_LEN]>) {
+        let mut aad = [0; AAD_LEN];
+        aad[..NUMBERED_HEAD].copy_from_slice(clear);
+        aad[NUMBERED_HEAD..].copy_from_slice(&position.0);
         let mut nonce = [0; NONCE_LEN];
-        let mut aad = AssociatedData { bytes: [0; MAX_AAD], len: clear.len() };
-        aad.bytes[..clear.len()].copy_from_slice(clear);
-        if let Some(Position(position)) = position {
-            nonce[0] = 1;
-            nonce[4..].copy_from_slice(&clear[EncryptedHead::LEN..]);
-            aad.bytes[clear.len()..].copy_from_slice(&position);
-            aad.len = MAX_AAD;
-        } else {
-            nonce[3] = head.lane.byte();
-            nonce[4..].copy_from_slice(&head.counter.to_be_bytes());
-        }
+        nonce[0] = 1;
+        nonce[4..].copy_from_slice(&clear[EncryptedHead::LEN..]);
         nonce.iter_mut().zip(self.iv).for_each(|(byte, of)| *byte ^= of);
         (aead::Nonce::assume_unique_for_key(nonce), Aad::from(aad))
     }
-}
-
-/// What is authenticated with a frame: its head, and its number and position if it has them.
-struct AssociatedData {
-    bytes: [u8; MAX_AAD],
-    len: usize,
-}
-
-impl AsRef<[u8]> for AssociatedData {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes[..self.len]
-    }
-}
-
-/// Returns the length of what is not encrypted at the beginning of a frame.
-fn clear_len(position: Option<Position>) -> usize {
-    if position.is_some() { NUMBERED_HEAD } else { EncryptedHead::LEN }
 }
 
 /// Shows no secret.
@@ -358,7 +266,7 @@ impl fmt::Debug for SessionKey {
 const ENCRYPTED: u8 = 0x12;
 /// The length of a head with the number of the nonce behind it.
 const NUMBERED_HEAD: usize = EncryptedHead::LEN + 8;
-const MAX_AAD: usize = NUMBERED_HEAD + Position::LEN;
+const AAD_LEN: usize = NUMBERED_HEAD + Position::LEN;
 /// The length of the tag that an AEAD appends.
 const TAG_LEN: usize = 16;
 /// The frames that a key seals at most.

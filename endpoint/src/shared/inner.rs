@@ -12,7 +12,7 @@ use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Delivery, Error as TransportError, EventLimiter, HostPort, NodeId,
+    Addr, AddrUse, AnyTransport, Error as TransportError, EventLimiter, HostPort, NodeId,
     Transport, long_buffers,
     sync::{Mutex, MutexGuard, RwLock},
 };
@@ -343,12 +343,6 @@ impl EndpointInner {
 
     pub(crate) fn listeners(&self) -> Vec<Addr> {
         self.listeners.lock().clone()
-    }
-
-    /// Whether a peer could dial a stream to this node.
-    pub(crate) fn accepts_streams(&self) -> bool {
-        let mut transports = self.listeners().into_iter().flat_map(|addr| self.transport(&addr));
-        transports.any(|transport| transport.caps().delivery == Delivery::Stream)
     }
 
     pub(crate) fn add_listener(&self, addr: Addr) {

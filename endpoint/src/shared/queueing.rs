@@ -7,7 +7,6 @@ use bytes::Bytes;
 use super::Shared;
 use crate::{
     error::SendError,
-    features::Features,
     flow::SIGNALS,
     frame::{Class, Kind, Lane, Payload, REPLY_DROPPED, piece::MAX_SHORT_MESSAGE},
     link::unflushed::{MAX_FLUSHED_BYTES, Unflushed},
@@ -19,11 +18,10 @@ use crate::{
 };
 
 impl Shared {
-    /// Sends a reply with a reserved id that concerns an inbox, if the peer is connected and knows it.
+    /// Sends a reply with a reserved id that concerns an inbox, if the peer is connected.
     /// Nothing depends on its arrival.
     pub(crate) fn signal(&self, peer: &Arc<Peer>, id: u64, bytes: Bytes) {
-        let knows_it = |features: Features| features.contains(Features::PROTOCOLS);
-        if peer.is_connected() && peer.features().is_some_and(knows_it) {
+        if peer.is_connected() {
             let len = bytes.len();
             let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes };
             self.queue(peer, Lane::Bulk, Class::Bulk, len, |outbox| {
@@ -95,10 +93,7 @@ impl Shared {
             tracing::debug!(id, is_kept = reply.is_some(), "reporting a lost reply");
             let (kind, bytes) = match reply.clone() {
                 Some(reply) => (Kind::Reply(id), reply),
-                None if peer.features().is_some_and(|it| it.contains(Features::PROTOCOLS)) => {
-                    (Kind::Reply(REPLY_DROPPED), Bytes::copy_from_slice(&id.to_be_bytes()))
-                }
-                None => continue,
+                None => (Kind::Reply(REPLY_DROPPED), Bytes::copy_from_slice(&id.to_be_bytes())),
             };
             let len = bytes.len();
             let payload = Payload { class: Class::Bulk, kind, bytes };

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rumormill_endpoint::{Class, Config, Endpoint, Features, Inboxes, Rejected};
+use rumormill_endpoint::{Class, Config, Endpoint, Features, Inboxes};
 use rumormill_registry::Registry;
-use rumormill_testkit::{soon, until};
+use rumormill_testkit::soon;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Caps, Conn, Context, Factory,
     Listener, NodeId, PeerIdentity, Reader, Result, Target, Transport, sync::Mutex,
@@ -18,8 +18,6 @@ use crate::hostile::{STREAM, addr, config, key, registry};
 enum Kind {
     Confidential,
     Default,
-    /// It takes the conn for secure, as version 0.9 does.
-    Older,
     /// Its side of the plug-in reports no proof.
     WithoutProof,
 }
@@ -40,7 +38,7 @@ impl PlugIn {
     fn wrap(&self, conn: AnyConn) -> Conn<Recorder, AnyWriter> {
         let Conn { mut info, reader, writer } = conn;
         info.proof = (self.kind != Kind::WithoutProof).then_some(PeerIdentity::Node(self.peer));
-        info.caps.secure = self.kind == Kind::Older;
+        info.caps.secure = false;
         info.caps.local_only = false;
         Conn { info, reader: Recorder(reader, self.wire.clone()), writer }
     }
@@ -124,33 +122,20 @@ impl Pair {
 }
 
 #[tokio::test(start_paused = true)]
-async fn endpoints_encrypt_and_understand_older_peers_that_do_not() {
-    use Kind::{Confidential, Default, Older};
-    for kinds in [[Confidential; 2], [Default; 2], [Default, Older], [Older, Default]] {
+async fn endpoints_encrypt() {
+    use Kind::{Confidential, Default};
+    for kinds in [[Confidential; 2], [Default; 2]] {
         let mut pair = Pair::start(kinds[0], kinds[1]).await;
         assert_eq!(soon(pair.listener.1.bulk.recv()).await.expect("a message").bytes, QUESTION);
         pair.listener.0.send(pair.dialer.0.node(), Class::Bulk, REPLY).expect("room");
         assert_eq!(soon(pair.dialer.1.bulk.recv()).await.expect("a message").bytes, REPLY);
         let readable = [QUESTION, REPLY].map(|text| pair.is_readable(text));
-        assert_eq!(readable, kinds.map(|kind| kind == Older), "{kinds:?}");
+        assert_eq!(readable, [false; 2], "{kinds:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_confidential_listener_refuses_an_older_peer_before_it_sends() {
-    let pair = Pair::start(Kind::Older, Kind::Confidential).await;
-    until(|| pair.listener.0.snapshot().rejected(Rejected::Unsigned) > 0).await;
-    assert!(!pair.is_readable(QUESTION));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_confidential_dialer_refuses_an_older_peer() {
-    let mut pair = Pair::start(Kind::Confidential, Kind::Older).await;
-    assert!(super::timeout(pair.listener.1.bulk.recv()).await.is_none());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_peer_that_sees_no_proof_is_not_taken_for_an_older_one() {
+async fn a_peer_that_sees_no_proof_encrypts_too() {
     use Kind::{Confidential, WithoutProof};
     for [dialer, listener] in [[Confidential, WithoutProof], [WithoutProof, Confidential]] {
         let mut pair = Pair::start(dialer, listener).await;

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use rumormill_endpoint::{
-    Class,
+    Class, Features,
     frame::{Frame, Head, Kind, Lane, Payload, put_payload_head},
     handshake::message::{
         Cookie, HandshakeMessage, Hello, HelloReply, MAX_HANDSHAKE_MESSAGE, Nonce, PeerClaims,
+        offer::Offer,
     },
     seal::{Cluster, NodeSession, Opener, Require, Sealer},
 };
@@ -25,10 +26,13 @@ pub(crate) struct RawConn {
     reader: AnyReader,
     writer: AnyWriter,
     arrived: Vec<Bytes>,
-    is_lossy: bool,
+    pub(crate) delivery: Delivery,
     pub(crate) key: SecretKey,
     pub(crate) us: NodeSession,
     pub(crate) cluster: Cluster,
+    /// At first that of version 0.12.
+    pub(crate) offer: Option<Offer>,
+    pub(crate) max_frame: u32,
 }
 
 /// A conn after the handshake.
@@ -47,11 +51,22 @@ impl RawConn {
         let transport = registry.transport(addr(at).scheme()).expect("linked");
         let Conn { info, reader, writer } =
             transport.dial(&Target::new(addr(at))).await.expect("the endpoint listens");
-        let is_lossy = info.caps.delivery == Delivery::Datagram;
+        let delivery = info.caps.delivery;
         let key = SecretKey::from_bytes(&[seed; 32]);
         let us = NodeSession { node: key.node(), session };
         let cluster = Cluster::named("test");
-        Self { reader, writer, arrived: Vec::new(), is_lossy, key, us, cluster }
+        let offer = Some(Offer::new(Features::REQUIRED, 10 << 20));
+        Self {
+            reader,
+            writer,
+            arrived: Vec::new(),
+            delivery,
+            key,
+            us,
+            cluster,
+            offer,
+            max_frame: 1 << 20,
+        }
     }
 
     pub(crate) async fn send(&mut self, bytes: impl Into<Bytes>) -> bool {
@@ -78,12 +93,12 @@ impl RawConn {
 
     pub(crate) fn hello(&self, nonce: Nonce, cookie: Option<Cookie>) -> Hello {
         let (cluster, party) = (self.cluster.mark(), self.us);
-        let claim = PeerClaims { cluster, party, max_frame: 1 << 20, ticket: Bytes::new() };
+        let claim = PeerClaims { cluster, party, max_frame: self.max_frame, ticket: Bytes::new() };
         Hello { claim, nonce, cookie }
     }
 
     pub(crate) async fn send_hello(&mut self, hello: &Hello) -> bool {
-        let padded = if self.is_lossy { MAX_HANDSHAKE_MESSAGE } else { 0 };
+        let padded = if self.delivery == Delivery::Datagram { MAX_HANDSHAKE_MESSAGE } else { 0 };
         self.send(HandshakeMessage::Hello(hello.clone()).encode(padded)).await
     }
 
@@ -108,12 +123,20 @@ impl RawConn {
         let sealer = Sealer::new(&self.cluster, self.us, them);
         let peer = PublicKey::of(them.node)?;
         let opener = Opener::new(&self.cluster, them, peer, self.us);
-        let confirm = sealer.seal(lane, [nonce(lane, &reply.challenge)].iter(), Some(&self.key));
+        let confirm = self.confirm(&sealer, lane, &reply.challenge);
         self.send(confirm.clone()).await;
         let frame = Frame::parse(self.recv().await?).ok()?;
         let payloads = opener.open(&frame, Require::Signature).ok()?;
         let is_confirmed = payloads.iter().any(|payload| *payload.bytes == hello.nonce);
         is_confirmed.then_some(RawPeer { conn: self, them, sealer, confirm, hello })
+    }
+
+    /// Returns the frame that signs the challenge and the offer.
+    pub(crate) fn confirm(&self, sealer: &Sealer, lane: Lane, challenge: &Nonce) -> Bytes {
+        let class = if lane == Lane::Bulk { Class::Bulk } else { Class::Control };
+        let contents = [Some(Bytes::copy_from_slice(challenge)), self.offer.map(Offer::encode)];
+        let payloads = contents.map(|it| Some(Payload { class, kind: Kind::Confirm, bytes: it? }));
+        sealer.seal(lane, payloads.iter().flatten(), Some(&self.key))
     }
 
     /// Returns a frame with any counter, signed as docs/reference/wire.md specifies.
@@ -157,11 +180,6 @@ impl RawPeer {
     pub(crate) async fn send(&mut self, bytes: impl Into<Bytes>) -> bool {
         self.conn.send(bytes).await
     }
-}
-
-fn nonce(lane: Lane, nonce: &Nonce) -> Payload {
-    let class = if lane == Lane::Bulk { Class::Bulk } else { Class::Control };
-    Payload { class, kind: Kind::Confirm, bytes: Bytes::copy_from_slice(nonce) }
 }
 
 /// Returns the frame with one bit flipped.

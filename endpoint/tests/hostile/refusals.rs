@@ -158,20 +158,3 @@ async fn refusals_amplify_nothing() {
     );
     assert!(conn.recv().await.is_none(), "one reply");
 }
-
-/// The first release takes an unknown message on a stream for a violation of the protocol.
-#[tokio::test(start_paused = true)]
-async fn dialers_of_the_first_release_get_no_new_message_over_streams() {
-    let listed = Admission::Nodes(std::sync::Arc::new([key(1).node()].into()));
-    let config = Config { admission: listed, ..config() };
-    let victim = Victim::with(&registry(&Network::new(7)), config, &[STREAM]).await;
-    let mut old = RawConn::dial(&victim.registry, STREAM, 3, 1).await;
-    old.send_hello(&old.hello([1; 16], None)).await;
-    assert_eq!(old.recv().await, None);
-    let mut new = RawConn::dial(&victim.registry, STREAM, 3, 1).await;
-    let hello = HandshakeMessage::Hello(new.hello([1; 16], None));
-    new.send(hello.encode(hello.encode(0).len() + 1)).await;
-    let reply = new.recv().await.expect("the reason");
-    assert!(RefusalMessage::parse(&reply).is_some(), "{reply:?}");
-    victim.expect_rejected(Rejected::Denied, 2).await;
-}

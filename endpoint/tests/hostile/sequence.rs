@@ -1,11 +1,7 @@
 //! Tests of an attacker between two nodes that swaps, drops or repeats the frames of a stream.
 
 use bytes::Bytes;
-use rumormill_endpoint::{
-    Class, ConnFailure, Endpoint, Rejected,
-    handshake::message::HandshakeMessage,
-    session::{EncryptedHead, exchange::KeyAnswer},
-};
+use rumormill_endpoint::{Class, ConnFailure, Endpoint, Rejected, session::EncryptedHead};
 
 use crate::hostile::{
     STREAM, Victim, addr, config, key,
@@ -48,11 +44,10 @@ async fn swapped_dropped_and_repeated_frames_end_the_conn_and_are_sent_again() {
     }
 }
 
-/// The attacker has each side take the other for a node of version 0.2, or for one without features.
+/// The attacker has each side take the other for a node without a feature of this version.
 #[tokio::test(start_paused = true)]
-async fn an_attacker_cannot_remove_the_sequence_from_a_handshake() {
-    let attacks: [fn(Bytes) -> Bytes; 3] =
-        [hide_the_request, clear_an_offer::<7>, clear_an_offer::<8>];
+async fn an_attacker_cannot_remove_a_feature_from_a_handshake() {
+    let attacks: [fn(Bytes) -> Bytes; 2] = [clear_a_feature::<7>, clear_a_feature::<8>];
     for attack in attacks {
         let victim = Victim::at(&[STREAM]).await;
         intercept(&victim.registry, STREAM, move |_, message| attack(message)).await;
@@ -63,23 +58,14 @@ async fn an_attacker_cannot_remove_the_sequence_from_a_handshake() {
     }
 }
 
-/// Alters the mark in the nonce of the Hello, and restores it in the answer.
-fn hide_the_request(message: Bytes) -> Bytes {
-    if let Ok(Some(HandshakeMessage::Hello(mut hello))) = HandshakeMessage::parse(&message) {
-        hello.nonce[8] ^= 1;
-        return HandshakeMessage::Hello(hello).encode(message.len());
-    }
-    let Ok(Some(mut answer)) = KeyAnswer::parse(&message) else { return message };
-    answer.nonce[8] ^= 1;
-    answer.encode()
-}
-
-/// Clears the features in the KeyAnswer (7) or in the Confirm (8).
-fn clear_an_offer<const KIND: u8>(message: Bytes) -> Bytes {
+/// Clears the bit 31 in the offer of the KeyAnswer (7) or of the Confirm (8).
+fn clear_a_feature<const KIND: u8>(message: Bytes) -> Bytes {
     let mut altered = message.to_vec();
     if message[1] == KIND {
-        let behind = if KIND == 7 { 0 } else { 64 + 32 };
-        altered[message.len() - behind - 1] = 0;
+        let offer = if KIND == 7 { 72 + 41 } else { 4 + 32 };
+        let byte = &mut altered[offer + 5 + 3];
+        assert_eq!(*byte & 0xae, 0xae, "these are the features");
+        *byte &= 0x7f;
     }
     altered.into()
 }

@@ -8,18 +8,18 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use ring::digest::{SHA256, digest};
 use rumormill_endpoint::{
     Class, Clock, Config, Endpoint, Error, Refusal, RefusalReason, Rejected, Signing,
-    frame::{Lane, Payload},
+    frame::{Lane, Payload, Payloads, encoded_payloads::EncodedPayloads},
     handshake::{
-        message::{HandshakeMessage, Hello, HelloReply},
+        message::{HandshakeMessage, Hello, HelloReply, offer::ask_for_offer},
         refusal_message::RefusalMessage,
     },
     seal::Cluster,
     session::{
-        Moment, SessionKey,
+        EncryptedHead, Moment, Sequence, SessionKey,
         exchange::{DialerExchange, KeyAnswer, is_marked, mark},
     },
 };
@@ -43,6 +43,8 @@ struct KeyedPeer {
     conn: RawConn,
     key: Arc<SessionKey>,
     confirm: Bytes,
+    sent: Sequence,
+    received: Sequence,
 }
 
 impl KeyedPeer {
@@ -62,18 +64,23 @@ impl KeyedPeer {
         conn.send(confirm.clone()).await;
         let reply = conn.recv().await?;
         let is_confirmed = exchange.is_confirmed(&reply) == Ok(true);
-        is_confirmed.then(|| Self { conn, key: exchange.key(now()), confirm })
+        let sent = Sequence::new(exchange.transcript(), conn.delivery);
+        let received = sent.clone();
+        is_confirmed.then(|| Self { conn, key: exchange.key(now()), confirm, sent, received })
     }
 
-    fn seal(&self, counter: u64, text: &'static str) -> Bytes {
-        self.key.seal(Lane::Urgent, counter, [Payload::message(Class::Gossip, text)].iter())
+    fn seal(&mut self, counter: u64, text: &'static str) -> Bytes {
+        let payloads = EncodedPayloads::of([Payload::message(Class::Gossip, text)].iter());
+        self.key.seal_payloads((Lane::Urgent, counter), self.sent.advance(), payloads)
     }
 
     /// Returns the next message of the victim.
     async fn recv(&mut self) -> Option<(Bytes, Vec<Payload>)> {
         let frame = self.conn.recv().await?;
-        let payloads = self.key.open(&frame).ok()?;
-        Some((frame, payloads))
+        let lane = EncryptedHead::parse(&frame).ok()??.lane;
+        let mut body = BytesMut::from(&frame[..]);
+        self.key.open_in_place(self.received.advance(), &mut body).ok()?;
+        Some((frame, Payloads::of(body.freeze(), 0, lane).flatten().collect()))
     }
 }
 
@@ -84,6 +91,7 @@ fn now() -> Moment {
 async fn exchange_hellos(conn: &mut RawConn) -> Option<(Hello, KeyAnswer)> {
     let mut nonce = [conn.us.session as u8; 16];
     mark(&mut nonce);
+    ask_for_offer(&mut nonce);
     let mut hello = conn.hello(nonce, None);
     for _ in 0..4 {
         conn.send_hello(&hello).await;
@@ -108,7 +116,8 @@ fn confirm(
 ) -> (DialerExchange, Bytes) {
     let listener = PublicKey::of(answer.claim.party.node).expect("a key");
     let said = (&conn.cluster, hello, answer);
-    DialerExchange::confirm(said, Lane::Urgent, (key, listener), known.cloned()).expect("a key")
+    let asked = (Lane::Urgent, conn.offer.expect("an offer"));
+    DialerExchange::confirm(said, asked, (key, listener), known.cloned()).expect("a key")
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,23 +167,23 @@ async fn reflected_frames_are_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn frames_are_opened_once_across_key_changes() {
-    let mut victim = Victim::at(&[STREAM]).await;
-    let mut first = KeyedPeer::connect(&victim, STREAM, None).await.expect("an exchange");
+    let mut victim = Victim::at(&[DATAGRAM]).await;
+    let mut first = KeyedPeer::connect(&victim, DATAGRAM, None).await.expect("an exchange");
     let (received, late) = (first.seal(1, "received"), first.seal(2, "late"));
     first.conn.send(received.clone()).await;
     victim.expect_message("received").await;
-    let mut second = KeyedPeer::connect(&victim, STREAM, None).await.expect("another exchange");
+    let mut second = KeyedPeer::connect(&victim, DATAGRAM, None).await.expect("another exchange");
     assert_ne!(first.key.tag(), second.key.tag());
+    // The first repetition on a new conn is taken for a retransmit, so it is dropped without being counted.
     second.conn.send(received).await;
-    victim.expect_rejected(Rejected::Replayed, 1).await;
     let renumbered = second.seal(1, "the same counter under the new key");
     second.conn.send(renumbered).await;
-    victim.expect_rejected(Rejected::Replayed, 2).await;
+    victim.expect_rejected(Rejected::Replayed, 1).await;
     second.conn.send(late.clone()).await;
     victim.expect_message("late").await;
     second.conn.send(late).await;
-    victim.expect_rejected(Rejected::Replayed, 3).await;
-    victim.serve_honest_peer(STREAM).await;
+    victim.expect_rejected(Rejected::Replayed, 2).await;
+    victim.serve_honest_peer(DATAGRAM).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -354,7 +363,7 @@ async fn what_two_nodes_exchange_cannot_be_read_on_the_way() {
 }
 
 /// The attacker clears the marks in the messages of either or both sides, so that each takes the
-/// other for a node of the first release.
+/// other for a node that only signs.
 #[tokio::test(start_paused = true)]
 async fn an_attacker_cannot_have_two_nodes_sign_instead_of_encrypt() {
     for clears_challenge in [false, true] {
@@ -438,8 +447,7 @@ async fn a_confidential_node_refuses_peers_that_only_sign() {
     let at = victim.endpoint.listen(&tcp).await.expect("session keys encrypt");
     let mut conn = RawConn::dial(&network, &at.to_string(), 3, 1).await;
     let hello = conn.hello([7; 16], None);
-    // The padding shows that the dialer can read a refusal.
-    conn.send([&HandshakeMessage::Hello(hello).encode(0)[..], &[0]].concat()).await;
+    conn.send_hello(&hello).await;
     let refused = RefusalMessage::parse(&conn.recv().await.expect("a reason"));
     let Some(RefusalMessage::Refused { why, .. }) = refused else { panic!("{refused:?}") };
     assert_eq!(why, RefusalReason::Unencrypted);

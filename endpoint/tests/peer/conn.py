@@ -9,6 +9,9 @@ from .keys import SessionKey
 from .messages import CLASSES, Kind, Lane, Payload, PayloadKind, Reader, require
 from .transports import Transport
 
+NONCE_PREFIX = bytes([1, 0, 0, 0])
+ACK_WITH_RANGES = 128
+
 
 @dataclass
 class Channel:
@@ -34,7 +37,6 @@ class Conn:
     channel: Channel
     key: SessionKey
     transcript: bytes
-    has_sequence: bool
     send_indexes: Iterator[int] = field(default_factory=count)
     recv_indexes: Iterator[int] = field(default_factory=count)
 
@@ -43,9 +45,9 @@ class Conn:
         self.channel.counters[lane] += 1
         counter = self.channel.counters[lane]
         head = Kind.ENCRYPTED_FRAME.prefix + bytes([lane]) + self.key.tag + counter.to_bytes(8)
-        number = next(self.key.numbers).to_bytes(8) if self.has_sequence else b""
+        number = next(self.key.numbers).to_bytes(8)
         associated = head + number + self.position(next(self.send_indexes))
-        body = self.key.sealing.encrypt(nonce_of(lane, counter, number), associated, payload.encode())
+        body = self.key.sealing.encrypt(NONCE_PREFIX + number, associated, payload.encode())
         self.transport.send(head + number + body)
         return counter
 
@@ -54,7 +56,7 @@ class Conn:
         while True:
             frame = self.open(self.transport.recv(Kind.ENCRYPTED_FRAME))
             if any(payload.kind is not PayloadKind.ACK for payload in frame.payloads):
-                ack = bytes([frame.lane]) + frame.counter.to_bytes(8) + bytes(8)
+                ack = self.ack(frame.lane, frame.counter)
                 self.send(frame.lane, Payload(PayloadKind.ACK, CLASSES[frame.lane][0], ack))
             if (frame.lane, frame.counter) not in self.channel.opened:
                 self.channel.opened.add((frame.lane, frame.counter))
@@ -65,23 +67,21 @@ class Conn:
         lane = reader.lane()
         tag = reader.take(8)
         counter = reader.number(8)
-        number = reader.take(8) if self.has_sequence else b""
+        number = reader.take(8)
         require(tag in self.channel.keys, "the key is unknown")
         key = self.channel.keys[tag]
         associated = reader.taken + self.position(next(self.recv_indexes))
-        body = Reader(key.opening.decrypt(nonce_of(lane, counter, number), associated, reader.rest))
+        body = Reader(key.opening.decrypt(NONCE_PREFIX + number, associated, reader.rest))
         payloads = [Payload.read(body, lane)]
         while body.rest:
             payloads.append(Payload.read(body, lane))
         return Frame(lane, key, counter, payloads)
 
+    def ack(self, lane: Lane, counter: int) -> bytes:
+        """Returns an ack of one frame: a bitmap over a stream, and over datagrams a range with the time 0."""
+        if self.transport.is_stream:
+            return bytes([lane]) + counter.to_bytes(8) + bytes(8)
+        return bytes([ACK_WITH_RANGES + lane]) + counter.to_bytes(8) + bytes(6)
+
     def position(self, index: int) -> bytes:
-        if not self.has_sequence:
-            return b""
         return self.transcript[:16] + index.to_bytes(8) if self.transport.is_stream else bytes(24)
-
-
-def nonce_of(lane: Lane, counter: int, number: bytes) -> bytes:
-    if number:
-        return bytes([1, 0, 0, 0]) + number
-    return bytes([0, 0, 0, lane]) + counter.to_bytes(8)

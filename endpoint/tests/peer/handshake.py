@@ -15,8 +15,8 @@ from .messages import (
     ASKS_FOR_OFFER,
     MARK,
     NO_CHANNEL,
+    REQUIRED_FEATURES,
     Claims,
-    Feature,
     Hello,
     KeyAnswer,
     Kind,
@@ -24,9 +24,6 @@ from .messages import (
     Offer,
     Party,
     Reader,
-    asks_for_offer,
-    both_have,
-    encode_offer,
     require,
 )
 from .transports import MAX_FRAME, Transport
@@ -51,13 +48,13 @@ class Ephemeral:
 
 
 class Peer:
-    """One session of a node. Without an offer, it speaks as version 0.2 does."""
+    """One session of a node."""
 
-    def __init__(self, cluster_name: str, seed: bytes, offer: Offer | None, *, has_aes: bool) -> None:
+    def __init__(self, cluster_name: str, seed: bytes, *, has_aes: bool) -> None:
         self.cluster = derive_key("rumormill 1 cluster", cluster_name.encode())
         self.seed = seed
         self.party = Party(public_key(seed), os.urandom(8))
-        self.offer = offer
+        self.offer = Offer()
         self.has_aes = has_aes
         self.channels: dict[tuple[Party, bytes], Channel] = defaultdict(Channel)
 
@@ -71,20 +68,19 @@ class Peer:
         require(answer.claims.nonce == hello.claims.nonce, "the KeyAnswer is for another Hello")
         self.check(answer.claims)
         require(answer.claims.party.node == expected, "another node has answered")
+        check_offer(answer.offer)
 
-        offer = replace(self.offer, channel=channel_id) if self.offer and answer.offer else None
-        if channel_id != NO_CHANNEL:
-            require(both_have(Feature.CHANNELS, offer, answer.offer), "a side has no channels")
+        offer = replace(self.offer, channel=channel_id)
         may_reuse = channel_id == NO_CHANNEL and not renew
         known = self.known_keys(answer.claims.party).get(answer.known_tag) if may_reuse else None
         if known:
-            head = Kind.CONFIRM.prefix + bytes([KNOWN_KEY, lane]) + known.tag + encode_offer(offer)
+            head = Kind.CONFIRM.prefix + bytes([KNOWN_KEY, lane]) + known.tag + offer.encode()
             secrets = Secrets(self.transcript(hello, answer_bytes, head), known.resumption)
             key = known
         else:
             cipher = Cipher.AES_128_GCM if self.has_aes and answer.has_aes else Cipher.CHACHA20_POLY1305
             own = self.new_ephemeral()
-            head = Kind.CONFIRM.prefix + bytes([cipher, lane]) + own.share + encode_offer(offer)
+            head = Kind.CONFIRM.prefix + bytes([cipher, lane]) + own.share + offer.encode()
             secrets = Secrets(self.transcript(hello, answer_bytes, head), own.agree(answer.share))
             key = SessionKey(secrets, cipher, Side.DIALER)
         signature = b"" if known else self.sign(Side.DIALER, secrets.transcript)
@@ -96,21 +92,20 @@ class Peer:
 
         channel = self.channels[answer.claims.party, channel_id]
         channel.keys[key.tag] = key
-        return Conn(transport, channel, key, secrets.transcript, both_have(Feature.SEQUENCE, offer, answer.offer))
+        return Conn(transport, channel, key, secrets.transcript)
 
     def accept(self, transport: Transport) -> Conn:
         """Authenticates the node that has dialled."""
         hello_bytes = recv_hello(transport)
         hello = Hello.parse(hello_bytes)
         self.check(hello.claims)
-        require(hello.claims.nonce.endswith(MARK), "the dialer cannot agree on a key")
+        require(hello.claims.nonce.endswith(ASKS_FOR_OFFER + MARK), "the nonce lacks a mark")
 
         dialer = hello.claims.party
         known_keys = self.known_keys(dialer)
         newest_tag = next(reversed(known_keys), NO_TAG)
         own = self.new_ephemeral()
-        offer = self.offer if asks_for_offer(hello.claims.nonce) else None
-        answer = KeyAnswer(self.claims(hello.claims.nonce), self.has_aes, newest_tag, own.share, offer).encode()
+        answer = KeyAnswer(self.claims(hello.claims.nonce), self.has_aes, newest_tag, own.share, self.offer).encode()
         transport.reply(hello_bytes, answer)
 
         confirm = Reader.of(Kind.CONFIRM, transport.recv(Kind.CONFIRM))
@@ -118,8 +113,8 @@ class Peer:
         require(cipher in (KNOWN_KEY, *Cipher), "the cipher is undefined")
         confirm.lane()
         tag_or_share = confirm.take(8 if cipher == KNOWN_KEY else 32)
-        their_offer = Offer.read(confirm) if offer else None
-        channel_id = their_offer.channel if their_offer else NO_CHANNEL
+        their_offer = Offer.read(confirm)
+        channel_id = their_offer.channel
         transcript = self.transcript(hello, answer, confirm.taken)
         if cipher == KNOWN_KEY:
             require(channel_id == NO_CHANNEL, "a channel needs a new key")
@@ -132,6 +127,7 @@ class Peer:
             secrets = Secrets(transcript, own.agree(tag_or_share))
             key = SessionKey(secrets, Cipher(cipher), Side.LISTENER)
         check_proof(confirm, Side.DIALER, secrets, their_signature)
+        check_offer(their_offer)
 
         signature = b"" if cipher == KNOWN_KEY else self.sign(Side.LISTENER, transcript)
         confirmed = Kind.CONFIRMED.prefix + signature + self.prove(Side.LISTENER, secrets, signature)
@@ -139,7 +135,7 @@ class Peer:
 
         channel = self.channels[dialer, channel_id]
         channel.keys[key.tag] = key
-        return Conn(transport, channel, key, transcript, both_have(Feature.SEQUENCE, offer, their_offer))
+        return Conn(transport, channel, key, transcript)
 
     def check(self, claims: Claims) -> None:
         require(claims.cluster_prefix == self.cluster[:8], "the peer is of another cluster")
@@ -155,8 +151,7 @@ class Peer:
         return sha256(b"rumormill 1 session" + self.cluster + hello.core() + answer + confirm_head).digest()
 
     def new_hello(self) -> Hello:
-        suffix = ASKS_FOR_OFFER + MARK if self.offer else MARK
-        return Hello(self.claims(self.random(16 - len(suffix)) + suffix))
+        return Hello(self.claims(self.random(8) + ASKS_FOR_OFFER + MARK))
 
     def new_ephemeral(self) -> Ephemeral:
         return Ephemeral(self.random(32))
@@ -195,6 +190,10 @@ def recv_hello(transport: Transport) -> bytes:
 
 def padded(hello: Hello) -> bytes:
     return hello.encode().ljust(PADDED_HELLO_LENGTH, b"\0")
+
+
+def check_offer(offer: Offer) -> None:
+    require(offer.features & REQUIRED_FEATURES == REQUIRED_FEATURES, "the peer lacks a required feature")
 
 
 def check_signature(reader: Reader, side: Side, node: bytes, transcript: bytes) -> bytes:

@@ -1,7 +1,7 @@
 """The fields of handshake messages, and the payloads of frames."""
 
 from dataclasses import dataclass
-from enum import IntEnum, IntFlag
+from enum import IntEnum
 from typing import Self
 
 VERSION = 1
@@ -9,6 +9,7 @@ MARK = b"rmk1"
 ASKS_FOR_OFFER = b"offr"
 NO_CHANNEL = bytes(8)
 MAX_TICKET = 512
+REQUIRED_FEATURES = 0x2EEFEFFF
 
 
 class RefusedError(Exception):
@@ -59,12 +60,6 @@ class PayloadKind(IntEnum):
     CONFIRM = 3
     ACK = 4
     PROBE = 5
-
-
-class Feature(IntFlag):
-    PIECES = 1 << 0
-    SEQUENCE = 1 << 1
-    CHANNELS = 1 << 18
 
 
 class Reader:
@@ -140,7 +135,7 @@ class Claims:
 
 @dataclass(frozen=True)
 class Offer:
-    features: int
+    features: int = REQUIRED_FEATURES
     max_message: int = 10 << 20
     channel: bytes = NO_CHANNEL
 
@@ -186,7 +181,7 @@ class KeyAnswer:
     has_aes: bool
     known_tag: bytes
     share: bytes
-    offer: Offer | None
+    offer: Offer
 
     @classmethod
     def parse(cls, message: bytes) -> Self:
@@ -195,13 +190,13 @@ class KeyAnswer:
         has_aes = reader.flag()
         known_tag = reader.take(8)
         share = reader.take(32)
-        offer = Offer.read(reader) if reader.rest and asks_for_offer(claims.nonce) else None
+        offer = Offer.read(reader)
         reader.end()
         return cls(claims, has_aes, known_tag, share, offer)
 
     def encode(self) -> bytes:
         fields = self.claims.encode() + bytes([self.has_aes]) + self.known_tag + self.share
-        return Kind.KEY_ANSWER.prefix + fields + encode_offer(self.offer)
+        return Kind.KEY_ANSWER.prefix + fields + self.offer.encode()
 
 
 @dataclass(frozen=True)
@@ -223,15 +218,3 @@ class Payload:
     def encode(self) -> bytes:
         head = bytes([self.kind << 4 | self.message_class]) + self.request_id
         return head + len(self.contents).to_bytes(4) + self.contents
-
-
-def asks_for_offer(nonce: bytes) -> bool:
-    return nonce.endswith(ASKS_FOR_OFFER + MARK)
-
-
-def encode_offer(offer: Offer | None) -> bytes:
-    return offer.encode() if offer else b""
-
-
-def both_have(feature: Feature, ours: Offer | None, theirs: Offer | None) -> bool:
-    return bool(ours and theirs and ours.features & theirs.features & feature)

@@ -64,7 +64,7 @@ async fn the_peer_refuses_another_node_than_it_has_dialled() {
 
 async fn run_in_each_form(case: &str) {
     for scheme in ["tcp", "udp"] {
-        for options in [&[][..], &["--aes"], &["--no-offer"], &["--aes", "--no-offer"]] {
+        for options in [&[][..], &["--aes"]] {
             run(case, scheme, options).await;
         }
     }

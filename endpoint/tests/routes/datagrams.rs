@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_endpoint::{Class, Features};
+use rumormill_endpoint::Class;
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 
@@ -11,7 +11,6 @@ use super::{
     sizes::two_in,
     transports::host,
 };
-use crate::versions;
 
 #[tokio::test(start_paused = true)]
 async fn large_messages_survive_loss_reordering_and_duplicates() {
@@ -24,9 +23,7 @@ async fn large_messages_survive_loss_reordering_and_duplicates() {
         ..Link::default()
     });
     let (a, b) = two_in(&network, &["udp"]).await;
-    // An older peer gets a short message whole, so an urgent one is not sent again.
-    let short = versions::features().contains(Features::ACK_RANGES).then_some(1200);
-    for len in short.into_iter().chain([66_000, 300_000]) {
+    for len in [1200, 66_000, 300_000] {
         CLASSES.iter().for_each(|class| a.send_long(&b, *class, &format!("{class:?} {len}"), len));
         for class in CLASSES {
             assert_eq!(b.expect_message(&a, &format!("{class:?} {len}")).await.len, len);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, io, time::Duration};
 
-use rumormill_endpoint::{Admission, Class, Config, Endpoint, Features, Signing};
+use rumormill_endpoint::{Admission, Class, Config, Endpoint, Signing};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::Factory;
@@ -14,7 +14,6 @@ use crate::routes::{
     sizes::two_in,
     transports::DialFault,
 };
-use crate::versions;
 
 #[tokio::test(start_paused = true)]
 async fn each_route_is_measured_without_losing_a_message_or_leaving_the_best_one() {
@@ -32,8 +31,7 @@ async fn each_route_is_measured_without_losing_a_message_or_leaving_the_best_one
                 "{report:?}"
             );
             assert!(report.round_trip.is_some_and(|it| (millis(20)..millis(50)).contains(&it)));
-            let echoes = versions::features().contains(Features::DATAGRAM_PROBES);
-            assert_eq!(report.loss, (echoes && addr.scheme() == "udp").then_some(0.0));
+            assert_eq!(report.loss, (addr.scheme() == "udp").then_some(0.0));
             b.expect_message(&a, &label).await;
         }
     }

@@ -3,22 +3,15 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill_endpoint::{Class, Dropped, Features, SendError};
+use rumormill_endpoint::{Class, Features, SendError};
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
 
-use crate::{
-    routes::node::{CLASSES, Node, WAIT, close_and_check, millis, pause},
-    versions,
-};
+use crate::routes::node::{CLASSES, Node, close_and_check, millis, pause};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
-
-fn takes_pieces_in_datagrams() -> bool {
-    versions::features().contains(Features::WINDOWS)
-}
 
 async fn two(schemes: &[&'static str]) -> (Node, Node) {
     two_in(&Network::new(7), schemes).await
@@ -65,11 +58,11 @@ async fn a_message_too_long_for_every_route_is_refused_by_send() {
     }
     close_and_check(a, b).await;
     let (a, b) = two(&["udp"]).await;
-    a.endpoint.set_advertised_features(b.id(), b.endpoint.session(), versions::features());
+    // The record of a member may have no room for its features.
+    a.endpoint.set_advertised_features(b.id(), b.endpoint.session(), Features::NONE);
     let refused = a.endpoint.send(b.id(), Class::Control, vec![0; 11 * MIB]);
     let Err(SendError::TooLarge { max, .. }) = refused else { panic!("{refused:?}") };
-    let expected = if takes_pieces_in_datagrams() { 9 * MIB..=10 * MIB } else { 65_000..=65_507 };
-    assert!(expected.contains(&max), "{max}");
+    assert!((9 * MIB..=10 * MIB).contains(&max), "{max}");
     for class in CLASSES {
         a.send_long(&b, class, &format!("{class:?}"), max);
         assert_eq!(b.expect_message(&a, &format!("{class:?}")).await.len, max);
@@ -92,11 +85,7 @@ async fn datagrams_carry_long_messages_only_while_the_stream_is_down() {
     }
     for class in CLASSES {
         assert_eq!(b.expect_message(&a, &format!("fits {class:?}")).await.scheme, "udp");
-        if takes_pieces_in_datagrams() {
-            assert_eq!(b.expect_message(&a, &format!("down {class:?}")).await.scheme, "udp");
-        } else {
-            WAIT.until(|| a.endpoint.snapshot().class(class).dropped(Dropped::TooLarge) == 1).await;
-        }
+        assert_eq!(b.expect_message(&a, &format!("down {class:?}")).await.scheme, "udp");
     }
     for node in [&a, &b] {
         node.set_traffic("tcp", Traffic::Open);

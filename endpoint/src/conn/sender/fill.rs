@@ -6,16 +6,13 @@ use tokio::time::Instant;
 use super::FrameSender;
 use crate::{
     conn::context::ConnContext,
-    features::Features,
     flow::queued::Queued,
     frame::{
-        HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, MESSAGE_HEAD, PAYLOAD_HEAD, Payload,
+        HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
         encoded_payloads::EncodedPayloads,
         piece::{DATAGRAM_PIECE_HEAD, MAX_SHORT_MESSAGE, PIECE_HEAD},
     },
-    link::lanes::Lanes,
     peer::{
-        conns::ConnRole,
         outbox::{
             Passing, Room,
             long::{ConnCaps, Pieces, Turn},
@@ -28,11 +25,11 @@ use crate::{
 impl FrameSender<'_> {
     /// Takes messages for one frame out of the outbox, or a piece of one. Returns their lane.
     pub(super) fn fill(&mut self, now: Instant) -> Option<Lane> {
-        let ConnContext { shared, peer, session, .. } = self.context;
+        let ConnContext { shared, peer, session, link, .. } = self.context;
         if self.is_full() {
             return None;
         }
-        let lanes = self.fitting_lanes();
+        let lanes = link.lanes().intersection(link.held());
         if lanes.intersection(peer.outbox.used_lanes()).is_empty() {
             return None;
         }
@@ -144,15 +141,9 @@ impl FrameSender<'_> {
         let is_unacked = is_closing || sent_frames.is_read_paused();
         if self.is_lossy() {
             let bytes = self.room_in(self.packet_size());
-            if !self.cuts_datagrams() {
-                return (caps(fitting, fitting, Pieces::NeedStream), bytes, is_open);
-            }
-            let (fitting, max_piece) = if self.context.has_ack_ranges() {
-                (fitting.min(bytes - PAYLOAD_HEAD), window.max_frame().max(MAX_OLDER_PIECE))
-            } else {
-                (fitting, MAX_OLDER_PIECE)
-            };
-            let max_piece = max_piece.min(bytes - DATAGRAM_PIECE_HEAD);
+            let fitting = fitting.min(bytes - PAYLOAD_HEAD);
+            let max_piece =
+                window.max_frame().max(MIN_DATAGRAM_PIECE).min(bytes - DATAGRAM_PIECE_HEAD);
             let max_whole = if is_unacked { fitting } else { window.max_whole(now).min(fitting) };
             return (caps(fitting, max_whole, Pieces::Datagrams(max_piece)), bytes, is_open);
         }
@@ -160,33 +151,10 @@ impl FrameSender<'_> {
         let least = if is_closing { MIN_CLOSING_FRAME } else { 0 };
         let bytes = max_frame.min(window.max_frame().max(least));
         let max_piece = max_frame.saturating_sub(PIECE_HEAD + MAX_ACK_BYTES).min(bytes);
-        if !offer.features.contains(Features::PIECES) || max_piece == 0 {
-            return (caps(usize::MAX, usize::MAX, Pieces::Unsupported), bytes, is_open);
-        }
+        debug_assert!(max_piece > 0, "the handshake refuses frames without room for a piece");
         let max_short = MAX_SHORT_MESSAGE.min(fitting);
         let max_whole = if is_unacked { max_short } else { window.max_whole(now).min(fitting) };
         (caps(max_short, max_whole, Pieces::Room(max_piece)), bytes, is_open)
-    }
-
-    /// Whether the peer takes pieces in datagrams, and so messages of any length.
-    pub(super) fn cuts_datagrams(&self) -> bool {
-        self.context.offer.features.contains(Features::PIECES.union(Features::WINDOWS))
-            && self.context.max_frame > HEAD + SIGNATURE_LEN + MESSAGE_HEAD + DATAGRAM_PIECE_HEAD
-    }
-
-    /// Returns the lanes that the conn carries now, except those whose next message is too
-    /// long for packets while a stream for it is being dialled.
-    fn fitting_lanes(&self) -> Lanes {
-        let ConnContext { peer, link, .. } = self.context;
-        let lanes = link.lanes().intersection(link.held());
-        if !self.is_lossy() || self.cuts_datagrams() {
-            return lanes;
-        }
-        let max_len = self.max_message();
-        Lanes::matching(|lane| {
-            lanes.has(lane)
-                && !(peer.awaits_dial(ConnRole::of(lane)) && peer.outbox.next_len(lane) > max_len)
-        })
     }
 
     /// Returns the length of the longest message that fits a frame, and that the peer accepts.
@@ -276,5 +244,5 @@ const MIN_URGENT_FRAME: usize = 16 << 10;
 /// The memory for taken messages that a conn keeps between frames.
 const MAX_KEPT_ENTRIES: usize = 4;
 
-/// The longest piece in a datagram for which a peer before 0.11 has room, if many arrive early.
-const MAX_OLDER_PIECE: usize = 1400;
+/// The length to which a small window shortens a piece in a datagram.
+const MIN_DATAGRAM_PIECE: usize = 1400;

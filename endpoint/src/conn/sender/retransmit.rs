@@ -86,7 +86,6 @@ impl FrameSender<'_> {
         // window, since its own acks wait behind these frames.
         if self.is_lossy()
             && lane != Lane::Urgent
-            && !self.ignores_window()
             && (self.state.sent_frames.is_window_full() || !self.is_in_range(lane, counter))
         {
             return None;
@@ -110,9 +109,6 @@ impl FrameSender<'_> {
             Err(reason) => return peer.give_up_frame(&frame, reason),
         };
         tracing::trace!(lane = ?frame.lane, frame.counter, "sending a frame of another conn again");
-        if self.is_lossy() && frame.lane == Lane::Bulk {
-            self.state.sent_frames.on_taken_over(now);
-        }
         let fragments = self.state.sent_frames.on_sent_again(frame, now);
         link.expect_ack();
         match fragments {
@@ -134,7 +130,7 @@ impl FrameSender<'_> {
         let bytes = match &self.sealing {
             // The transport of its first conn may have encrypted the frame, or a key that the peer lacks.
             Some(key) if !(self.context.is_authenticated_by_transport() && frame.is_plain()) => {
-                frame.encrypt(key, self.state.sequence.as_mut())
+                frame.encrypt(key, &mut self.state.sequence)
             }
             _ => frame.bytes.clone(),
         };

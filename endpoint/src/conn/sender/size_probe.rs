@@ -39,7 +39,7 @@ impl FrameSender<'_> {
         debug_assert!(self.payloads.is_empty(), "no message travels in the probe");
         self.add_probe(self.room_in(limit));
         // Nothing waits for its ack, so its loss is neither congestion nor a stall.
-        let Some(counter) = self.seal(*lane, false, now) else { return };
+        let counter = self.seal(*lane, false, now);
         self.state.sent_frames.packet_size_mut().on_probe_sent(*lane, counter, limit);
     }
 

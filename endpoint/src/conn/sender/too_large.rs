@@ -1,7 +1,6 @@
 //! Lets what datagrams cannot carry wait for a stream, and gives it up if none comes.
 //!
-//! That is a frame which was sealed for a stream: it may have arrived, so it cannot be cut. A message waits only if
-//! its peer is too old for pieces in datagrams.
+//! That is a frame which was sealed for a stream: it may have arrived, so it cannot be cut.
 
 use std::time::Duration;
 
@@ -12,18 +11,11 @@ use crate::{
     conn::context::ConnContext,
     frame::Lane,
     peer::{conns::ConnRole, unsent::GiveUp},
-    stats::Dropped,
 };
 
 impl FrameSender<'_> {
     pub(super) fn watch_too_long(&mut self, now: Instant) {
-        let ConnContext { shared, peer, link, accepts_streams, .. } = self.context;
-        if !self.cuts_datagrams()
-            && !accepts_streams
-            && peer.limit_calls_to(link, self.max_message())
-        {
-            peer.refuse_long_requests(self.max_message());
-        }
+        let ConnContext { shared, peer, .. } = self.context;
         for lane in [Lane::Heavy, Lane::Bulk] {
             let wait = self.wait_for_stream(lane);
             let deadline = &mut self.state.stream_deadlines[lane as usize];
@@ -51,13 +43,6 @@ impl FrameSender<'_> {
         if !link.lanes().has(lane) {
             return None;
         }
-        if !self.cuts_datagrams()
-            && let Some(has_begun) = peer.outbox.has_begun_long(lane)
-        {
-            return Some(
-                (timeouts.dial + timeouts.read) * if has_begun { BEGUN_WAIT_FACTOR } else { 1 },
-            );
-        }
         let has_frames = peer.has_retransmits()
             && peer.retransmits().has_longer(lane, self.max_retransmit(lane));
         // Newer frames pass only as far as the peer's replay window allows. Gossip repairs its losses, so it waits less.
@@ -70,14 +55,8 @@ impl FrameSender<'_> {
             node = %peer.node(),
             "dropped messages that are too long for datagrams: no stream leads to the peer"
         );
-        if !self.cuts_datagrams() {
-            peer.count_given_up(&peer.outbox.take_long(lane), Dropped::TooLarge, GiveUp::TooLarge);
-        }
         let frames = peer.retransmits().take_longer(lane, self.max_retransmit(lane));
         peer.give_up_frames(&frames, GiveUp::TooLarge);
         link.wake();
     }
 }
-
-/// How much longer messages wait for a stream if a part of them was sent already.
-const BEGUN_WAIT_FACTOR: u32 = 8;

@@ -2,9 +2,9 @@
 //!
 //! A node sends its datagrams from the socket of its listener, and firewalls often admit only that port. A socket has
 //! one conn for each address, so a trial from there would be in the way of the node's traffic. A real conn also
-//! serves for a peer that cannot be dialled, and for an older one, which echoes no probes in a handshake.
+//! serves for a peer that cannot be dialled.
 //!
-//! Peers of all versions ack a probe on a conn without reading it.
+//! Peers ack a probe on a conn without reading it.
 
 use std::{sync::Arc, time::Duration};
 

@@ -9,7 +9,7 @@ use crate::ack::AnyAck;
 impl SentFrames {
     /// Whether an ack has another format than those of this conn.
     pub(super) fn is_foreign(&self, ack: &AnyAck) -> bool {
-        matches!(ack, AnyAck::Ranges(_)) != self.has_ack_ranges()
+        matches!(ack, AnyAck::Ranges(_)) != self.is_lossy
     }
 
     /// Removes the frames that the ack names.
@@ -32,21 +32,21 @@ impl SentFrames {
 
 #[cfg(test)]
 mod tests {
-    use rumormill_transport_api::{Delivery, Timeouts};
+    use rumormill_transport_api::Delivery;
     use tokio::time::{Duration, Instant};
 
     use super::*;
     use crate::{
         ack::Ack,
         frame::Lane,
-        link::sent_frames::{AckTimeouts, SentFrame, tests::range_ack},
+        link::sent_frames::{SentFrame, tests::range_ack},
     };
 
     /// Returns a conn that has taken over large frames with these counters.
     fn taken_over(delivery: Delivery, counters: &[u64], now: Instant) -> SentFrames {
         let mut sent_frames = SentFrames::new(delivery, Duration::ZERO, now);
         if delivery == Delivery::Datagram {
-            sent_frames.use_ack_ranges(1200);
+            sent_frames.set_max_packet(1200);
         }
         for counter in counters {
             let frame = SentFrame::new(Lane::Bulk, *counter, vec![0; 3000].into(), now);
@@ -62,9 +62,8 @@ mod tests {
             [(Delivery::Datagram, bitmap), (Delivery::Stream, range_ack(Lane::Bulk, 2))]
         {
             let now = Instant::now();
-            let timeouts = AckTimeouts::of(delivery, Timeouts::lan());
             let mut sent_frames = taken_over(delivery, &[1, 2], now);
-            let outcome = sent_frames.on_ack(&ack, None, &timeouts, now + Duration::from_secs(2));
+            let outcome = sent_frames.on_ack(&ack, None, now + Duration::from_secs(2));
             assert_eq!(outcome.carried, [0, 0, 1], "the peer has that frame");
             assert_eq!((outcome.longest, sent_frames.fragments_acked_at), (0, None));
             assert_eq!((sent_frames.worked_at(), sent_frames.last_ack()), (now, None));
@@ -75,10 +74,9 @@ mod tests {
     #[test]
     fn the_ack_of_a_stream_does_not_cover_datagrams_below_its_bitmap() {
         let now = Instant::now();
-        let timeouts = AckTimeouts::of(Delivery::Datagram, Timeouts::lan());
         let mut sent_frames = taken_over(Delivery::Datagram, &[1], now);
         let ack = AnyAck::Bitmap(Ack { lane: Lane::Bulk, highest: 100, seen: 0 });
-        assert!(sent_frames.on_ack(&ack, None, &timeouts, now).lost.is_empty());
+        sent_frames.on_ack(&ack, None, now);
         assert_eq!(sent_frames.oldest(Lane::Bulk), Some(1));
     }
 }

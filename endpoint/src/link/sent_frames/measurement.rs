@@ -56,12 +56,11 @@ impl SentFrames {
         }
     }
 
-    pub(super) fn end_measurement(&mut self, ack: &AnyAck, is_lossy: bool, now: Instant) {
-        if let Some(Stage::Sent { lane, counter, at }) = self.measurement.as_ref().map(|it| it.stage)
+    pub(super) fn end_measurement(&mut self, ack: &AnyAck, now: Instant) {
+        if let Some(Stage::Sent { lane, counter, at }) =
+            self.measurement.as_ref().map(|it| it.stage)
             && lane == ack.lane()
             && ack.acks(counter)
-            // An ack says nothing of a datagram that is far below it.
-            && !(is_lossy && ack.is_far_back(counter))
             && let Some(measurement) = self.measurement.take()
         {
             // An error means that the caller has stopped waiting.

@@ -10,10 +10,8 @@ use crate::{
 };
 
 impl SentFrames {
-    /// Sets the size of the datagrams, and whether the peer takes longer frames in fragments.
-    pub(crate) fn set_packet_size(&mut self, size: PacketSize, has_fragments: bool) {
+    pub(crate) fn set_packet_size(&mut self, size: PacketSize) {
         self.packet_size = size;
-        self.has_fragments = has_fragments;
     }
 
     pub(crate) fn packet_size(&self) -> &PacketSize {
@@ -27,7 +25,7 @@ impl SentFrames {
     /// Notes that a frame of another conn is about to be sent. Returns its fragments if it needs any.
     pub(crate) fn on_sent_again(&mut self, frame: SentFrame, now: Instant) -> Option<Vec<Bytes>> {
         let mut frame = SentFrame { number: self.sent + 1, ..frame.again(now) };
-        let fragments = self.has_fragments.then(|| frame.split(&self.packet_size)).flatten();
+        let fragments = self.is_lossy.then(|| frame.split(&self.packet_size)).flatten();
         self.on_sent(frame);
         fragments
     }

@@ -47,11 +47,6 @@ impl DatagramPieces {
         }
     }
 
-    /// Returns the counter of the first unacked piece.
-    pub(super) fn oldest(&self) -> Option<u64> {
-        self.sent.front().map(|entry| entry.counter)
-    }
-
     /// Whether the peer might have no room for further pieces. It may also have those of an earlier conn.
     pub(super) fn is_full(&self) -> bool {
         self.bytes >= MAX_EARLY_BYTES * 2 / 5

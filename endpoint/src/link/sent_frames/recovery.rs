@@ -44,15 +44,11 @@ impl SentFrames {
                 self.packet_size.on_lost(len, self.window.size(), now);
             }
             // The fragments of a stream's frame may not pass either, and must not hold up newer messages for long.
-            let least = if self.has_fragments { ETHERNET_MTU } else { 0 };
-            self.loses_fragments |=
-                self.max_packet.is_some_and(|max| frame.wire_len > max.max(least))
-                    && frame.retransmits >= MIN_FRAGMENTED_RETRANSMITS
-                    && self.fragments_acked_at < Some(frame.sent);
-            let is_whole_for_older_peer = self.max_packet.is_none() && frame.piece.is_none();
-            let least =
-                if is_whole_for_older_peer { MIN_WHOLE_RETRANSMITS } else { MIN_RETRANSMITS };
-            let is_hopeless = frame.retransmits >= least && now - frame.sent >= timeouts.silence;
+            self.loses_fragments |= frame.wire_len > self.max_packet.max(ETHERNET_MTU)
+                && frame.retransmits >= MIN_FRAGMENTED_RETRANSMITS
+                && self.fragments_acked_at < Some(frame.sent);
+            let is_hopeless =
+                frame.retransmits >= MIN_RETRANSMITS && now - frame.sent >= timeouts.silence;
             if is_outdated || is_hopeless || frame.bytes.is_none() {
                 given_up.extend(self.frames.remove(index).inspect(|frame| self.on_given_up(frame)));
             }
@@ -78,7 +74,7 @@ impl SentFrames {
             frame.retransmits = frame.retransmits.saturating_add(1);
             frame.last_sent = now;
             frame.last_number = self.sent;
-            match self.has_fragments.then(|| frame.split(&self.packet_size)).flatten() {
+            match frame.split(&self.packet_size) {
                 Some(fragments) => frames.extend(fragments),
                 None => frames.extend(frame.bytes.clone()),
             }
@@ -140,8 +136,6 @@ fn backed_off(wait: Duration, attempts: u8) -> Duration {
 /// How often a frame is sent again before it may be given up, however long that takes. Even at 30 % loss, chance does
 /// that to one packet in twenty million. So the path drops all packets of that size.
 const MIN_RETRANSMITS: u8 = 13;
-/// The same for whole messages to a peer before 0.11, which may need many IP fragments.
-const MIN_WHOLE_RETRANSMITS: u8 = 3;
 /// How often a frame that needs fragments is sent again before the path is taken to drop them.
 const MIN_FRAGMENTED_RETRANSMITS: u8 = 5;
 

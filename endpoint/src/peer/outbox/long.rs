@@ -1,4 +1,4 @@
-//! The long messages of a queue: they leave in pieces, or wait for a stream, and short ones pass them.
+//! The long messages of a queue: they leave in pieces, and short ones pass them.
 //!
 //! On a slow link or over datagrams, short messages leave in pieces, too. Those of their own flow never pass them.
 
@@ -73,13 +73,9 @@ pub(crate) struct ConnCaps {
     pub(crate) round_trip: Duration,
 }
 
-/// Whether a conn carries pieces.
+/// How a conn carries pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pieces {
-    /// The peer does not know pieces.
-    Unsupported,
-    /// The peer takes no pieces in these datagrams, so long messages wait for a stream.
-    NeedStream,
     /// The next piece is a datagram, and may have so many bytes.
     Datagrams(usize),
     /// The next piece may have so many bytes.
@@ -159,36 +155,6 @@ impl Outbox {
         {
             message.ends_sent = message.ends_sent.saturating_sub(1);
         }
-    }
-
-    /// Returns whether any piece was sent of the first long message; `None` if there is none.
-    pub(crate) fn has_begun_long(&self, lane: Lane) -> Option<bool> {
-        let queues = self.lock();
-        let long = queues[queues_of(lane)[0]].long.as_ref()?;
-        long.messages.front().map(|first| first.has_begun)
-    }
-
-    /// Removes and returns the requests beyond `max_len` that wait for a stream, and of which nothing has left.
-    pub(crate) fn take_long_requests(&self, max_len: usize) -> Vec<Payload> {
-        let mut queues = self.lock();
-        let slot = &mut queues[queues_of(Lane::Bulk)[0]].long;
-        let Some(long) = slot else { return Vec::new() };
-        let mut taken = Vec::new();
-        long.messages.retain(|message| {
-            let Payload { kind, bytes, .. } = &message.payload;
-            let is_taken =
-                !message.has_begun && bytes.len() > max_len && kind.request_id(bytes).is_some();
-            if is_taken {
-                long.unsent -= message.total - message.sent;
-                taken.push(message.payload.clone());
-            }
-            !is_taken
-        });
-        slot.take_if(|long| long.messages.is_empty());
-        if !taken.is_empty() {
-            self.on_taken(Lane::Bulk);
-        }
-        taken
     }
 
     /// Removes the reply to the request `id`, unless it is short or its last piece has left. Returns whether it
@@ -290,16 +256,10 @@ impl Scheduler<'_> {
     fn next_turn(&mut self, now: Instant) -> Turn {
         let ConnCaps { session, max_whole, pieces, .. } = *self.caps;
         let earlier = self.queue.long.as_ref().and_then(|long| long.last_conn);
-        if pieces == Pieces::Unsupported || earlier.is_some_and(|(known, _)| known != session) {
+        if earlier.is_some_and(|(known, _)| known != session) {
             self.begin_again();
         }
         match pieces {
-            Pieces::Unsupported => Turn::Whole(max_whole, Passing::All),
-            Pieces::NeedStream => {
-                self.requeue_fitting();
-                while self.queue.first_len() > max_whole && self.promote() {}
-                Turn::Whole(max_whole, Passing::All)
-            }
             // A longer datagram could need IP fragments, or exceed the queue of the link.
             Pieces::Datagrams(room) => self.turn_with_pieces(room, max_whole, now),
             Pieces::Room(room) => self.turn_with_pieces(room, self.caps.max_short, now),
@@ -394,22 +354,8 @@ impl Scheduler<'_> {
         true
     }
 
-    /// Queues the last messages again if they fit a datagram, and cannot have arrived.
-    fn requeue_fitting(&mut self) {
-        while let Some(long) = &mut self.queue.long
-            && long.messages.back().is_some_and(|last| {
-                last.ends_sent == 0 && last.payload.bytes.len() <= self.caps.max_short
-            })
-            && let Some(last) = long.messages.pop_back()
-        {
-            long.unsent -= last.total - last.sent;
-            self.queue.long.take_if(|long| long.messages.is_empty());
-            self.queue.push_front(last.flow, last.payload, last.receipt);
-        }
-    }
-
-    /// Queues the long messages again for a session that has none of their pieces, and may not know
-    /// pieces at all. Those that the session before may have received are not sent twice.
+    /// Queues the long messages again for a session that has none of their pieces. Those that the session
+    /// before may have received are not sent twice.
     fn begin_again(&mut self) {
         for message in self.queue.long.take().into_iter().flat_map(|long| long.messages).rev() {
             if message.ends_sent > 0 {

@@ -31,6 +31,7 @@ fn claim(seed: u8, session: u64) -> PeerClaims {
 fn hello() -> Hello {
     let mut nonce = [3; 16];
     mark(&mut nonce);
+    ask_for_offer(&mut nonce);
     Hello { claim: claim(1, 11), nonce, cookie: None }
 }
 
@@ -47,13 +48,17 @@ struct Exchange {
 
 fn exchange(known: [Option<&Arc<SessionKey>>; 2]) -> Exchange {
     let (cluster, hello) = (Cluster::named("test"), hello());
-    let (listener, answer) =
-        ListenerExchange::answer(&cluster, &hello, claim(2, 22), known[1].map(|known| &**known));
+    let (listener, answer) = ListenerExchange::answer(
+        &cluster,
+        &hello,
+        (claim(2, 22), offer()),
+        known[1].map(|known| &**known),
+    );
     let answer = KeyAnswer::parse(&answer).unwrap().expect("an answer");
     let keys = (&key(1), public(2));
     let said = (&cluster, &hello, &answer);
     let (dialer, confirm) =
-        DialerExchange::confirm(said, Lane::Bulk, keys, known[0].cloned()).unwrap();
+        DialerExchange::confirm(said, (Lane::Bulk, offer()), keys, known[0].cloned()).unwrap();
     Exchange { confirm, listener, dialer }
 }
 
@@ -92,18 +97,17 @@ async fn both_sides_agree_on_a_key_and_later_prove_that_they_have_it() {
 async fn a_channel_cannot_use_a_known_key() {
     let [of_dialer, of_listener] = exchange([None; 2]).complete(None);
     let cluster = Cluster::named("test");
-    let mut hello = hello();
-    ask_for_offer(&mut hello.nonce);
+    let hello = hello();
     for channel in [None, 7.try_into().ok()] {
-        let own = (claim(2, 22), Offer::NONE);
+        let own = (claim(2, 22), offer());
         let (listener, answer) =
-            ListenerExchange::answer_with(&cluster, &hello, own, Some(&of_listener));
+            ListenerExchange::answer(&cluster, &hello, own, Some(&of_listener));
         let answer = KeyAnswer::parse(&answer).unwrap().expect("an answer");
         let said = (&cluster, &hello, &answer);
-        let asked = (Lane::Bulk, Offer { channel, ..Offer::NONE });
+        let asked = (Lane::Bulk, Offer { channel, ..offer() });
         let known = Some(of_dialer.clone());
         let (dialer, confirm) =
-            DialerExchange::confirm_with(said, asked, (&key(1), public(2)), known).unwrap();
+            DialerExchange::confirm(said, asked, (&key(1), public(2)), known).unwrap();
         let mut exchange = Exchange { confirm: confirm.clone(), listener, dialer };
         assert_eq!(exchange.on_message(&confirm, Some(&of_listener)).is_ok(), channel.is_none());
     }
@@ -158,14 +162,17 @@ async fn recorded_frames_stay_secret_when_the_keys_of_both_nodes_are_stolen() {
     };
     let cipher = *cipher;
     let [dialer, listener] = genuine.complete(None);
-    let frame = dialer.seal(Lane::Bulk, 1, [Payload::message(Class::Bulk, "secret")].iter());
-    assert!(listener.open(&frame).is_ok());
+    let sequence = Sequence::new(&transcript, Delivery::Stream);
+    let frame = rumor(&dialer, 1, &mut sequence.clone());
+    let open =
+        |key: &SessionKey| key.open_in_place(sequence.clone().advance(), &mut frame[..].into());
+    assert_eq!(open(&listener), Ok(()));
     let of_dialer: Share = array(&mut &confirm[CONFIRM_HEAD..]).unwrap();
     for (own, other) in [(answer.share, of_dialer), (of_dialer, answer.share)] {
         let replayed = Ephemeral { share: own, ..Ephemeral::generate() };
         let secrets = replayed.agree(&other, transcript).unwrap();
         let stolen = SessionKey::new(&secrets, cipher, Side::Listener, now());
-        assert_eq!(stolen.open(&frame), Err(OpenError::Forged));
+        assert_eq!(open(&stolen), Err(OpenError::Forged));
     }
     // Nor does a side keep its X25519 key for the next exchange.
     let next = exchange([None; 2]);
@@ -176,11 +183,14 @@ async fn recorded_frames_stay_secret_when_the_keys_of_both_nodes_are_stolen() {
 #[test]
 fn an_answer_is_not_longer_than_a_padded_hello() {
     let claim = PeerClaims { ticket: vec![1; 512].into(), ..claim(2, 22) };
-    let (_, answer) = ListenerExchange::answer(&Cluster::named("test"), &hello(), claim, None);
-    let longest_offer = 1 + 4 + size_of::<Features>();
-    assert!(answer.len() + longest_offer <= MAX_HANDSHAKE_MESSAGE, "{}", answer.len());
+    let longest = Offer::new(Features::from_bits(u64::MAX), usize::MAX);
+    let (_, answer) =
+        ListenerExchange::answer(&Cluster::named("test"), &hello(), (claim, longest), None);
+    assert!(answer.len() <= MAX_HANDSHAKE_MESSAGE, "{}", answer.len());
     for len in 2..answer.len() {
-        assert!(KeyAnswer::parse(&answer[..len]).is_err());
+        let parsed = KeyAnswer::parse(&answer[..len]).map(|it| it.unwrap().offer());
+        let lacks_offer = len == answer.len() - longest.encode().len();
+        assert_eq!(parsed.ok(), lacks_offer.then_some(Offer::NONE), "{len} bytes");
     }
     assert_eq!(KeyAnswer::parse(&answer).unwrap().unwrap().encode(), answer);
 }
@@ -209,59 +219,40 @@ async fn the_documented_vectors_are_current() {
     let hello = hello();
     let mut rows = format!("marked Hello: {}\n", hex(&hello.core()));
     for (cipher, prefix) in [(Cipher::ChaCha20Poly1305, ""), (Cipher::Aes128Gcm, "AES ")] {
-        let (claim, nonce, known) = (claim(2, 22), hello.nonce, Tag::default());
-        let has_aes = cipher == Cipher::Aes128Gcm;
-        let answer =
-            KeyAnswer { claim, nonce, has_aes, known, share: listener, offer: Bytes::new() }
-                .encode();
+        let answer = KeyAnswer {
+            claim: claim(2, 22),
+            nonce: hello.nonce,
+            has_aes: cipher == Cipher::Aes128Gcm,
+            known: Tag::default(),
+            share: listener,
+            offer: offer().encode(),
+        }
+        .encode();
         let said = said(&Cluster::named("test"), &hello, &answer);
-        let head = new_key_head(cipher, Lane::Urgent, &dialer, &[]);
+        let head = new_key_head(cipher, Lane::Urgent, &dialer, &offer().encode());
         let secrets = Secrets::new(&shared, transcript(&[&said, &head]));
         let session = SessionKey::new(&secrets, cipher, Side::Dialer, now());
-        let payload = Payload::message(Class::Gossip, "rumor");
+        let mut stream = Sequence::new(secrets.transcript(), Delivery::Stream);
+        let mut datagrams = Sequence::new(secrets.transcript(), Delivery::Datagram);
         rows += &[
             ("KeyAnswer", answer),
             ("transcript", Bytes::copy_from_slice(secrets.transcript())),
             ("Confirm", dialer_confirm(&head, &secrets, &key(1))),
             ("Confirmed", listener_confirm(&secrets, &key(2))),
             ("key tag", Bytes::copy_from_slice(&session.tag())),
-            ("encrypted frame", session.seal(Lane::Urgent, 1, [payload].iter())),
+            ("first frame", rumor(&session, 5, &mut stream)),
+            ("second frame", rumor(&session, 6, &mut stream)),
+            ("encrypted datagram", rumor(&session, 7, &mut datagrams)),
         ]
         .map(|(name, bytes)| format!("{prefix}{name}: {}\n", hex(&bytes)))
         .concat();
+        if cipher == Cipher::ChaCha20Poly1305 {
+            rows += &vectors_with_a_known_key(&secrets, cipher, dialer);
+        }
     }
-    rows += &vectors_with_offers(&dialer, listener, &shared);
     let page = include_str!("../../../../docs/reference/wire.md");
     let missing = rows.lines().filter(|row| !page.contains(*row)).count();
     assert_eq!(missing, 0, "docs/reference/wire.md should say:\n{rows}");
-}
-
-/// Returns the rows of an exchange with offers, of its first frames, and of a later use of its key.
-fn vectors_with_offers(dialer: &Share, share: Share, shared: &[u8]) -> String {
-    let (mut hello, cipher) = (hello(), Cipher::ChaCha20Poly1305);
-    ask_for_offer(&mut hello.nonce);
-    let offer = documented_offer().encode();
-    let head = new_key_head(cipher, Lane::Urgent, dialer, &offer);
-    let (claim, nonce, known) = (claim(2, 22), hello.nonce, Tag::default());
-    let answer = KeyAnswer { claim, nonce, has_aes: false, known, share, offer }.encode();
-    let said = said(&Cluster::named("test"), &hello, &answer);
-    let secrets = Secrets::new(shared, transcript(&[&said, &head]));
-    let session = SessionKey::new(&secrets, cipher, Side::Dialer, now());
-    let mut stream = Sequence::new(secrets.transcript(), Delivery::Stream);
-    let mut datagrams = Sequence::new(secrets.transcript(), Delivery::Datagram);
-    let mut rows: String = [
-        ("Hello", hello.core().freeze()),
-        ("KeyAnswer", answer),
-        ("Confirm", dialer_confirm(&head, &secrets, &key(1))),
-        ("Confirmed", listener_confirm(&secrets, &key(2))),
-        ("first frame", numbered_frame(&session, 5, &mut stream)),
-        ("second frame", numbered_frame(&session, 6, &mut stream)),
-        ("datagram", numbered_frame(&session, 7, &mut datagrams)),
-    ]
-    .map(|(name, bytes)| format!("offering {name}: {}\n", hex(&bytes)))
-    .concat();
-    rows += &vectors_with_a_known_key(&secrets, cipher, *dialer);
-    rows
 }
 
 /// Returns the rows of a handshake in which node 2 dials node 1, with the key of an exchange in which
@@ -270,19 +261,18 @@ fn vectors_with_a_known_key(secrets: &Secrets, cipher: Cipher, share: Share) -> 
     let of_one = Arc::new(SessionKey::new(secrets, cipher, Side::Dialer, now()));
     let of_two = Arc::new(SessionKey::new(secrets, cipher, Side::Listener, now()));
     let cluster = Cluster::named("test");
-    let mut hello = Hello { claim: claim(2, 22), ..hello() };
-    ask_for_offer(&mut hello.nonce);
+    let hello = Hello { claim: claim(2, 22), ..hello() };
     let answer = KeyAnswer {
         claim: claim(1, 11),
         nonce: hello.nonce,
         has_aes: false,
         known: of_one.tag(),
         share,
-        offer: documented_offer().encode(),
+        offer: offer().encode(),
     };
-    let (dialer, confirm) = DialerExchange::confirm_with(
+    let (dialer, confirm) = DialerExchange::confirm(
         (&cluster, &hello, &answer),
-        (Lane::Urgent, documented_offer()),
+        (Lane::Urgent, offer()),
         (&key(2), public(1)),
         Some(of_two),
     )
@@ -290,7 +280,6 @@ fn vectors_with_a_known_key(secrets: &Secrets, cipher: Cipher, share: Share) -> 
     let listener = ListenerExchange {
         said: said(&cluster, &hello, &answer.encode()),
         refusal_nonce: answer.refusal_nonce(),
-        has_offered: true,
         own: None,
         agreed: None,
     };
@@ -301,18 +290,17 @@ fn vectors_with_a_known_key(secrets: &Secrets, cipher: Cipher, share: Share) -> 
         ("KeyAnswer", answer.encode()),
         ("Confirm", confirm),
         ("Confirmed", confirmed.expect("it is genuine").reply),
-        ("frame", numbered_frame(&dialer.key(now()), 1, &mut stream)),
+        ("frame", rumor(&dialer.key(now()), 1, &mut stream)),
     ]
     .map(|(name, bytes)| format!("known-key {name}: {}\n", hex(&bytes)))
     .concat()
 }
 
-fn documented_offer() -> Offer {
-    let features = Features::PIECES.union(Features::SEQUENCE);
-    Offer { features, max_message: 10 << 20, channel: None }
+fn offer() -> Offer {
+    Offer::new(Features::REQUIRED, 10 << 20)
 }
 
-fn numbered_frame(key: &SessionKey, counter: u64, sequence: &mut Sequence) -> Bytes {
+fn rumor(key: &SessionKey, counter: u64, sequence: &mut Sequence) -> Bytes {
     let payloads = EncodedPayloads::of([Payload::message(Class::Gossip, "rumor")].iter());
-    key.seal_payloads((Lane::Urgent, counter), Some(sequence.advance()), payloads).expect("a frame")
+    key.seal_payloads((Lane::Urgent, counter), sequence.advance(), payloads)
 }

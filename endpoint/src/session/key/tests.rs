@@ -6,7 +6,7 @@ use rumormill_transport_api::Delivery;
 
 use super::*;
 use crate::{
-    frame::Class,
+    frame::{Class, Payload, Payloads},
     session::{
         Sequence,
         ring::{CachedKey, KeyRing},
@@ -30,18 +30,31 @@ fn later(now: Moment, seconds: u64, step: f64) -> Moment {
     Moment { monotonic: now.monotonic + by, unix: Duration::from_secs_f64(unix) }
 }
 
+fn datagram() -> Position {
+    Sequence::new(&[1; 32], Delivery::Datagram).advance()
+}
+
+fn seal(key: &SessionKey, payloads: &[Payload]) -> Bytes {
+    key.seal_payloads((Lane::Bulk, 5), datagram(), EncodedPayloads::of(payloads.iter()))
+}
+
+fn open(key: &SessionKey, frame: &[u8]) -> Result<Vec<Payload>, OpenError> {
+    let mut frame = BytesMut::from(frame);
+    key.open_in_place(datagram(), &mut frame)?;
+    Ok(Payloads::of(frame.freeze(), 0, Lane::Bulk).collect::<Result<_, _>>()?)
+}
+
 #[tokio::test]
 async fn the_peer_alone_opens_a_frame() {
     for cipher in [Cipher::Aes128Gcm, Cipher::ChaCha20Poly1305] {
         let [dialer, listener] = pair(cipher, 1, now());
         let payloads = [Payload::message(Class::Bulk, "secret"), Payload::message(Class::Bulk, "")];
-        let frame = dialer.seal(Lane::Bulk, 5, payloads.iter());
+        let frame = seal(&dialer, &payloads);
         assert!(!frame.windows(6).any(|window| window == b"secret"));
-        assert_eq!(listener.open(&frame).unwrap(), payloads);
-        assert_eq!(dialer.open(&frame), Err(OpenError::Forged), "it was reflected");
-        assert_eq!(pair(cipher, 2, now())[1].open(&frame), Err(OpenError::Forged));
-        let head = EncryptedHead::parse(&frame).unwrap().unwrap();
-        let own = dialer.open_own(head, None, &frame).expect("it has sealed the frame");
+        assert_eq!(open(&listener, &frame).unwrap(), payloads);
+        assert_eq!(open(&dialer, &frame), Err(OpenError::Forged), "it was reflected");
+        assert_eq!(open(&pair(cipher, 2, now())[1], &frame), Err(OpenError::Forged));
+        let own = dialer.open_own(datagram(), &frame).expect("it has sealed the frame");
         assert_eq!(Payloads::of(own, 0, Lane::Bulk).count(), 2);
     }
 }
@@ -49,31 +62,16 @@ async fn the_peer_alone_opens_a_frame() {
 #[tokio::test]
 async fn a_frame_with_a_changed_bit_or_length_is_refused() {
     let [dialer, listener] = pair(Cipher::Aes128Gcm, 1, now());
-    let frame = dialer.seal(Lane::Bulk, 5, [Payload::message(Class::Bulk, "secret")].iter());
+    let frame = seal(&dialer, &[Payload::message(Class::Bulk, "secret")]);
     for bit in 0..8 * frame.len() {
         let mut altered = frame.to_vec();
         altered[bit / 8] ^= 1 << (bit % 8);
-        assert!(listener.open(&altered).is_err(), "bit {bit}");
+        assert!(open(&listener, &altered).is_err(), "bit {bit}");
     }
     for len in 0..frame.len() {
-        assert!(listener.open(&frame[..len]).is_err(), "{len} bytes");
+        assert!(open(&listener, &frame[..len]).is_err(), "{len} bytes");
     }
-    assert!(listener.open(&frame).is_ok());
-}
-
-#[tokio::test]
-async fn no_two_frames_have_the_same_nonce() {
-    let [key, _] = pair(Cipher::ChaCha20Poly1305, 1, now());
-    let seal = |lane: Lane, counter| {
-        let payload = Payload::message(lane.classes()[0], vec![0; 64]);
-        key.seal(lane, counter, [payload].iter()).split_off(EncryptedHead::LEN + 5)
-    };
-    let frames = Lane::ALL.into_iter().flat_map(|lane| [1, 2, 1 << 40].map(|at| seal(lane, at)));
-    let all: Vec<_> = frames.collect();
-    for (index, frame) in all.iter().enumerate() {
-        // The same nonce would encrypt the same text to the same bytes.
-        assert!(all[..index].iter().all(|other| other[..56] != frame[..56]), "{index}");
-    }
+    assert!(open(&listener, &frame).is_ok());
 }
 
 fn zeros() -> EncodedPayloads {
@@ -83,13 +81,11 @@ fn zeros() -> EncodedPayloads {
 #[tokio::test]
 async fn a_key_uses_no_nonce_twice_whatever_counters_it_is_given() {
     let [key, _] = pair(Cipher::ChaCha20Poly1305, 1, now());
-    let position = Sequence::new(&[1; 32], Delivery::Datagram).advance();
-    let seal = |counter, position| key.seal_payloads((Lane::Urgent, counter), position, zeros());
-    let frames = [seal(1, Some(position)), seal(1, Some(position)), seal(1, None), seal(2, None)];
-    let texts =
-        frames.map(|frame| frame.unwrap().iter().rev().skip(TAG_LEN).take(64).copied().collect());
-    assert_eq!(std::collections::BTreeSet::<Vec<u8>>::from(texts).len(), 4);
-    assert_eq!((seal(1, None), seal(2, None)), (None, None), "for an older peer it has to refuse");
+    let numbers = [(Lane::Bulk, 1), (Lane::Bulk, 1), (Lane::Urgent, 1), (Lane::Bulk, 1 << 40)];
+    let frames = numbers.map(|number| key.seal_payloads(number, datagram(), zeros()));
+    // The same nonce would encrypt the same text to the same bytes.
+    let texts = frames.map(|frame| frame.slice(NUMBERED_HEAD..frame.len() - TAG_LEN));
+    assert_eq!(std::collections::BTreeSet::from(texts).len(), numbers.len());
 }
 
 #[tokio::test]
@@ -97,10 +93,9 @@ async fn a_frame_of_a_stream_opens_only_on_its_conn_and_at_its_index() {
     let [dialer, listener] = pair(Cipher::Aes128Gcm, 1, now());
     let [mut own, mut other] = [1, 2].map(|conn| Sequence::new(&[conn; 32], Delivery::Stream));
     let (first, second) = (own.advance(), own.advance());
-    let frame = dialer.seal_payloads((Lane::Bulk, 5), Some(first), zeros()).unwrap();
-    let head = EncryptedHead::parse(&frame).unwrap().unwrap();
-    let opens = |position| listener.open_in_place(head, position, &mut frame[..].into()).is_ok();
-    let positions = [Some(first), Some(second), Some(other.advance()), None];
+    let frame = dialer.seal_payloads((Lane::Bulk, 5), first, zeros());
+    let opens = |position| listener.open_in_place(position, &mut frame[..].into()).is_ok();
+    let positions = [first, second, other.advance(), datagram()];
     assert_eq!(positions.map(opens), [true, false, false, false]);
 }
 
