@@ -13,37 +13,21 @@ fn the_changelog_begins_with_the_version_of_the_workspace() {
     assert_eq!(version, VERSION, "begin CHANGELOG.md with `## {VERSION} (unreleased)`");
 }
 
-/// The first section is left out, since the commit of a release cannot contain its own hash.
+/// That is the second section, since the commit of a release cannot contain its own hash.
 #[test]
-fn earlier_sections_name_the_commits_that_are_tested_as_releases() {
-    let script = tree::text(".ci/releases");
-    let rows = script.lines().skip_while(|line| *line != "releases=(").skip(1);
-    let rows = rows.take_while(|line| *line != ")");
-    let mut releases: Vec<_> =
-        rows.filter_map(|row| row.trim().trim_matches('\'').split_once(' ')).collect();
+fn the_last_release_of_the_changelog_is_tested_in_mixed_clusters() {
     let changelog = tree::text("CHANGELOG.md");
-    for (version, text) in sections(&changelog).skip(1) {
-        assert_ne!(version, VERSION, "{version} is released: give the workspace the next version");
-        let commit = text.strip_prefix("\nCommit `").and_then(|rest| rest.split_once("`.\n"));
-        let (commit, _) = commit.unwrap_or_else(|| panic!("begin {version} with its commit"));
-        let (name, hash) = releases.pop().unwrap_or_else(|| panic!(".ci/releases lacks {version}"));
-        assert!(version == name || version == format!("{name}.0"), "{version} is not {name}");
-        assert!(commit.len() >= 7 && hash.starts_with(commit), "{version}: {commit} is not {hash}");
-    }
-    assert_eq!(releases, [], "CHANGELOG.md has no sections for these releases");
-}
-
-/// A filter that matches no test would pass.
-#[test]
-fn each_release_has_its_mixed_clusters_tested() {
-    let file = "dev/compat/tests/mixed_versions/main.rs";
-    let text = tree::text(file);
-    for (version, _) in sections(&tree::text("CHANGELOG.md")).skip(1) {
-        let module =
-            format!("v{}", version.strip_suffix(".0").unwrap_or(version).replace('.', "_"));
-        // As a whole name, since `v0_10` begins with `v0_1`.
-        let mut names = text.split([' ', '(', ',', ';']);
-        assert!(names.any(|name| name == module), "{file} lacks the module {module}");
+    let (version, text) = sections(&changelog).nth(1).expect("the changelog has a release");
+    assert_ne!(version, VERSION, "{version} is released: give the workspace the next version");
+    let commit = text.strip_prefix("\nCommit `").and_then(|rest| rest.split_once("`.\n"));
+    let (commit, _) = commit.unwrap_or_else(|| panic!("begin {version} with its commit"));
+    assert!(commit.len() >= 7, "{commit} is too short");
+    let name = version.strip_suffix(".0").unwrap_or(version);
+    for (file, expected) in [
+        (".ci/releases", format!("releases=(\n    '{name} {commit}")),
+        ("dev/compat/tests/mixed_versions/main.rs", format!("RELEASE: &str = \"{name}\"")),
+    ] {
+        assert!(tree::text(file).contains(&expected), "{file} lacks {expected}");
     }
 }
 

@@ -50,7 +50,7 @@ pub(crate) fn check_invitations(programs: &Programs, version: Version) -> Outcom
 
 /// The release keeps to what this version has written into the state directory of an issuer, and this
 /// version reads it again afterwards.
-pub(crate) fn check_rollback(programs: &Programs, release: &str) -> Outcome {
+pub(crate) fn check_rollback(programs: &Programs) -> Outcome {
     let folder = tempdir()?;
     let issuer = start_issuer(programs, Current, folder.path())?;
     let admin = issuer.admin.clone();
@@ -75,8 +75,7 @@ pub(crate) fn check_rollback(programs: &Programs, release: &str) -> Outcome {
     // The invitations have its address.
     let issuer = issuer.with_same_port().replace()?;
     assert!(removed.ask(&["join", &issuer.addr]).is_err(), "a removed node has joined");
-    let cancellation = if release == "0.3" { "was used before" } else { "was cancelled" };
-    for (invitation, reason) in [(&used, "was used before"), (&cancelled, cancellation)] {
+    for (invitation, reason) in [(&used, "was used before"), (&cancelled, "was cancelled")] {
         let late = start(programs, Released, folder.path(), "late", &["--join", invitation]);
         let error = late.err().ok_or("the invitation has worked")?.to_string();
         assert!(error.contains(reason), "{error}");

@@ -12,36 +12,34 @@ use tokio::{
 };
 
 use super::{
-    DEADLINE, Outcome,
+    DEADLINE, Outcome, UDP,
     long_messages::check_nothing_is_malformed,
     node::Node,
-    programs::{Programs, Version, is_older},
+    programs::{Programs, Version},
 };
 
 /// Requests of each size have their replies before and after, and the released node refuses nothing.
-pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
+pub(crate) fn check(programs: &Programs) -> Outcome {
     let folder = tempdir()?;
     let folder = folder.path().join("server");
-    let server = Node::create(programs, Version::Current, &folder, LISTEN, None)?;
+    let server = Node::create(programs, Version::Current, &folder, UDP, None)?;
     runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let builder = rumormill::Node::builder("mixed", Admission::Open).preset(Preset::Local);
-        let caller = builder.listen(LISTEN).join(&server.addr).start().await?;
+        let caller = builder.listen(UDP).join(&server.addr).start().await?;
         let id: NodeId = server.id.parse()?;
         let replies = watch::Sender::new([0; LENS.len()]);
         let mut load = JoinSet::new();
         for index in 0..LENS.len() {
             load.spawn(request_forever(caller.clone(), id, index, replies.clone()));
         }
-        let has_fragments =
-            || caller.endpoint().peer_features(id).map(|it| it.contains(Features::FRAGMENTS));
         wait_for_replies(&replies).await?;
-        assert_eq!(has_fragments(), Some(true));
+        assert_eq!(caller.endpoint().peer_features(id), Some(Features::SUPPORTED));
 
         let replace = || server.replace().map_err(|error| error.to_string());
         let server = spawn_blocking(replace).await??;
         caller.operator().join(&server.addr.parse()?).await?;
         wait_for_replies(&replies).await?;
-        assert_eq!(has_fragments(), Some(!is_older(release, "0.12")));
+        assert_eq!(caller.endpoint().peer_features(id), Some(Features::REQUIRED));
         assert!(load.try_join_next().is_none(), "a reply was wrong");
         check_nothing_is_malformed(&server, "rumormill_rejected_total")
     })
@@ -79,5 +77,4 @@ async fn wait_for_replies(replies: &watch::Sender<[u32; LENS.len()]>) -> Outcome
     Ok(())
 }
 
-const LISTEN: &str = "udp://127.0.0.1:0";
 const LENS: [usize; 4] = [200, 1300, 5000, 100_000];

@@ -13,23 +13,13 @@ use super::{
 };
 
 /// Two nodes of this commit send each other pieces, until the second is replaced by the release.
-pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
-    // That needs pieces on a new connection, and still fits an argument of a program.
-    check_over(programs, release, "tcp://127.0.0.1:0", 120_000)
-}
-
-/// The same over datagrams, whose acks or packet sizes change with the rollback.
-pub(crate) fn check_datagrams(programs: &Programs, release: &str) -> Outcome {
-    // A release before 0.11 sends no message that exceeds a datagram.
-    check_over(programs, release, "udp://127.0.0.1:0", 50_000)
-}
-
-fn check_over(programs: &Programs, release: &str, listen: &str, len: usize) -> Outcome {
+pub(crate) fn check(programs: &Programs, listen: &str) -> Outcome {
     let folder = tempdir()?;
     let create = |name, version, join| {
         Node::create(programs, version, &folder.path().join(name), listen, join)
     };
-    let long = |label: &str| label.to_owned() + &"x".repeat(len);
+    // That needs pieces on a new connection, and still fits an argument of a program.
+    let long = |label: &str| label.to_owned() + &"x".repeat(120_000);
     let first = create("first", Current, None)?;
     let released = create("released", Released, Some(&first))?;
     let second = create("second", Current, Some(&released))?;
@@ -49,11 +39,9 @@ fn check_over(programs: &Programs, release: &str, listen: &str, len: usize) -> O
     }
     exchange([&first, &released, &rolled_back], &long("after"))?;
 
-    // Version 0.1 counts the search for a relay to the stopped node as malformed gossip, also among 0.2.
-    let counters = if release == "0.1" { "rumormill_rejected_total" } else { "rumormill_" };
-    check_nothing_is_malformed(&first, "rumormill_")?;
-    check_nothing_is_malformed(&released, counters)?;
-    check_nothing_is_malformed(&rolled_back, counters)
+    [&first, &released, &rolled_back]
+        .iter()
+        .try_for_each(|node| check_nothing_is_malformed(node, "rumormill_"))
 }
 
 /// Each node sends a long request and a long rumor to each other one.

@@ -36,7 +36,6 @@ impl Node {
         let keygen = ["keygen", path_text(&key)?];
         Process::start(programs.path(version), &keygen)?.finish()?;
         let join: Vec<&str> = join.map(|node| &*node.addr).into_iter().collect();
-        // 0.1 dials no sockets in other directories.
         let reach = folder.parent().ok_or("a strange path")?;
         let text = format!(
             "listen = [{listen:?}]\njoin = {join:?}\nadmission = \"open\"\n\
@@ -80,6 +79,15 @@ impl Node {
     pub(crate) fn with_same_port(mut self) -> Self {
         if let Some(at) = self.arguments.iter().position(|it| it == "--listen") {
             self.arguments[at + 1].clone_from(&self.addr);
+        }
+        self
+    }
+
+    /// Lets the next start join `member` in place of its argument `--join`.
+    pub(crate) fn joining(mut self, member: &Self) -> Self {
+        match self.arguments.iter().position(|it| it == "--join") {
+            Some(at) => self.arguments[at + 1].clone_from(&member.addr),
+            None => self.arguments.extend(["--join".into(), member.addr.clone()]),
         }
         self
     }

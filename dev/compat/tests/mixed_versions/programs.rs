@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::Outcome;
+use super::{Outcome, RELEASE};
 
 /// The paths of the programs.
 #[derive(Clone, Debug)]
@@ -24,17 +24,15 @@ pub(crate) enum Version {
 }
 
 impl Programs {
-    /// Finds the program of a release, such as `0.1`, and that of this commit.
-    pub(crate) fn of(release: &str) -> Outcome<Self> {
+    /// Finds the program of the release, and that of this commit.
+    pub(crate) fn find() -> Outcome<Self> {
         let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().ok_or("a strange path")?;
         let path =
             |name, default| env::var_os(name).map_or_else(|| target.join(default), Into::into);
-        let released = path("RUMORMILL_RELEASES", "releases").join(format!("rumormill-{release}"));
+        let released = path("RUMORMILL_RELEASES", "releases").join(format!("rumormill-{RELEASE}"));
         let current = path("RUMORMILL", "debug/rumormill");
         if let Some(missing) = [&released, &current].into_iter().find(|path| !path.exists()) {
-            return Err(
-                format!("no {}: run .ci/run releases other-releases", missing.display()).into()
-            );
+            return Err(format!("no {}: run .ci/run releases", missing.display()).into());
         }
         Ok(Self { released, current })
     }
@@ -54,10 +52,4 @@ impl Version {
             Self::Current => Self::Released,
         }
     }
-}
-
-/// Whether `release` came before `other`. Compared as text, 0.10 would come before 0.2.
-pub(crate) fn is_older(release: &str, other: &str) -> bool {
-    let number = |text: &str| text.parse::<u32>().expect("a version consists of numbers");
-    release.split('.').map(number).lt(other.split('.').map(number))
 }

@@ -20,9 +20,7 @@ use super::{
 
 /// A node that is called without a break is rolled back. Calls get a typed error from each version, and
 /// the released node refuses nothing that it is sent.
-pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
-    let has_protocols = !["0.1", "0.2"].contains(&release);
-    let expected = if has_protocols { ErrorKind::UnknownProtocol } else { ErrorKind::Unsupported };
+pub(crate) fn check(programs: &Programs) -> Outcome {
     let folder = tempdir()?;
     let folder = folder.path().join("server");
     let server = Node::create(programs, Version::Current, &folder, "tcp://127.0.0.1:0", None)?;
@@ -36,12 +34,9 @@ pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
         let replace = || server.replace().map_err(|error| error.to_string());
         let server = spawn_blocking(replace).await??;
         caller.operator().join(&server.addr.parse()?).await?;
-        wait_for_error(&caller, id, expected).await?;
-        if has_protocols {
-            check_metadata_are_left_out(&caller, &server).await?;
-        }
+        wait_for_error(&caller, id, ErrorKind::UnknownProtocol).await?;
         let opened = caller.open(id, "load/1").await;
-        assert_eq!(opened.err().map(|error| error.kind()), Some(expected));
+        assert_eq!(opened.err().map(|error| error.kind()), Some(ErrorKind::UnknownProtocol));
         assert_eq!(caller.request(id, "as before", DEADLINE).await?, "as before");
         check_nothing_is_malformed(&server, "rumormill_rejected_total")
     })
@@ -70,27 +65,6 @@ pub(crate) fn check_handler(programs: &Programs) -> Outcome {
         let called = spawn_blocking(move || call(&caller, &id).map_err(|error| error.to_string()));
         Ok(called.await??)
     })
-}
-
-/// A call and an open with metadata reach their handlers at a node without that feature, whether the caller
-/// knows its version or learns it only from the first connection.
-async fn check_metadata_are_left_out(member: &rumormill::Node, server: &Node) -> Outcome {
-    let id = server.id.parse()?;
-    let stranger = async || -> Result<_, Box<dyn std::error::Error>> {
-        let builder = rumormill::Node::builder("mixed", Admission::Open).preset(Preset::Local);
-        let node = builder.start().await?;
-        node.endpoint().set_peer_addrs(id, vec![server.addr.parse()?])?;
-        Ok(node)
-    };
-    for node in [member, &stranger().await?] {
-        let call = node.call_bytes(id, "rumormill/state/1", "").metadata("k", "v");
-        let result = call.timeout(DEADLINE).await;
-        assert!(result.as_ref().err().is_none_or(|error| error.kind().is_none()), "{result:?}");
-    }
-    for node in [member, &stranger().await?] {
-        node.open(id, "rumormill/state-long/1").metadata("k", "v").timeout(DEADLINE).await?;
-    }
-    Ok(())
 }
 
 fn call(caller: &Node, server: &str) -> Outcome {

@@ -13,7 +13,7 @@ use super::{
 };
 
 /// A node of each version sets, changes and removes tags, and the other one follows.
-pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
+pub(crate) fn check(programs: &Programs) -> Outcome {
     let folder = tempdir()?;
     let [released, current] = Node::pair(programs, folder.path())?;
     let events = current.command(&["events"])?;
@@ -25,12 +25,8 @@ pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
         wait_for_tags(reader, &writer.id, &json!({ "zone": "b" }))?;
         check_nothing_is_malformed(reader, "rumormill_")?;
     }
-    // The command of 0.3 names an event that it does not know, and goes on.
     current.ask(&["leave"])?;
-    let is_state = |line: &String| {
-        if release == "0.3" { line.ends_with(" state") } else { line.contains("state of ") }
-    };
-    assert!(events.finish()?.iter().any(is_state));
+    assert!(events.finish()?.iter().any(|line| line.contains("state of ")));
     Ok(())
 }
 
