@@ -63,7 +63,11 @@ fn repair_carries_compressed_batches() {
 
 #[test]
 fn an_origin_compresses_only_while_all_members_can_expand() {
-    let features = [Features::SUPPORTED, Features::SUPPORTED, Features::V0_11];
+    let features = [
+        Features::SUPPORTED,
+        Features::SUPPORTED,
+        Features::REQUIRED.difference(Features::COMPRESSION),
+    ];
     let mut world = World::mixed(&features, Dissemination::default());
     publish(&mut world, 5);
     world.check_topics(5);
@@ -78,7 +82,12 @@ fn an_origin_compresses_only_while_all_members_can_expand() {
 /// The origin has not heard of the older members yet. The network fails the test if one is sent a compressed message.
 #[test]
 fn older_members_get_and_forward_a_batch_that_its_origin_has_compressed() {
-    let features = [Features::SUPPORTED, Features::SUPPORTED, Features::V0_11].repeat(13);
+    let features = [
+        Features::SUPPORTED,
+        Features::SUPPORTED,
+        Features::REQUIRED.difference(Features::COMPRESSION),
+    ]
+    .repeat(13);
     let mut world = World::mixed(&features, Dissemination::default());
     let id = BatchId { sequence: Sequence::Topics, origin: node(0), epoch: 1, first: 1 };
     let batch = Batch::sign(id, &[compressed_entry("topic", vec![7; 100_000])], &signer(0));
