@@ -1,6 +1,4 @@
 //! Which advertised addresses this node dials.
-//!
-//! Networks are parsed here, because `ipnet` silently accepts `10.1.2.3/8`.
 
 use std::{
     collections::BTreeSet,

@@ -1,10 +1,8 @@
 //! A block of IP addresses, as `10.0.0.0/8`.
 
-use std::{
-    fmt,
-    net::{IpAddr, Ipv6Addr},
-    str::FromStr,
-};
+use std::{fmt, net::IpAddr, str::FromStr};
+
+use ipnet::IpNet;
 
 use crate::excerpt;
 
@@ -22,17 +20,14 @@ use crate::excerpt;
 /// # Ok::<(), rumormill_transport_api::IpNetworkError>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct IpNetwork {
-    addr: IpAddr,
-    prefix: u8,
-}
+pub struct IpNetwork(IpNet);
 
 /// Why a text or an address is not a valid [`IpNetwork`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IpNetworkError {
     /// The address has bits set after the prefix.
-    #[error("the address goes on behind its first {} bits; write {meant}", meant.prefix)]
+    #[error("the address goes on behind its first {} bits; write {meant}", meant.prefix())]
     HostBits {
         /// The network that the address is in.
         meant: IpNetwork,
@@ -67,39 +62,38 @@ impl IpNetwork {
     /// [`IpNetworkError::HostBits`], [`IpNetworkError::Mapped`], [`IpNetworkError::Prefix`].
     pub fn new(addr: IpAddr, prefix: u8) -> Result<Self, IpNetworkError> {
         let max = if addr.is_ipv4() { 32 } else { 128 };
-        if max < prefix {
-            return Err(IpNetworkError::Prefix { prefix, max });
-        }
-        let meant = Self { addr: first(addr, prefix), prefix };
+        let network =
+            IpNet::new(addr, prefix).map_err(|_| IpNetworkError::Prefix { prefix, max })?;
+        let meant = Self(network.trunc());
         match meant.mapped() {
             Some(meant) => Err(IpNetworkError::Mapped { meant }),
-            None if meant.addr != addr => Err(IpNetworkError::HostBits { meant }),
+            None if meant.addr() != addr => Err(IpNetworkError::HostBits { meant }),
             None => Ok(meant),
         }
     }
 
     /// Returns the first address.
     pub fn addr(&self) -> IpAddr {
-        self.addr
+        self.0.addr()
     }
 
     /// Returns the length of the common prefix in bits.
     pub fn prefix(&self) -> u8 {
-        self.prefix
+        self.0.prefix_len()
     }
 
     /// Whether `ip` is in the network. An IPv4 address is in no IPv6 network, nor the other way
     /// round.
     pub fn contains(&self, ip: IpAddr) -> bool {
-        first(ip, self.prefix) == self.addr
+        self.0.contains(&ip)
     }
 
     /// Returns the IPv4 network if this is its mapped form (`::ffff:0:0/96`).
     fn mapped(self) -> Option<Self> {
-        let IpAddr::V6(addr) = self.addr else { return None };
+        let IpAddr::V6(addr) = self.addr() else { return None };
         let addr = addr.to_ipv4_mapped()?;
-        let prefix = self.prefix.checked_sub(96)?;
-        Some(Self { addr: addr.into(), prefix })
+        let prefix = self.prefix().checked_sub(96)?;
+        IpNet::new(addr.into(), prefix).ok().map(Self)
     }
 }
 
@@ -115,30 +109,16 @@ impl FromStr for IpNetwork {
 
 impl fmt::Display for IpNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.addr, self.prefix)
+        write!(f, "{}", self.0)
     }
 }
 
+/// The parser of `ipnet` accepts leading zeros, which other programs read as octal.
 fn split(text: &str) -> Option<(IpAddr, u8)> {
     let (addr, digits) = text.split_once('/')?;
     // `u8::from_str` accepts a leading `+` and zeros.
     let prefix = digits.parse().ok().filter(|prefix: &u8| prefix.to_string() == digits)?;
     Some((addr.parse().ok()?, prefix))
-}
-
-/// Returns the first address of the block that contains `ip`.
-fn first(ip: IpAddr, prefix: u8) -> IpAddr {
-    let prefix = u32::from(prefix);
-    match ip {
-        IpAddr::V4(ip) => {
-            let mask = u32::MAX.checked_shl(32_u32.saturating_sub(prefix)).unwrap_or(0);
-            IpAddr::V4((ip.to_bits() & mask).into())
-        }
-        IpAddr::V6(ip) => {
-            let mask = u128::MAX.checked_shl(128_u32.saturating_sub(prefix)).unwrap_or(0);
-            IpAddr::V6(Ipv6Addr::from_bits(ip.to_bits() & mask))
-        }
-    }
 }
 
 #[cfg(test)]
