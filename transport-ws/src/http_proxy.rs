@@ -6,7 +6,7 @@ use data_encoding::BASE64;
 use percent_encoding::percent_decode_str;
 use rumormill_tcp_socket::{self as tcp, Connected};
 use rumormill_transport_api::{
-    Addr, AddrUse, Error, HostPort, IpNetwork, PathFault, Result, bytes::BytesMut,
+    Addr, AddrUse, Error, HostPort, IpNetwork, IpNetworkError, PathFault, Result, bytes::BytesMut,
 };
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
@@ -184,9 +184,18 @@ fn covers(entry: &str, host: &str, port: u16) -> bool {
         _ if entry == "*" => true,
         Ok(ip) => {
             entry.trim_matches(['[', ']']).parse() == Ok(ip)
-                || entry.parse().is_ok_and(|network: IpNetwork| network.contains(ip))
+                || network(entry).is_some_and(|network| network.contains(ip))
         }
         Err(_) => is_in_domain(host, entry.trim_start_matches('*').trim_matches('.')),
+    }
+}
+
+/// Other programs read the same variable, and curl ignores the bits behind the prefix.
+fn network(entry: &str) -> Option<IpNetwork> {
+    match entry.parse() {
+        Ok(network) => Some(network),
+        Err(IpNetworkError::HostBits { meant } | IpNetworkError::Mapped { meant }) => Some(meant),
+        Err(_) => None,
     }
 }
 
@@ -258,6 +267,9 @@ mod tests {
             ("a.example", "a.example:80", false),
             ("192.0.2.1", "192.0.2.1", true),
             ("192.0.2.1", "2.1,10.0.0.0/8", false),
+            ("192.0.2.1", "192.0.2.77/24", true),
+            ("192.0.3.1", "192.0.2.77/24", false),
+            ("[2001:db8::1]", "2001:db8::77/64", true),
             ("[2001:db8::1]", "[2001:db8::1]:443", true),
             ("[2001:db8::443]", "2001:db8::443", true),
         ] {
