@@ -88,7 +88,7 @@ pub(crate) const NO_UNUSED_BITS: &[u8] = &[0];
 /// The version of certificates, which counts from 0.
 pub(crate) const VERSION_3: &[u8] = b"\xa0\x03\x02\x01\x02";
 /// The serial number 1: a key has one certificate.
-pub(crate) const SERIAL_NUMBER: &[u8] = b"\x02\x01\x01";
+const SERIAL_NUMBER: &[u8] = b"\x02\x01\x01";
 /// The algorithm of the key and of the signature (RFC 8410).
 const ED25519: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70";
 /// From 1975 to 4096: a node's key does not expire.

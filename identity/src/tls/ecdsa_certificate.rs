@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use super::{node_endorsement, session_certificate::key_info};
 use crate::{
     SecretKey, Timestamp,
-    certificate::{BIT_STRING, NO_UNUSED_BITS, SEQUENCE, SERIAL_NUMBER, VERSION_3, der, name},
+    certificate::{BIT_STRING, NO_UNUSED_BITS, SEQUENCE, VERSION_3, der, name},
 };
 
 /// A self-signed certificate with a new key.
@@ -51,12 +51,20 @@ impl EcdsaCertificate {
         let extensions = der(SEQUENCE, &[&der(SEQUENCE, &alternative)]);
         let name = name(host);
         let validity = der(SEQUENCE, &[&time(valid.start), &time(valid.end)]);
-        let fields = [VERSION_3, SERIAL_NUMBER, ECDSA_SHA256, &name, &validity, &name, &public_key];
+        let serial = serial_number();
+        let fields = [VERSION_3, &serial, ECDSA_SHA256, &name, &validity, &name, &public_key];
         let fields = der(SEQUENCE, &[&fields.concat(), &der(EXTENSIONS, &[&extensions])]);
         let signature = pair.sign(&random, &fields).expect("the system has randomness");
         let signature = der(BIT_STRING, &[NO_UNUSED_BITS, signature.as_ref()]);
         Self { certificate: der(SEQUENCE, &[&fields, ECDSA_SHA256, &signature]), key }
     }
+}
+
+/// Encodes a random serial number. These certificates share the name of their issuer, and Firefox refuses one whose
+/// issuer and number it has seen in another (RFC 5280, section 4.1.2.2).
+fn serial_number() -> Vec<u8> {
+    // The first byte keeps the number positive and its encoding minimal.
+    der(INTEGER, &[&[1], &rand::random::<[u8; 16]>()])
 }
 
 /// Encodes a time. Until 2049 the year has two digits (RFC 5280, section 4.1.2.5).
@@ -69,6 +77,7 @@ fn time(time: Timestamp) -> Vec<u8> {
     }
 }
 
+const INTEGER: u8 = 0x02;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 const OCTET_STRING: u8 = 0x04;
@@ -122,5 +131,14 @@ mod tests {
         let key = PrivateKeyDer::try_from(made.key.as_slice()).unwrap().clone_key();
         let chain = vec![made.certificate.into()];
         rustls::sign::CertifiedKey::from_der(chain, key, &provider()).unwrap();
+    }
+
+    #[test]
+    fn certificates_of_one_name_have_different_serial_numbers() {
+        let serial = || {
+            let made = EcdsaCertificate::generate("test", Timestamp(0)..Timestamp(1));
+            EndEntityCert::try_from(&made.certificate.into()).unwrap().serial().to_vec()
+        };
+        assert_ne!(serial(), serial());
     }
 }
