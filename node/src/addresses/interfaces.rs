@@ -55,8 +55,8 @@ pub(crate) fn list(known: &[InterfaceAddress]) -> io::Result<Listing> {
             return Ok(Listing { connected, local_ips: defaults, error: Some(error) });
         }
     };
-    // Only Linux has this file.
-    let flags = fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+    // Only Linux has this file. With systemd's `ProcSubset=pid`, the link `/proc/net` is missing.
+    let flags = fs::read_to_string("/proc/self/net/if_inet6").unwrap_or_default();
     let unusable = ips_with(&flags, TENTATIVE | DUPLICATE);
     let temporary = ips_with(&flags, TEMPORARY);
     let deprecated = ips_with(&flags, DEPRECATED);
@@ -105,7 +105,7 @@ fn source_ip(unspecified: IpAddr, outside: IpAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip())
 }
 
-/// Returns the addresses in `/proc/net/if_inet6` that have one of the flags. A line has the
+/// Returns the addresses in `if_inet6` that have one of the flags. A line has the
 /// address, the interface's number, the length of the prefix, the scope, the flags and the
 /// interface's name.
 fn ips_with(table: &str, flags: u32) -> Vec<IpAddr> {
@@ -152,5 +152,22 @@ mod tests {
     #[test]
     fn this_machine_has_a_loopback() {
         assert!(read().unwrap().iter().any(|address| address.ip.is_loopback()));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn flags_are_read_if_proc_shows_only_processes() {
+        let set_up = r#"
+            ip link add eth0 up type veth peer name far0
+            ip link set far0 up
+            ip addr add fd00::2/64 dev eth0 nodad preferred_lft 0
+            until ip link show eth0 | grep -q 'state UP'; do sleep 0.1; done
+            set -- unshare -pf sh -ec 'mount -t proc -o subset=pid proc /proc; "$@"' sh "$@"
+        "#;
+        rumormill_testkit::in_namespaces(set_up, || {
+            let deprecated = read().unwrap().into_iter().filter(|address| address.is_deprecated);
+            let ips: Vec<_> = deprecated.map(|address| address.ip.to_string()).collect();
+            assert_eq!(ips, ["fd00::2"]);
+        });
     }
 }
