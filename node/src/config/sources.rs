@@ -85,7 +85,7 @@ impl Sources {
         };
         let completeness = if file.is_some() { Completeness::Whole } else { Completeness::Partial };
         let mut list = file.unwrap_or_default();
-        list.extend(from_environment(&self.environment, &mut diagnostics));
+        list.extend(from_environment::<K>(&self.environment, &mut diagnostics));
         list.extend(from_flags(&self.flags, &mut diagnostics));
         Entries { list, completeness, diagnostics }
     }
@@ -170,7 +170,7 @@ impl Entry {
 }
 
 /// Returns the entries of the environment: `RUMORMILL__GOSSIP__PACKET` is gossip.packet.
-fn from_environment(
+fn from_environment<K: ConfigKind>(
     variables: &[(OsString, OsString)],
     diagnostics: &mut Diagnostics,
 ) -> Vec<Entry> {
@@ -178,6 +178,7 @@ fn from_environment(
     let mut variables: Vec<_> = variables
         .iter()
         .filter(|(name, text)| is_ours(name) || name == SECRET && !text.is_empty())
+        .filter(|(name, _)| !is_for_other_kind::<K>(&name.to_string_lossy()))
         .collect();
     variables.sort();
     variables.dedup_by(|(later, _), (name, _)| later == name);
@@ -273,6 +274,28 @@ fn is_of_kind<K: ConfigKind>(file: &TomlFile, diagnostics: &mut Diagnostics) -> 
 #[cfg(not(feature = "broker"))]
 fn is_of_kind<K: ConfigKind>(_: &TomlFile, _: &mut Diagnostics) -> bool {
     true
+}
+
+/// Whether only the other kind of configuration has the key of a variable. A node and a broker may be started
+/// from one shell. A variable that neither of them knows is still an error.
+#[cfg(feature = "broker")]
+fn is_for_other_kind<K: ConfigKind>(name: &str) -> bool {
+    fn has_key<K: ConfigKind>(path: &str) -> bool {
+        // A tag is set as if it were a key below that of all tags.
+        let is_tag = path.strip_prefix(super::tags::KEY).is_some_and(|rest| rest.starts_with('.'));
+        key::find::<K>(if is_tag { super::tags::KEY } else { path }).is_some()
+    }
+    let path = key_of_variable(name);
+    let is_other = has_key::<K::Other>(&path) && !has_key::<K>(&path);
+    if is_other {
+        tracing::debug!("the variable {name} is ignored, since a {} has no such key", K::COMMAND);
+    }
+    is_other
+}
+
+#[cfg(not(feature = "broker"))]
+fn is_for_other_kind<K: ConfigKind>(_: &str) -> bool {
+    false
 }
 
 /// Returns the key that a variable sets.

@@ -402,3 +402,27 @@ fn a_configuration_of_the_other_kind_is_one_problem() {
         check(sources(text).load_broker(&registry()).unwrap_err(), "node");
     }
 }
+
+#[test]
+fn variables_of_the_other_kind_are_ignored_unless_they_are_misspelled() {
+    let sources = |name: &str, flags: &[&str]| Sources {
+        environment: vec![(name.into(), "x".into())],
+        flags: flags.iter().map(ToString::to_string).collect(),
+        ..Sources::default()
+    };
+    let broker = |name| sources(name, &["topics=a"]).load_broker(&registry()).map(drop);
+    for name in [
+        "RUMORMILL_SECRET",
+        "RUMORMILL__ADMISSION__SECRETS",
+        "RUMORMILL__JOIN",
+        "RUMORMILL__NODE__TAGS__RACK",
+    ] {
+        broker(name).unwrap_or_else(|error| panic!("{error}"));
+    }
+    for name in ["RUMORMILL__NODE__NAEM", "RUMORMILL__SERVER__MEMROY", "RUMORMILL__SERVER__MEMORY"]
+    {
+        assert!(broker(name).unwrap_err().to_string().contains(name));
+    }
+    let of_node = sources("RUMORMILL__SERVER__MEMORY", &["node.cluster=c", "admission=open"]);
+    of_node.load(&registry()).unwrap_or_else(|error| panic!("{error}"));
+}
