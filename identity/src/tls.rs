@@ -68,7 +68,7 @@ pub use web_verifier::verifier_of;
 pub use web_verifier::web_verifier;
 
 use self::{
-    authority_verifier::{AuthorityVerifier, NameVerifier},
+    authority_verifier::{AuthorityVerifier, DialerVerifier},
     node_verifier::NodeVerifier,
 };
 
@@ -328,20 +328,20 @@ fn client(credentials: &Credentials) -> Result<ClientConfig> {
 
 fn server_verifier(authorities: &[Vec<u8>]) -> Result<AuthorityVerifier> {
     let builder = WebPkiServerVerifier::builder_with_provider(roots(authorities)?, provider());
-    builder.build().map(AuthorityVerifier).map_err(|e| unusable("authorities", &e))
+    let inner = builder.build().map_err(|e| unusable("authorities", &e))?;
+    Ok(AuthorityVerifier { inner, authorities: authorities.into() })
+}
+
+fn dialer_verifier(authorities: &[Vec<u8>]) -> Result<DialerVerifier> {
+    let builder = WebPkiClientVerifier::builder_with_provider(roots(authorities)?, provider());
+    let inner = builder.build().map_err(|e| unusable("authorities", &e))?;
+    Ok(DialerVerifier { inner, authorities: authorities.into(), needs_name: true })
 }
 
 fn client_verifier(credentials: &Credentials) -> Result<Arc<dyn ClientCertVerifier>> {
     match Trust::of(credentials) {
         Trust::Nodes => Ok(Arc::new(NodeVerifier::new(provider()))),
-        Trust::Names => {
-            let builder = WebPkiClientVerifier::builder_with_provider(
-                roots(&credentials.authorities)?,
-                provider(),
-            );
-            let inner = builder.build().map_err(|e| unusable("authorities", &e))?;
-            Ok(Arc::new(NameVerifier(inner)))
-        }
+        Trust::Names => Ok(Arc::new(dialer_verifier(&credentials.authorities)?)),
     }
 }
 

@@ -10,7 +10,7 @@ use rumormill::{
     identity::{PkiFiles, SecretKey, Timestamp, tls::LiveCredentials},
     transport::{self, PeerIdentity, Reader, Target, Writer, serve},
 };
-use rumormill_testkit::{Authority, soon};
+use rumormill_testkit::{Authority, Certificate, soon};
 use tempfile::TempDir;
 
 /// A mounted secret of Kubernetes: each file is a link into `..data`, which is a link that an update swaps.
@@ -100,6 +100,54 @@ async fn a_swapped_link_renews_certificate_and_authority_over_each_transport() {
         // Unlike a dial, a listener does not wait for a check of its files.
         soon(async { while name().await.is_none() {} }).await;
         assert_eq!(name().await.as_deref(), Some("new.example"), "{scheme}");
+    }
+}
+
+/// Returns files with `own` as the certificate, and `trusted` as the only authority.
+fn trusting(own: &Certificate, trusted: &Certificate) -> Volume {
+    let volume = Volume(tempfile::tempdir().unwrap());
+    own.write(volume.0.path());
+    fs::write(volume.path("ca.pem"), &trusted.pem).unwrap();
+    volume
+}
+
+#[tokio::test]
+async fn both_sides_may_show_the_certificate_that_the_other_has_as_its_authority() {
+    let [server, client, other] = ["127.0.0.1", "client.example", "127.0.0.1"]
+        .map(|name| Certificate::of_openssl(&[name], Authority::FAR_FUTURE));
+    let mut schemes = vec!["tls", "quic", "wss"];
+    schemes.extend(cfg!(feature = "dtls").then_some("dtls"));
+    for (case, of_client, of_server, expected) in [
+        ("named", trusting(&client, &server), trusting(&server, &client), Some("client.example")),
+        ("another server", trusting(&client, &other), trusting(&server, &client), None),
+        ("another client", trusting(&client, &server), trusting(&server, &other), None),
+        ("another name", trusting(&client, &client), trusting(&client, &client), None),
+    ] {
+        for scheme in &schemes {
+            let name = proven_name(&of_client.registry(), &of_server.registry(), scheme, "").await;
+            assert_eq!(name.as_deref(), expected, "{case} over {scheme}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_web_server_may_show_the_certificate_in_the_option_ca() {
+    let credentials = SecretKey::generate().credentials().into();
+    let registry = rumormill::registry().unwrap().with_credentials(credentials);
+    for (name, is_accepted) in [("127.0.0.1", true), ("other.example", false)] {
+        let folder = tempfile::tempdir().unwrap();
+        Certificate::of_openssl(&[name], Authority::FAR_FUTURE).write(folder.path());
+        let folder = folder.path().display();
+        for scheme in ["wss", "wt"] {
+            let addr =
+                format!("{scheme}://127.0.0.1:0?cert={folder}/cert.pem&key={folder}/key.pem");
+            let listener = registry.listen(&addr.parse().unwrap()).await.unwrap();
+            let server =
+                serve(listener, transport::Limits::default(), |_, it| std::future::ready(Some(it)));
+            let addr = format!("{}?ca={folder}/cert.pem", server.addr().for_peers());
+            let dialled = soon(registry.dial(&Target::new(addr.parse().unwrap()))).await;
+            assert_eq!(dialled.is_ok(), is_accepted, "{name} over {scheme}");
+        }
     }
 }
 

@@ -18,8 +18,6 @@ mod hub_info;
 mod importer;
 mod login;
 mod outbox;
-#[cfg(feature = "nats-tls")]
-mod pinned;
 mod read_loop;
 mod refusals;
 mod tls;

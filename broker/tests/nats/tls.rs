@@ -95,6 +95,18 @@ async fn a_certificate_is_required_and_proves_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_client_may_show_the_certificate_of_the_authority_until_it_expires() {
+    let [known, stranger, expired] =
+        [4096, 4096, 2001].map(|year| Certificate::of_openssl(&["billing.example"], year));
+    let only = only_for(Principal::Name("billing.example".into()));
+    let broker = TlsBroker::start(only, &[("ca", known.pem.clone() + &expired.pem)], "").await;
+    for (shown, wanted) in [(&known, "+OK"), (&stranger, ""), (&expired, "")] {
+        let stream = broker.after_info().await;
+        assert_eq!(broker.first_line(stream, (&TLS13, Some(shown)), "SUB a 1\r\n").await, wanted);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_listed_certificate_is_a_user() {
     let accounts = ("auth", "certificate billing billing.example".to_owned());
     for (name, wanted) in

@@ -30,6 +30,16 @@ impl Certificate {
         Self::of(&params(&[name]).self_signed(&key).expect("a certificate"), &key)
     }
 
+    /// Returns a certificate as `openssl req -x509` makes it: self-signed, and marked as that of an authority. It
+    /// expires when `year` begins.
+    pub fn of_openssl(names: &[&str], year: i32) -> Self {
+        let mut params = params(names);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        let key = KeyType::P256.generate();
+        Self::of(&params.self_signed(&key).expect("a certificate"), &key)
+    }
+
     /// Writes `cert.pem`, and `key.pem`, which only its owner can read.
     pub fn write(&self, folder: &Path) {
         fs::write(folder.join("cert.pem"), &self.pem).expect("a file");

@@ -6,13 +6,14 @@ use rumormill_transport_api::{Credentials, PeerIdentity, Result};
 use rustls::{
     ServerConfig, SupportedProtocolVersion,
     pki_types::CertificateDer,
-    server::{NoClientAuth, WebPkiClientVerifier, danger::ClientCertVerifier},
+    server::{NoClientAuth, danger::ClientCertVerifier},
     version::TLS13,
 };
 
 use super::{
-    CertificatePaths, NoSessionStorage, authority_verifier::dns_name, certified, check_dates,
-    provider, roots, unusable,
+    CertificatePaths, NoSessionStorage,
+    authority_verifier::{DialerVerifier, dns_name},
+    certified, check_dates, dialer_verifier, provider, unusable,
 };
 use crate::Timestamp;
 
@@ -60,12 +61,10 @@ impl NamedServer {
         let verifier: Arc<dyn ClientCertVerifier> = if credentials.authorities.is_empty() {
             Arc::new(NoClientAuth)
         } else {
-            WebPkiClientVerifier::builder_with_provider(
-                roots(&credentials.authorities)?,
-                provider(),
-            )
-            .build()
-            .map_err(|error| unusable("ca", &error))?
+            Arc::new(DialerVerifier {
+                needs_name: false,
+                ..dialer_verifier(&credentials.authorities)?
+            })
         };
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(versions)

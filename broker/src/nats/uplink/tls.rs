@@ -38,7 +38,7 @@ mod available {
     };
 
     use super::TlsSettings;
-    use crate::nats::{stream::Stream, uplink::pinned::PinnedVerifier};
+    use crate::nats::stream::Stream;
 
     /// Connects with the latest usable contents of the files.
     #[derive(Clone, Debug)]
@@ -69,14 +69,11 @@ mod available {
             } else {
                 read.authorities.clone()
             };
-            let inner = verifier_of(&authorities)?;
-            let pinned = if files.ca.is_some() { authorities } else { Vec::new() };
-            let verifier = PinnedVerifier { inner, pinned };
             let builder = ClientConfig::builder_with_provider(provider())
                 .with_safe_default_protocol_versions()
                 .map_err(|error| Error::option("ca", error.to_string()))?
                 .dangerous()
-                .with_custom_certificate_verifier(Arc::new(verifier));
+                .with_custom_certificate_verifier(verifier_of(&authorities)?);
             if files.certificate.is_none() {
                 return Ok(builder.with_no_client_auth());
             }
