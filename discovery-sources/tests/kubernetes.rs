@@ -1,16 +1,20 @@
 //! The source `kubernetes`, against an API server in the test.
 
 use std::{
+    fs,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
 
 use rumormill_discovery::{Context, testing::check};
+use rumormill_identity::tls::NamedServer;
+use rumormill_testkit::{Authority, Certificate};
 use serde_json::json;
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::TcpListener,
 };
+use tokio_rustls::TlsAcceptor;
 
 use crate::{ask, assert_fails};
 
@@ -144,4 +148,38 @@ async fn an_overloaded_server_is_not_asked_before_the_time_that_it_names() {
         assert!(error.contains("overloaded (429)"), "{error}");
         assert_eq!(REQUESTS.load(Relaxed), requests);
     }
+}
+
+#[tokio::test]
+async fn the_server_may_show_the_certificate_of_the_account() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name| folder.path().join(name);
+    let [own, other] =
+        [(); 2].map(|()| Certificate::of_openssl(&["127.0.0.1"], Authority::FAR_FUTURE));
+    own.write(folder.path());
+    fs::write(path("token"), "token").unwrap();
+    let server = NamedServer::load(&path("cert.pem"), &path("key.pem"), None).unwrap();
+    let acceptor = TlsAcceptor::from(server.config().clone());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let source = format!(
+        "kubernetes://app=a?timeout=1m&namespace=a&server=https://{}&account={}",
+        listener.local_addr().unwrap(),
+        folder.path().display()
+    );
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let Ok(stream) = acceptor.accept(stream).await else { continue };
+            let mut stream = BufReader::new(stream);
+            while stream.read_line(&mut String::new()).await.is_ok_and(|len| len > 2) {}
+            let body = json!({ "metadata": {}, "items": [] }).to_string();
+            let response =
+                format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            stream.write_all(response.as_bytes()).await.unwrap();
+            stream.flush().await.unwrap();
+        }
+    });
+    fs::write(path("ca.crt"), &own.pem).unwrap();
+    assert_eq!(ask(&source).await.unwrap(), [""; 0]);
+    fs::write(path("ca.crt"), &other.pem).unwrap();
+    assert_fails(&source, "UnknownIssuer").await;
 }

@@ -16,9 +16,10 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use rumormill_discovery::{Error, excerpt};
+use rumormill_identity::tls::{provider, verifier_of};
 use rumormill_transport_api::with_causes;
 use rustls::{
-    ClientConfig, RootCertStore,
+    ClientConfig,
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 use tokio::{
@@ -142,14 +143,12 @@ pub(super) async fn read_account_file(account: &Path, name: &str) -> Result<Stri
 }
 
 fn connector(authorities: &str) -> Option<TlsConnector> {
-    let mut roots = RootCertStore::empty();
     let certificates = CertificateDer::pem_slice_iter(authorities.as_bytes()).map_while(Result::ok);
-    let (added, _) = roots.add_parsable_certificates(certificates);
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange; see the decisions")]
-    let provider = rustls::crypto::ring::default_provider();
-    let builder = ClientConfig::builder_with_provider(Arc::new(provider));
-    let config = builder.with_safe_default_protocol_versions().ok()?.with_root_certificates(roots);
-    (added > 0).then(|| Arc::new(config.with_no_client_auth()).into())
+    let verifier = verifier_of(&certificates.map(|der| der.to_vec()).collect::<Vec<_>>()).ok()?;
+    let builder = ClientConfig::builder_with_provider(provider());
+    let builder = builder.with_safe_default_protocol_versions().ok()?;
+    let config = builder.dangerous().with_custom_certificate_verifier(verifier);
+    Some(Arc::new(config.with_no_client_auth()).into())
 }
 
 async fn exchange(
