@@ -3,8 +3,8 @@
 //! The oldest one that has sent no request, or one without a token, makes room for a new one, so attackers cannot keep
 //! out a probe. Those that are kept alive have a limit of their own, so none is closed just when it is used again.
 
+mod client_stream;
 mod idle;
-mod writer;
 
 use std::{
     convert::Infallible,
@@ -28,7 +28,7 @@ use hyper_util::rt::TokioIo;
 use rumormill_transport_api::{sync::Mutex, task::boxed, warn_if_descriptors_are_exhausted};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt, join, split},
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     task::JoinSet,
@@ -37,8 +37,8 @@ use tokio::{
 use tracing::{debug, warn};
 
 use self::{
+    client_stream::ClientStream,
     idle::{IdleConn, IdleConns},
-    writer::Writer,
 };
 use super::{
     counters::{AdminCounters, add},
@@ -51,11 +51,15 @@ use crate::admin::server::SHUTDOWN_TIMEOUT;
 pub(crate) trait AdminListener: Send + 'static {
     type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
     const INGRESS: Ingress;
+    /// Whether a client can end its sending direction, and still read.
+    const HAS_HALF_CLOSE: bool = true;
     fn accept(&mut self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
     /// Returns the socket of a conn whose client can be cut off from the node.
     fn socket_id(_stream: &Self::Stream) -> Option<SocketId> {
         None
     }
+    /// Makes writes fail if the client has closed the whole conn, where the system cannot know that by itself.
+    fn provoke_reset(_stream: &Self::Stream) {}
 }
 
 /// The listener that has accepted a request.
@@ -105,6 +109,7 @@ pub(crate) struct ServiceListener<L>(pub(crate) L);
 impl<L: AdminListener> AdminListener for ServiceListener<L> {
     type Stream = L::Stream;
     const INGRESS: Ingress = Ingress::ServiceSocket;
+    const HAS_HALF_CLOSE: bool = L::HAS_HALF_CLOSE;
 
     fn accept(&mut self) -> impl Future<Output = io::Result<L::Stream>> + Send {
         self.0.accept()
@@ -123,6 +128,12 @@ impl AdminListener for TcpListener {
         stream.set_nodelay(true).unwrap_or_default();
         SockRef::from(&stream).set_tcp_keepalive(&keepalive).unwrap_or_default();
         Ok(stream)
+    }
+
+    fn provoke_reset(stream: &TcpStream) {
+        // A closed socket answers any data with a reset, and an open one keeps urgent data out of its stream. If
+        // this fails, the conn is broken already, or other data is on its way.
+        SockRef::from(stream).send_out_of_band(b"\n").unwrap_or_default();
     }
 
     #[cfg(target_os = "linux")]
@@ -241,9 +252,13 @@ impl<H: RequestHandler> Shared<H> {
             is_write_blocked: AtomicBool::new(false),
         };
         let serving = async {
-            let (reader, inner) = split(&mut stream);
-            let stream = join(reader, Writer { inner, is_blocked: &conn.is_write_blocked });
-            let service = service_fn(|request| self.respond(request, &conn));
+            let stream = ClientStream::<L>::new(&mut stream, &conn);
+            let service = service_fn(|request| {
+                // Not in the future, since hyper reads on before it polls that.
+                conn.has_request.store(true, Relaxed);
+                conn.is_kept.store(false, Relaxed);
+                self.respond(request, &conn)
+            });
             let mut http = http1::Builder::new();
             http.max_buf_size(MAX_HEADER_BYTES);
             let mut http = pin!(http.serve_connection(TokioIo::new(stream), service));
@@ -282,8 +297,6 @@ impl<H: RequestHandler> Shared<H> {
         request: Request<Incoming>,
         conn: &Conn,
     ) -> Result<Response<Body>, Infallible> {
-        conn.has_request.store(true, Relaxed);
-        conn.is_kept.store(false, Relaxed);
         let is_trusted = self.handler.is_trusted(conn.ingress, request.headers());
         if is_trusted {
             conn.idle.mark_active();
@@ -327,6 +340,12 @@ impl Conn {
     /// Lets the conn count against another limit, which makes room for a further conn of its listener.
     pub(crate) fn replace_permit(&self, permit: impl Send + 'static) {
         *self.permit.lock() = Box::new(permit);
+    }
+
+    /// Whether the response to the last request is not written yet.
+    fn owes_response(&self) -> bool {
+        (self.has_request.load(Relaxed) && !self.is_kept.load(Relaxed))
+            || self.is_write_blocked.load(Relaxed)
     }
 
     /// Waits until the client has missed a deadline, or has left the conn idle for too long.

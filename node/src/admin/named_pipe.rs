@@ -12,6 +12,7 @@ use super::conns::{AdminListener, Ingress};
 impl AdminListener for PipeListener {
     type Stream = PipeStream;
     const INGRESS: Ingress = Ingress::Socket;
+    const HAS_HALF_CLOSE: bool = false;
 
     async fn accept(&mut self) -> io::Result<PipeStream> {
         Self::accept(self).await

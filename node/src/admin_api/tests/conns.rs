@@ -1,16 +1,19 @@
 //! Conns in bursts, conns that are kept alive, and quiet streams.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use rumormill_protocol::Protocol;
+use rumormill_testkit::{soon, until};
 use serde_json::Value;
 use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
+    net::TcpStream,
+    sync::Semaphore,
     time::{Instant, timeout},
 };
 
 use super::tokens::{FULL, MemoryServer, TokenFiles, status};
-use crate::admin::conns::Ingress;
+use crate::{Node, admin::conns::Ingress};
 
 pub(super) async fn start() -> MemoryServer {
     MemoryServer::of(TokenFiles::new().builder().start().await.unwrap()).await
@@ -128,4 +131,69 @@ async fn an_error_closes_a_conn_only_if_its_body_is_unread() {
         assert!(text.contains(&format!("HTTP/1.1 {status}")), "{text}");
         assert_eq!(text.contains("200 OK"), is_kept, "{text}");
     }
+}
+
+#[tokio::test]
+async fn a_client_may_end_its_sending_direction_over_tcp() {
+    let node = TokenFiles::new().builder().start().await.unwrap();
+    let addr = node.operator().admin_tcp().unwrap();
+    check_half_close(&node, async || TcpStream::connect(addr).await.unwrap()).await;
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_client_may_end_its_sending_direction_over_a_socket() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("private/admin.sock");
+    let files = TokenFiles::new();
+    let node = files.builder().set("admin.socket", path.display()).start().await.unwrap();
+    check_half_close(&node, async || tokio::net::UnixStream::connect(&path).await.unwrap()).await;
+}
+
+/// Checks that such a client gets responses and streams, and that the call of one that has gone is cancelled.
+async fn check_half_close<S: AsyncRead + AsyncWrite + Unpin>(
+    node: &Node,
+    connect: impl AsyncFn() -> S,
+) {
+    let replies = Arc::new(Semaphore::new(0));
+    let reply = async |replies: Arc<Semaphore>, _, _| {
+        replies.acquire().await.unwrap().forget();
+        Ok(vec![b'x'; 1 << 20].into())
+    };
+    node.serve(Protocol::bytes("a/1", replies.clone(), reply)).unwrap();
+    let send = async |line| {
+        let mut conn = connect().await;
+        conn.write_all(request(line, "").as_bytes()).await.unwrap();
+        conn.shutdown().await.unwrap();
+        conn
+    };
+    let read = async |mut conn: S| {
+        let mut text = String::new();
+        soon(conn.read_to_string(&mut text)).await.unwrap();
+        text
+    };
+    let call = send("POST /call?protocol=a/1&among=&deadline=1m HTTP/1.1").await;
+    let mut stream = BufReader::new(send("POST /serve?protocol=b/1 HTTP/1.0").await).lines();
+    assert!(read(send("GET /healthz HTTP/1.1").await).await.ends_with("\r\n\r\nok\n"));
+    assert_eq!(stream.next_line().await.unwrap().unwrap(), "HTTP/1.0 200 OK");
+    replies.add_permits(1);
+    let response = read(call).await;
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    assert!(head.starts_with("HTTP/1.1 200") && body.len() == 1 << 20, "{head}");
+
+    let caller = send("POST /call?protocol=b/1&among=&deadline=1m HTTP/1.1").await;
+    while !soon(stream.next_line()).await.unwrap().unwrap().contains(r#""event":"call""#) {}
+    drop(stream);
+    assert!(read(caller).await.contains("\"error\""), "the worker has gone");
+    let mut gone = connect().await;
+    let call = request("POST /call?protocol=a/1&among=&deadline=10m HTTP/1.1", "");
+    let running = Arc::strong_count(&replies);
+    gone.write_all(call.as_bytes()).await.unwrap();
+    until(|| Arc::strong_count(&replies) > running).await;
+    drop(gone);
+    let only_own_conn = "\nrumormill_admin_conns 1\n";
+    soon(async {
+        while !read(send("GET /metrics HTTP/1.1").await).await.contains(only_own_conn) {}
+    })
+    .await;
 }
