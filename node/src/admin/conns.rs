@@ -20,7 +20,7 @@ use std::{
 use hyper::{
     HeaderMap, Request, Response, Version,
     body::{Body as _, Incoming},
-    header::{CONNECTION, HeaderValue, USER_AGENT},
+    header::{CONNECTION, HeaderValue},
     server::conn::http1,
     service::service_fn,
 };
@@ -368,9 +368,6 @@ impl Conn {
 }
 
 /// Whether a client expects its conn to stay open.
-///
-/// Released versions closed it by default, so a script that writes its request by hand may read to the end of the
-/// conn. Unlike HTTP libraries, it sends no `User-Agent`.
 fn wants_keep_alive(request: &Request<Incoming>) -> bool {
     let headers = request.headers();
     let has = |option: &str| {
@@ -379,8 +376,7 @@ fn wants_keep_alive(request: &Request<Incoming>) -> bool {
             .flat_map(|value| value.split(','))
             .any(|item| item.trim().eq_ignore_ascii_case(option))
     };
-    let is_default = request.version() == Version::HTTP_11 && headers.contains_key(USER_AGENT);
-    !has("close") && (is_default || has("keep-alive"))
+    !has("close") && (request.version() == Version::HTTP_11 || has("keep-alive"))
 }
 
 /// The conns of a listener if the process has enough descriptors. That is twice the calls to one destination that may run or wait.

@@ -45,7 +45,7 @@ fn read_all(mut stream: &UnixStream) -> String {
 fn send(socket: &Path, request: &[u8]) -> String {
     let stream = open(socket);
     // The node may have closed the conn already.
-    let _ = (&stream).write_all(request);
+    let _ = (&stream).write_all(request).and_then(|()| stream.shutdown(Shutdown::Write));
     read_all(&stream)
 }
 
@@ -112,7 +112,9 @@ async fn without_a_token_only_health_checks_are_served() {
     run_blocking(&node, move |_| {
         let send = |method: &str, path: &str, more: &str| {
             let mut stream = TcpStream::connect(addr).unwrap();
-            let request = format!("{method} {path} HTTP/1.1\r\nHost: node\r\n{more}\r\n");
+            let request = format!(
+                "{method} {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n{more}\r\n"
+            );
             stream.write_all(request.as_bytes()).unwrap();
             let mut response = String::new();
             stream.read_to_string(&mut response).unwrap();

@@ -18,7 +18,7 @@ fn send(addr: SocketAddr, line: &str, headers: &[&str]) -> String {
     let mut stream = TcpStream::connect(addr).expect("a conn");
     stream.set_read_timeout(Some(DEADLINE)).expect("a deadline");
     let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
-    let request = format!("{line} HTTP/1.1\r\n{headers}\r\n");
+    let request = format!("{line} HTTP/1.1\r\nConnection: close\r\n{headers}\r\n");
     stream.write_all(request.as_bytes()).expect("a request");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("a response in UTF-8");

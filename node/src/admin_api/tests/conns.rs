@@ -43,16 +43,15 @@ async fn a_conn_that_gives_way_gets_a_status_and_the_others_stay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_conn_is_kept_alive_unless_its_client_may_read_to_its_end() {
+async fn a_conn_is_kept_alive_as_http_says_if_its_client_is_trusted() {
     let server = start().await;
     let asking = request("GET /healthz HTTP/1.1", "Connection: Keep-Alive\r\n");
     for (request, responses, seconds) in [
-        (request("GET /healthz HTTP/1.1", ""), 1, 0),
-        (request("GET /healthz HTTP/1.0", "User-Agent: a\r\n"), 1, 0),
-        (request("GET /healthz HTTP/1.1", "User-Agent: a\r\nConnection: close\r\n"), 1, 0),
+        (request("GET /healthz HTTP/1.0", ""), 1, 0),
+        (request("GET /healthz HTTP/1.1", "Connection: close\r\n"), 1, 0),
         (asking.replace(FULL, "wrong"), 1, 0),
         (asking, 2, 641),
-        (request("GET /healthz HTTP/1.1", "User-Agent: a\r\n"), 2, 641),
+        (request("GET /healthz HTTP/1.1", ""), 2, 641),
     ] {
         let start = Instant::now();
         let mut text = String::new();
@@ -123,7 +122,7 @@ async fn an_error_closes_a_conn_only_if_its_body_is_unread() {
         ("protocol=", "", "400", true),
         ("protocol=", "Expect: 100-continue\r\n", "400", false),
     ] {
-        let headers = format!("User-Agent: a\r\nTransfer-Encoding: chunked\r\n{expect}");
+        let headers = format!("Transfer-Encoding: chunked\r\n{expect}");
         let call = request(&format!("POST /call?among=&{query} HTTP/1.1"), &headers);
         let requests = call + "2\r\nno\r\n0\r\n\r\n" + &request("GET /healthz HTTP/1.1", "");
         let mut text = String::new();

@@ -207,6 +207,7 @@ async fn the_error_of_a_handler_arrives_whole() {
     );
     let mut stream = tokio::net::UnixStream::connect(&fixture.socket).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
+    stream.shutdown().await.unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).await.unwrap();
     let error: Value = serde_json::from_str(response.lines().last().unwrap()).unwrap();
