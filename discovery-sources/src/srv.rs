@@ -18,7 +18,7 @@ use rumormill_discovery::{
     AnySource, Candidate, Context, Error, Factory, OptionSpec, SCHEME, Source, Template, excerpt,
     submit,
 };
-use rumormill_transport_api::sync::Mutex;
+use rumormill_transport_api::{BareIpv6, sync::Mutex};
 use simple_dns::{Name, TYPE};
 use tokio::{task::JoinSet, time::timeout};
 
@@ -67,6 +67,15 @@ fn build(context: &Context) -> Result<AnySource, Error> {
 }
 
 fn parse_nameserver(text: &str) -> Result<SocketAddr, Error> {
+    match BareIpv6::parse(text, config::PORT) {
+        Some(BareIpv6::WithPort(socket)) => return Ok(socket),
+        Some(BareIpv6::Ambiguous(_)) => {
+            return Err(Error::config(format!(
+                "option 'nameserver' has '{text}', which may end with a port; write [IP]:PORT, with brackets"
+            )));
+        }
+        Some(BareIpv6::Address(_)) | None => (),
+    }
     let without_port = |_| text.parse::<IpAddr>().map(|ip| (ip, config::PORT).into());
     text.parse().or_else(without_port).map_err(|_| {
         Error::config(format!("option 'nameserver' has '{}'; write IP or IP:PORT", excerpt(text)))

@@ -147,3 +147,8 @@ async fn failures_name_their_cause() {
     assert_fails("srv://a.test:53", "is no DNS name").await;
     assert_fails("srv://a.test?nameserver=dns.test", "write IP or IP:PORT").await;
 }
+
+#[tokio::test]
+async fn a_name_server_that_may_end_with_a_port_needs_brackets() {
+    assert_fails("srv://_a._tcp.test?nameserver=::1:53", "brackets").await;
+}

@@ -1,8 +1,6 @@
 //! The text form of a list of candidates, which files and programs have.
 
-use std::net::IpAddr;
-
-use rumormill_transport_api::{NodeId, excerpt};
+use rumormill_transport_api::{BareIpv6, NodeId, excerpt};
 
 use crate::{Candidate, Error, MAX_CANDIDATES, Template};
 
@@ -124,12 +122,14 @@ fn parse_word(word: &str, template: &Template) -> Result<Candidate, Error> {
     if word.contains("://") {
         return Ok(Candidate::new(word.parse()?));
     }
-    let candidate = match word {
-        _ if word.parse::<IpAddr>().is_ok() => template.candidate(word, None).ok(),
-        _ if word.contains(':') => template.at(word).ok(),
+    let candidate = match BareIpv6::parse(word, template.port) {
+        Some(BareIpv6::WithPort(socket)) => template.at(&socket.to_string()).ok(),
+        // Programs list addresses that happen to end like a port. A failed join at one asks for brackets.
+        Some(BareIpv6::Address(_) | BareIpv6::Ambiguous(_)) => template.candidate(word, None).ok(),
+        None if word.contains(':') => template.at(word).ok(),
         // Any word of a message would pass for a name without a dot.
-        _ if word.trim_end_matches('.').contains('.') => template.candidate(word, None).ok(),
-        _ => None,
+        None if word.trim_end_matches('.').contains('.') => template.candidate(word, None).ok(),
+        None => None,
     };
     candidate.ok_or_else(|| {
         let word = excerpt(word);
@@ -161,6 +161,13 @@ mod tests {
             let utf16: Vec<_> = text.encode_utf16().flat_map(unit).collect();
             assert_eq!(parse(&utf16).unwrap(), expected);
         }
+    }
+
+    #[test]
+    fn the_port_behind_an_ipv6_address_is_understood_without_brackets() {
+        let expected =
+            ["tcp://[fd00::1]:7946", "tcp://[fd00::2]:17946", "tcp://[fd00::3:3456]:7946"];
+        assert_eq!(parse(b"fd00::1:7946 fd00::2:17946 fd00::3:3456").unwrap(), expected);
     }
 
     #[test]

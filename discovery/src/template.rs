@@ -10,7 +10,7 @@ use crate::{Candidate, Error};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template {
     scheme: Box<str>,
-    port: u16,
+    pub(crate) port: u16,
 }
 
 /// The option `scheme`, for sources that use a [`Template`].

@@ -266,7 +266,10 @@ pub use parts::{
     tuning::{request_buffer_size, request_option},
 };
 #[doc(hidden)]
-pub use parts::{dial_ports, frame::poll_write_each, option_table, verified_dial::VerifiedDial};
+pub use parts::{
+    bare_ipv6::BareIpv6, dial_ports, frame::poll_write_each, option_table,
+    verified_dial::VerifiedDial,
+};
 pub use wrapper::Wrapper;
 
 // Tools that all crates share.

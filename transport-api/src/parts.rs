@@ -1,5 +1,6 @@
 //! Parts that transports are built from. The contract requires none of them.
 
+pub(crate) mod bare_ipv6;
 #[doc(hidden)]
 pub mod dial_ports;
 pub(crate) mod host_port;

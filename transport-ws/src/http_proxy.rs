@@ -63,8 +63,7 @@ impl HttpProxy {
             return Ok(None);
         }
         // The value is not shown, since it may have a password.
-        let wrong =
-            "is 'env', but HTTPS_PROXY is no http://host:port; correct it, or write proxy=off";
+        let wrong = "is 'env', but HTTPS_PROXY is no http://host:port, with IPv6 in brackets; correct it, or write proxy=off";
         Proxy::parse(url.trim()).map(Some).ok_or_else(|| Error::option("proxy", wrong))
     }
 }
@@ -81,7 +80,9 @@ impl FromStr for HttpProxy {
                 wrong("has credentials, which logs would show; put them into HTTPS_PROXY")
             }
             (_, Some(proxy)) => Ok(Self(Choice::Fixed(proxy))),
-            (_, None) => wrong("is no proxy; write env, off or http://host:port"),
+            (_, None) => {
+                wrong("is no proxy; write env, off or http://host:port, with IPv6 in brackets")
+            }
         }
     }
 }

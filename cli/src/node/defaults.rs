@@ -15,7 +15,7 @@ use rumormill_node::{
     tickets::{ParseError, StateDir},
 };
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, HostPort};
+use rumormill_transport_api::{Addr, BareIpv6, HostPort};
 
 use crate::error::CommandError;
 
@@ -131,7 +131,7 @@ fn over_tcp_and_udp(rest: &str) -> Result<Vec<Addr>, String> {
 
 /// Parses what to advertise.
 pub(crate) fn advertise(text: &str) -> Result<Advertised, String> {
-    Ok(Advertised { text: text.into(), addrs: listen(text)? })
+    Ok(Advertised { text: with_brackets(text), addrs: listen(text)? })
 }
 
 /// Returns the addresses to advertise. A host without a scheme stands for each listener that has a port.
@@ -255,15 +255,25 @@ fn parse_preset(text: &str) -> Result<Preset, Error> {
     }
 }
 
+/// Puts an IPv6 address into brackets. Where it is unclear whether a port follows, the text stays as it is, and the
+/// error of its transport asks for them.
+fn with_brackets(text: &str) -> String {
+    match BareIpv6::parse(text, PORT) {
+        Some(BareIpv6::Address(_)) => format!("[{text}]"),
+        Some(BareIpv6::Ambiguous(ip)) if UdpSocket::bind((ip, 0)).is_ok() => format!("[{text}]"),
+        Some(BareIpv6::WithPort(socket)) => socket.to_string(),
+        Some(BareIpv6::Ambiguous(_)) | None => text.into(),
+    }
+}
+
 fn with_port(text: &str) -> String {
-    if text.parse::<Ipv6Addr>().is_ok() {
-        format!("[{text}]:{PORT}")
-    } else if text.parse::<u16>().is_ok() {
+    let text = with_brackets(text);
+    if text.parse::<u16>().is_ok() {
         format!("0.0.0.0:{text}")
     } else if text.ends_with(']') || !text.contains(':') {
         format!("{text}:{PORT}")
     } else {
-        text.into()
+        text
     }
 }
 
@@ -281,6 +291,7 @@ mod tests {
             ("tls://0.0.0.0:1 quic://[::]:2", "fd00::1", "tls://[fd00::1]:1 quic://[fd00::1]:2"),
             ("tls://0.0.0.0:1 udp://0.0.0.0:1", "10.0.0.1", "tls://10.0.0.1:1 udp://10.0.0.1:1"),
             ("tls://0.0.0.0:1 tls://[::]:1 unix:///a", "a.example:9", "tls://a.example:9"),
+            ("tls://[::]:1", "fd00::1:7946", "tls://[fd00::1]:7946"),
             ("ws://0.0.0.0:1/gossip", "10.0.0.1", "ws://10.0.0.1:1/gossip"),
             ("ws://0.0.0.0:1", "wss://a.example:443", "wss://a.example:443"),
         ] {
@@ -297,6 +308,8 @@ mod tests {
             ("10.0.0.1", "tcp://10.0.0.1:7946"),
             ("db.example:1", "tcp://db.example:1"),
             ("::1", "tcp://[::1]:7946"),
+            ("fd00::1:7946", "tcp://[fd00::1]:7946"),
+            ("fd00::1:17946", "tcp://[fd00::1]:17946"),
             ("[fe80::1]", "tcp://[fe80::1]:7946"),
             ("quic://a:1", "quic://a:1"),
         ] {
@@ -306,6 +319,17 @@ mod tests {
         for (text, expected) in [(":9", any), ("9", any), ("::", "[::]:7946")] {
             let addrs: Vec<_> = listen(text).unwrap().given.iter().map(Addr::to_string).collect();
             assert_eq!(addrs, ["tcp", "udp"].map(|scheme| format!("{scheme}://{expected}")));
+        }
+    }
+
+    #[test]
+    fn an_ipv6_address_that_may_end_with_a_port_needs_brackets() {
+        let text = "2001:db8::1:8000";
+        let mut addrs = advertised(&[advertise(text).unwrap()], &[listen(":1").unwrap()]);
+        addrs.extend(listen(text).unwrap().given);
+        addrs.push(with_scheme(text).parse().unwrap());
+        for addr in addrs {
+            assert!(HostPort::parse(&addr).unwrap_err().to_string().contains("brackets"));
         }
     }
 }

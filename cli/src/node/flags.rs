@@ -105,7 +105,7 @@ struct KeyFlags {
     #[arg(long, value_name = "PATH")]
     admin: Option<String>,
     /// The TCP address for administration (admin.tcp); needs a token, such as --admin-token
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = socket_addr)]
     admin_tcp: Option<SocketAddr>,
     /// The file of the token for --admin-tcp (admin.token)
     #[arg(long, value_name = "FILE")]
@@ -205,6 +205,10 @@ impl KeyFlags {
             ("--log-format", "log.format", self.log_format),
         ]
     }
+}
+
+fn socket_addr(text: &str) -> std::result::Result<SocketAddr, &'static str> {
+    text.parse().map_err(|_| "write IP:PORT, with an IPv6 address in brackets")
 }
 
 #[cfg(test)]

@@ -65,7 +65,10 @@ impl Server {
             })
         });
         parsed.ok_or_else(|| {
-            Error::config(format!("option 'server' is '{}'; write https://HOST:PORT", excerpt(url)))
+            Error::config(format!(
+                "option 'server' is '{}'; write https://HOST:PORT, with IPv6 in brackets",
+                excerpt(url)
+            ))
         })
     }
 

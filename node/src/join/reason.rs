@@ -3,7 +3,7 @@
 use rumormill_endpoint::{Error, NoPeer};
 use rumormill_gossip::JoinError;
 use rumormill_registry::Error as RegistryError;
-use rumormill_transport_api::{Addr, Error as TransportError, HostPort, with_causes};
+use rumormill_transport_api::{Addr, BareIpv6, Error as TransportError, HostPort, with_causes};
 
 /// Why no node was joined at an address.
 #[derive(Debug)]
@@ -131,8 +131,14 @@ fn is_other_protocol(error: &Error) -> bool {
     matches!(transport_error(error), Some(TransportError::Protocol { .. }))
 }
 
-/// Returns a clause that names the transport and the IP version, or nothing if they cannot be the cause.
+/// Returns a clause that names the brackets, or the transport and the IP version, or nothing if they cannot be the cause.
 fn hint(addr: &Addr, error: &Error) -> String {
+    if let Ok(HostPort::Socket(socket)) = HostPort::parse(addr)
+        && let Some(BareIpv6::Ambiguous(ip)) = BareIpv6::parse(&socket.ip().to_string(), 0)
+        && is_unanswered(error)
+    {
+        return format!("; if {ip} ends with a port, write the address before that in brackets");
+    }
     // Transports are confused only where they share the form of their addresses.
     if HostPort::parse(addr).is_err() || !(is_other_protocol(error) || is_unanswered(error)) {
         return String::new();

@@ -426,3 +426,11 @@ fn variables_of_the_other_kind_are_ignored_unless_they_are_misspelled() {
     let of_node = sources("RUMORMILL__SERVER__MEMORY", &["node.cluster=c", "admission=open"]);
     of_node.load(&registry()).unwrap_or_else(|error| panic!("{error}"));
 }
+
+#[test]
+fn an_ipv6_bind_address_with_a_port_is_understood_or_needs_brackets() {
+    let text = |address| format!("topics = ['a']\nserver.bind_address = '{address}'");
+    let settings = loaded(&text("::1:4322")).settings();
+    assert!(settings.iter().any(|setting| setting.value.to_string().contains("[::1]:4322")));
+    assert!(load(&text("::1:4000")).unwrap_err().to_string().contains("brackets"));
+}

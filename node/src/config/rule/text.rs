@@ -263,7 +263,16 @@ pub(in crate::config) const fn broker_socket() -> ValueParser<SocketAddr> {
         many: "IP addresses with or without ports",
         example: "127.0.0.1:4322",
         parse: |text| {
+            use rumormill_transport_api::BareIpv6;
+
             const PORT: u16 = 4322;
+            match BareIpv6::parse(text, PORT) {
+                Some(BareIpv6::WithPort(socket)) => return Ok(socket),
+                Some(BareIpv6::Ambiguous(_)) => {
+                    return Err("may end with a port; write the IPv6 address in brackets".into());
+                }
+                _ => (),
+            }
             let problem = || "is no IP address, such as 127.0.0.1, 127.0.0.1:4322 or [::1]:4322";
             let socket = text.parse().or_else(|_| format!("{text}:{PORT}").parse());
             let socket = socket.or_else(|_| text.parse().map(|ip| SocketAddr::new(ip, PORT)));
