@@ -45,7 +45,7 @@ pub struct DialPolicy {
     /// The networks that are never dialled, whatever else allows them, not even through an IPv6
     /// address that a gateway translates into one of them. The default has the addresses that no
     /// peer has: unspecified, broadcast, multicast and link-local ones, and those where clouds hand
-    /// out credentials. To deny more, extend it: `policy.denied.push(..)`.
+    /// out credentials. The latter stay denied without an entry here, unless `networks` lists that very address.
     pub denied: Vec<IpNetwork>,
     /// Whether loopback addresses are dialled. In the record of another host they mean that host's
     /// loopback, so set this only if all nodes share one machine. The default is `false`.
@@ -94,6 +94,14 @@ pub enum DialDenied {
     Malformed {
         /// What is wrong with it.
         source: TransportError,
+    },
+    /// Clouds hand out credentials at the address, or at the one that it is translated into.
+    #[error(
+        "clouds hand out credentials at {ip}; to allow it, add that single address to `networks`"
+    )]
+    Metadata {
+        /// The address, or the IPv4 address that it is translated into.
+        ip: IpAddr,
     },
     /// The address has a host name instead of an IP address.
     #[error("a name may resolve to anything; set `names` to allow it")]
@@ -228,7 +236,16 @@ impl DialPolicy {
                 return Err(DialDenied::Denied { ip, network: *network });
             }
         }
-        if !self.loopback && addresses().any(|ip| ip.is_loopback()) {
+        // An operator who replaces `denied` seldom thinks of these.
+        let is_listed = |ip: IpAddr| {
+            let single = IpNetwork::new(ip, if ip.is_ipv4() { 32 } else { 128 });
+            single.is_ok_and(|single| self.networks.contains(&single))
+        };
+        if let Some(ip) = addresses().find(|ip| is_metadata_service(*ip) && !is_listed(*ip)) {
+            return Err(DialDenied::Metadata { ip });
+        }
+        // The system dials an unspecified address on the loopback.
+        if !self.loopback && addresses().any(|ip| ip.is_loopback() || ip.is_unspecified()) {
             return Err(DialDenied::Loopback { host: ip.to_string().into() });
         }
         let is_in_networks = || self.networks.iter().any(|network| network.contains(ip));
@@ -260,6 +277,23 @@ fn holds(directory: &Path, path: &str) -> bool {
 fn is_localhost(host: &str) -> bool {
     let host = host.strip_suffix('.').unwrap_or(host);
     host.rsplit('.').next().is_some_and(|label| label.eq_ignore_ascii_case("localhost"))
+}
+
+/// Whether clouds hand out credentials at `ip`. [`DENIED`] has all of these, and says whose they are.
+fn is_metadata_service(ip: IpAddr) -> bool {
+    match ip {
+        IpAddr::V4(ip) => matches!(
+            ip.octets(),
+            [169, 254, 169, 254]
+                | [169, 254, 170, 2 | 23]
+                | [168, 63, 129, 16]
+                | [100, 100, 100, 200]
+                | [192, 0, 0, 192]
+        ),
+        IpAddr::V6(ip) => {
+            matches!(ip.segments(), [0xfd00, 0xec2, ..] | [0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254])
+        }
+    }
 }
 
 /// Returns the IPv4 address at which packets for `ip` may arrive, if a gateway or the system itself

@@ -345,7 +345,7 @@ fn setting(why: &DialDenied) -> Option<&'static str> {
         DialDenied::Local => Some("reach.local"),
         DialDenied::Loopback { .. } => Some("reach.loopback"),
         DialDenied::Name => Some("reach.names"),
-        DialDenied::Network { .. } => Some("reach.networks"),
+        DialDenied::Metadata { .. } | DialDenied::Network { .. } => Some("reach.networks"),
         DialDenied::Scheme { .. } => Some("reach.schemes"),
         _ => None,
     }

@@ -20,6 +20,7 @@ fn check(policy: &DialPolicy, addr: &str, caps: &Caps, setting: &str) {
         Err(DialDenied::Local) => "local",
         Err(DialDenied::Loopback { .. }) => "loopback",
         Err(DialDenied::Malformed { .. }) => "malformed",
+        Err(DialDenied::Metadata { .. }) => "metadata",
         Err(DialDenied::Name) => "names",
         Err(DialDenied::Network { .. }) => "networks",
         Err(DialDenied::Options) => "options",
@@ -115,6 +116,22 @@ fn a_denied_address_is_denied_in_every_notation() {
             check(&policy, &addr, &Caps::STREAM, "denied");
         }
     }
+}
+
+#[test]
+fn another_list_of_denied_networks_opens_no_metadata_service() {
+    let own = DialPolicy { denied: networks(&["10.0.0.0/8"]), ..DialPolicy::default() };
+    let wide = DialPolicy { networks: networks(&["0.0.0.0/0", "::/0"]), ..own.clone() };
+    for host in
+        ["169.254.169.254", "[64:ff9b::169.254.170.2]", "[fd00:ec2::254]", "100.100.100.200"]
+    {
+        check(&own, &format!("tcp://{host}:80"), &Caps::STREAM, "metadata");
+        check(&wide, &format!("tcp://{host}:80"), &Caps::STREAM, "metadata");
+    }
+    check(&own, "tcp://169.254.7.1:80", &Caps::STREAM, "");
+    check(&own, "tcp://0.0.0.0:80", &Caps::STREAM, "loopback");
+    let listed = DialPolicy { networks: networks(&["100.100.100.200/32"]), ..own };
+    check(&listed, "tcp://100.100.100.200:80", &Caps::STREAM, "");
 }
 
 #[test]

@@ -210,7 +210,7 @@ pub(super) const REACH: &[Key<Draft>] = keys! {
     "reach.networks", Restart list(network()), |c| c.reach.networks,
         "The networks in which advertised addresses are dialled. Empty: all.";
     "reach.denied", Restart list(network()), |c| c.reach.denied,
-        "The networks in which they are never dialled. A list of your own replaces the default one.";
+        "The networks in which they are never dialled. A list of your own replaces the default one, but the metadata services of clouds stay denied unless reach.networks has that single address.";
     "reach.loopback", Restart Boolean, |c| c.reach.loopback,
         "Whether loopback addresses are dialled. Unless it is set, it is also true for a node that starts with only loopback addresses in listen and advertise. For a node without listen and discover, the addresses in join decide.";
     "reach.names", Restart Boolean, |c| c.reach.names,
