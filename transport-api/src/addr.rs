@@ -57,8 +57,15 @@ pub struct Addr {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Extra {
     options: Options,
-    /// The host name, with its port if it had one, that was resolved to the socket address in `rest`.
-    name: Option<Box<str>>,
+    name: Option<ResolvedName>,
+}
+
+/// The name that was resolved to the socket address in `rest`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct ResolvedName {
+    /// With its port if it had one.
+    host: Box<str>,
+    is_pinned: bool,
 }
 
 /// The purpose of an address. A transport may take an address for one purpose only: port 0 can be
@@ -150,7 +157,7 @@ impl Addr {
     }
 
     fn with_options(&self, options: Options) -> Self {
-        Self { extra: Extra::of(options, self.resolved_host().map(Box::from)), ..self.clone() }
+        Self { extra: Extra::of(options, self.resolved_name().cloned()), ..self.clone() }
     }
 
     /// Returns the text form for errors, logs and statuses: with `(hidden)` in place of the password of a URL.
@@ -280,8 +287,9 @@ impl Addr {
         let is_valid = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         let is_name =
             !host.is_empty() && host.chars().all(is_valid) && host.parse::<Ipv4Addr>().is_err();
-        let name = if is_name { Some(host_port) } else { self.resolved_host() };
-        let extra = Extra::of(self.options().clone(), name.map(Box::from));
+        let name = is_name.then(|| ResolvedName { host: host_port.into(), is_pinned: false });
+        let name = name.or_else(|| self.resolved_name().cloned());
+        let extra = Extra::of(self.options().clone(), name);
         Ok(Self { extra, ..self.with_host(&socket.to_string())? })
     }
 
@@ -289,6 +297,22 @@ impl Addr {
     /// the text form.
     pub fn name(&self) -> Option<&str> {
         self.resolved_host()?.split(':').next()
+    }
+
+    /// Marks a [resolved](Self::resolved_to) address whose IP address a dial policy has checked.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pinned(mut self) -> Self {
+        if let Some(name) = self.extra.as_mut().and_then(|extra| extra.name.as_mut()) {
+            name.is_pinned = true;
+        }
+        self
+    }
+
+    /// Whether a dial policy has checked the IP address, and its [`name`](Self::name) is not trusted. A transport
+    /// still verifies that name, but asks a proxy for the IP address, since a second look-up may yield another.
+    pub fn is_pinned(&self) -> bool {
+        self.resolved_name().is_some_and(|name| name.is_pinned)
     }
 
     /// Returns the form of a listener's address to advertise. It has no options, since only the local
@@ -304,7 +328,11 @@ impl Addr {
     }
 
     pub(crate) fn resolved_host(&self) -> Option<&str> {
-        self.extra.as_ref()?.name.as_deref()
+        Some(&self.resolved_name()?.host)
+    }
+
+    fn resolved_name(&self) -> Option<&ResolvedName> {
+        self.extra.as_ref()?.name.as_ref()
     }
 
     /// Splits the rest into the host with its port, and the path, which may be empty.
@@ -320,7 +348,7 @@ impl Addr {
 }
 
 impl Extra {
-    fn of(options: Options, name: Option<Box<str>>) -> Option<Box<Self>> {
+    fn of(options: Options, name: Option<ResolvedName>) -> Option<Box<Self>> {
         (!options.is_empty() || name.is_some()).then(|| Box::new(Self { options, name }))
     }
 }
@@ -635,5 +663,15 @@ mod tests {
         ] {
             assert_eq!(addr(bound).for_peers(), addr(advertised));
         }
+    }
+
+    #[test]
+    fn a_pinned_address_stays_so_and_keeps_its_name() {
+        let resolved =
+            addr("wss://a.example?ca=f").resolved_to(([192, 0, 2, 1], 443).into()).unwrap();
+        assert!(!resolved.is_pinned());
+        let changed = resolved.pinned().expecting(NodeId([1; 32])).unwrap();
+        let changed = changed.with_scheme("x+wss").unwrap().without_options();
+        assert_eq!((changed.is_pinned(), changed.name()), (true, Some("a.example")));
     }
 }

@@ -105,7 +105,7 @@ impl Proxy {
         Some(Self { addr: Addr::new("http", &authority(&host_port, None)).ok()?, credentials })
     }
 
-    /// Opens a tunnel to `to`, whose name the proxy resolves.
+    /// Opens a tunnel to `to`.
     pub(crate) async fn tunnel(
         &self,
         to: &Addr,
@@ -113,7 +113,7 @@ impl Proxy {
         fault: Option<PathFault>,
     ) -> Result<Connected> {
         let proxy = &self.addr;
-        let host = authority(&HostPort::parse_named(to)?, None);
+        let host = tunnel_target(to)?;
         let unreachable = |kind, problem: String| Error::Unreachable {
             addr: to.clone(),
             source: io::Error::new(kind, format!("the proxy at {proxy} {problem}")),
@@ -162,6 +162,12 @@ impl fmt::Debug for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Proxy").field("addr", &self.addr).finish_non_exhaustive()
     }
+}
+
+/// Returns what the proxy is asked for. Its rules may list names, so it gets the name unless that is not trusted.
+fn tunnel_target(to: &Addr) -> Result<String> {
+    let host = if to.is_pinned() { HostPort::parse(to) } else { HostPort::parse_named(to) };
+    Ok(authority(&host?, None))
 }
 
 /// Whether a host is this machine, is link-local, or is in `exceptions`, the value of `NO_PROXY`.
@@ -277,5 +283,13 @@ mod tests {
             let host_port = HostPort::parse(&format!("wss://{host}").parse().unwrap()).unwrap();
             assert_eq!(is_direct(&host_port, exceptions), expected, "{host} in {exceptions}");
         }
+    }
+
+    #[test]
+    fn a_proxy_does_not_resolve_a_name_again_whose_address_was_checked() {
+        let addr: Addr = "wss://a.example".parse().unwrap();
+        let resolved = addr.resolved_to(([192, 0, 2, 1], 443).into()).unwrap();
+        assert_eq!(tunnel_target(&resolved).unwrap(), "a.example:443");
+        assert_eq!(tunnel_target(&resolved.pinned()).unwrap(), "192.0.2.1:443");
     }
 }
