@@ -1,5 +1,6 @@
 //! What the dials of the pool and those of peers have in common. Nothing here knows a peer.
 
+pub(crate) mod checked_transport;
 pub(crate) mod local_faults;
 pub(crate) mod open;
 pub(crate) mod policy;

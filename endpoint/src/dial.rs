@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     connect::{
+        checked_transport::CheckedTransport,
         local_faults::FailedDial,
         open::open_conn,
         policy::DialDenied,
@@ -39,7 +40,32 @@ impl EndpointInner {
     /// here is allowed, since it is never dialled.
     pub(crate) fn may_dial(&self, addr: &Addr) -> Result<(), DialDenied> {
         let Ok(transport) = self.transport(addr) else { return Ok(()) };
-        self.config.reach.check(addr, &transport)
+        self.config.reach.check_unresolved(addr, &transport).map(drop)
+    }
+
+    /// Returns the transport that dials `addr` for `peer`. Without a peer, the program has chosen the address.
+    pub(crate) fn transport_to(
+        &self,
+        peer: Option<&Peer>,
+        addr: &Addr,
+    ) -> Result<CheckedTransport<'_>, Error> {
+        // An address that is no route may have been an advertised one when its dial was planned.
+        if peer.is_none_or(|peer| peer.with_routes(|routes| routes.is_trusted(addr))) {
+            self.transport(addr).map(CheckedTransport::trusted)
+        } else {
+            self.transport_to_advertised(addr)
+        }
+    }
+
+    /// Returns the transport that dials an address which [`may_dial`](Self::may_dial) has allowed.
+    pub(crate) fn transport_to_advertised(
+        &self,
+        addr: &Addr,
+    ) -> Result<CheckedTransport<'_>, Error> {
+        let inner = self.transport(addr)?;
+        let policy = &self.config.reach;
+        let name = policy.check_unresolved(addr, &inner).ok().flatten();
+        Ok(CheckedTransport { inner, name: name.map(|name| (name, policy)) })
     }
 
     /// Opens a conn to `addr` and runs the handshake. The peer must be `expected` if that is given.
@@ -121,8 +147,8 @@ impl EndpointInner {
         goal: Goal<'_>,
         deadline: Instant,
     ) -> Result<Established, Error> {
-        let transport = self.transport(addr)?;
-        let caps = transport.caps();
+        let transport = self.transport_to(expected.map(Arc::as_ref), addr)?;
+        let caps = transport.inner.caps();
         let mut target = Target::new(addr.clone());
         if let Some(peer) = expected.filter(|peer| caps.secure && peer.id.is_main()) {
             target.expect = Expect::Node(peer.node());

@@ -355,7 +355,7 @@ impl Endpoint {
     /// [`connect`](Self::connect).
     ///
     /// Returns the addresses that [`Config::reach`] denies, which are not used, with the reason for
-    /// each.
+    /// each. The addresses of a name are checked at each dial.
     ///
     /// # Errors
     /// [`Error::TooManyPeers`].

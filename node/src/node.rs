@@ -725,12 +725,12 @@ impl Node {
 
     /// The addresses of the brokers that live members host, this node included, each with its member
     /// and in the order of their ids. Left out are addresses of other members that `reach` in the
-    /// configuration does not allow.
+    /// configuration does not allow, and their names unless `reach.names` is set, since the caller would resolve them.
     ///
     /// Brokers share messages only through an uplink. Clients that try the addresses in this order meet at the same
     /// one. Those that begin with `nats://` are for NATS clients.
     ///
-    /// [`connect_broker`](Self::connect_broker) connects to one of them as this member.
+    /// [`connect_broker`](Self::connect_broker) connects to one of them as this member, or to one that has a name.
     ///
     /// ```
     /// # fn example(node: &rumormill::Node) {

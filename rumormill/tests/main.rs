@@ -2,6 +2,7 @@
 
 mod addresses;
 mod admission;
+mod advertised_names;
 mod alerts;
 mod broker_access;
 mod builder;

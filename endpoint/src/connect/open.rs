@@ -1,28 +1,24 @@
 //! Opens a conn of a transport whose listener or socket may be busy.
 
 use rumormill_transport_api::{
-    Addr, AnyConn, AnyTransport, Delivery, End, Error, HostPort, Listener, PathFault, Target,
-    Transport, backoff_delay,
+    Addr, AnyConn, Delivery, End, Error, HostPort, Listener, PathFault, Target, Transport,
+    backoff_delay,
 };
 use tokio::time::{Instant, sleep_until};
 
-use crate::connect::race::ATTEMPT_DELAY;
+use crate::connect::{checked_transport::CheckedTransport, race::ATTEMPT_DELAY};
 
 /// Dials `target`. The caller sets the deadline.
 pub(crate) async fn open_conn(
-    transport: &AnyTransport,
+    transport: &CheckedTransport<'_>,
     target: &Target,
     fault: Option<PathFault>,
 ) -> Result<AnyConn, Error> {
-    let caps = transport.caps();
+    let caps = transport.inner.caps();
     let mut target = target.clone();
     let mut failures = 0;
     loop {
-        let dialled = match fault {
-            Some(fault) => transport.redial(&target, fault).await,
-            None => transport.dial(&target).await,
-        };
-        match dialled {
+        match transport.dial(&target, fault).await {
             // There is a conn from that listener to the peer already, or another task is dialling one. Or a name
             // has turned out to be of another family than the listener. Or the listener has ended, as in a close.
             Err(Error::Busy { .. } | Error::Unsupported { .. } | Error::Address { .. })
@@ -46,10 +42,10 @@ pub(crate) async fn open_conn(
 
 /// Dials `target` from a new source port, as far as the transport can. A firewall may keep old flows alone.
 pub(crate) async fn open_new_flow(
-    transport: &AnyTransport,
+    transport: &CheckedTransport<'_>,
     target: &Target,
 ) -> Result<AnyConn, Error> {
-    let caps = transport.caps();
+    let caps = transport.inner.caps();
     let is_ip = matches!(HostPort::parse(&target.addr), Ok(HostPort::Socket(_)));
     if is_ip
         && caps.end == End::None
@@ -62,9 +58,13 @@ pub(crate) async fn open_new_flow(
 }
 
 /// A socket has one conn for each remote address, so a further one needs its own. It outlives its listener.
-async fn dial_from_new_socket(transport: &AnyTransport, mut target: Target) -> Option<AnyConn> {
+async fn dial_from_new_socket(
+    transport: &CheckedTransport<'_>,
+    mut target: Target,
+) -> Option<AnyConn> {
     let any = if target.addr.rest().starts_with('[') { "[::]:0" } else { "0.0.0.0:0" };
-    let listener = transport.listen(&Addr::new(target.addr.scheme(), any).ok()?).await.ok()?;
+    let listener =
+        transport.inner.listen(&Addr::new(target.addr.scheme(), any).ok()?).await.ok()?;
     target.from = Some(listener.addr().clone());
-    transport.dial(&target).await.ok()
+    transport.dial(&target, None).await.ok()
 }

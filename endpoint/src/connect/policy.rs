@@ -1,7 +1,7 @@
 //! Which advertised addresses this node dials.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, VecDeque},
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Component, Path, PathBuf},
 };
@@ -19,8 +19,8 @@ use rumormill_transport_api::{
 /// are not checked.
 ///
 /// The default allows all addresses of the Internet and of private networks, over every linked
-/// transport. It denies addresses of this machine, link-local addresses, services of the cloud, and
-/// names.
+/// transport. It denies addresses of this machine, link-local addresses, and services of the cloud. An endpoint
+/// resolves a name at each dial, and dials only those of its addresses that are allowed.
 ///
 /// ```
 /// # mod rumormill { pub use {rumormill_endpoint as endpoint, rumormill_transport_api as transport}; }
@@ -40,7 +40,7 @@ pub struct DialPolicy {
     /// The schemes that are dialled. The default is `None`: all that are linked.
     pub schemes: Option<BTreeSet<Box<str>>>,
     /// The networks that are dialled. The default is empty: all networks. Loopback addresses need
-    /// no entry, and names are not compared with it.
+    /// no entry, and neither do names if `names` is set.
     pub networks: Vec<IpNetwork>,
     /// The networks that are never dialled, whatever else allows them, not even through an IPv6
     /// address that a gateway translates into one of them. The default has the addresses that no
@@ -50,8 +50,8 @@ pub struct DialPolicy {
     /// Whether loopback addresses are dialled. In the record of another host they mean that host's
     /// loopback, so set this only if all nodes share one machine. The default is `false`.
     pub loopback: bool,
-    /// Whether host names are dialled. A name is resolved only when it is dialled, and may then
-    /// yield any address, even one that is denied here. The default is `false`.
+    /// Whether host names are dialled without a check of their addresses, as those must be that only a proxy knows.
+    /// A name may then lead to any address, even one that is denied here. The default is `false`.
     pub names: bool,
     /// The directories whose sockets are dialled, over transports that do not leave this machine
     /// ([`Caps::local_only`]). Subdirectories are included. Symbolic links are followed, so only
@@ -103,7 +103,7 @@ pub enum DialDenied {
         /// The address, or the IPv4 address that it is translated into.
         ip: IpAddr,
     },
-    /// The address has a host name instead of an IP address.
+    /// The address has a host name whose addresses are not checked.
     #[error("a name may resolve to anything; set `names` to allow it")]
     Name,
     /// The address is in none of the allowed networks.
@@ -135,6 +135,23 @@ pub enum DialDenied {
     },
 }
 
+impl DialDenied {
+    /// Returns the key of a node's configuration that would allow the address.
+    #[doc(hidden)]
+    pub fn setting(&self) -> Option<&'static str> {
+        match self {
+            Self::Denied { .. } => Some("reach.denied"),
+            Self::Directory => Some("reach.directories"),
+            Self::Local => Some("reach.local"),
+            Self::Loopback { .. } => Some("reach.loopback"),
+            Self::Metadata { .. } | Self::Network { .. } => Some("reach.networks"),
+            Self::Name => Some("reach.names"),
+            Self::Scheme { .. } => Some("reach.schemes"),
+            Self::Malformed { .. } | Self::Options | Self::Scope | Self::Transport { .. } => None,
+        }
+    }
+}
+
 impl Default for DialPolicy {
     fn default() -> Self {
         let denied = DENIED.iter().map(|network| network.parse());
@@ -152,7 +169,8 @@ impl Default for DialPolicy {
 
 impl DialPolicy {
     /// Checks whether `transport` may dial the advertised address `addr`. Each host that it
-    /// [finds in the address](Transport::describe_addr) has to be allowed.
+    /// [finds in the address](Transport::describe_addr) has to be allowed. This resolves no name, so a name needs
+    /// [`names`](Self::names).
     ///
     /// # Errors
     /// [`DialDenied`], which names the setting that would allow it.
@@ -160,6 +178,44 @@ impl DialPolicy {
         self.allows_described(addr, &transport.caps(), &|addr| transport.describe_addr(addr))?;
         let checked = transport.check_addr(addr, AddrUse::DialReceived);
         checked.map_err(|source| DialDenied::Transport { source })
+    }
+
+    /// Like [`check`](Self::check), for a caller that resolves names. If this returns a name, the caller dials only
+    /// its [allowed addresses](Self::allowed_sockets), and [pins](Addr::is_pinned) them.
+    ///
+    /// # Errors
+    /// As `check`.
+    #[doc(hidden)]
+    pub fn check_unresolved(
+        &self,
+        addr: &Addr,
+        transport: &impl Transport,
+    ) -> Result<Option<HostPort>, DialDenied> {
+        match self.check(addr, transport) {
+            Err(DialDenied::Name) => {
+                let info = transport.describe_addr(addr).ok();
+                let name = info.and_then(|info| info.name_to_look_up().cloned());
+                let name = name.ok_or(DialDenied::Name)?;
+                Self { names: true, ..self.clone() }.check(addr, transport)?;
+                Ok(Some(name))
+            }
+            checked => checked.map(|()| None),
+        }
+    }
+
+    /// Returns those addresses of a name that may be dialled, in their order.
+    ///
+    /// # Errors
+    /// The reason for the first one, if all are denied.
+    #[doc(hidden)]
+    pub fn allowed_sockets(
+        &self,
+        mut found: VecDeque<SocketAddr>,
+    ) -> Result<VecDeque<SocketAddr>, DialDenied> {
+        let check = |socket: &SocketAddr| self.allows_host(&HostPort::Socket(*socket));
+        let first = found.front().map_or(Ok(()), check);
+        found.retain(|socket| check(socket).is_ok());
+        if found.is_empty() { first.map(|()| found) } else { Ok(found) }
     }
 
     /// Like [`check`](Self::check), for a caller without the transport. The address has to be `host:port`,

@@ -3,10 +3,10 @@
 //! That socket has one conn for each address, and a further dial usually [takes another socket](super::open). Behind
 //! a firewall for the listener's port, that dial would pass: the test would miss the fault, or hide it from the node.
 
-use rumormill_transport_api::{Addr, AnyConn, AnyTransport, Error, Target, Transport, sync::Mutex};
+use rumormill_transport_api::{Addr, AnyConn, Error, Target, sync::Mutex};
 use tokio::time::{Instant, sleep_until};
 
-use super::race::ATTEMPT_DELAY;
+use super::{checked_transport::CheckedTransport, race::ATTEMPT_DELAY};
 
 /// It has an entry for each running test. The callers of tests bound their number.
 #[derive(Debug, Default)]
@@ -28,11 +28,11 @@ impl TestedAddrs {
     /// dial is to go on as usual. The caller sets the deadline.
     pub(crate) async fn open_in_turn(
         &self,
-        transport: &AnyTransport,
+        transport: &CheckedTransport<'_>,
         target: &Target,
     ) -> Option<AnyConn> {
         while target.from.is_some() && self.0.lock().contains(&target.addr) {
-            match transport.dial(target).await {
+            match transport.dial(target, None).await {
                 Err(Error::Busy { .. }) => sleep_until(Instant::now() + ATTEMPT_DELAY / 10).await,
                 dialled => return dialled.ok(),
             }

@@ -129,7 +129,10 @@ impl Endpoint {
                 && inner.transport(addr).is_ok_and(|it| it.caps().delivery == Delivery::Stream)
         };
         let mut race = Race::new();
-        addrs.iter().filter(is_stream).for_each(|addr| race.start((), inner.try_stream(addr)));
+        addrs
+            .iter()
+            .filter(is_stream)
+            .for_each(|addr| race.start((), inner.try_stream(None, addr)));
         let until = Instant::now() + timeout;
         while !race.is_empty()
             && let Some(((), reaction)) = race.next_ended(Some(until)).await
@@ -296,7 +299,7 @@ impl EndpointInner {
         let dial = async {
             match self.try_port(peer, addr, timeout).await {
                 Some(reaction) => (reaction, Reaction::RefusedDatagram),
-                None => (self.try_stream(addr).await, Reaction::RefusedStream),
+                None => (self.try_stream(Some(peer), addr).await, Reaction::RefusedStream),
             }
         };
         let Ok((reaction, refusal)) = timeout_at(until, dial).await else { return Reaction::Other };
@@ -365,7 +368,7 @@ impl EndpointInner {
         }
         let from = Some(self.listener_towards(addr)?);
         let target = Target { from, ..Target::new(addr.clone()) };
-        let error = match self.transport(addr).ok()?.dial(&target).await {
+        let error = match self.transport_to(Some(peer), addr).ok()?.dial(&target, None).await {
             Ok(_) => return Some(Reaction::Accepted),
             Err(TransportError::Unsupported { .. } | TransportError::Address { .. }) => {
                 return None;
@@ -379,9 +382,9 @@ impl EndpointInner {
         Some(Reaction::RefusedDatagram)
     }
 
-    async fn try_stream(&self, addr: &Addr) -> Reaction {
-        let Ok(transport) = self.transport(addr) else { return Reaction::Other };
-        let dialled = transport.dial(&Target::new(addr.clone())).await;
+    async fn try_stream(&self, peer: Option<&Peer>, addr: &Addr) -> Reaction {
+        let Ok(transport) = self.transport_to(peer, addr) else { return Reaction::Other };
+        let dialled = transport.dial(&Target::new(addr.clone()), None).await;
         match dialled.map_err(|error| error.is_no_listener()) {
             Ok(_) => Reaction::Accepted,
             Err(true) => Reaction::RefusedStream,

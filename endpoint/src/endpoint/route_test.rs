@@ -296,7 +296,10 @@ impl EndpointInner {
         probes: Probes,
         after: Duration,
     ) -> Result<Trial, Error> {
-        let transport = self.transport(addr)?;
+        let transport = match member.map(|node| self.peer(node)) {
+            Some(None) => self.transport_to_advertised(addr)?,
+            peer => self.transport_to(peer.flatten().as_deref(), addr)?,
+        };
         let deadline = Instant::now() + after;
         let mut target = Target::new(addr.clone());
         let dialling = async {

@@ -188,6 +188,11 @@ impl Routes {
         self.list.iter().map(|route| route.addr.clone()).collect()
     }
 
+    /// Whether the program has set this address, or has dialled it by itself.
+    pub(crate) fn is_trusted(&self, addr: &Addr) -> bool {
+        self.list.iter().any(|route| route.addr == *addr && !route.is_advertised)
+    }
+
     /// Returns the addresses with this delivery, the best first; only those that are up, if there
     /// are any.
     pub(crate) fn to_try(&self, delivery: Delivery, now: Instant) -> Vec<Addr> {

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     connect::{
+        checked_transport::CheckedTransport,
         local_faults::{FailedDial, LocalFaults},
         open::open_conn,
     },
@@ -116,7 +117,8 @@ impl Dialer {
         if let Some(request) = early.filter(|_| dial.allows_request()) {
             return Ok((open_with_request(&transport, dial.target(), request, after).await?, true));
         }
-        match timeout(after, open_conn(&transport, dial.target(), None)).await {
+        let trusted = CheckedTransport::trusted(transport.clone());
+        match timeout(after, open_conn(&trusted, dial.target(), None)).await {
             Ok(Ok(conn)) if conn.info.caps.delivery == Delivery::Datagram => {
                 Err(Error::Datagram { addr: addr() })
             }

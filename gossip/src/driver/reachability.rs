@@ -94,7 +94,7 @@ impl Driver {
         let new = self.reachability.exclude(node, addrs);
         for (addr, why) in excluded.iter().filter(|(addr, _)| new.contains(addr)) {
             if let Some(dropped) = self.reachability.excluded_lines.admit(Instant::now()) {
-                let setting = setting(why);
+                let setting = why.setting();
                 let unreported = non_zero(dropped);
                 warn!(
                     %node, %addr, setting, %why, unreported,
@@ -335,20 +335,6 @@ impl RelayUse {
 /// Returns the number of reports that were left out, if there were any.
 fn non_zero(dropped: u64) -> Option<u64> {
     (dropped > 0).then_some(dropped)
-}
-
-/// The configuration key that would allow an address.
-fn setting(why: &DialDenied) -> Option<&'static str> {
-    match why {
-        DialDenied::Denied { .. } => Some("reach.denied"),
-        DialDenied::Directory => Some("reach.directories"),
-        DialDenied::Local => Some("reach.local"),
-        DialDenied::Loopback { .. } => Some("reach.loopback"),
-        DialDenied::Name => Some("reach.names"),
-        DialDenied::Metadata { .. } | DialDenied::Network { .. } => Some("reach.networks"),
-        DialDenied::Scheme { .. } => Some("reach.schemes"),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use rumormill_endpoint::{DialDenied, DialPolicy};
 use rumormill_gossip::{MAX_ADDRESS, pack};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, NameLookup, Transport, with_causes};
+use rumormill_transport_api::{Addr, HostPort, task::boxed, with_causes};
 
 use super::advertise::is_loopback;
 use crate::config::Config;
@@ -22,12 +22,41 @@ pub(crate) fn warn_of_undiallable(
     let listeners = if config.advertise.is_empty() { bound } else { &[] };
     let of_listeners =
         listeners.iter().filter_map(|addr| Some((addr, listener_problem(registry, addr)?)));
-    let of_advertised = advertised
-        .iter()
-        .filter_map(|addr| Some((addr, policy_problem(registry, &config.reach, addr)?)));
-    for (addr, problem) in of_listeners.chain(of_advertised) {
-        tracing::warn!(%addr, "members cannot dial this address {problem}");
+    of_listeners.for_each(|(addr, problem)| warn(addr, &problem));
+
+    let check = |addr: &Addr| {
+        let transport = registry.transport(addr.scheme()).ok()?;
+        Some((addr.clone(), config.reach.check_unresolved(addr, &transport)))
+    };
+    let checked: Vec<_> = advertised.iter().filter_map(check).collect();
+    // Beside an allowed address, listeners have others that the operator has not chosen, such as that of a bridge.
+    let is_needed = !config.advertise.is_empty() || checked.iter().all(|(_, it)| it.is_err());
+    for (addr, result) in checked {
+        match result {
+            Ok(None) => (),
+            Ok(Some(name)) => {
+                drop(tokio::spawn(boxed(check_name(addr, name, config.reach.clone()))))
+            }
+            Err(denied) => {
+                if let Some(problem) = policy_problem(&addr, &denied, is_needed) {
+                    warn(&addr, &problem);
+                }
+            }
+        }
     }
+}
+
+/// Warns if the policy denies all addresses of an advertised name. The start does not wait for a name server.
+async fn check_name(addr: Addr, name: HostPort, policy: DialPolicy) {
+    // The name may be registered only once this node runs, and hosts often map their own name to the loopback.
+    match name.resolve().await.map(|found| policy.allowed_sockets(found)) {
+        Ok(Ok(_) | Err(DialDenied::Loopback { .. } | DialDenied::Scope)) | Err(_) => (),
+        Ok(Err(denied)) => warn(&addr, &own_rules_problem(&denied)),
+    }
+}
+
+fn warn(addr: &Addr, problem: &str) {
+    tracing::warn!(%addr, "members cannot dial this address {problem}");
 }
 
 /// Returns why the address of a listener does not get into the node's record whole.
@@ -52,31 +81,34 @@ fn listener_problem(registry: &Registry, addr: &Addr) -> Option<String> {
     ))
 }
 
-/// Returns why members with the dial policy of this node would refuse an advertised address.
-fn policy_problem(registry: &Registry, policy: &DialPolicy, addr: &Addr) -> Option<String> {
-    let transport = registry.transport(addr.scheme()).ok()?;
-    let is_never_looked_up =
-        || transport.describe_addr(addr).is_ok_and(|info| info.name_lookup() == NameLookup::Never);
-    Some(match policy.check(addr, &transport).err()? {
+/// Returns why members with the dial policy of this node would refuse an advertised address, if that matters.
+fn policy_problem(addr: &Addr, denied: &DialDenied, is_needed: bool) -> Option<String> {
+    Some(match denied {
         DialDenied::Malformed { .. } => {
             "because reach cannot judge it; implement `Transport::describe_addr` for such addresses, \
              or set advertise to a host and a port"
                 .into()
         }
-        DialDenied::Name if is_never_looked_up() => {
+        DialDenied::Name => {
             "because it has a name; set reach.names on all nodes".into()
         }
         // The start has its own warnings for a plain loopback address.
-        DialDenied::Loopback { .. } if !is_loopback(addr) => {
+        DialDenied::Loopback { .. } if is_loopback(addr) => return None,
+        DialDenied::Loopback { .. } => {
             "because it is on the loopback; for a cluster on one machine set reach.loopback".into()
         }
         DialDenied::Denied { ip, .. } if ip.is_unspecified() => {
             format!("because it has {ip}; set advertise to where others reach this node")
         }
-        denied @ (DialDenied::Scope | DialDenied::Transport { .. }) => {
-            format!("because {}; set advertise to where others reach this node", with_causes(&denied))
+        DialDenied::Scope | DialDenied::Transport { .. } => {
+            format!("because {}; set advertise to where others reach this node", with_causes(denied))
         }
-        // Members may well have other settings, and each logs what it refuses.
+        _ if is_needed => own_rules_problem(denied),
         _ => return None,
     })
+}
+
+fn own_rules_problem(denied: &DialDenied) -> String {
+    let key = denied.setting().unwrap_or("reach");
+    format!("if they have the {key} of this node: {denied}")
 }

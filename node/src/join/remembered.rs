@@ -120,7 +120,7 @@ impl Store {
             let live = gossip.live_members();
             let mut pause = MIN_PAUSE + PAUSE_PER_MEMBER.saturating_mul(live.len() as u32);
             let live = live.into_iter().map(|member| (member.node, member.addresses)).collect();
-            state.lock().members.update(live, |addr| screen.check(addr).is_ok(), Instant::now());
+            state.lock().members.update(live, |addr| screen.may_allow(addr), Instant::now());
             let candidates = state.lock().members.candidates();
             if candidates != written {
                 let problem = self.write(&candidates).await.err();

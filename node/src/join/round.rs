@@ -101,6 +101,10 @@ impl JoinLoop {
             if answer.is_remembered {
                 let own = self.own_addrs.read();
                 addrs.retain(|addr| !own.contains(addr));
+                // Members have chosen these names.
+                if !self.discovery.screen.policy.names {
+                    addrs = addrs.into_iter().map(Addr::pinned).collect();
+                }
             } else {
                 let has_own =
                     answer.candidates.iter().any(|it| it.node == Some(self.endpoint.node()));

@@ -88,7 +88,13 @@ impl Screen {
         screened
     }
 
-    /// Checks an address as those that members advertise are checked.
+    /// Whether the address of a member is worth remembering. A name is resolved and checked when it is listed.
+    pub(super) fn may_allow(&self, addr: &Addr) -> bool {
+        let transport = self.registry.transport(addr.scheme());
+        transport.is_ok_and(|transport| self.policy.check_unresolved(addr, &transport).is_ok())
+    }
+
+    /// Checks an address that is dialled as it is.
     pub(super) fn check(&self, addr: &Addr) -> Result<(), String> {
         let transport = self.registry.transport(addr.scheme());
         let transport = transport.map_err(|error| error.for_operators())?;

@@ -41,7 +41,10 @@ impl Node {
     pub async fn connect_broker_with(&self, config: ClientConfig) -> Result<Client, ClientError> {
         let mut brokers = self.0.gossip.brokers();
         let first_broker = async {
-            while self.dialable_brokers().is_empty() && brokers.changed().await.is_ok() {}
+            while self.dialable_brokers().is_empty()
+                && self.named_brokers().is_empty()
+                && brokers.changed().await.is_ok()
+            {}
         };
         timeout(config.timeouts.dial, first_broker).await.unwrap_or_default();
         // Over all transports, the node's key is proven by its signature.
@@ -60,7 +63,8 @@ impl Node {
     ) -> Option<[u8; SIGNATURE_LEN]> {
         let digest =
             proof_digest(Side::Client, Some(self.id()), &of_client, Some(broker), &of_broker);
-        let is_known = self.brokers().iter().any(|(node, _)| *node == broker);
+        let is_known = self.brokers().iter().any(|(node, _)| *node == broker)
+            || self.named_brokers().iter().any(|(node, ..)| *node == broker);
         is_known.then(|| self.0.key.sign(Purpose::Broker, &digest))
     }
 
@@ -83,11 +87,17 @@ struct NodeMembership(WeakNode);
 
 impl Membership for NodeMembership {
     fn find(&self) -> BoxFuture<'_, ClusterBrokers> {
-        let found = self.0.upgrade().map(|node| ClusterBrokers {
-            member: Some(node.id()),
-            brokers: node.dialable_brokers(),
-        });
-        Box::pin(ready(found.unwrap_or_default()))
+        let Some(node) = self.0.upgrade() else {
+            return Box::pin(ready(ClusterBrokers::default()));
+        };
+        let member = Some(node.id());
+        let mut brokers = node.dialable_brokers();
+        let resolving = node.resolve_brokers();
+        Box::pin(async move {
+            brokers.extend(resolving.await);
+            brokers.sort_by_key(|(node, _)| *node);
+            ClusterBrokers { member, brokers }
+        })
     }
 
     fn sign(

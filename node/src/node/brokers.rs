@@ -1,19 +1,67 @@
 //! The brokers that the members of a cluster host.
 
+use std::time::Duration;
+
 use rumormill_endpoint::DialPolicy;
-use rumormill_transport_api::{Addr, Caps, NodeId};
+use rumormill_transport_api::{Addr, Caps, HostPort, NodeId};
+use tokio::{task::JoinSet, time::timeout};
+use tracing::debug;
 
 use super::Node;
 use crate::config::NatsListener;
 
 impl Node {
     pub(super) fn known_brokers(&self) -> Vec<(NodeId, Addr)> {
-        let policy = DialPolicy { schemes: None, ..self.0.settings().config.reach.clone() };
+        let policy = self.broker_policy();
         let mut brokers = self.0.gossip.brokers().borrow().clone();
         brokers.retain(|(_, addr)| self.may_dial_broker(&policy, addr));
         brokers.extend(self.0.announced.borrow().iter().map(|addr| (self.id(), addr.clone())));
         brokers.sort_by_key(|(node, _)| *node);
         brokers
+    }
+
+    /// Returns the brokers of other members that may be dialled only at the allowed addresses of a name.
+    pub(super) fn named_brokers(&self) -> Vec<(NodeId, Addr, HostPort)> {
+        let policy = self.broker_policy();
+        let brokers = self.0.gossip.brokers().borrow().clone();
+        let with_name = |(node, addr): (NodeId, Addr)| {
+            let transport = self.0.registry.transport(addr.scheme()).ok()?;
+            let name = policy.check_unresolved(&addr, &transport).ok()??;
+            Some((node, addr, name))
+        };
+        brokers.into_iter().filter_map(with_name).collect()
+    }
+
+    /// Returns the allowed addresses of the [named brokers](Self::named_brokers), without keeping the node running.
+    pub(super) fn resolve_brokers(&self) -> impl Future<Output = Vec<(NodeId, Addr)>> + use<> {
+        let policy = self.broker_policy();
+        let named = self.named_brokers();
+        async move {
+            let mut lookups = JoinSet::new();
+            for (node, addr, name) in named {
+                lookups.spawn(async move {
+                    (node, addr, timeout(LOOKUP_TIMEOUT, name.resolve()).await)
+                });
+            }
+            let mut brokers = Vec::new();
+            for (node, addr, found) in lookups.join_all().await {
+                match found.map(|found| found.map(|found| policy.allowed_sockets(found))) {
+                    Ok(Ok(Ok(sockets))) => {
+                        let resolved =
+                            sockets.into_iter().filter_map(|it| addr.resolved_to(it).ok());
+                        brokers.extend(resolved.map(|addr| (node, addr.pinned())));
+                    }
+                    failure => {
+                        debug!(%addr, ?failure, "the name of a broker has no allowed address")
+                    }
+                }
+            }
+            brokers
+        }
+    }
+
+    fn broker_policy(&self) -> DialPolicy {
+        DialPolicy { schemes: None, ..self.0.settings().config.reach.clone() }
     }
 
     /// Whether clients may dial an address that another member has announced.
@@ -96,3 +144,6 @@ impl Node {
         broker.set_connect_urls(&brokers.into_iter().map(|(_, addr)| addr).collect::<Vec<_>>());
     }
 }
+
+/// How long a name may delay the dials of all brokers. Its own broker is then left out until the next attempt.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);

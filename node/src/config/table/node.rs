@@ -214,7 +214,7 @@ pub(super) const REACH: &[Key<Draft>] = keys! {
     "reach.loopback", Restart Boolean, |c| c.reach.loopback,
         "Whether loopback addresses are dialled. Unless it is set, it is also true for a node that starts with only loopback addresses in listen and advertise. For a node without listen and discover, the addresses in join decide.";
     "reach.names", Restart Boolean, |c| c.reach.names,
-        "Whether names are dialled. A name may resolve to any address.";
+        "Whether names are dialled without a check of their addresses, which those need that only a proxy knows. A name may then lead to any address.";
     "reach.directories", Restart list(directory()), |c| c.reach.directories,
         "The directories whose sockets are dialled, with those below them. Only trusted users may write there. Unless it is set, a node that starts with only addresses of this machine in listen, advertise and join dials the directories of its own sockets, if only their owner and group have access.";
     "reach.local", Restart Boolean, |c| c.reach.local,
