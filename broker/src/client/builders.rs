@@ -171,7 +171,7 @@ impl SubscribeBuilder {
 
     /// Lets [`next_batch`](Subscription::next_batch) join messages of a queue that were published
     /// singly. A batch that fails comes back in parts of up to 64, and those that fail again are
-    /// not joined. No redelivery is if the broker is older than 0.9, or has a `max_deliveries` below 5.
+    /// not joined. No redelivery is if the broker has a `max_deliveries` below 5.
     ///
     /// Use it if a batch costs about as much as one message, as with a commit. A batch may have thousands
     /// of messages, and all are redelivered if it takes longer than the ack timeout.

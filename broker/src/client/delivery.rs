@@ -40,7 +40,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Returns the headers. A broker of 0.2 sends them only to patterns and groups.
+    /// Returns the headers.
     pub fn headers(&self) -> Headers {
         let headers = self.annotation.as_ref().map(|annotation| annotation.headers.clone());
         headers.map(Headers::from).unwrap_or_default()

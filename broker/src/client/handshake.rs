@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     ClientConfig, Side, proof_digest,
-    wire::{BrokerFrame, ClientFrame, Hello, InProgress, NONCE, Welcome},
+    wire::{BrokerFrame, ClientFrame, Hello, NONCE, Welcome},
 };
 
 /// A conn after the handshake.
@@ -29,7 +29,6 @@ pub(super) struct Established {
     pub(super) limits: PublishLimits,
     pub(super) idle: Duration,
     pub(super) allows_rejoin: bool,
-    pub(super) accepts_in_progress: bool,
 }
 
 /// Connects to the first broker that answers. The addresses are tried in turn.
@@ -175,7 +174,6 @@ impl Handshake<'_> {
             limits,
             idle,
             allows_rejoin: welcome.allows_rejoin(),
-            accepts_in_progress: InProgress::is_offered_by(&welcome),
         })
     }
 

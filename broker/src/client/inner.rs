@@ -50,8 +50,6 @@ pub(super) struct ClientInner {
     pub(super) received: AtomicU64,
     /// Notified when there is room for messages, and when the client is closed.
     pub(super) room: Notify,
-    /// The last conn whose broker accepts an InProgress, or 0.
-    pub(super) in_progress_conn: AtomicU64,
     /// The last conn whose broker lets second deliveries be joined, or 0.
     pub(super) rejoin_conn: AtomicU64,
     pub(super) waits: Waits,
@@ -72,7 +70,6 @@ impl ClientInner {
             closing: Notify::new(),
             received: AtomicU64::new(0),
             room: Notify::new(),
-            in_progress_conn: AtomicU64::new(0),
             rejoin_conn: AtomicU64::new(0),
             waits: Waits::default(),
             loss_log: LossLog::default(),
@@ -200,9 +197,6 @@ impl ClientInner {
     pub(super) fn opened(&self, established: &Established, conn: u64) {
         if established.allows_rejoin {
             self.rejoin_conn.store(conn, Relaxed);
-        }
-        if established.accepts_in_progress {
-            self.in_progress_conn.store(conn, Relaxed);
         }
         let mut subscriptions = self.subscriptions();
         let control = subscriptions.opened(conn);

@@ -549,11 +549,9 @@ impl Subscription {
     /// # }
     /// ```
     ///
-    /// It has no effect once the message has timed out or its conn is lost, or with a broker before 0.7.
+    /// It has no effect once the message has timed out or its conn is lost.
     pub fn in_progress(&self, delivery: &Delivery) {
-        if self.handle.inner().in_progress_conn.load(Relaxed) == delivery.conn {
-            self.schedule_acks(self.inbox.in_progress(delivery.conn, delivery.seq));
-        }
+        self.schedule_acks(self.inbox.in_progress(delivery.conn, delivery.seq));
     }
 
     fn settle(&mut self, delivery: &Delivery, kind: AckKind) {

@@ -21,7 +21,7 @@ impl Capacity {
 pub(crate) struct FetchLimit {
     pub(crate) bytes: usize,
     pub(crate) messages: usize,
-    /// Whether it gets headers and topics for replies. Clients of 0.1 and 0.2 cannot read them outside
+    /// Whether it gets headers and topics for replies. A client that has not asked for them cannot read them outside
     /// of patterns and groups.
     pub(crate) has_headers: bool,
 }

@@ -219,7 +219,7 @@ impl<'a> ClientFrame<'a> {
 impl Hello {
     /// Asks for messages with their headers and their topics for replies, in all subscriptions.
     ///
-    /// This is said in the nonce, since brokers of 0.1 and 0.2 refuse any other change to a Hello.
+    /// This is said in the nonce.
     #[must_use]
     pub fn with_headers(self) -> Self {
         self.with_feature(HEADERS_FEATURE)
@@ -230,8 +230,7 @@ impl Hello {
         features::of(&self.nonce) & HEADERS_FEATURE != 0
     }
 
-    /// Asks that queues send only the messages that the client [pulls](super::Pull). Brokers before
-    /// 0.6 ignore this.
+    /// Asks that queues send only the messages that the client [pulls](super::Pull).
     #[must_use]
     pub fn with_pulls(self) -> Self {
         self.with_feature(PULLS_FEATURE)

@@ -166,14 +166,9 @@ impl<'a> Recall<'a> {
 }
 
 impl<'a> InProgress<'a> {
-    /// Says in the nonce of a Welcome that the broker accepts this frame.
+    /// Says in the nonce of a Welcome that the broker accepts this frame. Clients of version 0.12 wait for that.
     pub(crate) fn offer(nonce: &mut [u8; NONCE]) {
         features::add(nonce, IN_PROGRESS_FEATURE);
-    }
-
-    /// Returns whether a broker accepts this frame. Those before 0.7 would close the conn.
-    pub fn is_offered_by(welcome: &Welcome) -> bool {
-        features::of(&welcome.nonce) & IN_PROGRESS_FEATURE != 0
     }
 
     /// Returns whether a frame from a client is of this kind.

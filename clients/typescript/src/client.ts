@@ -289,7 +289,7 @@ export class Client {
         this.#subscriptions.onSubscribed(frame);
         break;
       case "pull-start":
-        this.#subscriptions.onPullStart(frame, this.#established?.acceptsInProgress ?? false);
+        this.#subscriptions.onPullStart(frame);
         break;
       case "ended":
         this.#subscriptions.onEnded(frame);

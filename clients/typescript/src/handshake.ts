@@ -6,7 +6,7 @@ import { asError, ConnectError, RefusedError } from "./errors.js";
 import { formatNodeId, parseNodeId } from "./node-id.js";
 import { isSignedByBroker, type Parties, publicBytes, signAsClient } from "./proof.js";
 import { decode, type Welcome } from "./wire/broker-frame.js";
-import { hello, NONCE_LENGTH, offersInProgress, prove, withPulls } from "./wire/client-frame.js";
+import { hello, NONCE_LENGTH, prove, withPulls } from "./wire/client-frame.js";
 
 export interface HandshakeOptions {
   readonly key: CryptoKeyPair | undefined;
@@ -23,7 +23,6 @@ export interface Established {
   readonly maxFrame: number;
   readonly publishWindow: number;
   readonly idleMs: number;
-  readonly acceptsInProgress: boolean;
   /** Hands over what happens on the conn from now on. */
   attach(handler: ConnHandler): void;
 }
@@ -71,7 +70,6 @@ async function connect(dial: Dial, url: string, options: HandshakeOptions, signa
       maxFrame: welcome.maxFrame,
       publishWindow: welcome.publishWindow,
       idleMs: Math.max(welcome.idleMs, MIN_IDLE_MS),
-      acceptsInProgress: offersInProgress(welcome.nonce),
       attach: (handler) => reply.attach(handler),
     };
   } catch (thrown) {

@@ -10,7 +10,6 @@ import * as frames from "./wire/client-frame.js";
 /** How a subscription pulls over one conn. */
 export interface PullSettings {
   readonly holdMs: number;
-  readonly acceptsInProgress: boolean;
   /** Returns whether the client also pulls from other queues. */
   readonly hasOtherQueues: () => boolean;
 }
@@ -58,7 +57,6 @@ export class Inbox {
   #prefetch: Prefetch | undefined;
   #isLeaving = false;
   #hasLoggedNack = false;
-  #acceptsInProgress = false;
 
   constructor(name: string, window: number, send: (frame: Uint8Array<ArrayBuffer>) => void, start?: frames.Resume) {
     this.name = name;
@@ -99,7 +97,6 @@ export class Inbox {
     this.#ackTimer = undefined;
     this.#conn = 0;
     this.#prefetch = undefined;
-    this.#acceptsInProgress = false;
     this.#unreportedBytes = 0;
     this.#seen = undefined;
     this.#seenBytes = 0;
@@ -125,10 +122,9 @@ export class Inbox {
     this.#routing = routing;
   }
 
-  onPullStart({ holdMs, acceptsInProgress, hasOtherQueues }: PullSettings): void {
+  onPullStart({ holdMs, hasOtherQueues }: PullSettings): void {
     if (!this.#isLeaving && this.#routing === "queue") {
       this.#prefetch ??= new Prefetch(performance.now() - this.#requestedAt, holdMs, hasOtherQueues);
-      this.#acceptsInProgress = acceptsInProgress;
       this.#prefetch.onStart();
     }
   }
@@ -249,7 +245,7 @@ export class Inbox {
 
   /** Starts the ack timeout of a queue's message again. */
   inProgress({ seq, conn }: Waiting): void {
-    if (conn === this.#conn && this.#acceptsInProgress) {
+    if (conn === this.#conn && this.#prefetch) {
       // The Pull comes first, since only messages that were taken have an ack timeout.
       this.flush();
       this.#send(frames.inProgress(this.name, [[seq, 1]]));

@@ -62,7 +62,7 @@ export class Message {
 
   /**
    * Says that the program still works on a message of a queue, so that its ack timeout starts again. Without effect
-   * once the message is acked, is nacked or has timed out, if its conn is lost, and with a broker before 0.7.
+   * once the message is acked, is nacked or has timed out, and if its conn is lost.
    */
   inProgress(): void {
     if (!this.#isSettled) {

@@ -129,11 +129,11 @@ export class Subscriptions {
     entry?.subscription.notify();
   }
 
-  onPullStart({ topic, holdMs }: PullStart, acceptsInProgress: boolean): void {
+  onPullStart({ topic, holdMs }: PullStart): void {
     const entry = this.#current(topic);
     if (entry) {
       this.#queues.add(topic);
-      entry.inbox.onPullStart({ holdMs, acceptsInProgress, hasOtherQueues: () => this.#queues.size > 1 });
+      entry.inbox.onPullStart({ holdMs, hasOtherQueues: () => this.#queues.size > 1 });
       entry.subscription.notify();
     }
   }

@@ -94,19 +94,17 @@ function working(t, settings) {
   const { inbox, sent } = open(1000);
   t.after(() => inbox.close());
   inbox.onSubscribed({ epoch: 1n, next: 1, routing: "queue" });
-  inbox.onPullStart({ holdMs: 30_000, acceptsInProgress: false, hasOtherQueues: () => false, ...settings });
+  inbox.onPullStart({ holdMs: 30_000, hasOtherQueues: () => false, ...settings });
   inbox.flushQueue();
   inbox.onDeliver({ first: 1, redelivered: 0, block: block("a") });
   return { inbox, sent, job: inbox.take().message };
 }
 
-test("progress is reported only to a broker that accepts it", (t) => {
+test("progress is reported to the broker", (t) => {
   t.mock.method(performance, "now", () => 0);
-  for (const acceptsInProgress of [false, true]) {
-    const { inbox, sent, job } = working(t, { acceptsInProgress });
-    inbox.inProgress(job);
-    assert.equal(sent.includes("0a0174000000000000000100000001"), acceptsInProgress);
-  }
+  const { inbox, sent, job } = working(t);
+  inbox.inProgress(job);
+  assert.ok(sent.includes("0a0174000000000000000100000001"));
 });
 
 test("a client with several queues has the next job at hand, for a short time", (t) => {

@@ -111,12 +111,6 @@ export function inProgress(topic: string, runs: readonly Run[]): Uint8Array<Arra
   return withRuns(named(0x0a, topic, runs.length * 12), runs);
 }
 
-/** Returns whether the nonce of a Welcome offers that frame. A broker before 0.7 would close the conn. */
-export function offersInProgress(nonce: Uint8Array): boolean {
-  const mark = FEATURES.subarray(0, -1);
-  return mark.every((byte, at) => nonce[at] === byte) && ((nonce[mark.length] ?? 0) & IN_PROGRESS) !== 0;
-}
-
 export function pull(topic: string, { state, taken, limit }: Pull): Uint8Array<ArrayBuffer> {
   return named(0x09, topic, 17).u8(PULL_STATES.indexOf(state)).u64(taken).u64(limit).finish();
 }
@@ -128,7 +122,6 @@ export function ping(token: number): Uint8Array<ArrayBuffer> {
 const MAGIC = new TextEncoder().encode("rmb1");
 const FEATURES = new TextEncoder().encode("rmbfeat\x01");
 const HEADERS_AND_PULLS = 0b11;
-const IN_PROGRESS = 0b1;
 const PULL_STATES = ["working", "waiting", "returning"] as const;
 
 /** Begins a frame: its kind, what `before` adds, and its topic. */
