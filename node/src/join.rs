@@ -251,7 +251,7 @@ async fn watch_admission(endpoint: &Endpoint, gossip: &Gossip, status: &JoinStat
         |node: &NodeId| endpoint.peer_status(*node).is_some_and(|it| it.route.is_some());
     loop {
         ticks.tick().await;
-        // Members of version 0.1 do not say why they refuse a node.
+        // This node knows without a refusal that its own ticket has ended.
         let own = endpoint.admits(endpoint.node(), &endpoint.ticket());
         if matches!(own, Err(Denied::Expired | Denied::Revoked)) {
             status.set_cut_off(true);

@@ -528,8 +528,7 @@ impl Node {
 
 /// # Topics and rumors
 ///
-/// Both reach all members, and need no broker. Use a topic, unless members of version 0.1 or 0.2 have to get
-/// the message.
+/// Both reach all members, and need no broker. Prefer a topic, which keeps the order of its origin.
 impl Node {
     /// Returns the topic with this name: a broadcast that waits for room, and arrives in the order of its
     /// origin. The handle does not keep the node running.

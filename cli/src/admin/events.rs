@@ -54,8 +54,6 @@ async fn follow(args: &Args) -> Result<ExitCode> {
     let client = args.admin.client()?;
     let path = match (&args.topic, args.history) {
         (Some(topic), _) => format!("/events?topic={}", percent_encode(topic)),
-        // Nodes of version 0.1 know no history.
-        (None, 0) => "/events".into(),
         (None, count) => format!("/events?history={count}"),
     };
     let mut lines = client.follow(&path).await?;

@@ -53,10 +53,8 @@ fn notes(removed: &Removed) -> Vec<String> {
     let unsaved = (removed.saved == Some(false)).then_some(
         "this node has no state directory, so the removal is lost if all members that know end at once",
     );
-    let unknown = (removed.ticket_known == Some(false)).then_some(
-        "this node knows no ticket of that id; check the id. Members of version 0.3 or older still \
-         admit a ticket from `ticket issue`",
-    );
+    let unknown = (removed.ticket_known == Some(false))
+        .then_some("this node knows no ticket of that id; check the id");
     let key = if removed.has_secret {
         "that machine still has the cluster's secret, and can join with another key; to exclude it, \
          replace the secret"

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, process::ExitCode};
 
 use rumormill_node::{
-    admin::{Client, ClientError},
     json::{JoinAttempt, NodeInfo, Process, Refusal, RoundTrips, Source, Status, Uplink},
     node::metrics_reference,
 };
@@ -45,12 +44,12 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
             output::line(String::from_utf8_lossy(&client.get("/metrics").await?).trim_end())?
         }
         (_, true) => {
-            let path =
-                if process(&client).await?.kind == "broker" { "/process" } else { "/status" };
+            let process: Process = client.get_as("/process").await?;
+            let path = if process.kind == "broker" { "/process" } else { "/status" };
             print_json(&client.get_json(path).await?)?
         }
         (false, false) => {
-            let process = process(&client).await?;
+            let process: Process = client.get_as("/process").await?;
             let page = Page { style: Style::of_stdout(), lines: Vec::new() };
             let lines = if process.kind == "broker" {
                 page.format_broker(&process)
@@ -61,14 +60,6 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Returns the process of the node. Nothing is known of that of version 0.1.
-async fn process(client: &Client) -> Result<Process> {
-    match client.get_as("/process").await {
-        Err(ClientError::Refused { status: 404, .. }) => Ok(Process::default()),
-        process => Ok(process?),
-    }
 }
 
 /// The lines of a page.
@@ -122,7 +113,6 @@ impl Page {
         let any_reason = "it has not joined, is refused, or is starting, draining or degraded";
         let not_ready = format!("no, {}", info.not_ready.as_deref().unwrap_or(any_reason));
         self.push("ready", if info.ready { "yes" } else { &not_ready });
-        // Nodes of version 0.1 report only where they listen.
         let addresses = info.advertised.as_ref().unwrap_or(&info.addresses);
         self.push_all("addresses", addresses);
         // A node at 0.0.0.0 advertises other addresses than it listens at.

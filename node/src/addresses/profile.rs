@@ -167,7 +167,7 @@ pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineI
         .iter()
         .filter_map(|addr| announced(bound.registry, addr, &config.advertise, &ips.usable));
     let mut entries: Vec<_> = announced.filter_map(|addr| pack_broker(&addr)).collect();
-    // Last, since a broker that had room in earlier versions keeps it.
+    // Last, since gossip finds room for them in any case.
     entries.push(pack_features(Features::SUPPORTED));
     let fits = |own: &[Bytes], entries: &[Bytes]| {
         Profile { addresses: [own, entries].concat(), ..Profile::default() }.check().is_ok()
@@ -180,8 +180,7 @@ pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineI
         let order: Vec<_> = ips.in_order(bound.node).iter().filter_map(pack).collect();
         own.sort_by_key(|addr| order.iter().position(|other| other == addr));
     }
-    let without_paths: Vec<_> = own.iter().filter_map(|it| without_path(config, it)).collect();
-    for entry in entries.into_iter().chain(without_paths) {
+    for entry in entries {
         if fits(&own, slice::from_ref(&entry)) {
             own.push(entry);
         }
@@ -189,14 +188,6 @@ pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineI
     let mut profile = Profile { addresses: own, ..Profile::default() };
     profile.make_room_for_features();
     profile.addresses
-}
-
-/// Returns an address without its path, if that is configured for its transport. Nodes of 0.1 and 0.2
-/// dial no address with a path, but add the one of their own configuration.
-fn without_path(config: &Config, packed: &Bytes) -> Option<Bytes> {
-    let addr = unpack(packed).ok()?;
-    config.transports.get(addr.scheme())?.get("path")?;
-    pack(&Addr::new(addr.scheme(), addr.rest().strip_suffix(addr.path()?)?).ok()?)
 }
 
 /// Returns where clients reach a broker that listens at `bound`, unless that has no host and port. An
@@ -359,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_of_the_transport_is_also_left_out_for_released_nodes() {
+    fn a_path_of_the_transport_is_advertised() {
         let mut config = Config::preset("c", Admission::Open, Preset::Lan);
         config.transports.entry("ws".into()).or_default().insert("path", "/gossip");
         let node = ["ws://10.0.0.1:1?path=/gossip".parse().unwrap()];
@@ -370,6 +361,6 @@ mod tests {
             Bytes::new(),
         );
         let texts: Vec<_> = own.unwrap().addresses().iter().map(Addr::to_string).collect();
-        assert_eq!(texts, ["ws://10.0.0.1:1/gossip", "ws://10.0.0.1:1"]);
+        assert_eq!(texts, ["ws://10.0.0.1:1/gossip"]);
     }
 }

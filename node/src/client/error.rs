@@ -39,8 +39,8 @@ pub enum FollowError {
         /// What was tried.
         attempts: Box<str>,
     },
-    /// The members that have replied run a version before 0.4.
-    #[error("the client needs the address of a member of version 0.4 or later: {attempts}")]
+    /// The members that have replied serve no clients, since they are no `Node`.
+    #[error("the client needs the address of a member that serves clients: {attempts}")]
     #[non_exhaustive]
     Unsupported {
         /// What was tried.

@@ -79,10 +79,11 @@ impl Follower {
     /// Makes one round of attempts, and takes the list of the first member that sends one. `lost` comes late.
     pub(super) async fn connect(&mut self, lost: Option<NodeId>) -> Result<Feed, FollowError> {
         let members = self.list.entries().filter(|entry| entry.info.standing.is_live());
-        let members = serving(members).filter(|node| Some(*node) != lost).collect();
+        let members =
+            members.map(|entry| entry.info.node).filter(|node| Some(*node) != lost).collect();
         let mut targets = self.targets(members);
         // The lost member may have been the only one that took these for failed.
-        let troubled = serving(self.list.troubled()).take(MAX_MEMBERS_OF_ROUND);
+        let troubled = self.list.troubled().map(|entry| entry.info.node).take(MAX_MEMBERS_OF_ROUND);
         targets.extend(lost.into_iter().chain(troubled).map(Target::Member));
         let (feed, whole) = self.search.clone().run(targets, self.rng.next_u64()).await?;
         self.switch_to(&feed, whole).map_err(|end| match end {
@@ -168,7 +169,7 @@ impl Follower {
     fn ask_troubled(
         &mut self,
     ) -> impl Future<Output = Result<(Feed, Update), FollowError>> + use<> {
-        let mut members: Vec<_> = serving(self.list.troubled()).collect();
+        let mut members: Vec<_> = self.list.troubled().map(|entry| entry.info.node).collect();
         members.shuffle(&mut self.rng);
         members.truncate(MAX_MEMBERS_OF_ROUND);
         for entry in members.iter().filter_map(|node| self.list.get(*node)) {
@@ -274,11 +275,6 @@ impl Follower {
         }
         *followed = Err(error);
     }
-}
-
-/// Returns the members that serve clients.
-fn serving<'a>(entries: impl Iterator<Item = &'a Entry>) -> impl Iterator<Item = NodeId> {
-    entries.filter(|entry| entry.features.contains(Features::CLIENTS)).map(|entry| entry.info.node)
 }
 
 /// The delays between rounds. Their number is not limited.

@@ -83,7 +83,7 @@ pub struct Removed {
     pub confirmed: Option<u64>,
     /// False if the node has no state directory, and forgets the removal when it ends.
     pub saved: Option<bool>,
-    /// False if the node knows no ticket of this id. Members of version 0.3 may then admit one.
+    /// False if the node knows no ticket of this id.
     pub ticket_known: Option<bool>,
 }
 

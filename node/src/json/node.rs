@@ -20,7 +20,7 @@ pub struct NodeInfo {
     /// The addresses at which it listens, or the advertised ones if it listens at `0.0.0.0` or
     /// `[::]`.
     pub addresses: Vec<String>,
-    /// The addresses that it advertises to other members. Version 0.1 does not send them.
+    /// The addresses that it advertises to other members.
     pub advertised: Option<Vec<String>>,
     /// The addresses at which it listens, as they are bound.
     pub listen: Vec<String>,

@@ -54,7 +54,7 @@ pub struct RouteTest {
     pub round_trip_seconds: Option<f64>,
     /// Whether a probe that fills packets had its reply, if one was sent.
     pub long_messages: Option<bool>,
-    /// The share of small probes without a reply, from 0 to 1. Only datagrams to a node of 0.11 or later show it.
+    /// The share of small probes without a reply, from 0 to 1. Only datagrams show it.
     pub loss: Option<f64>,
     /// Why the test has failed, or which part of it this node could not run.
     pub problem: Option<String>,
@@ -68,7 +68,7 @@ pub struct RouteTest {
 #[serde(default)]
 #[non_exhaustive]
 pub struct RouteFindings {
-    /// `answered`, `older` if its version cannot report them, or `unanswered`.
+    /// `answered` or `unanswered`.
     pub outcome: String,
     /// Why there is no answer.
     pub problem: Option<String>,

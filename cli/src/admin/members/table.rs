@@ -140,7 +140,6 @@ fn transports_in_use(member: &Member, routes: &Routes) -> String {
     let mut used: Vec<_> =
         [&routes.calls, &routes.probes].into_iter().flatten().map(String::as_str).collect();
     used.dedup();
-    // Older nodes have no verdict.
     let text =
         if used.is_empty() { member.transport.clone().unwrap_or_default() } else { used.join("+") };
     if routes.fault.as_deref() == Some("fallback") { format!("{text},FALLBACK") } else { text }

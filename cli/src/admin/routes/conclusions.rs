@@ -68,11 +68,7 @@ pub(super) fn notes(survey: &Survey, faults: &[Fault]) -> Vec<String> {
             && !is_missed(&it.member)
             && !is_missed(&survey.own)
     };
-    let notes: [(_, Vec<_>); 4] = [
-        (
-            "older than 0.11, so without packet loss and their own routes",
-            with(&|it| it.report.outcome == "older"),
-        ),
+    let notes: [(_, Vec<_>); 3] = [
         ("left or restarted during the test", survey.changed.iter().collect()),
         (
             "new dials work, but traffic has not returned to the usual routes yet",
@@ -137,7 +133,7 @@ fn why_not_joined(status: &Status) -> String {
 fn take_missed_by_all(survey: &Survey, evidence: &mut Evidence<'_>, member: &str) -> Option<Fault> {
     let missed = evidence.missed_by_all(member);
     let (first, from) = missed.first_key_value()?;
-    // The words of this node are the most recent, and have the address even if other members are older.
+    // The words of this node are the most recent.
     let dialer = from.iter().find(|id| **id == survey.own.node).unwrap_or(&from[0]);
     let (_, transports) = evidence
         .faults

@@ -46,7 +46,7 @@ pub(super) struct Args {
     /// Where to write the ticket [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Write a line of text, which nodes of versions 0.1 and 0.2 do not read [default: to a terminal]
+    /// Write a line of text [default: to a terminal]
     #[arg(long)]
     text: bool,
 }

@@ -18,7 +18,7 @@ use crate::{Result, output};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A list has the revoked tickets of one issuer. Give it to one node by admission.revocations, and that passes it
-on to all members. Nodes of versions 0.1 and 0.2 need the file themselves. A revocation cannot be taken back.
+on to all members. A revocation cannot be taken back.
 
 Example: rumormill ticket revoke --cluster c --key issuer.key --list revoked db-7")]
 pub(super) struct Args {

@@ -78,8 +78,8 @@ pub(super) async fn findings(mut request: Request<'_>) -> Reply {
             reply => break reply,
         }
     };
-    let without_answer = |outcome: &str, problem: String| json::RouteFindings {
-        outcome: outcome.into(),
+    let unanswered = |problem: String| json::RouteFindings {
+        outcome: "unanswered".into(),
         problem: Some(problem),
         findings: Vec::new(),
     };
@@ -90,15 +90,10 @@ pub(super) async fn findings(mut request: Request<'_>) -> Reply {
                 problem: None,
                 findings: findings.into_iter().map(route_finding).collect(),
             },
-            None => without_answer("unanswered", "its reply is malformed".into()),
+            None => unanswered("its reply is malformed".into()),
         },
-        Err(CallError::Other(error)) => match error.kind() {
-            ErrorKind::UnknownProtocol | ErrorKind::Unsupported => {
-                without_answer("older", "it runs a version before 0.11".into())
-            }
-            kind => without_answer("unanswered", kind.to_string()),
-        },
-        Err(_) => without_answer("unanswered", "it is leaving".into()),
+        Err(CallError::Other(error)) => unanswered(error.kind().to_string()),
+        Err(_) => unanswered("it is leaving".into()),
     };
     Ok(json_response(&reply))
 }

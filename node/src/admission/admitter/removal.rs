@@ -29,8 +29,7 @@ pub struct Removal {
     pub confirmed: usize,
     /// False if this node has no state directory, and so forgets the removal when it ends.
     pub is_saved: bool,
-    /// Whether this node knows a ticket of the removed one. Members of version 0.3 refuse only known
-    /// tickets and those from invitations and secrets.
+    /// Whether this node knows a ticket of the removed one. If not, the id may be mistyped.
     pub is_ticket_known: bool,
     /// Whether the cluster has a secret, with which the machine can join under another key.
     pub has_secret: bool,

@@ -76,13 +76,8 @@ fn a_verdict_counts_unless_a_new_dial_has_worked() {
 }
 
 #[test]
-fn an_older_member_is_no_fault_but_a_silent_one_is() {
+fn a_silent_member_is_a_fault() {
     let mut survey = healthy(3);
-    survey.members[0].report.outcome = "older".into();
-    assert_eq!(texts(&survey), [""; 0]);
-    assert!(
-        matches!(&notes(&survey, &[])[..], [note] if note.starts_with("older") && note.ends_with(": n2"))
-    );
     survey.members[1].report =
         from_value(json!({ "outcome": "unanswered", "problem": "late" })).unwrap();
     assert_eq!(texts(&survey), ["n3 did not answer: late"]);
