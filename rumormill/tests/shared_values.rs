@@ -5,25 +5,18 @@
 use std::{
     collections::BTreeMap,
     num::NonZeroU64,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 
 use rumormill::{
-    Admission, Codec, Node, NodeBuilder, Preset, Protocol, Stream,
-    identity::Purpose,
+    Admission, Codec, Node, NodeBuilder, Preset,
     state::{MAX_SHARED, Merge, Shared, SharedError},
     testing::{Cluster, Link},
 };
 use rumormill_testkit::Wait;
 use serde::{Deserialize, Serialize};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    time::{Instant, sleep_until, timeout},
-};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::seeds::shifted;
 
@@ -31,7 +24,7 @@ use crate::seeds::shifted;
 struct Texts(BTreeMap<u32, String>);
 
 impl Merge for Texts {
-    /// Some tests speak as version 0.3, which has no other.
+    /// Some tests depend on the length of the encoding.
     const CODEC: Codec = Codec::Postcard;
 
     fn merge(&mut self, other: Self) -> bool {
@@ -508,43 +501,6 @@ async fn the_last_synced_holder_hands_the_value_over_when_it_leaves() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_requests_of_version_0_3_are_served() {
-    let mut cluster = Cluster::new(shifted(11));
-    let (nodes, values) = start(&mut cluster, 2).await;
-    let old = cluster.start("old").await.unwrap();
-    cluster.converged().await;
-    let call = async |parts: &[&[u8]]| {
-        old.call_bytes(nodes[0].id(), "rumormill/shared/texts/1", parts.concat()).await.unwrap()
-    };
-    assert_eq!(call(&[&[0], &nodes[0].id().0, b"\x01\x05\x01a"]).await, "");
-    assert_eq!(call(&[&[1], &[0; 32]]).await, b"\x03\x01\x05\x01a"[..]);
-    assert_eq!(call(&[&[2], b"\x01\x06\x01b"]).await, "");
-    have(&values, 2).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_holder_of_version_0_3_gets_only_the_requests_that_it_knows() {
-    let mut cluster = Cluster::new(shifted(14));
-    let node = cluster.start("new").await.unwrap();
-    let old = cluster.start("old").await.unwrap();
-    cluster.converged().await;
-    let requests = hold_as_version_0_3(&old, &node, b"\x01\x05\x01a").await;
-    let value = hold(&node);
-    assert_eq!(WAIT.soon(value.try_synced()).await, Ok(()));
-    assert!(value.read(|texts| texts.0[&5] == "a"));
-
-    value.merge(text(6, 1)).unwrap();
-    value.merge(text(7, 100_000)).unwrap();
-    pause(5 * SECOND).await;
-    cluster.leave("new").await;
-    let requests = requests.lock().unwrap();
-    let kinds: Vec<_> = requests.iter().map(|request| request[0]).collect();
-    assert_eq!(kinds[..4], [1, 0, 1, 2], "compare, change, compare, whole");
-    assert!(kinds.iter().all(|kind| *kind <= 2), "{kinds:?}");
-    assert!(requests[1][33..].starts_with(b"\x02\x06\x01x\x07"));
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_value_outlives_the_runtime_from_which_it_was_first_used() {
     let mut cluster = Cluster::new(shifted(12));
     let (_, values) = start(&mut cluster, 1).await;
@@ -601,46 +557,6 @@ async fn start_with(
     let values: Vec<_> = nodes.iter().map(hold).collect();
     pause(5 * SECOND).await;
     (nodes, values)
-}
-
-/// Lets `old` hold a constant value with the wire format of 0.3, as `reader` sees it. Returns its requests.
-async fn hold_as_version_0_3(
-    old: &Node,
-    reader: &Node,
-    value: &'static [u8],
-) -> Arc<Mutex<Vec<Vec<u8>>>> {
-    let requests = Arc::new(Mutex::new(Vec::new()));
-    let log = requests.clone();
-    let reply = move |request: Vec<u8>| {
-        let is_compare = request[0] == 1;
-        log.lock().unwrap().push(request);
-        if is_compare { [&[3], value].concat() } else { Vec::new() }
-    };
-    let key = format!("rumormill/shared/{NAME}");
-    let calls = Protocol::bytes(&key, reply.clone(), |reply, _, request| {
-        std::future::ready(Ok(reply(request.to_vec()).into()))
-    });
-    let name = format!("rumormill/shared-long/{NAME}");
-    let streams = Protocol::streams(&name, reply, |reply, mut stream: Stream| async move {
-        let mut request = Vec::new();
-        stream.read_to_end(&mut request).await.unwrap();
-        stream.write_all(&reply(request)).await.unwrap();
-        stream.shutdown().await.unwrap_or_default();
-    });
-    old.serve(calls.reserved()).unwrap();
-    old.serve(streams.reserved()).unwrap();
-
-    // A later version of its state than the node itself signs, in which the key has no value.
-    let state = [&[key.len() as u8], key.as_bytes(), &[0, 0]].concat();
-    let epoch = reader.state().view().get(old.id()).unwrap().epoch();
-    let version = [&old.id().0[..], &epoch.to_be_bytes(), &1000_u64.to_be_bytes()].concat();
-    let head = [&version[..], &[0, state.len() as u8], blake3::hash(&state).as_bytes()].concat();
-    let signed = [&head, Cluster::NAME.as_bytes()].concat();
-    let digest = blake3::derive_key("rumormill state head 1", &signed);
-    let signature = old.endpoint().sign(Purpose::Record, &digest);
-    let push = [&[0][..], &old.id().0, &head, &signature, &state].concat();
-    old.call_bytes(reader.id(), "rumormill/state/1", push).await.unwrap();
-    requests
 }
 
 fn hold(node: &Node) -> Shared<Texts> {

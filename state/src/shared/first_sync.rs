@@ -103,7 +103,7 @@ mod tests {
     const START: Duration = Duration::ZERO;
 
     fn peers(count: u8) -> Vec<Peer> {
-        (0..count).map(|at| Peer { node: NodeId([at; 32]), epoch: 1, has_journal: true }).collect()
+        (0..count).map(|at| Peer { node: NodeId([at; 32]), epoch: 1 }).collect()
     }
 
     #[test]

@@ -28,14 +28,14 @@ use tracing::{debug, warn};
 
 use self::push::{Forward, MAX_FORWARDS};
 use super::{
-    MAX_SHARED, Merge, SharedError,
+    Merge, SharedError,
     backlog::{Backlog, Pending},
     first_sync::Failure,
-    holders::{HAS_JOURNAL, Holders},
+    holders::{HELD, Holders},
     journal::{Change, Journal, Summary},
     offers::Offers,
     value::{Fault, MAX_MERGED, Value},
-    wire::{DIFFERS, Message, SYNCED, Status},
+    wire::{Message, Status},
 };
 use crate::{
     driver::{Driver, Flush},
@@ -123,7 +123,7 @@ impl<T: Merge> Holder<T> {
 
     pub(super) fn announce(&self, is_held: bool) -> Result<(), StateError> {
         let mut edit = Edit::default();
-        edit.put_reserved(self.key(), is_held.then(|| HAS_JOURNAL.to_vec()));
+        edit.put_reserved(self.key(), is_held.then(|| HELD.to_vec()));
         self.driver.with(|replica, _| replica.update(&edit))
     }
 
@@ -181,8 +181,6 @@ impl<T: Merge> Holder<T> {
     fn on_request(&self, from: NodeId, request: Bytes) -> Option<Bytes> {
         let reply = match Message::decode(request) {
             Some(Message::Push { bound, change }) => self.on_push(bound, change),
-            Some(Message::Compare(hash)) => return self.on_compare(hash).ok(),
-            Some(Message::Whole(bytes)) => self.merge_whole(&bytes, None).map(|()| Message::Done),
             Some(Message::Offer { bound, id }) => Ok(self.on_offer(from, bound, id)),
             Some(Message::Probe(digest)) => Ok(Message::Status(self.status(digest))),
             Some(Message::Pull(theirs)) => {
@@ -193,19 +191,11 @@ impl<T: Merge> Holder<T> {
             Some(Message::Check { digest, hash }) => self.on_check(digest, hash),
             Some(Message::Fetch) => self.snapshot(),
             Some(Message::Snapshot { summary, value, .. }) => {
-                self.merge_whole(&value, Some(&summary)).map(|()| Message::Done)
+                self.merge_whole(&value, &summary).map(|()| Message::Done)
             }
             _ => Err(self.malformed()),
         };
         reply.ok().as_ref().map(Message::encode)
-    }
-
-    fn on_compare(&self, hash: [u8; 32]) -> Result<Bytes, Failure> {
-        let flags = if self.is_synced() { SYNCED } else { 0 };
-        if self.with_value(|value, _| value.hash())? == hash {
-            return Ok(vec![flags].into());
-        }
-        Ok([&[flags | DIFFERS][..], &self.encode_for_old()?].concat().into())
     }
 
     fn on_check(&self, digest: [u8; 32], hash: [u8; 32]) -> Result<Message, Failure> {
@@ -241,28 +231,19 @@ impl<T: Merge> Holder<T> {
         })
     }
 
-    /// Encodes the value for a node of 0.3, which takes none beyond [`MAX_SHARED`].
-    fn encode_for_old(&self) -> Result<Bytes, Failure> {
-        self.with_value(|value, _| {
-            Some(value.encode()?).filter(|bytes| bytes.len() <= MAX_SHARED).ok_or(Fault::TooLarge)
-        })
-    }
-
     /// Merges all changes that can be merged.
     fn merge_changes(&self, changes: &[Change]) -> Result<(), Failure> {
         let mut result = Ok(());
         for change in changes {
             let merged = self.with_value(|value, now| value.merge_change(now, change));
             result = result.and(merged);
-            if let Some(id) = change.id {
-                self.offers.lock().remove(self.driver.now(), id);
-            }
+            self.offers.lock().remove(self.driver.now(), change.id);
             self.has_changed.notify_one();
         }
         result
     }
 
-    fn merge_whole(&self, bytes: &[u8], summary: Option<&Summary>) -> Result<(), Failure> {
+    fn merge_whole(&self, bytes: &[u8], summary: &Summary) -> Result<(), Failure> {
         if self.with_value(|value, now| value.merge_whole(now, bytes, summary))? {
             self.has_changed.notify_one();
         }
@@ -288,11 +269,7 @@ impl<T: Merge> Holder<T> {
 
     /// Sends a request, and returns its reply. All that may be long goes over a stream.
     async fn request(&self, to: NodeId, request: &Message) -> Result<Message, Failure> {
-        Message::decode(self.request_bytes(to, request).await?).ok_or_else(|| self.malformed())
-    }
-
-    async fn request_bytes(&self, to: NodeId, request: &Message) -> Result<Bytes, Failure> {
-        let is_pull = matches!(request, Message::Compare(_) | Message::Pull(_) | Message::Fetch);
+        let is_pull = matches!(request, Message::Pull(_) | Message::Fetch);
         let request = request.encode();
         let reply = if is_pull {
             let _open = self.pulls.clone();
@@ -300,7 +277,7 @@ impl<T: Merge> Holder<T> {
         } else {
             self.exchange.request(self.driver.callee(to), &request).await
         };
-        reply.map_err(|error| {
+        let reply = reply.map_err(|error| {
             debug!(%to, value = self.key(), %error, "a request has failed");
             match error {
                 _ if self.driver.protocols.lacks_encoding(to, T::CODEC.into()) => {
@@ -313,7 +290,8 @@ impl<T: Merge> Holder<T> {
                 | ErrorKind::Reset => Failure::Refused,
                 _ => Failure::NoReply,
             }
-        })
+        })?;
+        Message::decode(reply).ok_or_else(|| self.malformed())
     }
 
     fn malformed(&self) -> Failure {

@@ -1,6 +1,6 @@
 //! The other members that hold a shared value, at one moment. Pure.
 //!
-//! A member that holds a value has a key for it in its state, which says what it understands.
+//! A member that holds a value has a key for it in its state.
 
 use rumormill_transport_api::NodeId;
 
@@ -21,15 +21,13 @@ pub(super) struct Holders {
 pub(super) struct Peer {
     pub(super) node: NodeId,
     pub(super) epoch: u64,
-    /// Whether it knows the ids of changes, which nodes of 0.3 do not.
-    pub(super) has_journal: bool,
 }
 
 impl Holders {
     pub(super) fn new(own: NodeId, view: View, key: &str) -> Self {
         let peer = |member: &Member| {
-            let has_journal = !member.summary.as_ref()?.get(key)?.is_empty();
-            Some(Peer { node: member.id(), epoch: member.epoch(), has_journal })
+            member.summary.as_ref()?.get(key)?;
+            Some(Peer { node: member.id(), epoch: member.epoch() })
         };
         let peers: Vec<_> =
             view.iter().filter(|member| !member.is_local()).filter_map(peer).collect();
@@ -54,5 +52,5 @@ impl Holders {
     }
 }
 
-/// The value of a holder's key. That of a node of 0.3 is empty, and it does not read those of others.
-pub(super) const HAS_JOURNAL: &[u8] = &[1];
+/// The value of a holder's key. Version 0.12 needs it not to be empty.
+pub(super) const HELD: &[u8] = &[1];

@@ -29,10 +29,10 @@ pub(super) struct ChangeId {
     pub(super) number: u64,
 }
 
-/// An encoded change. One that has passed a node of 0.3 has no id.
+/// An encoded change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Change {
-    pub(super) id: Option<ChangeId>,
+    pub(super) id: ChangeId,
     pub(super) bytes: Bytes,
 }
 
@@ -81,7 +81,7 @@ impl Journal {
     }
 
     pub(super) fn get(&self, id: ChangeId) -> Option<Change> {
-        Some(Change { id: Some(id), bytes: self.changes.get(&id)?.clone() })
+        Some(Change { id, bytes: self.changes.get(&id)?.clone() })
     }
 
     /// Returns the id for the next change of this node. After a long pause it is a new source, since the
@@ -270,7 +270,7 @@ mod tests {
     }
 
     fn numbers(missing: &Missing) -> Vec<u64> {
-        missing.changes.iter().map(|change| change.id.unwrap().number).collect()
+        missing.changes.iter().map(|change| change.id.number).collect()
     }
 
     #[test]

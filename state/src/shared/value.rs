@@ -105,19 +105,15 @@ impl<T: Merge> Value<T> {
         let bytes = encode(&unsent)?;
         let id = self.journal.next_id(now);
         self.journal.add(now, id, bytes.clone(), self.max_len());
-        Ok(Some(Change { id: Some(id), bytes }))
+        Ok(Some(Change { id, bytes }))
     }
 
     /// Merges a change of another holder, unless the value includes it.
     pub(super) fn merge_change(&mut self, now: Duration, change: &Change) -> Result<(), Fault> {
-        match change.id {
-            Some(id) if self.journal.has(id) => (),
-            Some(id) => {
-                self.merge_encoded(now, &change.bytes)?;
-                // Copied, or the change would keep the whole message in which it arrived.
-                self.journal.add(now, id, Bytes::copy_from_slice(&change.bytes), self.max_len());
-            }
-            None => _ = self.merge_whole(now, &change.bytes, None)?,
+        if !self.journal.has(change.id) {
+            self.merge_encoded(now, &change.bytes)?;
+            // Copied, or the change would keep the whole message in which it arrived.
+            self.journal.add(now, change.id, Bytes::copy_from_slice(&change.bytes), self.max_len());
         }
         Ok(())
     }
@@ -127,16 +123,14 @@ impl<T: Merge> Value<T> {
         &mut self,
         now: Duration,
         bytes: &[u8],
-        summary: Option<&Summary>,
+        summary: &Summary,
     ) -> Result<bool, Fault> {
         let has_changed = self.merge_encoded(now, bytes)?;
         if has_changed {
             self.doubt(now);
         }
-        if let Some(summary) = summary {
-            self.journal.adopt(now, summary);
-            self.verify(now);
-        }
+        self.journal.adopt(now, summary);
+        self.verify(now);
         Ok(has_changed)
     }
 
@@ -156,7 +150,7 @@ impl<T: Merge> Value<T> {
     }
 
     /// Whether the value has not changed for a moment.
-    pub(super) fn is_quiet(&self, now: Duration) -> bool {
+    fn is_quiet(&self, now: Duration) -> bool {
         self.changed_at.is_none_or(|changed_at| changed_at + QUIET <= now)
     }
 
@@ -334,7 +328,7 @@ mod tests {
         assert_eq!(refused, Err(SharedError::TooLarge { len: MAX_SHARED + 3 }));
         assert_eq!(value.encode().unwrap().len(), MAX_SHARED);
 
-        value.merge_whole(START, &encode(&text(2, 1, 100)).unwrap(), None).unwrap();
+        value.merge_whole(START, &encode(&text(2, 1, 100)).unwrap(), &Summary::default()).unwrap();
         assert_eq!(value.merge_local(START, text(2, 2, 50)), Ok(()));
         assert!(value.merge_local(START, text(2, 3, 51)).is_err());
     }
@@ -342,8 +336,9 @@ mod tests {
     #[test]
     fn changes_of_other_holders_have_a_limit_too() {
         let mut value = value();
-        let mut merge =
-            |key| value.merge_whole(START, &encode(&text(key, 1, MAX_MERGED / 2))?, None);
+        let mut merge = |key| {
+            value.merge_whole(START, &encode(&text(key, 1, MAX_MERGED / 2))?, &Summary::default())
+        };
         assert_eq!([merge(1), merge(2)], [Ok(true), Err(Fault::TooLarge)]);
     }
 

@@ -6,15 +6,11 @@ use rumormill_transport_api::NodeId;
 use super::journal::{Change, ChangeId, MAX_CHANGES, MAX_SOURCES, Progress, Summary};
 use crate::wire::{array, list};
 
-/// A request, or the reply to one. Nodes of 0.3 know only the first three, and changes without an id.
+/// A request, or the reply to one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Message {
     /// A change, which the receiver passes on to the holders before `bound`.
     Push { bound: NodeId, change: Change },
-    /// The hash of the sender's value. Its reply is no message: flags, and the value if it differs.
-    Compare([u8; 32]),
-    /// The sender's value.
-    Whole(Bytes),
     /// Asks whether the receiver wants the push of a long change.
     Offer { bound: NodeId, id: ChangeId },
     /// The digest of the sender's summary.
@@ -57,19 +53,18 @@ impl Message {
         match self {
             Self::Push { bound, change } => {
                 bytes.put_slice(&bound.0);
-                change.id.into_iter().for_each(|id| encode_id(id, &mut bytes));
+                encode_id(change.id, &mut bytes);
                 bytes.put_slice(&change.bytes);
             }
-            Self::Compare(hash) | Self::Probe(hash) => bytes.put_slice(hash),
-            Self::Whole(value) => bytes.put_slice(value),
+            Self::Probe(digest) => bytes.put_slice(digest),
             Self::Offer { bound, id } => {
                 bytes.put_slice(&bound.0);
                 encode_id(*id, &mut bytes);
             }
             Self::Pull(summary) => encode_summary(summary, &mut bytes),
             Self::Changes(changes) => {
-                for (id, change) in changes.iter().filter_map(|change| Some((change.id?, change))) {
-                    encode_id(id, &mut bytes);
+                for change in changes {
+                    encode_id(change.id, &mut bytes);
                     bytes.put_u32(change.bytes.len() as u32);
                     bytes.put_slice(&change.bytes);
                 }
@@ -93,13 +88,10 @@ impl Message {
         let from = &mut bytes;
         let Ok(kind) = from.try_get_u8() else { return Some(Self::Done) };
         let message = match kind {
-            0 | 3 => {
-                let bound = NodeId(array(from)?);
-                let id = if kind == 3 { Some(decode_id(from)?) } else { None };
-                Self::Push { bound, change: Change { id, bytes: std::mem::take(from) } }
-            }
-            1 => Self::Compare(array(from)?),
-            2 => Self::Whole(std::mem::take(from)),
+            3 => Self::Push {
+                bound: NodeId(array(from)?),
+                change: Change { id: decode_id(from)?, bytes: std::mem::take(from) },
+            },
             4 => Self::Offer { bound: NodeId(array(from)?), id: decode_id(from)? },
             5 => Self::Probe(array(from)?),
             6 => Self::Pull(decode_summary(from)?),
@@ -126,9 +118,6 @@ impl Message {
 
     fn kind(&self) -> Option<u8> {
         Some(match self {
-            Self::Push { change: Change { id: None, .. }, .. } => 0,
-            Self::Compare(_) => 1,
-            Self::Whole(_) => 2,
             Self::Push { .. } => 3,
             Self::Offer { .. } => 4,
             Self::Probe(_) => 5,
@@ -179,7 +168,7 @@ fn decode_summary(from: &mut Bytes) -> Option<Summary> {
 }
 
 fn decode_change(from: &mut Bytes) -> Option<Change> {
-    let id = Some(decode_id(from)?);
+    let id = decode_id(from)?;
     let len = from.try_get_u32().ok()? as usize;
     (from.len() >= len).then(|| Change { id, bytes: from.split_to(len) })
 }
@@ -187,10 +176,6 @@ fn decode_change(from: &mut Bytes) -> Option<Change> {
 fn decode_flag(from: &mut Bytes) -> Option<bool> {
     from.try_get_u8().ok().filter(|flag| *flag <= 1).map(|flag| flag == 1)
 }
-
-/// The flags of the reply to [`Message::Compare`].
-pub(super) const SYNCED: u8 = 1;
-pub(super) const DIFFERS: u8 = 2;
 
 #[cfg(test)]
 mod tests {
@@ -207,7 +192,7 @@ mod tests {
     fn the_page_has_a_vector_of_each_message() {
         let bound = NodeId([2; 32]);
         let value = Bytes::from_static(b"\x2a");
-        let change = |id| Change { id, bytes: value.clone() };
+        let change = Change { id: ID, bytes: value.clone() };
         let digest = summary([7]).digest();
         let hash = blake3::hash(&value).into();
         let status = Status {
@@ -217,14 +202,11 @@ mod tests {
             summary: Some(summary([7])),
         };
         let vectors = [
-            ("change", Message::Push { bound, change: change(None) }),
-            ("compare", Message::Compare(hash)),
-            ("whole", Message::Whole(value.clone())),
-            ("push", Message::Push { bound, change: change(Some(ID)) }),
+            ("push", Message::Push { bound, change: change.clone() }),
             ("offer", Message::Offer { bound, id: ID }),
             ("probe", Message::Probe(digest)),
             ("pull", Message::Pull(summary([7]))),
-            ("changes", Message::Changes(vec![change(Some(ID))])),
+            ("changes", Message::Changes(vec![change])),
             ("check", Message::Check { digest, hash }),
             ("fetch", Message::Fetch),
             ("snapshot", Message::Snapshot { is_synced: true, summary: summary([7]), value }),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rumormill_gossip::MemberStatus;
+use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::warn;
 
@@ -50,7 +51,7 @@ impl<T: Merge> Holder<T> {
         let mut unsynced = Vec::new();
         let mut failures = Vec::new();
         for peer in self.holders().children(self.driver.node) {
-            match self.give(peer).await {
+            match self.give(peer.node).await {
                 Ok(Gift::Taken) => return Ok(()),
                 Ok(Gift::Leaving) => (),
                 Ok(Gift::Unsynced) => unsynced.push(peer.node),
@@ -72,16 +73,12 @@ impl<T: Merge> Holder<T> {
         failures.into_iter().min_by_key(|failure| *failure == Failure::Refused).map_or(Ok(()), Err)
     }
 
-    async fn give(&self, peer: Peer) -> Result<Gift, Failure> {
-        let to = peer.node;
-        if !peer.has_journal {
-            return self.compare(to).await.map(|_| Gift::Taken);
-        }
+    async fn give(&self, to: NodeId) -> Result<Gift, Failure> {
         let status = self.probe(to, &self.summary()).await?;
         let needs_whole = match &status.summary {
             _ if status.is_leaving => return Ok(Gift::Leaving),
             _ if !status.is_synced => return Ok(Gift::Unsynced),
-            Some(theirs) => !self.send_changes(peer, &self.summary(), theirs).await?,
+            Some(theirs) => !self.send_changes(to, &self.summary(), theirs).await?,
             None => self.differs(to).await == Ok(true),
         };
         if needs_whole {

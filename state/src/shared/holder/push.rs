@@ -43,15 +43,9 @@ pub(super) struct Forward {
 /// How far the latest changes were passed on.
 #[derive(Default)]
 struct Seen {
-    forwarded: BTreeMap<Key, Forwarded>,
+    forwarded: BTreeMap<ChangeId, Forwarded>,
     /// The oldest first.
-    keys: VecDeque<Key>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
-    Id(ChangeId),
-    Hash([u8; 32]),
+    ids: VecDeque<ChangeId>,
 }
 
 impl<T: Merge> Holder<T> {
@@ -75,7 +69,7 @@ impl<T: Merge> Holder<T> {
             let Some(forward) = forward.map(Arc::new) else { continue };
             let holders = Arc::new(self.holders());
             let hops = holders.hops(forward.bound);
-            if !hops.is_empty() && seen.of(&forward.change).admit(&holders.ring, forward.bound) {
+            if !hops.is_empty() && seen.of(forward.change.id).admit(&holders.ring, forward.bound) {
                 for hop in hops {
                     let push = self.clone().push(holders.clone(), hop, forward.clone());
                     pushes.spawn(push.in_current_span());
@@ -178,17 +172,17 @@ impl<T: Merge> Holder<T> {
     /// Sends a change to one holder, which passes it on to those before `bound`.
     pub(super) async fn deliver(
         &self,
-        to: Peer,
+        to: NodeId,
         bound: NodeId,
         change: &Change,
     ) -> Result<(), Failure> {
-        let id = change.id.filter(|_| to.has_journal);
-        if let Some(id) = id.filter(|_| is_long(&change.bytes)) {
+        let id = change.id;
+        if is_long(&change.bytes) {
             let deadline = Instant::now() + MAX_DEFERRAL;
             let timeout = self.driver.timeout;
             let retry = Retry { base: timeout / 64, cap: timeout, ..Retry::default() };
             for attempt in 1.. {
-                match self.request(to.node, &Message::Offer { bound, id }).await? {
+                match self.request(to, &Message::Offer { bound, id }).await? {
                     Message::Done => return Ok(()),
                     Message::Busy if Instant::now() < deadline => {
                         let pause =
@@ -199,8 +193,7 @@ impl<T: Merge> Holder<T> {
                 }
             }
         }
-        let change = Change { id, bytes: change.bytes.clone() };
-        self.request(to.node, &Message::Push { bound, change }).await.map(drop)
+        self.request(to, &Message::Push { bound, change: change.clone() }).await.map(drop)
     }
 
     fn take_unsent(&self) -> Option<Forward> {
@@ -216,8 +209,7 @@ impl<T: Merge> Holder<T> {
     async fn push(self: Arc<Self>, holders: Arc<Holders>, hop: Hop, forward: Arc<Forward>) {
         let mut next = Some(hop);
         while let Some(hop) = next
-            && let Some(to) = holders.get(hop.to)
-            && self.deliver(to, hop.bound, &forward.change).await.is_err()
+            && self.deliver(hop.to, hop.bound, &forward.change).await.is_err()
         {
             next = holders.ring.takeover(hop);
         }
@@ -225,17 +217,16 @@ impl<T: Merge> Holder<T> {
 }
 
 impl Seen {
-    fn of(&mut self, change: &Change) -> &mut Forwarded {
-        let key = change.id.map_or_else(|| Key::Hash(blake3::hash(&change.bytes).into()), Key::Id);
-        if !self.forwarded.contains_key(&key) {
-            self.keys.push_back(key);
-            if self.keys.len() > MAX_SEEN
-                && let Some(oldest) = self.keys.pop_front()
+    fn of(&mut self, id: ChangeId) -> &mut Forwarded {
+        if !self.forwarded.contains_key(&id) {
+            self.ids.push_back(id);
+            if self.ids.len() > MAX_SEEN
+                && let Some(oldest) = self.ids.pop_front()
             {
                 self.forwarded.remove(&oldest);
             }
         }
-        self.forwarded.entry(key).or_default()
+        self.forwarded.entry(id).or_default()
     }
 }
 

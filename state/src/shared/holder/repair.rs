@@ -20,7 +20,7 @@ use crate::{
         first_sync::FirstSync,
         holders::Peer,
         journal::Summary,
-        wire::{DIFFERS, Message, SYNCED, Status},
+        wire::{Message, Status},
     },
 };
 
@@ -130,9 +130,6 @@ impl<T: Merge> Holder<T> {
 
     /// Merges the value of a holder. Returns whether that one is synced.
     async fn sync_with(&self, peer: Peer) -> Result<bool, Failure> {
-        if !peer.has_journal {
-            return self.compare(peer.node).await;
-        }
         // The probe only saves copies, so the fetch does not depend on it.
         let status = self.probe(peer.node, &self.summary()).await;
         let theirs = status.ok().and_then(|status| status.summary);
@@ -150,11 +147,7 @@ impl<T: Merge> Holder<T> {
         let now = Instant::now();
         children.retain(|peer| back_offs.get(peer).is_none_or(|back_off| back_off.until <= now));
         let Some(peer) = self.choose(&children) else { return all == 0 };
-        let result = if peer.has_journal {
-            self.reconcile(peer).await
-        } else {
-            self.reconcile_with_old(peer.node).await
-        };
+        let result = self.reconcile(peer.node).await;
         if result == Err(Failure::Refused) {
             let last = back_offs.get(&peer).filter(|last| now < last.until + BACK_OFF.cap);
             // Each round may send the whole value, so the pause doubles twice.
@@ -166,15 +159,14 @@ impl<T: Merge> Holder<T> {
     }
 
     /// Gives each of two holders what it lacks.
-    async fn reconcile(&self, peer: Peer) -> Result<(), Failure> {
-        let to = peer.node;
+    async fn reconcile(&self, to: NodeId) -> Result<(), Failure> {
         let ours = self.summary();
         let status = self.probe(to, &ours).await?;
         let Some(theirs) = &status.summary else { return self.check(to, &status).await };
         let lost =
             if self.is_receiving() { Summary::default() } else { self.pull(to, theirs).await? };
         let is_behind = || !self.lost(&lost).0.is_empty();
-        let needs_whole = !status.is_busy && !self.send_changes(peer, &ours, theirs).await?;
+        let needs_whole = !status.is_busy && !self.send_changes(to, &ours, theirs).await?;
         if needs_whole || is_behind() {
             // A holder can have a change from a whole value while the push is still on its way to others.
             sleep_until(Instant::now() + self.driver.timeout).await;
@@ -230,16 +222,6 @@ impl<T: Merge> Holder<T> {
         if self.differs(to).await? { self.send_snapshot(to).await } else { Ok(()) }
     }
 
-    /// A node of 0.3 has only hashes, which differ while a change is on its way.
-    async fn reconcile_with_old(&self, to: NodeId) -> Result<(), Failure> {
-        let is_due = {
-            let mut value = self.value.lock();
-            let now = self.driver.now();
-            value.take_check(now) || value.is_quiet(now)
-        };
-        if is_due { self.compare(to).await.map(drop) } else { Ok(()) }
-    }
-
     pub(super) async fn probe(&self, to: NodeId, ours: &Summary) -> Result<Status, Failure> {
         match self.request(to, &Message::Probe(ours.digest())).await? {
             Message::Status(status) => Ok(status),
@@ -272,19 +254,19 @@ impl<T: Merge> Holder<T> {
     /// journal had all of them.
     pub(super) async fn send_changes(
         &self,
-        to: Peer,
+        to: NodeId,
         ours: &Summary,
         theirs: &Summary,
     ) -> Result<bool, Failure> {
         let mut missing = self.value.lock().journal.missing(self.driver.now(), theirs);
-        missing.changes.retain(|change| change.id.is_some_and(|id| ours.has(id)));
+        missing.changes.retain(|change| ours.has(change.id));
         let (long, short): (Vec<_>, Vec<_>) =
             missing.changes.into_iter().partition(|change| is_long(&change.bytes));
         if !short.is_empty() {
-            self.request(to.node, &Message::Changes(short)).await?;
+            self.request(to, &Message::Changes(short)).await?;
         }
         for change in &long {
-            self.deliver(to, id_after(to.node), change).await?;
+            self.deliver(to, id_after(to), change).await?;
         }
         Ok(missing.is_complete)
     }
@@ -301,25 +283,9 @@ impl<T: Merge> Holder<T> {
         else {
             return Err(self.malformed());
         };
-        self.merge_whole(&value, Some(&summary))?;
+        self.merge_whole(&value, &summary)?;
         self.note_merged(from, is_synced);
         Ok(is_synced)
-    }
-
-    /// Makes the value of this node and of one of 0.3 equal. Returns whether that one is synced.
-    pub(super) async fn compare(&self, to: NodeId) -> Result<bool, Failure> {
-        let hash = self.with_value(|value, _| value.hash())?;
-        let reply = self.request_bytes(to, &Message::Compare(hash)).await?;
-        let (flags, theirs) = reply.split_first().ok_or_else(|| self.malformed())?;
-        if flags & DIFFERS != 0 {
-            self.merge_whole(theirs, None)?;
-            let ours = self.encode_for_old()?;
-            if ours != theirs {
-                self.request(to, &Message::Whole(ours)).await?;
-            }
-        }
-        self.note_merged(to, flags & SYNCED != 0);
-        Ok(flags & SYNCED != 0)
     }
 
     /// Notes that the value includes that of another holder, which makes up for a failed first sync.
