@@ -14,7 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rumormill_endpoint::{Endpoint, Features};
+use rumormill_endpoint::Endpoint;
 use rumormill_gossip::{Exclusion, Gossip, MemberInfo, Reach, ZoneSetter};
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_protocol::{ErrorKind, Protocols, ServeError};
@@ -50,7 +50,7 @@ pub(crate) struct Driver {
     /// Weak, so that handles do not keep a node running.
     endpoint: Weak<Endpoint>,
     exchange: Exchange,
-    /// For the messages of large states, which nodes of 0.3 do not know.
+    /// For the messages of large states.
     large_exchange: Exchange,
     locked: Mutex<Locked>,
     /// It is locked after the replica.
@@ -351,18 +351,13 @@ impl Driver {
         let own = membership.own.borrow_and_update();
         let others = membership.others.borrow_and_update();
         if !std::mem::replace(is_active, true) || own.has_changed() || others.has_changed() {
-            replica.set_members(now, &own, &others, |node| self.has_feature(node, Features::STATE));
+            replica.set_members(now, &own, &others);
         }
         // While the members are borrowed, so that one that fails meanwhile is still degraded.
         let degraded = membership.degraded.borrow_and_update();
         if degraded.has_changed() {
             replica.set_degraded(now, &degraded);
         }
-    }
-
-    fn has_feature(&self, node: NodeId, feature: Features) -> bool {
-        let endpoint = self.endpoint.upgrade();
-        endpoint.is_some_and(|endpoint| endpoint.require_features(node, feature).is_ok())
     }
 
     fn is_connected(&self, node: NodeId) -> bool {
@@ -387,9 +382,6 @@ impl Driver {
             match &reply {
                 Ok(Some(_)) => (),
                 Ok(None) => replica.count_malformed(),
-                Err(ErrorKind::Unsupported) if !matches!(call.step, Step::Pull { .. }) => {
-                    replica.set_unsupported(now, call.to)
-                }
                 Err(error) => {
                     debug!(to = %call.to, step = ?call.step, %error, "a request has failed")
                 }
@@ -448,15 +440,11 @@ impl Driver {
     async fn request(&self, call: Call, mut request: &Message) -> Result<Bytes, ErrorKind> {
         let mut to = self.callee(call.to);
         if let Message::LargePush { push, .. } = request {
-            if self.has_feature(call.to, Features::LARGE_STATE) {
-                let request = request.encode();
-                match self.large_exchange.request(to, &request).await {
-                    // It was rolled back, or its streams are taken by pulls. The summary must not wait.
-                    Err(ErrorKind::Unsupported | ErrorKind::Busy) => (),
-                    reply => return reply,
-                }
+            match self.large_exchange.request(to, &request.encode()).await {
+                // Its streams are taken by pulls. The summary must not wait.
+                Err(ErrorKind::Busy) => request = push,
+                reply => return reply,
             }
-            request = push;
         }
         let request = &request.encode();
         let is_long = match call.step {
@@ -485,9 +473,6 @@ impl Driver {
         request: &[u8],
         max_len: usize,
     ) -> Result<Bytes, ErrorKind> {
-        if !self.has_feature(to.node, Features::LARGE_STATE) {
-            return Err(ErrorKind::Unsupported);
-        }
         let exchange = Exchange::new(LARGE_CALLS, LARGE_STREAMS, max_len);
         if max_len > MAX_SHORT {
             exchange.transfer(to, request).await

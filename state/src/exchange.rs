@@ -85,7 +85,7 @@ impl Exchange {
         let on_call = move |from, request: Bytes| {
             (request.len() <= max_len).then(|| of_calls(from, request))?
         };
-        // Callers of all releases fetch a longer reply over a stream, where it has no time to exceed.
+        // Callers fetch a longer reply over a stream, where it has no time to exceed.
         let calls = Protocol::short_calls(&self.calls, MAX_SHORT, on_call);
         protocols.serve(calls.encoding(self.encoding).reserved())?;
         let on_stream = move |exchange: Self, mut stream: Stream| {

@@ -148,7 +148,7 @@ mod tests {
     use crate::{
         member_state::MemberState,
         placement::Placement,
-        view::{Member, MemberKind, View},
+        view::{Member, View},
     };
 
     fn id(number: u8) -> NodeId {
@@ -167,7 +167,7 @@ mod tests {
                 version: Version::default(),
             };
             let state = Some(MemberState::default());
-            Member { info: Arc::new(info), summary: state.clone(), state, kind: MemberKind::Remote }
+            Member { info: Arc::new(info), summary: state.clone(), state, is_local: false }
         };
         let view =
             View { members: Arc::new(owners.iter().map(member).collect()), ..View::default() };

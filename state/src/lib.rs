@@ -19,7 +19,7 @@
 //! # }
 //! ```
 //!
-//! A cluster that uses none of this sends nothing for it. Members of older releases have no state.
+//! A cluster that uses none of this sends nothing for it.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod cluster_state;

@@ -280,7 +280,7 @@ fn decode_entry<'a>(from: &mut &'a [u8]) -> Option<Entry<'a>> {
     }
 }
 
-/// The most bytes that a head describes, which is all that nodes of 0.3 accept.
+/// The most bytes that a head describes. Version 0.12 refuses longer ones.
 pub(crate) const MAX_SMALL: usize = 56 << 10;
 pub(crate) const RESERVED_PREFIX: &str = "rumormill/";
 pub(crate) const TAG_PREFIX: &str = "tag/";

@@ -17,7 +17,7 @@ use crate::{
     selector::Selector,
     services::Services,
     signal::Signal,
-    view::{Departed, Member, MemberKind, View},
+    view::{Departed, Member, View},
 };
 
 /// Holds the view of a client, for its watches, owners and services. Cheap to clone.
@@ -83,12 +83,7 @@ impl Mirror {
             if status.is_live() {
                 let info = Arc::new(info.clone());
                 let summary = summary.cloned();
-                members.push(Member {
-                    info,
-                    state: summary.clone(),
-                    summary,
-                    kind: MemberKind::Remote,
-                });
+                members.push(Member { info, state: summary.clone(), summary, is_local: false });
             } else {
                 departed.push(Departed { node, epoch: version.epoch, status });
             }

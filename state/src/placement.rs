@@ -102,7 +102,7 @@ impl Placement {
     /// its share. Members without a name are hashed by their ids.
     ///
     /// Two members with one name own the same partitions, as a crashed process and its successor do for
-    /// some seconds. Prefer [`one_per_name`](Self::one_per_name), unless nodes of 0.3 compute owners too.
+    /// some seconds. Prefer [`one_per_name`](Self::one_per_name).
     pub fn by_name(self) -> Self {
         Self { is_by_name: true, ..self }
     }
@@ -127,8 +127,6 @@ impl Placement {
     /// Lets all [degraded](crate::Readiness::Degraded) members be candidates while there are too few ready ones:
     /// none, or fewer than [`min_members`](Self::min_members). By default, that holds only for members that have
     /// found themselves degraded, and not for those whose program has set that readiness.
-    ///
-    /// Nodes of 0.5 fall back only with this step, and earlier ones never. They see no owners in that case.
     pub fn fall_back_to_degraded(self) -> Self {
         Self { has_degraded_fallback: true, ..self }
     }
@@ -310,7 +308,7 @@ mod tests {
     use rumormill_gossip::{MemberInfo, MemberStatus, Version};
 
     use super::*;
-    use crate::{edit::Edit, member_state::MemberState, view::MemberKind};
+    use crate::{edit::Edit, member_state::MemberState};
 
     /// The members 1 to `len`, whose ids are 32 times their number. Each has its number as its `weight`,
     /// and whether that is odd as its `zone`.
@@ -327,7 +325,7 @@ mod tests {
                 version: Version::default(),
             };
             let state = edit.apply(&MemberState::default()).ok();
-            Member { info: Arc::new(info), summary: state.clone(), state, kind: MemberKind::Remote }
+            Member { info: Arc::new(info), summary: state.clone(), state, is_local: false }
         };
         View { members: Arc::new((1..=len).map(member).collect()), ..View::default() }
     }

@@ -29,15 +29,7 @@ pub struct Member {
     pub(crate) state: Option<MemberState>,
     /// Has its latest tags and reserved keys, even if `state` is older or missing.
     pub(crate) summary: Option<MemberState>,
-    pub(crate) kind: MemberKind,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MemberKind {
-    Local,
-    Remote,
-    /// It runs a release without state.
-    Unsupported,
+    pub(crate) is_local: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,11 +126,11 @@ impl Member {
 
     /// Whether it is this node.
     pub fn is_local(&self) -> bool {
-        self.kind == MemberKind::Local
+        self.is_local
     }
 
     /// Its state; `None` until that has arrived, which [`synced`](crate::ClusterState::synced) waits
-    /// for, or if this node has no room for it. A member of an older release has an empty one.
+    /// for, or if this node has no room for it.
     ///
     /// It is always a whole version. The [tags](Self::tags) and the [readiness](Self::readiness) of a large
     /// state can be ahead of it.

@@ -68,8 +68,7 @@ pub(crate) enum Contents {
 impl Version {
     /// Returns the next version, and the state to sign with it.
     ///
-    /// Nodes of 0.3 refuse a state beyond [`MAX_SMALL`]. So a readiness that does not fit is in the number,
-    /// which they only compare.
+    /// Nodes refuse a head for a state beyond [`MAX_SMALL`]. So a readiness that does not fit is in the number.
     pub(crate) fn next(self, state: &MemberState) -> (Self, MemberState) {
         let fits = state.encoded_len() <= MAX_SMALL;
         if fits && self.number & HAS_READINESS == 0 {

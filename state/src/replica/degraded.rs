@@ -1,6 +1,6 @@
 //! Shows the members that gossip reports as degraded with that readiness.
 //!
-//! This node also signs it into its state, from which nodes of 0.3 learn that it is not ready. That takes
+//! This node also signs it into its state. That takes
 //! calls, which a degraded member seldom completes, so other nodes do not wait for it.
 
 use std::{mem, time::Duration};

@@ -2,7 +2,7 @@
 //!
 //! A member whose program uses no state has signed none. A fetch would make it sign an empty one and push that to
 //! all others, which in a quiet cluster takes hundreds of handshakes. A look sends it the versions of its range
-//! instead, to which members of all releases reply with the states that they have, and change nothing.
+//! instead, to which members reply with the states that they have, and change nothing.
 
 use std::{collections::BTreeMap, time::Duration};
 

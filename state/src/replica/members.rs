@@ -7,8 +7,8 @@ use rumormill_transport_api::NodeId;
 
 use super::{Replica, entry::Held};
 use crate::{
-    member_state::{MemberState, join},
-    view::{Departed, Member, MemberKind, View},
+    member_state::join,
+    view::{Departed, Member, View},
     wire::Head,
 };
 
@@ -26,15 +26,8 @@ pub(super) enum Relation {
 }
 
 impl Replica {
-    /// Takes this node's own record and the list of all others, by id. `has_feature` says whether a
-    /// member runs a release with state.
-    pub(crate) fn set_members(
-        &mut self,
-        now: Duration,
-        own: &MemberInfo,
-        others: &[MemberInfo],
-        has_feature: impl Fn(NodeId) -> bool,
-    ) {
+    /// Takes this node's own record and the list of all others, by id.
+    pub(crate) fn set_members(&mut self, now: Duration, own: &MemberInfo, others: &[MemberInfo]) {
         let (before, after) = others.split_at(others.partition_point(|info| info.node < own.node));
         let is_shown = |info: &&MemberInfo| info.standing.is_live() || info.node == own.node;
         let live = before.iter().chain([own]).chain(after).filter(is_shown);
@@ -42,16 +35,12 @@ impl Replica {
         let mut members = Vec::with_capacity(others.len() + 1);
         let mut changed = Vec::new();
         for (node, old, info) in join(old.ids().zip(&old), live.map(|info| (info.node, info))) {
-            // The features of a member that was just upgraded may have been those of its last conn.
-            let is_upgraded =
-                |old: &Member| old.kind == MemberKind::Unsupported && has_feature(node);
-            let same_start = old.filter(|old| {
-                info.is_some_and(|new| new.version.epoch == old.epoch()) && !is_upgraded(old)
-            });
+            let same_start =
+                old.filter(|old| info.is_some_and(|new| new.version.epoch == old.epoch()));
             changed.extend(same_start.is_none().then_some(node));
             members.extend(info.map(|info| match same_start {
                 Some(old) => with_info(old, info),
-                None => self.new_member(info, &has_feature),
+                None => self.new_member(info),
             }));
         }
         self.view = View {
@@ -67,17 +56,6 @@ impl Replica {
         if !changed.is_empty() {
             self.on_members_changed(now, &changed);
         }
-    }
-
-    /// Notes that a member runs a release without state.
-    pub(crate) fn set_unsupported(&mut self, now: Duration, node: NodeId) {
-        let Some(index) = self.view.index(node).filter(|_| node != self.own) else { return };
-        let member = &mut Arc::make_mut(&mut self.view.members)[index];
-        member.kind = MemberKind::Unsupported;
-        member.state.get_or_insert_default();
-        member.summary.get_or_insert_default();
-        self.has_view_changed = true;
-        self.on_members_changed(now, &[node]);
     }
 
     pub(super) fn relation(&self, head: &Head) -> Relation {
@@ -103,7 +81,7 @@ impl Replica {
             None => (),
         }
         let entry = self.store.get(node).filter(|entry| entry.is_current);
-        let is_remote = self.view.get(node).is_some_and(|member| member.kind == MemberKind::Remote);
+        let is_remote = self.view.get(node).is_some_and(|member| !member.is_local);
         let is_missing = is_remote && entry.is_none_or(|entry| entry.held == Held::Dropped);
         if let Some(entry) = entry.filter(|_| node != self.own) {
             self.show(node, entry.shown(), entry.summary.clone());
@@ -120,7 +98,7 @@ impl Replica {
 
     fn on_members_changed(&mut self, now: Duration, changed: &[NodeId]) {
         let was_alone = self.ring.len() == 0;
-        let others = self.view.iter().filter(|member| member.kind == MemberKind::Remote);
+        let others = self.view.iter().filter(|member| !member.is_local);
         self.ring.set_members(others.map(Member::id));
         for &node in changed {
             self.looks.remove(&node);
@@ -141,15 +119,10 @@ impl Replica {
         }
     }
 
-    fn new_member(&self, info: &MemberInfo, has_feature: impl Fn(NodeId) -> bool) -> Member {
-        let (kind, state) = if info.node == self.own {
-            (MemberKind::Local, Some(self.local.clone()))
-        } else if has_feature(info.node) {
-            (MemberKind::Remote, None)
-        } else {
-            (MemberKind::Unsupported, Some(MemberState::default()))
-        };
-        Member { info: Arc::new(info.clone()), summary: state.clone(), state, kind }
+    fn new_member(&self, info: &MemberInfo) -> Member {
+        let is_local = info.node == self.own;
+        let state = is_local.then(|| self.local.clone());
+        Member { info: Arc::new(info.clone()), summary: state.clone(), state, is_local }
     }
 }
 

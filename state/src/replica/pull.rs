@@ -1,7 +1,7 @@
 //! Brings the keys of large states.
 //!
-//! Of a large state a member signs only a summary with a digest, which spreads like any small state, also
-//! through nodes of 0.3. Short changes travel with its push. A node that still lacks the state with that
+//! Of a large state a member signs only a summary with a digest, which spreads like any small state.
+//! Short changes travel with its push. A node that still lacks the state with that
 //! digest pulls the changes since the revision that it has. One reply brings one whole version, so a slow
 //! node gets one however often the state changes. It asks the member itself, and after each failure another
 //! one in turn, so that members serve each other when many of them need the same state.
@@ -21,7 +21,7 @@ use super::{
 use crate::{
     exchange::MAX_SHORT,
     member_state::{MAX_SMALL, MemberState},
-    view::{Member, MemberKind},
+    view::Member,
     wire::{Changes, Digest, Head, Message, PULLED_LEN, Version},
 };
 
@@ -49,8 +49,7 @@ impl Replica {
     /// state of this node, and the members to ask; `None` unless the state is large.
     pub(crate) fn inquiry(&self) -> Option<(Message, Vec<NodeId>)> {
         let oldest = self.store.large(self.own)?.oldest;
-        let is_asked =
-            |member: &&Member| member.kind == MemberKind::Remote && !member.is_suspected();
+        let is_asked = |member: &&Member| !member.is_local && !member.is_suspected();
         let members = self.view.iter().filter(is_asked).map(Member::id).collect();
         Some((Message::Pull { node: self.own, oldest, since: 0, max_len: 0 }, members))
     }
@@ -202,7 +201,7 @@ impl Replica {
         // Changes are at most half as long again as their state, which may have grown meanwhile.
         let max_len = if pull.is_long { len.saturating_mul(2) + MAX_SMALL } else { MAX_SHORT };
         let max_len = u32::try_from(max_len).unwrap_or(u32::MAX);
-        let is_other = |member: &&Member| member.kind == MemberKind::Remote && member.id() != node;
+        let is_other = |member: &&Member| !member.is_local && member.id() != node;
         let others = self.view.iter().filter(is_other).map(Member::id);
         let other = (pull.failures % 2 == 1).then(|| others.choose(&mut self.rng)).flatten();
         let call = Call { to: other.unwrap_or(node), step: Step::Pull { of: node, max_len } };

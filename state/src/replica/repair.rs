@@ -51,8 +51,7 @@ impl Repair {
 }
 
 impl Replica {
-    /// Whether requests for states should use a stream at once. Members of older releases would otherwise
-    /// send a long reply as one frame, again and again.
+    /// Whether requests for states should use a stream at once. A call would be wasted on a long reply.
     pub(crate) fn expects_long_states(&self) -> bool {
         self.repair.expects_long
     }

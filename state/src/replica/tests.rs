@@ -37,8 +37,8 @@ struct Network {
     /// Nodes on different sides cannot reach each other.
     sides: Vec<u8>,
     events: BTreeMap<(Duration, u64), Event>,
-    /// Nodes that know nothing of large states, like those of 0.3.
-    older: Vec<usize>,
+    /// Nodes that are too busy for the messages of large states.
+    busy: Vec<usize>,
     messages: u64,
     /// The bytes of the messages that each node has received.
     received: Vec<usize>,
@@ -58,7 +58,7 @@ impl Network {
             epochs: vec![1; len],
             sides: vec![0; len],
             events: BTreeMap::new(),
-            older: Vec::new(),
+            busy: Vec::new(),
             messages: 0,
             received: vec![0; len],
             history: vec![vec![MemberState::default()]; len],
@@ -98,7 +98,7 @@ impl Network {
         let others = (0..self.nodes.len()).filter(|other| *other != at && is_listed(*other));
         let (own, mut others) = (info(at), others.map(info).collect::<Vec<_>>());
         others.sort_by_key(|info| info.node);
-        self.nodes[at].set_members(self.now, &own, &others, |_| true);
+        self.nodes[at].set_members(self.now, &own, &others);
     }
 
     fn restart(&mut self, at: usize) {
@@ -148,10 +148,10 @@ impl Network {
     fn wake(&mut self, from: usize) {
         self.nodes[from].wake(self.now);
         for (call, message) in self.nodes[from].take_calls() {
-            let is_older = self.older.iter().any(|at| *at == from || self.id(*at) == call.to);
+            let is_busy = self.busy.iter().any(|at| *at == from || self.id(*at) == call.to);
             let message = match message {
-                Message::LargePush { push, .. } if is_older => *push,
-                Message::Pull { .. } if is_older => {
+                Message::LargePush { push, .. } if is_busy => *push,
+                Message::Pull { .. } if is_busy => {
                     self.nodes[from].on_reply(self.now, call, None);
                     continue;
                 }
@@ -413,8 +413,9 @@ fn a_deleted_key_does_not_return_with_a_member_that_has_left_and_was_forgotten()
     network.run(SECOND);
 
     let own = network.info(2, 2);
-    let left = MemberInfo { standing: MemberStatus::Left, ..network.info(2, 0) };
-    network.nodes[2].set_members(network.now, &own, &[left], |_| true);
+    let mut left = network.info(2, 0);
+    left.standing = MemberStatus::Left;
+    network.nodes[2].set_members(network.now, &own, &[left]);
     network.detect_at(2, |other| other != 0);
     network.detect();
     network.request(2, 1, replay);
@@ -441,7 +442,7 @@ fn a_full_state_changes_its_readiness_within_the_limit_of_the_wire() {
     network.set(0, "key", "short");
     network.run(SECOND);
     let signed = network.nodes[2].store.state(network.id(0)).unwrap();
-    assert!(network.agrees() && signed.readiness() == Readiness::Draining, "as 0.3 reads it");
+    assert!(network.agrees() && signed.readiness() == Readiness::Draining, "as it is signed");
 }
 
 #[test]
@@ -553,18 +554,6 @@ fn states_of_strangers_and_of_removed_members_are_dropped() {
 
     network.detect_at(0, |other| other != 2);
     assert_eq!((network.nodes[0].stats().bytes, network.state(0, 2)), (0, None));
-}
-
-#[test]
-fn members_of_older_releases_have_an_empty_state_and_get_nothing() {
-    let mut network = Network::new(1, 2);
-    let older = network.id(1);
-    network.nodes[0].set_unsupported(network.now, older);
-    network.nodes[0].want();
-    network.set(0, "key", "1");
-    network.run(100 * SECOND);
-    assert_eq!((network.messages, network.state(0, 1)), (0, Some(&MemberState::default())));
-    assert!(network.nodes[0].is_synced());
 }
 
 #[test]

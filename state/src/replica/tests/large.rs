@@ -50,9 +50,9 @@ fn a_change_is_pushed_and_a_missed_one_costs_its_own_size() {
 }
 
 #[test]
-fn older_nodes_pass_the_summary_on() {
+fn busy_nodes_pass_the_summary_on() {
     let mut network = Network::new(1, 12);
-    network.older = (1..9).collect();
+    network.busy = (1..9).collect();
     network.update(0, tasks(100).set_tag("role", "db").set_readiness(Readiness::Starting));
     network.run(100 * SECOND);
     network.set(0, "task/0050", "done");
