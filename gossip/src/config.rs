@@ -11,6 +11,8 @@ use crate::{
 ///
 /// The presets have the values of memberlist (`config.go`); `local` alone differs, in
 /// [`retransmit_mult`](Self::retransmit_mult), where memberlist's 2 converges slowly.
+///
+/// Fields will be added, so end a literal with `..Config::lan()`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// The period in which a node probes one other member (the period T' of SWIM: Das, Gupta,
@@ -85,14 +87,12 @@ pub struct Config {
 /// | | the defaults count as |
 /// |---|---|
 /// | topics | 120,000, 120,000 and 48 MiB |
-/// | topics, while there is no other member, one is older than 0.5, or any node has lowered its quota | 5,000, 5,000 and 4 MiB |
+/// | topics, while there is no other member, or any node has lowered its quota | 5,000, 5,000 and 4 MiB |
 /// | rumors | 5,000, 5,000 and 4 MiB |
-/// | rumors, while a member of 0.1 or 0.2 is alive | 100, 200 and 1 MiB |
+///
+/// Fields will be added, so end a literal with `..Dissemination::default()`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Dissemination {
-    /// Bytes of a rumor that is pushed whole with member updates, at most, if a packet has room for
-    /// it. Of a longer rumor only the id is pushed, and members that lack the rumor pull it.
-    pub small: usize,
     /// Bytes of a rumor of this node, at most. It cannot exceed [`MAX_RUMOR`], nor what the
     /// endpoint's longest message has room for.
     pub longest: usize,
@@ -100,7 +100,7 @@ pub struct Dissemination {
     /// they drop and count the rest, which repair brings later.
     pub per_second: usize,
     /// Rumors that it may broadcast at once after a pause. Members track 65,536 rumors of an origin,
-    /// or 1,024 without the tree, so a member that is further behind gets a gap.
+    /// so a member that is further behind gets a gap.
     pub burst: usize,
     /// Bytes that it may broadcast in a second, and at once after a pause; a single rumor always
     /// passes.
@@ -123,12 +123,6 @@ pub struct Dissemination {
 const MAX_BACKLOG_BYTES: usize = 96 << 20;
 
 impl Dissemination {
-    /// The longest rumor that is pushed whole, in bytes: the field [`small`](Self::small).
-    #[must_use]
-    pub fn max_pushed_len(&self) -> usize {
-        self.small
-    }
-
     /// The longest rumor of this node, in bytes: the field [`longest`](Self::longest).
     #[must_use]
     pub fn max_len(&self) -> usize {
@@ -167,7 +161,6 @@ impl Default for Dissemination {
     /// For nodes of one data centre.
     fn default() -> Self {
         Self {
-            small: 512,
             longest: MAX_RUMOR,
             per_second: HIGH_QUOTA.per_second,
             burst: HIGH_QUOTA.burst,
@@ -182,6 +175,8 @@ impl Default for Dissemination {
 
 /// Which parts of Lifeguard (arXiv 1707.00788) are on, and which of two additions to it. All are,
 /// except in experiments.
+///
+/// Fields will be added, so end a literal with `..Lifeguard::ON`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lifeguard {
     /// A node that gets no acks sends probes more slowly, and helpers without an ack send a nack.

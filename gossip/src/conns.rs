@@ -53,6 +53,11 @@ pub trait Conns: Send + Sync {
         None
     }
 
+    /// Bytes of the longest message that the conns carry.
+    fn max_message(&self) -> usize {
+        usize::MAX
+    }
+
     /// Whether the receipt of a message is kept until the message is acked or given up.
     fn keeps_receipts(&self) -> bool {
         false

@@ -1,7 +1,8 @@
-//! What was refused or dropped, by reason.
+//! What was carried, and what was refused or dropped, by reason.
 
 /// Counters since the start. Everything that is refused or dropped is counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Counters {
     /// Records of nodes that may not be members.
     pub denied: u64,
@@ -35,26 +36,18 @@ pub struct Counters {
     pub rumors_stale: u64,
     /// Rumors of an origin that had exceeded its quota. Repair brings them.
     pub rumors_excessive: u64,
-    /// Rumors that were dropped from the broadcast queue because there were too many. Repair brings
-    /// them.
-    pub rumors_unspread: u64,
     /// Rumors that were removed before their retention time, because there were too many bytes.
     pub rumors_displaced: u64,
-    /// Rumors that were not requested because too many were already requested, from their announcer
-    /// or in total.
+    /// Last batches of a start that were not kept for members that return, because there were too many bytes.
+    /// Such a member learns of what it has missed only from a later message of that start.
+    pub last_batches_dropped: u64,
+    /// Rumors that a member has and that were not requested, because too many requests waited.
     pub rumors_unasked: u64,
-    /// Rumors that none of their announcers sent in time.
-    pub rumors_unanswered: u64,
     /// Questions about rumors by strangers, or beyond what is served at a time.
     pub rumors_unserved: u64,
     /// Rumors that were given up: the numbers in all [gaps](crate::Gap).
     pub rumors_lost: u64,
-}
 
-/// Counters of the tree and of topics, since the start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct BroadcastCounters {
     /// Batches that this node has signed for the tree. Under load each has many messages.
     pub batches_signed: u64,
     /// Batches of this node that have waited, because members were late with their acks.
@@ -79,21 +72,16 @@ pub struct BroadcastCounters {
     pub topic_lost: u64,
     /// Topic messages that a subscriber missed because it was too slow, or could not decode.
     pub topic_missed: u64,
-}
 
-/// What this member has relayed for others since its start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RelayCounters {
     /// Conns that are relayed now.
-    pub active: u64,
+    pub relay_active: u64,
     /// Conns that were relayed, the active ones included.
-    pub conns: u64,
-    /// Bytes that were passed on, those that were sent again included.
-    pub bytes: u64,
-    /// Messages that were dropped: a limit was reached, they were malformed or relayed before, or
+    pub relay_conns: u64,
+    /// Bytes that were relayed, those that were sent again included.
+    pub relay_bytes: u64,
+    /// Messages that were not relayed: a limit was reached, they were malformed or relayed before, or
     /// their conn had ended.
-    pub dropped: u64,
+    pub relay_dropped: u64,
     /// Conns that this member has refused to relay.
-    pub refused: u64,
+    pub relay_refused: u64,
 }

@@ -49,7 +49,7 @@ use tracing::{Instrument, debug, debug_span};
 
 use crate::{
     Config, Counters, Event, ForgetError, Grant, Incidents, Input, LeaveReport, MAX_METADATA,
-    MemberInfo, Profile, ProfileError, Reach, RelayCounters, Signer, Start, Swim, Time, Via,
+    MemberInfo, Profile, ProfileError, Reach, Signer, Start, Swim, Time, Via,
     broadcast::{
         quota_config::{ChosenQuota, QuotaConfig},
         tree::wire::is_tree_message,
@@ -115,6 +115,7 @@ pub struct KeyConflict {
 
 /// Why a node could not join.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum JoinError {
     /// The endpoint could not connect to the address.
     #[error(transparent)]
@@ -410,9 +411,10 @@ impl Gossip {
         EventStream::new(self.events(), self.key_conflict.clone())
     }
 
-    /// What was refused or dropped so far, by reason.
+    /// What was carried, refused or dropped so far.
     pub fn counters(&self) -> Counters {
-        *self.counters.borrow()
+        let counters = *self.counters.borrow();
+        self.relay.count(self.topics.count(counters))
     }
 
     /// Messages that the endpoint did not accept. They need no attention, since messages are
@@ -481,6 +483,7 @@ impl Gossip {
 
     /// Sets whether this member relays conns between other members that cannot dial each other. It
     /// does by default. Its own conns may be relayed by others in any case.
+    #[doc(hidden)]
     pub fn set_relaying(&self, is_relaying: bool) {
         self.relay.set_enabled(is_relaying);
     }
@@ -489,23 +492,21 @@ impl Gossip {
     /// default. If not, this node waits for the full suspicion of others, and they do so for this one.
     ///
     /// A change takes effect within a probe interval.
+    #[doc(hidden)]
     pub fn set_crash_detection(&self, is_on: bool) {
         self.detects_crashes.store(is_on, Relaxed);
     }
 
-    /// Returns what this member has relayed for others.
-    pub fn relay_counters(&self) -> RelayCounters {
-        self.relay.counters()
-    }
-
     /// Removes the members that the endpoint does not admit any more, with their rumors. Call it after
     /// [`set_admission`](rumormill_endpoint::Endpoint::set_admission). Cancel-safe.
+    #[doc(hidden)]
     pub async fn recheck_admission(&self) {
         drop(self.commands.send(Command::Recheck(Recheck::All)).await);
     }
 
     /// Like [`recheck_admission`](Self::recheck_admission), but verifies no signature. It suffices when
     /// tickets were revoked or time has passed. Cancel-safe.
+    #[doc(hidden)]
     pub async fn recheck_tickets(&self) {
         drop(self.commands.send(Command::Recheck(Recheck::Tickets)).await);
     }

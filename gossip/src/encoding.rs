@@ -73,6 +73,7 @@ pub fn pack_broker(addr: &Addr) -> Option<Bytes> {
 
 /// Encodes the features of a member as an entry among the addresses of its record. It takes one of
 /// their places. A [`Profile`](crate::Profile) without such an entry gets all features of this version.
+#[doc(hidden)]
 pub fn pack_features(features: Features) -> Bytes {
     [&FEATURES[..], &features.to_bytes()].concat().into()
 }
@@ -194,11 +195,10 @@ const TEXT: u8 = 0;
 const V4: u8 = 4;
 const V6: u8 = 6;
 
-/// Added to the kind of an address of a broker. Older nodes ignore such a kind.
+/// Added to the kind of an address of a broker.
 const OF_BROKER: u8 = 0x80;
 
-/// The beginning of the entry with a member's features: an empty scheme, and a kind that older nodes
-/// ignore.
+/// The beginning of the entry with a member's features: an empty scheme, and a kind that no address has.
 pub(crate) const FEATURES: [u8; 2] = [0, 0x40];
 /// Where that entry has the condition of its member, behind all 64 bits of the features.
 pub(crate) const CONDITION_AT: usize = FEATURES.len() + 8;

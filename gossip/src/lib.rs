@@ -38,10 +38,8 @@
 //!
 //! A rumor is a message from one member to all ([`Gossip::broadcast`]). Its
 //! origin signs it, and it travels at once over a tree that each node computes from the members, so
-//! that each gets one copy. While there are members whose records lack the [features](pack_features)
-//! for the tree, rumors are gossiped as well: a short one with
-//! member updates, and of a longer one the id. Members find lost rumors by comparing digests, as long
-//! as another member keeps them. An idle cluster sends nothing for rumors.
+//! that each gets one copy. Members find lost rumors by comparing digests, as long as another member
+//! keeps them. An idle cluster sends nothing for rumors.
 //!
 //! A [`Topic`] is a name for broadcasts over the tree that arrive in the order of their origin.
 //!
@@ -56,8 +54,8 @@
 //!   member is bounded.
 //! - **A rumor is delivered at most once** in each run of a node, and always under its true origin.
 //!   A member receives it if, within [`Dissemination::kept`], it is connected to a member that
-//!   keeps it. Otherwise, or if it is more than 65,536 rumors of an origin behind (1,024 without the
-//!   tree), it gets a [`Gap`] once, as soon as a later rumor of that origin has arrived and the missing one cannot arrive
+//!   keeps it. Otherwise, or if it is more than 65,536 rumors of an origin behind,
+//!   it gets a [`Gap`] once, as soon as a later rumor of that origin has arrived and the missing one cannot arrive
 //!   any more. No number is both delivered and in a gap. Rumors may arrive out of order; their
 //!   numbers show it. That also holds if the origin has restarted meanwhile. A member that returns after a long
 //!   absence gets the last rumors of each start, and so a gap for the others.
@@ -96,13 +94,10 @@ mod encoding;
 mod ordered_watch;
 mod time;
 
-mod deprecated;
-
 #[doc(hidden)]
 pub use broadcast::quota_config::ChosenQuota;
 pub use config::{Config, Dissemination, Lifeguard};
-pub use counters::{BroadcastCounters, Counters, RelayCounters};
-pub use deprecated::*;
+pub use counters::Counters;
 #[cfg(feature = "typed")]
 pub use driver::typed_topic::TypedTopic;
 #[cfg(feature = "stream")]
@@ -112,7 +107,7 @@ pub use driver::{
     subscription::{GapCause, Subscription, TopicEvent, TopicGap, TopicMessage},
     topic::{Topic, TopicError},
 };
-pub use encoding::{MAX_ADDRESS, pack, pack_features};
+pub use encoding::{MAX_ADDRESS, pack};
 pub use members::{
     forget::ForgetError,
     leave::LeaveReport,
@@ -128,7 +123,6 @@ pub use signed::{
     },
     rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
 };
-pub use swim::incidents::{Incident, Incidents};
 
 // The state machine and its encodings, for the node, the simulator and the fuzz targets.
 #[doc(hidden)]
@@ -137,7 +131,7 @@ pub use self::{
     conns::Conns,
     detector::reach::Reach,
     driver::zone::ZoneSetter,
-    encoding::{Malformed, pack_broker, unpack, unpack_broker, unpack_features},
+    encoding::{Malformed, pack_broker, pack_features, unpack, unpack_broker, unpack_features},
     members::member::Member,
     message::MAX_MESSAGE,
     output::{Input, Output, Via},
@@ -148,6 +142,9 @@ pub use self::{
         rumor::MAX_RUMORS_MESSAGE,
         signer::{Grant, Signer, TestSigner},
     },
-    swim::{Start, Swim},
+    swim::{
+        Start, Swim,
+        incidents::{Incident, Incidents},
+    },
     time::Time,
 };

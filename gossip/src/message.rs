@@ -7,7 +7,6 @@ pub(crate) mod lists;
 pub(crate) mod wanted;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use rumormill_endpoint::Features;
 use rumormill_transport_api::{
     NodeId,
     cursor::{array, slice},
@@ -26,8 +25,9 @@ use crate::{
     output::Via,
     signed::{
         accusation::{Accusation, RawAccusation},
+        batch::RawBatch,
         record::{MAX_METADATA, MAX_RECORD, Record, Version},
-        rumor::{ANNOUNCEMENT_UPDATE, Announcement, MAX_RUMORS_MESSAGE, RUMOR_UPDATE, RawRumor},
+        rumor::{ANNOUNCEMENT_UPDATE, Announcement, MAX_RUMORS_MESSAGE, RUMOR_UPDATE},
     },
 };
 
@@ -105,7 +105,8 @@ pub(crate) struct StateRequest {
 pub(crate) enum Update {
     Record(Record),
     Accusation(RawAccusation),
-    Rumor(RawRumor),
+    /// A batch with a single rumor. Only version 0.12 sends it, and announcements.
+    Rumor(Bytes),
     Announcement(Announcement),
     Forgotten(Forgotten),
 }
@@ -113,8 +114,7 @@ pub(crate) enum Update {
 /// Bytes of a message, at most. Only a message with rumors may have [`MAX_RUMORS_MESSAGE`].
 #[doc(hidden)]
 pub const MAX_MESSAGE: usize = 64 << 10;
-/// Bytes of a message that several records or rumors share, at most. Sealed, it fits into a
-/// datagram: a member before 0.11 passes no longer one on over UDP.
+/// Bytes of a message that several records share, at most. Sealed, it fits into a datagram.
 pub(crate) const MAX_PAGE: usize = 60 << 10;
 /// Fingerprints in a message, at most.
 pub(crate) const MAX_FINGERPRINTS: usize = 4096;
@@ -136,16 +136,6 @@ const TROUBLED_CHECK_ACK: u8 = 38;
 
 /// The kind of the message of the feature `joins`.
 const JOIN: u8 = 39;
-
-/// The feature that the receiver of a message needs, although it may have been rolled back.
-pub(crate) fn required_member_feature(whole: &[u8]) -> Option<Features> {
-    match whole {
-        [FORMAT, REFUSED | REFUSED_AND_CLOSED, ..] => Some(Features::CRASHES),
-        [FORMAT, CHECK | CHECK_ACK | TROUBLED_CHECK_ACK, ..] => Some(Features::CHECKS),
-        [FORMAT, JOIN, ..] => Some(Features::JOINS),
-        _ => None,
-    }
-}
 
 /// Encodes a message without updates, which can be appended.
 pub(crate) fn encode_body(body: &Body) -> BytesMut {
@@ -357,6 +347,7 @@ fn read_metadata(rest: &mut &[u8]) -> Result<Bytes, Malformed> {
 
 impl Update {
     fn read(rest: &mut &[u8]) -> Result<Self, Malformed> {
+        let start = *rest;
         match rest.try_get_u8()? {
             RECORD_UPDATE => {
                 let len = usize::from(rest.try_get_u16()?);
@@ -366,7 +357,11 @@ impl Update {
                 Record::read(slice(rest, len)?).map(Self::Record)
             }
             ACCUSATION_UPDATE => RawAccusation::read(rest).map(Self::Accusation),
-            RUMOR_UPDATE => RawRumor::read(rest).map(Self::Rumor),
+            RUMOR_UPDATE => {
+                // The kind of the update is that of the batch.
+                *rest = start;
+                RawBatch::read(rest).map(|raw| Self::Rumor(Bytes::copy_from_slice(raw.whole)))
+            }
             ANNOUNCEMENT_UPDATE => Announcement::read(rest).map(Self::Announcement),
             FORGOTTEN_UPDATE => Forgotten::read(rest).map(Self::Forgotten),
             _ => Err(Malformed::Unknown),
@@ -382,7 +377,10 @@ mod tests {
         signed::{
             accusation::AccusationKind,
             record::tests::record,
-            rumor::{MAX_RUMOR, tests::rumor},
+            rumor::{
+                MAX_RUMOR,
+                tests::{announcement, rumor},
+            },
             signer::{ClusterSigner, TestSigner},
         },
     };
@@ -392,14 +390,12 @@ mod tests {
         let version = Version { epoch: 5, n: 6 };
         let accusation =
             Accusation::sign(AccusationKind::Suspect, NodeId([2; 32]), version, &signer);
-        let rumor = rumor(3, 4, 5, b"rumor");
-        let announcement = rumor.announcement();
         let forgotten = Forgotten { node: NodeId([4; 32]), version };
         vec![
             encode_record(&record(1, 2, 3)),
             encode_accusation(&accusation),
-            rumor.whole().clone(),
-            announcement,
+            rumor(3, 4, 5, b"rumor").whole,
+            announcement(3, 4, 5),
             forgotten.encode(),
         ]
     }
@@ -466,12 +462,12 @@ mod tests {
     #[test]
     fn only_messages_with_rumors_may_be_long() {
         let longest = rumor(1, 1, 1, &vec![7; MAX_RUMOR]);
-        let whole = [&encode_body(&Body::Rumors), &longest.whole()[..]].concat();
+        let whole = [&encode_body(&Body::Rumors), &longest.whole[..]].concat();
         assert_eq!(
             (whole.len(), Message::read(&whole).unwrap().updates.len()),
             (MAX_RUMORS_MESSAGE, 1)
         );
-        let whole = [&encode_body(&Body::Gossip), &longest.whole()[..]].concat();
+        let whole = [&encode_body(&Body::Gossip), &longest.whole[..]].concat();
         assert_eq!(Message::read(&whole), Err(Malformed::Long));
         assert_eq!(
             Message::read(&[&[FORMAT, RUMORS], &[0; MAX_RUMORS_MESSAGE][..]].concat()),

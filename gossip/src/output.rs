@@ -87,6 +87,7 @@ pub enum Via {
 
 /// A change among the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Event {
     /// An unknown member has joined.
     Joined(NodeId),

@@ -25,7 +25,7 @@ use tokio::{sync::mpsc, task::JoinSet};
 use tracing::{Instrument, Span};
 
 use crate::{
-    MemberInfo, RelayCounters, ordered_watch,
+    Counters, MemberInfo, ordered_watch,
     relay::{
         inner::RelayInner,
         message::{RelayMessage, is_relay_message},
@@ -62,7 +62,7 @@ impl Relay {
 
     /// The bytes that this member has relayed for others.
     pub(crate) fn relayed_bytes(&self) -> u64 {
-        self.inner.counters().bytes
+        self.inner.count(Counters::default()).relay_bytes
     }
 
     /// Takes a message if it is one of relays; returns any other one. Never waits.
@@ -80,8 +80,9 @@ impl RelayHandle {
         self.0.set_enabled(is_enabled);
     }
 
-    pub(crate) fn counters(&self) -> RelayCounters {
-        self.0.counters()
+    /// Adds what was relayed to the counters.
+    pub(crate) fn count(&self, counters: Counters) -> Counters {
+        self.0.count(counters)
     }
 }
 

@@ -354,7 +354,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.awareness.score()
     }
 
-    /// What was refused or dropped, by reason.
+    /// What was carried, refused or dropped.
     pub fn counters(&self) -> Counters {
         self.broadcaster.count(Counters {
             spread_dropped: self.outbox.updates.dropped + self.forget_queue.dropped,
@@ -402,14 +402,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         Membership { own, table, prober, conns: &**conns, member_since: process.member_since }
     }
 
-    fn live_session(&self, node: NodeId) -> Option<u64> {
-        self.conns.live_session(node).or_else(|| self.signer.live_session(node))
-    }
-
     fn has_updates(&self) -> bool {
-        let has_news = !self.outbox.updates.is_empty()
-            || !self.broadcaster.gossiped().is_empty()
-            || !self.forget_queue.is_empty();
+        let has_news = !self.outbox.updates.is_empty() || !self.forget_queue.is_empty();
         has_news && !self.prober.order().is_empty()
     }
 

@@ -1,7 +1,6 @@
 //! Tests of members that cannot dial each other, and talk through a third one.
 
 mod node;
-mod released;
 
 use std::time::Duration;
 
@@ -12,7 +11,6 @@ use rumormill_transport_mem::{Link, Network};
 use tokio::time::{Instant, timeout};
 
 use node::{DEADLINE, INTERVAL, Node, registry};
-use released::ReleasedNode;
 
 /// Has all nodes join the first one, and waits until each sees all others.
 async fn join(nodes: &[&Node]) {
@@ -57,9 +55,9 @@ async fn parted_members_talk_through_a_third_one() {
     assert!(!one.status(&relay).is_relayed);
     let long = vec![7; 5_000_000];
     assert_eq!(one.asks(&other, long).await, Ok(()));
-    let counters = relay.gossip.relay_counters();
-    assert!(1 <= counters.conns && 10_000_000 < counters.bytes, "{counters:?}");
-    assert_eq!((counters.dropped, one.gossip.relay_counters().conns), (0, 0), "{counters:?}");
+    let counters = relay.gossip.counters();
+    assert!(1 <= counters.relay_conns && 10_000_000 < counters.relay_bytes, "{counters:?}");
+    assert_eq!((counters.relay_dropped, one.gossip.counters().relay_conns), (0, 0), "{counters:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -75,8 +73,8 @@ async fn a_direct_route_takes_over() {
     assert_eq!(one.asks(&other, "hello").await, Ok(()));
     let start = Instant::now();
     let mut interval = tokio::time::interval(INTERVAL);
-    while 0 < relay.gossip.relay_counters().active {
-        assert!(start.elapsed() < DEADLINE, "{:?}", relay.gossip.relay_counters());
+    while 0 < relay.gossip.counters().relay_active {
+        assert!(start.elapsed() < DEADLINE, "{:?}", relay.gossip.counters());
         interval.tick().await;
     }
 }
@@ -106,11 +104,11 @@ async fn a_member_that_has_opted_out_relays_nothing() {
         one.status(&other).route.map(|route| route.to_string()),
         Some(format!("relay://{}", second.id()))
     );
-    assert_eq!(first.gossip.relay_counters().bytes, 0);
+    assert_eq!(first.gossip.counters().relay_bytes, 0);
     second.gossip.set_relaying(false);
     one.sees_status(&other, |status| status.route.is_none()).await;
     assert!(one.asks(&other, "hello").await.is_err());
-    assert!(0 < first.gossip.relay_counters().refused);
+    assert!(0 < first.gossip.counters().relay_refused);
     first.gossip.set_relaying(true);
     one.reaches(&other).await;
 }
@@ -147,7 +145,7 @@ async fn a_flood_is_bounded_and_reaches_members_only() {
     let send = |message: Bytes| {
         flooder.endpoint.send_over_stream(relay.id(), Class::Gossip, message).expect("it is known");
     };
-    let before = relay.gossip.relay_counters();
+    let before = relay.gossip.counters();
     for node in [stranger.id(), relay.id(), flooder.id(), NodeId([1; 32])] {
         send(to_relay(node, 1, &[1]));
     }
@@ -161,34 +159,9 @@ async fn a_flood_is_bounded_and_reaches_members_only() {
         }
         interval.tick().await;
     }
-    let counters = relay.gossip.relay_counters();
-    assert_eq!(counters.refused - before.refused, 4, "{counters:?}");
-    assert!(0 < counters.dropped, "{counters:?}");
-    assert!(counters.bytes - before.bytes < 24 << 20, "{counters:?}");
+    let counters = relay.gossip.counters();
+    assert_eq!(counters.relay_refused - before.relay_refused, 4, "{counters:?}");
+    assert!(0 < counters.relay_dropped, "{counters:?}");
+    assert!(counters.relay_bytes - before.relay_bytes < 24 << 20, "{counters:?}");
     assert_eq!(relay.asks(&other, "are you well?").await, Ok(()));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_released_member_is_asked_in_vain_and_stays_a_member() {
-    let network = Network::new(7);
-    let [relay, one, other] = parted(&network).await;
-    let released = ReleasedNode::start(&network, 9, &relay).await;
-    for node in [&relay, &one, &other] {
-        let seen = node.gossip.wait_for(|members| members.len() == 3);
-        timeout(DEADLINE, seen).await.expect("all are members");
-    }
-    // Only the released member could relay.
-    relay.gossip.set_relaying(false);
-    one.sees_status(&other, |status| status.route.is_none()).await;
-    let start = Instant::now();
-    while released.malformed() == 0 {
-        assert!(start.elapsed() < DEADLINE, "it was never asked");
-        assert!(one.asks(&other, "are you there?").await.is_err());
-    }
-    relay.gossip.set_relaying(true);
-    one.reaches(&other).await;
-    for node in [&relay, &one, &other] {
-        let members = node.gossip.members();
-        assert!(members.iter().all(|member| member.standing.is_live()), "{members:?}");
-    }
 }

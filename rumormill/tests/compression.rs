@@ -1,12 +1,15 @@
-//! Compression in whole nodes, whose links it relieves.
+//! Compression in whole nodes, while it is turned on and while members restart.
 #![cfg(all(feature = "compression", feature = "testing"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill::{Compression, TopicEvent, testing::Cluster, transport::bytes::Bytes};
+use rumormill::{
+    Admission, Compression, Node, Protocol, TopicEvent, identity::SecretKey, testing::Cluster,
+    transport::bytes::Bytes,
+};
 use rumormill_testkit::soon;
-use tokio::time::{Instant, interval};
+use tokio::time::{Instant, interval, sleep_until};
 
 const NAME: &str = "reports/1";
 const LEN: usize = 20_000;
@@ -14,6 +17,59 @@ const TICK: Duration = Duration::from_millis(10);
 
 fn report(number: usize) -> Bytes {
     format!("{number:>10}").repeat(LEN / 10).into()
+}
+
+async fn start(cluster: &Cluster, number: u8, seed: Option<&Node>) -> Node {
+    let builder = cluster.builder(&format!("n{number}"), Admission::Open).unwrap();
+    let echo = Protocol::bytes(NAME, (), async |(), _, request| Ok(request));
+    let builder = builder.identity(SecretKey::from_bytes(&[number; 32])).serve(echo);
+    let node = builder.start().await.unwrap();
+    if let Some(seed) = seed {
+        node.operator().join(&seed.addresses()[0]).await.unwrap();
+    }
+    node
+}
+
+fn received_bytes(node: &Node) -> usize {
+    node.endpoint().snapshot().transports.iter().map(|transport| transport.bytes_in as usize).sum()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_restarts_with_compressed_frames_unacked_goes_on() {
+    let cluster = Cluster::new(1);
+    let origin = start(&cluster, 1, None).await;
+    let member = start(&cluster, 2, Some(&origin)).await;
+    origin.protocols().set_compression(NAME, Compression::Lz4);
+    let topic = origin.topic(NAME).unwrap().compression(Compression::Lz4);
+    let exchange = async |member: &Node, first: usize| {
+        let mut events = member.topic(NAME).unwrap().subscribe();
+        let earlier = received_bytes(member);
+        for number in first..first + 10 {
+            topic.publish(report(number)).await.unwrap();
+            let reply = origin.call_bytes(member.id(), NAME, report(number)).await;
+            assert!(reply.unwrap() == report(number));
+            let event = soon(events.recv()).await.unwrap();
+            assert!(matches!(event, TopicEvent::Message(it) if it.value == report(number)));
+        }
+        received_bytes(member) - earlier
+    };
+    assert!(exchange(&member, 0).await < 2 * LEN);
+
+    cluster.partition(&["n2"]);
+    topic.publish(report(10)).await.unwrap();
+    let unacked = tokio::spawn(origin.call_bytes(member.id(), NAME, report(10)).into_future());
+    sleep_until(Instant::now() + TICK).await;
+    member.crash().await;
+    cluster.heal();
+    let member = start(&cluster, 2, Some(&origin)).await;
+    // As after any restart, it is either served or may have run.
+    match unacked.await.unwrap() {
+        Ok(reply) => assert!(reply == report(10)),
+        Err(error) => assert!(error.may_have_run(), "{error}"),
+    }
+    member.synced().await;
+    sleep_until(Instant::now() + 100 * TICK).await;
+    assert!(exchange(&member, 11).await < 2 * LEN);
 }
 
 #[tokio::test(start_paused = true)]

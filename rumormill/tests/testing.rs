@@ -243,9 +243,9 @@ async fn datagrams_take_over_from_a_relay_once_they_reach_the_member() {
     let b = cluster.start_with("b", |node| node.serve(echo)).await.unwrap();
     cluster.converged().await;
     let relayed_bytes = async || {
-        let before = relay.gossip().relay_counters().bytes;
+        let before = relay.gossip().counters().relay_bytes;
         a.call_bytes(b.id(), "echo/1", vec![7; 1000]).await.unwrap();
-        relay.gossip().relay_counters().bytes - before
+        relay.gossip().counters().relay_bytes - before
     };
     assert!(relayed_bytes().await > 2000);
     cluster.network().heal_both("a", "b");

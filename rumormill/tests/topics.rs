@@ -428,7 +428,7 @@ async fn a_saturated_runtime_makes_batches_larger_and_an_idle_one_holds_nothing(
     let topic = |node: &Node| node.topic("numbers").unwrap().typed::<u32>();
     let numbers = topic(&alice);
     let mut subscription = topic(&bob).subscribe();
-    let signed = || alice.gossip().broadcast_counters().batches_signed;
+    let signed = || alice.gossip().counters().batches_signed;
     // Each task waits for 2 ms before it runs.
     let load = tokio::spawn(poll_fn(|context| {
         _ = pin!(advance(Duration::from_millis(2))).poll(context);
@@ -456,7 +456,7 @@ async fn a_saturated_runtime_makes_batches_larger_and_an_idle_one_holds_nothing(
     }
     let before = signed();
     assert!(before < 100, "{before} batches for 200 messages");
-    assert!(alice.gossip().broadcast_counters().batches_paced > 0);
+    assert!(alice.gossip().counters().batches_paced > 0);
 
     sleep_until(Instant::now() + Duration::from_secs(1)).await;
     for number in 0..50 {
@@ -533,7 +533,7 @@ async fn a_longer_path_and_paused_members_are_not_taken_for_load() {
             sleep_until(Instant::now() + Duration::from_millis(20)).await;
         }
         for node in [alice, bob] {
-            assert_eq!(node.gossip().broadcast_counters().batches_paced, 0);
+            assert_eq!(node.gossip().counters().batches_paced, 0);
         }
     }
 }

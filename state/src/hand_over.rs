@@ -158,14 +158,14 @@ mod tests {
     /// Returns the ownership of the node `own`, in which `owners` own the only partition.
     fn ownership(own: u8, owners: &[u8]) -> Ownership {
         let member = |number: &u8| {
-            let info = MemberInfo {
-                node: id(*number),
-                name: "".into(),
-                addresses: Vec::new(),
-                standing: MemberStatus::Alive,
-                metadata: None,
-                version: Version::default(),
-            };
+            let info = MemberInfo::new(
+                id(*number),
+                "".into(),
+                Vec::new(),
+                MemberStatus::Alive,
+                None,
+                Version::default(),
+            );
             let state = Some(MemberState::default());
             Member { info: Arc::new(info), summary: state.clone(), state, is_local: false }
         };

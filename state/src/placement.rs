@@ -316,14 +316,14 @@ mod tests {
         let member = |number: u8| {
             let mut edit = Edit::default();
             edit.set_tag("weight", &number.to_string()).set_tag("zone", &(number % 2).to_string());
-            let info = MemberInfo {
-                node: NodeId([number; 32]),
-                name: format!("m{number}").into(),
-                addresses: Vec::new(),
-                standing: MemberStatus::Alive,
-                metadata: None,
-                version: Version::default(),
-            };
+            let info = MemberInfo::new(
+                NodeId([number; 32]),
+                format!("m{number}").into(),
+                Vec::new(),
+                MemberStatus::Alive,
+                None,
+                Version::default(),
+            );
             let state = edit.apply(&MemberState::default()).ok();
             Member { info: Arc::new(info), summary: state.clone(), state, is_local: false }
         };

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
-use rumormill_endpoint::Features;
 use rumormill_gossip::{
     Config, Input, MAX_RUMORS_MESSAGE, Output, Profile, Signer, Start, Swim, TestSigner, Time,
-    pack_features,
 };
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::NodeId;
@@ -36,7 +34,7 @@ pub fn gossip(input: &[u8]) {
         cluster: CLUSTER.into(),
         session: 1,
         epoch: START.seconds() * 1000,
-        profile: Profile { addresses: vec![pack_features(Features::TREE)], ..Profile::default() },
+        profile: Profile::default(),
     };
     let swim = Swim::new(config, TrustingSigner(RECEIVER), start, START, &mut rng);
     let (mut swim, mut now) = (swim.expect("invariant: a short profile fits"), START);

@@ -19,9 +19,7 @@ pub(crate) fn transition(
         }
         Event::Updated(node) => (node, &[Some(Alive)], Alive),
         Event::Left(node) => (node, &[Some(Alive), Some(Suspected), Some(Failed)], Left),
-        Event::Described(_) | Event::NameConflict { .. } | Event::IdentityConflict { .. } => {
-            return None;
-        }
+        _ => return None,
     };
     Some((*node, before, after))
 }

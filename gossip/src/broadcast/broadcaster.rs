@@ -7,55 +7,51 @@ mod early;
 mod forwarder;
 mod joins;
 mod origin;
+mod unforwarded;
 mod uplink;
 mod zones;
 
 mod batch_repair;
 mod rumor_repair;
+mod single_rumors;
 mod summaries;
 
 mod join_reply;
 mod topic_ends;
 mod topic_join;
 
-mod legacy;
-
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use rand::{Rng, RngExt};
-use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
 use crate::{
     broadcast::{
-        broadcaster::legacy::Legacy,
         quota_config::QuotaConfig,
         rumors::RumorState,
         topics::Delivery,
         tree::{
             Tree,
             compressed::{Expanded, is_compressed},
-            ring::has_tree,
             wire::TreeMessage,
             zones::Scope,
         },
     },
     config::Config,
-    counters::{BroadcastCounters, Counters},
-    encoding::unpack_features,
+    counters::Counters,
     members::{leave::Leave, membership::Membership},
-    message::{Body, encode_body},
-    outbox::{
-        Outbox,
-        queue::{BroadcastQueue, UpdateKey},
+    message::{
+        Body, encode_body,
+        lists::{DigestEntry, ListItem},
     },
+    outbox::Outbox,
     output::{Output, Via},
     signed::{
         accusation::{ShortId, short_id},
         record::Record,
-        rumor::{Gap, RumorId},
+        rumor::Gap,
         signer::{ClusterSigner, Signer},
     },
     time::{Time, next_tick},
@@ -66,7 +62,6 @@ use crate::{
 pub(crate) struct Broadcaster {
     tree: Tree,
     rumors: RumorState,
-    legacy: Legacy,
     /// When the next digest of rumors is due.
     repair_at: Time,
 }
@@ -75,7 +70,6 @@ pub(crate) struct Broadcaster {
 pub(crate) struct Broadcasting<'a, S: ?Sized> {
     tree: &'a mut Tree,
     rumors: &'a mut RumorState,
-    legacy: &'a mut Legacy,
     repair_at: &'a mut Time,
     members: Membership<'a>,
     config: &'a Config,
@@ -116,7 +110,6 @@ impl Broadcaster {
                 config.members_max,
                 now,
             ),
-            legacy: Legacy::new(&config.rumors, quota),
             repair_at: now + interval.mul_f64(rng.random()),
         }
     }
@@ -130,38 +123,20 @@ impl Broadcaster {
         counters: &'a mut Counters,
         leave: Option<&'a mut Leave>,
     ) -> Broadcasting<'a, S> {
-        let Self { tree, rumors, legacy, repair_at } = self;
-        Broadcasting {
-            tree,
-            rumors,
-            legacy,
-            repair_at,
-            members,
-            config,
-            signer,
-            outbox,
-            counters,
-            leave,
-        }
+        let Self { tree, rumors, repair_at } = self;
+        Broadcasting { tree, rumors, repair_at, members, config, signer, outbox, counters, leave }
     }
 
     /// When the next task is due; `None` if there was no recent broadcast.
     pub(crate) fn next_due(&self, config: &Config, has_peers: bool) -> Option<Time> {
-        let is_repairing =
-            config.rumors.repair_interval.is_some() && needs_repair(&self.rumors, &self.legacy);
+        let is_repairing = config.rumors.repair_interval.is_some() && self.rumors.is_active();
         let due = [
             (has_peers && is_repairing).then_some(self.repair_at),
             self.rumors.next_due(),
-            self.legacy.next_due(),
             self.rumors.watermarks.next_due().filter(|_| has_peers),
             self.tree.next_due(),
         ];
         due.into_iter().flatten().min()
-    }
-
-    /// The rumors that wait for room in the packets of membership.
-    pub(crate) fn gossiped(&self) -> &BroadcastQueue<RumorId> {
-        &self.legacy.queue
     }
 
     /// Notes that a probe has got no ack in time, so that forwards may get lost, too.
@@ -193,18 +168,16 @@ impl Broadcaster {
         self.tree.topics.poll()
     }
 
-    pub(crate) fn counters(&self) -> BroadcastCounters {
-        BroadcastCounters { topic_lost: self.tree.topics.lost(), ..self.tree.counters }
-    }
-
     /// Adds what was dropped here to the counters.
     pub(crate) fn count(&self, counters: Counters) -> Counters {
-        self.legacy.count(Counters {
+        Counters {
             rumors_displaced: self.tree.store.displaced,
+            topic_lost: self.tree.topics.lost(),
             rumors_lost: self.rumors.lost,
             rumors_unknown: counters.rumors_unknown + self.tree.early.dropped,
+            last_batches_dropped: self.rumors.catch_up.dropped + self.tree.topics.dropped_last(),
             ..counters
-        })
+        }
     }
 }
 
@@ -214,11 +187,13 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         match body {
             Body::Join { node, bound } => self.handle_join(now, node, bound),
             Body::RumorDigest(entries) => {
-                let newer = self.compare_rumor_digest(now, from, &entries, rng);
+                let newer = self.compare_rumor_digest(now, from, &entries, DIGEST_COST);
                 self.reply_rumor_digest(now, from, &entries, newer, rng);
             }
             Body::RumorDigestReply(entries) => {
-                drop(self.compare_rumor_digest(now, from, &entries, rng))
+                // It gets no reply, for which all origins would be looked at.
+                let cost = DIGEST_COST / DigestEntry::MAX_COUNT * entries.len();
+                self.compare_rumor_digest(now, from, &entries, cost);
             }
             Body::RumorRequest(wants) => self.serve_rumors(now, from, &wants),
             Body::WatermarksRequest => self.send_watermarks(now, from),
@@ -231,27 +206,20 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
 
     /// Does what has waited for a member, since a message may have brought its record.
     pub(crate) fn after_message(&mut self, now: Time, from: NodeId, rng: &mut dyn Rng) {
-        self.request_rumors(now);
         self.announce_join(from, now);
+        self.release_unsent(now);
         self.ask_topic_watermarks(from, now);
         self.release_early_forwards(now, rng);
     }
 
-    /// Fills a message with queued member updates and rumors, `first` before all others.
-    pub(crate) fn fill(&mut self, buf: &mut BytesMut, first: Option<UpdateKey>) {
-        let limit = self.retransmits();
-        self.legacy.fill(&mut self.outbox.updates, buf, self.outbox.room, limit, first);
-    }
-
-    /// Removes the rumors that are too old to be requested.
+    /// Forgets what is too old for the repair of rumors.
     pub(crate) fn expire_rumors(&mut self, now: Time) {
-        self.legacy.expire(now, self.config.rumors.kept);
         self.rumors.expire(now);
     }
 
     /// Sets the timer of repair, if no rumor is kept or missing yet.
     fn resume_repair(&mut self, now: Time) {
-        if !needs_repair(self.rumors, self.legacy) {
+        if !self.rumors.is_active() {
             // Keep the phase of the timer, so that nodes do not get into step.
             let interval = self.config.rumors.repair_interval.unwrap_or_default();
             *self.repair_at = next_tick(*self.repair_at, interval, now);
@@ -369,21 +337,9 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         self.on_batch_repair_timer(now, rng);
     }
 
-    /// Whether the record of a member, or of this node, has the tree.
-    fn has_tree(&self, node: NodeId) -> bool {
-        let record = self.members.table.get(node).map(|member| &member.record);
-        record.or_else(|| (node == self.node()).then_some(self.members.own)).is_some_and(has_tree)
-    }
-
-    fn has_feature(&self, node: NodeId, feature: Features) -> bool {
-        self.members
-            .table
-            .get(node)
-            .is_some_and(|it| unpack_features(&it.record.addresses).contains(feature))
-    }
-
-    fn has_own_feature(&self, feature: Features) -> bool {
-        unpack_features(&self.members.own.addresses).contains(feature)
+    /// Whether a member's record has its features. One of version 0.12 without them knows nothing of topics.
+    fn has_features(&self, node: NodeId) -> bool {
+        self.members.table.get(node).is_some_and(|member| member.record.has_features())
     }
 
     fn refresh_ring(&mut self) {
@@ -406,18 +362,14 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     /// Sends a message, and fills the rest of the packet with updates.
     fn send(&mut self, to: NodeId, via: Via, body: &Body) {
         let mut buf = encode_body(body);
-        self.fill(&mut buf, None);
+        let limit = self.retransmits();
+        self.outbox.updates.fill(&mut buf, self.outbox.room, limit, None);
         self.outbox.push(to, via, buf.freeze());
     }
 
     fn send_tree(&mut self, to: NodeId, via: Via, message: &TreeMessage<Bytes>) {
         self.outbox.push(to, via, message.encode());
     }
-}
-
-/// Whether rumors are kept or missing.
-fn needs_repair(rumors: &RumorState, legacy: &Legacy) -> bool {
-    legacy.has_kept() || rumors.is_active()
 }
 
 /// What it costs to compare a digest, as bytes served.
@@ -441,9 +393,5 @@ impl Broadcaster {
 
     pub(crate) fn rumors(&self) -> &RumorState {
         &self.rumors
-    }
-
-    pub(crate) fn has_batched_rumors(&self) -> bool {
-        self.legacy.batched_at.is_some()
     }
 }

@@ -1,4 +1,4 @@
-//! Which values of the quota apply to topics, to rumors, and while older members are in the cluster.
+//! Which values of the quota apply to topics, and which to rumors.
 
 use crate::config::Dissemination;
 
@@ -13,15 +13,14 @@ pub(crate) struct QuotaValues {
 /// The default quota.
 pub(crate) const HIGH_QUOTA: QuotaValues =
     QuotaValues { per_second: 120_000, burst: 120_000, bytes_per_second: 48 << 20 };
-/// That of 0.3 and 0.4.
+/// What the default counts as for rumors, and for topics if a member has lowered its quota.
 const LOW_QUOTA: QuotaValues =
     QuotaValues { per_second: 5000, burst: 5000, bytes_per_second: 4 << 20 };
-/// That of 0.1 and 0.2.
-const GOSSIP_QUOTA: QuotaValues =
-    QuotaValues { per_second: 100, burst: 200, bytes_per_second: 1 << 20 };
+/// The rumors that version 0.12 gossips in a second by default.
+const GOSSIPED_PER_SECOND: usize = 100;
 
 /// The values of the quota that a user has set. They apply as given even if they equal their defaults.
-// Complete: it has a flag for each value of the quota in `Dissemination`, which is released and cannot grow.
+// Complete: it has a flag for each value of the quota in `Dissemination`.
 #[derive(Clone, Copy, Debug, Default)]
 #[doc(hidden)]
 pub struct ChosenQuota {
@@ -79,11 +78,10 @@ impl QuotaConfig {
         if self.values.is_high() { self } else { self.low() }
     }
 
-    /// Returns the quota of rumors that are gossiped.
-    pub(crate) fn without_tree(self) -> Self {
-        // The files that 0.3 and 0.4 have printed set the low quota, which those versions lowered as their default.
-        let values = self.low().values.lowered(LOW_QUOTA, GOSSIP_QUOTA, ChosenQuota::default());
-        Self { values, ..self }
+    /// Returns how many rumors an origin of version 0.12 signs singly in a second, while a record has no features.
+    pub(crate) fn gossiped_per_second(self) -> usize {
+        let per_second = self.low().values.per_second;
+        if per_second == LOW_QUOTA.per_second { GOSSIPED_PER_SECOND } else { per_second }
     }
 }
 
@@ -98,23 +96,23 @@ impl From<&Dissemination> for QuotaConfig {
 mod tests {
     use super::*;
 
-    /// The values for topics, for rumors, and for gossiped rumors.
-    fn values(config: &Dissemination, chosen: ChosenQuota) -> [QuotaValues; 3] {
+    /// The values for topics and for rumors.
+    fn values(config: &Dissemination, chosen: ChosenQuota) -> [QuotaValues; 2] {
         let quota = QuotaConfig::new(config, chosen);
-        [quota.for_topics(), quota.low(), quota.without_tree()].map(|quota| quota.values)
+        [quota.for_topics(), quota.low()].map(|quota| quota.values)
     }
 
     #[test]
-    fn defaults_count_as_those_of_older_versions() {
+    fn the_defaults_count_as_less_for_rumors() {
         let all = values(&Dissemination::default(), ChosenQuota::default());
-        assert_eq!(all, [HIGH_QUOTA, LOW_QUOTA, GOSSIP_QUOTA]);
+        assert_eq!(all, [HIGH_QUOTA, LOW_QUOTA]);
     }
 
     #[test]
     fn a_chosen_default_applies_as_given_and_leaves_the_other_values_alone() {
         let chosen = ChosenQuota { burst: true, ..ChosenQuota::default() };
-        let expected = [HIGH_QUOTA, LOW_QUOTA, GOSSIP_QUOTA]
-            .map(|quota| QuotaValues { burst: HIGH_QUOTA.burst, ..quota });
+        let expected =
+            [HIGH_QUOTA, LOW_QUOTA].map(|quota| QuotaValues { burst: HIGH_QUOTA.burst, ..quota });
         assert_eq!(values(&Dissemination::default(), chosen), expected);
     }
 

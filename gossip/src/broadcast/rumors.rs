@@ -1,8 +1,7 @@
 //! The state of rumors: which were received, and which are missing.
 //!
-//! Rumors travel over the [tree](crate::broadcast::tree), and by gossip while a member
-//! lacks that. Repair brings the rest: while a node keeps rumors, it regularly sends a digest of
-//! them to a random member, which requests exactly what it lacks.
+//! Rumors travel over the [tree](crate::broadcast::tree). Repair brings the rest: while a node keeps
+//! rumors, it regularly sends a digest of them to a random member, which requests exactly what it lacks.
 //!
 //! Each start of an origin numbers its rumors from 1, and has a delivery window of its own. Repair goes on
 //! after a start has ended, since a member may have been cut off at that time.
@@ -11,11 +10,8 @@
 //!
 //! - **A signed rumor** alone moves a delivery window. By its number, the origin itself states that
 //!   all lower ones exist, so they may be given up.
-//! - **Digests and announcements** are not signed by the origin. They only make a node request
-//!   rumors from their sender: those missing below the highest number received, the next 63, and
-//!   the highest number that the sender claims. If the sender has none of them, a bounded number of
-//!   requests was in vain. No window changes, so there is no gap. The requests to one peer at a
-//!   time are bounded, so a false one does not keep others from being asked.
+//! - **A digest** is not signed by the origin. It only makes a node request the missing rumors from its
+//!   sender. No window changes, so there is no gap, and a false digest does not keep others from being asked.
 //! - **A watermark** says after which number a joiner expects rumors. If it is too low, the joiner
 //!   reports a gap for older rumors. If it is too high, the joiner reports no gaps until it has
 //!   received rumors below it for longer than rumors are kept. In neither case does it suppress a
@@ -30,6 +26,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use rumormill_transport_api::{NodeId, Rate, RateUsage};
 
 use crate::{
@@ -151,17 +148,14 @@ impl RumorState {
         }
     }
 
-    /// Takes the epoch and number of this node's next rumor, if its quota allows it, or `lowered` in place
-    /// of that.
+    /// Takes the epoch and number of this node's next rumor, if its quota allows it.
     pub(crate) fn reserve_number(
         &mut self,
         len: usize,
-        lowered: Option<Quota>,
         now: Time,
     ) -> Result<(u64, u64), BroadcastError> {
         self.check_len(len)?;
-        let quota = lowered.unwrap_or(self.own.quota);
-        self.own.usage.reserve(len, quota, now)?;
+        self.own.usage.reserve(len, self.own.quota, now)?;
         self.own.last += 1;
         self.own.last_broadcast = now;
         Ok((self.own.epoch, self.own.last))
@@ -174,52 +168,14 @@ impl RumorState {
     }
 
     /// Starts another epoch of this node. If no member can have received its rumors, they keep their
-    /// numbers, and their earlier epoch and last number are returned.
-    pub(crate) fn restart(&mut self, epoch: u64, is_unheard: bool) -> Option<(u64, u64)> {
+    /// numbers, and their earlier epoch is returned.
+    pub(crate) fn restart(&mut self, epoch: u64, is_unheard: bool) -> Option<u64> {
         let earlier = std::mem::replace(&mut self.own.epoch, epoch);
         self.catch_up.remove(self.own.node, earlier);
         if !is_unheard {
             self.own.last = 0;
         }
-        is_unheard.then_some((earlier, self.own.last))
-    }
-
-    /// Checks a single rumor with a payload of `len` bytes. `current_epoch` is the epoch of its origin's
-    /// record.
-    pub(crate) fn precheck(
-        &self,
-        id: RumorId,
-        len: usize,
-        current_epoch: u64,
-        quota: Quota,
-        now: Time,
-    ) -> RumorPrecheck {
-        let origin = self.origins.get(&id.origin);
-        let is_stale = match self.window(id.origin, id.epoch) {
-            Some(window) => window.is_settled(id.number),
-            None => !self.may_open(id.origin, id.epoch, current_epoch) || id.number == 0,
-        };
-        let usage = origin.map_or_else(QuotaUsage::default, |origin| origin.usage);
-        match () {
-            () if is_stale => RumorPrecheck::Stale,
-            () if usage.wait(len, quota, now) != Duration::ZERO => RumorPrecheck::Excessive,
-            () => RumorPrecheck::Wanted,
-        }
-    }
-
-    /// Accepts a single rumor that is wanted and verified. Returns the gaps that it reveals.
-    pub(crate) fn accept(&mut self, rumor: &Rumor, quota: Quota, now: Time) -> Vec<Gap> {
-        let id = rumor.id();
-
-        let mut gaps = self.ensure_window(id, now);
-        let kept = self.config.kept;
-        if let Some(origin) = self.origins.get_mut(&id.origin) {
-            origin.is_gone = false;
-            origin.usage.take(rumor.bytes.len(), quota, now);
-        }
-        let deliver = |window: &mut DeliveryWindow| window.mark_delivered(id.number, now, kept);
-        gaps.extend(self.update_window(id.origin, id.epoch, deliver));
-        gaps
+        is_unheard.then_some(earlier)
     }
 
     fn windows(&self, node: NodeId) -> &[DeliveryWindow] {
@@ -422,7 +378,6 @@ impl RumorState {
         }
         let mut rumors = Vec::new();
         gaps.extend(self.update_window(origin, epoch, |window| {
-            window.allow_widening();
             let mut lost = Vec::new();
             for (_, rumor) in batch.entries() {
                 if !window.is_settled(rumor.number) {
@@ -435,7 +390,7 @@ impl RumorState {
         // A receiver's queue counts only these, so they must not keep the rest of the batch alive.
         if (rumors.len() as u64) < batch.count() {
             for rumor in &mut rumors {
-                *rumor = Rumor::unsigned(rumor.id(), rumor.bytes.to_vec().into());
+                rumor.bytes = Bytes::copy_from_slice(&rumor.bytes);
             }
         }
         (rumors, gaps)

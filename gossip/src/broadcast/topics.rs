@@ -93,8 +93,6 @@ pub(crate) struct Standing {
     /// The epoch of its record.
     pub(crate) epoch: u64,
     pub(crate) presence: Presence,
-    /// Whether it has the feature `TOPIC_ENDS`.
-    pub(crate) announces_end: bool,
     /// Whether this node has known it alive.
     pub(crate) was_live: bool,
     /// Whether this node has known it in another epoch.
@@ -163,6 +161,11 @@ impl Topics {
     /// The numbers in all gaps whose size is known.
     pub(crate) fn lost(&self) -> u64 {
         self.sink.lost
+    }
+
+    /// The last batches that were not kept, because there were too many bytes.
+    pub(crate) fn dropped_last(&self) -> u64 {
+        self.sink.dropped_last
     }
 
     /// How long a held batch waits if repair brings nothing.
@@ -355,8 +358,8 @@ impl Topics {
         self.update(node, now, |topics, origin| {
             origin.usage.take_batch(&batch, topics.quota, now);
             origin.last_received = now;
-            if let Some(standing) = standing.filter(|_| origin.start(epoch).is_none()) {
-                topics.add_by_batch(origin, &batch, standing, now);
+            if standing.is_some() && origin.start(epoch).is_none() {
+                topics.add_by_batch(origin, &batch, now);
             }
             let Some(start) = origin.start_mut(epoch) else { return };
             start.hold(batch, now, &mut topics.sink);
@@ -381,9 +384,9 @@ impl Topics {
         self.start(node, epoch).is_some_and(|start| start.is_early(first))
     }
 
-    fn add_by_batch(&mut self, origin: &mut Origin, batch: &Batch, standing: Standing, now: Time) {
+    fn add_by_batch(&mut self, origin: &mut Origin, batch: &Batch, now: Time) {
         let id = batch.id;
-        let mut start = self.new_start(id.origin, id.epoch, standing, now);
+        let mut start = self.new_start(id.origin, id.epoch, now);
         if self.baseline.owes_nothing() && origin.starts.is_empty() {
             // It was signed before this node is ready, so it is as good as a watermark.
             start = Start::new(id.origin, id.epoch, id.first, now);
@@ -410,10 +413,9 @@ impl Topics {
         }
     }
 
-    fn new_start(&self, node: NodeId, epoch: u64, standing: Standing, now: Time) -> Start {
+    fn new_start(&self, node: NodeId, epoch: u64, now: Time) -> Start {
         let promised = self.baseline.promised(short_id(node), epoch);
         let mut start = Start::new(node, epoch, promised, now);
-        start.announces_end = standing.announces_end;
         start.was_apart = epoch < self.last.0 && self.baseline.certain(short_id(node)) < (epoch, 0);
         start
     }
@@ -447,7 +449,7 @@ impl Topics {
         }
         self.update(node, now, |topics, origin| {
             if let Some(standing) = running.filter(|_| origin.starts.is_empty()) {
-                let mut start = topics.new_start(node, standing.epoch, standing, now);
+                let mut start = topics.new_start(node, standing.epoch, now);
                 if standing.presence != Presence::Live {
                     // It has failed before this node joined.
                     start.phase = Phase::Reported { after: 0 };
@@ -463,10 +465,10 @@ impl Topics {
 
     /// Notes that a start which goes silent may have published, although no message has arrived.
     pub(crate) fn doubt(&mut self, node: NodeId, standing: Standing, now: Time) {
-        if standing.announces_end && self.start(node, standing.epoch).is_none() {
+        if self.start(node, standing.epoch).is_none() {
             self.update(node, now, |topics, origin| {
                 if standing.epoch >= origin.front {
-                    let start = topics.new_start(node, standing.epoch, standing, now);
+                    let start = topics.new_start(node, standing.epoch, now);
                     origin.insert(start, now, &mut topics.sink);
                 }
             });
@@ -592,7 +594,7 @@ impl Topics {
             let is_in_time = origin.inquiry.is_some() || !origin.starts.iter().any(Start::has_held);
             let is_possible = (origin.front..=standing.epoch).contains(&epoch);
             if origin.start(epoch).is_none() && is_possible && is_in_time {
-                let mut start = topics.new_start(node, epoch, standing, now);
+                let mut start = topics.new_start(node, epoch, now);
                 start.claimed = highest;
                 origin.insert(start, now, &mut topics.sink);
                 origin.review(Some(standing), topics.timeouts, now, &mut topics.sink);

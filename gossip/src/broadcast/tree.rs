@@ -1,4 +1,4 @@
-//! The tree that carries rumors and topic messages among members with the feature `TREE`.
+//! The tree that carries rumors and topic messages.
 //!
 //! Every node knows all members, so it computes the tree and keeps no state for it (El-Ansary, Alima,
 //! Brand, Haridi: *Efficient Broadcast in Structured P2P Networks*, IPTPS 2003). The members form a
@@ -61,8 +61,7 @@ use crate::{
         },
     },
     config::Config,
-    counters::BroadcastCounters,
-    signed::batch::{Entry, MAX_ENTRIES, Sequence},
+    signed::batch::{BatchId, Entry, MAX_ENTRIES, Sequence},
     time::Time,
 };
 
@@ -77,6 +76,8 @@ pub(crate) struct Tree {
     pub(crate) store: BatchStore,
     pub(crate) forwards: Forwards,
     pub(crate) early: EarlyForwards,
+    /// The batches of rumors that this node has signed without a live member, the oldest first.
+    pub(crate) unsent: VecDeque<BatchId>,
     pub(crate) joins: Joins,
     pub(crate) claims: Claims,
     pub(crate) copies: Copies,
@@ -84,8 +85,6 @@ pub(crate) struct Tree {
     pub(crate) topics: Topics,
     /// When the next digest is sent, if batches are kept.
     pub(crate) repair_at: Time,
-
-    pub(crate) counters: BroadcastCounters,
     pending: [Pending; 2],
 }
 
@@ -144,14 +143,13 @@ impl Tree {
             store: BatchStore::new(&config.rumors, own),
             forwards: Forwards::new(config),
             early: EarlyForwards::default(),
+            unsent: VecDeque::new(),
             joins: Joins::default(),
             claims: Claims::default(),
             copies: Copies::default(),
             missing: Missing::default(),
             topics: Topics::new(config, quota, own, epoch, now),
             repair_at: now,
-
-            counters: BroadcastCounters::default(),
             pending: Default::default(),
         }
     }
@@ -207,10 +205,21 @@ impl Tree {
     }
 }
 
+impl Claim {
+    fn key(self) -> ClaimKey {
+        (self.peer, self.sequence, self.origin, self.epoch)
+    }
+}
+
 impl Claims {
+    /// Whether a claim of the same peer waits that goes at least as far.
+    pub(crate) fn covers(&self, claim: Claim) -> bool {
+        self.waiting.get(&claim.key()).is_some_and(|waiting| waiting.highest >= claim.highest)
+    }
+
     /// Adds a claim, in place of an earlier one of that peer. Returns whether there was room.
     pub(crate) fn insert(&mut self, claim: Claim, due: Time) -> bool {
-        let key = (claim.peer, claim.sequence, claim.origin, claim.epoch);
+        let key = claim.key();
         let has_room = self.due.len() < MAX_CLAIMS;
         if has_room && self.waiting.insert(key, claim).is_none() {
             self.due.insert(self.due.partition_point(|(other, _)| *other <= due), (due, key));

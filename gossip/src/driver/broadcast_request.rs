@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use crate::{
-    BroadcastCounters, BroadcastError, Dissemination, Gossip, Input, RumorId, Time,
+    BroadcastError, Dissemination, Gossip, Input, RumorId, Time,
     broadcast::{OVERHEAD, quota_config::QuotaConfig, topics::Delivery},
     driver::{
         Command, Driver, now, publish_queue::PublishQueue, rumor_channel::RumorReceiver,
@@ -87,11 +87,6 @@ impl Gossip {
     /// Subscribes to the rumors of other members, from now on.
     pub fn rumors(&self) -> RumorReceiver {
         RumorReceiver::new(&self.rumor_channel)
-    }
-
-    /// What the tree has carried, and what became of topic messages.
-    pub fn broadcast_counters(&self) -> BroadcastCounters {
-        self.topics.counters()
     }
 
     /// The number of topic messages that this node has published since it last heard a member.
@@ -225,11 +220,10 @@ impl Driver {
             self.broadcasts.hub.deliver(delivery, is_held_back, now, name_of);
         }
         self.broadcasts.hub.set_awaits_watermarks(self.swim.broadcaster.awaits_watermarks());
-        *self.broadcasts.hub.counters.lock() = self.swim.broadcast_counters();
     }
 
     pub(super) async fn yield_to_subscribers(&mut self) {
-        let counters = self.swim.broadcast_counters();
+        let counters = self.swim.counters();
         let delivered = counters.received + counters.topic_published;
         if delivered - self.broadcasts.yielded_at >= MAX_DELIVERIES_IN_A_ROW {
             self.broadcasts.yielded_at = delivered;

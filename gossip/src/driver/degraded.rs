@@ -29,6 +29,7 @@ impl Gossip {
 
     /// Sets whether this node finds out that it is [degraded](Self::degraded_members), and tells the
     /// members. It takes effect within a probe interval. A `rumormill::Node` switches it on by default.
+    #[doc(hidden)]
     pub fn set_degradation(&self, is_enabled: bool) {
         self.degraded.is_enabled.store(is_enabled, Relaxed);
     }

@@ -21,6 +21,7 @@ use crate::{Event, KeyConflict};
 pub struct EventStream(Option<Receiving>);
 
 /// This many events were dropped, because the stream was polled too late. Later ones follow.
+// Complete: it is a count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0} events were missed; poll the stream more often")]
 pub struct MissedEvents(pub u64);

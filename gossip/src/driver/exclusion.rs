@@ -40,6 +40,7 @@ impl Gossip {
     }
 
     /// Sets or ends the exclusion. Membership goes on, so that the node notices when it is admitted again.
+    #[doc(hidden)]
     pub fn set_exclusion(&self, exclusion: Option<Exclusion>) {
         self.topics.queue.set_exclusion(exclusion);
         self.exclusion.send_if_modified(|known| replace(known, exclusion) != exclusion);

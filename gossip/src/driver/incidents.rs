@@ -11,11 +11,13 @@ use crate::{
 
 impl Gossip {
     /// How often this node has stalled, and how often members have dropped it. Both are logged as warnings.
+    #[doc(hidden)]
     pub fn incidents(&self) -> Incidents {
         *self.incidents.borrow()
     }
 
     /// The last stall and the last drop of this node, if there are any, each with the time since then.
+    #[doc(hidden)]
     pub fn last_incidents(&self) -> Vec<(Incident, Duration)> {
         let now = now(&self.endpoint.clock());
         let last = self.incidents().since(Incidents::default());

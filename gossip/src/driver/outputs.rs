@@ -4,23 +4,19 @@ use std::{collections::BTreeSet, mem, sync::atomic::Ordering::Relaxed, time::Dur
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    Class, Endpoint, Features,
+    Class, Endpoint,
     flow::{Arriving, FlowStatus, Receipt},
 };
 use rumormill_transport_api::NodeId;
-use tracing::{debug, trace, warn};
+use tracing::{trace, warn};
 
 use crate::{
     Conns, Event, Member, MemberStatus, Output, Time, Via,
-    broadcast::tree::{
-        compressed::{Expanded, is_compressed},
-        wire::{FORWARDS, flow_of, required_feature},
-    },
+    broadcast::tree::wire::{FORWARDS, flow_of},
     driver::{
         Driver, KeyConflict, RumorEvent,
         member_list::{unpack_all, update_own},
     },
-    message::required_member_feature,
     unpack,
 };
 
@@ -122,13 +118,7 @@ impl Driver {
         });
     }
 
-    pub(super) fn send(
-        &mut self,
-        to: NodeId,
-        via: Via,
-        mut bytes: Bytes,
-        receipt: Option<Receipt>,
-    ) {
+    pub(super) fn send(&mut self, to: NodeId, via: Via, bytes: Bytes, receipt: Option<Receipt>) {
         self.restore_peer(to);
         let former = self.swim.member(to).map(Member::status).filter(|status| !status.is_live());
         // A message over a stream answers the member, or follows the dial that has reached it.
@@ -137,21 +127,6 @@ impl Driver {
             if via == Via::Anew || (has_failed && self.former_members.has_room_for_gossip()) {
                 self.former_members.dial(&self.endpoint, to);
             }
-            return;
-        }
-        // The member was rolled back, and its new record has not arrived yet.
-        if is_compressed(&bytes)
-            && self.endpoint.require_features(to, Features::COMPRESSION).is_err()
-        {
-            debug!(%to, "the member is too old for a compressed batch; sending the plain one");
-            let expanded =
-                Expanded::new(&bytes).expect("invariant: the parts of a batch expand to it");
-            bytes = expanded.whole.into();
-        }
-        if let Some(feature) = required_feature(&bytes).or_else(|| required_member_feature(&bytes))
-            && self.endpoint.require_features(to, feature).is_err()
-        {
-            self.unsent.fetch_add(1, Relaxed);
             return;
         }
         if via == Via::Anew {
@@ -208,6 +183,10 @@ impl Conns for Endpoint {
 
     fn arriving(&self) -> Option<Arriving> {
         self.gossip_arriving()
+    }
+
+    fn max_message(&self) -> usize {
+        Self::max_message(self)
     }
 
     fn keeps_receipts(&self) -> bool {

@@ -27,6 +27,7 @@ pub struct RumorReceiver {
 }
 
 /// What a [`RumorReceiver`] receives.
+// Complete: a rumor arrives, is lost to this node, or is missed by this receiver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RumorEvent {
     /// A member has broadcast a rumor.
@@ -144,7 +145,7 @@ impl ChannelState {
 
 fn cost(event: &RumorEvent) -> usize {
     match event {
-        RumorEvent::Rumor(rumor) => size_of::<RumorEvent>() + BUFFER_OVERHEAD + rumor.whole().len(),
+        RumorEvent::Rumor(rumor) => size_of::<RumorEvent>() + BUFFER_OVERHEAD + rumor.bytes.len(),
         RumorEvent::Gap(_) | RumorEvent::Missed(_) => size_of::<RumorEvent>(),
     }
 }
@@ -217,7 +218,7 @@ mod tests {
     }
 
     fn event(number: u64, len: usize) -> RumorEvent {
-        RumorEvent::Rumor(rumor(1, 1, number, &vec![0; len]))
+        RumorEvent::Rumor(rumor(1, 1, number, &vec![0; len]).entries().next().unwrap().1)
     }
 
     #[tokio::test]

@@ -22,8 +22,7 @@ use crate::{
 /// included.
 ///
 /// The messages of each origin arrive in the order in which it published them, at most once. A
-/// subscriber that misses some gets a [gap](crate::TopicGap) in their place. Members of versions 0.1 and
-/// 0.2 get no topic messages.
+/// subscriber that misses some gets a [gap](crate::TopicGap) in their place.
 ///
 /// The handle is cheap to clone, and does not keep the node running.
 ///

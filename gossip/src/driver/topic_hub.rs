@@ -18,7 +18,7 @@ use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::sync::Notify;
 
 use crate::{
-    BroadcastCounters, GapCause, Time, TopicGap,
+    Counters, GapCause, Time, TopicGap,
     broadcast::topics::{Delivery, gap_reason::GapReason},
     driver::{
         gap_log::GapLog,
@@ -35,7 +35,6 @@ pub(super) struct TopicHub {
     pub(super) queue: PublishQueue,
     /// The zone that was set last, until the driver has taken it.
     pub(super) new_zone: Mutex<Option<Option<Box<str>>>>,
-    pub(super) counters: Mutex<BroadcastCounters>,
     /// Messages that subscribers have missed.
     pub(super) missed: AtomicU64,
     pub(super) gaps: GapLog,
@@ -80,7 +79,6 @@ impl TopicHub {
             subscribers: Mutex::new(Subscribers::new(max_burst_bytes)),
             queue,
             new_zone: Mutex::default(),
-            counters: Mutex::default(),
             missed: AtomicU64::new(0),
             gaps: GapLog::default(),
             awaits_watermarks: AtomicBool::new(false),
@@ -168,9 +166,9 @@ impl TopicHub {
         self.set_awaits_watermarks(false);
     }
 
-    pub(super) fn counters(&self) -> BroadcastCounters {
-        let counters = *self.counters.lock();
-        BroadcastCounters {
+    /// Adds what was published and missed here to the counters.
+    pub(super) fn count(&self, counters: Counters) -> Counters {
+        Counters {
             topic_published: self.queue.accepted(),
             topic_missed: self.missed.load(Relaxed),
             ..counters

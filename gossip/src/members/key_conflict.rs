@@ -52,8 +52,7 @@ pub(crate) enum Resolution {
 
 /// The age of a process as a member, rounded down, and its session.
 ///
-/// The age is in the number of a record's version, as an exponent and a step within it. Nodes of 0.1
-/// and 0.2 know only the exponent.
+/// The age is in the number of a record's version, as an exponent and a step within it.
 #[derive(Clone, Copy, Debug)]
 struct Rank {
     /// 0 at the moment in which a process becomes a member, then 1, and one more with each doubling

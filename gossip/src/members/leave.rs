@@ -11,6 +11,7 @@ use crate::time::Time;
 
 /// How far the news of this node's leave has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub struct LeaveReport {
     /// How many members were asked to confirm it, without those that have left meanwhile.
     pub asked: usize,
@@ -134,12 +135,6 @@ impl Leave {
         if left > 0 && self.unconfirmed.is_empty() {
             self.end = Some(now + linger);
         }
-    }
-
-    /// Keeps the leave from ending before `until`, because rumors of this node are still queued.
-    /// The deadline holds all the same.
-    pub(crate) fn extend_until(&mut self, until: Time) {
-        self.end = self.end.map(|end| end.max(until));
     }
 
     /// Returns the members to ask now, again or for the first time.

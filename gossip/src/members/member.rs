@@ -2,12 +2,10 @@
 
 use blake3::Hasher;
 use bytes::Bytes;
-use rumormill_endpoint::Features;
 use rumormill_transport_api::{Addr, NodeId};
 
 use crate::{
     detector::suspicion::Suspicion,
-    encoding::unpack_features,
     members::names::{ClaimBasis, NameClaim},
     signed::{
         accusation::{Accusation, AccusationKind},
@@ -36,8 +34,7 @@ pub struct Member {
     pub(crate) first_epoch: u64,
     /// Whether this node has known it in another epoch.
     pub(crate) has_restarted: bool,
-    /// The latest of those epochs that has ended without a leave, if it would have announced its last
-    /// topic message.
+    /// The latest of those epochs that has ended without a leave.
     pub(crate) crashed_epoch: Option<u64>,
     /// What its claim to its name is based on.
     pub(crate) name_basis: ClaimBasis,
@@ -46,6 +43,7 @@ pub struct Member {
 }
 
 /// The status of a member.
+// Complete: these are the states of SWIM, and a leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MemberStatus {
     /// It answers probes.
@@ -60,6 +58,7 @@ pub enum MemberStatus {
 
 /// A member, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct MemberInfo {
     /// Its id.
     pub node: NodeId,
@@ -110,8 +109,7 @@ impl Member {
         let epoch = previous.record.version.epoch;
         let has_crashed = previous.record.session != self.record.session
             && previous.standing != MemberStatus::Left
-            && previous.is_announced
-            && previous.has_topic_ends();
+            && previous.is_announced;
         self.first_epoch = previous.first_epoch;
         self.has_restarted = previous.has_restarted || epoch != self.record.version.epoch;
         self.crashed_epoch = if has_crashed { Some(epoch) } else { previous.crashed_epoch };
@@ -120,10 +118,6 @@ impl Member {
     /// Whether this node has declared it failed while it may have been cut off itself.
     pub(crate) fn has_withheld_failure(&self) -> bool {
         self.failure.as_ref().is_some_and(|failure| failure.kind == AccusationKind::Suspect)
-    }
-
-    pub(crate) fn has_topic_ends(&self) -> bool {
-        unpack_features(&self.record.addresses).contains(Features::TOPIC_ENDS)
     }
 
     /// Its latest record.
@@ -156,6 +150,20 @@ impl Member {
 }
 
 impl MemberInfo {
+    /// Creates one from its fields, as a client gets them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(
+        node: NodeId,
+        name: Box<str>,
+        addresses: Vec<Addr>,
+        standing: MemberStatus,
+        metadata: Option<Bytes>,
+        version: Version,
+    ) -> Self {
+        Self { node, name, addresses, standing, metadata, version }
+    }
+
     /// Its status: whether it is alive, suspected, failed or has left.
     #[must_use]
     pub fn status(&self) -> MemberStatus {

@@ -3,14 +3,7 @@
 use bytes::{Buf, BufMut, BytesMut};
 use rumormill_transport_api::cursor::array;
 
-use crate::{
-    encoding::Malformed,
-    message::lists::ListItem,
-    signed::{
-        accusation::{ShortId, short_id},
-        rumor::RumorId,
-    },
-};
+use crate::{encoding::Malformed, message::lists::ListItem, signed::accusation::ShortId};
 
 /// Rumors of an origin in one epoch that a node requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,55 +34,39 @@ impl ListItem for WantedNumbers {
 }
 
 impl WantedNumbers {
-    /// Returns entries that request exactly these rumors, which are sorted.
-    pub(crate) fn of(ids: &[RumorId]) -> Vec<Self> {
-        let mut wanted: Vec<(RumorId, Self)> = Vec::new();
-        for id in ids {
-            let last = wanted.last_mut().and_then(|(first, want)| {
-                let is_same = (first.origin, first.epoch) == (id.origin, id.epoch);
-                let offset = id.number.checked_sub(first.number).filter(|offset| *offset < 64);
-                offset.filter(|_| is_same).map(|offset| (want, offset))
-            });
-            match last {
-                Some((want, offset)) => want.map |= 1 << offset,
-                None => wanted.push((*id, Self::one(*id))),
-            }
-        }
-        wanted.into_iter().map(|(_, want)| want).collect()
+    /// Returns the entries that request the numbers of a range, including both ends.
+    pub(crate) fn of(
+        by: ShortId,
+        epoch: u64,
+        (from, to): (u64, u64),
+    ) -> impl Iterator<Item = Self> {
+        let entry = move |first: u64| {
+            let map = u64::MAX >> 63_u64.saturating_sub(to - first);
+            Self { by, epoch, first, map }
+        };
+        (from..=to).step_by(64).map(entry)
     }
 
-    fn one(id: RumorId) -> Self {
-        let RumorId { origin, epoch, number } = id;
-        Self { by: short_id(origin), epoch, first: number, map: 1 }
-    }
-
-    /// The requested numbers.
-    pub(crate) fn numbers(self) -> impl Iterator<Item = u64> {
-        let bits = (0..64_u64).filter(move |bit| self.map >> bit & 1 == 1);
-        bits.filter_map(move |bit| self.first.checked_add(bit))
+    /// The lowest and the highest of the requested numbers.
+    pub(crate) fn range(self) -> Option<(u64, u64)> {
+        let number = |bit: u32| self.first.saturating_add(bit.into());
+        Some((number(self.map.trailing_zeros()), number(self.map.checked_ilog2()?)))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use rumormill_transport_api::NodeId;
-
     use super::*;
 
-    fn id(byte: u8, epoch: u64, number: u64) -> RumorId {
-        RumorId { origin: NodeId([byte; 32]), epoch, number }
-    }
-
     #[test]
-    fn wanted_numbers_cover_exactly_the_requested_rumors() {
-        let ids = [1, 2, 64, 65, 200, u64::MAX].map(|number| id(1, 1, number));
-        let ids: Vec<_> = ids.into_iter().chain([id(1, 2, 201), id(2, 2, 202)]).collect();
-        let wanted = WantedNumbers::of(&ids);
-        let numbers: Vec<Vec<u64>> = wanted.iter().map(|want| want.numbers().collect()).collect();
-        let expected: [&[u64]; 6] = [&[1, 2, 64], &[65], &[200], &[u64::MAX], &[201], &[202]];
-        assert_eq!(numbers, expected);
-        assert_eq!((wanted[4].epoch, wanted[5].by), (2, [2; 8]));
-        let all = WantedNumbers { map: u64::MAX, ..wanted[3] };
-        assert_eq!(all.numbers().count(), 1, "there is nothing above");
+    fn wanted_numbers_cover_exactly_their_range() {
+        let entries = |range| WantedNumbers::of([1; 8], 1, range);
+        let ranges = |range| entries(range).filter_map(WantedNumbers::range).collect::<Vec<_>>();
+        assert_eq!(ranges((5, 5)), [(5, 5)]);
+        assert_eq!(ranges((1, 130)), [(1, 64), (65, 128), (129, 130)]);
+        let last = entries((u64::MAX, u64::MAX)).next().unwrap();
+        assert_eq!(WantedNumbers { map: u64::MAX, ..last }.range(), Some((u64::MAX, u64::MAX)));
+        assert_eq!(WantedNumbers { first: 1, map: 0b1010, ..last }.range(), Some((2, 4)));
+        assert_eq!(WantedNumbers { map: 0, ..last }.range(), None);
     }
 }

@@ -14,8 +14,6 @@ use std::{
 use bytes::{BufMut, Bytes, BytesMut};
 use rumormill_transport_api::NodeId;
 
-use crate::signed::rumor::RumorId;
-
 /// Updates that are being gossiped.
 #[derive(Debug)]
 pub(crate) struct BroadcastQueue<K> {
@@ -83,14 +81,6 @@ impl BroadcastQueue<UpdateKey> {
     }
 }
 
-impl BroadcastQueue<RumorId> {
-    /// Whether rumors of this origin are queued.
-    pub(crate) fn has_from(&self, origin: NodeId) -> bool {
-        let from = RumorId { origin, epoch: 0, number: 0 };
-        self.items.range(from..).next().is_some_and(|(id, _)| id.origin == origin)
-    }
-}
-
 impl<K: Copy + Ord> BroadcastQueue<K> {
     /// Creates a queue of at most `capacity` updates. Beyond it, those that were sent most are
     /// dropped and counted.
@@ -102,40 +92,11 @@ impl<K: Copy + Ord> BroadcastQueue<K> {
         self.items.is_empty()
     }
 
-    /// Appends updates to `buf` until it is `room` bytes long, `first` before all others, and
-    /// removes those that were sent `limit` times. This queue and `others` get half of the room
-    /// each, and what one leaves the other uses; at least one update of this queue is included in
-    /// any case. Returns how many bytes each got.
-    pub(crate) fn fill<O: Copy + Ord>(
-        &mut self,
-        others: &mut BroadcastQueue<O>,
-        buf: &mut BytesMut,
-        room: usize,
-        limit: u32,
-        first: Option<K>,
-    ) -> (usize, usize) {
-        let mut ours = Vec::new();
-        let mut theirs = Vec::new();
-        let start = buf.len();
-        let half = start + room.saturating_sub(start) / 2;
-        self.pick(buf, half, usize::MAX, first, &mut ours);
-        if ours.is_empty() {
-            self.pick(buf, room, 1, first, &mut ours);
-        }
-        let others_start = buf.len();
-        others.pick(buf, room, usize::MAX, None, &mut theirs);
-        let others_len = buf.len() - others_start;
-        self.pick(buf, room, usize::MAX, None, &mut ours);
-        ours.into_iter().for_each(|key| self.sent(key, limit));
-        theirs.into_iter().for_each(|key| others.sent(key, limit));
-        (buf.len() - start - others_len, others_len)
-    }
-
-    /// Appends updates to `buf` until it is `room` bytes long, and removes those that were sent
-    /// `limit` times.
-    pub(crate) fn fill_alone(&mut self, buf: &mut BytesMut, room: usize, limit: u32) {
+    /// Appends updates to `buf` until it is `room` bytes long, `first` before all others, and removes those
+    /// that were sent `limit` times.
+    pub(crate) fn fill(&mut self, buf: &mut BytesMut, room: usize, limit: u32, first: Option<K>) {
         let mut picked = Vec::new();
-        self.pick(buf, room, usize::MAX, None, &mut picked);
+        self.pick(buf, room, first, &mut picked);
         picked.into_iter().for_each(|key| self.sent(key, limit));
     }
 
@@ -150,7 +111,7 @@ impl<K: Copy + Ord> BroadcastQueue<K> {
         let mut packets = vec![head.clone(); count];
         let mut picked = Vec::new();
         for packet in &mut packets {
-            self.pick(packet, room, usize::MAX, None, &mut picked);
+            self.pick(packet, room, None, &mut picked);
         }
         if picked.len() == self.items.len() {
             return None;
@@ -159,16 +120,8 @@ impl<K: Copy + Ord> BroadcastQueue<K> {
         Some(packets)
     }
 
-    /// Appends the updates that `buf` has room for and that are not in `picked`, until that has
-    /// `max_picked`.
-    fn pick(
-        &self,
-        buf: &mut BytesMut,
-        room: usize,
-        max_picked: usize,
-        first: Option<K>,
-        picked: &mut Vec<K>,
-    ) {
+    /// Appends the updates that `buf` has room for and that are not in `picked`.
+    fn pick(&self, buf: &mut BytesMut, room: usize, first: Option<K>, picked: &mut Vec<K>) {
         let mut skipped = 0;
         let others = self.order.iter().map(|(_, _, key)| *key).filter(|key| Some(*key) != first);
         for key in first.into_iter().chain(others) {
@@ -182,9 +135,6 @@ impl<K: Copy + Ord> BroadcastQueue<K> {
                 }
                 false if skipped < MAX_SKIPPED => skipped += 1,
                 false => break,
-            }
-            if max_picked <= picked.len() {
-                break;
             }
         }
     }
@@ -243,8 +193,8 @@ mod tests {
 
     /// Fills a packet, and returns the first byte of each update in it.
     fn packet(queue: &mut BroadcastQueue<UpdateKey>, room: usize, limit: u32) -> Vec<u8> {
-        let (mut buf, mut none) = (BytesMut::new(), BroadcastQueue::<UpdateKey>::new(1));
-        queue.fill(&mut none, &mut buf, room, limit, None);
+        let mut buf = BytesMut::new();
+        queue.fill(&mut buf, room, limit, None);
         assert!(buf.len() <= room);
         buf.chunks(10).map(|update| update[0]).collect()
     }
@@ -290,38 +240,8 @@ mod tests {
     fn the_update_given_as_first_goes_first_and_once() {
         let (mut queue, mut buf) = (queue([1, 2, 3]), BytesMut::new());
         let first = Some(UpdateKey::Record(node(1)));
-        queue.fill(&mut BroadcastQueue::<UpdateKey>::new(1), &mut buf, 20, 9, first);
+        queue.fill(&mut buf, 20, 9, first);
         assert_eq!((buf[0], buf[10], buf.len()), (1, 3, 20));
-    }
-
-    /// Checks that updates of `len` bytes get their share beside others of `other` bytes.
-    fn check_starving(len: usize, other: usize, room: usize) {
-        let (mut ours, mut theirs) =
-            (BroadcastQueue::<u64>::new(9999), BroadcastQueue::<u64>::new(9999));
-        let (mut sent, mut of_them) = (0, 0);
-        for packet in 0..100 {
-            (0..20).for_each(|n| ours.put(20 * packet + n, vec![1; len].into()));
-            (0..20).for_each(|n| theirs.put(20 * packet + n, vec![2; other].into()));
-            let mut buf = BytesMut::new();
-            let got = match packet % 2 {
-                0 => ours.fill(&mut theirs, &mut buf, room, 4, None),
-                _ => theirs.fill(&mut ours, &mut buf, room, 4, None),
-            };
-            assert_eq!(got.0 + got.1, buf.len());
-            assert!(buf.len() <= room);
-            sent += buf.iter().filter(|byte| **byte == 1).count();
-            of_them += buf.iter().filter(|byte| **byte == 2).count();
-        }
-        let least = (room / 2 / len * len).max(len) * 50;
-        assert!(least <= sent, "{len} beside {other}: {sent}");
-        assert!(100 * room <= sent + of_them + 100 * len.max(other), "{sent} and {of_them}");
-    }
-
-    #[test]
-    fn neither_of_two_queues_starves_and_no_room_is_wasted() {
-        for (len, other) in [(605, 531), (531, 605), (102, 605), (605, 102), (102, 102), (25, 25)] {
-            check_starving(len, other, 1072);
-        }
     }
 
     #[test]

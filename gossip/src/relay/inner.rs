@@ -16,7 +16,7 @@ use rumormill_transport_api::{
 use tokio::{sync::mpsc, time::Instant};
 
 use crate::{
-    MemberInfo, MemberStatus, RelayCounters, ordered_watch,
+    Counters, MemberInfo, MemberStatus, ordered_watch,
     relay::{
         any_conn::SCHEME,
         carried::{CarriedConns, Verdict},
@@ -63,7 +63,7 @@ struct RelayStats(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    counters: RelayCounters,
+    counters: Counters,
     limiter: LogLimiter<()>,
 }
 
@@ -94,9 +94,18 @@ impl RelayInner {
         }
     }
 
-    pub(super) fn counters(&self) -> RelayCounters {
-        let active = self.carried().len() as u64;
-        RelayCounters { active, ..self.stats.counters() }
+    pub(super) fn count(&self, counters: Counters) -> Counters {
+        let relay_active = self.carried().len() as u64;
+        let Counters { relay_conns, relay_bytes, relay_dropped, relay_refused, .. } =
+            self.stats.with(|state| state.counters);
+        Counters {
+            relay_active,
+            relay_conns,
+            relay_bytes,
+            relay_dropped,
+            relay_refused,
+            ..counters
+        }
     }
 
     /// Handles a message of a relayed conn. Never waits.
@@ -319,40 +328,35 @@ impl Drop for RelayedConn {
 
 impl Default for RelayStats {
     fn default() -> Self {
-        let counters = RelayCounters::default();
+        let counters = Counters::default();
         let limiter = LogLimiter::new(1);
         Self(Mutex::new(State { counters, limiter }))
     }
 }
 
 impl RelayStats {
-    /// Returns the counters; `active` is not among them.
-    fn counters(&self) -> RelayCounters {
-        self.with(|state| state.counters)
-    }
-
     fn relayed(&self, bytes: usize) {
-        self.with(|state| state.counters.bytes += bytes as u64);
+        self.with(|state| state.counters.relay_bytes += bytes as u64);
     }
 
     fn opened(&self) {
-        self.with(|state| state.counters.conns += 1);
+        self.with(|state| state.counters.relay_conns += 1);
     }
 
     fn refused(&self) {
-        self.with(|state| state.counters.refused += 1);
+        self.with(|state| state.counters.relay_refused += 1);
     }
 
     /// Counts a message of a conn that is not relayed any more. That is normal for a moment after its
     /// end.
     fn late(&self) {
-        self.with(|state| state.counters.dropped += 1);
+        self.with(|state| state.counters.relay_dropped += 1);
     }
 
     /// Counts a dropped message of a member, and logs it from time to time.
     fn dropped(&self, from: NodeId, why: &str, now: Instant) {
         let unlogged = self.with(|state| {
-            state.counters.dropped += 1;
+            state.counters.relay_dropped += 1;
             state.limiter.admit((), now)
         });
         if let Some(unlogged) = unlogged {

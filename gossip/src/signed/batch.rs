@@ -1,7 +1,6 @@
 //! Batches: consecutive rumors or topic messages of one origin, under one signature.
 //!
-//! A batch has the head and the signature of a rumor, and its entries are in place of the payload.
-//! So a rumor that is signed singly is a batch, too, and the only kind that older members can read.
+//! A batch has a head, its entries and a signature. That of a single rumor has the bare payload in place of entries.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_compression::Compression;
@@ -16,12 +15,12 @@ use crate::{
     signed::{
         accusation::{ShortId, short_id},
         parts,
-        rumor::{FORMAT, HEAD, MAX_RUMOR, RUMOR_OVERHEAD, RUMOR_UPDATE, Rumor, RumorId},
+        rumor::{FORMAT, HEAD, MAX_RUMOR, RUMOR_OVERHEAD, RUMOR_UPDATE, Rumor},
         signer::{ClusterSigner, Signer},
     },
 };
 
-/// What an origin numbers apart. Older members get no topic messages, and must not miss their numbers.
+/// What an origin numbers apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sequence {
     Rumors,
@@ -122,14 +121,20 @@ impl Batch {
         entries: &[Entry],
         signer: &ClusterSigner<impl Signer + ?Sized>,
     ) -> Self {
-        let kind = if id.sequence == Sequence::Topics { Kind::Topics } else { Kind::Rumors };
+        let kind = match (id.sequence, entries) {
+            (Sequence::Rumors, [_]) => Kind::Single,
+            (Sequence::Rumors, _) => Kind::Rumors,
+            (Sequence::Topics, _) => Kind::Topics,
+        };
         let mut body = BytesMut::with_capacity(entries.iter().map(Entry::max_len).sum());
         for Entry { topic, payload, .. } in entries {
             if kind == Kind::Topics {
                 body.put_u8(topic.len() as u8);
                 body.put_slice(topic);
             }
-            body.put_u32(payload.len() as u32);
+            if kind != Kind::Single {
+                body.put_u32(payload.len() as u32);
+            }
             body.put_slice(payload);
         }
         let mut whole = BytesMut::with_capacity(RUMOR_OVERHEAD + body.len());
@@ -145,26 +150,9 @@ impl Batch {
         Self { id, last, whole: whole.freeze(), parts, proof: Proof::Signature }
     }
 
-    /// Returns a rumor that is signed singly as a batch.
-    pub(crate) fn single(rumor: &Rumor) -> Self {
-        let RumorId { origin, epoch, number } = rumor.id();
-        let id = BatchId { sequence: Sequence::Rumors, origin, epoch, first: number };
-        Self {
-            id,
-            last: number,
-            whole: rumor.whole().clone(),
-            parts: None,
-            proof: Proof::Signature,
-        }
-    }
-
     /// Whether its signature is valid. This verifies it, whatever the proof is.
     pub(crate) fn is_genuine(&self, signer: &ClusterSigner<impl Signer + ?Sized>) -> bool {
         is_signed(self.kind(), self.id, &self.whole, signer)
-    }
-
-    pub(crate) fn is_single(&self) -> bool {
-        self.kind() == Kind::Single
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -177,13 +165,9 @@ impl Batch {
         let mut rest = body(&self.whole);
         let BatchId { origin, epoch, first, .. } = self.id;
         (first..=self.last).map_while(move |number| {
-            let id = RumorId { origin, epoch, number };
-            if kind == Kind::Single {
-                return Some((Bytes::new(), Rumor::new(id, self.whole.clone())));
-            }
             let (topic, payload) = read_entry(kind, &mut rest).ok()?;
-            let payload = self.whole.slice_ref(payload);
-            Some((self.whole.slice_ref(topic), Rumor::unsigned(id, payload)))
+            let bytes = self.whole.slice_ref(payload);
+            Some((self.whole.slice_ref(topic), Rumor { origin, epoch, number, bytes }))
         })
     }
 
@@ -302,9 +286,6 @@ fn body(whole: &[u8]) -> &[u8] {
 }
 
 fn count_entries(kind: Kind, mut body: &[u8]) -> Result<u64, Malformed> {
-    if kind == Kind::Single {
-        return Ok(1);
-    }
     for count in 1..=MAX_ENTRIES as u64 {
         read_entry(kind, &mut body)?;
         if body.is_empty() {
@@ -315,6 +296,9 @@ fn count_entries(kind: Kind, mut body: &[u8]) -> Result<u64, Malformed> {
 }
 
 fn read_entry<'a>(kind: Kind, rest: &mut &'a [u8]) -> Result<(&'a [u8], &'a [u8]), Malformed> {
+    if kind == Kind::Single {
+        return Ok((&[], std::mem::take(rest)));
+    }
     let topic = if kind == Kind::Topics { short_slice(rest, MAX_TOPIC_NAME)? } else { &[] };
     let len = usize::try_from(rest.try_get_u32()?).unwrap_or(usize::MAX);
     Ok((topic, slice(rest, len)?))

@@ -22,7 +22,7 @@ pub(crate) enum Condition {
 }
 
 impl Condition {
-    /// Returns the profile with this condition behind its features, where older nodes ignore it. A profile
+    /// Returns the profile with this condition behind its features. A profile
     /// without features, or without room, stays as it is.
     pub(crate) fn mark(self, profile: &Profile) -> Profile {
         let byte = match self {

@@ -1,18 +1,20 @@
 //! The room for a node's features in its record.
 //!
-//! Members send topic messages only to a node whose record has its features, so each record gets them. Their entry takes
+//! Members of version 0.12 send topic messages only to a node whose record has its features, so each record gets them. Their entry takes
 //! one of the eight places for addresses. If there are eight, the last one moves to the end of that entry, where
 //! version 0.12 ignores it.
 
 use bytes::{BufMut, Bytes};
 use rumormill_endpoint::Features;
+use rumormill_transport_api::excerpt;
 use tracing::warn;
 
 use crate::{
     encoding::{
         FEATURES, LAST_ADDRESS_AT, MAX_ADDRESS, pack_features, short_slice, unpack, unpack_broker,
+        unpack_features,
     },
-    signed::record::{MAX_ADDRESSES, Profile, Record},
+    signed::record::{MAX_ADDRESSES, Profile, Record, RecordState},
 };
 
 impl Profile {
@@ -59,6 +61,20 @@ impl Record {
     pub(crate) fn has_features(&self) -> bool {
         has_entry(&self.addresses)
     }
+
+    /// Warns if the features of a live member show that it has to be upgraded.
+    pub(crate) fn warn_of_features(&self) {
+        if self.state != RecordState::Alive {
+            return;
+        }
+        let node = self.node;
+        let name = excerpt(&self.name);
+        if !self.has_features() {
+            warn!(%node, name, "a member can miss topic messages, since its record has no features; upgrade it");
+        } else if !unpack_features(&self.addresses).contains(Features::FRAGMENTS) {
+            warn!(%node, name, "a member runs rumormill 0.11 or older, so this node refuses it; upgrade it to 0.12 first");
+        }
+    }
 }
 
 /// Returns the entries of a record with the address that the features carry as an entry of its own.
@@ -83,7 +99,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        encoding::{Zone, pack_zone, remove_features, unpack_features, unpack_zone},
+        encoding::{Zone, pack_zone, remove_features, unpack_zone},
         signed::{
             condition::Condition,
             record::tests::header,

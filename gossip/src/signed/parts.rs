@@ -1,7 +1,6 @@
 //! The compressed form of a batch: *parts*, each plain or compressed, that expand to its encoding.
 //!
-//! The signature covers the expanded batch. So each member that has the batch can give it to one of an older version,
-//! and the parts need no proof of their own.
+//! The signature covers the expanded batch, so the parts need no proof of their own.
 
 use bytes::{Buf, BufMut, Bytes};
 use rumormill_compression::{ExpandError, expand};

@@ -44,12 +44,14 @@ pub struct Record {
 }
 
 /// The part of a node's record that its user sets.
+///
+/// Fields will be added, so end a literal with `..Profile::default()`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Profile {
     /// A name of at most [`MAX_NAME`] bytes without control characters; may be empty.
     pub name: Box<str>,
     /// At most [`MAX_ADDRESSES`] addresses, encoded by [`pack`](crate::pack), the best first. The record
-    /// also has the node's [features](crate::pack_features). If the addresses leave no bytes for those, the last
+    /// also has the node's features. If the addresses leave no bytes for those, the last
     /// address is left out with a warning.
     pub addresses: Vec<Bytes>,
     /// Application data of at most [`MAX_METADATA`] bytes. Other members fetch them when they have
@@ -58,6 +60,7 @@ pub struct Profile {
 }
 
 /// The order of a member's records: by start first, then by number.
+// Complete: records are ordered by these two, which are on the wire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
     /// Higher with every start of the node: milliseconds since 1970 at that start.
@@ -78,6 +81,7 @@ pub enum RecordState {
 
 /// Why a profile does not fit into a record. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
 pub enum ProfileError {
     /// An address is longer than allowed.
     #[error("an address takes {0} bytes, {MAX_ADDRESS} are the limit; leave it out")]

@@ -44,13 +44,6 @@ pub trait Signer {
         now.seconds()
     }
 
-    /// The session in which `node` has authenticated itself on a conn that is open; none by default.
-    #[doc(hidden)]
-    #[deprecated(since = "0.8.0", note = "implement `Conns`, and pass it to `Swim::with_conns`")]
-    fn live_session(&self, _node: NodeId) -> Option<u64> {
-        None
-    }
-
     /// The ticket of this node; empty by default.
     fn ticket(&self) -> Bytes {
         Bytes::new()
@@ -104,11 +97,6 @@ impl<S: Signer + ?Sized> Signer for Box<S> {
 
     fn unix_seconds(&self, now: Time) -> u64 {
         (**self).unix_seconds(now)
-    }
-
-    #[expect(deprecated, reason = "released signers report sessions")]
-    fn live_session(&self, node: NodeId) -> Option<u64> {
-        (**self).live_session(node)
     }
 
     fn ticket(&self) -> Bytes {
@@ -189,11 +177,6 @@ impl<S: Signer + ?Sized> ClusterSigner<S> {
 
     pub(crate) fn unix_seconds(&self, now: Time) -> u64 {
         self.signer.unix_seconds(now)
-    }
-
-    #[expect(deprecated, reason = "released signers report sessions")]
-    pub(crate) fn live_session(&self, node: NodeId) -> Option<u64> {
-        self.signer.live_session(node)
     }
 
     pub(crate) fn ticket(&self) -> Bytes {

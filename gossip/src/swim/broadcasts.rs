@@ -6,7 +6,6 @@ use bytes::Bytes;
 
 use crate::{
     broadcast::broadcaster::Broadcasting,
-    counters::BroadcastCounters,
     encoding::{Zone, pack_zone},
     members::{leave::Leave, membership::Membership},
     signed::{
@@ -37,11 +36,6 @@ impl<S: Signer + ?Sized> Swim<S> {
     #[doc(hidden)]
     pub fn on_own_wait(&mut self, late: Duration, backlog: Duration) {
         self.broadcaster.on_own_wait(late, backlog);
-    }
-
-    /// What the tree has carried.
-    pub fn broadcast_counters(&self) -> BroadcastCounters {
-        self.broadcaster.counters()
     }
 
     /// Broadcasts a rumor to all members.

@@ -186,7 +186,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             // The sender may drop the member soon, so it needs the refutation at once.
             (true, true) => {
                 self.raise_alert(node, is_closed, Some(from), now, rng);
-                if self.live_session(node).is_some() {
+                if self.conns.live_session(node).is_some() {
                     self.inform_alerted(node, Via::Stream);
                 }
             }

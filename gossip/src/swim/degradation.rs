@@ -6,23 +6,15 @@
 mod assessment;
 mod checks;
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use rand::Rng;
-use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 
-use self::{
-    assessment::{Assessment, EPISODE_INTERVALS},
-    checks::Check,
-};
+use self::{assessment::Assessment, checks::Check};
 use crate::{
     config::{Config, Lifeguard},
     detector::{probe::Probe, suspicion::Timing},
-    encoding::unpack_features,
     members::{
         member::{Member, MemberStatus},
         table::MemberChange,
@@ -39,25 +31,16 @@ use crate::{
 pub(super) struct Degradation {
     is_enabled: bool,
     assessment: Assessment,
-    /// The members that other nodes have suspected, the oldest first. An older node does not say whether it
-    /// has trouble, so a recent suspicion of it counts as trouble. Beyond [`MAX_SUSPECTED`], the oldest is dropped.
-    suspected: VecDeque<(NodeId, Time)>,
     /// The members that are reported as suspected until they are steady, whatever they refute meanwhile.
     held: BTreeSet<NodeId>,
 }
 
 /// The checks of a round.
 const ROUND_CHECKS: usize = 3;
-const MAX_SUSPECTED: usize = 64;
 
 impl Degradation {
     pub(super) fn new(config: &Config) -> Self {
-        Self {
-            is_enabled: false,
-            assessment: Assessment::new(config),
-            suspected: VecDeque::new(),
-            held: BTreeSet::new(),
-        }
+        Self { is_enabled: false, assessment: Assessment::new(config), held: BTreeSet::new() }
     }
 
     pub(super) fn condition(&self) -> Condition {
@@ -143,17 +126,10 @@ impl<S: Signer + ?Sized> Swim<S> {
         Timing::new(&config, self.size())
     }
 
-    /// Notes a suspicion of any member. One of this node is refuted next, which publishes its condition.
+    /// Notes a suspicion, if it is of this node. That is refuted next, which publishes its condition.
     pub(super) fn assess_suspicion(&mut self, about: NodeId, by: NodeId, now: Time) {
         if about == self.node() && self.may_check(now) {
             self.degradation.assessment.on_suspicion(by, now);
-        } else if by != self.node() {
-            let suspected = &mut self.degradation.suspected;
-            suspected.retain(|(node, _)| *node != about);
-            if suspected.len() == MAX_SUSPECTED {
-                suspected.pop_front();
-            }
-            suspected.push_back((about, now));
         }
     }
 
@@ -202,14 +178,6 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.assess(now, |assessment| assessment.degrade_if_stalling(live, now));
     }
 
-    /// Handles an ack that may be the reply of an older node to a check.
-    pub(super) fn on_older_check_ack(&mut self, from: NodeId, number: u32, now: Time) {
-        let Degradation { assessment, suspected, .. } = &mut self.degradation;
-        let timeout = assessment.intervals(EPISODE_INTERVALS);
-        let has_trouble = suspected.iter().any(|(node, at)| *node == from && now < *at + timeout);
-        assessment.on_reply(from, number, has_trouble, now);
-    }
-
     /// Whether an episode of checks may begin. A new member of a large cluster has few conns yet.
     fn may_check(&self, now: Time) -> bool {
         self.degradation.is_enabled && self.table.live_count() > 1 && !self.spares_handshakes(now)
@@ -218,12 +186,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Sends a check. At first those of a degraded node carry its record, since gossip may lose all copies.
     fn send_check(&mut self, to: NodeId, now: Time) -> Check {
         let number = self.prober.new_number();
-        let features = self.table.get(to).map(|member| unpack_features(&member.record.addresses));
-        let body = if features.is_some_and(|features| features.contains(Features::CHECKS)) {
-            Body::Check { number }
-        } else {
-            Body::Ping { number, via: Via::Packet }
-        };
+        let body = Body::Check { number };
         if self.degradation.assessment.has_news(now) {
             self.outbox.send_record(to, Via::Packet, &body, &self.own);
         } else {

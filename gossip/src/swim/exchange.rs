@@ -6,12 +6,11 @@ use std::{
 };
 
 use rand::{Rng, seq::IndexedRandom};
-use rumormill_endpoint::{Features, Restraint};
+use rumormill_endpoint::Restraint;
 use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
-    encoding::unpack_features,
     members::{
         member::{Member, MemberStatus},
         ranges::{MIN_MEMBERS, RangeSums},
@@ -226,11 +225,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    /// Begins an exchange: with the sums of ranges if the table is large and the member knows them.
+    /// Begins an exchange: with the sums of ranges if the table is large and the member is live.
     fn exchange(&mut self, with: NodeId) {
-        let member = self.table.get(with).filter(|member| member.status().is_live());
-        let features = member.map(|member| unpack_features(&member.record.addresses));
-        if self.size() < MIN_MEMBERS || !features.is_some_and(|it| it.contains(Features::RANGES)) {
+        if self.size() < MIN_MEMBERS || !self.table.is_live(with) {
             return self.request_state(with, Via::Stream);
         }
         trace!(%with, "comparing ranges of members");

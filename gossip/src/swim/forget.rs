@@ -85,8 +85,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.owes_record |= forgotten.version < self.own.version;
     }
 
-    /// Lets a live member know that another one has forgotten it. An accusation does that, which nodes
-    /// of version 0.1 refute as well.
+    /// Lets a live member know that another one has forgotten it, by an accusation.
     fn request_refutation(&mut self, from: NodeId, node: NodeId, now: Time) {
         if self.is_excessive(from, now) {
             self.counters.excessive += 1;
@@ -138,7 +137,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         if !self.forget_queue.is_empty() {
             let mut buf: BytesMut = encode_body(&Body::Forget);
             let limit = self.config.retransmits(self.size());
-            self.forget_queue.fill_alone(&mut buf, self.outbox.room, limit);
+            self.forget_queue.fill(&mut buf, self.outbox.room, limit, None);
             self.outbox.push(to, Via::Packet, buf.freeze());
         }
     }

@@ -87,7 +87,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Either it was restarted, or two processes use its key, and each has to learn of the other.
     pub(super) fn inform_other_session(&mut self, sender: NodeId) {
         let Some(known) = self.table.get(sender) else { return };
-        let live = self.live_session(sender);
+        let live = self.conns.live_session(sender);
         if live.is_some_and(|session| session != known.record.session) {
             self.outbox.send_record(sender, Via::Packet, &Body::Gossip, &known.record);
         }
@@ -132,7 +132,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             && record.state == RecordState::Alive
             && self.challenged.len() < MAX_CHALLENGED
             && !self.challenged.contains_key(&node)
-            && self.live_session(node) != Some(record.session);
+            && self.conns.live_session(node) != Some(record.session);
         if is_possible
             && self.signer.admits(node, &record.ticket) != Grant::None
             && record.is_genuine(&self.signer)

@@ -23,6 +23,7 @@ use crate::{
 /// Something that has happened to this node, and that other members see only as a suspicion or a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum Incident {
     /// Members had declared it failed while it was running.
     #[non_exhaustive]
@@ -43,6 +44,7 @@ pub enum Incident {
 /// The stalls and drops of a node since its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct Incidents {
     /// How often members have dropped it.
     pub drops: u64,

@@ -104,7 +104,6 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     fn handle_ack(&mut self, now: Time, from: NodeId, number: u32, digest: u64, rng: &mut dyn Rng) {
-        self.on_older_check_ack(from, number, now);
         self.prober.late_acks.on_ack(from, number, now);
         self.prober.note_straggler(number, now);
         self.sweeper.on_reply(from);

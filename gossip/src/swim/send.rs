@@ -60,8 +60,13 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     fn send_with(&mut self, to: NodeId, via: Via, mut buf: BytesMut, first: Option<UpdateKey>) {
-        self.broadcasting().fill(&mut buf, first);
+        self.fill(&mut buf, first);
         self.outbox.push(to, via, buf.freeze());
+    }
+
+    fn fill(&mut self, buf: &mut BytesMut, first: Option<UpdateKey>) {
+        let limit = self.config.retransmits(self.size());
+        self.outbox.updates.fill(buf, self.outbox.room, limit, first);
     }
 
     /// Sends updates to random members, and to some that failed recently.
@@ -78,7 +83,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         for to in targets {
             let mut buf = encode_body(&Body::Gossip);
             let empty = encode_body(&Body::Gossip).len();
-            self.broadcasting().fill(&mut buf, None);
+            self.fill(&mut buf, None);
             if empty < buf.len() {
                 self.outbox.push(to, Via::Packet, buf.freeze());
             }
@@ -91,10 +96,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// As many updates spread as with a member for each packet. But one member wakes and acks instead of several,
     /// which is most of what a packet costs.
     fn gossip_backlog(&mut self, to: NodeId) -> bool {
-        if self.prober.has_only_neighbors()
-            || !self.broadcaster.gossiped().is_empty()
-            || !self.conns.is_responsive(to)
-        {
+        if self.prober.has_only_neighbors() || !self.conns.is_responsive(to) {
             return false;
         }
         let head = encode_body(&Body::Gossip);

@@ -15,6 +15,7 @@ mod joins;
 mod large;
 mod restraint;
 mod rumors;
+mod single_rumors;
 mod summaries;
 mod sweeps;
 mod topics;
@@ -34,7 +35,7 @@ use crate::{
     signed::{
         accusation::{Accusation, AccusationKind},
         record::tests::{header, record},
-        rumor::tests::rumor,
+        rumor::tests::{announcement, rumor},
         signer::{Grant, TestSigner},
     },
 };
@@ -70,10 +71,11 @@ impl TestNode {
     /// Creates node 0, which knows the nodes from 1 to `others`.
     fn new(others: u8, config: Config) -> Self {
         let (mut rng, now) = (StdRng::seed_from_u64(7), Time(Duration::from_secs(1_000_000)));
-        let addresses = vec![crate::pack_features(Features::NONE)];
-        let profile = Profile { addresses, ..Profile::default() };
+        let profile = Profile::default();
         let start = Start { cluster: "test".into(), session: 1, epoch: 1, profile };
-        let swim = Swim::new(config, TestSigner(node(0)), start, now, &mut rng).unwrap();
+        let mut swim = Swim::new(config, TestSigner(node(0)), start, now, &mut rng).unwrap();
+        // The tests of joins have a network.
+        swim.broadcaster.tree_mut().joins.on_announced(None, Duration::ZERO, now);
         let mut local = Self { swim, rng, now };
         (1..=others).for_each(|byte| local.learn(1, &[encode_record(&record(byte, 1, 1))]));
         local.outputs();
@@ -508,7 +510,6 @@ fn senseless(time: Duration, factor: f64, count: usize) -> Config {
         resign_interval: time.max(Duration::from_secs(1)),
         leave_asked: count,
         rumors: Dissemination {
-            small: count,
             longest: count,
             per_second: count,
             burst: count,
@@ -531,7 +532,7 @@ fn extreme_settings_do_not_panic() {
             local.learn(1, &[accusation(AccusationKind::Suspect, 2, FIRST, 1)]);
             local.receive(1, &Body::PingRequest { number: 1, target: node(3) }, &[]);
             local.swim.broadcast(local.now, Bytes::new()).ok();
-            let updates = [rumor(1, 1, 9, b"").whole().clone(), rumor(1, 1, 8, b"").announcement()];
+            let updates = [rumor(1, 1, 9, b"").whole, announcement(1, 1, 8)];
             local.learn(2, &updates);
             local.pass(Duration::from_millis(200));
             local.learn(1, &[accusation(AccusationKind::Failed, 4, FIRST, 1)]);

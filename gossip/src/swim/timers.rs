@@ -285,11 +285,6 @@ impl<S: Signer + ?Sized> Swim<S> {
         let Some(leave) = &mut self.leave else { return };
         let standing = |node| self.table.get(node).map(|member| member.standing);
         leave.remove_left(|node| standing(node) == Some(MemberStatus::Left), now, linger);
-        // Without other live members, queued rumors go nowhere and need not be waited for.
-        let is_heard = self.config.gossip_interval.is_some() && self.table.live_count() > 0;
-        if is_heard && self.broadcaster.gossiped().has_from(self.own.node) {
-            leave.extend_until(now + LEAVE_RETRY_INTERVAL);
-        }
         // One that has failed may only be behind a link that these very messages fill.
         let is_member = |node| standing(node).is_some_and(|status| status != MemberStatus::Left);
         let requests = leave.due_topic_requests(now, is_member);

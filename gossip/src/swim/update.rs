@@ -5,7 +5,7 @@ use std::iter::once;
 use rand::{Rng, RngExt};
 use rumormill_endpoint::Denied;
 use rumormill_transport_api::{NodeId, excerpt};
-use tracing::{debug, info, trace, warn};
+use tracing::{debug, info, trace};
 
 use crate::{
     detector::suspicion::Timing,
@@ -70,7 +70,7 @@ impl<S: Signer + ?Sized> Swim<S> {
                 Update::Accusation(accusation) => {
                     self.take_raw_accusation(&accusation, UpdateSource::Gossip, now, rng)
                 }
-                Update::Rumor(rumor) => self.broadcasting().take_rumor(&rumor, now),
+                Update::Rumor(rumor) => self.broadcasting().take_rumor(from, &rumor, now),
                 Update::Announcement(announcement) => {
                     self.broadcasting().take_announcement(from, announcement, now)
                 }
@@ -151,15 +151,8 @@ impl<S: Signer + ?Sized> Swim<S> {
         let is_conflict = known.is_some_and(|known| reports_conflict(&known.record, &record));
         let is_changed = known.is_some_and(|known| !known.record.has_same_content(&record));
         let node = record.node;
-        if record.state == RecordState::Alive
-            && !record.has_features()
-            && known.is_none_or(|known| known.record.session != record.session)
-        {
-            warn!(
-                %node,
-                name = excerpt(&record.name),
-                "a member gets no topic messages, since its record has no features; upgrade it"
-            );
+        if known.is_none_or(|known| known.record.session != record.session) {
+            record.warn_of_features();
         }
         let name = record.name.clone();
         let metadata = record.metadata;
@@ -222,7 +215,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Returns the grant of a record's subject, if the record is valid and changes anything. The
     /// cheapest checks come first.
     fn check_record(&mut self, record: &Record, now: Time) -> Option<Grant> {
-        let freshness = if self.live_session(record.node) == Some(record.session) {
+        let freshness = if self.conns.live_session(record.node) == Some(record.session) {
             Freshness::LiveSession
         } else {
             Freshness::Date(self.signer.unix_seconds(now))
@@ -490,7 +483,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             && addresses.peek().is_some()
             && addresses.all(|addr| self.own.addresses.contains(addr))
             // Behind a load balancer, live members share an address.
-            && self.live_session(node).is_none()
+            && self.conns.live_session(node).is_none()
     }
 
     /// Lets a few members probe a suspected one next, by chance: as many as the suspicion needs

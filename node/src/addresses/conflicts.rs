@@ -125,14 +125,14 @@ mod tests {
     #[test]
     fn members_conflict_if_all_their_addresses_are_own() {
         let check = |addresses: &[&str], standing, expected: Option<&str>| {
-            let member = MemberInfo {
-                node: NodeId([1; 32]),
-                name: "".into(),
-                addresses: addresses.iter().map(|addr| addr.parse().unwrap()).collect(),
+            let member = MemberInfo::new(
+                NodeId([1; 32]),
+                "".into(),
+                addresses.iter().map(|addr| addr.parse().unwrap()).collect(),
                 standing,
-                metadata: None,
-                version: Version::default(),
-            };
+                None,
+                Version::default(),
+            );
             let found = conflict(&member, |addr| addr.rest().starts_with("172.17.0.1:"));
             assert_eq!(found.map(Addr::to_string).as_deref(), expected, "{addresses:?}");
         };

@@ -83,16 +83,8 @@ fn reported_tags(what: &LoggedKind) -> Option<(NodeId, Tags)> {
 /// Returns the member that an event is about. Conflicts of names have two.
 fn subject(event: &Event) -> Option<NodeId> {
     match event {
-        Event::Joined(node)
-        | Event::Cleared(node)
-        | Event::Returned(node)
-        | Event::Updated(node)
-        | Event::Described(node)
-        | Event::Left(node)
-        | Event::Suspected { node, .. }
-        | Event::Failed { node, .. } => Some(*node),
         Event::NameConflict { holder, rival, .. } => (holder == rival).then_some(*holder),
-        Event::IdentityConflict { .. } => None,
+        _ => event.member(),
     }
 }
 

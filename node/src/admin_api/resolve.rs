@@ -161,14 +161,14 @@ mod tests {
     use super::*;
 
     fn member(byte: u8, name: &str, standing: MemberStatus) -> MemberInfo {
-        MemberInfo {
-            node: NodeId([byte; 32]),
-            name: name.into(),
-            addresses: Vec::new(),
+        MemberInfo::new(
+            NodeId([byte; 32]),
+            name.into(),
+            Vec::new(),
             standing,
-            metadata: None,
-            version: Version { epoch: 1, n: 1 },
-        }
+            None,
+            Version { epoch: 1, n: 1 },
+        )
     }
 
     #[test]

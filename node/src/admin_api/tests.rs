@@ -183,16 +183,14 @@ fn members_line(node: &Node, others: &[MemberInfo]) -> String {
 fn member(number: usize) -> MemberInfo {
     let mut id = [7; 32];
     id[..8].copy_from_slice(&(number as u64).to_be_bytes());
-    MemberInfo {
-        node: NodeId(id),
-        name: format!("member {number}").into(),
-        addresses: ["tcp://10.0.0.1:7946", "udp://10.0.0.1:7946"]
-            .map(|addr| addr.parse().unwrap())
-            .into(),
-        standing: MemberStatus::Alive,
-        metadata: Some(Bytes::from_static(b"\x1b[2J")),
-        version: Version { epoch: 1_700_000_000_000, n: 1 },
-    }
+    MemberInfo::new(
+        NodeId(id),
+        format!("member {number}").into(),
+        ["tcp://10.0.0.1:7946", "udp://10.0.0.1:7946"].map(|addr| addr.parse().unwrap()).into(),
+        MemberStatus::Alive,
+        Some(Bytes::from_static(b"\x1b[2J")),
+        Version { epoch: 1_700_000_000_000, n: 1 },
+    )
 }
 
 /// Waits for the next line of an event stream. A busy machine can stall a node at any time, so stalls are skipped.

@@ -88,7 +88,7 @@ impl Frame {
 
 impl Entry {
     fn encode(&self, into: &mut Vec<u8>) {
-        let MemberInfo { node, name, addresses, standing, metadata, version } = &self.info;
+        let MemberInfo { node, name, addresses, standing, metadata, version, .. } = &self.info;
         into.put_slice(&node.0);
         into.put_u8(match standing {
             MemberStatus::Alive => 0,
@@ -131,7 +131,7 @@ impl Entry {
             Some(bytes) => Some(Mirror::decode_summary(&bytes)?),
             None => None,
         };
-        let info = MemberInfo { node, name, addresses, standing, metadata, version };
+        let info = MemberInfo::new(node, name, addresses, standing, metadata, version);
         Some(Self { info, session, features, ticket, summary })
     }
 }
@@ -191,14 +191,14 @@ pub(super) mod tests {
     use super::*;
 
     pub(in crate::client) fn entry(id: u8, standing: MemberStatus) -> Entry {
-        let info = MemberInfo {
-            node: NodeId([id; 32]),
-            name: "db".into(),
-            addresses: vec!["tcp://10.0.0.1:7946".parse().unwrap()],
+        let info = MemberInfo::new(
+            NodeId([id; 32]),
+            "db".into(),
+            vec!["tcp://10.0.0.1:7946".parse().unwrap()],
             standing,
-            metadata: None,
-            version: Version { epoch: 7, n: 2 },
-        };
+            None,
+            Version { epoch: 7, n: 2 },
+        );
         let summary = Mirror::decode_summary(b"\0\x08tag/role\0\x02db");
         Entry { info, session: 9, features: Features::PROTOCOLS, ticket: Bytes::new(), summary }
     }

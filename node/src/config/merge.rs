@@ -15,6 +15,9 @@ use super::{
 };
 use crate::tickets::has_secret;
 
+/// Keys without an effect, which stored files have since `config print` wrote them.
+const RETIRED_KEYS: &[&str] = &["gossip.rumors.small"];
+
 /// A draft of a configuration, and what is known of its keys.
 pub(super) struct Merger<'a, K> {
     pub(super) draft: K,
@@ -54,6 +57,7 @@ impl<'a, K: ConfigKind> Merger<'a, K> {
                 let option = option.to_owned();
                 self.set_option(&scheme, option, entry);
             }
+            _ if RETIRED_KEYS.contains(&&*entry.path) => (),
             _ if key::is_section::<K>(&entry.path) => {
                 let takes = format!("keys below it, as in {}", key::example_in::<K>(&entry.path));
                 self.refuse(&entry, Fault::Malformed { takes: takes.into() });

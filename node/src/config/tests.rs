@@ -59,6 +59,12 @@ fn printed_settings_load_again() {
 }
 
 #[test]
+fn a_file_with_a_retired_key_opens() {
+    let text = "node.cluster = 'c'\nadmission = 'open'\n[gossip.rumors]\nsmall = '512B'";
+    assert!(!printed(&load(text).unwrap()).contains("small"));
+}
+
+#[test]
 fn every_key_can_be_set_by_file_environment_and_flag() {
     let folder = KeyFiles::new();
     let rows: Vec<_> = VALUES.lines().filter_map(|line| line.split_once(" = ")).collect();

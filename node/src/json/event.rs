@@ -308,6 +308,7 @@ impl EventKind {
                     session_text: session.to_string(),
                 })
             }
+            _ => Self::Unknown,
         }
     }
 

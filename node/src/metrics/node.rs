@@ -1,7 +1,7 @@
 //! The tables of a node's metrics, from which the page and its reference are made.
 
 use rumormill_endpoint::{ClassSnapshot, Endpoint, Snapshot, TransportSnapshot, pool};
-use rumormill_gossip::{BroadcastCounters, Counters, Gossip, MemberInfo, MemberStatus};
+use rumormill_gossip::{Counters, Gossip, MemberInfo, MemberStatus};
 use rumormill_identity::{Timestamp, Validity};
 use rumormill_protocol::{CallStats, ProtocolStats};
 use rumormill_transport_api::NodeId;
@@ -111,15 +111,12 @@ pub(crate) const NODE: &[Family<Metrics>] = families! { |node|
     Counter "rumormill_gossip_unsent_total" => node.gossip.unsent + node.unsent;
     /// Rumors, ids of rumors and requests for them that were ignored. The reason `stale` is normal.
     Counter "rumormill_rumors_refused_total" ["reason"] => rumors_refused(&node.gossip);
-    /// Rumors that were dropped from packets before they were sent often enough, because there were too
-    /// many. Members request them.
-    Counter "rumormill_rumors_unspread_total" => node.gossip.rumors_unspread;
     /// Rumors that were not kept for the configured time, because of the limit on their bytes.
     Counter "rumormill_rumors_displaced_total" => node.gossip.rumors_displaced;
-    /// Announced rumors that were not requested, because too many requests were open.
+    /// Last batches of an origin that were not kept for members that return, because of that limit.
+    Counter "rumormill_rumors_last_batches_dropped_total" => node.gossip.last_batches_dropped;
+    /// Rumors of a member that were not requested, because too many requests waited.
     Counter "rumormill_rumors_unasked_total" => node.gossip.rumors_unasked;
-    /// Announced rumors that no member sent in time.
-    Counter "rumormill_rumors_unanswered_total" => node.gossip.rumors_unanswered;
     /// Rumors that were given up: the numbers in all gap events.
     Counter "rumormill_rumors_lost_total" => node.gossip.rumors_lost;
     /// Conns for raw requests that are checked out (active) or idle.
@@ -142,7 +139,7 @@ pub(crate) const POOL: &[Family<pool::Pool>] = families! { |pool|
     Gauge "rumormill_transport_conns_idle" ["scheme"] => Vec::from_iter(pool.idle_by_scheme());
 };
 
-pub(crate) const BROADCAST: &[Family<BroadcastCounters>] = families! { |counters|
+pub(crate) const BROADCAST: &[Family<Counters>] = families! { |counters|
     /// Batches of rumors or topic messages that this node has signed. Under load each has many messages.
     Counter "rumormill_tree_batches_signed_total" => counters.batches_signed;
     /// Batches of this node that have waited, because members were late with their acks.

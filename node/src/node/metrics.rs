@@ -49,7 +49,7 @@ pub(super) fn node_page(node: &Node) -> String {
     operator.metrics().prometheus()
         + &page(POOL, node.endpoint().pool())
         + &page(HEALTH, &Health::of(node))
-        + &page(BROADCAST, &node.0.gossip.broadcast_counters())
+        + &page(BROADCAST, &node.0.gossip.counters())
         + &page(GAPS, node.gossip())
         + &page(PROTOCOLS, &node.0.protocols.stats())
         + &page(CLIENTS, &node.0.clients)

@@ -58,13 +58,15 @@ mod tests {
     /// Takes members in the order of their starts, with name, status and its age in minutes. They have
     /// the numbers from 1, and the node itself has 0.
     fn replaced(members: &[(&str, MemberStatus, u64)]) -> Vec<(u8, u8)> {
-        let info = |(&(name, standing, _), number): (&(&str, MemberStatus, u64), u8)| MemberInfo {
-            node: NodeId([number; 32]),
-            name: name.into(),
-            addresses: Vec::new(),
-            standing,
-            metadata: None,
-            version: Version { epoch: number.into(), n: 0 },
+        let info = |(&(name, standing, _), number): (&(&str, MemberStatus, u64), u8)| {
+            MemberInfo::new(
+                NodeId([number; 32]),
+                name.into(),
+                Vec::new(),
+                standing,
+                None,
+                Version { epoch: number.into(), n: 0 },
+            )
         };
         let infos: Vec<_> = members.iter().zip(1..).map(info).collect();
         let age = |node: NodeId| Duration::from_secs(60 * members[usize::from(node.0[0]) - 1].2);

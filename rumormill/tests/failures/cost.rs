@@ -75,7 +75,7 @@ async fn a_start_and_a_lost_zone_cost_few_dials_and_frames() {
         // Later, all routes have failed, and a member that no probe has hit yet is rightly sought through relays.
         pass(5 * SECOND).await;
         let refused: u64 =
-            survivors.iter().map(|node| node.gossip().relay_counters().refused).sum();
+            survivors.iter().map(|node| node.gossip().counters().relay_refused).sum();
         assert!(refused <= 8, "{refused} requests for relays to suspected or newly silent members");
         pass(25 * SECOND).await;
     };

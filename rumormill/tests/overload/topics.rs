@@ -180,7 +180,7 @@ async fn full_batches_take_the_tree_over_a_slow_uplink() {
     for interval in rows([Duration::ZERO], [300 * MS, 2 * SECOND]) {
         let net = Net::start(17, Path::new(10_000, 30), |node| node).await;
         publish(&net, Load { origin: 0, len: 30_000, count: 12, interval }).await;
-        let forwarded = net.nodes[0].gossip().broadcast_counters().forwarded;
+        let forwarded = net.nodes[0].gossip().counters().forwarded;
         // It has 7 children.
         assert!(forwarded <= 12 * 8, "{forwarded} copies at an interval of {interval:?}");
     }
@@ -392,7 +392,7 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
     const SIZE: usize = 50;
     let net = Net::start(SIZE, Path::new(1000, 0), |node| node).await;
     let copies_of = async |origin: usize| {
-        let forwarded = || net.nodes[origin].gossip().broadcast_counters().forwarded;
+        let forwarded = || net.nodes[origin].gossip().counters().forwarded;
         let before = forwarded();
         publish(&net, Load { origin, len: 256, count: 1, interval: SECOND }).await;
         (forwarded() - before) as usize
@@ -407,8 +407,7 @@ async fn only_an_origin_in_a_local_network_sends_a_copy_to_each_of_many_members(
     let (_, arrivals) = publish(&net, load).await;
     let last = arrivals.iter().flat_map(|arrivals| load.lags(arrivals).last()).max().unwrap();
     assert!(last < 200 * MS, "{last:?}");
-    let fallbacks =
-        |origin: usize| net.nodes[origin].gossip().broadcast_counters().direct_fallbacks;
+    let fallbacks = |origin: usize| net.nodes[origin].gossip().counters().direct_fallbacks;
     assert_eq!([fallbacks(0), fallbacks(1)], [0, 1]);
 
     // Repairs among so many members take long.

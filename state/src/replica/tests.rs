@@ -79,18 +79,18 @@ impl Network {
 
     /// Returns what the node `at` knows of a member.
     fn info(&self, at: usize, index: usize) -> MemberInfo {
-        MemberInfo {
-            node: self.id(index),
-            name: "".into(),
-            addresses: Vec::new(),
-            standing: if self.sides[index] == self.sides[at] {
+        MemberInfo::new(
+            self.id(index),
+            "".into(),
+            Vec::new(),
+            if self.sides[index] == self.sides[at] {
                 MemberStatus::Alive
             } else {
                 MemberStatus::Failed
             },
-            metadata: None,
-            version: rumormill_gossip::Version { epoch: self.epochs[index], n: 1 },
-        }
+            None,
+            rumormill_gossip::Version { epoch: self.epochs[index], n: 1 },
+        )
     }
 
     fn detect_at(&mut self, at: usize, is_listed: impl Fn(usize) -> bool) {

@@ -7,10 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
-use rumormill_endpoint::Features;
-use rumormill_gossip::{
-    Config, Input, Output, Profile, Start, Swim, TestSigner, Time, pack_features,
-};
+use rumormill_gossip::{Config, Input, Output, Profile, Start, Swim, TestSigner, Time};
 use rumormill_transport_api::NodeId;
 
 use crate::{
@@ -73,14 +70,11 @@ impl Cluster {
     fn new(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         let (mut rng, mut members) = (StdRng::seed_from_u64(1), BTreeMap::new());
         for node in nodes {
-            // With one member that lacks the tree, rumors travel in both ways.
-            let features = if node == OTHER { Features::NONE } else { Features::TREE };
-            let addresses = vec![pack_features(features)];
             let start = Start {
                 cluster: CLUSTER.into(),
                 session: 1,
                 epoch: START.seconds() * 1000,
-                profile: Profile { name: "a name".into(), addresses, ..Profile::default() },
+                profile: Profile { name: "a name".into(), ..Profile::default() },
             };
             let swim = Swim::new(Config::lan(), TestSigner(node), start, START, &mut rng);
             members.insert(node, swim.expect("invariant: a short name fits"));

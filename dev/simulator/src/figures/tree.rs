@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_gossip::{BroadcastCounters, Config};
+use rumormill_gossip::{Config, Counters};
 
 use crate::{
     figures::{Options, TableReport, sample::Sample},
@@ -50,8 +50,8 @@ fn measure_topics(report: &mut TableReport, size: usize, zones: usize, per_secon
     }
     net.run(SECOND);
     let deliveries = u64::from(per_second) * (size as u64 - 1);
-    let each = |count: fn(BroadcastCounters) -> u64| {
-        let all: u64 = net.hosts.iter().map(|host| count(host.swim.broadcast_counters())).sum();
+    let each = |count: fn(Counters) -> u64| {
+        let all: u64 = net.hosts.iter().map(|host| count(host.swim.counters())).sum();
         all as f64 / deliveries as f64
     };
     let copies = each(|counters| counters.forwarded);
@@ -61,9 +61,8 @@ fn measure_topics(report: &mut TableReport, size: usize, zones: usize, per_secon
 }
 
 fn measure(net: &mut Net, report: &mut TableReport, name: &str, expected_ms: f64) {
-    let forwarded = |net: &Net| -> u64 {
-        net.hosts.iter().map(|host| host.swim.broadcast_counters().forwarded).sum()
-    };
+    let forwarded =
+        |net: &Net| -> u64 { net.hosts.iter().map(|host| host.swim.counters().forwarded).sum() };
     let (start, before) = (net.now, forwarded(net));
     let ids: Vec<_> = (0..RUMORS).filter_map(|at| net.broadcast(at, vec![7; LEN])).collect();
     net.run_until(DRAIN, |net| ids.iter().all(|id| net.reached_all(*id).is_some()));

@@ -90,7 +90,7 @@ impl Burst {
         let recovered_at = net.now + BURST_TIME + RECOVERY_TIMEOUT;
         let burst = net.offer(self.kind, self.per_second, BURST_TIME);
         let context = format!("seed {seed}, {self:?}: {burst:?}");
-        let copies = net.sum(|host| host.swim.broadcast_counters().forwarded);
+        let copies = net.sum(|host| host.swim.counters().forwarded);
         let duplicates = net.sum(|host| host.swim.counters().rumors_stale);
         assert_eq!(burst.missing, 0, "{context}");
         net.run(recovered_at.since(net.now));
@@ -98,9 +98,8 @@ impl Burst {
         let max_delay = before.delay * 3 / 2 + TICK;
         assert!(after.delay <= max_delay, "{context}: first {before:?}, then {after:?}");
         assert_eq!(after.refused + after.missing, 0, "{context}");
-        let in_gaps = net.sum(|host| {
-            host.swim.broadcast_counters().topic_lost + host.swim.counters().rumors_lost
-        });
+        let in_gaps =
+            net.sum(|host| host.swim.counters().topic_lost + host.swim.counters().rumors_lost);
         assert_eq!(in_gaps, 0, "{context}");
         assert_eq!(net.count(|event| matches!(event, Event::Failed { .. })), 0, "{context}");
         assert!(duplicates <= copies / 4, "{context}: {duplicates} of {copies} copies came twice");
@@ -114,7 +113,7 @@ impl Net {
         let running: Vec<usize> =
             (0..self.hosts.len()).filter(|at| self.hosts[*at].is_running()).collect();
         let receivers = running.len() as u64 - 1;
-        let received = |net: &Self| net.sum(|host| host.swim.broadcast_counters().received);
+        let received = |net: &Self| net.sum(|host| host.swim.counters().received);
         let earlier = received(self);
         let mut report = LoadReport::default();
         let mut elapsed = Duration::ZERO;

@@ -81,8 +81,7 @@ impl Load {
             let host = &net.hosts[at];
             if host.is_running() && host.swim.own().session == *session {
                 let owed = self.sent.iter().sum::<u64>() - self.sent.get(at).unwrap_or(&0);
-                let in_gaps =
-                    host.swim.broadcast_counters().topic_lost + host.swim.counters().rumors_lost;
+                let in_gaps = host.swim.counters().topic_lost + host.swim.counters().rumors_lost;
                 let known = self.received(host) + in_gaps;
                 net.coverage.add("in gaps", in_gaps);
                 net.see(Observation::Broadcasts { host: at, owed, known });
@@ -91,11 +90,7 @@ impl Load {
     }
 
     fn received(&self, host: &Host) -> u64 {
-        if self.has_topics {
-            host.swim.broadcast_counters().received
-        } else {
-            host.rumors.len() as u64
-        }
+        if self.has_topics { host.swim.counters().received } else { host.rumors.len() as u64 }
     }
 
     fn send(&mut self, net: &mut Net, origin: usize, len: usize) {

@@ -75,8 +75,8 @@ impl Net {
         let mut refused = 0;
         let room = swim.uplink_room(time) / PAYLOAD.len();
         // The time of a batch has to pass before the next rumor.
-        let signed = swim.broadcast_counters().batches_signed;
-        while swim.broadcast_counters().batches_signed == signed
+        let signed = swim.counters().batches_signed;
+        while swim.counters().batches_signed == signed
             && let Some(kind) = offered.pop()
         {
             match kind {
@@ -105,7 +105,7 @@ impl Net {
     }
 
     fn signatures(&self, at: usize) -> u64 {
-        let counters = self.hosts[at].swim.broadcast_counters();
+        let counters = self.hosts[at].swim.counters();
         counters.batches_signed + counters.batches_verified
     }
 }

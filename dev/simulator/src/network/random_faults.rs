@@ -180,7 +180,6 @@ impl Net {
             let metadata = self.rng.random::<[u8; 16]>().to_vec().into();
             let name = format!("node-{at}").into();
             self.coverage.add("changed", 1);
-            // Without its features, a host gets no topic messages.
             let input = if self.fault_kinds == FaultKinds::Load {
                 Input::Described(metadata)
             } else {

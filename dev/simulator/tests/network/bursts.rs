@@ -48,7 +48,7 @@ fn quick_origins_wait_for_slow_members() {
     (0..6).for_each(|at| net.set_processor(at, 1));
     let report = net.offer(MessageKind::Topic, 2000, 10 * SECOND);
     assert_eq!(report.missing, 0, "{report:?}");
-    assert!(net.hosts[..6].iter().any(|host| host.swim.broadcast_counters().batches_paced > 0));
+    assert!(net.hosts[..6].iter().any(|host| host.swim.counters().batches_paced > 0));
 }
 
 #[test]
@@ -69,11 +69,7 @@ fn an_ordinary_day_has_no_pause() {
             let report = net.offer(kind, 25 * size as u32, 2 * SECOND);
             assert_eq!(report.refused, 0, "{day}");
             for host in &net.hosts[1..] {
-                assert_eq!(
-                    host.swim.broadcast_counters().batches_paced,
-                    0,
-                    "{size} {day}, {kind:?}"
-                );
+                assert_eq!(host.swim.counters().batches_paced, 0, "{size} {day}, {kind:?}");
             }
         }
     }

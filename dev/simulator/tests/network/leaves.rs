@@ -22,7 +22,7 @@ fn a_leave_is_confirmed_and_reported_by_all() {
         assert!(net.is_converged(), "seed {seed}");
         for at in leavers {
             let report = net.hosts[at].left.unwrap();
-            let LeaveReport { asked, confirmed, live } = report;
+            let LeaveReport { asked, confirmed, live, .. } = report;
             // Members that were asked and leave themselves do not count.
             let is_true = confirmed <= asked && (14..=16).contains(&asked) && 27 <= live;
             assert!(report.is_success() && is_true, "seed {seed}: {report:?}");
@@ -39,7 +39,7 @@ fn a_node_without_members_leaves_at_once() {
     let mut net = Net::new(1, 1, Config::lan());
     net.input(0, Input::Leave(SECOND));
     let report = net.hosts[0].left.unwrap();
-    assert_eq!(report, LeaveReport { asked: 0, confirmed: 0, live: 0 });
+    assert_eq!((report.asked, report.confirmed, report.live), (0, 0, 0));
     assert!(report.is_success() && net.hosts[0].swim.is_over());
 }
 
@@ -52,8 +52,8 @@ fn an_unconfirmed_leave_ends_at_its_timeout() {
     assert_eq!(time, Some(3 * SECOND));
     let report = net.hosts[2].left.unwrap();
     assert_eq!(
-        (report, report.is_success()),
-        (LeaveReport { asked: 4, confirmed: 0, live: 4 }, false)
+        (report.asked, report.confirmed, report.live, report.is_success()),
+        (4, 0, 4, false)
     );
 }
 

@@ -30,7 +30,7 @@ fn check_reach(net: &mut Net, timeout: Duration) {
 }
 
 fn forwarded(net: &Net) -> usize {
-    net.hosts.iter().map(|host| host.swim.broadcast_counters().forwarded as usize).sum()
+    net.hosts.iter().map(|host| host.swim.counters().forwarded as usize).sum()
 }
 
 /// Lets the first host broadcast a rumor that no other host gets. Returns one of its forwards.
@@ -76,7 +76,7 @@ fn the_next_member_takes_over_for_a_forwarder_that_has_crashed_or_is_paused() {
     (50..57).for_each(|at| net.crash(at));
     (57..60).for_each(|at| net.pause(at));
     check_reach(&mut net, 500 * MILLISECOND);
-    assert!(net.hosts.iter().any(|host| host.swim.broadcast_counters().takeovers > 0));
+    assert!(net.hosts.iter().any(|host| host.swim.counters().takeovers > 0));
     // Forwarders that are known to be silent cost no time again.
     check_reach(&mut net, 8 * MILLISECOND);
     (57..60).for_each(|at| net.resume(at));
@@ -89,7 +89,7 @@ fn forwarders_that_ack_and_drop_cost_time_and_no_rumor() {
     let mut net = cluster(4);
     (44..SIZE).for_each(|at| net.hosts[at].withholds = true);
     check_reach(&mut net, 15 * SECOND);
-    assert!(net.hosts.iter().any(|host| host.swim.broadcast_counters().repair_requests > 0));
+    assert!(net.hosts.iter().any(|host| host.swim.counters().repair_requests > 0));
 }
 
 #[test]

@@ -101,5 +101,6 @@ fn member_event_name(event: &Event) -> &'static str {
         Event::Left(_) => "left",
         Event::NameConflict { .. } => "conflicts of names",
         Event::IdentityConflict { .. } => "conflicts of keys",
+        _ => "other events",
     }
 }

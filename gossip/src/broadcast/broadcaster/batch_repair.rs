@@ -1,10 +1,9 @@
-//! Repair among members with the tree: requests for ranges of numbers, and the digests of topics.
-//! The digests of rumors are those that older members send, too.
+//! Repair of batches: requests for ranges of numbers, and the digests of topics.
 
 use std::{collections::BTreeSet, mem::take, time::Duration};
 
 use rand::Rng;
-use rumormill_endpoint::{Features, flow::Arriving};
+use rumormill_endpoint::flow::Arriving;
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
@@ -23,7 +22,6 @@ use crate::{
             wire::{TreeMessage, WantedRange},
         },
     },
-    detector::neighbors::MAX_NEIGHBORS,
     message::lists::{DigestEntry, ListItem},
     output::Via,
     signed::{
@@ -76,20 +74,16 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     }
 
     fn send_digests(&mut self, now: Time, rng: &mut dyn Rng) {
-        self.refresh_ring();
         // Probes keep the conns to neighbors open. Any other member would cost a handshake.
-        let neighbors = self.members.prober.random_members(MAX_NEIGHBORS, self.node(), rng);
-        let neighbor = neighbors.iter().find(|node| self.has_tree(**node));
-        if let Some(&to) = neighbor.or_else(|| self.tree.ring.members().first()) {
+        for to in self.members.prober.random_members(1, self.node(), rng) {
             let entries =
                 choose_entries(self.tree.topics.recent(to, now), self.max_digest_entries(), rng);
-            if self.is_full(&entries) && self.takes_summaries(to) {
+            if self.is_full(&entries) {
                 self.send_summary(to, Via::Packet, Sequence::Topics, now, rng);
             } else if !entries.is_empty() {
                 self.send_tree(to, Via::Packet, &TreeMessage::Digest(entries));
             }
         }
-        self.offer_batched_rumors(now, rng);
     }
 
     /// Notes what the sender of a digest has and this node lacks. Returns whether it was looked at.
@@ -239,8 +233,10 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     }
 
     fn request_batches(&mut self, claim: Claim, now: Time) {
-        let lost = self.lost_ranges(claim, now).filter(|_| self.has_tree(claim.peer));
-        let Some((peer, mut ranges)) = lost else { return };
+        let Some((peer, mut ranges)) = self.lost_ranges(claim, now) else { return };
+        if claim.sequence == Sequence::Rumors && !self.has_features(peer) {
+            return self.request_singly(peer, claim, &ranges);
+        }
         let Some(&(_, end)) = ranges.last() else { return };
         // The last range of a request covers all that have no room in it.
         ranges.truncate(WantedRange::MAX_COUNT);
@@ -248,7 +244,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         let Claim { sequence, origin, epoch, .. } = claim;
         let wanted = |(from, to)| WantedRange { sequence, by: short_id(origin), epoch, from, to };
         let request = TreeMessage::Request(ranges.into_iter().map(wanted).collect());
-        self.tree.counters.repair_requests += 1;
+        self.counters.repair_requests += 1;
         self.send_tree(peer, Via::Stream, &request);
     }
 
@@ -289,7 +285,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         }
     }
 
-    fn send_repair(&mut self, to: NodeId, page: Vec<Batch>, now: Time) {
+    pub(super) fn send_repair(&mut self, to: NodeId, page: Vec<Batch>, now: Time) {
         let ids: Vec<_> = page.iter().map(|batch| batch.id).collect();
         self.send_batches(to, Reason::Repair, &ids, &TreeMessage::Batches(page), now);
     }
@@ -313,14 +309,11 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             while let Some(batch) = next {
                 let after = BatchId { first: batch.last + 1, ..first };
                 let is_under_way = under_way.contains(&batch.id)
-                    || self.awaits_forwarder(&batch, peer, now)
+                    || self.awaits_forwarder(&batch, peer)
                     || self.tree.copies.has_just_crossed(batch.id, now);
                 let may_go_on = if is_under_way {
                     // Only the first missing batch can become a gap, so one reply is enough.
-                    if batch.id.first == from
-                        && batch.whole.len() > MAX_RETRANSMITTED
-                        && self.has_feature(peer, Features::WINDOWS)
-                    {
+                    if batch.id.first == from && batch.whole.len() > MAX_RETRANSMITTED {
                         let pending = TreeMessage::Pending(vec![WantedRange { to: 0, ..range }]);
                         self.send_tree(peer, Via::Stream, &pending);
                     }
@@ -355,17 +348,12 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     /// Whether a member that requests a batch has to wait for the copy that is under way to its forwarder.
     ///
     /// Short batches go to all members directly, and so overtake a long one in the tree. All that wait for it
-    /// then request it, and their copies would share the uplink with the forwards. A member that cannot be told
-    /// so would give the batch up, and waits only briefly.
-    fn awaits_forwarder(&self, batch: &Batch, member: NodeId, now: Time) -> bool {
-        let can_wait = |queued_at| {
-            self.has_feature(member, Features::WINDOWS)
-                || now.since(queued_at) < self.config.rumors.pull_timeout
-        };
+    /// then request it, and their copies would share the uplink with the forwards.
+    fn awaits_forwarder(&self, batch: &Batch, member: NodeId) -> bool {
         let covers = |&Forward { to, scope, reach, .. }: &Forward| {
             let rest = Range { after: self.tree.ring.distance(to), reach };
             self.tree.within(scope, rest).contains(&member)
-                && self.tree.copies.forwarded_at(to, batch.id).is_some_and(can_wait)
+                && self.tree.copies.forwarded_at(to, batch.id).is_some()
         };
         batch.whole.len() > MAX_RETRANSMITTED && self.tree.forwards.awaited(batch.id).any(covers)
     }

@@ -1,7 +1,6 @@
 //! Holds a forward whose origin is unknown, and fetches the record from its sender.
 //!
-//! The sender has verified the batch, so it has that record. The request is that of a state exchange, which
-//! members of all releases serve.
+//! The sender has verified the batch, so it has that record. The request is that of a state exchange.
 
 use bytes::Bytes;
 use rand::Rng;

@@ -109,13 +109,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         if batch.id.sequence == Sequence::Rumors {
             self.resume_repair(now);
             self.rumors.note_kept_batch(now);
-            self.legacy.keep_batch(&batch, now);
-        }
-        self.store_batch(batch, now);
-    }
-
-    pub(super) fn store_batch(&mut self, batch: Batch, now: Time) {
-        if batch.id.sequence == Sequence::Rumors {
             self.rumors.catch_up.keep(&batch);
         }
         self.resume_batch_repair(now);
@@ -158,7 +151,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             let rest = Range { after, reach };
             if timeouts == 1 && skipped < MAX_SKIPPED && !self.tree.within(scope, rest).is_empty() {
                 debug!(forwarder = %to, "a forwarder has not acked; the next member takes over");
-                self.tree.counters.takeovers += 1;
+                self.counters.takeovers += 1;
                 self.delegate(&batch, scope, rest, skipped + 1, now);
             }
             // A stream has delivered it, so a busy member would find each further copy in the same queue.
@@ -201,7 +194,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 let forward = Forward { to, batch: batch.clone(), scope, reach, skipped };
                 let round_trip = self.members.conns.round_trip_to(to);
                 token = self.tree.forwards.track(forward, round_trip, now).unwrap_or(0);
-                self.tree.counters.untracked += u64::from(token == 0);
+                self.counters.untracked += u64::from(token == 0);
             }
             // An ack that waits for a dial says nothing of load.
             if self.tree.pace.wants_ack()
@@ -213,7 +206,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 }
                 self.tree.pace.expect_ack(to, token, status.round_trip, now);
             }
-            self.tree.counters.forwarded += 1;
+            self.counters.forwarded += 1;
             let bound = self.tree.ring.bound(reach);
             let id = batch.id;
             if id.sequence == Sequence::Topics && id.origin == self.node() {
@@ -246,7 +239,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         if !self.may_serve_batches(peer, VERIFY_COST, now) {
             return false;
         }
-        self.tree.counters.batches_verified += 1;
+        self.counters.batches_verified += 1;
         let is_genuine = batch.is_genuine(self.signer);
         if is_genuine {
             self.tree.store.set_verified(batch.id);
@@ -258,7 +251,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
 
     /// Delivers a batch if it is new. Returns its id if it is kept, now or from before. `least` is the
     /// weakest proof that suffices.
-    fn take_batch(
+    pub(super) fn take_batch(
         &mut self,
         now: Time,
         from: NodeId,
@@ -320,7 +313,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             }
             RumorPrecheck::Wanted if proof == Proof::Session => Ok(raw.to_batch(origin, proof)),
             RumorPrecheck::Wanted => {
-                self.tree.counters.batches_verified += 1;
+                self.counters.batches_verified += 1;
                 raw.verify(origin, self.signer).ok_or(RumorRejection::Forged)
             }
         }
@@ -328,29 +321,26 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
 
     fn accept_batch(&mut self, batch: Batch, from: NodeId, now: Time) {
         let BatchId { sequence, origin, epoch, first } = batch.id;
-        self.tree.counters.received += batch.count();
+        self.counters.received += batch.count();
         self.tree.pace.on_received(batch.whole.len());
-        let (is_early, gossiped) = match sequence {
+        let is_early = match sequence {
             Sequence::Topics => {
                 let is_first = self.tree.topics.is_first(batch.id);
                 let standing = is_first.then(|| self.standing(origin)).flatten();
-                (self.tree.topics.accept(batch.clone(), standing, now), None)
+                self.tree.topics.accept(batch.clone(), standing, now)
             }
             Sequence::Rumors => {
                 self.resume_repair(now);
                 let (rumors, gaps) = self.rumors.accept_batch(&batch, now);
-                self.legacy.on_delivered(&rumors);
-                let is_gossiped = batch.is_single() && !self.is_tree_enough();
-                let gossiped = rumors.first().filter(|_| is_gossiped).cloned();
                 self.report_gaps(gaps);
                 rumors.into_iter().for_each(|rumor| self.outbox.emit(Output::Rumor(rumor)));
-                (self.rumors.is_early(batch.id), gossiped)
+                if !self.fits_forward(&batch) {
+                    self.offer_to_children(&batch);
+                }
+                self.rumors.is_early(batch.id)
             }
         };
-        match gossiped {
-            Some(rumor) => self.keep_rumor(rumor, now),
-            None => self.keep_batch(batch, now),
-        }
+        self.keep_batch(batch, now);
         if is_early {
             self.note_claim(Claim { peer: from, sequence, origin, epoch, highest: first - 1 }, now);
         }

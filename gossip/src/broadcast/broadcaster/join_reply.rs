@@ -30,15 +30,14 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         }
     }
 
-    /// Sends the watermarks of the topics. A node that still waits for those of others says so, which
-    /// a joiner of 0.3 would not understand.
+    /// Sends the watermarks of the topics. A node that still waits for those of others says so.
     pub(super) fn send_topic_watermarks(&mut self, now: Time, to: NodeId, date: Option<Time>) {
         let baseline = &self.tree.topics.baseline;
         // The other node fetches all that a partial reply leaves out, so only a new member may send one.
         let is_new = self.members.member_since.is_none_or(|since| now.since(since) < REPLY_TIMEOUT);
         let is_partial = baseline.is_joining()
             || (is_new && baseline.informants.is_empty() && baseline.expects_reply(now));
-        if (is_partial && !self.has_topic_ends(to)) || !self.outbox.may_serve(to, now) {
+        if !self.outbox.may_serve(to, now) {
             return;
         }
         let topics = &self.tree.topics;

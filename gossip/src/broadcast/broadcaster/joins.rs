@@ -7,7 +7,6 @@
 use std::iter::once;
 
 use rand::Rng;
-use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
@@ -27,15 +26,12 @@ use crate::{
 impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     /// Hands this node's record to the first member that it hears. That has the conns which a joiner lacks.
     pub(super) fn announce_join(&mut self, heard: NodeId, now: Time) {
-        if self.tree.joins.is_announced()
-            || !self.members.table.is_live(heard)
-            || !self.has_own_feature(Features::JOINS)
-        {
+        if self.tree.joins.is_announced() || !self.members.table.is_live(heard) {
             return;
         }
         self.refresh_ring();
         let mut members = once(heard).chain(self.tree.ring.members().iter().copied());
-        let member = members.find(|member| self.passes_joins_on(*member));
+        let member = members.find(|member| self.members.table.is_alive(*member));
         let pause = self.config.gossip_interval.unwrap_or(self.config.probe_interval);
         self.tree.joins.on_announced(member, pause, now);
         let Some(member) = member else { return };
@@ -59,10 +55,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             return;
         }
         self.refresh_ring();
-        // Older members still depend on gossip alone.
-        if self.tree.ring.has_joins {
-            self.outbox.updates.halve(UpdateKey::Record(node), self.retransmits());
-        }
+        self.outbox.updates.halve(UpdateKey::Record(node), self.retransmits());
         let range = Range { after: 0, reach: self.tree.ring.reach(bound) };
         let mut reach = range.reach;
         for to in self.join_forwarders(node, range).into_iter().rev() {
@@ -91,7 +84,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             let state = LocalState { own: self.members.own, table: self.members.table };
             self.outbox.push_all(member, Via::Stream, push_pull::requests(state));
         }
-        if self.config.rumors.repair_interval.is_some() && self.takes_summaries(member) {
+        if self.config.rumors.repair_interval.is_some() {
             for sequence in [Sequence::Rumors, Sequence::Topics] {
                 self.send_summary(member, Via::Stream, sequence, now, rng);
             }
@@ -106,7 +99,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             return None;
         }
         let mut members = self.tree.ring.members().iter().copied();
-        members.find(|member| *member != seed && self.passes_joins_on(*member))
+        members.find(|member| *member != seed && self.members.table.is_alive(*member))
     }
 
     /// Returns the members that share a range, the nearest first. Each serves those before the next one.
@@ -119,16 +112,12 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             let mut members = self.tree.ring.within(part).iter().copied();
             let forwarder = members.find(|&member| {
                 member != joiner
-                    && self.passes_joins_on(member)
+                    && self.members.table.is_alive(member)
                     && (forwarders.is_empty() || self.open_route(member).is_some())
             });
             forwarders.extend(forwarder);
         }
         forwarders
-    }
-
-    fn passes_joins_on(&self, member: NodeId) -> bool {
-        self.members.table.is_alive(member) && self.has_feature(member, Features::JOINS)
     }
 
     /// How a message reaches a member without a dial.

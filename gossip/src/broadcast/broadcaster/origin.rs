@@ -3,7 +3,6 @@
 use std::{mem::take, time::Duration};
 
 use bytes::Bytes;
-use rumormill_compression::Compression;
 use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 use tracing::warn;
@@ -20,8 +19,8 @@ use crate::{
     },
     encoding::Zone,
     signed::{
-        batch::{Batch, BatchId, Entry, FORWARD_OVERHEAD, Sequence},
-        rumor::{BroadcastError, MAX_RUMOR, Rumor, RumorId},
+        batch::{Batch, BatchId, Entry, Sequence},
+        rumor::{BroadcastError, Rumor, RumorId},
         signer::Signer,
     },
     time::Time,
@@ -30,24 +29,22 @@ use crate::{
 impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     /// Numbers topic messages, and sends them now or with the next batch.
     pub(crate) fn publish(&mut self, now: Time, entries: impl IntoIterator<Item = Entry>) {
-        for mut entry in entries {
-            if entry.compression != Compression::Off && !self.may_compress() {
-                entry.compression = Compression::Off;
-            }
+        for entry in entries {
             #[cfg(feature = "typed")]
             self.warn_of_older_codec(&entry);
             let id = self.tree.topics.next_number();
-            self.tree.counters.topic_published += 1;
+            self.counters.topic_published += 1;
             self.enqueue(Sequence::Topics, entry, id, now);
         }
         self.sign_due(now);
     }
 
     /// Whether the members accept topic messages at the default quota. A node without any may be about to join
-    /// older ones, which are owed what it publishes now.
+    /// some with a lowered quota, which are owed what it publishes now.
     pub(crate) fn may_use_high_quota(&mut self) -> bool {
         self.refresh_ring();
-        self.tree.ring.has_high_quota && !self.tree.ring.members().is_empty()
+        !self.tree.ring.lacking.contains(Features::HIGH_QUOTA)
+            && !self.tree.ring.members().is_empty()
     }
 
     /// Gives a rumor its number, and sends it now or with the next batch.
@@ -60,16 +57,9 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         if let Some(wait) = self.tree.full_for(Sequence::Rumors, now) {
             return Err(BroadcastError::Full { wait });
         }
-        let lowered = self.gossip_quota();
-        let (epoch, number) = self.rumors.reserve_number(payload.len(), lowered, now)?;
-        if self.is_tree_enough() {
-            let entry = Entry::new(Bytes::new(), payload);
-            self.enqueue(Sequence::Rumors, entry, (epoch, number), now);
-            self.sign_due(now);
-        } else {
-            self.sign_pending(Sequence::Rumors, now);
-            self.send_singly(epoch, number, &payload, now);
-        }
+        let (epoch, number) = self.rumors.reserve_number(payload.len(), now)?;
+        self.enqueue(Sequence::Rumors, Entry::new(Bytes::new(), payload), (epoch, number), now);
+        self.sign_due(now);
         Ok(RumorId { origin: self.node(), epoch, number })
     }
 
@@ -77,6 +67,21 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     pub(crate) fn flush_batches(&mut self, now: Time) {
         self.sign_pending(Sequence::Rumors, now);
         self.sign_pending(Sequence::Topics, now);
+    }
+
+    /// Continues the rumors in another epoch. If no member can have received them, those that are kept are
+    /// signed again.
+    pub(crate) fn restart_rumors(&mut self, epoch: u64, is_unheard: bool, now: Time) {
+        let Some(earlier) = self.rumors.restart(epoch, is_unheard) else { return };
+        let origin = self.node();
+        let from = BatchId { sequence: Sequence::Rumors, origin, epoch: earlier, first: 1 };
+        let batches: Vec<Batch> = self.tree.store.covering(from, u64::MAX).cloned().collect();
+        self.tree.unsent.clear();
+        for batch in batches {
+            let batch = self.sign_again(&batch, epoch);
+            self.hold_unsent(batch.id);
+            self.keep_batch(batch, now);
+        }
     }
 
     /// Continues the topics in another epoch. If no member can have received their messages, those are
@@ -108,12 +113,16 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         let batches: Vec<Batch> = kept.cloned().collect();
         self.tree.topics.rename(epoch);
         for batch in batches {
-            let entry = |(topic, rumor): (Bytes, Rumor)| Entry::new(topic, rumor.bytes);
-            let entries: Vec<Entry> = batch.entries().map(entry).collect();
-            let batch = Batch::sign(BatchId { epoch, ..batch.id }, &entries, self.signer);
+            let batch = self.sign_again(&batch, epoch);
             self.tree.topics.accept_own(batch.clone(), now);
             self.keep_batch(batch, now);
         }
+    }
+
+    fn sign_again(&self, batch: &Batch, epoch: u64) -> Batch {
+        let entry = |(topic, rumor): (Bytes, Rumor)| Entry::new(topic, rumor.bytes);
+        let entries: Vec<Entry> = batch.entries().map(entry).collect();
+        Batch::sign(BatchId { epoch, ..batch.id }, &entries, self.signer)
     }
 
     /// Signs and sends the batches that are due.
@@ -128,13 +137,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 self.sign_pending(sequence, now);
             }
         }
-    }
-
-    /// Whether all members expand batches. Publishers go as fast as the shortest queue allows, so on a slow uplink
-    /// a member that got plain copies beside compressed ones would fall behind without end.
-    fn may_compress(&mut self) -> bool {
-        self.refresh_ring();
-        !self.tree.ring.lacking.contains(Features::COMPRESSION)
     }
 
     /// A subscriber on an older member gets only a gap for a value in the default codec, and cannot know the way out.
@@ -163,12 +165,12 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         self.tree.pending(sequence).push(entry, id, direct_wait.flatten(), now);
     }
 
-    /// How long the next batch of topic messages has to wait; `None` if members may have to verify it. Those
-    /// of 0.3 always do, and after a loss repair has to keep up with it.
+    /// How long the next batch of topic messages has to wait; `None` if members may have to verify it, as
+    /// they do after a loss, when repair has to keep up with it.
     fn direct_wait(&mut self, now: Time) -> Option<Duration> {
         self.refresh_ring();
         let tree = &self.tree;
-        let is_unverified = tree.ring.has_fan_out && !tree.forwards.is_lossy(now);
+        let is_unverified = !tree.forwards.is_lossy(now);
         let wait = tree.direct.wait(tree.ring.members().len(), now);
         wait.filter(|_| is_unverified && self.is_small_cluster(now))
     }
@@ -211,7 +213,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         let is_late = |to: &&NodeId| self.tree.copies.lag(**to, now) >= MAX_LAG;
         let late = if is_watched { members.iter().filter(is_late).count() } else { 0 };
         if self.tree.direct.observe(late > members.len() / 2, now) {
-            self.tree.counters.direct_fallbacks += 1;
+            self.counters.direct_fallbacks += 1;
             warn!(
                 late,
                 members = members.len(),
@@ -223,49 +225,30 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
 
     fn sign_pending(&mut self, sequence: Sequence, now: Time) {
         let Some(((epoch, first), entries)) = self.tree.pending(sequence).take(now) else { return };
-        if sequence == Sequence::Rumors && (entries.len() == 1 || !self.is_tree_enough()) {
-            for (number, entry) in (first..).zip(entries) {
-                self.send_singly(epoch, number, &entry.payload, now);
-            }
-            return;
-        }
         let id = BatchId { sequence, origin: self.node(), epoch, first };
         let batch = Batch::sign(id, &entries, self.signer);
-        match sequence {
-            Sequence::Rumors => self.legacy.batched_at = Some(now),
-            Sequence::Topics => self.tree.topics.accept_own(batch.clone(), now),
+        if sequence == Sequence::Topics {
+            self.tree.topics.accept_own(batch.clone(), now);
         }
         self.keep_batch(batch.clone(), now);
         self.send_own(&batch, now);
     }
 
-    fn send_singly(&mut self, epoch: u64, number: u64, payload: &[u8], now: Time) {
-        let rumor = Rumor::sign(epoch, number, payload, self.signer);
-        let batch = Batch::single(&rumor);
-        // The forward of a longer one may exceed the longest message of the endpoint.
-        let fits = payload.len() + FORWARD_OVERHEAD <= self.config.rumors.longest.min(MAX_RUMOR);
-        if fits && self.is_tree_enough() {
-            self.keep_batch(batch.clone(), now);
-        } else {
-            self.keep_rumor(rumor, now);
-        }
-        if fits && self.has_tree(self.node()) {
-            self.send_own(&batch, now);
-        }
-    }
-
     /// Sends a batch of this node, and shows it to the pace.
     fn send_own(&mut self, batch: &Batch, now: Time) {
-        self.tree.counters.batches_signed += 1;
+        self.counters.batches_signed += 1;
         self.refresh_ring();
+        if batch.id.sequence == Sequence::Rumors && self.tree.ring.members().is_empty() {
+            return self.hold_unsent(batch.id);
+        }
         let len = batch.whole.len();
         self.tree.pace.begin_batch(len, self.tree.ring.members().len(), now);
         self.tree.lagging.on_sent(len, now);
-        let earlier = self.tree.counters.forwarded;
+        let earlier = self.counters.forwarded;
         self.send_copies(batch, now);
-        self.tree.pace.end_batch(len * (self.tree.counters.forwarded - earlier) as usize);
+        self.tree.pace.end_batch(len * (self.counters.forwarded - earlier) as usize);
         let is_paced = take(&mut self.tree.pending(batch.id.sequence).is_paced);
-        self.tree.counters.batches_paced += u64::from(is_paced);
+        self.counters.batches_paced += u64::from(is_paced);
     }
 
     /// Sends a batch of this node to all members: directly, over a tree for each zone, or over one tree.
@@ -281,6 +264,9 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 self.delegate(batch, Scope::All, Range { after: reach - 1, reach }, 0, now);
             }
             return;
+        }
+        if !is_topics && !self.fits_forward(batch) {
+            return self.send_to_children(batch, now);
         }
         let others = self.other_zones();
         let scope = if others.is_empty() { Scope::All } else { Scope::Zone(self.zone()) };

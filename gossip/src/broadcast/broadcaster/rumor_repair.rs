@@ -5,11 +5,7 @@ use rand::Rng;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    broadcast::{
-        broadcaster::{Broadcasting, DIGEST_COST, needs_repair},
-        rumors::digest::choose_entries,
-        tree::Claim,
-    },
+    broadcast::{broadcaster::Broadcasting, rumors::digest::choose_entries, tree::Claim},
     members::member::{Member, MemberStatus},
     message::{
         Body, encode_body,
@@ -29,20 +25,19 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     pub(super) fn on_rumor_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         let gaps = self.rumors.give_up(now);
         self.report_gaps(gaps);
-        self.request_rumors(now);
         self.request_watermarks(now, rng);
         let Some(interval) = self.config.rumors.repair_interval else { return };
-        if now < *self.repair_at || !needs_repair(self.rumors, self.legacy) {
+        if now < *self.repair_at || !self.rumors.is_active() {
             return;
         }
         *self.repair_at = next_tick(*self.repair_at, interval, now);
         self.expire_rumors(now);
-        if !needs_repair(self.rumors, self.legacy) {
+        if !self.rumors.is_active() {
             return;
         }
         for to in self.members.prober.random_members(1, self.node(), rng) {
             let entries = self.rumors.digest(to, self.max_digest_entries(), now, rng);
-            if self.is_full(&entries) && self.takes_summaries(to) {
+            if self.is_full(&entries) {
                 self.send_summary(to, Via::Packet, Sequence::Rumors, now, rng);
             } else {
                 self.send(to, Via::Packet, &Body::RumorDigest(entries));
@@ -59,7 +54,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         if let Some(failed_at) = failed_at
             && record.state == RecordState::Alive
             && self.config.rumors.repair_interval.is_some()
-            && self.has_tree(record.node)
         {
             self.resume_repair(now);
             self.rumors.on_return(record.node, failed_at, now);
@@ -78,11 +72,9 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         now: Time,
         from: NodeId,
         entries: &[DigestEntry],
-        rng: &mut dyn Rng,
+        cost: usize,
     ) -> Option<Vec<DigestEntry>> {
-        if self.members.table.get(from).is_none() || !self.rumors.may_serve(from, DIGEST_COST, now)
-        {
-            self.counters.rumors_unserved += 1;
+        if !self.may_serve_batches(from, cost, now) {
             return None;
         }
         let mut newer = Vec::new();
@@ -94,14 +86,10 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             } else {
                 self.counters.rumors_unknown += u64::from(origins.is_empty())
             }
-            for (origin, current_epoch) in origins {
-                if [own, from, origin].into_iter().all(|node| self.has_tree(node)) {
-                    let sequence = Sequence::Rumors;
-                    let DigestEntry { epoch, highest, .. } = *entry;
-                    self.note_claim(Claim { peer: from, sequence, origin, epoch, highest }, now);
-                } else {
-                    self.pull_claimed(now, from, origin, current_epoch, entry, rng);
-                }
+            for (origin, _) in origins {
+                let sequence = Sequence::Rumors;
+                let DigestEntry { epoch, highest, .. } = *entry;
+                self.note_claim(Claim { peer: from, sequence, origin, epoch, highest }, now);
                 newer.push(self.rumors.entry_if_newer(origin, entry, now));
             }
         }

@@ -4,7 +4,6 @@
 //! this node lacks, and repeats the claims whose requests have brought nothing.
 
 use rand::{Rng, RngExt};
-use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 use tracing::trace;
 
@@ -27,10 +26,6 @@ use crate::{
 const MAX_REPLIES: usize = 8;
 
 impl<S: Signer + ?Sized> Broadcasting<'_, S> {
-    pub(super) fn takes_summaries(&self, member: NodeId) -> bool {
-        self.has_own_feature(Features::SUMMARIES) && self.has_feature(member, Features::SUMMARIES)
-    }
-
     /// Whether a digest may have left out origins.
     pub(super) fn is_full(&self, digest: &[DigestEntry]) -> bool {
         digest.len() >= self.max_digest_entries()

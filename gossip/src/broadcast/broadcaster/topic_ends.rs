@@ -1,8 +1,7 @@
 //! The ends of topics: what follows when an origin leaves, fails or starts again, this node included.
 //!
 //! An *inquiry* is a digest with an entry whose epoch and numbers are 0. Its receiver names all starts that
-//! it knows of that origin, and returns the entry. A member of 0.3 takes it for a digest of a node that
-//! lacks all messages of the origin.
+//! it knows of that origin, and returns the entry.
 //!
 //! | the origin | what happens |
 //! |---|---|
@@ -32,10 +31,7 @@ use crate::{
         topics::{Presence, Standing, marker::Marker},
         tree::wire::TreeMessage,
     },
-    members::{
-        leave::Progress,
-        member::{Member, MemberStatus},
-    },
+    members::{leave::Progress, member::MemberStatus},
     message::lists::DigestEntry,
     output::Via,
     signed::{
@@ -106,11 +102,10 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         while let Some(origin) = self.tree.topics.take_inquiry() {
             let mut members = self.members.prober.random_members(MAX_INQUIRED, origin, rng);
             members.extend(sender.filter(|node| *node != origin && !members.contains(node)));
-            members.retain(|node| self.has_tree(*node));
             let inquiry = TreeMessage::Digest(vec![inquiry(short_id(origin))]);
             members.iter().for_each(|member| self.send_tree(*member, Via::Packet, &inquiry));
             // Only these are sure to reply.
-            members.retain(|node| self.members.table.is_alive(*node) && self.has_topic_ends(*node));
+            members.retain(|node| self.members.table.is_alive(*node));
             self.tree.topics.await_replies(origin, members, now);
         }
     }
@@ -142,7 +137,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             return Vec::new();
         }
         self.publish_marker(Marker::End, now);
-        members.iter().copied().filter(|node| self.has_tree(*node)).collect()
+        members.iter().copied().filter(|node| self.has_features(*node)).collect()
     }
 
     /// Asks a member how far it has come with the messages of this node, which leaves.
@@ -172,15 +167,10 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         Some(Standing {
             epoch: member.record.version.epoch,
             presence,
-            announces_end: member.has_topic_ends(),
             was_live: member.is_announced,
             has_restarted: member.has_restarted,
             crashed_epoch: member.crashed_epoch,
         })
-    }
-
-    pub(super) fn has_topic_ends(&self, node: NodeId) -> bool {
-        self.members.table.get(node).is_some_and(Member::has_topic_ends)
     }
 }
 

@@ -5,7 +5,6 @@
 
 use std::{mem::take, time::Duration};
 
-use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
@@ -16,7 +15,7 @@ use crate::{
             join_reply::{exact_mark, partial_mark},
         },
         topics::baseline::{Join, REPLY_TIMEOUT},
-        tree::{ring::has_tree, wire::TreeMessage},
+        tree::wire::TreeMessage,
     },
     message::{
         Body,
@@ -35,7 +34,7 @@ const MAX_ASKED: usize = 64;
 impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     /// Has a node that was never a member request watermarks, once it knows one.
     pub(super) fn want_topic_watermarks(&mut self) {
-        if self.members.member_since.is_none() && self.has_tree(self.node()) {
+        if self.members.member_since.is_none() {
             self.tree.topics.baseline.join = Join::Begun;
         }
     }
@@ -55,7 +54,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 return;
             }
             if is_senior && self.members.member_since.is_none_or(|since| since == now) {
-                // A member of 0.6 has no dated watermarks of rumors.
+                // Only a dated reply has the watermarks of rumors.
                 self.rumors.watermarks.begin(now);
                 self.exchange_watermarks(from, now);
             }
@@ -110,7 +109,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         page: &[Watermark],
         pages_left: u16,
     ) {
-        let is_dated = self.is_request_dated(from);
+        let is_dated = !self.tree.topics.baseline.owes_nothing();
         let baseline = &mut self.tree.topics.baseline;
         // A reply before the date was sent is a late one to the first request.
         let Some(request) =
@@ -173,8 +172,11 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         let baseline = &self.tree.topics.baseline;
         let attempts =
             if let Join::Waiting { attempts, .. } = baseline.join { attempts + 1 } else { 1 };
-        let live =
-            self.members.table.iter().filter(|it| it.standing.is_live() && has_tree(&it.record));
+        let live = self
+            .members
+            .table
+            .iter()
+            .filter(|it| it.standing.is_live() && it.record.has_features());
         let unanswered = live.map(|it| it.record.node).filter(|node| !self.has_answered(*node));
         // The record of the one that was heard may be on a later page.
         let next = heard.filter(|node| self.members.table.get(*node).is_none()).or_else(|| {
@@ -187,7 +189,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         };
         self.tree.topics.baseline.join = Join::Waiting { deadline: now + REPLY_TIMEOUT, attempts };
         if attempts > 1 {
-            // A member that is joining itself replies only to a node whose features it knows.
+            // A member of version 0.12 that is joining itself replies only to a node whose features it knows.
             self.outbox.send_record(next, Via::Stream, &Body::Gossip, self.members.own);
         }
         self.request_topic_watermarks(next, now);
@@ -203,7 +205,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     }
 
     fn request_topic_watermarks(&mut self, member: NodeId, now: Time) {
-        let is_dated = self.is_request_dated(member);
+        let is_dated = !self.tree.topics.baseline.owes_nothing();
         if self.tree.topics.baseline.try_request(member, now) {
             debug!(%member, is_dated, "asking a member for its watermarks");
             let request = if is_dated {
@@ -264,14 +266,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         // A node that knows only members that are leaving is no member yet, but fetches from them.
         self.members.member_since.is_none_or(|since| now.since(since) < self.config.rumors.kept)
             && requests.get(&member).map_or(requests.len() < MAX_ASKED, |it| !it.is_answered)
-            && self.has_tree(self.node())
-            && self.has_tree(member)
-            && (self.has_feature(member, Features::DATED_WATERMARKS) || self.is_senior(member))
-    }
-
-    fn is_request_dated(&self, member: NodeId) -> bool {
-        !self.tree.topics.baseline.owes_nothing()
-            && self.has_feature(member, Features::DATED_WATERMARKS)
+            && self.has_features(member)
     }
 
     fn has_answered(&self, member: NodeId) -> bool {

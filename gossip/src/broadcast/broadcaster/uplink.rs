@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use rumormill_endpoint::{Features, flow::FlowStatus};
+use rumormill_endpoint::flow::FlowStatus;
 use rumormill_transport_api::NodeId;
 
 use crate::{
@@ -146,11 +146,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         message: &TreeMessage<Batch>,
         now: Time,
     ) {
-        let bytes = if self.has_feature(to, Features::COMPRESSION) {
-            compressed::encode(message)
-        } else {
-            message.encode()
-        };
+        let bytes = compressed::encode(message);
         let watch = || self.tree.copies.watch(to, reason, ids, bytes.len(), now);
         let receipt = self.members.conns.keeps_receipts().then(watch);
         self.outbox.emit_with_receipt(Output::Send { to, via: Via::Stream, bytes }, receipt);

@@ -1,10 +1,7 @@
 //! The zone of this node, and the other zones that its batches cross into.
 
 use crate::{
-    broadcast::{
-        broadcaster::Broadcasting,
-        tree::{ring::has_fan_out, zones::Scope},
-    },
+    broadcast::{broadcaster::Broadcasting, tree::zones::Scope},
     encoding::{Zone, unpack_zone},
     signed::signer::Signer,
 };
@@ -18,11 +15,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     /// The zones that get one copy each of this node's batches; none if one tree has to serve all members.
     pub(super) fn other_zones(&mut self) -> Vec<Zone> {
         let own = self.zone();
-        let ring = &self.tree.ring;
-        if !ring.has_fan_out
-            || !has_fan_out(self.members.own)
-            || (!ring.has_zones && own == Zone::NONE)
-        {
+        if !self.tree.ring.has_zones && own == Zone::NONE {
             return Vec::new();
         }
         self.refresh_scope(Scope::Zone(own));

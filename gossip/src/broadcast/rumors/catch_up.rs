@@ -17,6 +17,8 @@ pub(crate) struct CatchUp {
     bytes: usize,
     /// Beyond it, the largest batches are dropped.
     max_bytes: usize,
+    /// The batches that were dropped for that reason.
+    pub(crate) dropped: u64,
     /// Has no more entries than there are members.
     returned: BTreeMap<NodeId, Absence>,
 }
@@ -30,7 +32,7 @@ struct Absence {
 
 impl CatchUp {
     pub(super) fn new(max_bytes: usize) -> Self {
-        Self { last: BTreeMap::new(), bytes: 0, max_bytes, returned: BTreeMap::new() }
+        Self { last: BTreeMap::new(), bytes: 0, max_bytes, dropped: 0, returned: BTreeMap::new() }
     }
 
     pub(crate) fn last_batch(&self, origin: NodeId, epoch: u64) -> Option<&Batch> {
@@ -49,6 +51,7 @@ impl CatchUp {
             && let Some((&(origin, epoch), _)) = self.last.iter().max_by_key(|(_, it)| cost(it))
         {
             self.remove(origin, epoch);
+            self.dropped += 1;
         }
     }
 
@@ -88,9 +91,10 @@ mod tests {
     fn the_last_batches_are_kept_and_the_largest_gives_way() {
         let mut catch_up = CatchUp::new(5000);
         for (by, number, len) in [(1, 2, 10), (1, 1, 10), (2, 1, 3000), (3, 1, 2000)] {
-            catch_up.keep(&Batch::single(&rumor(by, 1, number, &vec![0; len])));
+            catch_up.keep(&rumor(by, 1, number, &vec![0; len]));
         }
         let last = |by| catch_up.last_batch(NodeId([by; 32]), 1).map(|batch| batch.last);
         assert_eq!([1, 2, 3].map(last), [Some(2), None, Some(1)]);
+        assert_eq!(catch_up.dropped, 1, "a batch that a later one replaces is not dropped");
     }
 }

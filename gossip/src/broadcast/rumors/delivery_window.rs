@@ -16,8 +16,6 @@ pub(crate) struct DeliveryWindow {
     floor: u64,
     /// Which numbers above the floor are settled; the bit of each is its number modulo the width.
     settled: Vec<u64>,
-    /// The width up to which the bitmap grows before it gives up missing numbers.
-    max_width: u64,
     /// No promised number below this one is missing.
     scanned: u64,
     /// The highest number that was received; 0 if none was.
@@ -38,7 +36,7 @@ pub(crate) type NumberRange = (u64, u64);
 
 /// How many numbers above the floor are tracked at first.
 pub(crate) const WIDTH: u64 = 1024;
-/// How many are tracked of an origin with the tree, at most: 13 s of its default quota.
+/// How many are tracked at most: 13 s of the default quota.
 const MAX_WIDTH: u64 = 65_536;
 
 const WORDS: usize = WIDTH as usize / 64;
@@ -49,7 +47,6 @@ impl DeliveryWindow {
             epoch,
             floor: 0,
             settled: vec![0; WORDS],
-            max_width: WIDTH,
             scanned: 0,
             highest: 0,
             promised: promised.max(1),
@@ -57,11 +54,6 @@ impl DeliveryWindow {
             missing_since: None,
             last_received: now,
         }
-    }
-
-    /// Lets the window grow while numbers are missing.
-    pub(crate) fn allow_widening(&mut self) {
-        self.max_width = MAX_WIDTH;
     }
 
     /// Whether a number is promised and not settled.
@@ -97,7 +89,7 @@ impl DeliveryWindow {
         if self.highest == 0 {
             self.floor = number.saturating_sub(WIDTH).min(self.promised - 1);
         }
-        while self.width() < self.max_width
+        while self.width() < MAX_WIDTH
             && number.saturating_sub(self.first_unscanned()) >= self.width()
         {
             self.widen();
@@ -300,13 +292,13 @@ mod tests {
     #[test]
     fn numbers_that_leave_the_window_are_given_up_once() {
         let mut window = window(1, &[2, 3, 5]);
-        assert_eq!(window.mark_delivered(1025, at(0), RETENTION), [(1, 1)]);
-        assert_eq!(window.mark_delivered(1030, at(0), RETENTION), [(4, 4), (6, 6)]);
+        assert_eq!(window.mark_delivered(MAX_WIDTH + 1, at(0), RETENTION), [(1, 1)]);
+        assert_eq!(window.mark_delivered(MAX_WIDTH + 6, at(0), RETENTION), [(4, 4), (6, 6)]);
         assert_eq!(
-            window.mark_delivered(10_000, at(0), RETENTION),
-            [(7, 1024), (1026, 1029), (1031, 8976)]
+            window.mark_delivered(3 * MAX_WIDTH, at(0), RETENTION),
+            [(7, MAX_WIDTH), (MAX_WIDTH + 2, MAX_WIDTH + 5), (MAX_WIDTH + 7, 2 * MAX_WIDTH)]
         );
-        assert!([1, 4, 6, 8976].iter().all(|number| window.is_settled(*number)));
+        assert!([1, 4, 6, 2 * MAX_WIDTH].iter().all(|number| window.is_settled(*number)));
         assert_eq!(window.mark_delivered(u64::MAX, at(0), RETENTION).len(), 2);
         assert!(window.is_settled(u64::MAX) && !window.is_settled(u64::MAX - 1));
     }
@@ -330,7 +322,7 @@ mod tests {
         let mut window = window(11, &[8, 12]);
         assert_eq!((missing(&window), window.is_settled(3)), (vec![11], false));
         assert_eq!(window.close(), [(11, 11)]);
-        assert_eq!(window.mark_delivered(2000, at(0), RETENTION), [(13, 976)]);
+        assert_eq!(window.mark_delivered(MAX_WIDTH + 976, at(0), RETENTION), [(13, 976)]);
         let mut late = DeliveryWindow::new(1, 5000, at(0));
         assert_eq!(late.mark_delivered(5000, at(0), RETENTION), []);
         late.promise(4990, at(0));

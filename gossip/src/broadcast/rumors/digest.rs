@@ -12,19 +12,9 @@ use crate::{
         tree::store::BatchStore,
     },
     message::lists::{DigestEntry, Watermark},
-    signed::{
-        accusation::short_id,
-        batch::Sequence,
-        rumor::{Gap, RumorId},
-    },
+    signed::{accusation::short_id, batch::Sequence, rumor::Gap},
     time::Time,
 };
-
-/// Numbers above the highest received one that are requested because of a digest, besides the
-/// highest that it claims.
-const MAX_ABOVE_HIGHEST: usize = 63;
-/// Missing numbers of an origin that are requested at a time.
-const MAX_MISSING: usize = 128;
 
 impl RumorState {
     /// Returns a digest for a member.
@@ -63,7 +53,7 @@ impl RumorState {
         self.origins.iter().flat_map(|(node, it)| it.windows.iter().map(|window| (*node, window)))
     }
 
-    pub(crate) fn own_entry(&self) -> Option<DigestEntry> {
+    fn own_entry(&self) -> Option<DigestEntry> {
         let LocalOrigin { node, epoch, last, .. } = self.own;
         (last > 0).then(|| DigestEntry { by: short_id(node), epoch, prefix: last, highest: last })
     }
@@ -83,31 +73,6 @@ impl RumorState {
         };
         let has_more = theirs.epoch == ours.epoch && theirs.prefix < ours.highest;
         (has_more && now.since(last_active) < self.config.kept).then_some(ours)
-    }
-
-    /// Returns the rumors of an origin that a digest entry claims and this node lacks.
-    pub(crate) fn missing(
-        &self,
-        node: NodeId,
-        claimed: &DigestEntry,
-        current_epoch: u64,
-        rng: &mut dyn Rng,
-    ) -> Vec<RumorId> {
-        let epoch = claimed.epoch;
-        let highest = claimed.highest;
-        let (mut numbers, known) = match self.window(node, epoch) {
-            Some(window) => (missing_up_to(window, highest, rng), window.highest_known()),
-            None if self.may_request(node, epoch, current_epoch) => (
-                Vec::new(),
-                self.first_promised(RumorId { origin: node, epoch, number: highest }) - 1,
-            ),
-            None => return Vec::new(),
-        };
-        numbers.extend((known.saturating_add(1)..=highest).take(MAX_ABOVE_HIGHEST));
-        // Rumors in between may have expired already. The highest one shows how many there are.
-        numbers.extend((known < highest).then_some(highest));
-        let id = |number| RumorId { origin: node, epoch, number };
-        numbers.into_iter().map(id).collect()
     }
 
     /// Returns the watermarks of all origins, for a joiner.
@@ -216,16 +181,4 @@ fn digest_entry(node: NodeId, window: &DeliveryWindow) -> DigestEntry {
     let prefix = window.prefix();
     let highest = window.highest();
     DigestEntry { by: short_id(node), epoch, prefix, highest }
-}
-
-/// Returns missing numbers up to a given one, starting at a random one, so that rumors that no
-/// member has do not hold up the rest.
-fn missing_up_to(window: &DeliveryWindow, up_to: u64, rng: &mut dyn Rng) -> Vec<u64> {
-    let mut missing: Vec<u64> = window.missing().take_while(|number| *number <= up_to).collect();
-    if missing.len() > MAX_MISSING {
-        let start = rng.random_range(0..missing.len());
-        missing.rotate_left(start);
-        missing.truncate(MAX_MISSING);
-    }
-    missing
 }

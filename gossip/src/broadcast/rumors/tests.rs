@@ -16,18 +16,12 @@ use crate::{
 
 struct TestState {
     state: RumorState,
-    /// The quota of other origins.
-    quota: Quota,
     now: Time,
     rng: StdRng,
 }
 
 fn node(byte: u8) -> NodeId {
     NodeId([byte; 32])
-}
-
-fn id(by: u8, epoch: u64, number: u64) -> RumorId {
-    RumorId { origin: node(by), epoch, number }
 }
 
 fn entry(by: u8, epoch: u64, prefix: u64, highest: u64) -> DigestEntry {
@@ -38,7 +32,7 @@ impl TestState {
     fn new(config: &Dissemination) -> Self {
         let now = Time(Duration::from_secs(1_000_000));
         let state = RumorState::new(config, config.into(), node(0), 1, 8, now);
-        Self { state, quota: Quota::new(config.into(), 2), now, rng: StdRng::seed_from_u64(7) }
+        Self { state, now, rng: StdRng::seed_from_u64(7) }
     }
 
     /// Accepts a rumor if it is wanted, and returns what is given up by that.
@@ -48,19 +42,18 @@ impl TestState {
         epoch: u64,
         number: u64,
     ) -> Result<Vec<(u64, u64)>, RumorPrecheck> {
-        match self.state.precheck(id(by, epoch, number), 1, 1, self.quota, self.now) {
+        let batch = rumor(by, epoch, number, b"a");
+        match self.state.precheck_batch(batch.id, batch.last, 1, self.now) {
             RumorPrecheck::Wanted => {
-                let rumor = rumor(by, epoch, number, b"a");
-                let gaps = self.state.accept(&rumor, self.quota, self.now);
+                let (_, gaps) = self.state.accept_batch(&batch, self.now);
                 Ok(gaps.into_iter().map(|gap| (gap.from, gap.to)).collect())
             }
             rejection => Err(rejection),
         }
     }
 
-    fn missing(&mut self, entry: DigestEntry) -> Vec<u64> {
-        let missing = self.state.missing(NodeId([entry.by[0]; 32]), &entry, 1, &mut self.rng);
-        missing.into_iter().map(|id| id.number).collect()
+    fn missing(&self, entry: DigestEntry) -> Vec<NumberRange> {
+        self.state.missing_ranges(node(entry.by[0]), entry.epoch, entry.highest, 1)
     }
 
     fn pass(&mut self, seconds: u64) -> Vec<Gap> {
@@ -75,7 +68,6 @@ fn a_repeated_rumor_is_accepted_once() {
     let mut test = TestState::new(&Dissemination::default());
     assert_eq!(test.accept(1, 1, 1), Ok(vec![]));
     assert_eq!(test.accept(1, 1, 1), Err(RumorPrecheck::Stale));
-    assert_eq!(test.accept(1, 1, 0), Err(RumorPrecheck::Stale), "there is no number 0");
     assert_eq!(
         test.accept(2, 0, 1),
         Err(RumorPrecheck::Stale),
@@ -91,8 +83,8 @@ fn a_restarted_origin_starts_at_one_and_its_old_numbers_stay_open() {
     let mut test = TestState::new(&Dissemination::default());
     assert_eq!((test.accept(1, 1, 3), test.accept(1, 1, 4)), (Ok(vec![]), Ok(vec![])));
     assert_eq!(test.accept(1, 2, 2), Ok(vec![]));
-    assert_eq!(test.missing(entry(1, 2, 2, 2)), [1]);
-    assert_eq!(test.missing(entry(1, 1, 5, 5)), [1, 2, 5, 5]);
+    assert_eq!(test.missing(entry(1, 2, 2, 2)), [(1, 1)]);
+    assert_eq!(test.missing(entry(1, 1, 5, 5)), [(1, 2), (5, 5)]);
     for (epoch, number) in [(1, 5), (1, 1), (2, 1)] {
         assert_eq!(test.accept(1, epoch, number), Ok(vec![]));
         assert_eq!(test.accept(1, epoch, number), Err(RumorPrecheck::Stale));
@@ -128,10 +120,10 @@ fn only_missing_rumors_are_requested() {
     for number in [1, 2, 4, 6] {
         assert_eq!(test.accept(1, 1, number), Ok(vec![]));
     }
-    assert_eq!(test.missing(entry(1, 1, 4, 4)), [3]);
-    assert_eq!(test.missing(entry(1, 1, 8, 8)), [3, 5, 7, 8, 8]);
-    assert_eq!(test.missing(entry(2, 1, 2, 2)), [1, 2, 2], "of an origin that was never seen");
-    assert_eq!(test.missing(entry(2, 0, 2, 2)), [0; 0], "in a start that is over");
+    assert_eq!(test.missing(entry(1, 1, 4, 4)), [(3, 3)]);
+    assert_eq!(test.missing(entry(1, 1, 8, 8)), [(3, 3), (5, 5), (7, 8)]);
+    assert_eq!(test.missing(entry(2, 1, 2, 2)), [(1, 2)], "of an origin that was never seen");
+    assert_eq!(test.missing(entry(2, 0, 2, 2)), [], "in a start that is over");
 }
 
 #[test]
@@ -139,10 +131,8 @@ fn a_false_digest_causes_no_gap() {
     let mut test = TestState::new(&Dissemination::default());
     assert_eq!(test.accept(1, 1, 1), Ok(vec![]));
     for highest in [1_000_000_000_000_000_000, u64::MAX] {
-        let missing = test.missing(entry(1, 1, highest, highest));
-        assert_eq!((missing.len(), missing.last()), (64, Some(&highest)));
-        let missing = test.missing(entry(1, u64::MAX, highest, highest));
-        assert_eq!((missing.len(), missing[0]), (64, 1));
+        assert_eq!(test.missing(entry(1, 1, highest, highest)), [(2, highest)]);
+        assert_eq!(test.missing(entry(1, u64::MAX, highest, highest)), [(1, highest)]);
     }
     assert_eq!((test.state.next_due(), test.pass(1000)), (None, vec![]));
     assert_eq!(test.accept(1, 1, 2), Ok(vec![]), "nothing has moved");
@@ -168,7 +158,7 @@ fn a_peer_that_is_behind_gets_our_digest_entry() {
     assert_eq!(test.state.entry_if_newer(node(1), &entry(1, 1, 0, 0), test.now), None, "too late");
     assert_eq!(test.state.digest(node(9), 9, test.now, &mut test.rng), []);
     test.state.watermarks.insert(Watermark { by: [6; 8], epoch: 2, highest: 5 });
-    assert_eq!(test.missing(entry(6, 1, 0, 0)), [0; 0]);
+    assert_eq!(test.missing(entry(6, 1, 0, 0)), []);
 }
 
 #[test]
@@ -193,12 +183,12 @@ fn an_origin_has_its_quota_locally_and_twice_that_at_others() {
     let config = Dissemination { per_second: 10, burst: 10, ..Dissemination::default() };
     let mut test = TestState::new(&config);
     for number in 1..=10 {
-        assert_eq!(test.state.reserve_number(1, None, test.now), Ok((1, number)));
+        assert_eq!(test.state.reserve_number(1, test.now), Ok((1, number)));
     }
     let wait = Duration::from_millis(100);
-    assert_eq!(test.state.reserve_number(1, None, test.now), Err(BroadcastError::Full { wait }));
+    assert_eq!(test.state.reserve_number(1, test.now), Err(BroadcastError::Full { wait }));
     test.now = test.now + wait;
-    assert_eq!(test.state.reserve_number(1, None, test.now), Ok((1, 11)));
+    assert_eq!(test.state.reserve_number(1, test.now), Ok((1, 11)));
     for number in 1..=20 {
         assert_eq!(test.accept(1, 1, number), Ok(vec![]));
     }
@@ -212,15 +202,15 @@ fn an_origin_has_its_quota_locally_and_twice_that_at_others() {
 fn a_rumor_that_is_too_long_is_an_error() {
     let mut test = TestState::new(&Dissemination { longest: 100, ..Dissemination::default() });
     assert_eq!(
-        test.state.reserve_number(101, None, test.now),
+        test.state.reserve_number(101, test.now),
         Err(BroadcastError::TooLong { len: 101, most: 100 })
     );
-    assert_eq!(test.state.reserve_number(100, None, test.now), Ok((1, 1)));
+    assert_eq!(test.state.reserve_number(100, test.now), Ok((1, 1)));
     let mut test =
         TestState::new(&Dissemination { longest: usize::MAX, ..Dissemination::default() });
     let (len, most) = (MAX_RUMOR + 1, MAX_RUMOR);
     assert_eq!(
-        test.state.reserve_number(len, None, test.now),
+        test.state.reserve_number(len, test.now),
         Err(BroadcastError::TooLong { len, most })
     );
 }
@@ -238,15 +228,15 @@ fn a_joiner_starts_after_the_watermarks_whatever_came_before_them() {
         test.state.watermarks.insert(Watermark { by: [by; 8], epoch: 1, highest });
     }
     test.state.finish_watermarks(test.now);
-    assert_eq!(test.missing(entry(1, 1, 50, 50)), [48, 49]);
-    assert_eq!(test.missing(entry(2, 1, 50, 50)).len(), 49, "no member had reported it");
-    assert_eq!(test.missing(entry(3, 1, 9, 9)), [8, 9, 9]);
-    assert_eq!(test.missing(entry(6, 1, 0, 0)), [0; 0]);
+    assert_eq!(test.missing(entry(1, 1, 50, 50)), [(48, 49)]);
+    assert_eq!(test.missing(entry(2, 1, 50, 50)), [(1, 49)], "no member had reported it");
+    assert_eq!(test.missing(entry(3, 1, 9, 9)), [(8, 9)]);
+    assert_eq!(test.missing(entry(6, 1, 0, 0)), []);
     assert_eq!(test.accept(3, 1, 9), Ok(vec![]));
     assert_eq!(test.accept(4, 1, 80), Ok(vec![]), "older ones may come");
-    assert_eq!(test.missing(entry(4, 1, 80, 80)), [0; 0]);
+    assert_eq!(test.missing(entry(4, 1, 80, 80)), []);
     assert_eq!(test.accept(5, 1, 2), Ok(vec![]));
-    assert_eq!(test.missing(entry(5, 1, 2, 2)), [1], "it has come since");
+    assert_eq!(test.missing(entry(5, 1, 2, 2)), [(1, 1)], "it has come since");
     let watermarks: Vec<(u8, u64)> = test
         .state
         .all_watermarks()

@@ -1,7 +1,7 @@
 //! Markers: what an origin states about its own numbers.
 //!
 //! A marker is a topic message whose topic is empty, alone in its batch. So it is signed, forwarded and
-//! repaired like any other, and members of 0.3 pass it on and deliver it to no subscriber.
+//! repaired like any other, but no subscriber gets it.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 

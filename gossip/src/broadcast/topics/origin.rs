@@ -270,9 +270,6 @@ impl Origin {
         // One that was withdrawn and has resumed may still have its last batch.
         self.starts.extract_if(.., is_empty).for_each(|mut start| start.keep_last(None, sink));
         for start in self.starts.iter_mut().filter(|start| start.is_open()) {
-            if start.epoch == standing.epoch {
-                start.announces_end = standing.announces_end;
-            }
             if is_accounted(start) {
                 start.has_crashed = false;
                 start.final_gap = None;

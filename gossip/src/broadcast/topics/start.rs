@@ -28,8 +28,6 @@ pub(super) struct Start {
     origin: NodeId,
     pub(super) epoch: u64,
     pub(super) phase: Phase,
-    /// Whether the origin would announce its last number. One of 0.3 ends without a gap.
-    pub(super) announces_end: bool,
     /// Whether members were asked what they have of it, since it has ended.
     pub(super) is_inquired: bool,
     /// Whether refused dials have shown that it publishes no more.
@@ -89,6 +87,8 @@ pub(super) struct Sink {
     /// The bytes of all last batches. Beyond their limit, a start keeps none.
     pub(super) last_bytes: usize,
     pub(super) max_last_bytes: usize,
+    /// The last batches that were not kept for that reason.
+    pub(super) dropped_last: u64,
 }
 
 impl Start {
@@ -97,7 +97,6 @@ impl Start {
             origin,
             epoch,
             phase: Phase::Running,
-            announces_end: true,
             is_inquired: false,
             has_crashed: false,
             final_gap: None,
@@ -196,8 +195,11 @@ impl Start {
     /// Replaces the last batch, if there is room for the new one.
     pub(super) fn keep_last(&mut self, batch: Option<Batch>, sink: &mut Sink) {
         sink.last_bytes -= self.last_bytes();
-        self.last_batch =
-            batch.filter(|batch| sink.last_bytes + cost(batch) <= sink.max_last_bytes);
+        self.last_batch = batch;
+        if sink.last_bytes + self.last_bytes() > sink.max_last_bytes {
+            self.last_batch = None;
+            sink.dropped_last += 1;
+        }
         sink.last_bytes += self.last_bytes();
     }
 
@@ -284,7 +286,7 @@ impl Start {
         self.phase = Phase::Reported { after: self.settled };
         let is_reported = self.final_gap == Some(self.settled) && self.claimed < self.next();
         self.final_gap = self.has_crashed.then_some(self.settled);
-        if self.announces_end && !is_reported {
+        if !is_reported {
             sink.emit(Delivery::Uncertain(Some(self.origin), reason));
         }
     }
@@ -365,6 +367,7 @@ impl Sink {
             max_held_bytes,
             last_bytes: 0,
             max_last_bytes,
+            dropped_last: 0,
         }
     }
 

@@ -39,7 +39,7 @@ impl Joins {
         !matches!(self.own, OwnJoin::Unannounced)
     }
 
-    /// Notes that this node's join is announced, through a member if any has the feature.
+    /// Notes that this node's join is announced, through a member if any is alive.
     pub(crate) fn on_announced(&mut self, member: Option<NodeId>, pause: Duration, now: Time) {
         debug_assert!(!self.is_announced(), "invariant: a process announces its join once");
         self.own = member.map_or(OwnJoin::Done, |member| OwnJoin::CatchingUp {

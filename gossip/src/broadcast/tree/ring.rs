@@ -1,4 +1,4 @@
-//! The ring of the live members that have the tree, and how a range of it is split.
+//! The ring of the live members, and how a range of it is split.
 //!
 //! The position of a member is the first eight bytes of its id. Its distance is how far it is behind
 //! this node, modulo 2⁶⁴. The children of a node are about 1, 2, 3, 4, 8, 12, 16, 32, 48 … members
@@ -23,20 +23,12 @@ pub(crate) struct Ring {
     digest: Option<u64>,
     /// By distance. Of members with the same position, one is here, and repair reaches the others.
     members: Vec<NodeId>,
-    /// The live members without the tree.
-    older: Vec<NodeId>,
     /// By distance.
     children: Vec<NodeId>,
     /// Whether a batch was passed on, so that there are conns to children.
     pub(crate) has_carried_batch: bool,
     /// The features that some member lacks.
     pub(crate) lacking: Features,
-    /// Whether all members have the feature `FAN_OUT`.
-    pub(crate) has_fan_out: bool,
-    /// Whether all members have the feature `HIGH_QUOTA`.
-    pub(crate) has_high_quota: bool,
-    /// Whether all members have the feature `JOINS`.
-    pub(crate) has_joins: bool,
     /// Whether the log says that a member lacks the feature `MARKED_CODEC`.
     #[cfg(feature = "typed")]
     pub(crate) has_warned_of_codec: bool,
@@ -51,16 +43,6 @@ pub(crate) struct Range {
     pub(crate) reach: u64,
 }
 
-/// Whether the node of a record has the tree.
-pub(crate) fn has_tree(record: &Record) -> bool {
-    unpack_features(&record.addresses).contains(Features::TREE)
-}
-
-/// Whether the node of a record has the feature `FAN_OUT`.
-pub(crate) fn has_fan_out(record: &Record) -> bool {
-    unpack_features(&record.addresses).contains(Features::FAN_OUT)
-}
-
 impl Range {
     pub(crate) const ALL: Self = Self { after: 0, reach: u64::MAX };
 }
@@ -71,13 +53,9 @@ impl Ring {
             own: position(own),
             digest: None,
             members: Vec::new(),
-            older: Vec::new(),
             children: Vec::new(),
             has_carried_batch: false,
             lacking: Features::NONE,
-            has_fan_out: true,
-            has_high_quota: true,
-            has_joins: true,
             #[cfg(feature = "typed")]
             has_warned_of_codec: false,
             has_zones: false,
@@ -86,10 +64,6 @@ impl Ring {
 
     pub(crate) fn members(&self) -> &[NodeId] {
         &self.members
-    }
-
-    pub(crate) fn older(&self) -> &[NodeId] {
-        &self.older
     }
 
     pub(crate) fn contains(&self, node: NodeId) -> bool {
@@ -137,27 +111,14 @@ impl Ring {
             return false;
         }
         let mut members = Vec::new();
-        let mut older = Vec::new();
         self.lacking = Features::NONE;
-        self.has_fan_out = true;
-        self.has_high_quota = true;
-        self.has_joins = true;
         self.has_zones = false;
         for record in live {
             let features = unpack_features(&record.addresses);
             self.lacking = self.lacking.union(Features::SUPPORTED.difference(features));
-            self.has_joins &= features.contains(Features::JOINS);
-            if has_tree(record) {
-                members.push(record.node);
-                self.has_fan_out &= has_fan_out(record);
-                self.has_high_quota &= features.contains(Features::HIGH_QUOTA);
-                self.has_zones |= unpack_zone(&record.addresses) != Zone::NONE;
-            } else {
-                older.push(record.node);
-                self.has_high_quota = false;
-            }
+            self.has_zones |= unpack_zone(&record.addresses) != Zone::NONE;
+            members.push(record.node);
         }
-        self.older = older;
         // Children that are off their places cost a hop, which is worth it only for their conns.
         if !self.has_carried_batch {
             self.children.clear();
@@ -184,7 +145,7 @@ fn position(node: NodeId) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{encoding::pack_features, signed::record::tests::record};
+    use crate::signed::record::tests::record;
 
     fn ids(count: u32) -> Vec<NodeId> {
         let mut ids: Vec<_> =
@@ -227,13 +188,7 @@ mod tests {
     #[test]
     fn children_are_kept_only_after_a_batch() {
         for (has_carried_batch, last_child) in [(false, 8), (true, 9)] {
-            let records: Vec<_> = (1..=10)
-                .map(|byte| {
-                    let mut record = record(byte, 1, 1);
-                    record.addresses = vec![pack_features(Features::SUPPORTED)];
-                    record
-                })
-                .collect();
+            let records: Vec<_> = (1..=10).map(|byte| record(byte, 1, 1)).collect();
             let mut ring = Ring::new(NodeId([0; 32]));
             ring.refresh(1, records[1..].iter());
             ring.has_carried_batch = has_carried_batch;

@@ -27,8 +27,7 @@ pub(crate) struct BatchStore {
     batches: BTreeMap<BatchId, Kept>,
     recent: Queue,
     reserve: Queue,
-    /// Messages that were removed early, because there were too many bytes. The store of rumors counts
-    /// those that are signed singly.
+    /// Messages that were removed early, because there were too many bytes.
     pub(crate) displaced: u64,
     /// The latest arrival of a batch that was removed.
     pub(crate) removed_until: Option<Time>,
@@ -190,8 +189,7 @@ impl BatchStore {
     }
 
     fn displace(&mut self, id: BatchId) {
-        let removed = self.remove(id).filter(|kept| !kept.batch.is_single());
-        self.displaced += removed.map_or(0, |kept| kept.batch.count());
+        self.displaced += self.remove(id).map_or(0, |kept| kept.batch.count());
     }
 }
 

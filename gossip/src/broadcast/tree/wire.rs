@@ -1,8 +1,7 @@
-//! Encoding and decoding of the messages of the tree. They carry no updates, and go only to members
-//! with the feature.
+//! Encoding and decoding of the messages of the tree. They carry no updates.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use rumormill_endpoint::{Features, flow::Flow};
+use rumormill_endpoint::flow::Flow;
 use rumormill_transport_api::cursor::array;
 
 use crate::{
@@ -83,18 +82,6 @@ pub(super) const COMPRESSED: u8 = 61;
 
 pub(crate) fn is_tree_message(whole: &[u8]) -> bool {
     matches!(whole, [FORMAT, FORWARD..=COMPRESSED, ..])
-}
-
-/// The feature that the receiver of a message needs, if that is one of the tree.
-pub(crate) fn required_feature(whole: &[u8]) -> Option<Features> {
-    match whole {
-        [FORMAT, ZONE_FORWARD, ..] => Some(Features::FAN_OUT),
-        [FORMAT, PENDING, ..] => Some(Features::WINDOWS),
-        [FORMAT, DATED_REQUEST | CLOCK, ..] => Some(Features::DATED_WATERMARKS),
-        [FORMAT, SUMMARY, ..] => Some(Features::SUMMARIES),
-        [FORMAT, COMPRESSED, ..] => Some(Features::COMPRESSION),
-        _ => is_tree_message(whole).then_some(Features::TREE),
-    }
 }
 
 /// The flow of a message. Membership and acks do not wait behind batches, nor repair behind new ones.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    broadcast::tree::ring::{Ring, has_fan_out},
+    broadcast::tree::ring::Ring,
     encoding::{Zone, unpack_zone},
     signed::record::Record,
 };
@@ -19,7 +19,7 @@ pub(crate) struct Zones {
     own: NodeId,
     /// The digest of the table from which they were computed.
     digest: Option<u64>,
-    /// The live members with the feature `FAN_OUT`. No ring is without a member.
+    /// The live members. No ring is without a member.
     rings: BTreeMap<Zone, Ring>,
 }
 
@@ -54,7 +54,7 @@ impl Zones {
             return;
         }
         let mut members: BTreeMap<Zone, Vec<NodeId>> = BTreeMap::new();
-        for record in live.filter(|record| has_fan_out(record)) {
+        for record in live {
             members.entry(unpack_zone(&record.addresses)).or_default().push(record.node);
         }
         self.rings.retain(|zone, _| members.contains_key(zone));

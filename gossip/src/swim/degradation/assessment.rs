@@ -80,7 +80,7 @@ struct Degraded {
 }
 
 /// How long an episode lasts after its latest reason.
-pub(super) const EPISODE_INTERVALS: u32 = 20;
+const EPISODE_INTERVALS: u32 = 20;
 /// How long a sign of trouble counts.
 const TROUBLE_INTERVALS: u32 = 10;
 /// How long checks may fail after an outage, while conns are dialled again.
@@ -332,7 +332,7 @@ impl Assessment {
         Some(episode)
     }
 
-    pub(super) fn intervals(&self, count: u32) -> Duration {
+    fn intervals(&self, count: u32) -> Duration {
         self.interval.saturating_mul(count)
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of compressed topics, in clusters with members that cannot expand them.
+//! Tests of compressed topics.
 
 use rumormill_compression::Compression;
 use rumormill_endpoint::Features;
@@ -44,7 +44,7 @@ fn forwarders_pass_a_batch_on_as_compressed_as_it_has_arrived() {
     let mut world = World::mixed(&[Features::SUPPORTED; 40], Dissemination::default());
     publish(&mut world, 5);
     world.check_topics(5);
-    assert!(world.processes[0].swim.broadcast_counters().forwarded < 5 * 39, "it took no tree");
+    assert!(world.processes[0].swim.counters().forwarded < 5 * 39, "it took no tree");
     assert_eq!(world.sent_kinds.get(&FORWARD), None);
     assert_eq!(world.sent_kinds[&COMPRESSED], 5 * 39);
 }
@@ -57,47 +57,8 @@ fn repair_carries_compressed_batches() {
     world.tree_loss = 0.0;
     world.pass(30 * SECOND);
     world.check_topics(30);
-    assert!(world.processes.iter().any(|it| it.swim.broadcast_counters().repair_requests > 0));
+    assert!(world.processes.iter().any(|it| it.swim.counters().repair_requests > 0));
     assert!(world.processes.iter().all(|process| process.swim.counters().malformed == 0));
-}
-
-#[test]
-fn an_origin_compresses_only_while_all_members_can_expand() {
-    let features = [
-        Features::SUPPORTED,
-        Features::SUPPORTED,
-        Features::REQUIRED.difference(Features::COMPRESSION),
-    ];
-    let mut world = World::mixed(&features, Dissemination::default());
-    publish(&mut world, 5);
-    world.check_topics(5);
-    assert_eq!(world.sent_kinds.get(&COMPRESSED), None);
-
-    world.stop(2, ProcessState::Ended);
-    world.pass(60 * SECOND);
-    publish(&mut world, 5);
-    assert_eq!(world.sent_kinds[&COMPRESSED], 5);
-}
-
-/// The origin has not heard of the older members yet. The network fails the test if one is sent a compressed message.
-#[test]
-fn older_members_get_and_forward_a_batch_that_its_origin_has_compressed() {
-    let features = [
-        Features::SUPPORTED,
-        Features::SUPPORTED,
-        Features::REQUIRED.difference(Features::COMPRESSION),
-    ]
-    .repeat(13);
-    let mut world = World::mixed(&features, Dissemination::default());
-    let id = BatchId { sequence: Sequence::Topics, origin: node(0), epoch: 1, first: 1 };
-    let batch = Batch::sign(id, &[compressed_entry("topic", vec![7; 100_000])], &signer(0));
-    let bytes = compressed::encode(&TreeMessage::Forward { token: 0, bound: 0, batch });
-    world.handle(1, Input::Received { from: node(0), bytes });
-    world.pass(20 * MILLI);
-    assert!(world.processes[1..].iter().all(|member| member.topics == [Ok(1)]));
-    let counters = world.processes.iter().map(|process| process.swim.broadcast_counters());
-    assert!(counters.skip(2).step_by(3).any(|older| older.forwarded > 0));
-    assert!(world.sent_kinds[&COMPRESSED] > 0);
 }
 
 #[test]

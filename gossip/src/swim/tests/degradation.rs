@@ -1,19 +1,17 @@
 //! Tests of a node that finds out whether it is degraded, and of its observers.
 
-use rumormill_endpoint::Features;
-
 use super::*;
-use crate::{pack_features, signed::condition::Condition};
+use crate::signed::condition::Condition;
 
-fn marked(byte: u8, n: u32, features: Features, condition: Condition) -> Bytes {
-    let profile = Profile { addresses: vec![pack_features(features)], ..Profile::default() };
+fn marked(byte: u8, n: u32, condition: Condition) -> Bytes {
+    let profile = Profile::default().with_features();
     encode_record(&Record::sign(header(1, n), condition.mark(&profile), &signer(byte)))
 }
 
-/// Returns node 0 with nine members that have these features.
-fn among(features: Features) -> TestNode {
+/// Returns node 0 with nine members.
+fn among_nine() -> TestNode {
     let mut local = TestNode::new(0, probes());
-    (1..=9).for_each(|byte| local.learn(1, &[marked(byte, 1, features, Condition::Steady)]));
+    (1..=9).for_each(|byte| local.learn(1, &[marked(byte, 1, Condition::Steady)]));
     local.swim.set_degradation(true, local.now);
     local.outputs();
     local
@@ -49,18 +47,16 @@ fn run(local: &mut TestNode, seconds: usize, every: usize, has_trouble: bool) ->
 
 #[test]
 fn suspicions_degrade_a_node_only_if_its_checks_fail_and_those_of_others_do_not() {
-    let is_degraded = |features, every, has_trouble| {
-        run(&mut among(features), 60, every, has_trouble).contains(&true)
-    };
-    assert!(is_degraded(Features::CHECKS, 5, false));
-    assert!(is_degraded(Features::NONE, 5, false), "older members reply to pings");
-    assert!(!is_degraded(Features::CHECKS, 1, false), "the accuser lies");
-    assert!(!is_degraded(Features::CHECKS, 5, true), "the network is at fault");
+    let is_degraded =
+        |every, has_trouble| run(&mut among_nine(), 60, every, has_trouble).contains(&true);
+    assert!(is_degraded(5, false));
+    assert!(!is_degraded(1, false), "the accuser lies");
+    assert!(!is_degraded(5, true), "the network is at fault");
 }
 
 #[test]
 fn the_calm_grows_with_each_relapse_and_a_liar_cannot_prolong_it() {
-    let mut local = among(Features::CHECKS);
+    let mut local = among_nine();
     for calm in [30, 60, 90, 90] {
         assert_eq!(run(&mut local, 25, 5, false).last(), Some(&true));
         let degraded = run(&mut local, calm + 2, 1, false);
@@ -73,11 +69,11 @@ fn the_calm_grows_with_each_relapse_and_a_liar_cannot_prolong_it() {
 
 #[test]
 fn a_member_is_reported_as_suspected_until_it_is_steady() {
-    let mut local = among(Features::CHECKS);
+    let mut local = among_nine();
     let conditions = [Condition::Flapping, Condition::Degraded, Condition::Steady];
     let events = [1, 2, 3].map(|n| {
         local.learn(1, &[accusation(AccusationKind::Suspect, 2, Version { epoch: 1, n }, 1)]);
-        local.learn(1, &[marked(2, n + 1, Features::CHECKS, conditions[n as usize - 1])]);
+        local.learn(1, &[marked(2, n + 1, conditions[n as usize - 1])]);
         local.events()
     });
     let suspected = Event::Suspected { node: node(2), by: node(1) };

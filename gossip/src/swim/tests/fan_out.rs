@@ -5,7 +5,6 @@ use rumormill_endpoint::Features;
 use super::tree::{MILLI, entry};
 use super::*;
 use crate::{
-    BroadcastCounters,
     broadcast::tree::wire::{TreeMessage, WantedRange},
     signed::{
         accusation::short_id,
@@ -14,8 +13,6 @@ use crate::{
 };
 
 const CURRENT: Features = Features::SUPPORTED;
-/// The features of version 0.3 that concern topics.
-const RELEASED: Features = Features::TREE;
 /// More members than an origin sends to directly, unless it has measured a local network.
 const LARGE: usize = 51;
 
@@ -35,15 +32,15 @@ impl World {
     /// Puts the nodes into three zones in turn.
     fn in_zones(features: &[Features]) -> Self {
         let mut world = Self::of(features);
-        for at in (0..features.len()).filter(|at| features[*at] == CURRENT) {
+        for at in 0..features.len() {
             world.call(at, |swim, now| swim.set_zone(now, Some(["a", "b", "c"][at % 3])));
         }
         world.pass(5 * SECOND);
         world
     }
 
-    fn sum(&self, count: fn(BroadcastCounters) -> u64) -> u64 {
-        self.processes.iter().map(|process| count(process.swim.broadcast_counters())).sum()
+    fn sum(&self, count: fn(Counters) -> u64) -> u64 {
+        self.processes.iter().map(|process| count(process.swim.counters())).sum()
     }
 
     /// Delivers all messages, and returns how many of them went from one zone into another.
@@ -57,7 +54,7 @@ impl World {
         crossings
     }
 
-    /// Publishes 5,000 messages a second, which is the quota of 0.4.
+    /// Publishes 5,000 messages a second.
     fn publish_for(&mut self, seconds: u64) {
         for _ in 0..1000 * seconds {
             self.publish(5);
@@ -98,18 +95,6 @@ fn in_a_small_cluster_each_message_takes_one_hop_and_is_not_verified() {
 }
 
 #[test]
-fn an_origin_signs_as_seldom_as_before_while_a_member_of_0_3_lives() {
-    let mut world = World::of(&[CURRENT, CURRENT, RELEASED]);
-    for _ in 0..1000 {
-        world.publish(1);
-        world.pass(MILLI);
-    }
-    world.pass(20 * MILLI);
-    world.check_topics(1000);
-    assert!(world.sum(|it| it.batches_signed) <= 100 + 17);
-}
-
-#[test]
 fn an_origin_bounds_its_batches_and_gives_long_messages_to_the_tree() {
     let mut world = World::of(&[CURRENT; 17]);
     world.publish(1000);
@@ -118,7 +103,7 @@ fn an_origin_bounds_its_batches_and_gives_long_messages_to_the_tree() {
     assert!(world.sum(|it| it.batches_signed) < 256 + 10);
 
     world.pass(SECOND);
-    let sent = |world: &World| world.processes[0].swim.broadcast_counters().forwarded;
+    let sent = |world: &World| world.processes[0].swim.counters().forwarded;
     let before = sent(&world);
     let long = Entry { payload: vec![7; 100_000].into(), ..entry() };
     world.call(0, |swim, now| swim.publish(now, [long])).unwrap();
@@ -193,7 +178,7 @@ fn a_pause_keeps_short_messages_on_the_direct_path_and_long_ones_on_the_tree() {
             is_paced;
         world.call(0, |swim, now| swim.publish(now, entries)).unwrap();
         world.pass(5 * MILLI);
-        world.processes[0].swim.broadcast_counters().forwarded
+        world.processes[0].swim.counters().forwarded
     };
     let children = copies(false, vec![entry(); 100]);
     assert!(children < 12, "{children}");
@@ -202,14 +187,19 @@ fn a_pause_keeps_short_messages_on_the_direct_path_and_long_ones_on_the_tree() {
 }
 
 #[test]
-fn the_high_quota_needs_members_and_ends_when_one_is_rolled_back() {
+fn the_high_quota_needs_members_and_ends_when_one_lowers_its_quota() {
     let is_high =
         |world: &mut World| world.call(0, |swim, _| swim.broadcasting().may_use_high_quota());
     let mut world = World::of(&[CURRENT]);
     assert!(!is_high(&mut world));
-    let older = CURRENT.difference(Features::HIGH_QUOTA);
-    let joins =
-        [(1, 1, CURRENT), (2, 1, CURRENT), (2, 2, older), (2, 3, CURRENT), (2, 4, Features::NONE)];
+    let lowered = CURRENT.difference(Features::HIGH_QUOTA);
+    let joins = [
+        (1, 1, CURRENT),
+        (2, 1, CURRENT),
+        (2, 2, lowered),
+        (2, 3, CURRENT),
+        (2, 4, Features::NONE),
+    ];
     for (at, epoch, features) in joins {
         world.join(at, epoch, features);
         world.pass(SECOND);
@@ -230,7 +220,7 @@ fn members_verify_what_they_give_out_for_an_origin_that_has_crashed() {
     world.processes[2].is_deaf = false;
     world.pass(20 * SECOND);
     world.check_topics(3000);
-    let verified = world.processes[1].swim.broadcast_counters().batches_verified;
+    let verified = world.processes[1].swim.counters().batches_verified;
     assert_eq!(verified, world.sum(|it| it.batches_signed));
 }
 
@@ -264,7 +254,7 @@ fn a_member_bounds_the_messages_and_signatures_of_an_origin_that_floods_it_direc
     }
     let member = &world.processes[1];
     assert_eq!(member.topics.len(), 10_000);
-    assert!((1..=1024).contains(&member.swim.broadcast_counters().batches_verified));
+    assert!((1..=1024).contains(&member.swim.counters().batches_verified));
 }
 
 #[test]
@@ -286,14 +276,4 @@ fn a_message_crosses_into_each_other_zone_once() {
     world.pass(110 * MILLI);
     assert!(world.running().all(|process| process.topics.len() == LARGE + 1));
     assert_eq!(world.sum(|it| it.repair_requests), 0);
-}
-
-#[test]
-fn zones_are_ignored_while_a_member_of_0_3_lives() {
-    let mut features = [CURRENT; LARGE];
-    features[20] = RELEASED;
-    let mut world = World::in_zones(&features);
-    world.publish(1);
-    assert!(world.count_crossings() > 2);
-    world.check_topics(1);
 }

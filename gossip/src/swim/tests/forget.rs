@@ -96,7 +96,7 @@ fn a_node_that_starts_again_or_was_unreachable_is_no_longer_forgotten() {
 
         world.cut_off(&[]);
         if restarts {
-            world.join(5, 2, Features::NONE);
+            world.join(5, 2, Features::SUPPORTED);
         }
         world.pass(60 * SECOND);
         world.assert_agreement();

@@ -148,10 +148,14 @@ fn two_restarted_nodes_do_not_send_each_other_their_former_records_without_end()
     world.replay(other, node(2), &former[..1]);
     world.connect(one, other);
     world.in_flight.clear();
-    let before = world.sent;
+    world.sent_kinds.clear();
+    // The announcement of a join would bring the new record, and so end the exchange.
+    world.processes.iter_mut().for_each(|process| process.is_deaf = true);
     world.send(one, node(1), Via::Packet, encode_body(&Body::Gossip).freeze());
     (0..100).for_each(|_| world.deliver_next());
-    assert_eq!(world.sent - before, 2, "the first message, and one former record in reply");
+    let sent = world.sent_kinds[&network::GOSSIP];
+    assert_eq!(sent, 2, "the first message, and one former record in reply");
+    world.processes.iter_mut().for_each(|process| process.is_deaf = false);
     world.pass(5 * SECOND);
     world.assert_stable();
 }

@@ -15,13 +15,25 @@ use crate::{
 };
 
 const CURRENT: Features = Features::SUPPORTED;
-pub(super) const OF_0_7: Features = CURRENT.difference(Features::JOINS.union(Features::SUMMARIES));
 const SIZE: usize = 20;
+
+/// Whether the record of a joiner crosses the tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Join {
+    Announced,
+    Unannounced,
+}
 
 impl World {
     /// Starts a further node, and returns as soon as it is ready.
-    fn join_until_ready(&mut self, features: Features) {
-        self.join(SIZE, 1, features);
+    fn join_until_ready(&mut self, join: Join) {
+        self.start_at(SIZE, 1, CURRENT);
+        if join == Join::Unannounced {
+            self.call(SIZE, |swim, now| {
+                swim.broadcaster.tree_mut().joins.on_announced(None, SECOND, now)
+            });
+        }
+        self.contact(SIZE, 0);
         while self.processes[SIZE].swim.live() == 0
             || self.processes[SIZE].swim.broadcaster.awaits_watermarks()
         {
@@ -45,41 +57,35 @@ impl World {
 }
 
 #[test]
-fn a_join_reaches_each_member_that_has_the_feature_at_once_and_in_one_copy() {
-    // In the second cluster, the seed is among the older members.
-    for is_older in [|_| false, |at| at % 3 == 0] {
-        let features: Vec<_> =
-            (0..SIZE).map(|at| if is_older(at) { OF_0_7 } else { CURRENT }).collect();
-        let mut world = World::mixed(&features, Dissemination::default());
-        world.sent_kinds.clear();
-        world.join_until_ready(CURRENT);
-        world.pass(10 * MILLI);
-        let current: Vec<_> = (0..SIZE).filter(|at| !is_older(*at)).collect();
-        for &at in &current {
-            assert_eq!(world.processes[at].swim.live(), SIZE, "{at}");
-        }
-        world.pass(5 * SECOND);
-        world.assert_agreement();
-        assert_eq!(world.sent_kinds[&JOIN], current.len());
+fn a_join_reaches_each_member_at_once_and_in_one_copy() {
+    let mut world = World::current(SIZE);
+    world.sent_kinds.clear();
+    world.join_until_ready(Join::Announced);
+    world.pass(10 * MILLI);
+    for at in 0..SIZE {
+        assert_eq!(world.processes[at].swim.live(), SIZE, "{at}");
     }
+    world.pass(5 * SECOND);
+    world.assert_agreement();
+    assert_eq!(world.sent_kinds[&JOIN], SIZE);
 }
 
 #[test]
 fn gossip_makes_up_for_lost_joins_and_is_shorter_after_those_that_arrive() {
-    let gossip = |packet_loss, features| {
+    let gossip = |packet_loss, join| {
         let mut world = World::current(SIZE);
         world.sent_kinds.clear();
         world.packet_loss = packet_loss;
-        world.join_until_ready(features);
+        world.join_until_ready(join);
         world.pass(10 * MILLI);
         world.packet_loss = 0.0;
         world.pass(2 * SECOND);
         world.assert_agreement();
         world.sent_kinds[&GOSSIP]
     };
-    let announced = gossip(0.0, CURRENT);
-    assert!(announced < gossip(1.0, CURRENT));
-    assert!(announced < gossip(0.0, OF_0_7) * 3 / 4);
+    let announced = gossip(0.0, Join::Announced);
+    assert!(announced < gossip(1.0, Join::Announced));
+    assert!(announced < gossip(0.0, Join::Unannounced) * 3 / 4);
 }
 
 #[test]
@@ -104,13 +110,13 @@ fn the_replay_of_a_join_is_not_passed_on() {
 
 #[test]
 fn first_messages_arrive_at_once_even_if_their_origin_announces_no_join() {
-    for features in [CURRENT, OF_0_7] {
+    for join in [Join::Announced, Join::Unannounced] {
         let mut world = World::current(SIZE);
-        world.join_until_ready(features);
+        world.join_until_ready(join);
         world.send_both(SIZE);
         world.pass(20 * MILLI);
         for member in &world.processes[..SIZE] {
-            assert_eq!((member.rumors.len(), &member.topics[..]), (1, &[Ok(1)][..]), "{features}");
+            assert_eq!((member.rumors.len(), &member.topics[..]), (1, &[Ok(1)][..]), "{join:?}");
         }
     }
 }
@@ -119,7 +125,7 @@ fn first_messages_arrive_at_once_even_if_their_origin_announces_no_join() {
 fn a_joiner_fetches_what_has_passed_it_by_even_if_its_seed_leaves() {
     for seed_leaves in [false, true] {
         let mut world = World::current(SIZE);
-        world.join_until_ready(CURRENT);
+        world.join_until_ready(Join::Announced);
         world.processes[SIZE].is_deaf = true;
         world.send_both(5);
         world.pass(20 * MILLI);
@@ -164,7 +170,7 @@ fn a_join_moves_far_children_only_if_they_have_carried_no_broadcast() {
         if has_broadcast {
             world.call(ORIGIN, |swim, now| swim.broadcast(now, Bytes::new())).unwrap();
         }
-        world.join_until_ready(CURRENT);
+        world.join_until_ready(Join::Announced);
         world.pass(5 * SECOND);
         world.call(ORIGIN, |swim, now| swim.broadcast(now, Bytes::new())).unwrap();
         let forwards = world.in_flight.values().filter(|(.., bytes)| bytes[1] == FORWARD);

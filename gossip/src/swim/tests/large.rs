@@ -50,7 +50,7 @@ fn packets_go_to_neighbors_and_exchanges_out_of_turn_to_few_members() {
     let sent = run(&mut TestNode::new(200, config), 50, 0);
     // A new node also gossips with the member from which it has its members.
     assert_eq!((&targets(&sent, Via::Packet) - &BTreeSet::from([1])).len(), MAX_NEIGHBORS);
-    let exchanges = sent.iter().filter(|(.., it)| matches!(it.body, Body::StateRequest(_))).count();
+    let exchanges = sent.iter().filter(|(.., it)| matches!(it.body, Body::RangeSums(_))).count();
     assert!(exchanges > 20, "{exchanges}");
     assert_eq!(targets(&sent, Via::Stream).len(), 4);
 }
@@ -72,20 +72,11 @@ fn probes_are_repeated_over_streams_if_packets_are_lost_and_not_if_they_are_late
 }
 
 #[test]
-fn only_members_with_the_feature_get_sums_and_only_of_a_large_table() {
-    let cases = [
-        (200, Features::RANGES, true),
-        (200, Features::PIECES, false),
-        (99, Features::RANGES, false),
-    ];
-    for (others, features, gets_sums) in cases {
-        let sent = run(&mut with_features(others, features, Config::lan()), 5, 0);
+fn only_a_large_table_is_compared_by_sums() {
+    for (others, gets_sums) in [(200, true), (99, false)] {
+        let sent = run(&mut with_features(others, Features::SUPPORTED, Config::lan()), 5, 0);
         let has = |is: fn(&Body) -> bool| sent.iter().any(|(.., message)| is(&message.body));
-        assert_eq!(
-            has(|body| matches!(body, Body::RangeSums(_))),
-            gets_sums,
-            "{others} {features}"
-        );
+        assert_eq!(has(|body| matches!(body, Body::RangeSums(_))), gets_sums, "{others}");
         assert_eq!(has(|body| matches!(body, Body::StateRequest(_))), !gets_sums);
     }
 }

@@ -1,19 +1,15 @@
 //! A network of state machines in virtual time. Each process has clocks and conns of its own.
 
-use std::{
-    cell::{Cell, RefCell},
-    ops::Range,
-    rc::Rc,
-};
+use std::{cell::Cell, ops::Range, rc::Rc};
 
 use rumormill_endpoint::Features;
+use rumormill_transport_api::sync::Mutex;
 
 use super::*;
 use crate::{
-    broadcast::{topics::Delivery, tree::wire::required_feature},
+    broadcast::{topics::Delivery, tree::wire::is_tree_message},
     pack_features,
     signed::rumor::{Gap, Rumor},
-    unpack_features,
 };
 
 /// Processes, and the network between them.
@@ -32,8 +28,6 @@ pub(super) struct World {
     pub(super) sent_to: BTreeMap<u8, usize>,
     /// The same for each kind of message.
     pub(super) sent_kinds: BTreeMap<u8, usize>,
-    /// Rumors that arrived on request.
-    pub(super) pulled: usize,
     pub(super) now: Duration,
     pub(super) rng: StdRng,
     config: Config,
@@ -54,7 +48,7 @@ pub(super) struct TestProcess {
     pub(super) is_cut_off: bool,
     /// Whether no message about rumors or topics reaches it.
     pub(super) is_deaf: bool,
-    conns: Conns,
+    conns: Arc<Sessions>,
     /// The hosts that it has learned of.
     known_hosts: BTreeMap<NodeId, u8>,
     pub(super) events: Vec<Event>,
@@ -72,13 +66,13 @@ pub(super) enum ProcessState {
 }
 
 /// The session of each connected node.
-type Conns = Rc<RefCell<BTreeMap<NodeId, u64>>>;
+#[derive(Default)]
+struct Sessions(Mutex<BTreeMap<NodeId, u64>>);
 
 pub(super) struct ClockSigner {
     node: NodeId,
     /// The seconds by which the system clock is ahead of the monotonic one.
     step: Rc<Cell<i64>>,
-    conns: Conns,
 }
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -89,9 +83,9 @@ const BEGIN: u64 = 1_800_000_000;
 /// Kinds of messages. Those about rumors and topics begin with the digest.
 pub(super) const GOSSIP: u8 = 5;
 pub(super) const RUMOR_DIGEST: u8 = 13;
-const RUMORS: u8 = 16;
 pub(super) const JOIN: u8 = 39;
 pub(super) const FORWARD: u8 = 48;
+pub(super) const BATCHES: u8 = 51;
 pub(super) const SUMMARY: u8 = 60;
 
 impl Signer for ClockSigner {
@@ -116,9 +110,11 @@ impl Signer for ClockSigner {
     fn unix_seconds(&self, now: Time) -> u64 {
         now.seconds().saturating_add_signed(self.step.get())
     }
+}
 
+impl Conns for Sessions {
     fn live_session(&self, node: NodeId) -> Option<u64> {
-        self.conns.borrow().get(&node).copied()
+        self.0.lock().get(&node).copied()
     }
 }
 
@@ -160,7 +156,6 @@ impl World {
             tree_loss: 0.0,
             sent_to: BTreeMap::new(),
             sent_kinds: BTreeMap::new(),
-            pulled: 0,
             now: Duration::ZERO,
             rng: StdRng::seed_from_u64(seed),
             config,
@@ -196,16 +191,16 @@ impl World {
         world
     }
 
-    /// Starts nodes without the tree, whose messages take no time.
+    /// Starts nodes whose messages take no time.
     pub(super) fn instant(size: usize, config: Config) -> Self {
-        Self::with_features(&vec![Features::NONE; size], config, 0)
+        Self::with_features(&vec![Features::SUPPORTED; size], config, 0)
     }
 
     /// Starts a process whose clock is ahead by so many seconds. Returns its index.
     pub(super) fn start(&mut self, key: u8, host: u8, ahead: i64, join: Option<u8>) -> usize {
         let clock = Duration::from_secs(BEGIN.saturating_add_signed(ahead));
         let epoch = (clock + self.now).as_millis() as u64;
-        let process = self.new_process(key, host, clock, epoch, Features::NONE);
+        let process = self.new_process(key, host, clock, epoch, Features::SUPPORTED);
         self.processes.push(TestProcess { join, ..process });
         self.processes.len() - 1
     }
@@ -245,15 +240,16 @@ impl World {
     ) -> TestProcess {
         let addresses = vec![vec![host].into(), pack_features(features)];
         let now = Time(clock + self.now);
-        let (step, conns) = (Rc::<Cell<i64>>::default(), Conns::default());
+        let (step, conns) = (Rc::<Cell<i64>>::default(), Arc::<Sessions>::default());
         let start = Start {
             cluster: "test".into(),
             session: self.rng.random(),
             epoch,
             profile: Profile { addresses, ..Profile::default() },
         };
-        let signer = ClockSigner { node: node(key), step: step.clone(), conns: conns.clone() };
-        let mut swim = Swim::new(self.config.clone(), signer, start, now, &mut self.rng).unwrap();
+        let signer = ClockSigner { node: node(key), step: step.clone() };
+        let swim = Swim::new(self.config.clone(), signer, start, now, &mut self.rng).unwrap();
+        let mut swim = swim.with_conns(conns.clone());
         assert_eq!(swim.broadcaster.poll_topics(), None);
         self.records.push(swim.own().clone());
         TestProcess {
@@ -283,7 +279,7 @@ impl World {
 
     pub(super) fn stop(&mut self, at: usize, state: ProcessState) {
         self.processes[at].state = state;
-        let nodes: Vec<NodeId> = self.processes[at].conns.borrow().keys().copied().collect();
+        let nodes: Vec<NodeId> = self.processes[at].conns.0.lock().keys().copied().collect();
         nodes.into_iter().for_each(|node| self.disconnect(at, node));
     }
 
@@ -384,7 +380,7 @@ impl World {
         }
         *self.sent_to.entry(to.0[0]).or_default() += 1;
         *self.sent_kinds.entry(bytes[1]).or_default() += 1;
-        let session = self.processes[from].conns.borrow().get(&to).copied();
+        let session = self.processes[from].conns.0.lock().get(&to).copied();
         let connected = session.and_then(|session| self.with_session(session));
         let known = self.processes[from].known_hosts.get(&to).copied();
         let target = connected.or_else(|| {
@@ -403,9 +399,7 @@ impl World {
 
     fn is_lost(&mut self, to: usize, via: Via, bytes: &[u8]) -> bool {
         let receiver = &self.processes[to];
-        let loss = if let Some(feature) = required_feature(bytes) {
-            let features = unpack_features(&receiver.swim.own().addresses);
-            assert!(features.contains(feature), "an older member got {bytes:?}");
+        let loss = if is_tree_message(bytes) {
             self.tree_loss
         } else if via == Via::Packet {
             self.packet_loss
@@ -430,14 +424,14 @@ impl World {
         }
         for (at, to) in [(one, other), (other, one)] {
             let to = &self.processes[to];
-            self.processes[at].conns.borrow_mut().insert(to.node(), to.session());
+            self.processes[at].conns.0.lock().insert(to.node(), to.session());
         }
     }
 
     fn disconnect(&mut self, at: usize, node: NodeId) {
-        let session = self.processes[at].conns.borrow_mut().remove(&node);
+        let session = self.processes[at].conns.0.lock().remove(&node);
         if let Some(other) = session.and_then(|session| self.with_session(session)) {
-            self.processes[other].conns.borrow_mut().remove(&self.processes[at].node());
+            self.processes[other].conns.0.lock().remove(&self.processes[at].node());
         }
     }
 
@@ -501,12 +495,9 @@ impl World {
     pub(super) fn deliver_next(&mut self) {
         let Some((_, (from, to, bytes))) = self.in_flight.pop_first() else { return };
         let (sender, receiver) = (&self.processes[from], &self.processes[to]);
-        let is_open = receiver.conns.borrow().get(&sender.node()) == Some(&sender.session());
+        let is_open = receiver.conns.0.lock().get(&sender.node()) == Some(&sender.session());
         let is_ignored = receiver.is_deaf && bytes[1] >= RUMOR_DIGEST;
         if receiver.is_running() && is_open && !is_ignored {
-            if bytes[1] == RUMORS {
-                self.pulled += Message::read(&bytes).unwrap().updates.len();
-            }
             self.handle(to, Input::Received { from: sender.node(), bytes });
         }
     }

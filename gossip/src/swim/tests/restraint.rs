@@ -168,7 +168,9 @@ fn a_new_member_of_many_sends_no_checks_that_would_wait_for_dials() {
         local.swim.set_degradation(true, local.now);
         run(&mut local, age, others);
         local.learn(1, &[accusation(AccusationKind::Suspect, 0, FIRST, 1)]);
-        assert_eq!(pinged(&run(&mut local, 2, others)).len() > 3, checks, "{others} {age}");
+        let sent = run(&mut local, 2, others);
+        let checked = receivers(&sent, |body| matches!(body, Body::Check { .. }));
+        assert_eq!(!checked.is_empty(), checks, "{others} {age}");
     }
 }
 
@@ -255,6 +257,6 @@ fn from_97_members_on_an_origin_sends_few_copies_even_in_a_local_network() {
         let mut local = with_features(others, Features::SUPPORTED, Config::lan());
         local.swim.conns = Arc::new(UpTo(others));
         local.swim.publish(local.now, [Entry::new("topic".into(), Bytes::new())]).unwrap();
-        assert_eq!(local.swim.broadcast_counters().forwarded, copies);
+        assert_eq!(local.swim.counters().forwarded, copies);
     }
 }

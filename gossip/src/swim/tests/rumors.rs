@@ -7,21 +7,25 @@ use super::network::{GOSSIP, RUMOR_DIGEST};
 use super::*;
 use crate::{
     message::{
-        MAX_PAGE,
         lists::{DigestEntry, Watermark},
         wanted::WantedNumbers,
     },
     signed::{
         record::tests::header,
-        rumor::{BroadcastError, MAX_RUMOR, Rumor},
+        rumor::{BroadcastError, MAX_RUMOR, tests::sign},
     },
 };
 
 impl World {
     /// Adds a node, which joins the first one.
     fn add(&mut self) {
-        self.join(self.processes.len(), 1, Features::NONE);
+        self.join(self.processes.len(), 1, Features::SUPPORTED);
         self.deliver_all();
+    }
+
+    fn set_loss(&mut self, loss: f64) {
+        self.packet_loss = loss;
+        self.tree_loss = loss;
     }
 
     fn broadcast(&mut self, at: usize, len: usize) -> u64 {
@@ -81,7 +85,7 @@ fn entry(by: u8, highest: u64) -> DigestEntry {
 }
 
 #[test]
-fn short_rumors_are_pushed_and_long_ones_pulled_once() {
+fn rumors_of_any_length_arrive_without_repair() {
     let mut world = World::instant(6, pushed());
     for (number, len) in [0, 1, 512, 513, 70_000, MAX_RUMOR].into_iter().enumerate() {
         assert_eq!(world.broadcast(2, len), number as u64 + 1);
@@ -98,25 +102,7 @@ fn short_rumors_are_pushed_and_long_ones_pulled_once() {
         lens.sort_unstable();
         assert_eq!(lens, [0, 1, 512, 513, 70_000, MAX_RUMOR]);
     }
-    assert_eq!((world.received(2, 2), world.pulled), (vec![], 3 * 5));
-}
-
-#[test]
-fn short_rumors_share_pages_that_fit_a_udp_datagram() {
-    let mut local = TestNode::new(1, probes());
-    let lens = [9000; 7].into_iter().chain([500; 3]);
-    let ids = lens.map(|len| local.swim.broadcast(local.now, vec![0; len].into()).unwrap());
-    let wanted = WantedNumbers::of(&ids.collect::<Vec<_>>());
-    local.outputs();
-    local.receive(1, &Body::RumorRequest(wanted), &[]);
-    let pages = local.outputs().into_iter().filter_map(|output| match output {
-        Output::Send { bytes, .. } => Some(bytes),
-        _ => None,
-    });
-    let pages: Vec<Bytes> = pages.collect();
-    let rumors = pages.iter().map(|page| Message::read(page).unwrap().updates.len());
-    assert_eq!(rumors.collect::<Vec<_>>(), [6, 4]);
-    assert!(pages.iter().all(|page| page.len() <= MAX_PAGE && MAX_PAGE + 1024 < 65_507));
+    assert_eq!(world.received(2, 2), [0_u64; 0]);
 }
 
 #[test]
@@ -126,7 +112,7 @@ fn broadcasts_that_are_too_long_too_many_or_too_late_are_errors() {
     let swim = &mut world.processes[0].swim;
     let long = swim.broadcast(now, vec![0; MAX_RUMOR + 1].into());
     assert_eq!(long, Err(BroadcastError::TooLong { len: MAX_RUMOR + 1, most: MAX_RUMOR }));
-    let full = (0..1000).map(|_| swim.broadcast(now, Bytes::new())).find_map(Result::err);
+    let full = (0..10_000).map(|_| swim.broadcast(now, Bytes::new())).find_map(Result::err);
     let Some(BroadcastError::Full { wait }) = full else { panic!("{full:?}") };
     assert!(swim.broadcast(now + wait, Bytes::new()).is_ok());
     swim.handle(now + wait, Input::Leave(SECOND), &mut world.rng);
@@ -137,7 +123,7 @@ fn broadcasts_that_are_too_long_too_many_or_too_late_are_errors() {
 fn repair_delivers_rumors_that_were_lost() {
     for loss in [0.1, 0.3, 0.6] {
         let mut world = World::instant(6, Config::lan());
-        world.packet_loss = loss;
+        world.set_loss(loss);
         for number in 0..20 {
             for at in 0..6 {
                 world.broadcast(at, 300 * number);
@@ -179,20 +165,37 @@ fn a_member_that_was_cut_off_for_too_long_gets_one_gap() {
     world.pass(200 * SECOND);
     world.processes[3].is_cut_off = false;
     world.pass(30 * SECOND);
-    assert_eq!((world.received(3, 0), world.gaps(3)), (vec![1, 2, 3], vec![]));
+    assert_eq!((world.received(3, 0), world.gaps(3)), (vec![1, 2, 3, 9], vec![]));
     assert_eq!(world.broadcast(0, 10), 10);
     world.pass(300 * SECOND);
-    assert_eq!((world.received(3, 0), world.gaps(3)), (vec![1, 2, 3, 10], vec![(0, 1, 4, 9)]));
+    assert_eq!((world.received(3, 0), world.gaps(3)), (vec![1, 2, 3, 9, 10], vec![(0, 1, 4, 8)]));
     assert_eq!((world.gaps(1), world.gaps(2)), (vec![], vec![]));
+}
+
+#[test]
+fn last_batches_that_have_no_room_are_counted() {
+    let limits = Dissemination { kept_bytes: 5000, ..Dissemination::default() };
+    let mut world = World::instant(3, rumors(limits));
+    for at in 0..2 {
+        world.broadcast(at, 3000);
+    }
+    world.pass(SECOND);
+    assert_eq!(world.count(2, |it| it.last_batches_dropped), 1, "of rumors");
+    for at in 0..2 {
+        let entry = crate::Entry::new("topic".into(), vec![0; 3000].into());
+        world.call(at, |swim, now| swim.publish(now, [entry])).unwrap();
+    }
+    world.pass(SECOND);
+    assert_eq!(world.count(2, |it| it.last_batches_dropped), 2, "and of topics");
 }
 
 #[test]
 fn a_restarted_origin_starts_at_one_and_its_old_gaps_are_reported() {
     let mut world = World::instant(4, Config::lan());
-    world.receive(1, 0, &Body::Gossip, &[rumor(0, 1, 3, b"third").whole().clone()]);
+    world.receive(1, 0, &Body::Gossip, &[rumor(0, 1, 3, b"third").whole]);
     world.processes[0].is_cut_off = true;
     world.pass(SECOND);
-    world.join(0, 2, Features::NONE);
+    world.join(0, 2, Features::SUPPORTED);
     world.pass(5 * SECOND);
     assert_eq!(world.broadcast(0, 10), 1);
     world.pass(125 * SECOND);
@@ -203,7 +206,7 @@ fn a_restarted_origin_starts_at_one_and_its_old_gaps_are_reported() {
             "{at}"
         );
     }
-    world.receive(1, 2, &Body::Gossip, &[rumor(0, 1, 2, b"second").whole().clone()]);
+    world.receive(1, 2, &Body::Gossip, &[rumor(0, 1, 2, b"second").whole]);
     assert_eq!(world.received(1, 0), [1, 3], "of the start before");
     world.pass(300 * SECOND);
     assert_eq!((world.received(1, 0), world.gaps(1).len()), (vec![1, 3], 1));
@@ -247,9 +250,10 @@ fn joiners_start_after_the_watermarks() {
 fn two_new_nodes_that_contact_each_other_at_once_miss_no_rumor() {
     let mut world = World::instant(0, Config::lan());
     world.packet_loss = 0.3;
-    (0..2).for_each(|at| world.start_at(at, 1, Features::NONE));
+    (0..2).for_each(|at| world.start_at(at, 1, Features::SUPPORTED));
     (0..2).for_each(|at| world.contact(at, 1 - at));
     world.deliver_all();
+    world.set_loss(0.3);
     (0..50).for_each(|_| _ = world.broadcast(0, 400));
     world.pass(60 * SECOND);
     assert_eq!((world.received(1, 0), world.gaps(1)), ((1..=50).collect(), vec![]));
@@ -261,7 +265,7 @@ fn false_watermarks_hide_no_later_rumors() {
         let mut world = World::instant(3, Config::lan());
         (0..10).for_each(|_| _ = world.broadcast(0, 10));
         world.pass(200 * SECOND);
-        world.start_at(3, 1, Features::NONE);
+        world.start_at(3, 1, Features::SUPPORTED);
         let watermarks = vec![Watermark { by: [0; 8], epoch: 1, highest }];
         world.receive(3, 2, &Body::Watermarks { watermarks, pages_left: 0 }, &[]);
         world.contact(3, 1);
@@ -286,8 +290,7 @@ fn false_watermarks_hide_no_later_rumors() {
 fn rumors_above_the_quota_are_dropped_and_accepted_later() {
     let limits = Dissemination { per_second: 10, burst: 10, ..Dissemination::default() };
     let mut world = World::instant(3, rumors(limits));
-    let flood: Vec<Bytes> =
-        (1..=100).map(|number| rumor(2, 1, number, b"flood").whole().clone()).collect();
+    let flood: Vec<Bytes> = (1..=100).map(|number| rumor(2, 1, number, b"flood").whole).collect();
     world.processes[0].is_cut_off = true;
     for chunk in flood.chunks(10) {
         world.receive(1, 2, &Body::Gossip, chunk);
@@ -301,8 +304,7 @@ fn rumors_above_the_quota_are_dropped_and_accepted_later() {
 #[test]
 fn rumors_of_unknown_origins_arrive_once_the_origin_has_joined() {
     let mut world = World::instant(3, Config::lan());
-    let (whole, id) =
-        (rumor(3, 1, 1, b"early").whole().clone(), rumor(3, 1, 1, b"").announcement());
+    let (whole, id) = (rumor(3, 1, 1, b"early").whole, announcement(3, 1, 1));
     world.receive(1, 2, &Body::Gossip, &[whole, id]);
     assert_eq!(world.count(1, |it| it.rumors_unknown), 2);
     world.add();
@@ -323,20 +325,18 @@ fn false_messages_of_a_member_suppress_no_rumor() {
             (0..64).map(|of| entry(of % 8, if of < 32 { u64::MAX } else { high })).collect();
         world.receive(1, 3, &Body::RumorDigest(entries), &[]);
         world.receive(1, 3, &Body::RumorDigestReply(vec![entry(0, high); 64]), &[]);
-        let ids: Vec<Bytes> = (0..40)
-            .map(|number| rumor(0, 1, 1000 * round + number + 9, b"").announcement())
-            .collect();
+        let ids: Vec<Bytes> =
+            (0..40).map(|number| announcement(0, 1, 1000 * round + number + 9)).collect();
         world.receive(1, 3, &Body::Gossip, &ids);
         let wanted = WantedNumbers { by: [0; 8], epoch: 1, first: 0, map: u64::MAX };
         world.receive(1, 3, &Body::RumorRequest(vec![wanted; 64]), &[]);
-        let mut forged = rumor(0, 1, 900, b"forged").whole().to_vec();
+        let mut forged = rumor(0, 1, 900, b"forged").whole.to_vec();
         forged[40] ^= 1;
-        world.receive(1, 3, &Body::Rumors, &[old.whole().clone(), forged.into()]);
+        world.receive(1, 3, &Body::Rumors, &[old.whole.clone(), forged.into()]);
         let watermarks = vec![Watermark { by: [0; 8], epoch: 1, highest: u64::MAX }];
         world.receive(1, 3, &Body::Watermarks { watermarks, pages_left: 0 }, &[]);
     }
-    let counts: [fn(&Counters) -> u64; 6] = [
-        |it| it.rumors_unasked,
+    let counts: [fn(&Counters) -> u64; 5] = [
         |it| it.rumors_unserved,
         |it| it.rumors_unknown,
         |it| it.rumors_stale,
@@ -351,31 +351,15 @@ fn false_messages_of_a_member_suppress_no_rumor() {
     (0..5).for_each(|_| _ = world.broadcast(0, 1000));
     world.pass(300 * SECOND);
     assert_eq!((world.received(1, 0), world.gaps(1)), ((1..=10).collect(), vec![]));
-    world.receive(1, 3, &Body::Gossip, &[old.whole().clone()]);
+    world.receive(1, 3, &Body::Gossip, &[old.whole.clone()]);
     assert_eq!(world.received(1, 0).len(), 10, "a replay");
-}
-
-#[test]
-fn a_rumor_is_pulled_elsewhere_if_its_announcer_does_not_send_it() {
-    let mut world = World::instant(4, pushed());
-    world.processes[0].is_cut_off = true;
-    let long = rumor(0, 1, 1, &[7; 5000]);
-    world.receive(2, 0, &Body::Rumors, &[long.whole().clone()]);
-    // The false announcement comes first.
-    world.processes[2].is_cut_off = true;
-    world.receive(1, 3, &Body::Gossip, &[long.announcement()]);
-    world.receive(1, 2, &Body::Gossip, &[long.announcement()]);
-    world.processes[2].is_cut_off = false;
-    assert_eq!(world.received(1, 0), [0_u64; 0]);
-    world.pass(3 * SECOND);
-    assert_eq!((world.received(1, 0), world.count(1, |it| it.rumors_unanswered)), (vec![1], 0));
 }
 
 #[test]
 fn rumors_of_a_leaving_member_still_arrive() {
     for loss in [0.0, 0.2] {
         let mut world = World::instant(6, Config::lan());
-        world.packet_loss = loss;
+        world.set_loss(loss);
         (0..40).for_each(|number| _ = world.broadcast(0, 30 * number));
         world.handle(0, Input::Leave(10 * SECOND));
         world.pass(60 * SECOND);
@@ -411,39 +395,15 @@ fn an_idle_cluster_sends_no_messages_about_rumors() {
 }
 
 #[test]
-fn neither_member_updates_nor_rumors_starve() {
-    let mut local = TestNode::new(60, Config { gossip_interval: None, ..Config::lan() });
-    let accusations: Vec<_> =
-        (2..60).map(|byte| accusation(AccusationKind::Suspect, byte, FIRST, 1)).collect();
-    local.learn(1, &accusations);
-    (0..100).for_each(|_| _ = local.swim.broadcast(local.now, vec![0; 512].into()).unwrap());
-    local.outputs();
-    let (mut members, mut rumors) = (0_usize, 0_usize);
-    for number in 0..20 {
-        local.receive(1, &Body::Ping { number, via: Via::Packet }, &[]);
-        for (_, _, message) in local.sent() {
-            let is_rumor = |update: &&Update| matches!(update, Update::Rumor(_));
-            let count = message.updates.iter().filter(is_rumor).count();
-            rumors += 605 * count;
-            members += 102 * (message.updates.len() - count);
-        }
-    }
-    assert!(rumors.abs_diff(members) < 3000 && 15_000 < rumors + members, "{rumors} and {members}");
-}
-
-#[test]
 fn origins_whose_short_ids_are_equal_are_told_apart() {
     let mut local = TestNode::new(2, probes());
     let mut twin = node(1);
     twin.0[31] ^= 1;
     let signer = ClusterSigner::new(TestSigner(twin), "test");
     let record = Record::sign(header(1, 1), Profile::default(), &signer);
-    let twins = Rumor::sign(1, 1, b"twin", &signer);
-    local.learn(
-        2,
-        &[encode_record(&record), rumor(1, 1, 1, b"one").whole().clone(), twins.whole().clone()],
-    );
-    local.learn(2, &[twins.whole().clone(), rumor(1, 1, 1, b"one").whole().clone()]);
+    let twins = sign(1, 1, b"twin", &signer);
+    local.learn(2, &[encode_record(&record), rumor(1, 1, 1, b"one").whole, twins.whole.clone()]);
+    local.learn(2, &[twins.whole.clone(), rumor(1, 1, 1, b"one").whole]);
     let received = |output| match output {
         Output::Rumor(rumor) => Some((rumor.origin, rumor.bytes)),
         _ => None,
@@ -462,11 +422,11 @@ fn check_random_faults(seed: u64) {
     world.rng = StdRng::seed_from_u64(seed);
     let mut settled: [BTreeMap<(NodeId, u64, u64), &str>; 5] = Default::default();
     for step in 0..150 {
-        world.packet_loss = [0.0, 0.2, 0.5, 0.9][rng.random_range(0..4)];
+        world.set_loss([0.0, 0.2, 0.5, 0.9][rng.random_range(0..4)]);
         let at = rng.random_range(0..5);
         match rng.random_range(0..40) {
             0 => {
-                world.join(at, 2 + step, Features::NONE);
+                world.join(at, 2 + step, Features::SUPPORTED);
                 world.deliver_all();
                 settled[at].clear();
             }

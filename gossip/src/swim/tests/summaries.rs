@@ -4,11 +4,8 @@ use std::ops::Range;
 
 use rumormill_endpoint::Features;
 
+use super::tree::{MILLI, entry};
 use super::*;
-use super::{
-    joins::OF_0_7,
-    tree::{MILLI, entry},
-};
 use crate::{
     broadcast::tree::wire::TreeMessage,
     pack_features,
@@ -23,7 +20,7 @@ impl World {
     fn add_record(&mut self, origin: NodeId, n: u32, state: RecordState) {
         let header = RecordHeader { state, issued: self.time_of(0).seconds(), ..header(1, n) };
         let profile =
-            Profile { addresses: vec![pack_features(Features::TREE)], ..Profile::default() };
+            Profile { addresses: vec![pack_features(Features::SUPPORTED)], ..Profile::default() };
         let record =
             [Record::sign(header, profile, &ClusterSigner::new(TestSigner(origin), "test"))];
         (0..2).for_each(|at| self.replay(at, origin, &record));
@@ -49,8 +46,8 @@ impl World {
 #[test]
 fn repair_finds_all_of_200_origins_in_two_rounds() {
     // How many rumors and topic messages node 1 has then, if it has missed the earliest ones.
-    let repaired = |features, missed: u8| {
-        let mut world = World::mixed(&[features; 2], Dissemination::default());
+    let repaired = |missed: u8| {
+        let mut world = World::current(2);
         // The first message starts the rounds.
         world.add_origins(9..10, &[0, 1]);
         world.pass(3 * SECOND);
@@ -63,9 +60,8 @@ fn repair_finds_all_of_200_origins_in_two_rounds() {
         [world.processes[1].rumors.len(), world.processes[1].topics.iter().flatten().count()]
     };
     for missed in [1, 100, 175, 199] {
-        assert_eq!(repaired(Features::SUPPORTED, missed), [200; 2], "{missed} were missed");
+        assert_eq!(repaired(missed), [200; 2], "{missed} were missed");
     }
-    assert!(repaired(OF_0_7, 100).iter().all(|count| *count < 200), "digests alone would do");
 }
 
 #[test]

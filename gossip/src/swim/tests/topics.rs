@@ -350,20 +350,18 @@ fn an_origin_that_has_come_and_gone_unnoticed_is_a_gap() {
 
 #[test]
 fn a_leave_waits_until_the_members_have_all_messages() {
-    for features in [CURRENT, Features::TREE] {
-        let mut world = World::mixed(&[CURRENT, features], Dissemination::default());
-        world.processes[1].is_deaf = true;
-        world.publish(3);
-        world.handle(0, Input::Leave(9 * SECOND));
-        world.pass(6 * SECOND);
-        assert!(world.processes[0].is_running());
-        world.processes[1].is_deaf = false;
-        world.pass(SECOND);
-        assert!(!world.processes[0].is_running());
-        assert!(!world.processes[0].swim.has_undelivered_topics());
-        world.pass(300 * SECOND);
-        assert_eq!(world.got(1), [Ok(1), Ok(2), Ok(3)]);
-    }
+    let mut world = World::current(2);
+    world.processes[1].is_deaf = true;
+    world.publish(3);
+    world.handle(0, Input::Leave(9 * SECOND));
+    world.pass(6 * SECOND);
+    assert!(world.processes[0].is_running());
+    world.processes[1].is_deaf = false;
+    world.pass(SECOND);
+    assert!(!world.processes[0].is_running());
+    assert!(!world.processes[0].swim.has_undelivered_topics());
+    world.pass(300 * SECOND);
+    assert_eq!(world.got(1), [Ok(1), Ok(2), Ok(3)]);
 }
 
 #[test]
@@ -432,15 +430,6 @@ fn a_member_that_has_just_crashed_does_not_make_a_leave_incomplete() {
     world.handle(0, Input::Leave(SECOND));
     world.pass(2 * SECOND);
     assert!(!world.processes[0].swim.has_undelivered_topics());
-}
-
-#[test]
-fn an_origin_of_0_3_ends_without_a_gap() {
-    let mut world = World::mixed(&[Features::TREE, CURRENT, CURRENT], Dissemination::default());
-    world.spread(1);
-    world.start_origin_again(2);
-    world.spread(1);
-    assert_eq!(world.got(2), [Ok(1), Ok(1)]);
 }
 
 #[test]
@@ -694,16 +683,13 @@ fn digests_go_only_to_neighbors() {
 
 #[test]
 fn a_restarted_node_that_members_reach_first_gets_no_replay() {
-    let of_0_5 = CURRENT.difference(Features::DATED_WATERMARKS);
-    for (features, expected) in [(CURRENT, vec![Ok(3), Ok(4)]), (of_0_5, vec![Ok(4)])] {
-        let mut world = World::mixed(&[features; 4], Dissemination::default());
-        world.spread(2);
-        world.start_at(3, world.time_of(0).seconds() * 1000, CURRENT);
-        world.processes[3].is_cut_off = true;
-        world.spread(1);
-        world.processes[3].is_cut_off = false;
-        world.pass(10 * SECOND);
-        world.spread(1);
-        assert_eq!(world.got(3), expected);
-    }
+    let mut world = World::current(4);
+    world.spread(2);
+    world.start_at(3, world.time_of(0).seconds() * 1000, CURRENT);
+    world.processes[3].is_cut_off = true;
+    world.spread(1);
+    world.processes[3].is_cut_off = false;
+    world.pass(10 * SECOND);
+    world.spread(1);
+    assert_eq!(world.got(3), [Ok(3), Ok(4)]);
 }

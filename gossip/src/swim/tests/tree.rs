@@ -2,10 +2,9 @@
 
 use rumormill_endpoint::Features;
 
-use super::network::FORWARD;
+use super::network::{BATCHES, FORWARD, UNCERTAIN};
 use super::*;
 use crate::{
-    BroadcastError,
     broadcast::tree::wire::TreeMessage,
     signed::batch::{Batch, BatchId, Entry, Sequence},
 };
@@ -18,7 +17,7 @@ impl World {
     }
 
     fn with_tree(size: usize) -> Self {
-        Self::mixed(&vec![Features::TREE; size], Dissemination::default())
+        Self::mixed(&vec![Features::SUPPORTED; size], Dissemination::default())
     }
 
     /// Broadcasts rumors from the first node.
@@ -87,6 +86,40 @@ fn a_rumor_is_sent_at_once_and_once_to_each_member() {
 }
 
 #[test]
+fn the_longest_rumors_reach_each_member_once_even_without_repair() {
+    let rumors = Dissemination { repair_interval: None, ..Dissemination::default() };
+    let mut world = World::mixed(&[Features::SUPPORTED; 20], rumors);
+    for (number, len) in (1..).zip([crate::MAX_RUMOR - 11, crate::MAX_RUMOR]) {
+        world.burst(1, len);
+        world.pass(SECOND);
+        world.check_rumors(number);
+    }
+    assert_eq!((world.sent_kinds.get(&FORWARD), world.sent_kinds[&BATCHES]), (None, 2 * 19));
+    world.burst(1, crate::MAX_RUMOR - 12);
+    world.pass(5 * MILLI);
+    world.check_rumors(3);
+}
+
+#[test]
+fn rumors_from_before_a_join_are_sent_with_it_even_without_repair() {
+    let rumors = Dissemination { repair_interval: None, ..Dissemination::default() };
+    // In the second case, the members know a start in a higher epoch, so the rumors are signed again.
+    for (earlier, later) in [(1, 2), (9, 2)] {
+        let mut world = World::mixed(&[Features::SUPPORTED; 20], rumors.clone());
+        world.join(0, earlier, Features::SUPPORTED);
+        world.pass(SECOND);
+        world.start_at(0, later, Features::SUPPORTED);
+        world.processes[0].is_cut_off = true;
+        world.burst(100, 10);
+        world.pass(15 * SECOND);
+        world.processes[0].is_cut_off = false;
+        world.contact(0, 1);
+        world.pass(SECOND);
+        world.check_rumors(100);
+    }
+}
+
+#[test]
 fn the_default_quota_passes_in_batches_and_an_outage_is_repaired() {
     let mut world = World::with_tree(6);
     world.load(1000);
@@ -97,8 +130,20 @@ fn the_default_quota_passes_in_batches_and_an_outage_is_repaired() {
     world.pass(5 * SECOND);
     world.check_rumors(30_000);
     world.check_topics(30_000);
-    let signed = world.processes[0].swim.broadcast_counters().batches_signed;
-    assert!(signed <= 2 * (600 + 17), "{signed}");
+    let signed = world.processes[0].swim.counters().batches_signed;
+    assert!(signed < 6 * 900, "repair cannot keep up with {signed} batches in 6 s");
+}
+
+#[test]
+fn an_origin_signs_a_hundred_batches_of_rumors_in_a_second() {
+    let mut world = World::with_tree(3);
+    for _ in 0..1000 {
+        world.burst(1, 256);
+        world.pass(MILLI);
+    }
+    world.pass(20 * MILLI);
+    world.check_rumors(1000);
+    assert!(world.processes[0].swim.counters().batches_signed <= 100 + 17);
 }
 
 #[test]
@@ -116,14 +161,14 @@ fn topic_messages_arrive_in_order_despite_loss() {
 #[test]
 fn topic_messages_that_no_member_keeps_are_a_gap_in_their_place() {
     let rumors = Dissemination { kept: Duration::from_secs(2), ..Dissemination::default() };
-    let mut world = World::mixed(&[Features::TREE; 3], rumors);
+    let mut world = World::mixed(&[Features::SUPPORTED; 3], rumors);
     for (is_deaf, count, millis) in [(false, 1, 100), (true, 3, 4000), (false, 2, 11_000)] {
         world.processes[2].is_deaf = is_deaf;
         world.publish(count);
         world.pass(millis * MILLI);
     }
     assert_eq!(world.processes[2].topics, [Ok(1), Err((2, 4)), Ok(5), Ok(6)]);
-    assert_eq!(world.processes[2].swim.broadcast_counters().topic_lost, 3);
+    assert_eq!(world.processes[2].swim.counters().topic_lost, 3);
 }
 
 #[test]
@@ -131,7 +176,7 @@ fn a_joiner_gets_topic_messages_from_its_join_on_and_a_restart_counts_from_one()
     let mut world = World::with_tree(3);
     world.publish(5);
     world.pass(100 * MILLI);
-    world.join(3, 1, Features::TREE);
+    world.join(3, 1, Features::SUPPORTED);
     world.pass(3 * SECOND);
     // The first message that is promised to it arrives only by repair.
     for is_deaf in [true, false] {
@@ -140,39 +185,10 @@ fn a_joiner_gets_topic_messages_from_its_join_on_and_a_restart_counts_from_one()
         world.pass(10 * MILLI);
     }
     world.pass(3 * SECOND);
-    world.join(0, 2, Features::TREE);
+    world.join(0, 2, Features::SUPPORTED);
     world.publish(2);
     world.pass(10 * SECOND);
-    assert_eq!(world.processes[3].topics, [Ok(6), Ok(7), Ok(1), Ok(2)]);
-}
-
-#[test]
-fn older_members_get_all_rumors_and_nothing_of_the_tree() {
-    let features = [Features::TREE, Features::NONE, Features::TREE, Features::NONE, Features::TREE];
-    let mut world = World::mixed(&features, Dissemination::default());
-    world.burst(200, 100);
-    let refused = world.call(0, |swim, now| swim.broadcast(now, Bytes::new()));
-    assert_eq!(refused, Err(BroadcastError::Full { wait: Duration::from_millis(10) }));
-    world.publish(1000);
-    world.pass(10 * SECOND);
-    world.check_rumors(200);
-    let counts: Vec<_> = world.processes.iter().map(|node| node.topics.len()).collect();
-    assert_eq!(counts, [1000, 0, 1000, 0, 1000]);
-}
-
-#[test]
-fn an_older_member_gets_the_batches_from_before_the_origin_knew_it() {
-    let mut world = World::with_tree(3);
-    world.burst(100, 10);
-    world.pass(20 * MILLI);
-    assert!(world.processes[0].swim.broadcaster.has_batched_rumors());
-    // Its watermarks are lost, so it is promised all rumors.
-    world.join(3, 1, Features::NONE);
-    world.processes[3].is_deaf = true;
-    world.pass(6 * SECOND);
-    world.processes[3].is_deaf = false;
-    world.pass(30 * SECOND);
-    world.check_rumors(100);
+    assert_eq!(world.processes[3].topics, [Ok(6), Ok(7), UNCERTAIN, Ok(1), Ok(2)]);
 }
 
 #[test]
@@ -199,9 +215,9 @@ fn a_member_bounds_the_messages_and_signatures_of_an_origin_that_floods() {
 }
 
 #[test]
-fn a_member_with_a_lowered_quota_accepts_no_more_bytes_than_one_of_0_4() {
+fn a_member_with_a_lowered_quota_accepts_no_more_bytes_than_the_low_quota() {
     let rumors = Dissemination { per_second: 5000, ..Dissemination::default() };
-    let mut world = World::mixed(&[Features::TREE; 2], rumors);
+    let mut world = World::mixed(&[Features::SUPPORTED; 2], rumors);
     let entry = Entry { payload: vec![7; 200_000].into(), ..entry() };
     for first in 1..100 {
         let id = BatchId { sequence: Sequence::Topics, origin: node(0), epoch: 1, first };

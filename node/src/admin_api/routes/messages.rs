@@ -76,8 +76,8 @@ fn broadcast_error(error: BroadcastError) -> HttpError {
         BroadcastError::Full { wait } => {
             HttpError::retry_later(StatusCode::TOO_MANY_REQUESTS, error, wait)
         }
-        BroadcastError::Over => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error),
         BroadcastError::TooLong { .. } => HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error),
+        _ => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error),
     }
 }
 

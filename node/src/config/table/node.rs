@@ -143,20 +143,18 @@ pub(super) const GOSSIP: &[Key<Draft>] = keys! {
 
 pub(super) const RUMORS: &[Key<Draft>] = keys! {
     Draft:
-    "gossip.rumors.small", Restart size(0, 64 << 10), |c| c.gossip.rumors.small,
-        "While a member of 0.1 or 0.2 is alive, rumors up to this length are sent in packets with updates of members. Longer ones are announced, and members request them.";
     "gossip.rumors.longest", Restart size(0, MAX_RUMOR), |c| c.gossip.rumors.longest,
         "The longest rumor that this node broadcasts.";
     "gossip.rumors.per_second", Restart integer(1, 1 << 20), |c| c.gossip.rumors.per_second,
-        "Topic messages that a node may publish in a second, and as many rumors. Members accept twice as many from one origin. Unless this key is set, it counts as 5000 for rumors, and for topics while a member is older than 0.5 or has lowered its quota. While a member of 0.1 or 0.2 is alive, it counts as 100 for rumors.";
+        "Topic messages that a node may publish in a second, and as many rumors. Members accept twice as many from one origin. Unless this key is set, it counts as 5000 for rumors, and for topics while a member has lowered its quota.";
     "gossip.rumors.burst", Restart integer(1, 1 << 20), |c| c.gossip.rumors.burst,
-        "Topic messages that a node may publish in one burst. Rumors have a separate limit of the same size. Unless this key is set, lower limits apply in three cases. Rumors are limited to 5000. While a member is older than 0.5 or has lowered its quota, topic messages are limited to 5000, too. While a member of 0.1 or 0.2 is alive, rumors are limited to 200.";
+        "Topic messages that a node may publish in one burst. Rumors have a separate limit of the same size. Unless this key is set, lower limits apply in two cases. Rumors are limited to 5000. While a member has lowered its quota, topic messages are limited to 5000, too.";
     "gossip.rumors.bytes_per_second", Restart size(1, GIB), |c| c.gossip.rumors.bytes_per_second,
-        "Bytes of topic messages that a node may publish in a second, and in one burst. Rumors have a separate limit of the same size. Unless this key is set, lower limits apply in three cases. Rumors are limited to 4MiB. While a member is older than 0.5 or has lowered its quota, topic messages are limited to 4MiB, too. While a member of 0.1 or 0.2 is alive, rumors are limited to 1MiB.";
+        "Bytes of topic messages that a node may publish in a second, and in one burst. Rumors have a separate limit of the same size. Unless this key is set, lower limits apply in two cases. Rumors are limited to 4MiB. While a member has lowered its quota, topic messages are limited to 4MiB, too.";
     "gossip.rumors.kept", Restart duration(S, DAY), |c| c.gossip.rumors.kept,
         "How long a rumor is kept for members that have not received it.";
     "gossip.rumors.kept_bytes", Restart size(MIB, GIB), |c| c.gossip.rumors.kept_bytes,
-        "Bytes of rumors and topic messages that are kept; rumors that are signed singly are kept up to this limit once more. Beyond that, the oldest are dropped. Unless it or the quota is below its default, topics may take 96MiB for a few seconds: for a node's own messages, behind missing ones, and for a burst to its subscribers.";
+        "Bytes of rumors and topic messages that are kept. Beyond that, the oldest are dropped. Unless it or the quota is below its default, topics may take 96MiB for a few seconds: for a node's own messages, behind missing ones, and for a burst to its subscribers.";
     "gossip.rumors.repair_interval", Restart OrKeyword(OFF, PERIOD), |c| c.gossip.rumors.repair_interval,
         "How often a node tells a random member which rumors it has, while it keeps any.";
     "gossip.rumors.pull_timeout", Restart PERIOD, |c| c.gossip.rumors.pull_timeout,
