@@ -414,7 +414,7 @@ impl Gossip {
     /// What was carried, refused or dropped so far.
     pub fn counters(&self) -> Counters {
         let counters = *self.counters.borrow();
-        self.relay.count(self.topics.count(counters))
+        self.relay.count(&self.topics.count(&counters))
     }
 
     /// Messages that the endpoint did not accept. They need no attention, since messages are

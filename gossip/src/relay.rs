@@ -62,7 +62,7 @@ impl Relay {
 
     /// The bytes that this member has relayed for others.
     pub(crate) fn relayed_bytes(&self) -> u64 {
-        self.inner.count(Counters::default()).relay_bytes
+        self.inner.count(&Counters::default()).relay_bytes
     }
 
     /// Takes a message if it is one of relays; returns any other one. Never waits.
@@ -81,7 +81,7 @@ impl RelayHandle {
     }
 
     /// Adds what was relayed to the counters.
-    pub(crate) fn count(&self, counters: Counters) -> Counters {
+    pub(crate) fn count(&self, counters: &Counters) -> Counters {
         self.0.count(counters)
     }
 }

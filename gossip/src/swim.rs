@@ -356,7 +356,7 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// What was carried, refused or dropped.
     pub fn counters(&self) -> Counters {
-        self.broadcaster.count(Counters {
+        self.broadcaster.count(&Counters {
             spread_dropped: self.outbox.updates.dropped + self.forget_queue.dropped,
             unsent: self.outbox.unsent,
             unserved: self.outbox.unserved,

@@ -169,14 +169,14 @@ impl Broadcaster {
     }
 
     /// Adds what was dropped here to the counters.
-    pub(crate) fn count(&self, counters: Counters) -> Counters {
+    pub(crate) fn count(&self, counters: &Counters) -> Counters {
         Counters {
             rumors_displaced: self.tree.store.displaced,
             topic_lost: self.tree.topics.lost(),
             rumors_lost: self.rumors.lost,
             rumors_unknown: counters.rumors_unknown + self.tree.early.dropped,
             last_batches_dropped: self.rumors.catch_up.dropped + self.tree.topics.dropped_last(),
-            ..counters
+            ..*counters
         }
     }
 }

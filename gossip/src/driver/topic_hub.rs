@@ -167,11 +167,11 @@ impl TopicHub {
     }
 
     /// Adds what was published and missed here to the counters.
-    pub(super) fn count(&self, counters: Counters) -> Counters {
+    pub(super) fn count(&self, counters: &Counters) -> Counters {
         Counters {
             topic_published: self.queue.accepted(),
             topic_missed: self.missed.load(Relaxed),
-            ..counters
+            ..*counters
         }
     }
 }

@@ -94,7 +94,7 @@ impl RelayInner {
         }
     }
 
-    pub(super) fn count(&self, counters: Counters) -> Counters {
+    pub(super) fn count(&self, counters: &Counters) -> Counters {
         let relay_active = self.carried().len() as u64;
         let Counters { relay_conns, relay_bytes, relay_dropped, relay_refused, .. } =
             self.stats.with(|state| state.counters);
@@ -104,7 +104,7 @@ impl RelayInner {
             relay_bytes,
             relay_dropped,
             relay_refused,
-            ..counters
+            ..*counters
         }
     }
 

@@ -1,8 +1,8 @@
 //! The room for a node's features in its record.
 //!
-//! Members of version 0.12 send topic messages only to a node whose record has its features, so each record gets them. Their entry takes
-//! one of the eight places for addresses. If there are eight, the last one moves to the end of that entry, where
-//! version 0.12 ignores it.
+//! Members of version 0.12 send topic messages only to a node whose record has its features, so each record gets them.
+//! Their entry takes one of the eight places for addresses. If there are eight, the last one moves to the end of that
+//! entry, where version 0.12 ignores it.
 
 use bytes::{BufMut, Bytes};
 use rumormill_endpoint::Features;
@@ -70,9 +70,17 @@ impl Record {
         let node = self.node;
         let name = excerpt(&self.name);
         if !self.has_features() {
-            warn!(%node, name, "a member can miss topic messages, since its record has no features; upgrade it");
+            warn!(
+                %node,
+                name,
+                "a member can miss topic messages, since its record has no features; upgrade it"
+            );
         } else if !unpack_features(&self.addresses).contains(Features::FRAGMENTS) {
-            warn!(%node, name, "a member runs rumormill 0.11 or older, so this node refuses it; upgrade it to 0.12 first");
+            warn!(
+                %node,
+                name,
+                "a member runs rumormill 0.11 or older, so this node refuses it; upgrade it to 0.12 first"
+            );
         }
     }
 }
