@@ -13,6 +13,7 @@ use crate::{
 /// [`retransmit_mult`](Self::retransmit_mult), where memberlist's 2 converges slowly.
 ///
 /// Fields will be added, so end a literal with `..Config::lan()`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// The period in which a node probes one other member (the period T' of SWIM: Das, Gupta,
@@ -91,6 +92,7 @@ pub struct Config {
 /// | rumors | 5,000, 5,000 and 4 MiB |
 ///
 /// Fields will be added, so end a literal with `..Dissemination::default()`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Dissemination {
     /// Bytes of a rumor of this node, at most. It cannot exceed [`MAX_RUMOR`], nor what the
@@ -177,6 +179,7 @@ impl Default for Dissemination {
 /// except in experiments.
 ///
 /// Fields will be added, so end a literal with `..Lifeguard::ON`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lifeguard {
     /// A node that gets no acks sends probes more slowly, and helpers without an ack send a nack.

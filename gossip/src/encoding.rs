@@ -10,6 +10,7 @@ use rumormill_transport_api::{
 };
 
 /// Why a message, record or address could not be decoded. No part of it was used.
+// Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[doc(hidden)]
 pub enum Malformed {

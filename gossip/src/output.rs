@@ -14,6 +14,7 @@ use crate::{
 };
 
 /// An input of the state machine.
+// Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub enum Input {
@@ -38,6 +39,7 @@ pub enum Input {
 }
 
 /// An output of the state machine, for the caller to carry out.
+// Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum Output {
@@ -74,6 +76,7 @@ pub enum Output {
 }
 
 /// How a message is sent.
+// Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[doc(hidden)]
 pub enum Via {

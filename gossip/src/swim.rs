@@ -107,6 +107,7 @@ pub struct Swim<S: ?Sized> {
 }
 
 /// What a node starts with.
+// Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct Start {

@@ -9,6 +9,7 @@ use std::{
 ///
 /// The state machine never reads a clock. It computes differences, which need a monotonic clock,
 /// and compares the time with the dates of other nodes' records, which needs a common clock.
+// Complete: it is a duration since a fixed moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[doc(hidden)]
 pub struct Time(pub Duration);

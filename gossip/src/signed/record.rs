@@ -46,6 +46,7 @@ pub struct Record {
 /// The part of a node's record that its user sets.
 ///
 /// Fields will be added, so end a literal with `..Profile::default()`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Profile {
     /// A name of at most [`MAX_NAME`] bytes without control characters; may be empty.
@@ -70,6 +71,7 @@ pub struct Version {
 }
 
 /// Whether a member is alive or leaves.
+// Complete: a record says that its member is alive or leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[doc(hidden)]
 pub enum RecordState {

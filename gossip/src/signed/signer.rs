@@ -51,6 +51,7 @@ pub trait Signer {
 }
 
 /// Whether a node may be a member.
+// Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[doc(hidden)]
 pub enum Grant {
@@ -106,6 +107,7 @@ impl<S: Signer + ?Sized> Signer for Box<S> {
 
 /// A signer for simulations. Its signatures can be forged: they are hashes of the signed digest and
 /// the node id.
+// Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Copy, Debug)]
 #[doc(hidden)]
 pub struct TestSigner(pub NodeId);
