@@ -1,5 +1,6 @@
 //! The text form of a list of candidates, which files and programs have.
 
+use encoding_rs::UTF_8;
 use rumormill_transport_api::{BareIpv6, NodeId, excerpt};
 
 use crate::{Candidate, Error, MAX_CANDIDATES, Template};
@@ -7,7 +8,7 @@ use crate::{Candidate, Error, MAX_CANDIDATES, Template};
 /// The length of a list. Read one byte more, so that [`parse_list`] notices a longer one.
 pub const MAX_LIST_BYTES: usize = 1 << 20;
 
-/// Parses a list of candidates in UTF-8 or UTF-16, with any line ends.
+/// Parses a list of candidates in UTF-8, or in UTF-16 with a byte order mark. It may have any line ends.
 ///
 /// White space, commas and semicolons separate the candidates, and `#` starts a comment. Quotes, the brackets
 /// of a list in JSON or YAML, and the dashes of YAML are skipped. A candidate is an address, `host:port`, an IP
@@ -25,7 +26,7 @@ pub const MAX_LIST_BYTES: usize = 1 << 20;
 /// # Errors
 /// [`Error::Partial`] with the valid lines, if a line is invalid or the list is too long.
 pub fn parse_list(bytes: &[u8], template: &Template) -> Result<Vec<Candidate>, Error> {
-    let mut text = decode(&bytes[..bytes.len().min(MAX_LIST_BYTES)]);
+    let mut text = UTF_8.decode(&bytes[..bytes.len().min(MAX_LIST_BYTES)]).0.into_owned();
     let mut found = Vec::new();
     let mut problem = None;
     if bytes.len() > MAX_LIST_BYTES {
@@ -48,20 +49,6 @@ pub fn parse_list(bytes: &[u8], template: &Template) -> Result<Vec<Candidate>, E
     match problem {
         Some(problem) => Err(Error::partial(found, problem)),
         None => Ok(found),
-    }
-}
-
-fn decode(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<_> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
     }
 }
 
@@ -184,7 +171,8 @@ mod tests {
         ] {
             assert_eq!(parse(text.as_bytes()).unwrap(), expected, "{text}");
             for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-                let utf16: Vec<_> = text.encode_utf16().flat_map(unit).collect();
+                let utf16: Vec<_> =
+                    format!("\u{feff}{text}").encode_utf16().flat_map(unit).collect();
                 assert_eq!(parse(&utf16).unwrap(), expected, "{text}");
             }
         }

@@ -9,6 +9,7 @@ use std::{
     path::Path,
 };
 
+use encoding_rs::UTF_8;
 use zeroize::Zeroizing;
 
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
     private_file::{self, Content},
 };
 
-/// Reads a file of secrets in UTF-8, of up to 256 KiB, which only its owner may access.
+/// Reads a file of secrets as text, of up to 256 KiB, which only its owner may access.
 ///
 /// # Errors
 /// As for [`SecretKey::load`](crate::SecretKey::load); the error contains the path of the file.
@@ -98,15 +99,9 @@ fn secret_bytes(path: &Path, file: File) -> Result<Zeroizing<Vec<u8>>> {
 }
 
 fn text(path: &Path, bytes: &[u8], not_utf8: &'static str) -> Result<Zeroizing<String>> {
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return Err(malformed(path, "is in UTF-16; save it as plain text, in UTF-8"));
-    }
-    // Editors on Windows begin a text with a byte-order mark.
-    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    match std::str::from_utf8(text) {
-        Ok(text) => Ok(Zeroizing::new(text.into())),
-        Err(_) => Err(malformed(path, not_utf8)),
-    }
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    let text = Zeroizing::new(text.into_owned());
+    if is_malformed { Err(malformed(path, not_utf8)) } else { Ok(text) }
 }
 
 /// Returns a text without what stands around its lines once it was pasted: quotes, and the spaces

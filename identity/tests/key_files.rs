@@ -163,6 +163,7 @@ fn keys_are_read_as_editors_save_them_or_the_cause_is_named() {
     }
     let utf_16: Vec<_> =
         format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(SecretKey::load(private_file(&dir, &utf_16)).expect("a key").node(), key.node());
     for (content, cause) in [
         (pem.replace("--", "—").into_bytes(), "typographic dashes"),
         (pem.replace("PRIVATE KEY", "PRIVATE\u{a0}KEY").into_bytes(), "no-break spaces"),
@@ -170,7 +171,6 @@ fn keys_are_read_as_editors_save_them_or_the_cause_is_named() {
         (pem.replace("-----\n", "-----“\n").into_bytes(), "quotes"),
         (pem.replace('\n', " ").into_bytes(), "in one"),
         (pem.replace('\n', "\\n").into_bytes(), "in one"),
-        (utf_16, "UTF-16"),
     ] {
         let error = load_error(&private_file(&dir, &content)).to_string();
         assert!(error.contains(cause), "{error}");

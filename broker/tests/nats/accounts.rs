@@ -189,7 +189,7 @@ fn an_address_that_cannot_be_used_names_the_cause() {
     };
     check(&write(folder.path(), "token t", 0o644), "chmod 600");
     check(&write(folder.path(), "# none\n", 0o600), "lists no client");
-    check(&write(folder.path(), b"\xff\xfet\0", 0o600), "UTF-16");
+    check(&write(folder.path(), b"\xff\xfe#\0", 0o600), "lists no client");
     check(&write(folder.path(), b"token \xe4", 0o600), "not in UTF-8");
     check(&write(folder.path(), "token t\n\npassword p", 0o600), "auth: line 3 is none of");
     check("?auth=", "is empty");

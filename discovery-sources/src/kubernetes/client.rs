@@ -7,6 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use encoding_rs::UTF_8;
 use http_body_util::{BodyExt, Empty, LengthLimitError, Limited};
 use hyper::{
     Request, Uri,
@@ -135,14 +136,14 @@ impl Client {
 
 pub(super) async fn read_account_file(account: &Path, name: &str) -> Result<String, Error> {
     let path = account.join(name);
-    let text = tokio::fs::read_to_string(&path).await.map_err(|error| {
+    let bytes = tokio::fs::read(&path).await.map_err(|error| {
         let cure = match name {
             "namespace" => "mount the service account, or set the option namespace",
             _ => "set automountServiceAccountToken in the pod, or the option account",
         };
         Error::failed(format!("{} cannot be read: {error}; {cure}", path.display()))
     })?;
-    Ok(text.trim_start_matches('\u{feff}').into())
+    Ok(UTF_8.decode(&bytes).0.into_owned())
 }
 
 fn connector(authorities: &str) -> Option<TlsConnector> {

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use encoding_rs::UTF_8;
 use rumormill_endpoint::{self as endpoint, Denied, SystemClock, Ticket, Tickets, seal::Cluster};
 use rumormill_gossip::MAX_TICKET;
 use rumormill_identity::{PublicKey, SecretKey};
@@ -110,8 +111,11 @@ impl Token {
     }
 
     fn parse(bytes: Vec<u8>) -> Result<Self, String> {
-        let text = input::decode(bytes).map_err(|_| "is not UTF-8; save it as plain text")?;
-        let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+        let (text, _, is_malformed) = UTF_8.decode(&bytes);
+        if is_malformed {
+            return Err("is not UTF-8; save it as plain text".into());
+        }
+        let text = text.trim();
         match text.chars().find(|c| !c.is_ascii_graphic()) {
             None => Ok(Self(text.into())),
             Some(c) if c.is_whitespace() => {
@@ -328,7 +332,8 @@ fn explain_foreign(
 }
 
 pub(crate) fn load_ticket(path: &Path) -> Result<Bytes, String> {
-    let in_file = || input::decode(read_bounded(path, MAX_TOKEN_FILE_BYTES).ok()?).ok();
+    let in_file =
+        || Some(UTF_8.decode(&read_bounded(path, MAX_TOKEN_FILE_BYTES).ok()?).0.into_owned());
     let pasted = path.to_str().map(String::from).filter(|text| is_ticket_text(text));
     if let Some(text) = pasted.or_else(in_file).filter(|text| is_ticket_text(text)) {
         return ticket_from_text(&text).map_err(|error| error.to_string());

@@ -23,13 +23,6 @@ struct Pipe {
 /// to find out its kind, and when a file that it names has changed.
 static READ: Mutex<Vec<Pipe>> = Mutex::new(Vec::new());
 
-/// Text in an encoding that its file does not mark.
-#[derive(Debug)]
-pub(super) struct NotUtf8 {
-    /// The first line that is not UTF-8, from 1.
-    pub(super) line: usize,
-}
-
 /// Reads a configuration of at most `max` bytes from a file or a pipe.
 pub(super) fn read(path: &Path, max: usize) -> Result<Vec<u8>, String> {
     if !is_pipe(path) {
@@ -68,23 +61,6 @@ fn open_pipe(path: &Path) -> Result<File, String> {
     match receiver.recv_timeout(PIPE_TIMEOUT) {
         Ok(opened) => opened.map_err(|error| format!("cannot be read: {error}")),
         Err(_) => Err(format!("is a pipe that no process has written to for {PIPE_TIMEOUT:?}")),
-    }
-}
-
-/// Returns text in UTF-8, or in UTF-16 if it begins with the byte-order mark of that.
-pub(super) fn decode(bytes: Vec<u8>) -> Result<String, NotUtf8> {
-    let from_utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let units: Vec<_> = pairs.iter().skip(1).map(|pair| unit(*pair)).collect();
-        String::from_utf16(&units).ok().filter(|_| rest.is_empty()).ok_or(NotUtf8 { line: 1 })
-    };
-    match &*bytes {
-        [0xff, 0xfe, ..] => from_utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => from_utf16(u16::from_be_bytes),
-        _ => String::from_utf8(bytes).map_err(|error| {
-            let before = error.as_bytes().iter().take(error.utf8_error().valid_up_to());
-            NotUtf8 { line: 1 + before.filter(|byte| **byte == b'\n').count() }
-        }),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use encoding_rs::UTF_8;
 use rumormill_endpoint::{Ticket, Tickets, seal::Cluster};
 use rumormill_identity::{PublicKey, SecretKey, Timestamp};
 use rumormill_transport_api::NodeId;
@@ -11,7 +12,7 @@ use tracing::warn;
 use super::{
     Admission, Config, Identity, Settings,
     files::{FileLoader, Files, MAX_REVOCATIONS_BYTES, load_key},
-    input::{self, read_bounded},
+    input::read_bounded,
     rule::MAX_SECRETS,
 };
 use crate::tickets::{IssuerKey, Secret, StateDir};
@@ -184,9 +185,12 @@ fn take_name(name: &mut Box<str>, ticket: &[u8]) {
 
 /// Reads a file with a secret in each line. Empty lines and comments are skipped.
 fn load_secrets(path: &Path) -> Result<Vec<Secret>, String> {
-    let text = input::decode(read_bounded(path, MAX_SECRET_FILE_BYTES)?);
-    let text = text.map_err(|_| "is not UTF-8; save it as plain text")?;
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+    let bytes = read_bounded(path, MAX_SECRET_FILE_BYTES)?;
+    let (text, _, is_malformed) = UTF_8.decode(&bytes);
+    if is_malformed {
+        return Err("is not UTF-8; save it as plain text".into());
+    }
+    let lines = text.lines().map(str::trim).zip(1..);
     let secrets = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
     let parse = |(line, number): (&str, u32)| {
         line.parse().map_err(|error| format!("in line {number}, {error}"))

@@ -2,6 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
+use encoding_rs::UTF_8;
 use toml::{
     Spanned,
     de::{DeTable, DeValue},
@@ -48,13 +49,14 @@ impl TomlFile {
                 return None;
             }
         };
-        match input::decode(bytes) {
-            Ok(text) => Some(Self::new(path, text)),
-            Err(input::NotUtf8 { line }) => {
-                refuse(line, "this is not UTF-8; save the file as UTF-8".into());
-                None
-            }
+        let (text, _, is_malformed) = UTF_8.decode(&bytes);
+        if is_malformed {
+            let lines_before =
+                text.lines().take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER));
+            refuse(1 + lines_before.count(), "this is not UTF-8; save the file as UTF-8".into());
+            return None;
         }
+        Some(Self::new(path, text.into_owned()))
     }
 
     fn new(path: &Path, text: String) -> Self {

@@ -7,6 +7,7 @@ use std::{
     process::ExitCode,
 };
 
+use encoding_rs::UTF_8;
 use rumormill_endpoint::{Admission, MAX_REVOKED, Revocations, Ticket, Tickets, seal::Cluster};
 use rumormill_identity::PublicKey;
 use rumormill_node::tickets::ticket_from_text;
@@ -163,7 +164,7 @@ pub(super) fn bytes(path: &Path) -> std::result::Result<Vec<u8>, Error> {
         let file = File::open(path).map_err(Error::reading(path))?;
         file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(Error::reading(path))?;
     }
-    if let Some(Ok(ticket)) = str::from_utf8(&bytes).ok().map(ticket_from_text) {
+    if let Ok(ticket) = ticket_from_text(&UTF_8.decode(&bytes).0) {
         return Ok(ticket.into());
     }
     if (1..=MAX_FILE_BYTES).contains(&(bytes.len() as u64)) {

@@ -1,5 +1,6 @@
 //! The file `node.toml` of a state directory, which operators may have edited.
 
+use encoding_rs::UTF_8;
 use rumormill_transport_api::{Addr, NodeId};
 use toml::de::{DeTable, DeValue};
 
@@ -36,7 +37,7 @@ impl ConfigFile {
     }
 
     pub(super) fn read(bytes: &[u8]) -> Self {
-        Self(String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').into())
+        Self(UTF_8.decode(bytes).0.into_owned())
     }
 
     /// Returns the text of a key, or the texts in its list; none if the file is not TOML.
@@ -106,5 +107,16 @@ mod tests {
         assert_eq!(updated.texts("node.cluster"), ["c"]);
         let broken = ConfigFile::read(b"join = [");
         assert_eq!(broken.updated(&setup, &[]), broken);
+    }
+
+    #[test]
+    fn a_file_in_utf16_is_updated() {
+        let text = "\u{feff}listen = ['mem://a']\r\nnode.cluster = 'c'\r\n";
+        let setup = Setup { listen: vec!["mem://b".parse().unwrap()], ..Setup::default() };
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let bytes: Vec<_> = text.encode_utf16().flat_map(unit).collect();
+            let updated = ConfigFile::read(&bytes).updated(&setup, &[]);
+            assert_eq!(updated.0, "listen = [\"mem://b\"]\r\nnode.cluster = 'c'\r\n");
+        }
     }
 }

@@ -3,6 +3,7 @@
 //! A machine that has lost its ticket should stay the same node, and a clone of a machine must not. Both
 //! come with a key and a new invitation, so the [`KeyOrigin`] and the name tell them apart.
 
+use encoding_rs::UTF_8;
 use rumormill_endpoint::{Admission, Denied, Ticket, Tickets, seal::Cluster};
 use rumormill_identity::{self as identity, PublicKey, SecretKey, Timestamp};
 use rumormill_transport_api::NodeId;
@@ -164,7 +165,7 @@ fn read_key(dir: &StateDir) -> Result<Option<SecretKey>, StateError> {
 
 /// Returns the ticket in a file, which may have it as text.
 fn binary(bytes: Vec<u8>) -> Vec<u8> {
-    let of_text = str::from_utf8(&bytes).ok().and_then(|text| ticket_from_text(text).ok());
+    let of_text = ticket_from_text(&UTF_8.decode(&bytes).0);
     of_text.map_or(bytes, Into::into)
 }
 
