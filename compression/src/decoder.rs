@@ -1,10 +1,8 @@
 //! Expands compressed bytes.
 //!
-//! A cargo feature never changes what a node accepts, so each build has this decoder, and it uses no library.
-//! The fuzz target `compression` compares it with that of `lz4_flex`.
-//!
-//! A [block](https://github.com/lz4/lz4/blob/dev/doc/lz4_Block_format.md) is a series of *literals*, which are
-//! copied from the block, and *matches*, which repeat earlier output. It ends with literals.
+//! A cargo feature never changes what a node accepts, so each build has this module.
+
+use lz4_flex::block::decompress_into;
 
 /// Why compressed bytes were refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,12 +34,20 @@ pub fn expanded_len(compressed: &[u8], max: usize) -> Result<usize, ExpandError>
 /// Appends the expansion of compressed bytes to `into`, which grows by at most `max` bytes.
 ///
 /// # Errors
-/// [`ExpandError`]; a part of the expansion may have been appended.
+/// [`ExpandError`]; `into` may have grown.
 #[doc(hidden)]
 pub fn expand(compressed: &[u8], max: usize, into: &mut Vec<u8>) -> Result<(), ExpandError> {
     let (len, block) = split(compressed, max)?;
-    into.reserve(len.min(block.len().saturating_mul(MAX_RATIO)));
-    decode(block, len, into).ok_or(ExpandError::Damaged)
+    // The peer only claims this length, so it is checked before anything is allocated.
+    if len > block.len().saturating_mul(MAX_RATIO) {
+        return Err(ExpandError::Damaged);
+    }
+    let start = into.len();
+    into.resize(start + len, 0);
+    match decompress_into(block, &mut into[start..]) {
+        Ok(written) if written == len => Ok(()),
+        _ => Err(ExpandError::Damaged),
+    }
 }
 
 fn split(compressed: &[u8], max: usize) -> Result<(usize, &[u8]), ExpandError> {
@@ -50,53 +56,6 @@ fn split(compressed: &[u8], max: usize) -> Result<(usize, &[u8]), ExpandError> {
     if len > max { Err(ExpandError::TooLarge { len, max }) } else { Ok((len, block)) }
 }
 
-/// Appends what a block yields, if that is exactly `len` bytes.
-fn decode(mut block: &[u8], len: usize, into: &mut Vec<u8>) -> Option<()> {
-    let mut room = len;
-    loop {
-        let token = *block.split_off_first()?;
-        let literals_len = take_len(token >> 4, &mut block)?;
-        room = room.checked_sub(literals_len)?;
-        into.extend_from_slice(block.split_off(..literals_len)?);
-        if block.is_empty() {
-            return (room == 0).then_some(());
-        }
-
-        let offset = usize::from(u16::from_le_bytes(block.split_off(..2)?.try_into().ok()?));
-        // What `into` held before is no part of this block.
-        if !(1..=len - room).contains(&offset) {
-            return None;
-        }
-        let match_len = take_len(token & 0x0f, &mut block)?.checked_add(MIN_MATCH)?;
-        room = room.checked_sub(match_len)?;
-        repeat(into, offset, match_len);
-    }
-}
-
-/// Returns a length that begins in half of a token. If that has its highest value, further bytes are added to it.
-fn take_len(half: u8, block: &mut &[u8]) -> Option<usize> {
-    let mut len = usize::from(half);
-    let mut has_more = half == 0x0f;
-    while has_more {
-        let byte = *block.split_off_first()?;
-        len = len.checked_add(byte.into())?;
-        has_more = byte == u8::MAX;
-    }
-    Some(len)
-}
-
-/// Appends `len` bytes that begin `offset` before the end. They may overlap their own copy.
-fn repeat(bytes: &mut Vec<u8>, offset: usize, mut len: usize) {
-    let from = bytes.len() - offset;
-    while len > 0 {
-        let step = len.min(bytes.len() - from);
-        bytes.extend_from_within(from..from + step);
-        len -= step;
-    }
-}
-
-/// A token counts the length of a match from here.
-const MIN_MATCH: usize = 4;
 /// No byte of a block yields more bytes than this.
 const MAX_RATIO: usize = 255;
 
@@ -126,7 +85,7 @@ mod tests {
         assert_eq!(expand(VECTOR, 26, &mut into), Err(ExpandError::TooLarge { len: 27, max: 26 }));
         assert_eq!(into.capacity(), 0);
         assert_eq!(expand(b"\x7f\0\0\0\x10a", usize::MAX, &mut into), Err(ExpandError::Damaged));
-        assert!(into.capacity() <= 2 * MAX_RATIO);
+        assert_eq!(into.capacity(), 0);
     }
 
     #[test]
