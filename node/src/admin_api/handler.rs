@@ -21,7 +21,6 @@ use super::{
     event_log::EventLog,
     limit::{Limit, Limits, MAX_COUNTED_BODY, MAX_SHORT_BODY, PERMIT_TIMEOUT, RequestPermit},
     query::Query,
-    resolve::is_name_of_member,
     routes::{self, RecentOwners},
     served::Served,
     synced_members::DISCOVERY_TIMEOUT,
@@ -169,8 +168,7 @@ impl Handler {
         }
         grant.check(routes::access(&head.method, path))?;
         let handle = routes::find(&head.method, path)?;
-        let is_name = |name: &str| target.node().is_some_and(|node| is_name_of_member(node, name));
-        let query = Query::parse(head.uri.query().unwrap_or_default(), is_name)?;
+        let query = Query::parse(head.uri.query().unwrap_or_default())?;
         let mut request =
             Request { handler: self, grant, query, headers: &head.headers, target, body, conn };
         if !routes::reads_body(&head.method, path) {

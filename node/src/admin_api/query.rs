@@ -16,20 +16,14 @@ use crate::admin::response::HttpError;
 pub(super) struct Query<'a>(BTreeMap<Cow<'a, str>, String>);
 
 impl<'a> Query<'a> {
-    /// `is_name` says whether a member has a name.
-    pub(super) fn parse(text: &'a str, is_name: impl Fn(&str) -> bool) -> Result<Self, HttpError> {
+    pub(super) fn parse(text: &'a str) -> Result<Self, HttpError> {
+        // The parser would replace such bytes, and the request would then name another key.
+        if percent_decode_str(text).decode_utf8().is_err() {
+            return Err(HttpError::bad_request("the query is not UTF-8"));
+        }
         let mut query = Self(BTreeMap::new());
-        for pair in text.split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let name = if name.starts_with(METADATA) {
-                percent_decode_str(name).decode_utf8_lossy()
-            } else {
-                name.into()
-            };
-            let value = decode(&name, value, &is_name).ok_or_else(|| {
-                HttpError::bad_request(format!("{} is not UTF-8", excerpt(&name)))
-            })?;
-            query.insert(name, value)?;
+        for (name, value) in form_urlencoded::parse(text.as_bytes()) {
+            query.insert(name, value.into_owned())?;
         }
         Ok(query)
     }
@@ -161,23 +155,6 @@ impl<'a> Query<'a> {
     }
 }
 
-/// Decodes the value of a parameter. URL libraries write a space as `+`, while people leave a `+` in an address or a
-/// name as it is.
-fn decode(name: &str, value: &str, is_name: impl Fn(&str) -> bool) -> Option<String> {
-    let decode = |value: &str| percent_decode_str(value).decode_utf8().ok().map(Cow::into_owned);
-    let literal = decode(value)?;
-    if !value.contains('+') {
-        return Some(literal);
-    }
-    let spaced = decode(&value.replace('+', " "))?;
-    let means_spaces = match name {
-        "among" | "key" | "placement" | "prefix" => true,
-        "node" | "to" => is_name(&spaced) && !is_name(&literal),
-        _ => name.starts_with(METADATA),
-    };
-    Some(if means_spaces { spaced } else { literal })
-}
-
 const METADATA: &str = "metadata.";
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
 const MIN_DURATION: Duration = Duration::from_millis(1);
@@ -188,11 +165,11 @@ mod tests {
     use super::*;
 
     fn query(text: &str) -> Query<'_> {
-        Query::parse(text, |name| ["x y", "a b", "a+b"].contains(&name)).unwrap()
+        Query::parse(text).unwrap()
     }
 
     #[test]
-    fn a_plus_is_a_space_where_a_value_may_have_one() {
+    fn a_plus_is_a_space_in_each_parameter() {
         for (name, value, expected) in [
             ("key", "New+Town%2B", "New Town+"),
             ("prefix", "a+", "a "),
@@ -200,8 +177,8 @@ mod tests {
             ("among", "city%3DNew+York", "city=New York"),
             ("to", "x+y", "x y"),
             ("node", "x%2By", "x+y"),
-            ("node", "no+member", "no+member"),
-            ("protocol", "c++/1", "c++/1"),
+            ("node", "no+member", "no member"),
+            ("protocol", "c%2B%2B/1", "c++/1"),
         ] {
             assert_eq!(query(&format!("{name}={value}")).required(name).unwrap(), expected);
         }
@@ -210,7 +187,7 @@ mod tests {
     #[test]
     fn values_are_decoded_or_have_their_default() {
         assert_eq!(query("to=a%20b%C3%A9").required("to").unwrap(), "a bé");
-        assert_eq!(query("&to=a+b&").required("to").unwrap(), "a+b");
+        assert_eq!(query("&to=a+b&").required("to").unwrap(), "a b");
         assert_eq!(query("to=a").deadline().unwrap(), DEFAULT_DEADLINE);
         assert_eq!(query("deadline=250ms&to=a").deadline().unwrap(), Duration::from_millis(250));
         assert!(query("dry_run=true").boolean("dry_run").unwrap());

@@ -46,12 +46,6 @@ pub(super) fn find_member(node: &Node, text: &str) -> Result<NodeId, ResolveErro
     find(text, (node.id(), &node.name()), &others)
 }
 
-/// Whether the node or one of its members has this name.
-pub(super) fn is_name_of_member(node: &Node, name: &str) -> bool {
-    *node.name() == *name
-        || node.gossip().read_members(|all| all.iter().any(|it| *it.name == *name))
-}
-
 /// Parses an address that the node is asked to dial.
 pub(super) fn other_addr(node: &Node, text: &str) -> Result<Addr, HttpError> {
     if crate::tickets::has_secret(text) {
