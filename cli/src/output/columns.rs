@@ -2,6 +2,8 @@
 
 use std::io::{self, IsTerminal};
 
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
 use super::terminal;
 
 /// How values are shown.
@@ -103,7 +105,7 @@ pub(crate) fn cut(text: &str, columns: usize) -> String {
     let mut cut = String::new();
     let mut used = 1;
     for letter in text.chars() {
-        used += char_width(letter);
+        used += letter.width().unwrap_or(0);
         if columns < used {
             break;
         }
@@ -167,18 +169,7 @@ pub(crate) fn escape(text: &str) -> String {
 }
 
 pub(crate) fn display_width(text: &str) -> usize {
-    text.chars().map(char_width).sum()
-}
-
-/// Characters of East Asian scripts, and pictures, take two columns. A few others are counted as
-/// wide, too, which only makes a column wider than needed.
-fn char_width(letter: char) -> usize {
-    match letter {
-        '\u{1100}'..='\u{115f}' | '\u{2e80}'..='\u{a4cf}' | '\u{a960}'..='\u{a97f}' => 2,
-        '\u{ac00}'..='\u{d7ff}' | '\u{f900}'..='\u{faff}' | '\u{fe30}'..='\u{fe6f}' => 2,
-        '\u{ff00}'..='\u{ff60}' | '\u{ffe0}'..='\u{ffe6}' | '\u{1f000}'..='\u{3ffff}' => 2,
-        _ => 1,
-    }
+    text.width()
 }
 
 /// The space between two columns.
