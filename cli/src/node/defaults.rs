@@ -2,10 +2,9 @@
 //! The library has none of these defaults.
 
 use std::{
-    env, fs,
+    env,
     net::{Ipv6Addr, UdpSocket},
     path::PathBuf,
-    process::Command,
 };
 
 use rumormill_endpoint::MAX_NAME;
@@ -225,12 +224,7 @@ pub(crate) fn state_dir(named: Option<PathBuf>) -> Result<StateDir, Error> {
 
 /// Returns the name of this machine; empty if it is not known, or no name of a node.
 pub(crate) fn host_name() -> Box<str> {
-    let output = || Command::new("hostname").env_clear().output().ok();
-    let of_program = || String::from_utf8(output()?.stdout).ok();
-    let name =
-        fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| env::var("COMPUTERNAME"));
-    let name = name.ok().or_else(of_program).unwrap_or_default();
-    let name = name.trim();
+    let name = gethostname::gethostname().into_string().unwrap_or_default();
     if name.len() <= MAX_NAME && !name.contains(char::is_control) {
         name.into()
     } else {

@@ -33,6 +33,10 @@ impl StateDir {
         let Ok(note) = fs::read(self.path().join(FILE)) else { return KeyOrigin::Unknown };
         match note.strip_prefix(file_hash(&self.key_file()).as_bytes()) {
             Some(host) if host.trim_ascii() == host_hash().as_bytes() => KeyOrigin::Here,
+            // The writer of this note could not read the host name, so the file alone decides.
+            Some(host) if host.trim_ascii() == blake3::hash(b"").to_hex().as_bytes() => {
+                KeyOrigin::Here
+            }
             Some(_) => KeyOrigin::OtherHost,
             None => KeyOrigin::Elsewhere,
         }
@@ -54,10 +58,14 @@ fn file_hash(key_file: &Path) -> String {
     hasher.finalize().to_string()
 }
 
+/// Stored notes fix what is hashed: the host name and a line break on Linux, and the NetBIOS name on Windows.
 fn host_hash() -> String {
-    let host =
-        fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| env::var("COMPUTERNAME"));
-    blake3::hash(host.unwrap_or_default().as_bytes()).to_string()
+    let host = if cfg!(target_os = "linux") {
+        format!("{}\n", gethostname::gethostname().display())
+    } else {
+        env::var("COMPUTERNAME").unwrap_or_default()
+    };
+    blake3::hash(host.as_bytes()).to_string()
 }
 
 /// Returns the addresses of the network cards, on Linux. Bridges and tunnels have no device.
@@ -68,3 +76,26 @@ fn hardware_addresses() -> BTreeSet<Vec<u8>> {
 }
 
 const FILE: &str = "node.key.origin";
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_notes_match_their_host() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = StateDir::new(folder.path());
+        dir.save_key(&SecretKey::generate()).unwrap();
+        let own = fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+        for (host, origin) in [
+            (&*own, KeyOrigin::Here),
+            ("", KeyOrigin::Here),
+            ("another host\n", KeyOrigin::OtherHost),
+        ] {
+            let note =
+                format!("{} {}\n", file_hash(&dir.key_file()), blake3::hash(host.as_bytes()));
+            fs::write(dir.path().join(FILE), note).unwrap();
+            assert_eq!(dir.key_origin(), origin, "{host:?}");
+        }
+    }
+}
