@@ -59,7 +59,7 @@ fn a_node_without_free_descriptors_reports_that_although_no_peer_connects() {
     let limit = Rlimit { current: Some(3), maximum: Some(3) };
     prlimit(pid, Resource::Nofile, limit).expect("a lower limit");
     let line = node.wait_for_stderr(|line| line.contains("no file descriptor is free"));
-    assert!(line.contains("(os error 24)") && !line.contains("max_descriptors"), "{line}");
+    assert!(line.contains("(os error 24)") && line.contains("max_descriptors=3"), "{line}");
 }
 
 #[test]

@@ -53,8 +53,6 @@ impl Backoff {
     /// Waits until the next attempt is due. For sockets that are no [`Listener`], as are
     /// [`report`](Self::report) and [`succeeded`](Self::succeeded). Cancel-safe.
     pub async fn wait(&self) {
-        // The system tells the limit only while there is a free descriptor.
-        descriptors::remember_limit();
         if let Some(until) = self.until {
             tokio::time::sleep_until(until).await;
         }

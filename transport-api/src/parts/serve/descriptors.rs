@@ -1,6 +1,6 @@
 //! Reports that the process has no free file descriptor.
 
-use std::{error, fs, io, sync::OnceLock};
+use std::{error, fs, io};
 
 use tokio::time::Instant;
 
@@ -21,11 +21,10 @@ pub fn warn_if_descriptors_are_exhausted(error: &(dyn error::Error + 'static)) -
     if let Some(unreported) = reports.admit(Instant::now()) {
         drop(reports);
         let error = with_causes(error);
-        let open = open();
         tracing::warn!(
             %error,
-            open_descriptors = open,
-            max_descriptors = limit(open),
+            open_descriptors = open(),
+            max_descriptors = limit(),
             unreported = (unreported > 0).then_some(unreported),
             "no file descriptor is free: no conn can be accepted or dialled; raise the limit \
              (LimitNOFILE, ulimit -n), or allow fewer conns"
@@ -48,26 +47,15 @@ fn open() -> Option<u64> {
     fs::metadata("/proc/self/fd").ok().map(|directory| directory.len()).filter(|len| *len > 0)
 }
 
-/// Returns the soft limit. Without a free descriptor it cannot be read, and is the one that was
-/// remembered, unless that has changed: all descriptors below the limit are open then.
-fn limit(open: Option<u64>) -> Option<u64> {
-    let remembered = || LIMIT.get().copied().flatten();
-    read_limit().or_else(|| remembered().filter(|limit| open.is_none_or(|open| *limit <= open)))
+/// Returns the soft limit.
+#[cfg(unix)]
+fn limit() -> Option<u64> {
+    rustix::process::getrlimit(rustix::process::Resource::Nofile).current
 }
 
-/// Reads the limit, so that it is known when no descriptor is left.
-pub(super) fn remember_limit() {
-    LIMIT.get_or_init(read_limit);
-}
-
-fn read_limit() -> Option<u64> {
-    parse_limit(&fs::read_to_string("/proc/self/limits").ok()?)
-}
-
-fn parse_limit(limits: &str) -> Option<u64> {
-    let mut lines = limits.lines();
-    let line = lines.find_map(|line| line.strip_prefix("Max open files"))?;
-    line.split_whitespace().next()?.parse().ok()
+#[cfg(not(unix))]
+fn limit() -> Option<u64> {
+    None
 }
 
 /// The codes of "too many open files" in this process, and in the whole system: the same on all
@@ -75,29 +63,10 @@ fn parse_limit(limits: &str) -> Option<u64> {
 const EMFILE: i32 = 24;
 const ENFILE: i32 = 23;
 static REPORTS: Mutex<EventLimiter> = Mutex::new(EventLimiter::new(MAX_REPORTS));
-static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_soft_limit_is_parsed() {
-        let limits = "\
-Limit                     Soft Limit           Hard Limit           Units
-Max resident set          unlimited            unlimited            bytes
-Max open files            1024                 1048576              files
-";
-        assert_eq!(parse_limit(limits), Some(1024));
-        assert_eq!(parse_limit(&limits.replace("1024 ", "unlimited ")), None);
-    }
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn linux_tells_the_limit() {
-        remember_limit();
-        assert!(read_limit() == LIMIT.get().copied().flatten() && read_limit().is_some());
-    }
 
     #[test]
     fn only_missing_descriptors_are_exhaustion() {
