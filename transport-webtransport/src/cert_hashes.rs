@@ -2,6 +2,7 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use ring::digest::{SHA256, digest};
 use rumormill_transport_api::{Error, excerpt};
 
@@ -47,21 +48,13 @@ impl FromStr for CertHashes {
 }
 
 fn parse(text: &str) -> Option<CertHash> {
-    let is_hex = text.len() == 64 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let mut hash = CertHash::default();
-    for (at, byte) in hash.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
-    }
-    is_hex.then_some(hash)
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
 impl fmt::Display for CertHashes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, hash) in self.0.iter().enumerate() {
-            f.write_str(if at == 0 { "" } else { "," })?;
-            hash.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
-        }
-        Ok(())
+        let hashes: Vec<_> = self.0.iter().map(|hash| HEXLOWER.encode(hash)).collect();
+        f.write_str(&hashes.join(","))
     }
 }
 
