@@ -783,12 +783,6 @@ impl Node {
         &self.0.gossip
     }
 
-    /// [`Gossip::events`].
-    #[doc(hidden)]
-    pub fn events(&self) -> tokio::sync::broadcast::Receiver<rumormill_gossip::Event> {
-        self.0.gossip.events()
-    }
-
     /// The endpoint of the node, which sends batches of messages, and knows the routes to its peers.
     ///
     /// ```
