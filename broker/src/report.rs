@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rumormill_transport_api::Histogram;
+use rumormill_primitives::Histogram;
 
 use crate::{
     TopicName,

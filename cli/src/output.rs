@@ -29,7 +29,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{hide_passwords, json_line, sync::Mutex};
+use rumormill_primitives::{json_line, sync::Mutex};
+use rumormill_transport_api::hide_passwords;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -3,7 +3,8 @@
 use std::os::unix::net::UnixListener;
 
 use listenfd::ListenFd;
-use rumormill_transport_api::{sync::Mutex, with_causes};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::with_causes;
 
 /// A Unix listener, or why another descriptor is of no use.
 pub(crate) type PassedSocket = Result<UnixListener, String>;

@@ -12,7 +12,7 @@ use rumormill_discovery::{
     AnySource, Candidate, Context, Error, Factory, MAX_LIST_BYTES, PORT, SCHEME, Source, Template,
     parse_list, submit,
 };
-use rumormill_transport_api::{blocking::spawn_detached, sync::Mutex};
+use rumormill_primitives::{blocking::spawn_detached, sync::Mutex};
 use tokio::{
     sync::{Semaphore, oneshot},
     time::{Instant, sleep_until},

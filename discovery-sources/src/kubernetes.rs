@@ -13,7 +13,7 @@ use rumormill_discovery::{
     AnySource, Candidate, Context, Error, Factory, MAX_CANDIDATES, OptionSpec, SCHEME, Source,
     Template, excerpt, submit,
 };
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::time::Instant;
 
 use self::client::{Client, Response, Server, read_account_file};

@@ -13,7 +13,8 @@ use rumormill_discovery::{
     Addr, Announcement, AnySource, Candidate, Context, Error, Factory, NodeId, OptionSpec, Source,
     submit,
 };
-use rumormill_transport_api::{HostPort, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::HostPort;
 use tokio::{
     sync::{Notify, OnceCell, watch},
     task::JoinSet,

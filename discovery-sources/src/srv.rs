@@ -18,7 +18,8 @@ use rumormill_discovery::{
     AnySource, Candidate, Context, Error, Factory, OptionSpec, SCHEME, Source, Template, excerpt,
     submit,
 };
-use rumormill_transport_api::{BareIpv6, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::BareIpv6;
 use simple_dns::{Name, TYPE};
 use tokio::{task::JoinSet, time::timeout};
 

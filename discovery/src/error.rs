@@ -1,6 +1,7 @@
 //! Why a source cannot be built, or has no complete answer.
 
-use rumormill_transport_api::{self as api, nearest};
+use rumormill_primitives::nearest;
+use rumormill_transport_api as api;
 
 use crate::Candidate;
 

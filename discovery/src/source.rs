@@ -2,7 +2,7 @@
 
 use std::{fmt, future::pending, pin::Pin, sync::Arc, time::Duration};
 
-use rumormill_transport_api::quantity::format_duration;
+use rumormill_primitives::quantity::format_duration;
 use tokio::time::timeout;
 
 use crate::{Announcement, Candidate, Error, MAX_CANDIDATES};

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use rumormill_transport_api::{
-    AnyConn, AnyListener, Backoff, Listener, Reader, accept_next, task::Boxed,
-};
+use rumormill_primitives::task::Boxed;
+use rumormill_transport_api::{AnyConn, AnyListener, Backoff, Listener, Reader, accept_next};
 use tokio::sync::Semaphore;
 
 use crate::{conn::run_connection, handshake, shared::inner::EndpointInner};

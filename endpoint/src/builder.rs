@@ -4,8 +4,9 @@ use std::{fmt::Display, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_identity::{PublicKey, SecretKey};
+use rumormill_primitives::task::BoxFuture;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, NodeId, task::BoxFuture};
+use rumormill_transport_api::{Addr, NodeId};
 
 use crate::{
     addressed::inbox::AddressedInbox,

@@ -8,9 +8,8 @@ mod name;
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_transport_api::{
-    Addr, End, Error as TransportError, Expect, Target, Transport, task::BoxFuture,
-};
+use rumormill_primitives::task::BoxFuture;
+use rumormill_transport_api::{Addr, End, Error as TransportError, Expect, Target, Transport};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{

@@ -8,7 +8,8 @@ pub(crate) mod receipt;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 use tokio::{sync::Notify, time::Instant};
 
 #[doc(hidden)]

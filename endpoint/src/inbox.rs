@@ -16,10 +16,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{
-    NodeId,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::NodeId;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::Instant,

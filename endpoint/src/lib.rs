@@ -143,6 +143,8 @@ pub use pool::{Pool, PooledConn};
 #[doc(hidden)]
 pub use restraint::Restraint;
 pub use retry::{Jitter, Retry, RetryBudget};
+#[doc(inline)]
+pub use rumormill_primitives::Histogram;
 pub use rumormill_transport_api::{IpNetwork, IpNetworkError};
 #[doc(inline)]
 pub use seal::Cluster;

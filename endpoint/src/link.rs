@@ -18,10 +18,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{
-    Addr, Caps, Delivery, HostPort, Info, NodeId,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Addr, Caps, Delivery, HostPort, Info, NodeId};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{

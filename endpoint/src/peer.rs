@@ -36,10 +36,8 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{
-    Addr, Delivery, NodeId,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Addr, Delivery, NodeId};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{

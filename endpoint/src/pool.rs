@@ -76,8 +76,9 @@ pub use stats::{Ended, Snapshot};
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use rumormill_primitives::{sync::Mutex, task::boxed};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Idempotent, NodeId, Target, Timeouts, sync::Mutex, task::boxed};
+use rumormill_transport_api::{Idempotent, NodeId, Target, Timeouts};
 use tokio::{
     task::JoinHandle,
     time::{Instant, timeout_at},

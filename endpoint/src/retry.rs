@@ -3,7 +3,7 @@
 use std::{ops::RangeInclusive, time::Duration};
 
 use rand::{Rng, RngExt};
-use rumormill_transport_api::backoff_delay;
+use rumormill_primitives::backoff_delay;
 use tokio::time::{Instant, sleep_until};
 
 use crate::clock::saturating_add;

@@ -16,7 +16,7 @@ use rumormill_transport_api::NodeId;
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 
 use crate::{
     frame::{Frame, Head, Lane, Malformed, Payload, Tag, encoded_payloads::EncodedPayloads},

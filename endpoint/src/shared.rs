@@ -19,10 +19,11 @@ use std::sync::{
 };
 
 use rumormill_identity::SecretKey;
-use rumormill_transport_api::{
-    EventLimiter, Info, NodeId,
+use rumormill_primitives::{
+    EventLimiter,
     sync::{Mutex, RwLock},
 };
+use rumormill_transport_api::{Info, NodeId};
 use tokio::sync::broadcast;
 
 use crate::{

@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-use rumormill_transport_api::{sync::Mutex, task::boxed};
+use rumormill_primitives::{sync::Mutex, task::boxed};
 use tokio::{
     runtime::Handle,
     sync::Notify,

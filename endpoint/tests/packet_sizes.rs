@@ -12,11 +12,10 @@ use rumormill_endpoint::{
     frame::fragment::Fragment,
 };
 use rumormill_identity::SecretKey;
+use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_testkit::{Warnings, quick_or_full};
-use rumormill_transport_api::{
-    Addr, AnyTransport, Context, Delivery, Factory, Transport, Writer, sync::Mutex,
-};
+use rumormill_transport_api::{Addr, AnyTransport, Context, Delivery, Factory, Transport, Writer};
 use rumormill_transport_mem::{FACTORY, Link, Mem, Network, Settings};
 use tokio::{
     task::JoinSet,

@@ -39,7 +39,8 @@ use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
 use rumormill_endpoint::{Clock, Endpoint, Error as EndpointError, Inbox, Message, flow::Flow};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
-use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::{
     sync::{broadcast, mpsc, oneshot, watch},
     task::{JoinHandle, yield_now},

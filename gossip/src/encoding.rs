@@ -4,10 +4,8 @@ use std::net::SocketAddr;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use rumormill_endpoint::Features;
-use rumormill_transport_api::{
-    Addr,
-    cursor::{array, slice},
-};
+use rumormill_primitives::cursor::{array, slice};
+use rumormill_transport_api::Addr;
 
 /// Why a message, record or address could not be decoded. No part of it was used.
 // Complete: only our own crates use it, and they match or build all of it.

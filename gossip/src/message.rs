@@ -7,10 +7,8 @@ pub(crate) mod lists;
 pub(crate) mod wanted;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use rumormill_transport_api::{
-    NodeId,
-    cursor::{array, slice},
-};
+use rumormill_primitives::cursor::{array, slice};
+use rumormill_transport_api::NodeId;
 
 use crate::{
     encoding::Malformed,

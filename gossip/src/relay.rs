@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rumormill_endpoint::{Endpoint, Message};
-use rumormill_transport_api::task::boxed;
+use rumormill_primitives::task::boxed;
 use tokio::{sync::mpsc, task::JoinSet};
 use tracing::{Instrument, Span};
 

@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, Weak};
 
-use rumormill_transport_api::{Context, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::Context;
 
 use crate::Timestamp;
 

@@ -29,7 +29,7 @@ use std::sync::Arc;
 #[cfg(feature = "broker")]
 use rumormill_broker::Broker;
 use rumormill_gossip::{Event, MemberInfo};
-use rumormill_transport_api::task::boxed;
+use rumormill_primitives::task::boxed;
 use tokio::sync::{broadcast, watch};
 
 use self::{event_log::EventLog, event_recorder::EventRecorder, handler::Handler};

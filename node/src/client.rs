@@ -16,11 +16,12 @@ mod wire;
 use std::{fmt, mem, sync::Arc, time::Duration};
 
 use rumormill_endpoint::Endpoint;
+use rumormill_primitives::{sync::Mutex, task::boxed};
 #[cfg(feature = "typed")]
 use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{PendingCall, PendingOpen, Protocols, ServiceClient};
 use rumormill_state::{MemberChanges, Mirror, Owners, Placement, Selector, View};
-use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
+use rumormill_transport_api::NodeId;
 use tokio::{runtime::Handle, sync::Notify, task::JoinSet, time::timeout};
 use tracing::{Instrument, debug_span, error};
 

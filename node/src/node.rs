@@ -42,6 +42,10 @@ use rumormill_gossip::{
     TopicError,
 };
 use rumormill_identity::ExpiryMonitor;
+use rumormill_primitives::{
+    sync::{Mutex, MutexGuard},
+    task::boxed,
+};
 #[cfg(feature = "typed")]
 use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{
@@ -49,11 +53,7 @@ use rumormill_protocol::{
 };
 use rumormill_registry::Registry;
 use rumormill_state::{ClusterState, MemberChanges, Owners, Placement, Selector, View};
-use rumormill_transport_api::{
-    Addr, NodeId,
-    sync::{Mutex, MutexGuard},
-    task::boxed,
-};
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::{
     sync::{Notify, OnceCell, watch},
     task::{AbortHandle, JoinSet},

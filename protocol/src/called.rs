@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::{

@@ -10,7 +10,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{

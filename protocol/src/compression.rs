@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use rumormill_compression::{Compression, ExpandError, expand, expanded_len};
-use rumormill_transport_api::sync::RwLock;
+use rumormill_primitives::sync::RwLock;
 use tracing::debug;
 
 use crate::{

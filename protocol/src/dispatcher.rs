@@ -16,11 +16,11 @@ use rumormill_endpoint::{
     Endpoint, Features,
     named::{NamedKind, NamedReceiver},
 };
-use rumormill_transport_api::{
-    NodeId,
+use rumormill_primitives::{
     sync::{Mutex, RwLock},
     task::Boxed,
 };
+use rumormill_transport_api::NodeId;
 use tokio::time::Instant;
 use tracing::{Instrument, info_span, warn};
 

@@ -21,7 +21,8 @@ use rumormill_endpoint::{
     frame::{PAYLOAD_HEAD, piece::MAX_SHORT_MESSAGE},
     named::{NamedKind, NamedSender, Unflushed},
 };
-use rumormill_transport_api::{NodeId, long_buffers, sync::Mutex};
+use rumormill_primitives::{long_buffers, sync::Mutex};
+use rumormill_transport_api::NodeId;
 use tokio::{runtime::Handle, sync::oneshot, time::Instant};
 
 use crate::{

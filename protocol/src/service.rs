@@ -15,11 +15,11 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_compression::Compression;
-use rumormill_transport_api::{
-    NodeId,
+use rumormill_primitives::{
     sync::{Mutex, MutexGuard},
     task::Boxed,
 };
+use rumormill_transport_api::NodeId;
 use tokio::{sync::watch, time::Instant};
 
 use self::{pace::Pace, queue::FairQueue, turns::Turns};

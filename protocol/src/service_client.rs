@@ -17,7 +17,8 @@ mod zones;
 
 use std::{fmt, sync::Arc};
 
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 use tokio::sync::{Notify, oneshot};
 
 #[cfg(feature = "tower")]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rumormill_transport_api::Histogram;
+use rumormill_primitives::Histogram;
 
 use crate::{error::ErrorKind, wire::Status};
 

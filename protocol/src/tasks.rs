@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst},
 };
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{runtime::Handle, sync::Notify, time::Instant};
 
 use crate::{compression::CompressionTable, send_queue::SendQueues};

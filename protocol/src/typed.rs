@@ -4,7 +4,8 @@ use std::{fmt, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_codec::{Codec, CodecError, LimitedCodec};
-use rumormill_transport_api::{NodeId, long_buffers};
+use rumormill_primitives::long_buffers;
+use rumormill_transport_api::NodeId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 
 use crate::{

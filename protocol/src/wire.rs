@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_compression::Compression;
-use rumormill_transport_api::long_buffers;
+use rumormill_primitives::long_buffers;
 
 use crate::metadata::Metadata;
 

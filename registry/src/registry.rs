@@ -6,10 +6,13 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use rumormill_primitives::{
+    nearest,
+    sync::{Mutex, MutexGuard},
+};
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyConn, AnyListener, AnyTransport, Context, Credentials, Factory,
-    HostPort, Target, Transport, excerpt, nearest,
-    sync::{Mutex, MutexGuard},
+    HostPort, Target, Transport, excerpt,
 };
 
 use crate::{Error, Result, catalog::Catalog};

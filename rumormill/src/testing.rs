@@ -38,7 +38,8 @@ use std::{
 use rumormill_endpoint::Clock;
 use rumormill_identity::SecretKey;
 use rumormill_node::{Admission, Client, Node, NodeBuilder, Preset, StartError};
-use rumormill_transport_api::{Addr, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::Addr;
 pub use rumormill_transport_mem::{Event, EventKind, Link, Network};
 use tokio::time::{Instant, sleep_until};
 

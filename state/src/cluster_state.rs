@@ -11,8 +11,9 @@ use std::{
 use rand::{SeedableRng, rngs::StdRng};
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::Gossip;
+use rumormill_primitives::sync::Mutex;
 use rumormill_protocol::{Protocols, ServeError, ServiceClient};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::NodeId;
 use tokio::sync::watch;
 
 use crate::{

@@ -17,8 +17,9 @@ use rand::rngs::StdRng;
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::{Exclusion, Gossip, MemberInfo, Reach, ZoneSetter};
 use rumormill_identity::SIGNATURE_LEN;
+use rumormill_primitives::{sync::Mutex, task::boxed};
 use rumormill_protocol::{ErrorKind, Protocols, ServeError};
-use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
+use rumormill_transport_api::NodeId;
 use tokio::{
     runtime::Handle,
     sync::{Notify, watch},

@@ -12,8 +12,9 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_endpoint::Endpoint;
+use rumormill_primitives::sync::Mutex;
 use rumormill_protocol::{Encoding, ErrorKind, Protocol, Protocols, ServeError, Stream};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::NodeId;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     time::{Instant, sleep_until, timeout, timeout_at},

@@ -4,8 +4,9 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::MemberInfo;
+use rumormill_primitives::{sync::Mutex, task::boxed};
 use rumormill_protocol::{Protocols, ServiceClient};
-use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
+use rumormill_transport_api::NodeId;
 use tokio::{runtime::Handle, task::JoinHandle};
 
 use crate::{

@@ -11,10 +11,11 @@ use std::{
     time::Duration,
 };
 
+use rumormill_primitives::sync::RwLock;
 #[cfg(feature = "typed")]
 use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{CandidateSender, PendingCall, PendingOpen, ServiceClient};
-use rumormill_transport_api::{NodeId, sync::RwLock};
+use rumormill_transport_api::NodeId;
 use tokio::{task::AbortHandle, time::Instant};
 use tracing::debug;
 

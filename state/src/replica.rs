@@ -22,7 +22,8 @@ use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{NodeId, Rate, RateUsage};
+use rumormill_primitives::{Rate, RateUsage};
+use rumormill_transport_api::NodeId;
 use tracing::{info, warn};
 
 use crate::{

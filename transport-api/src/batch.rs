@@ -7,8 +7,9 @@
 use std::{fmt, mem, ops::Range, sync::OnceLock};
 
 use bytes::{Bytes, BytesMut};
+use rumormill_primitives::buffer_pool;
 
-use crate::{buffer_pool, parts::frame::HEADER_LEN};
+use crate::parts::frame::HEADER_LEN;
 
 /// A queue of messages to send, first in, first out.
 ///

@@ -59,8 +59,7 @@
 //! | socket options that a system may refuse | [`request_option`], [`request_buffer_size`] |
 //! | accepting within bounds | [`AcceptErrors`], [`Handshakes`], [`EventLoops`] |
 //! | a server for any transport | [`serve`], [`accept_next`] |
-//! | limits and measurements | [`Rate`], [`LogLimiter`], [`backoff_delay`], [`Histogram`] |
-//! | text for users | [`quantity`], [`nearest`], [`excerpt`], [`with_causes`] |
+//! | text for users | [`excerpt`], [`with_causes`] |
 //!
 //! # Writing a transport
 //!
@@ -224,10 +223,7 @@ mod factory;
 mod wrapper;
 
 mod parts;
-mod primitives;
-
-#[doc(hidden)]
-pub mod cursor;
+mod passwords;
 
 pub use bytes;
 pub use inventory;
@@ -246,6 +242,8 @@ pub use factory::{Context, Counter, Counters, Credentials, Extensions, Factory};
 pub use local_fault::LocalFault;
 pub use node_id::NodeId;
 pub use options::{OptionSpec, Options};
+#[doc(hidden)]
+pub use passwords::{hide_password, hide_passwords};
 pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
 pub use transport::{Idempotent, Listener, MAX_RECV, Reader, Transport, Writer};
 
@@ -271,21 +269,3 @@ pub use parts::{
     verified_dial::VerifiedDial,
 };
 pub use wrapper::Wrapper;
-
-// Tools that all crates share.
-#[doc(hidden)]
-pub use primitives::{
-    atomic_file, blocking, buffer_pool,
-    json_line::json_line,
-    long_buffers,
-    passwords::{hide_password, hide_passwords},
-    sync, task,
-};
-pub use primitives::{
-    backoff::backoff_delay,
-    histogram::Histogram,
-    log_limiter::{LogLimiter, Unlogged},
-    quantity,
-    rate::{EventLimiter, Rate, RateUsage},
-    suggest::nearest,
-};

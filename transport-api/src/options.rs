@@ -9,12 +9,14 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    Error, Result, excerpt, hide_password, nearest,
+use rumormill_primitives::{
+    nearest,
     quantity::{
         duration_problem, format_duration, format_size, parse_duration, parse_size, size_problem,
     },
 };
+
+use crate::{Error, Result, excerpt, hide_password};
 
 /// Options as text, by key. Each key occurs once.
 ///

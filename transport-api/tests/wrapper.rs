@@ -10,10 +10,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrUse, AnyConn, AnyTransport, Batch, Caps, Conn, Context, Error, Factory,
     Idempotent, Info, Listener, PathFault, Reader, ReceivedBatch, Result, Target, Transport,
-    Wrapper, Writer, sync::Mutex,
+    Wrapper, Writer,
 };
 use tokio::runtime::Handle;
 

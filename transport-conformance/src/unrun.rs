@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 
 use crate::{
     CHECKS, Fixture,

@@ -11,10 +11,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{
-    Batch, Conn, Error, MAX_RECV, PeerIdentity, Reader, Result, Writer,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Batch, Conn, Error, MAX_RECV, PeerIdentity, Reader, Result, Writer};
 use rumormill_udp_socket::{DatagramSender, UdpReader, UdpWriter};
 use tokio::{
     runtime::Handle,

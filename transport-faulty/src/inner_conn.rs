@@ -9,10 +9,8 @@ use std::{
     },
 };
 
-use rumormill_transport_api::{
-    Error, Result, Transport,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Error, Result, Transport};
 use tokio::sync::Notify;
 
 use super::{Shared, Traffic};

@@ -2,10 +2,8 @@
 
 use std::io;
 
-use rumormill_transport_api::{
-    Delivery, Error, Result, Target,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Delivery, Error, Result, Target};
 use tokio::sync::Notify;
 
 /// Whether traffic to the conns of a [`Faulty`](crate::Faulty) transport passes.

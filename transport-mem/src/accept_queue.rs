@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
-use rumormill_transport_api::{
-    Counters,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::Counters;
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{MemConn, Settings, mem_addr::MemAddr, wait::Due};

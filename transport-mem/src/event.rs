@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// An event on a [`Network`](crate::Network).

@@ -13,10 +13,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{
-    Batch, Error, MAX_RECV, Result,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Batch, Error, MAX_RECV, Result};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::{Settings, settings::MAX_EARLY_BYTES};

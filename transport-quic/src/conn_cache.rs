@@ -9,10 +9,8 @@ use std::{
 };
 
 use quinn::{Connection, ConnectionError};
-use rumormill_transport_api::{
-    Expect, Result,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Expect, Result};
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
 
 use crate::shared_connection::SharedConnection;

@@ -12,7 +12,8 @@ use std::{
 };
 
 use quinn::{Connecting, Connection, ConnectionError, RecvStream, SendStream};
-use rumormill_transport_api::{Counter, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::Counter;
 use tokio::sync::{Notify, mpsc};
 
 use crate::{

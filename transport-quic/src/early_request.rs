@@ -11,10 +11,8 @@ use std::{
 };
 
 use quinn::{Connecting, Connection, ConnectionError, RecvStream, SendStream};
-use rumormill_transport_api::{
-    Idempotent,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::Idempotent;
 use tokio::io::AsyncWrite;
 
 use crate::{failure::CUT, settings::MAX_EARLY_BYTES};

@@ -7,7 +7,7 @@
 use std::{collections::HashSet, net::IpAddr};
 
 use quinn::Connection;
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 
 /// Remembers hosts to which earlier connections could send packets of [`Settings::mtu`].
 ///

@@ -4,10 +4,8 @@ use std::{collections::HashMap, future::Future, net::SocketAddr, sync::Arc, time
 
 use quinn::{Connection, ConnectionError, Endpoint, Incoming};
 use rumormill_identity::tls::Tls;
-use rumormill_transport_api::{
-    Counters, PeerIdentity, Result,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Counters, PeerIdentity, Result};
 use tokio::{
     sync::mpsc,
     task::{AbortHandle, JoinError, JoinSet, yield_now},

@@ -6,7 +6,7 @@ pub(crate) mod turn;
 use std::{io, pin::Pin, sync::Arc, time::Instant};
 
 use quinn::{AsyncTimer, AsyncUdpSocket, TokioRuntime};
-use rumormill_transport_api::task::Boxed;
+use rumormill_primitives::task::Boxed;
 
 use self::timer::Timer;
 

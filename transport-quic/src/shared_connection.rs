@@ -13,7 +13,8 @@ use std::{
 };
 
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
-use rumormill_transport_api::{self as api, Addr, PeerIdentity, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{self as api, Addr, PeerIdentity};
 use rustls::pki_types::CertificateDer;
 use tokio::{sync::Notify, time::timeout};
 

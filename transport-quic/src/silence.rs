@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use quinn::Connection;
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::time::Instant;
 
 /// The oldest write after which no acknowledgement is known to have arrived.

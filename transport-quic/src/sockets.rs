@@ -6,12 +6,9 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use rumormill_quic_socket::DialSockets;
-use rumormill_transport_api::{
-    Addr, HostPort, Result, Target, canonical,
-    dial_ports::Lease,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_transport_api::{Addr, HostPort, Result, Target, canonical, dial_ports::Lease};
 
 use crate::socket::Socket;
 

@@ -10,7 +10,8 @@ use rumormill_identity::{
     SecretKey, Timestamp,
     tls::{EcdsaCertificate, listener_provider},
 };
-use rumormill_transport_api::{Error, Result, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Error, Result};
 use rustls::{
     ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer},

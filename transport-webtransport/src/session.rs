@@ -8,7 +8,7 @@ use std::{
 };
 
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, StoppedError, VarInt};
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 
 use crate::{http3::ControlStreams, sockets::SocketLease};
 

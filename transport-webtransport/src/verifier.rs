@@ -6,7 +6,8 @@ use rumormill_identity::{
     SYSTEM_AUTHORITIES,
     tls::{AuthorityFiles, endorser_of, handshake_error, provider, verifier_of},
 };
-use rumormill_transport_api::{Addr, Error, NodeId, Result, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Addr, Error, NodeId, Result};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, OtherError, SignatureScheme,
     client::{

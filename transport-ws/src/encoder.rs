@@ -3,8 +3,9 @@
 
 use std::{collections::VecDeque, io::IoSlice, mem};
 
+use rumormill_primitives::buffer_pool;
 use rumormill_transport_api::{
-    Batch, buffer_pool,
+    Batch,
     bytes::{Buf, Bytes},
 };
 use tungstenite::protocol::frame::coding::CloseCode;

@@ -13,10 +13,8 @@ use std::{
     task::{Context, Poll, Wake, Waker, ready},
 };
 
-use rumormill_transport_api::{
-    Batch, Error, Result,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Batch, Error, Result};
 use tokio::io::AsyncWrite;
 use tungstenite::protocol::frame::coding::CloseCode;
 

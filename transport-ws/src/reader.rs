@@ -10,8 +10,9 @@ use std::{
     time::Duration,
 };
 
+use rumormill_primitives::buffer_pool;
 use rumormill_transport_api::{
-    Error, EventLoop, Framing, MAX_RECV, Reader, Result, buffer_pool,
+    Error, EventLoop, Framing, MAX_RECV, Reader, Result,
     bytes::{Buf, BufMut, Bytes, BytesMut},
     excerpt,
 };

@@ -6,7 +6,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Writer, task::boxed};
+use rumormill_primitives::task::boxed;
+use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Writer};
 use tokio::{
     task::{JoinSet, yield_now},
     time::{Instant, sleep_until, timeout, timeout_at},

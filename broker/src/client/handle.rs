@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_transport_api::task::boxed;
+use rumormill_primitives::task::boxed;
 use tokio::{
     sync::watch,
     task::AbortHandle,

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::{

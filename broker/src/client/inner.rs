@@ -5,11 +5,9 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{
-    Addr,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_transport_api::Addr;
 use tokio::{
     sync::{Notify, broadcast},
     time::Instant,

@@ -1,6 +1,7 @@
 //! Logs the messages that a client loses. A program that asks for no receipts gets no error for them.
 
-use rumormill_transport_api::{LogLimiter, excerpt, sync::Mutex, with_causes};
+use rumormill_primitives::{LogLimiter, sync::Mutex};
+use rumormill_transport_api::{excerpt, with_causes};
 use tokio::time::Instant;
 
 use super::{error::DisconnectReason, report::ClientStats};

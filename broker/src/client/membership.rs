@@ -3,7 +3,8 @@
 use std::fmt::Debug;
 
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{Addr, NodeId, task::BoxFuture};
+use rumormill_primitives::task::BoxFuture;
+use rumormill_transport_api::{Addr, NodeId};
 
 use crate::wire::NONCE;
 

@@ -8,7 +8,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 
 use crate::PublishError;
 

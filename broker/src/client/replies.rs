@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use rumormill_transport_api::{sync::Mutex, task::boxed};
+use rumormill_primitives::{sync::Mutex, task::boxed};
 use tokio::{sync::oneshot, task::JoinSet};
 
 use super::{

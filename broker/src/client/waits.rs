@@ -14,7 +14,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{
     task,
     time::{Instant, Sleep, sleep_until},

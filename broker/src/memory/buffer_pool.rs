@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 
 /// A buffer for a block. When it is dropped, the next one of about this length gets its memory.
 #[derive(Debug, Default)]

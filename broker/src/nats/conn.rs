@@ -8,10 +8,8 @@ use std::{
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
 };
 
-use rumormill_transport_api::{
-    excerpt,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::excerpt;
 
 use super::{
     connect::{ClientOptions, Description},

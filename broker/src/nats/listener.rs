@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use rumormill_primitives::task::Boxed;
 use rumormill_registry::Error as RegistryError;
 use rumormill_tcp_socket::{Connected, ListeningSocket};
-use rumormill_transport_api::{Addr, AddrUse, Backoff, Error, HostPort, task::Boxed};
+use rumormill_transport_api::{Addr, AddrUse, Backoff, Error, HostPort};
 use tokio::sync::watch;
 
 use super::{

@@ -18,7 +18,7 @@ use std::{
     },
 };
 
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::{encoder::Head, headers};

@@ -8,7 +8,8 @@ use std::{
 };
 
 use data_encoding::BASE32_NOPAD;
-use rumormill_transport_api::{Addr, LogLimiter, NodeId, sync::Mutex};
+use rumormill_primitives::{LogLimiter, sync::Mutex};
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},

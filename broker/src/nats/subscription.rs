@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 
 use super::outbox::Outbox;
 use crate::{

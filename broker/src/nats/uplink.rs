@@ -28,10 +28,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{
-    Addr, Counter, PeerIdentity,
-    sync::{Mutex, RwLock},
-};
+use rumormill_primitives::sync::{Mutex, RwLock};
+use rumormill_transport_api::{Addr, Counter, PeerIdentity};
 use tokio::{sync::oneshot, time::timeout};
 
 pub(super) use self::hub_info::HubInfo;

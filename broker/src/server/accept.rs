@@ -2,10 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use rumormill_primitives::task::Boxed;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, AnyReader, AnyWriter, Backoff, Conn as Halves, Delivery, Error,
-    Listener, Reader, Result as TransportResult, Transport, accept_next, task::Boxed,
+    Listener, Reader, Result as TransportResult, Transport, accept_next,
 };
 use tokio::time::{Instant, sleep_until, timeout};
 

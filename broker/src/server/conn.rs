@@ -11,10 +11,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{
-    Addr, PeerIdentity,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Addr, PeerIdentity};
 use tokio::time::Instant;
 
 use super::{

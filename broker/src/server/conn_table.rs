@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use rumormill_transport_api::{
-    Addr,
-    sync::{RwLock, RwLockReadGuard, RwLockWriteGuard},
-};
+use rumormill_primitives::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use rumormill_transport_api::Addr;
 use tokio::time::Instant;
 
 use super::conn::ClientConn;

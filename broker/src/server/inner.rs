@@ -11,12 +11,12 @@ use std::{
 };
 
 use rumormill_identity::{ExpiryMonitor, SecretKey};
-use rumormill_registry::Registry;
-use rumormill_transport_api::{
-    Addr, excerpt,
+use rumormill_primitives::{
     sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard},
     task::boxed,
 };
+use rumormill_registry::Registry;
+use rumormill_transport_api::{Addr, excerpt};
 use tokio::{
     runtime::Handle,
     sync::{Notify, watch},

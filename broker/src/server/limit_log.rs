@@ -1,6 +1,6 @@
 //! Logs the limits that clients reach, each with its key in the configuration.
 
-use rumormill_transport_api::{LogLimiter, sync::Mutex};
+use rumormill_primitives::{LogLimiter, sync::Mutex};
 use tokio::time::Instant;
 
 use super::conn::ClientConn;

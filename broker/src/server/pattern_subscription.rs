@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
+use rumormill_primitives::sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
 use super::{
     by_name::Named,

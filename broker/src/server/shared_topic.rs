@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{conn::ClientConn, exclusions::Exclusions, group_access::GroupAccess};

@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use rumormill_transport_api::{
-    Counter, Histogram,
+use rumormill_primitives::{
+    Histogram,
     sync::{Mutex, MutexGuard},
 };
+use rumormill_transport_api::Counter;
 
 use crate::{
     CutReason, Discarded, TopicName, TopicStats,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
-use rumormill_transport_api::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use rumormill_primitives::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
 
 use super::{

@@ -1,7 +1,7 @@
 //! Readers for the parts of a frame. Each removes what it reads from the front of `rest`.
 
 use bytes::{Buf, Bytes, TryGetError};
-pub(super) use rumormill_transport_api::cursor::{array, take};
+pub(super) use rumormill_primitives::cursor::{array, take};
 
 /// Why bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,7 +6,7 @@ use rumormill_broker::{
     AckPolicy, Client, Config, QueueError, Routing, SubscriptionEvent, TopicConfig, TopicStats,
     UndeliveredState,
 };
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{
     task::JoinSet,
     time::{Instant, timeout},

@@ -6,7 +6,7 @@ use rumormill_broker::{
     AckPolicy, ClientConfig, Delivery, Subscription, SubscriptionBatch, SubscriptionEvent,
     TopicConfig,
 };
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},

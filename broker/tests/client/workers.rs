@@ -7,9 +7,10 @@ use rumormill_broker::{
     SubscriptionEvent, TopicConfig, TopicStats,
     wire::{ClientFrame, Hello, NONCE},
 };
+use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr, AnyListener, AnyReader, AnyWriter, Context, Listener, Reader, Target, Writer, sync::Mutex,
+    Addr, AnyListener, AnyReader, AnyWriter, Context, Listener, Reader, Target, Writer,
 };
 use rumormill_transport_mem::{FACTORY, Network};
 use tokio::{

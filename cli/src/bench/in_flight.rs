@@ -7,8 +7,9 @@
 use std::{cell::Cell, convert::Infallible, future::pending, time::Duration};
 
 use bytes::Bytes;
+use rumormill_primitives::Histogram;
 use rumormill_transport_api::{
-    self as api, Addr, AnyReader, AnyWriter, Batch, Delivery, Histogram, Reader, Timeouts, Writer,
+    self as api, Addr, AnyReader, AnyWriter, Batch, Delivery, Reader, Timeouts, Writer,
 };
 use tokio::{
     sync::Notify,

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use rumormill_transport_api::{Caps, Delivery, Histogram, Timeouts};
+use rumormill_primitives::Histogram;
+use rumormill_transport_api::{Caps, Delivery, Timeouts};
 
 /// What a benchmark sends. Memory at both ends grows with `window`, never with the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

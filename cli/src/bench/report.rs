@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use rumormill_transport_api::{Addr, Delivery, Histogram};
+use rumormill_primitives::Histogram;
+use rumormill_transport_api::{Addr, Delivery};
 use serde_json::{Value, json};
 
 use super::plan::BenchPlan;

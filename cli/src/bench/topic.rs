@@ -12,10 +12,11 @@ use std::{
 use rumormill_broker::{
     Client, ClientConfig, Publisher, Routing, Subscription, SubscriptionEvent, TopicName,
 };
-use rumormill_transport_api::{
-    Addr, Histogram,
+use rumormill_primitives::{
+    Histogram,
     sync::{Mutex, MutexGuard},
 };
+use rumormill_transport_api::Addr;
 use serde_json::{Value, json};
 use tokio::{
     sync::Notify,

@@ -3,8 +3,9 @@
 use std::{slice, sync::Arc, time::Duration};
 
 use rumormill_broker::{Client, ClientConfig, ClientEvent, DisconnectReason, Limits};
+use rumormill_primitives::task::boxed;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, Context, NodeId, task::boxed, with_causes};
+use rumormill_transport_api::{Addr, Context, NodeId, with_causes};
 use tokio::{
     sync::broadcast::{Receiver, error::RecvError},
     task::JoinHandle,

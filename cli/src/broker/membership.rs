@@ -7,7 +7,8 @@ use rumormill_node::{
     admin::{Client, ClientError},
     json::{BrokerAddress, BrokerProof},
 };
-use rumormill_transport_api::{Addr, NodeId, sync::Mutex, task::BoxFuture};
+use rumormill_primitives::{sync::Mutex, task::BoxFuture};
+use rumormill_transport_api::{Addr, NodeId};
 
 use super::Error;
 

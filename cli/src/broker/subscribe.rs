@@ -18,7 +18,7 @@ use rumormill_broker::{
     AckPolicy, Client, ClientConfig, ClientError, Delivery, Gap, RefusedWhy, Routing, StartAt,
     SubscribeError, Subscription, SubscriptionEvent, TopicName,
 };
-use rumormill_transport_api::{json_line, sync::Mutex};
+use rumormill_primitives::{json_line, sync::Mutex};
 use serde_json::json;
 use tokio::{
     sync::{Mutex as AsyncMutex, MutexGuard},

@@ -11,7 +11,8 @@ use rumormill_endpoint::{Inbox, Message};
 use rumormill_gossip::{Event, MemberStatus, RumorEvent};
 use rumormill_identity::SecretKey;
 use rumormill_node::{Admission, Node, NodeBuilder, Preset};
-use rumormill_transport_api::{Addr, NodeId, Timeouts, task::boxed, with_causes};
+use rumormill_primitives::task::boxed;
+use rumormill_transport_api::{Addr, NodeId, Timeouts, with_causes};
 use rumormill_transport_faulty::Traffic;
 use tokio::{
     sync::{broadcast::error::RecvError, mpsc},

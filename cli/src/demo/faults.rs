@@ -2,11 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{
-    AnyTransport, Context, Factory, NodeId, Result as TransportResult,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_transport_api::{AnyTransport, Context, Factory, NodeId, Result as TransportResult};
 use rumormill_transport_faulty::{Faulty, Traffic};
 
 use super::chaos::Chaos;

@@ -5,7 +5,7 @@ use std::{
     io::{self, IsTerminal, Write},
 };
 
-use rumormill_transport_api::json_line;
+use rumormill_primitives::json_line;
 use serde_json::{Value, json};
 
 use super::{

@@ -8,7 +8,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{self as api, Addr, Histogram, NodeId};
+use rumormill_primitives::Histogram;
+use rumormill_transport_api::{self as api, Addr, NodeId};
 use tokio::time::Instant;
 
 use crate::{

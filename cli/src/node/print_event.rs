@@ -8,7 +8,8 @@ use rumormill_node::{
     json::{EventKind, Time},
     node::Tags,
 };
-use rumormill_transport_api::{Addr, NodeId, json_line};
+use rumormill_primitives::json_line;
+use rumormill_transport_api::{Addr, NodeId};
 use serde_json::{Value, json};
 
 use crate::output::{

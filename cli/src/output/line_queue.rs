@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 
 /// The lines that wait for a stream. If there are too many, further ones are dropped and counted, and
 /// a line in their place says how many.

@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, sync::OnceLock};
 
-use rumormill_transport_api::{EventLimiter, Rate, sync::Mutex};
+use rumormill_primitives::{EventLimiter, Rate, sync::Mutex};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 use tracing::{

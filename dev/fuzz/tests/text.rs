@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use rand::{RngExt, rngs::StdRng};
 use rumormill_gossip::{pack, unpack};
-use rumormill_transport_api::{
-    Addr, NodeId,
-    quantity::{format_duration, format_size, parse_duration, parse_size},
-};
+use rumormill_primitives::quantity::{format_duration, format_size, parse_duration, parse_size};
+use rumormill_transport_api::{Addr, NodeId};
 
 use crate::random::{array, for_each_seed, number, one_of, text};
 

@@ -10,7 +10,7 @@ use rumormill::{
     identity::SecretKey,
     testing::{Cluster, Link, Transports},
 };
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::task::JoinSet;
 
 pub use self::ledger::Report;

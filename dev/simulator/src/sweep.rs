@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 
 use crate::Counts;
 

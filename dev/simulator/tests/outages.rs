@@ -13,13 +13,13 @@ use rumormill::{
     Admission, Node, Preset, Protocol,
     endpoint::{Clock, Features},
 };
+use rumormill_primitives::sync::Mutex;
 use rumormill_simulator::{
     Counts, requested_seeds, seed_factor,
     soak::host::{key, pass},
     sweep,
 };
 use rumormill_testkit::{quick_or_full, rows};
-use rumormill_transport_api::sync::Mutex;
 use tokio::{runtime::Builder, task::JoinSet};
 
 use self::networks::{DATAGRAMS, Fault, Networks, STREAMS};

@@ -5,6 +5,7 @@ use rumormill_tidy::{assert_clean, imports, tree};
 
 /// The released crates by rank, the lowest first. The examples and the tools are above all of them.
 const LAYERS: &[&str] = &[
+    "primitives",
     "transport-api codec compression socket-file named-pipe child-process",
     "identity transport-faulty",
     "quic-socket tcp-socket udp-socket web-listener",

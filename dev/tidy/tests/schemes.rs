@@ -105,5 +105,5 @@ const LISTED: &[(&str, usize, &str)] = &[
     ("node/src/node/routes.rs", 1, "the admin API reports a relay in place of a transport"),
     ("rumormill/src/testing/transports.rs", 2, "simulated clusters run on mem"),
     ("transport-api/src/addr_syntax/assumed.rs", 3, "for code that has no transport to ask"),
-    ("transport-api/src/primitives/passwords.rs", 1, "URLs of other programs that take a token"),
+    ("transport-api/src/passwords.rs", 1, "URLs of other programs that take a token"),
 ];

@@ -9,7 +9,7 @@ use std::{
 
 use rand::seq::SliceRandom;
 use rumormill_discovery::Error;
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, TYPE, header_buffer};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -3,7 +3,8 @@
 use std::{collections::VecDeque, time::Duration};
 
 use rumormill_identity::ClockDifference;
-use rumormill_transport_api::{Addr, LogLimiter, NodeId, Unlogged, sync::Mutex};
+use rumormill_primitives::{LogLimiter, Unlogged, sync::Mutex};
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::time::Instant;
 
 use crate::admission::refusal::{Refusal, RefusalReason};

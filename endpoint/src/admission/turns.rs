@@ -9,7 +9,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 
 use crate::{
     admission::{Admission, Denied, Ticket},

@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, Once, Weak};
 
-use rumormill_transport_api::{Addr, AnyWriter, Delivery, Info, PeerIdentity, Writer, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Addr, AnyWriter, Delivery, Info, PeerIdentity, Writer};
 use tokio::{runtime::Handle, time::Instant};
 
 use crate::{

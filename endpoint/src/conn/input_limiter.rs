@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill_transport_api::{Delivery, Info, Rate, RateUsage};
+use rumormill_primitives::{Rate, RateUsage};
+use rumormill_transport_api::{Delivery, Info};
 use tokio::time::Instant;
 
 use crate::{

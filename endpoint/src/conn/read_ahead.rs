@@ -10,7 +10,7 @@
 use std::{pin::pin, sync::Arc};
 
 use bytes::Bytes;
-use rumormill_transport_api::task::BoxFuture;
+use rumormill_primitives::task::BoxFuture;
 use tokio::{
     sync::OwnedMutexGuard,
     task::unconstrained,

@@ -8,7 +8,8 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use rumormill_transport_api::{AnyReader, Error as TransportError, Reader, long_buffers};
+use rumormill_primitives::long_buffers;
+use rumormill_transport_api::{AnyReader, Error as TransportError, Reader};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{

@@ -12,7 +12,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{AnyWriter, Batch, Writer, long_buffers};
+use rumormill_primitives::long_buffers;
+use rumormill_transport_api::{AnyWriter, Batch, Writer};
 use tokio::{
     task::yield_now,
     time::{Instant, Sleep, sleep_until, timeout, timeout_at},

@@ -5,9 +5,10 @@
 
 use std::io;
 
+use rumormill_primitives::task::BoxFuture;
 use rumormill_transport_api::{
     AnyConn, AnyTransport, End, Error, HostPort, NameLookup, PathFault, Target, Transport,
-    race::race, task::BoxFuture,
+    race::race,
 };
 use tracing::debug;
 

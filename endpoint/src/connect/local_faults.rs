@@ -7,9 +7,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use rumormill_primitives::{LogLimiter, sync::Mutex};
 use rumormill_transport_api::{
-    Addr, Error as TransportError, LogLimiter, sync::Mutex, warn_if_descriptors_are_exhausted,
-    with_causes,
+    Addr, Error as TransportError, warn_if_descriptors_are_exhausted, with_causes,
 };
 use tokio::time::Instant;
 

@@ -1,8 +1,8 @@
 //! Opens a conn of a transport whose listener or socket may be busy.
 
+use rumormill_primitives::backoff_delay;
 use rumormill_transport_api::{
     Addr, AnyConn, Delivery, End, Error, HostPort, Listener, PathFault, Target, Transport,
-    backoff_delay,
 };
 use tokio::time::{Instant, sleep_until};
 

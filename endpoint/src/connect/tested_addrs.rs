@@ -3,7 +3,8 @@
 //! That socket has one conn for each address, and a further dial usually [takes another socket](super::open). Behind
 //! a firewall for the listener's port, that dial would pass: the test would miss the fault, or hide it from the node.
 
-use rumormill_transport_api::{Addr, AnyConn, Error, Target, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Addr, AnyConn, Error, Target};
 use tokio::time::{Instant, sleep_until};
 
 use super::{checked_transport::CheckedTransport, race::ATTEMPT_DELAY};

@@ -2,7 +2,8 @@
 
 use std::{convert::Infallible, future::pending, sync::Arc};
 
-use rumormill_transport_api::{Addr, HostPort, Transport, race, task::BoxFuture};
+use rumormill_primitives::task::BoxFuture;
+use rumormill_transport_api::{Addr, HostPort, Transport, race};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use rumormill_transport_api::{Addr, AnyConn, NodeId, task::BoxFuture};
+use rumormill_primitives::task::BoxFuture;
+use rumormill_transport_api::{Addr, AnyConn, NodeId};
 use tokio::time::Instant;
 
 use crate::{

@@ -7,7 +7,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{NodeId, task::BoxFuture};
+use rumormill_primitives::task::BoxFuture;
+use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout};
 
 use crate::{

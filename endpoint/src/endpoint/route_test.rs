@@ -7,7 +7,8 @@ mod conns;
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_transport_api::{Addr, NodeId, Target, task::BoxFuture};
+use rumormill_primitives::task::BoxFuture;
+use rumormill_transport_api::{Addr, NodeId, Target};
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 

@@ -1,6 +1,6 @@
 //! What a simulation does to an endpoint that has a seed.
 
-use rumormill_transport_api::task::Boxed;
+use rumormill_primitives::task::Boxed;
 
 use crate::endpoint::Endpoint;
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::long_buffers;
+use rumormill_primitives::long_buffers;
 
 use crate::frame::{
     Class, HEAD, INBOX_CHECK, Kind, MAX_ACK_BYTES, MESSAGE_HEAD, NAMED_REQUEST, PAYLOAD_HEAD,

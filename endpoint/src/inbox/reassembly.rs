@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::frame::{PAYLOAD_HEAD, PayloadHead, piece::Piece};

@@ -6,11 +6,12 @@ use std::{
     sync::Arc,
 };
 
-use rumormill_registry::Registry;
-use rumormill_transport_api::{
-    Addr, HostPort, Rate, RateUsage,
+use rumormill_primitives::{
+    Rate, RateUsage,
     sync::{Mutex, MutexGuard},
 };
+use rumormill_registry::Registry;
+use rumormill_transport_api::{Addr, HostPort};
 use tokio::{sync::oneshot, time::Instant};
 
 /// The sources of accepted conns. Each source may have at most half of all conns open, and at most

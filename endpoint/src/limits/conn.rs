@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{
+use rumormill_primitives::{
     sync::{Mutex, MutexGuard},
     task::BoxFuture,
 };

@@ -6,7 +6,7 @@
 //!
 //! When the size falls, the frames in flight are too long, and need [fragments](crate::frame::fragment).
 
-use rumormill_transport_api::backoff_delay;
+use rumormill_primitives::backoff_delay;
 use tokio::time::{Duration, Instant};
 use tracing::debug;
 

@@ -13,7 +13,8 @@ mod recovery;
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
-use rumormill_transport_api::{Delivery, Timeouts, long_buffers};
+use rumormill_primitives::long_buffers;
+use rumormill_transport_api::{Delivery, Timeouts};
 use tokio::time::{Duration, Instant};
 
 use self::{measurement::Measurement, pieces::DatagramPieces};

@@ -13,7 +13,7 @@ use std::{
     task::{Context, Poll, Wake, Waker},
 };
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 
 /// The wake-ups of the task of one conn.
 #[derive(Debug, Default)]

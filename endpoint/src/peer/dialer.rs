@@ -22,7 +22,7 @@ mod tests;
 
 use std::{mem::discriminant, time::Duration};
 
-use rumormill_transport_api::backoff_delay;
+use rumormill_primitives::backoff_delay;
 use tokio::time::Instant;
 use tracing::debug;
 

@@ -12,7 +12,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 use tokio::time::Instant;
 
 use super::Peer;

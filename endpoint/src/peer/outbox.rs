@@ -14,10 +14,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{
-    Batch, Message,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Batch, Message};
 use tokio::{
     sync::Notify,
     time::{Duration, Instant},

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{sync::oneshot, time::Instant};
 
 use crate::error::RequestError;

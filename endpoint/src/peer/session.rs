@@ -12,7 +12,7 @@ use std::{
 };
 
 use rumormill_identity::PublicKey;
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 
 use crate::{
     handshake_message::offer::Offer,

@@ -4,11 +4,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_transport_api::{
-    Writer,
+use rumormill_primitives::{
     sync::Mutex,
     task::{BoxFuture, boxed},
 };
+use rumormill_transport_api::Writer;
 use tokio::{
     runtime::Handle,
     task::{JoinSet, yield_now},

@@ -3,10 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use rand::rngs::StdRng;
+use rumormill_primitives::sync::Mutex;
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{
     AnyConn, AnyTransport, Delivery, Error as TransportError, Idempotent, Target, Transport,
-    VerifiedDial, sync::Mutex,
+    VerifiedDial,
 };
 use tokio::time::{Instant, timeout};
 

@@ -7,10 +7,12 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{
-    AnyReader, Error as TransportError, Idempotent, PeerIdentity, Reader, Target,
+use rumormill_primitives::{
     sync::{Mutex, MutexGuard},
     task::BoxFuture,
+};
+use rumormill_transport_api::{
+    AnyReader, Error as TransportError, Idempotent, PeerIdentity, Reader, Target,
 };
 use tokio::{
     sync::{Notify, watch},

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{
     sync::{Notify, oneshot},
     time::{Instant, timeout_at},

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 
 use crate::handshake_message::Nonce;
 

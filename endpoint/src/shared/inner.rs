@@ -10,11 +10,13 @@ use std::{
 use bytes::Bytes;
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use rumormill_identity::SecretKey;
+use rumormill_primitives::{
+    EventLimiter, long_buffers,
+    sync::{Mutex, MutexGuard, RwLock},
+};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Error as TransportError, EventLimiter, HostPort, NodeId,
-    Transport, long_buffers,
-    sync::{Mutex, MutexGuard, RwLock},
+    Addr, AddrUse, AnyTransport, Error as TransportError, HostPort, NodeId, Transport,
 };
 use tokio::{
     sync::{Semaphore, broadcast, mpsc},

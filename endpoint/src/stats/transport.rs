@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use rumormill_primitives::{Histogram, sync::Mutex};
 use rumormill_registry::Error as RegistryError;
-use rumormill_transport_api::{Counter, Error as TransportError, Histogram, sync::Mutex};
+use rumormill_transport_api::{Counter, Error as TransportError};
 
 use crate::error::Error;
 

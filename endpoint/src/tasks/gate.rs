@@ -6,7 +6,7 @@ use std::{
     task::{Poll, Waker},
 };
 
-use rumormill_transport_api::{sync::Mutex, task::Boxed};
+use rumormill_primitives::{sync::Mutex, task::Boxed};
 
 /// The tasks that were woken during a pause; `None` while the node runs.
 #[derive(Debug, Default)]

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rumormill_endpoint::{Class, Config, Endpoint, Features, Inboxes};
+use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_testkit::soon;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Caps, Conn, Context, Factory,
-    Listener, NodeId, PeerIdentity, Reader, Result, Target, Transport, sync::Mutex,
+    Listener, NodeId, PeerIdentity, Reader, Result, Target, Transport,
 };
 use rumormill_transport_mem::Network;
 

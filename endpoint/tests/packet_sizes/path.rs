@@ -5,9 +5,10 @@ use std::{ops::RangeInclusive, sync::Arc};
 use bytes::Bytes;
 use rand::{RngExt, rngs::StdRng};
 use rumormill_endpoint::frame::fragment::Fragment;
+use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Batch, Caps, Conn, Listener,
-    Result, Target, Transport, Writer, sync::Mutex,
+    Result, Target, Transport, Writer,
 };
 
 /// The path between two nodes, in both directions.

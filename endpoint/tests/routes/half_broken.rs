@@ -7,9 +7,10 @@ use std::{sync::Arc, time::Duration};
 use bytes::{Buf, Bytes};
 use rumormill_endpoint::{Class, Config, Endpoint, Features, QueueLimits};
 use rumormill_identity::SecretKey;
+use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_testkit::{Warnings, quick_or_full};
-use rumormill_transport_api::{Addr, AnyTransport, Context, Factory, PathFault, sync::Mutex};
+use rumormill_transport_api::{Addr, AnyTransport, Context, Factory, PathFault};
 use rumormill_transport_mem::{Link, Mem, Network, Settings};
 use tokio::{runtime, task::JoinSet, time::Instant};
 

@@ -4,10 +4,11 @@ use std::{io, sync::Arc, time::Duration};
 
 use rumormill_endpoint::{Config, Endpoint, Inboxes};
 use rumormill_identity::SecretKey;
+use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr, AnyTransport, Caps, Conn, Context, Delivery, Error, Factory, Listener, Result, Target,
-    Transport, sync::Mutex,
+    Transport,
 };
 use rumormill_transport_conformance::{
     Faults, Faulty, FaultyListener, FaultyReader, FaultyWriter, Traffic,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_transport_api::{Rate, RateUsage};
+use rumormill_primitives::{Rate, RateUsage};
 
 use crate::{
     broadcast::quota_config::QuotaConfig,

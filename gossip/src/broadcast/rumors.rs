@@ -27,7 +27,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{NodeId, Rate, RateUsage};
+use rumormill_primitives::{Rate, RateUsage};
+use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{

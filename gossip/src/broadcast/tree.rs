@@ -39,7 +39,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{NodeId, Rate, RateUsage};
+use rumormill_primitives::{Rate, RateUsage};
+use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{

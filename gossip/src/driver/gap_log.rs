@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 use tokio::time::Instant;
 use tracing::{debug, field::display, warn};
 

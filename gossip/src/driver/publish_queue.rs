@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use rumormill_endpoint::Clock;
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{sync::Notify, task::yield_now, time::timeout};
 
 use crate::{

@@ -7,7 +7,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_endpoint::{DialDenied, PeerInfo, RouteFault};
-use rumormill_transport_api::{Addr, EventLimiter, NodeId, Rate, excerpt};
+use rumormill_primitives::{EventLimiter, Rate};
+use rumormill_transport_api::{Addr, NodeId, excerpt};
 use tokio::time::Instant;
 use tracing::{info, warn};
 

@@ -11,7 +11,8 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 
 use crate::{GapCause, Time, TopicGap, broadcast::OVERHEAD, signed::batch::topic_entries};
 

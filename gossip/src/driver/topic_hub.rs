@@ -14,7 +14,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 use tokio::sync::Notify;
 
 use crate::{

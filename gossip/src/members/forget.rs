@@ -1,7 +1,8 @@
 //! Forgetting members that will not return: the messages, and why it may fail.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use rumormill_transport_api::{NodeId, cursor::array};
+use rumormill_primitives::cursor::array;
+use rumormill_transport_api::NodeId;
 
 use crate::{encoding::Malformed, members::member::MemberStatus, signed::record::Version};
 

@@ -1,7 +1,7 @@
 //! The lists of entries in messages about rumors.
 
 use bytes::{Buf, BufMut, BytesMut};
-use rumormill_transport_api::cursor::{array, slice};
+use rumormill_primitives::cursor::{array, slice};
 
 use crate::{encoding::Malformed, signed::accusation::ShortId};
 

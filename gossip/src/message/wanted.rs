@@ -1,7 +1,7 @@
 //! The entries of a request for single rumors.
 
 use bytes::{Buf, BufMut, BytesMut};
-use rumormill_transport_api::cursor::array;
+use rumormill_primitives::cursor::array;
 
 use crate::{encoding::Malformed, message::lists::ListItem, signed::accusation::ShortId};
 

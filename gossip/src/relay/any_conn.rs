@@ -2,9 +2,10 @@
 
 use std::convert::Infallible;
 
+use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyTransport, Caps, Conn, Error, FrameReader, FrameWriter, Framing, Info,
-    Listener, NodeId, Result, Target, Transport, sync::Mutex,
+    Listener, NodeId, Result, Target, Transport,
 };
 use tokio::io::{DuplexStream, duplex};
 

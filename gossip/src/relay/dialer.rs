@@ -8,7 +8,8 @@ use std::{
 };
 
 use rumormill_endpoint::{Event, Restraint};
-use rumormill_transport_api::{NodeId, backoff_delay, task::boxed};
+use rumormill_primitives::{backoff_delay, task::boxed};
+use rumormill_transport_api::NodeId;
 use tokio::{
     sync::{broadcast::error::RecvError, mpsc},
     task::JoinSet,

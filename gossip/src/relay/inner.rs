@@ -9,10 +9,11 @@ use std::{
 };
 
 use rumormill_endpoint::{Class, Endpoint, Message, SendError};
-use rumormill_transport_api::{
-    LogLimiter, NodeId,
+use rumormill_primitives::{
+    LogLimiter,
     sync::{Mutex, MutexGuard},
 };
+use rumormill_transport_api::NodeId;
 use tokio::{sync::mpsc, time::Instant};
 
 use crate::{

@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_transport_api::NodeId;
 
 use crate::Malformed;
-use rumormill_transport_api::cursor::array;
+use rumormill_primitives::cursor::array;
 
 /// A message of a relayed conn. A member sends it to a relay, which passes it on to the other one.
 #[derive(Clone, Debug, PartialEq, Eq)]

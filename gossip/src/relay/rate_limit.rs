@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_transport_api::{Rate, RateUsage};
+use rumormill_primitives::{Rate, RateUsage};
 use tokio::time::Instant;
 
 /// A limit of bytes per second. A message passes whenever the burst is not used up, however long the

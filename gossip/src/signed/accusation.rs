@@ -7,7 +7,8 @@
 
 use bytes::{Buf, BufMut, BytesMut};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
-use rumormill_transport_api::{NodeId, cursor::array};
+use rumormill_primitives::cursor::array;
+use rumormill_transport_api::NodeId;
 
 use crate::{
     encoding::Malformed,

@@ -5,10 +5,8 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_compression::Compression;
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
-use rumormill_transport_api::{
-    NodeId,
-    cursor::{array, slice},
-};
+use rumormill_primitives::cursor::{array, slice};
+use rumormill_transport_api::NodeId;
 
 use crate::{
     encoding::{Malformed, short_slice},

@@ -4,7 +4,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use rumormill_compression::{ExpandError, expand};
-use rumormill_transport_api::cursor::slice;
+use rumormill_primitives::cursor::slice;
 
 use crate::{
     encoding::Malformed,

@@ -6,7 +6,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
-use rumormill_transport_api::{NodeId, cursor::array};
+use rumormill_primitives::cursor::array;
+use rumormill_transport_api::NodeId;
 
 use crate::{
     encoding::{MAX_ADDRESS, Malformed, end, short_slice},

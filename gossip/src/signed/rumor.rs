@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{NodeId, cursor::array};
+use rumormill_primitives::cursor::array;
+use rumormill_transport_api::NodeId;
 
 use crate::{encoding::Malformed, signed::accusation::ShortId};
 

@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{Error, Result, sync::Mutex, with_causes};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Error, Result, with_causes};
 
 use super::{CertificateFiles, CertificatePaths, server_verifier};
 use crate::{SYSTEM_AUTHORITIES, read_authorities};

@@ -13,7 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rumormill_transport_api::{Credentials, Error, NodeId, Result, sync::Mutex, with_causes};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Credentials, Error, NodeId, Result, with_causes};
 use tokio::{sync::watch, time::timeout};
 use zeroize::Zeroizing;
 

@@ -2,7 +2,8 @@
 
 use std::{fmt, sync::Arc};
 
-use rumormill_transport_api::{Context, Credentials, NodeId, Result, sync::RwLock};
+use rumormill_primitives::sync::RwLock;
+use rumormill_transport_api::{Context, Credentials, NodeId, Result};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error,
     SignatureScheme,

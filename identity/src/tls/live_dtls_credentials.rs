@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use rumormill_transport_api::{Context, Credentials, Result, sync::Mutex, with_causes};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Context, Credentials, Result, with_causes};
 
 use super::{DtlsCredentials, LiveCredentials};
 

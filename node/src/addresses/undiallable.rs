@@ -5,8 +5,9 @@
 
 use rumormill_endpoint::{DialDenied, DialPolicy};
 use rumormill_gossip::{MAX_ADDRESS, pack};
+use rumormill_primitives::task::boxed;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, HostPort, task::boxed, with_causes};
+use rumormill_transport_api::{Addr, HostPort, with_causes};
 
 use super::advertise::is_loopback;
 use crate::config::Config;

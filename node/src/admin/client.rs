@@ -11,7 +11,8 @@ use hyper::{
     header::{AUTHORIZATION, CONNECTION, HOST, HeaderValue},
 };
 use hyper_util::rt::TokioIo;
-use rumormill_transport_api::{excerpt, task::boxed};
+use rumormill_primitives::task::boxed;
+use rumormill_transport_api::excerpt;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use socket2::{SockRef, TcpKeepalive};

@@ -25,7 +25,8 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use rumormill_transport_api::{sync::Mutex, task::boxed, warn_if_descriptors_are_exhausted};
+use rumormill_primitives::{sync::Mutex, task::boxed};
+use rumormill_transport_api::warn_if_descriptors_are_exhausted;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt},

@@ -6,7 +6,7 @@ mod proxy;
 
 use std::{io, sync::Arc};
 
-use rumormill_transport_api::task::boxed;
+use rumormill_primitives::task::boxed;
 use tokio::{net::TcpListener, sync::watch};
 
 use self::{gate::Gate, proxy::Proxy};

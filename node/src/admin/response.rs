@@ -10,7 +10,8 @@ use hyper::{
         ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
     },
 };
-use rumormill_transport_api::{hide_passwords, json_line};
+use rumormill_primitives::json_line;
+use rumormill_transport_api::hide_passwords;
 use serde::Serialize;
 
 use crate::json::ErrorReply;

@@ -13,11 +13,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rumormill_transport_api::{
-    bind_error,
+use rumormill_primitives::{
     sync::{Mutex, MutexGuard},
     task::boxed,
 };
+use rumormill_transport_api::bind_error;
 use socket2::SockRef;
 use tokio::{
     net::TcpListener,

@@ -10,7 +10,7 @@ use hyper::{
     header::{CONNECTION, EXPECT, HeaderMap, HeaderValue},
     http::request::Parts,
 };
-use rumormill_transport_api::task::boxed;
+use rumormill_primitives::task::boxed;
 use tokio::{
     sync::{Semaphore, watch},
     time::Instant,

@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, fmt::Debug};
 
 use rumormill_endpoint::{ClassSnapshot, RecentRefusal, TransportSnapshot};
-use rumormill_transport_api::{Histogram, hide_passwords};
+use rumormill_primitives::Histogram;
+use rumormill_transport_api::hide_passwords;
 
 use super::members_json::{
     MemberReach, count_degraded, count_unreachable, fallbacks, member_status, own_addresses,

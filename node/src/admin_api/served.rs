@@ -14,8 +14,9 @@ use std::{
     time::Duration,
 };
 
+use rumormill_primitives::{sync::Mutex, task::boxed};
 use rumormill_protocol::{Forwarded, ServeError};
-use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
+use rumormill_transport_api::NodeId;
 use tokio::{
     sync::{mpsc, oneshot},
     task::{JoinSet, spawn_blocking},

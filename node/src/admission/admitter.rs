@@ -24,7 +24,8 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_endpoint::{Admission, Denied, Endpoint, Ticket, Tickets, seal::Cluster};
-use rumormill_transport_api::{NodeId, sync::Mutex, with_causes};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{NodeId, with_causes};
 use tokio::{
     sync::{Notify, watch},
     task::spawn_blocking,

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use rumormill_broker::{Access, Broker, Config, TopicConfig, TopicName};
+use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, HostPort, NodeId, excerpt, sync::Mutex};
+use rumormill_transport_api::{Addr, HostPort, NodeId, excerpt};
 use tracing::warn;
 
 use crate::config::{BrokerSettings, loopback::is_in_network};

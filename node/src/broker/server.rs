@@ -12,11 +12,9 @@ use std::{
 };
 
 use rumormill_broker::{Broker, StopReport};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{
-    Addr, NodeId,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::sync::{OnceCell, watch};
 use tracing::warn;
 

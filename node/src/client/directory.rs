@@ -13,9 +13,10 @@ use std::{
 use bytes::Bytes;
 use rumormill_endpoint::{Endpoint, Event, Features};
 use rumormill_gossip::{Gossip, MemberInfo};
+use rumormill_primitives::sync::Mutex;
 use rumormill_protocol::{Protocol, Protocols, Stream};
 use rumormill_state::{ClusterState, MemberState, Mirror, View};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::NodeId;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
     sync::{Notify, broadcast::error::RecvError, watch},

@@ -9,8 +9,9 @@ use std::{
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use rumormill_endpoint::{Event, Features, Jitter, Presence, Retry};
 use rumormill_gossip::MemberStatus;
+use rumormill_primitives::sync::Mutex;
 use rumormill_state::Mirror;
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::NodeId;
 use tokio::{
     sync::Notify,
     task::JoinSet,

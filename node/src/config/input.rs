@@ -9,7 +9,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{Options, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::Options;
 
 /// A pipe that was read.
 struct Pipe {

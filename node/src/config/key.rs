@@ -1,6 +1,7 @@
 //! The keys of a configuration, and how they are found by their paths.
 
-use rumormill_transport_api::{excerpt, nearest};
+use rumormill_primitives::nearest;
+use rumormill_transport_api::excerpt;
 
 use super::{
     kind::ConfigKind,

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use rumormill_discovery::AnySource;
 use rumormill_gossip::Gossip;
-use rumormill_transport_api::{Addr, sync::Mutex, task::boxed};
+use rumormill_primitives::{sync::Mutex, task::boxed};
+use rumormill_transport_api::Addr;
 use tokio::{sync::watch, task::JoinSet};
 use tracing::warn;
 

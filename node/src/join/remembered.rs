@@ -18,7 +18,8 @@ use rumormill_discovery::{
     AnySource, Candidate, Error, MAX_LIST_BYTES, Source, Template, parse_list,
 };
 use rumormill_gossip::Gossip;
-use rumormill_transport_api::{Addr, NodeId, sync::Mutex, with_causes};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Addr, NodeId, with_causes};
 use tokio::{
     sync::{Notify, OnceCell, broadcast::error::RecvError},
     task::spawn_blocking,

@@ -8,7 +8,8 @@ use std::{
 
 use rand::seq::SliceRandom;
 use rumormill_discovery::{Announcement, AnySource, Candidate};
-use rumormill_transport_api::{Addr, LogLimiter, NodeId, sync::Mutex};
+use rumormill_primitives::{LogLimiter, sync::Mutex};
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep_until, timeout, timeout_at},

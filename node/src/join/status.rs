@@ -8,10 +8,11 @@ use std::{
 
 use rumormill_endpoint::{Denied, Error, RefusalReason};
 use rumormill_gossip::{JoinError, MemberInfo, MemberStatus};
-use rumormill_transport_api::{
-    Addr, LogLimiter, NodeId,
+use rumormill_primitives::{
+    LogLimiter,
     sync::{Mutex, MutexGuard},
 };
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::{sync::watch, time::Instant};
 use tracing::{debug, info, warn};
 

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::Histogram;
+use rumormill_primitives::Histogram;
 
 /// Makes a table of [`Family`]. A row has the help text as its doc, the type, the name, the names of the labels
 /// if there are any, and an expression that implements [`Samples`].

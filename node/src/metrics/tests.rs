@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::Histogram;
+use rumormill_primitives::Histogram;
 
 use super::*;
 use crate::{Admission, Node, node::metrics_reference};

@@ -6,7 +6,8 @@
 use std::{future::pending, io, mem, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_gossip::{Event, Profile, ProfileError};
-use rumormill_transport_api::{Addr, LocalFault, task::boxed};
+use rumormill_primitives::task::boxed;
+use rumormill_transport_api::{Addr, LocalFault};
 use tokio::{
     sync::broadcast::{self, error::RecvError},
     task::spawn_blocking,

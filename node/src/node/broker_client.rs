@@ -6,7 +6,8 @@ use rumormill_broker::{
     Client, ClientConfig, ClientError, ClusterBrokers, Membership, Side, proof_digest, wire::NONCE,
 };
 use rumormill_identity::{Purpose, SIGNATURE_LEN, SecretKey};
-use rumormill_transport_api::{Addr, NodeId, task::BoxFuture};
+use rumormill_primitives::task::BoxFuture;
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::time::timeout;
 
 use super::{Node, WeakNode, start::further_transports};

@@ -109,7 +109,7 @@ impl Node {
                 }
             }
         };
-        self.0.address_tasks.lock().spawn(rumormill_transport_api::task::boxed(follow));
+        self.0.address_tasks.lock().spawn(rumormill_primitives::task::boxed(follow));
     }
 
     /// Returns a task that tells the NATS clients of the hosted broker where the brokers are that share

@@ -8,8 +8,8 @@ use std::{sync::Arc, time::Duration};
 
 use rumormill_endpoint::{Denied, Endpoint, Rejection};
 use rumormill_gossip::{Exclusion, Gossip, MemberStatus};
+use rumormill_primitives::sync::Mutex;
 use rumormill_protocol::Protocols;
-use rumormill_transport_api::sync::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 

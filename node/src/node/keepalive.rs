@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use rumormill_primitives::quantity::format_duration;
 use rumormill_registry::{Error, Registry};
-use rumormill_transport_api::{OptionSpec, quantity::format_duration};
+use rumormill_transport_api::OptionSpec;
 use tracing::debug;
 
 /// Sets the option for the transports that have it, unless the program or the configuration has set it.

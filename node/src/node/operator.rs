@@ -6,9 +6,10 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_gossip::{Exclusion, JoinError, KeyConflict};
 use rumormill_identity::Timestamp;
+use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_state::Readiness;
-use rumormill_transport_api::{Addr, Delivery, NodeId, Transport, sync::Mutex};
+use rumormill_transport_api::{Addr, Delivery, NodeId, Transport};
 use tokio::time::timeout;
 
 use super::{

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use rumormill_primitives::{sync::Mutex, task::boxed};
 use rumormill_state::Readiness;
-use rumormill_transport_api::{sync::Mutex, task::boxed};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},

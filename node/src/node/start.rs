@@ -15,10 +15,11 @@ use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
 use rumormill_identity::ExpiryMonitor;
+use rumormill_primitives::{sync::Mutex, task::boxed};
 use rumormill_protocol::{Interceptor, Propagator, Protocol, Protocols};
 use rumormill_registry::Registry;
 use rumormill_state::Edit;
-use rumormill_transport_api::{Addr, sync::Mutex, task::boxed};
+use rumormill_transport_api::Addr;
 use tokio::sync::{Notify, OnceCell, watch};
 use tracing::warn;
 

@@ -7,7 +7,8 @@ use std::{
 };
 
 use rumormill_identity::SecretKey;
-use rumormill_transport_api::{atomic_file, excerpt};
+use rumormill_primitives::atomic_file;
+use rumormill_transport_api::excerpt;
 
 /// The directory in which a node keeps its key, its ticket, revocations and its configuration.
 ///

@@ -9,7 +9,8 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout_at,

@@ -18,7 +18,8 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_endpoint::named::Unflushed;
-use rumormill_transport_api::{NodeId, task::Boxed};
+use rumormill_primitives::task::Boxed;
+use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, Span, info_span, warn};
 

@@ -6,7 +6,8 @@
 use std::{fmt, future::poll_fn, pin::Pin, task::Poll, time::Duration};
 
 use rumormill_endpoint::{Jitter, Retry};
-use rumormill_transport_api::{NodeId, excerpt, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{NodeId, excerpt};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, warn};
 

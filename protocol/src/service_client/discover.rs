@@ -9,7 +9,8 @@ use std::{
 };
 
 use futures_core::Stream;
-use rumormill_transport_api::{NodeId, task::Boxed};
+use rumormill_primitives::task::Boxed;
+use rumormill_transport_api::NodeId;
 use tower::discover::Change;
 
 use super::ServiceClient;

@@ -8,7 +8,7 @@ use std::{pin::pin, sync::Arc, task::Waker, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{SendError, named::NamedKind};
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit},
     time::{Instant, sleep_until},

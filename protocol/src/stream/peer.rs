@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore},
     time::Instant,

@@ -11,10 +11,10 @@ use std::{
     time::Duration,
 };
 
+use rumormill_primitives::sync::Mutex;
 use rumormill_protocol::{
     Call, CallStats, Caller, Candidate, CandidateSender, Protocol, ServiceClient,
 };
-use rumormill_transport_api::sync::Mutex;
 use rumormill_transport_mem::{Link, Network};
 use serde::{Deserialize, Serialize};
 

@@ -7,9 +7,10 @@ use rumormill::{
     transport::{
         AddrInfo, AnyTransport, Batch, Caps, Conn, Context, Error, Factory, FrameReader,
         FrameWriter, Framing, Info, Listener, OptionSpec, Result, Target, Transport, Writer,
-        bytes::Bytes, sync::Mutex,
+        bytes::Bytes,
     },
 };
+use rumormill_primitives::sync::Mutex;
 use tokio::{
     io::{DuplexStream, duplex},
     sync::mpsc,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::RateUsage;
+use rumormill_primitives::RateUsage;
 
 use crate::{
     member_state::{MemberState, decode_entries, encode_entry},

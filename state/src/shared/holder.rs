@@ -17,8 +17,9 @@ use std::{
 
 use bytes::{Buf, Bytes};
 use rand::RngExt;
+use rumormill_primitives::sync::Mutex;
 use rumormill_protocol::{ErrorKind, ServeError};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::NodeId;
 use tokio::{
     sync::{Notify, mpsc, watch},
     task::JoinHandle,

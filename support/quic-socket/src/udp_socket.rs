@@ -18,7 +18,7 @@ use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{RecvMeta, Transmit, UdpSocketState},
 };
-use rumormill_transport_api::{LogLimiter, sync::Mutex};
+use rumormill_primitives::{LogLimiter, sync::Mutex};
 use tokio::{io::Interest, time::Instant};
 
 /// A UDP socket for a QUIC endpoint, to which a packet that the system does not send is only a lost one.

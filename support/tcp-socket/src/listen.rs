@@ -10,9 +10,10 @@ use std::{
     time::Duration,
 };
 
+use rumormill_primitives::LogLimiter;
 use rumormill_transport_api::{
-    AcceptErrors, Addr, AddrUse, Counters, Error, EventLoop, EventLoops, HostPort, LogLimiter,
-    Result, bind_error,
+    AcceptErrors, Addr, AddrUse, Counters, Error, EventLoop, EventLoops, HostPort, Result,
+    bind_error,
 };
 use tokio::{
     net::{self, TcpStream},

@@ -14,10 +14,8 @@ use std::{
 };
 
 use rumormill_identity::tls::alert_error;
-use rumormill_transport_api::{
-    Error,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::Error;
 use rustls::{AlertDescription, ConnectionCommon, SideData};
 use socket2::SockRef;
 use tokio::{

@@ -7,9 +7,8 @@ use std::{
 
 use bytes::Bytes;
 use quinn_udp::Transmit;
-use rumormill_transport_api::{
-    Addr, Batch, Conn, Error, Info, Reader, Result, Writer, buffer_pool,
-};
+use rumormill_primitives::buffer_pool;
+use rumormill_transport_api::{Addr, Batch, Conn, Error, Info, Reader, Result, Writer};
 use tokio::task::coop;
 
 use crate::{

@@ -7,10 +7,8 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use rumormill_transport_api::{
-    Counters, Error, Result,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Counters, Error, Result};
 
 use rumormill_transport_api::canonical;
 

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use rumormill_transport_api::sync::RwLock;
+use rumormill_primitives::sync::RwLock;
 use tokio::net::UdpSocket;
 
 use crate::kernel;

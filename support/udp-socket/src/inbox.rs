@@ -15,10 +15,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{
-    Counters, Error, MAX_RECV, Result,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{Counters, Error, MAX_RECV, Result};
 
 use crate::{Settings, recv_batch::Segments};
 

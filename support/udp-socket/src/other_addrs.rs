@@ -2,10 +2,8 @@
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 
-use rumormill_transport_api::{
-    Batch,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::Batch;
 
 use crate::{conn_inner::ConnInner, gso::contiguous, socket::Route};
 

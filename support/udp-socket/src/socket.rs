@@ -12,7 +12,8 @@ use std::{
 };
 
 use quinn_udp::Transmit;
-use rumormill_transport_api::{Counters, LogLimiter, sync::Mutex};
+use rumormill_primitives::{LogLimiter, sync::Mutex};
+use rumormill_transport_api::Counters;
 use tokio::{
     task::{AbortHandle, yield_now},
     time::Instant,

@@ -7,9 +7,9 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use rumormill_transport_api::{
     Addr, Conn, Counters, Error, HostPort, LocalFault, Result, Target, interface_error,
-    sync::{Mutex, MutexGuard},
 };
 
 use rumormill_transport_api::canonical;

@@ -2,7 +2,8 @@
 
 use std::{net::SocketAddr, str::FromStr, sync::Arc};
 
-use rumormill_transport_api::{Error, LogLimiter, excerpt, sync::Mutex};
+use rumormill_primitives::{LogLimiter, sync::Mutex};
+use rumormill_transport_api::{Error, excerpt};
 use tokio::time::Instant;
 
 use crate::http::is_loopback_host;

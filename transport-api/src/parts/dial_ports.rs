@@ -12,9 +12,10 @@ use std::{
     time::Duration,
 };
 
+use rumormill_primitives::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::{PathFault, sync::Mutex};
+use crate::PathFault;
 
 /// The sockets that only dial. Each is closed with its last [`Lease`], except for that of the latest dial.
 #[derive(Debug)]

@@ -10,12 +10,11 @@ use std::{
     sync::Arc,
 };
 
+use rumormill_primitives::{blocking::spawn_detached, sync::Mutex};
 use tokio::{
     runtime::{self, Handle},
     sync::{Semaphore, SemaphorePermit, watch},
 };
-
-use crate::{blocking::spawn_detached, sync::Mutex};
 
 /// Returns the addresses of `host`, with the port 0. Not `async`, so that it is compiled only here.
 ///

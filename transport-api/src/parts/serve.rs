@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_primitives::{Rate, task::Boxed};
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, watch},
@@ -24,10 +25,7 @@ pub use self::{
     accept::{Backoff, accept_next},
     descriptors::warn_if_descriptors_are_exhausted,
 };
-use crate::{
-    Addr, Batch, Conn, End, Error, Info, Listener, Rate, Reader, Result, Timeouts, Writer,
-    task::Boxed,
-};
+use crate::{Addr, Batch, Conn, End, Error, Info, Listener, Reader, Result, Timeouts, Writer};
 
 /// Limits of a [`Server`].
 ///

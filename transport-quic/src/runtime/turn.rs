@@ -20,7 +20,7 @@ use std::{
     task::{Context, Poll, Wake, Waker},
 };
 
-use rumormill_transport_api::task::Boxed;
+use rumormill_primitives::task::Boxed;
 
 /// Starts the task of a driver.
 pub(super) fn spawn(future: Boxed<()>) {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use blake3::{Hash, hash};
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 /// A token or a password. Secrets are compared by their hashes, so that the time of a comparison

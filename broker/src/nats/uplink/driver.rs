@@ -10,7 +10,8 @@ use std::{
 
 use rand::seq::SliceRandom;
 use rumormill_endpoint::{Jitter, Retry};
-use rumormill_transport_api::{task::Boxed, with_causes};
+use rumormill_primitives::task::Boxed;
+use rumormill_transport_api::with_causes;
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep_until, timeout},

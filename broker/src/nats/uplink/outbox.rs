@@ -2,7 +2,8 @@
 
 use std::{collections::HashSet, mem, sync::Arc};
 
-use rumormill_transport_api::{excerpt, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::excerpt;
 
 use super::{UplinkDropped, UplinkStats, filter::Filter, hub_info::HubInfo};
 use crate::{

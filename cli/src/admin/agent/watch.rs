@@ -5,8 +5,8 @@ use std::{ffi::OsString, pin::pin, process::ExitCode, time::Duration};
 use rumormill_child_process::{Output, Program};
 use rumormill_gossip::TopicGap;
 use rumormill_node::json::{EventKind, Process, ReadyMember};
+use rumormill_primitives::json_line;
 use rumormill_state::Selector;
-use rumormill_transport_api::json_line;
 use serde_json::json;
 use tokio::{
     sync::{mpsc, watch},

@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap_complete::Shell;
-use rumormill_transport_api::atomic_file;
+use rumormill_primitives::atomic_file;
 
 use super::{
     Error,

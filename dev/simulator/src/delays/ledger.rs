@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, mem::take, sync::Arc, time::Duration};
 
 use rumormill::{Node, RumorEvent, TopicEvent};
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{task::JoinSet, time::Instant};
 
 /// What has arrived since the last report. A message is owed to the processes that were ready when it was written.

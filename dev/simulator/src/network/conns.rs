@@ -5,7 +5,8 @@ use std::{collections::VecDeque, time::Duration};
 use bytes::Bytes;
 use rumormill_endpoint::flow::{Arriving, FlowStatus, Receipt};
 use rumormill_gossip::{Conns, Time};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::NodeId;
 
 use crate::network::{keys::host_index, net::Net};
 

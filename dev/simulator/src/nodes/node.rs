@@ -7,7 +7,8 @@ use rumormill::{Admission, NodeBuilder, Preset, StartError, node::WeakNode, test
 use rumormill_endpoint::{Clock, Inbox};
 use rumormill_gossip::{Event, LeaveReport, MemberInfo, RumorEvent, RumorReceiver};
 use rumormill_identity::SecretKey;
-use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::{
     sync::broadcast,
     task::{JoinSet, yield_now},

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::nodes::{

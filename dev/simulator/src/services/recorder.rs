@@ -9,10 +9,8 @@ use std::{
 };
 
 use rumormill::testing::Transports;
-use rumormill_transport_api::{
-    NodeId,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::NodeId;
 use tokio::time::Instant;
 
 use crate::{

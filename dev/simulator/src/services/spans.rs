@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tracing::{
     Event, Metadata, Subscriber,
     span::{Attributes, Id, Record},

@@ -11,10 +11,11 @@ use std::{
 
 use bytes::Bytes;
 use rumormill::Registry;
+use rumormill_primitives::sync::Mutex;
 use rumormill_simulator::soak::host::pass;
 use rumormill_transport_api::{
     Addr, AnyTransport, Batch, Caps, Conn, Context, Delivery, Error, Factory, Listener, Reader,
-    Result, Target, Transport, Writer, sync::Mutex,
+    Result, Target, Transport, Writer,
 };
 use rumormill_transport_mem::{
     FACTORY, Link, Mem, MemListener, MemReader, MemWriter, Network, Settings,

@@ -12,7 +12,8 @@
 use std::time::Duration;
 
 use rand::Rng;
-use rumormill_transport_api::{Delivery, PathFault, backoff_delay};
+use rumormill_primitives::backoff_delay;
+use rumormill_transport_api::{Delivery, PathFault};
 use tokio::time::Instant;
 
 use super::{

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use rumormill_transport_api::{Delivery, Rate};
+use rumormill_primitives::Rate;
+use rumormill_transport_api::Delivery;
 use tokio::time::Instant;
 
 use crate::link::{ETHERNET_MTU, Stuck};

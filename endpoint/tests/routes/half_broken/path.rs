@@ -3,9 +3,10 @@
 use std::{future::pending, sync::Arc};
 
 use bytes::Bytes;
+use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Batch, Caps, Conn, Listener,
-    PathFault, Reader, Result, Target, Transport, Writer, sync::Mutex,
+    PathFault, Reader, Result, Target, Transport, Writer,
 };
 use tokio::time::Instant;
 

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use rumormill_transport_api::{Rate, RateUsage};
+use rumormill_primitives::{Rate, RateUsage};
 
 use crate::time::Time;
 

@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_endpoint::flow::Flow;
-use rumormill_transport_api::cursor::array;
+use rumormill_primitives::cursor::array;
 
 use crate::{
     broadcast::{

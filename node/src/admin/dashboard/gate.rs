@@ -5,7 +5,7 @@ use hyper::{
     header::{COOKIE, HOST, HeaderMap, HeaderName, ORIGIN},
 };
 use rand::{RngExt, rng};
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 
 use crate::admin::auth::are_equal;
 

@@ -7,7 +7,8 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_endpoint::Message;
-use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
+use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, broadcast, mpsc, oneshot};
 
 use crate::config::Difference;

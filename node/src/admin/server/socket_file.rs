@@ -10,9 +10,9 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
+use rumormill_primitives::sync::Mutex;
 use rumormill_socket_file::Error as FileError;
 pub(crate) use rumormill_socket_file::SocketFile as SocketPath;
-use rumormill_transport_api::sync::Mutex;
 pub(crate) use tokio::net::UnixListener as SocketListener;
 
 use super::Error;

@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 
+use rumormill_primitives::sync::Mutex;
 use rumormill_state::{ClusterState, Member, Owners, Placement, View};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::NodeId;
 
 use super::{Reply, Request};
 use crate::{

@@ -6,8 +6,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_primitives::sync::Mutex;
 use rumormill_protocol::{Caller, Forwarded, Protocol};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::NodeId;
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use rumormill_endpoint::{Dropped, Message, RecentRefusal, Rejected};
 use rumormill_gossip::{Event, Gap, MemberStatus, RumorEvent, Version};
 use rumormill_identity::SecretKey;
-use rumormill_transport_api::{Histogram, NodeId, json_line};
+use rumormill_primitives::{Histogram, json_line};
+use rumormill_transport_api::NodeId;
 
 use super::{DEADLINE, Fixture, builder, event, member, members_line, next_event, reach};
 use crate::{

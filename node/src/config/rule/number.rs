@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{
-    Options,
-    quantity::{duration_problem, format_duration, parse_duration, parse_size, size_problem},
+use rumormill_primitives::quantity::{
+    duration_problem, format_duration, parse_duration, parse_size, size_problem,
 };
+use rumormill_transport_api::Options;
 
 use super::{InvalidValue, Rule};
 #[cfg(feature = "broker")]

@@ -14,16 +14,14 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use rumormill_primitives::{buffer_pool, long_buffers};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, ReadBuf},
     runtime::Handle,
 };
 
 use super::{FrameLimits, Framing, HEADER_LEN};
-use crate::{
-    Error, EventLoop, MAX_RECV, Reader, ReceivedBatch, Result, buffer_pool, long_buffers,
-    received::Run,
-};
+use crate::{Error, EventLoop, MAX_RECV, Reader, ReceivedBatch, Result, received::Run};
 
 /// The [`Reader`] of a framed byte stream.
 ///

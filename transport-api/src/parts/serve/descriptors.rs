@@ -2,10 +2,11 @@
 
 use std::{error, fs, io};
 
+use rumormill_primitives::{EventLimiter, sync::Mutex};
 use tokio::time::Instant;
 
 use super::MAX_REPORTS;
-use crate::{EventLimiter, sync::Mutex, with_causes};
+use crate::with_causes;
 
 /// Logs a warning if something has failed for want of a file descriptor: with the system's reason,
 /// and how many descriptors are open and may be, as far as the system tells (Linux does). Returns

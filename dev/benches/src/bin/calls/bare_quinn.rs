@@ -10,7 +10,7 @@ use quinn::{
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use rumormill_benches::Outcome;
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 
 use crate::bare::{server_name, tls};
 

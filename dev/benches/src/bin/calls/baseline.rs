@@ -7,7 +7,7 @@ use std::{io, path::Path, process::Command, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_benches::{Outcome, process::Process, report::print_line};
-use rumormill_transport_api::sync::Mutex;
+use rumormill_primitives::sync::Mutex;
 use tokio::{runtime::Runtime, task::spawn_blocking};
 
 use crate::{load::rate, ours::Client, servers::Servers};

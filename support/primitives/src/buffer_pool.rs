@@ -21,14 +21,14 @@ pub fn keep_read(mut buffer: BytesMut, capacity: usize) {
     }
 }
 
-/// Returns a buffer for the copied messages of a [`Batch`](crate::Batch), which may be empty. Its bytes
+/// Returns a buffer for the copied messages of a `Batch`, which may be empty. Its bytes
 /// are to be overwritten.
-pub(crate) fn take_copied() -> Vec<u8> {
+pub fn take_copied() -> Vec<u8> {
     COPIED.take()
 }
 
 /// Keeps a buffer, unless a long batch has made it grow.
-pub(crate) fn keep_copied(buffer: Vec<u8>) {
+pub fn keep_copied(buffer: Vec<u8>) {
     if buffer.len() <= MAX_COPIED_LEN {
         COPIED.set(buffer);
     }

@@ -4,7 +4,6 @@ use std::fmt::Display;
 
 /// Formats a JSON value in one line. It escapes all characters that could control a terminal, also those
 /// that JSON allows.
-#[doc(hidden)]
 pub fn json_line(value: &impl Display) -> String {
     let mut line = String::new();
     for character in value.to_string().chars() {

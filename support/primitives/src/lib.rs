@@ -1,0 +1,27 @@
+//! Small tools that all crates of rumormill share. They know nothing of transports, and any release may
+//! change them.
+
+mod backoff;
+mod histogram;
+mod log_limiter;
+mod rate;
+
+mod json_line;
+pub mod quantity;
+mod suggest;
+
+pub mod buffer_pool;
+pub mod cursor;
+pub mod long_buffers;
+
+pub mod atomic_file;
+pub mod blocking;
+pub mod sync;
+pub mod task;
+
+pub use backoff::backoff_delay;
+pub use histogram::Histogram;
+pub use json_line::json_line;
+pub use log_limiter::{LogLimiter, Unlogged};
+pub use rate::{EventLimiter, Rate, RateUsage};
+pub use suggest::nearest;
