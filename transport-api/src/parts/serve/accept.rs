@@ -5,7 +5,7 @@ use std::time::Duration;
 use rumormill_primitives::{EventLimiter, backoff_delay};
 use tokio::time::Instant;
 
-use super::{MAX_REPORTS, descriptors, warn_if_descriptors_are_exhausted};
+use super::{MAX_REPORTS, warn_if_descriptors_are_exhausted};
 use crate::{Conn, Error, Listener, Result, with_causes};
 
 /// Accepts a conn as [`Listener::accept`] does, and retries failed attempts with `backoff`.
