@@ -48,7 +48,7 @@ impl EndpointInner {
         if first.probe != Probe::None {
             until += MAX_PROBE_TIMEOUT;
         }
-        let timed_out = |_| Error::Timeout { addr: addr.clone(), after: since.elapsed() }.into();
+        let timed_out = |_| Error::Timeout { addr: addr.clone(), after: since.elapsed() };
         let dialled =
             timeout_at(until, dialling).await.unwrap_or_else(|elapsed| Err(timed_out(elapsed)));
         if dialled.is_err()

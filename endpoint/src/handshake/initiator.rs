@@ -83,7 +83,7 @@ pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) ->
     let reason = match error {
         HandshakeError::Silent => return Error::Timeout { addr, after },
         HandshakeError::Denied(node, why) => return Error::Denied { node, why },
-        HandshakeError::NoRoom(error) => return error.into(),
+        HandshakeError::NoRoom(error) => return error,
         HandshakeError::LocalFault(error) => return error.into(),
         HandshakeError::Ended => NoPeer::HungUp,
         HandshakeError::NoListener => NoPeer::NoListener,

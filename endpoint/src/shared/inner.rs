@@ -278,7 +278,7 @@ impl EndpointInner {
     pub(crate) fn routes(&self, addrs: Vec<Addr>) -> Vec<Route> {
         let caps = |addr: &Addr| match self.transport(addr) {
             Ok(transport) => Ok(transport.caps()),
-            Err(error) => Err(dial_problem(&error.into())),
+            Err(error) => Err(dial_problem(&error)),
         };
         let route = |addr: Addr| {
             let caps = caps(&addr);
