@@ -36,9 +36,11 @@ pub(crate) fn message_size(text: &str) -> Result<usize, String> {
 /// Bytes of the number.
 const MIN_SIZE: usize = size_of::<u64>();
 /// Bytes that do not compress, and fill any packet. Zeros would pass a narrow path through a transport that compresses.
+/// They are ASCII, so that a server which prints the message shows it as text.
 static PADDING: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let hasher = RandomState::new();
-    (0..8192_u64).flat_map(|word| hasher.hash_one(word).to_ne_bytes()).collect()
+    let bytes = (0..8192_u64).flat_map(|word| hasher.hash_one(word).to_ne_bytes());
+    bytes.map(|byte| byte & 0x7f).collect()
 });
 
 #[cfg(test)]
