@@ -300,7 +300,7 @@ async fn errors_have_an_http_status_and_a_hint() {
         ("POST", "/send?to=", "", 400, "to is missing"),
         ("POST", "/send?to=a&to=b", "", 400, "twice"),
         ("POST", "/send?to=%FF", "", 400, "not UTF-8"),
-        ("POST", "/send?to=a&%1b[2J=x", "", 400, "'%1b[2J' is not known here"),
+        ("POST", "/send?to=a&%1b[2J=x", "", 400, "'\\u{1b}[2J' is not known here"),
         ("POST", "/request?to=a&deadline=0s", "", 400, "such as"),
         ("POST", "/request?to=a&deadline=1000000h", "", 400, "such as"),
         ("POST", "/request?to=a&deadline=5", "", 400, "such as"),
