@@ -34,9 +34,8 @@ pub use decoder::{ExpandError, expand, expanded_len};
 ///
 /// # Mixed clusters
 ///
-/// Only the sender chooses, so nodes can turn it on and off in any order. Each node since version 0.12 expands
-/// what it receives, even if it was built without the cargo feature `compression`. Older nodes get the
-/// uncompressed bytes, and topics are compressed only while no member is older.
+/// Only the sender chooses, so nodes can turn it on and off in any order. Each node expands what it receives,
+/// even if it was built without the cargo feature `compression`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Compression {

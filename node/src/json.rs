@@ -1,6 +1,6 @@
 //! The JSON of the admin API, as types that its server and its clients share.
 //!
-//! Each type reads the responses of all released versions: a field that an older node does not send
+//! Each type reads the responses of other versions, too: a field that a node does not send
 //! has its default, and unknown fields are ignored. Ids and addresses are text, as the node has
 //! printed them. docs/reference/admin-api.md is made of the docs of these types.
 

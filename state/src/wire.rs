@@ -309,7 +309,7 @@ pub(crate) fn array<const N: usize>(from: &mut Bytes) -> Option<[u8; N]> {
     from.try_copy_to_slice(&mut array).ok().map(|()| array)
 }
 
-/// The released purposes cannot grow, so heads share one, with a digest that no record has.
+/// Heads share the purpose of records, as version 0.12 expects, with a digest that no record has.
 pub(crate) const PURPOSE: Purpose = Purpose::Record;
 /// The bytes of a reply to a pull, beside what is signed and the changes.
 pub(crate) const PULLED_LEN: usize = 1 + 48 + 2 + 32 + SIGNATURE_LEN + 8 + 4;

@@ -1,8 +1,8 @@
 //! How many conns a dialer may open before the listener raises the limit.
 //!
 //! quinn makes an entry for each conn that a peer may open, which takes a twentieth of a handshake for all
-//! of [`Settings::conns`]. So a connection begins with few, and gets the others a moment later. Dialers
-//! of version 0.1 do not wait for them, and get all at once: the length of the first connection id
+//! of [`Settings::conns`]. So a connection begins with few, and gets the others a moment later. Foreign
+//! dialers may not wait for them, and get all at once: the length of the first connection id
 //! tells the two apart.
 
 use std::{future::pending, time::Duration};
@@ -37,8 +37,7 @@ pub(crate) fn patient_id() -> ConnectionId {
 pub(crate) const INITIAL_CONNS: u32 = 111;
 /// The time after the handshake at which the limit is raised. Connections that end sooner never need it.
 const RAISE_DELAY: Duration = Duration::from_millis(10);
-/// The length of the first connection id of a patient dialer. quinn's default, which dialers of version
-/// 0.1 have, is 20.
+/// The length of the first connection id of a patient dialer. quinn's default is 20.
 const PATIENT_ID_LEN: usize = 16;
 
 #[cfg(test)]

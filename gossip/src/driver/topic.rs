@@ -123,8 +123,7 @@ impl Topic {
     }
 
     /// Sets whether the messages that this handle publishes are compressed. Subscribers and forwarders need no
-    /// setting. While any member is older than version 0.12, nothing is compressed. [`Compression`] says why it is off
-    /// by default.
+    /// setting. [`Compression`] says why it is off by default.
     ///
     /// ```
     /// # mod rumormill { pub use rumormill_gossip::Compression; }

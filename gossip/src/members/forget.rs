@@ -43,8 +43,7 @@ pub(crate) struct Forgotten {
     pub(crate) version: Version,
 }
 
-/// The kind of update that it is. Released decoders refuse messages with unknown updates, so it is
-/// only sent in messages of its own.
+/// The kind of update that it is. It is only sent in messages of its own.
 pub(crate) const FORGOTTEN_UPDATE: u8 = 5;
 /// Bytes of the update.
 pub(crate) const FORGOTTEN_LEN: usize = 1 + 32 + 8 + 4;

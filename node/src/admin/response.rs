@@ -128,5 +128,5 @@ impl HttpError {
 
 pub(crate) const BYTES: &str = "application/octet-stream";
 const JSON: &str = "application/json";
-/// Released clients read no longer response to a failed request. A longer one leaves out the error of a handler.
+/// Clients read at most so much of the response to a failed request. A longer one leaves out the error of a handler.
 pub(crate) const MAX_ERROR_BYTES: usize = 64 << 10;

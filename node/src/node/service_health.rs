@@ -71,7 +71,7 @@ impl Node {
     pub(crate) fn set_drained(&self, is_drained: bool) -> Result<(), StateError> {
         let _saving = self.0.service_health.saving.lock();
         let settings = self.operator().settings();
-        // Without health reports, a restart ends a drain, as scripts for released versions expect.
+        // Without health reports, a restart ends a drain, since scripts that drain and restart rely on that.
         let dir = settings.state_dir.filter(|_| settings.health_ttl.is_some() || !is_drained);
         let save = || dir.map_or(Ok(()), |dir| StateDir::new(dir).save_drained(is_drained));
         if is_drained {

@@ -143,7 +143,7 @@ impl fmt::Debug for Invitation {
 }
 
 const VERSION: u8 = 1;
-/// How the line of another issuer begins. Version 0.3 skips it as an address that it cannot dial.
+/// How the line of another issuer begins.
 const ISSUER: &str = "issuer://";
 /// Further ones would take the room of the addresses. The operator lists them on the new node.
 const MAX_OTHER_ISSUERS: usize = 4;
