@@ -72,8 +72,7 @@ async fn start(system: System, contact: String, recorders: &[Recorder]) -> Outco
             Ok(Started { publishers: ours::with_rumors(&nodes, recorders), nodes, contact })
         }
         System::Topics | System::Baseline => {
-            let settings: &[_] = if system == System::Topics { &[] } else { &ours::DIAL_LOOPBACK };
-            let (nodes, contact) = start_nodes(settings).await?;
+            let (nodes, contact) = start_nodes(&[]).await?;
             Ok(Started { publishers: ours::with_topic(&nodes, recorders)?, nodes, contact })
         }
         #[cfg(feature = "gossipsub")]

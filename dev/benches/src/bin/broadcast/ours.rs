@@ -15,8 +15,6 @@ pub(crate) const LIFTED_QUOTA: [(&str, &str); 3] = [
     ("gossip.rumors.burst", "1000000"),
     ("gossip.rumors.bytes_per_second", "1GiB"),
 ];
-/// What a release before 0.5 needs on the loopback. Without it, the first node would relay all conns.
-pub(crate) const DIAL_LOOPBACK: [(&str, &str); 1] = [("reach.loopback", "true")];
 
 /// Passes the rumors of each node to its recorder.
 pub(crate) fn with_rumors(nodes: &[Node], recorders: &[Recorder]) -> Vec<Publisher> {

@@ -2,7 +2,10 @@
 //!
 //! It has no names, deadlines or limits, so it shows what QUIC itself costs.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use bytes::{BufMut, Bytes};
 use quinn::{
@@ -10,7 +13,6 @@ use quinn::{
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use rumormill_benches::Outcome;
-use rumormill_primitives::sync::Mutex;
 
 use crate::bare::{server_name, tls};
 
@@ -60,14 +62,14 @@ impl Client {
     }
 
     pub(crate) async fn call(self, body: Bytes) -> Outcome<Bytes> {
-        let idle = self.0.idle.lock().pop();
+        let idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let (mut send, mut recv) = match idle {
             Some(stream) => stream,
             None => self.0.connection.open_bi().await?,
         };
         write(&mut send, &body).await?;
         let reply = read(&mut recv).await?;
-        self.0.idle.lock().push((send, recv));
+        self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).push((send, recv));
         Ok(reply)
     }
 }

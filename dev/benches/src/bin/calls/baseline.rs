@@ -3,11 +3,16 @@
 //! It runs as a child process with servers of its own. For each line with a transport and a load, it runs
 //! one round and prints the calls a second.
 
-use std::{io, path::Path, process::Command, sync::Arc, time::Duration};
+use std::{
+    io,
+    path::Path,
+    process::Command,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_benches::{Outcome, process::Process, report::print_line};
-use rumormill_primitives::sync::Mutex;
 use tokio::{runtime::Runtime, task::spawn_blocking};
 
 use crate::{load::rate, ours::Client, servers::Servers};
@@ -35,7 +40,7 @@ impl Baseline {
         let order = format!("{transport} {} {callers} {len}", time.as_millis());
         let process = self.0.clone();
         let round = move || {
-            let mut process = process.lock();
+            let mut process = process.lock().unwrap_or_else(PoisonError::into_inner);
             process.write_line(&order)?;
             Ok(process.line()?.parse().map_err(|_| "the baseline has failed")?)
         };
