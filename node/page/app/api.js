@@ -20,7 +20,7 @@ export class Refused extends Error {
 }
 
 /**
- * Sends a GET request. Returns null if there is no such path, as at older nodes and at brokers.
+ * Sends a GET request. Returns null if there is no such path, as at brokers.
  * @param {string} path relative to the page
  * @returns {Promise<unknown>}
  */

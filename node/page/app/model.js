@@ -22,7 +22,7 @@ import { compareNames, plain } from "./format.js";
  * @property {string | null} [reported_by]
  * @property {boolean | null} [refused]
  * @property {{ address: string, reason: string }[]} failures
- * @property {Routes | null} [routes] nodes before 0.11 lack it
+ * @property {Routes | null} routes
  */
 
 /**

@@ -55,8 +55,7 @@ export function fallbackProblems(members, nameOf) {
  * @param {Member} member
  * @returns {string[]}
  */
-function causes({ routes, through }) {
-  if (routes === undefined) return through === null ? [] : [RELAY];
+function causes({ routes }) {
   if (routes?.fault === "relayed") return [RELAY];
   return routes?.fault === "fallback" ? routes.failed.map((it) => it.transport) : [];
 }

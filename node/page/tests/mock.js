@@ -32,6 +32,7 @@ export function member(index, more = {}) {
     reported_by: null,
     refused: index === 0 ? null : false,
     failures: [],
+    routes: null,
     ...more,
   };
 }
