@@ -11,7 +11,7 @@ use std::{
     io,
     pin::pin,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -59,8 +59,6 @@ pub(crate) trait AdminListener: Send + 'static {
     fn socket_id(_stream: &Self::Stream) -> Option<SocketId> {
         None
     }
-    /// Makes writes fail if the client has closed the whole conn, where the system cannot know that by itself.
-    fn provoke_reset(_stream: &Self::Stream) {}
 }
 
 /// The listener that has accepted a request.
@@ -131,12 +129,6 @@ impl AdminListener for TcpListener {
         Ok(stream)
     }
 
-    fn provoke_reset(stream: &TcpStream) {
-        // A closed socket answers any data with a reset, and an open one keeps urgent data out of its stream. If
-        // this fails, the conn is broken already, or other data is on its way.
-        SockRef::from(stream).send_out_of_band(b"\n").unwrap_or_default();
-    }
-
     #[cfg(target_os = "linux")]
     fn socket_id(stream: &TcpStream) -> Option<SocketId> {
         Some(SocketId(rustix::fs::fstat(stream).ok()?.st_ino))
@@ -169,6 +161,10 @@ pub(crate) struct Conn {
     /// Whether the last request has its response, and a further one may follow.
     is_kept: AtomicBool,
     is_write_blocked: AtomicBool,
+    /// Whether a handler is running, so that the next bytes for the client begin a response.
+    is_handling: AtomicBool,
+    /// When a response without an end has begun, which is the last one of its conn.
+    stream_start: OnceLock<Instant>,
 }
 
 /// Serves conns until `shutdown`. Open requests then have [`SHUTDOWN_TIMEOUT`] to get their
@@ -251,6 +247,8 @@ impl<H: RequestHandler> Shared<H> {
             has_request: AtomicBool::new(false),
             is_kept: AtomicBool::new(false),
             is_write_blocked: AtomicBool::new(false),
+            is_handling: AtomicBool::new(false),
+            stream_start: OnceLock::new(),
         };
         let serving = async {
             let stream = ClientStream::<L>::new(&mut stream, &conn);
@@ -258,6 +256,7 @@ impl<H: RequestHandler> Shared<H> {
                 // Not in the future, since hyper reads on before it polls that.
                 conn.has_request.store(true, Relaxed);
                 conn.is_kept.store(false, Relaxed);
+                conn.is_handling.store(true, Relaxed);
                 self.respond(request, &conn)
             });
             let mut http = http1::Builder::new();
@@ -304,8 +303,12 @@ impl<H: RequestHandler> Shared<H> {
         }
         let wants_more = wants_keep_alive(&request);
         let mut response = self.handler.handle(request, conn).await;
-        let is_last = response.body().size_hint().upper().is_none()
-            || response.headers().contains_key(CONNECTION);
+        conn.is_handling.store(false, Relaxed);
+        let is_stream = response.body().size_hint().upper().is_none();
+        if is_stream {
+            conn.stream_start.get_or_init(Instant::now);
+        }
+        let is_last = is_stream || response.headers().contains_key(CONNECTION);
         if is_trusted
             && wants_more
             && !is_last

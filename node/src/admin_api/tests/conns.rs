@@ -139,6 +139,31 @@ async fn a_client_may_end_its_sending_direction_over_tcp() {
     check_half_close(&node, async || TcpStream::connect(addr).await.unwrap()).await;
 }
 
+#[tokio::test]
+async fn a_half_closed_client_gets_no_urgent_data() {
+    let node = TokenFiles::new().builder().start().await.unwrap();
+    node.serve(Protocol::bytes("a/1", (), async |(), _, _| std::future::pending().await)).unwrap();
+    let mut conn = TcpStream::connect(node.operator().admin_tcp().unwrap()).await.unwrap();
+    socket2::SockRef::from(&conn).set_out_of_band_inline(true).unwrap();
+    let call = request("POST /call?protocol=a/1&among=&deadline=500ms HTTP/1.1", "");
+    conn.write_all(call.as_bytes()).await.unwrap();
+    conn.shutdown().await.unwrap();
+    let mut text = String::new();
+    soon(conn.read_to_string(&mut text)).await.unwrap();
+    assert!(text.starts_with("HTTP/1.1 5"), "{text:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_ends_at_once_if_its_client_ends_its_direction_later() {
+    let server = start().await;
+    let mut conn = server.send(&request("POST /serve?protocol=a/1 HTTP/1.1", "")).await;
+    let mut text = String::new();
+    timeout(Duration::from_secs(5), conn.read_to_string(&mut text)).await.unwrap_err();
+    // A proxy passes the close of its client on in this way.
+    conn.shutdown().await.unwrap();
+    timeout(Duration::from_millis(50), conn.read_to_end(&mut Vec::new())).await.unwrap().unwrap();
+}
+
 #[cfg(unix)]
 #[tokio::test]
 async fn a_client_may_end_its_sending_direction_over_a_socket() {
