@@ -70,6 +70,10 @@ impl Body {
         Ok(Self { expanded_len: stated.transpose().map_err(refusal)?, bytes })
     }
 
+    pub(crate) fn is_compressed(&self) -> bool {
+        self.expanded_len.is_some()
+    }
+
     /// Returns what the caller has sent. The error is the reply.
     pub(crate) fn expand(self) -> Result<Bytes, Bytes> {
         let Some(len) = self.expanded_len else { return Ok(self.bytes) };

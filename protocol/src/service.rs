@@ -170,7 +170,9 @@ impl Service {
         state.queue.set_max_len(self.limits.queue.saturating_add(unused));
         // A compressed body counts as it is held. No link paces its expanded bytes, so a burst would fill the queue.
         let len = job.body.bytes.len() + job.metadata.encoded().len() + CALL_OVERHEAD;
-        let cost = if state.queue.len() < unused { 0 } else { len };
+        // Expansion makes handlers take turns, which must fail no call. Plain calls always count, or a handler that
+        // computes would have as many long requests waiting as its concurrency.
+        let cost = if job.body.is_compressed() && state.queue.len() < unused { 0 } else { len };
         self.shed(&mut state, from, job.arrival);
         let refused = state.queue.push(from, job.id, job, cost);
         Self::refuse(state, refused);

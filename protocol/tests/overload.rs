@@ -189,15 +189,18 @@ async fn handlers_that_hold_their_thread_get_their_share_beside_busy_tasks() {
 }
 
 #[tokio::test]
-async fn large_calls_that_wait_only_for_a_thread_take_no_room_of_the_queue() {
+async fn plain_calls_that_wait_for_a_thread_are_bounded_by_the_bytes_of_the_queue() {
     let (a, _b) = pair(&network(), "stream").await;
     a.serve(Protocol::bytes("compute/1", (), async |(), _, _| {
-        // Handlers that hold their thread take turns, as those do whose requests have to be expanded.
+        // Handlers that hold their thread take turns, so the concurrency is never reached.
         std::thread::sleep(10 * MS);
         Ok(Bytes::new())
     }));
     let call = |len| a.protocols.call_bytes(a.id, "compute/1", vec![0; len]).timeout(600 * SECOND);
     call(0).await.unwrap();
-    let calls: JoinSet<_> = (0..14).map(|_| call(8 << 20).into_future()).collect();
-    assert_eq!(calls.join_all().await, vec![Ok(Bytes::new()); 14]);
+    let calls: JoinSet<_> = (0..64).map(|_| call(8 << 20).into_future()).collect();
+    let errors: Vec<_> = calls.join_all().await.into_iter().filter_map(Result::err).collect();
+    // Seven fit into 64 MiB, and a few get a turn at once.
+    assert!((1..=56).contains(&errors.len()), "{}", errors.len());
+    assert!(errors.iter().all(|error| error.kind() == Some(ErrorKind::Busy)), "{errors:?}");
 }
