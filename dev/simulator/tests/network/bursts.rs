@@ -44,11 +44,17 @@ fn origins_refuse_what_the_members_cannot_take() {
 
 #[test]
 fn quick_origins_wait_for_slow_members() {
-    let mut net = DIRECT.cluster(1);
-    (0..6).for_each(|at| net.set_processor(at, 1));
-    let report = net.offer(MessageKind::Topic, 2000, 10 * SECOND);
-    assert_eq!(report.missing, 0, "{report:?}");
-    assert!(net.hosts[..6].iter().any(|host| host.swim.counters().batches_paced > 0));
+    for seed in 1..=3 {
+        let mut net = DIRECT.cluster(seed);
+        (0..6).for_each(|at| net.set_processor(at, 1));
+        let report = net.offer(MessageKind::Topic, 2000, 10 * SECOND);
+        // With every third seed, some member still has a backlog when `offer` stops waiting.
+        net.run(10 * SECOND);
+        let received = net.sum(|host| host.swim.counters().received);
+        assert_eq!(received, report.accepted * (DIRECT.size as u64 - 1), "{seed}: {report:?}");
+        assert_eq!(net.sum(|host| host.swim.counters().topic_lost), 0, "{seed}");
+        assert!(net.hosts[..6].iter().any(|host| host.swim.counters().batches_paced > 0));
+    }
 }
 
 #[test]
