@@ -54,8 +54,10 @@ use crate::live_certificates::LiveCertificates;
 pub use super::settings::of_broker::Settings;
 
 /// The settings of a broker that version 0.1 has. [`Settings`] adds the newer ones.
+///
+/// Later versions may add fields, so build it from another value: `Config { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Config {
     /// The addresses, the key and the stop of the broker.
     pub server: Server,
@@ -72,8 +74,10 @@ pub struct Config {
 }
 
 /// The addresses, the key and the stop of a broker.
+///
+/// Later versions may add fields, so build it from another value: `Server { field, ..base }`.
+// Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Server {
     /// The TCP address at which the broker listens, if any.
     pub bind_address: Option<SocketAddr>,
