@@ -1,6 +1,5 @@
 //! Nodes whose keys and tickets the program has in memory.
 #![cfg(all(feature = "node", feature = "tcp"))]
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::time::Duration;
 

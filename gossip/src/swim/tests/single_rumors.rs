@@ -2,7 +2,8 @@
 
 use rumormill_endpoint::Features;
 
-use super::{large::with_features, *};
+use super::large::with_features;
+use super::*;
 use crate::{
     MAX_RUMOR,
     broadcast::tree::wire::{TreeMessage, WantedRange},
