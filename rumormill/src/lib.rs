@@ -304,9 +304,9 @@ pub use rumormill_state::{Member, MemberChange, Owners, Placement, Readiness, Se
 pub use rumormill_transport_api as transport;
 pub use rumormill_transport_api::{Addr, NodeId};
 
-// `examples/own-transport` imports these from the root. The docs show them in their module.
+// Plug-ins such as `examples/own-transport` import these from the root. The docs show them in their module.
 #[doc(hidden)]
-pub use rumormill_transport_api::{Batch, Listener, Reader, Writer};
+pub use rumormill_transport_api::{Batch, Listener, Reader, Target, Transport, Writer};
 
 #[doc(hidden)]
 pub use transports::wait_for_programs;
