@@ -351,7 +351,7 @@ fn false_messages_of_a_member_suppress_no_rumor() {
     (0..5).for_each(|_| _ = world.broadcast(0, 1000));
     world.pass(300 * SECOND);
     assert_eq!((world.received(1, 0), world.gaps(1)), ((1..=10).collect(), vec![]));
-    world.receive(1, 3, &Body::Gossip, &[old.whole.clone()]);
+    world.receive(1, 3, &Body::Gossip, std::slice::from_ref(&old.whole));
     assert_eq!(world.received(1, 0).len(), 10, "a replay");
 }
 
