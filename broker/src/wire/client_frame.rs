@@ -117,7 +117,7 @@ pub enum StartAt {
 }
 
 impl StartAt {
-    /// The epoch of a [`Resume`] that has such a start. No topic has this epoch.
+    /// The epoch of a `Resume` that has such a start. No topic has this epoch.
     pub const EPOCH: u64 = 0;
 
     /// Returns the start from the field `after`.

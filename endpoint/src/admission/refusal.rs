@@ -29,7 +29,7 @@ pub enum RefusalReason {
     NoRoom,
     /// The node is of another cluster.
     OtherCluster,
-    /// The node lacks a [required feature](crate::Features::REQUIRED).
+    /// The node lacks a feature that each version since 0.12 has.
     Outdated,
     /// Another process uses the key of the node that refuses.
     SameKey,
