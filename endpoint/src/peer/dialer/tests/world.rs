@@ -231,7 +231,7 @@ impl World {
     fn settle(&mut self) {
         for _ in 0..MAX_STEPS {
             self.queued.retain(|lane| !self.conns.carries(*lane));
-            // Tasks run in any order. In a fixed one, an earlier wake-up could always stand in for a lost one.
+            // Tasks run in any order. In a fixed one, an earlier wake-up could always hide a lost one.
             let due = (0..self.drivers.len()).filter(|index| self.drivers[*index].is_due(self.now));
             let Some(index) = due.choose(&mut self.rng) else {
                 return self.assert_no_lost_wake_up();
