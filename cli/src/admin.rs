@@ -252,8 +252,10 @@ impl AdminArgs {
 
     fn resolve(&self, role: Role) -> Result<Target> {
         let registry = Registry::linked()?;
-        let load =
-            |file: &Path| Sources::of_process(Some(file.into()), Vec::new()).load_whole(&registry);
+        let load = |file: &Path| {
+            let sources = Sources::of_process(Some(file.into()), Vec::new());
+            Loaded::load(&sources, &Default::default(), &registry)
+        };
         let token = self.token.as_deref().map(token).transpose()?;
         let addr = self.admin.clone().map_or_else(addr_from_env, |addr| Ok(Some(addr)))?;
         if let Some(addr) = addr {
@@ -267,10 +269,11 @@ impl AdminArgs {
         };
         let loaded = load(&file)?;
         let expected = Some(ExpectedNode::new(file, Some(&loaded)));
-        let configured = role.choose(loaded.token(), loaded.service_token());
+        let tokens = &loaded.checked.tokens;
+        let configured = role.choose(tokens.full.as_ref(), tokens.service.as_ref());
         let token = token.or_else(|| configured.map(|token| token.reveal().to_owned()));
-        let Loaded { config, .. } = loaded;
-        let addr = match (config.admin.socket, config.admin.tcp) {
+        let admin = loaded.settings.admin;
+        let addr = match (admin.socket, admin.tcp) {
             (Some(socket), _) => AdminAddr::Socket(socket),
             (None, Some(tcp)) => AdminAddr::Tcp(tcp.to_string().into()),
             (None, None) => AdminAddr::Socket(default_socket()),

@@ -142,13 +142,12 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
 /// Points out settings that are valid, but seldom meant.
 fn print_notes(node: &Node) {
     let settings = node.operator().settings();
-    let config = &settings.config;
-    if config.node.identity.is_none() {
+    if settings.node.identity.is_none() {
         output::note("a fresh key, for this run only; `rumormill keygen` makes one to keep");
     }
-    let has_seeds = !config.join.is_empty() || !settings.discover.is_empty();
-    let has_members = || settings.state_dir.iter().any(|dir| StateDir::new(dir).has_members());
-    if config.listen.is_empty() && !has_seeds && !has_members() {
+    let has_seeds = !settings.join.is_empty() || !settings.discover.is_empty();
+    let has_members = || settings.node.state_dir.iter().any(|dir| StateDir::new(dir).has_members());
+    if settings.listen.is_empty() && !has_seeds && !has_members() {
         warn!("this node listens nowhere and joins no address; add --listen :7946, or --join");
     }
 }

@@ -83,9 +83,9 @@ pub struct Config {
 /// The configuration of rumors. All nodes of a cluster should have the same values.
 ///
 /// The quota (`per_second`, `burst` and `bytes_per_second`) applies to rumors, and once more to the
-/// messages of all topics. Each of these values that has its default may count as less:
+/// messages of all topics. Each of these values that is `None` has a default:
 ///
-/// | | the defaults count as |
+/// | | the defaults are |
 /// |---|---|
 /// | topics | 120,000, 120,000 and 48 MiB |
 /// | topics, while there is no other member, or any node has lowered its quota | 5,000, 5,000 and 4 MiB |
@@ -100,13 +100,13 @@ pub struct Dissemination {
     pub longest: usize,
     /// Rumors that a node may broadcast in a second. Others accept twice as many from an origin;
     /// they drop and count the rest, which repair brings later.
-    pub per_second: usize,
+    pub per_second: Option<usize>,
     /// Rumors that it may broadcast at once after a pause. Members track 65,536 rumors of an origin,
     /// so a member that is further behind gets a gap.
-    pub burst: usize,
+    pub burst: Option<usize>,
     /// Bytes that it may broadcast in a second, and at once after a pause; a single rumor always
     /// passes.
-    pub bytes_per_second: usize,
+    pub bytes_per_second: Option<usize>,
     /// How long a rumor is kept for members that have not received it.
     pub kept: Duration,
     /// Bytes of kept rumors, including overhead, at most; beyond it, the oldest are dropped and
@@ -137,9 +137,18 @@ impl Dissemination {
         self.kept
     }
 
-    pub(crate) fn quota(&self) -> QuotaValues {
-        let Self { per_second, burst, bytes_per_second, .. } = *self;
-        QuotaValues { per_second, burst, bytes_per_second }
+    /// Returns the quota with the highest defaults.
+    #[doc(hidden)] // For the configuration, which shows them.
+    pub fn quota(&self) -> QuotaValues {
+        self.quota_or(HIGH_QUOTA)
+    }
+
+    pub(crate) fn quota_or(&self, default: QuotaValues) -> QuotaValues {
+        QuotaValues {
+            per_second: self.per_second.unwrap_or(default.per_second),
+            burst: self.burst.unwrap_or(default.burst),
+            bytes_per_second: self.bytes_per_second.unwrap_or(default.bytes_per_second),
+        }
     }
 
     /// Bytes of topic messages that are kept for a few seconds, at most: by their origin for repair, by a
@@ -164,9 +173,9 @@ impl Default for Dissemination {
     fn default() -> Self {
         Self {
             longest: MAX_RUMOR,
-            per_second: HIGH_QUOTA.per_second,
-            burst: HIGH_QUOTA.burst,
-            bytes_per_second: HIGH_QUOTA.bytes_per_second,
+            per_second: None,
+            burst: None,
+            bytes_per_second: None,
             kept: Duration::from_secs(120),
             kept_bytes: 16 << 20,
             repair_interval: Some(Duration::from_secs(1)),

@@ -51,10 +51,7 @@ use tracing::{Instrument, debug, debug_span};
 use crate::{
     Config, Counters, Event, ForgetError, Grant, Incidents, Input, LeaveReport, MAX_METADATA,
     MemberInfo, Profile, ProfileError, Reach, Signer, Start, Swim, Time, Via,
-    broadcast::{
-        quota_config::{ChosenQuota, QuotaConfig},
-        tree::wire::is_tree_message,
-    },
+    broadcast::{quota_config::QuotaConfig, tree::wire::is_tree_message},
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
         crash_checks::CrashChecks,
@@ -193,23 +190,10 @@ impl Gossip {
         profile: Profile,
         seed: Option<u64>,
     ) -> Result<Self, ProfileError> {
-        Self::start_with_quota(endpoint, inboxes, config, ChosenQuota::default(), profile, seed)
-    }
-
-    /// [`start`](Self::start) for a caller that knows which values of the quota the user has set.
-    #[doc(hidden)]
-    pub fn start_with_quota(
-        endpoint: Arc<Endpoint>,
-        inboxes: [Inbox; 2],
-        config: Config,
-        chosen: ChosenQuota,
-        profile: Profile,
-        seed: Option<u64>,
-    ) -> Result<Self, ProfileError> {
         let config = peers::clamp_config(config, &endpoint);
-        let quota = QuotaConfig::new(&config.rumors, chosen);
+        let quota = QuotaConfig::from(&config.rumors);
         let topics = quota.for_topics().values;
-        debug!(?topics, rumors = ?quota.low().values, ?chosen, "computed the quotas");
+        debug!(?topics, rumors = ?quota.low().values, "computed the quotas");
         let mut rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
         let clock = endpoint.clock();
         let broadcasts = Broadcasts::new(&config.rumors, quota, clock);
@@ -220,7 +204,7 @@ impl Gossip {
             profile,
         };
         let signer = EndpointSigner(endpoint.clone());
-        let swim = Swim::new_with_quota(config, quota, signer, start, now(&clock), &mut rng)?;
+        let swim = Swim::new(config, signer, start, now(&clock), &mut rng)?;
         let swim = swim.with_conns(endpoint.clone());
         let (commands, command_receiver) = mpsc::channel(MAX_COMMANDS);
         let member_list = MemberList::default();

@@ -94,8 +94,6 @@ mod encoding;
 mod ordered_watch;
 mod time;
 
-#[doc(hidden)]
-pub use broadcast::quota_config::ChosenQuota;
 pub use config::{Config, Dissemination, Lifeguard};
 pub use counters::Counters;
 #[cfg(feature = "typed")]

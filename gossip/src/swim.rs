@@ -26,10 +26,7 @@ use rumormill_endpoint::flow::Receipt;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    broadcast::{
-        broadcaster::Broadcaster,
-        quota_config::{ChosenQuota, QuotaConfig},
-    },
+    broadcast::broadcaster::Broadcaster,
     config::Config,
     conns::{Conns, Unreported},
     counters::Counters,
@@ -148,18 +145,6 @@ impl<S: Signer> Swim<S> {
         now: Time,
         rng: &mut impl Rng,
     ) -> Result<Self, ProfileError> {
-        let quota = QuotaConfig::new(&config.rumors, ChosenQuota::default());
-        Self::new_with_quota(config, quota, signer, start, now, rng)
-    }
-
-    pub(crate) fn new_with_quota(
-        config: Config,
-        quota: QuotaConfig,
-        signer: S,
-        start: Start,
-        now: Time,
-        rng: &mut impl Rng,
-    ) -> Result<Self, ProfileError> {
         start.profile.check()?;
         let profile = with_quota(start.profile.with_features(), &config);
         let signer = ClusterSigner::new(signer, &start.cluster);
@@ -180,7 +165,7 @@ impl<S: Signer> Swim<S> {
             outage: outage::Outage::default(),
             crashes: crash::Crashes::default(),
             degradation: degradation::Degradation::new(&config),
-            broadcaster: Broadcaster::new(&config, quota, &own, now, rng),
+            broadcaster: Broadcaster::new(&config, &own, now, rng),
             zone: Zone::NONE,
             incident_log: incidents::IncidentLog::default(),
             leave: None,

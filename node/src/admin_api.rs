@@ -181,9 +181,9 @@ impl Target {
     /// The origins of web pages that may use the API over TCP.
     fn origins(&self) -> Vec<Box<str>> {
         match self {
-            Self::Node(node) => node.operator().settings().admin_origins,
+            Self::Node(node) => node.operator().settings().admin.origins,
             #[cfg(feature = "broker")]
-            Self::Broker(server) => server.settings().admin_origins,
+            Self::Broker(server) => server.config().admin.origins,
         }
     }
 

@@ -15,10 +15,7 @@ pub use self::{
     },
     enrollment::{Setup, SetupError},
 };
-use crate::{
-    config::{self, ProgramValues},
-    tickets::Secret,
-};
+use crate::{config::ProgramValues, tickets::Secret};
 
 /// Which nodes may be members of a cluster. There is no default, and later versions add variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,17 +78,5 @@ impl Admission {
 impl From<Secret> for Admission {
     fn from(secret: Secret) -> Self {
         Self::secret(secret)
-    }
-}
-
-impl From<config::Admission> for Admission {
-    fn from(admission: config::Admission) -> Self {
-        match admission {
-            config::Admission::Open => Self::Open,
-            config::Admission::Nodes(nodes) => Self::Nodes(nodes),
-            config::Admission::Tickets { issuers, revocations } => {
-                Self::Tickets { issuers, revocations }
-            }
-        }
     }
 }

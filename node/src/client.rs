@@ -179,7 +179,7 @@ impl Client {
     ) -> Result<Self, FollowError> {
         let settings = loaded.to_settings();
         let admitter = Admitter::new(endpoint.clone(), loaded);
-        let mirror = Mirror::new(&endpoint, &protocols, &settings.tags);
+        let mirror = Mirror::new(&endpoint, &protocols, &settings.node.tags);
         let followed = Mutex::new(Err(FollowError::NoAddress));
         let status = Arc::new(Status {
             followed,
@@ -188,18 +188,18 @@ impl Client {
         });
         let parts = Parts { endpoint, protocols, mirror, status };
         let state_lock =
-            settings.state_dir.as_ref().and_then(|dir| StateLock::shared(&StateDir::new(dir)));
+            settings.node.state_dir.as_ref().and_then(|dir| StateLock::shared(&StateDir::new(dir)));
         let inner = Inner { parts, tasks: Mutex::default(), state_lock: Mutex::new(state_lock) };
         let parts = &inner.parts;
         let Parts { endpoint, protocols, mirror, status } = parts.clone();
 
-        let probe_timeout = settings.config.gossip.probe_timeout;
+        let probe_timeout = settings.gossip.probe_timeout;
         let reply_timeout = (probe_timeout * 4).max(MIN_REPLY_TIMEOUT);
         let search = Search {
             endpoint: endpoint.clone(),
             protocols: protocols.clone(),
             stagger: probe_timeout / 2,
-            open_timeout: settings.config.endpoint.timeouts.dial + reply_timeout,
+            open_timeout: settings.endpoint.timeouts.dial + reply_timeout,
             reply_timeout,
         };
         let mut follower = Follower::new(search, seeds, mirror.clone(), status);

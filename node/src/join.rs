@@ -90,11 +90,10 @@ impl JoinLoop {
         (sources, seed): (Vec<(Box<str>, AnySource)>, Option<u64>),
     ) -> Self {
         let status = Arc::<JoinStatus>::default();
-        let config = &settings.config;
         let screen = Screen {
             node: endpoint.node(),
             registry: registry.clone(),
-            policy: config.reach.clone(),
+            policy: settings.reach.policy(),
             own_addrs: Some(own_addrs.clone()),
         };
         let advertised = own_addrs.advertised.clone();
@@ -102,7 +101,11 @@ impl JoinLoop {
         Self {
             endpoint: endpoint.clone(),
             gossip: gossip.clone(),
-            lookups: Lookups::new(registry.clone(), status.clone(), config.endpoint.timeouts.dial),
+            lookups: Lookups::new(
+                registry.clone(),
+                status.clone(),
+                settings.endpoint.timeouts.dial,
+            ),
             gains: Gains::of(discovery.clone()),
             discovery,
             own_addrs,

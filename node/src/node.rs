@@ -167,10 +167,6 @@ struct Inner {
     broker_addresses: Vec<Addr>,
     registry: Arc<Registry>,
     settings: Mutex<Settings>,
-    /// Whether the node was started with the default of `reach.loopback`.
-    has_default_loopback: bool,
-    /// The same for `reach.directories`.
-    has_default_directories: bool,
     /// What gossip advertises of this node. A change holds the lock until gossip has it, so that
     /// both see all changes in the same order.
     profile: Arc<tokio::sync::Mutex<OwnProfile>>,
@@ -663,7 +659,7 @@ impl Node {
     /// # }
     /// ```
     pub fn name(&self) -> Box<str> {
-        self.0.settings().config.node.name.clone()
+        self.0.settings().node.name.clone()
     }
 
     /// The addresses at which the node listens, as bound.

@@ -1,6 +1,6 @@
 //! Starts nodes and broker servers, and the admin API above them.
 
-use std::{path::Path, pin::Pin};
+use std::pin::Pin;
 
 use rumormill_endpoint::Inbox;
 use rumormill_registry::Registry;
@@ -44,12 +44,11 @@ impl Node {
         loaded: &Loaded,
         options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
-        let service_socket = loaded.to_settings().admin_service_socket;
         #[cfg(not(feature = "admin"))]
-        refuse_admin(&loaded.config.admin, service_socket.as_deref())?;
+        refuse_admin(&loaded.settings.admin)?;
         // Before the node, which would otherwise meet other members although it cannot stay.
         #[cfg(feature = "admin")]
-        let admin = listen(&loaded.config.admin, service_socket.as_deref()).await?;
+        let admin = listen(&loaded.settings.admin).await?;
         let started = Self::start_without_admin(registry, loaded, options).await;
         #[cfg(feature = "admin")]
         match (admin, &started) {
@@ -102,10 +101,10 @@ mod broker {
         /// As for [`start`](Self::start).
         pub async fn start_with(registry: Registry, loaded: &Loaded) -> Result<Self, StartError> {
             #[cfg(not(feature = "admin"))]
-            super::refuse_admin(&loaded.config.admin, None)?;
+            super::refuse_admin(&loaded.config.admin)?;
             // Before the broker, which would otherwise accept clients although it cannot stay.
             #[cfg(feature = "admin")]
-            let admin = super::listen(&loaded.config.admin, None).await?;
+            let admin = super::listen(&loaded.config.admin).await?;
             let started = Self::start_without_admin(registry, loaded).await;
             #[cfg(feature = "admin")]
             match (admin, &started) {
@@ -123,25 +122,22 @@ mod broker {
 
 /// Opens the addresses of the admin API, if there are any.
 #[cfg(feature = "admin")]
-async fn listen(
-    config: &config::Admin,
-    service_socket: Option<&Path>,
-) -> Result<Option<ListeningServer>, admin::Error> {
-    if !has_admin(config, service_socket) {
+async fn listen(config: &config::Admin) -> Result<Option<ListeningServer>, admin::Error> {
+    if !has_admin(config) {
         return Ok(None);
     }
     let mut server = ListeningServer::listen(config).await?;
-    if let Some(path) = service_socket {
+    if let Some(path) = &config.service_socket {
         server.listen_for_services(path)?;
     }
     Ok(Some(server))
 }
 
 #[cfg(not(feature = "admin"))]
-fn refuse_admin(config: &config::Admin, service_socket: Option<&Path>) -> Result<(), NoAdmin> {
-    if has_admin(config, service_socket) { Err(NoAdmin) } else { Ok(()) }
+fn refuse_admin(config: &config::Admin) -> Result<(), NoAdmin> {
+    if has_admin(config) { Err(NoAdmin) } else { Ok(()) }
 }
 
-fn has_admin(config: &config::Admin, service_socket: Option<&Path>) -> bool {
-    config.socket.is_some() || config.tcp.is_some() || service_socket.is_some()
+fn has_admin(config: &config::Admin) -> bool {
+    config.socket.is_some() || config.tcp.is_some() || config.service_socket.is_some()
 }

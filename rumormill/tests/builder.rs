@@ -4,7 +4,7 @@
 use std::{fs, time::Duration};
 
 use rumormill::{
-    Admission, Node, NodeBuilder, Preset, Registry, StartError, config, endpoint::Class,
+    Admission, Node, NodeBuilder, Preset, Registry, StartError, endpoint::Class,
     identity::SecretKey,
 };
 use tokio::time::timeout;
@@ -69,13 +69,15 @@ fn steps_override_the_file() {
     fs::write(&file, text).unwrap();
     let builder = local().listen("tcp://127.0.0.1:3").set("node.name", "a").name("b").file(&file);
     let settings = builder.load().unwrap().to_settings();
-    let config = &settings.config;
-    assert_eq!((&*config.node.cluster, &*config.node.name, settings.relay), ("test", "b", false));
-    assert_eq!(config.listen, ["tcp://127.0.0.1:3".parse().unwrap()]);
-    assert_eq!(config.join, ["tcp://127.0.0.1:2".parse().unwrap()]);
-    assert!(config.transports.is_empty(), "{config:?}");
+    assert_eq!(
+        (&*settings.node.cluster, &*settings.node.name, settings.relay),
+        ("test", "b", false)
+    );
+    assert_eq!(settings.listen, ["tcp://127.0.0.1:3".parse().unwrap()]);
+    assert_eq!(settings.join, ["tcp://127.0.0.1:2".parse().unwrap()]);
+    assert!(settings.transports.is_empty(), "{settings:?}");
     let loaded = NodeBuilder::from_file(&file).load().unwrap();
-    assert_eq!(&*loaded.config.node.cluster, "of file");
+    assert_eq!(&*loaded.to_settings().node.cluster, "of file");
 }
 
 #[test]
@@ -92,8 +94,7 @@ async fn a_key_comes_from_memory_or_from_a_file() {
     let folder = tempfile::tempdir().unwrap();
     let (file, key) = (folder.path().join("node.key"), SecretKey::generate());
     key.save(&file).unwrap();
-    let released = config::Admission::Nodes([key.node()].into());
-    let builder = || Node::builder("test", released.clone());
+    let builder = || Node::builder("test", Admission::nodes([key.node()]));
     assert_eq!(builder().identity(key.clone()).start().await.unwrap().id(), key.node());
     assert_eq!(builder().identity_file(file).start().await.unwrap().id(), key.node());
     let empty = Node::builder("test", Admission::nodes([])).identity(key).start().await;
@@ -109,11 +110,11 @@ async fn only_the_transports_of_the_registry_are_used() {
 
 #[tokio::test]
 async fn typed_settings_are_checked_applied_and_reloaded() {
-    let invalid = local().settings(|settings| settings.config.endpoint.max_conns = 0);
+    let invalid = local().settings(|settings| settings.endpoint.max_conns = 0);
     assert!(invalid.load().unwrap_err().to_string().contains("endpoint.max_conns"));
     let builder = local().settings(|settings| {
         settings.relay = false;
-        settings.config.transports.clear();
+        settings.transports.clear();
     });
     let node = builder.start().await.unwrap();
     assert!(!node.operator().settings().relay);
@@ -147,14 +148,14 @@ async fn the_limits_of_members_and_peers_follow_each_other_or_conflict() {
 
 #[tokio::test]
 async fn a_limit_that_is_set_to_its_default_counts_as_set() {
-    let max_peers = config::Endpoint::default().max_peers;
+    let max_peers = 16_384;
     let builder = local().set("endpoint.max_peers", max_peers).set("gossip.members_max", 20_000);
     let warnings =
         builder.load().unwrap().warnings().iter().map(ToString::to_string).collect::<String>();
     assert!(warnings.contains("endpoint.max_peers"), "{warnings}");
     assert_eq!(builder.start().await.unwrap().endpoint().max_peers(), max_peers);
 
-    let larger = || local().settings(|settings| settings.config.endpoint.max_message = 64 << 20);
+    let larger = || local().settings(|settings| settings.endpoint.max_message = 64 << 20);
     larger().load().unwrap();
     let error = larger().set("endpoint.outbox.bytes", "32MiB").load().unwrap_err().to_string();
     assert!(error.contains("endpoint.outbox.bytes"), "{error}");
@@ -163,13 +164,13 @@ async fn a_limit_that_is_set_to_its_default_counts_as_set() {
 #[test]
 fn a_preset_from_the_typed_settings_changes_the_defaults_that_are_not_set() {
     let builder = local().set("gossip.gossip_fanout", 7).settings(|settings| {
-        if settings.config.node.preset == Preset::Local {
-            settings.config.node.preset = Preset::Wan;
-            settings.config.gossip.probe_interval = Duration::from_secs(7);
+        if settings.node.preset == Preset::Local {
+            settings.node.preset = Preset::Wan;
+            settings.gossip.probe_interval = Duration::from_secs(7);
         }
     });
     let mut expected =
         rumormill::gossip::Config { gossip_fanout: 7, ..rumormill::gossip::Config::wan() };
     expected.probe_interval = Duration::from_secs(7);
-    assert_eq!(builder.load().unwrap().config.gossip, expected);
+    assert_eq!(builder.load().unwrap().to_settings().gossip, expected);
 }

@@ -5,9 +5,9 @@
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use rumormill::{
-    Addr, Node, NodeBuilder, Preset,
+    Addr, Node, NodeBuilder, NodeId, Preset,
     admin::{AdminAddr, Client},
-    config::{Admission, Loaded},
+    config::Loaded,
     identity::SecretKey,
 };
 use tokio::time::{interval, timeout};
@@ -28,12 +28,13 @@ async fn start_seed(folder: &Path) -> Node {
 
 /// Lets the node admit itself alone.
 async fn close_cluster(seed: &Node) {
-    set_admission(seed, Admission::Nodes(BTreeSet::from([seed.id()]))).await;
+    set_admission(seed, Some(BTreeSet::from([seed.id()]))).await;
 }
 
-async fn set_admission(node: &Node, admission: Admission) {
-    let mut config = node.operator().settings().config;
-    config.admission = admission;
+async fn set_admission(node: &Node, nodes: Option<BTreeSet<NodeId>>) {
+    let mut config = node.operator().settings();
+    config.admission.open = nodes.is_none();
+    config.admission.nodes = nodes;
     let loaded = Loaded::of(config, &rumormill::registry().unwrap()).unwrap();
     node.operator().reload(&loaded).await.unwrap();
 }
@@ -73,7 +74,7 @@ async fn a_node_that_is_cut_off_is_not_ready_until_it_is_admitted_again() {
     wait_until("no reason", async || reason(&member).contains("not on the list of nodes")).await;
     assert!(seed.operator().is_ready(), "the cluster itself goes on");
 
-    set_admission(&seed, Admission::Open).await;
+    set_admission(&seed, None).await;
     wait_until("it is not ready again", async || member.operator().is_ready()).await;
     assert!(client.get("/readyz").await.is_ok());
 }
@@ -88,7 +89,7 @@ async fn a_node_without_addresses_to_join_notices_that_it_is_cut_off() {
 
     close_cluster(&seed).await;
     wait_until("it is still ready", async || !member.operator().is_ready()).await;
-    set_admission(&seed, Admission::Open).await;
+    set_admission(&seed, None).await;
     wait_until("it is not ready again", async || member.operator().is_ready()).await;
 }
 

@@ -80,7 +80,7 @@ impl Hosts {
             let builder = builder.tag("role", if at < 2 { "db" } else { "web" });
             let builder = builder.settings(move |settings| {
                 if !seeds.is_empty() {
-                    settings.config.join = seeds.clone();
+                    settings.join = seeds.clone();
                 }
             });
             let builder = off.into_iter().fold(builder, |builder, key| builder.set(key, false));

@@ -4,8 +4,8 @@
 use std::fs;
 
 use rumormill::{
-    Addr, Node,
-    config::{Admission, Sources},
+    Addr, Admission, Node,
+    config::{Loaded, Sources},
 };
 
 #[tokio::test]
@@ -52,11 +52,11 @@ fn one_spelling_overrides_the_other_but_not_in_the_same_place() {
         let text = format!("node.cluster = 'c'\nadmission = 'open'\n[transports.tcp]\n{options}");
         fs::write(&file, text).expect("a file");
         let sources = Sources { file: Some(file.clone()), environment, ..Sources::default() };
-        sources.load(&rumormill::registry().expect("transports"))
+        Loaded::load(&sources, &Default::default(), &rumormill::registry().expect("transports"))
     };
     let variable = ("RUMORMILL__TRANSPORTS__TCP__KEEP_ALIVE".into(), "7s".into());
     let loaded = load("keepalive = '5s'", vec![variable]).expect("it is valid");
-    assert_eq!(loaded.config.transports["tcp"].get("keepalive"), Some("7s"));
+    assert_eq!(loaded.to_settings().transports["tcp"].get("keepalive"), Some("7s"));
 
     for (options, expected) in [
         ("keepalive = '5s'\nkeep_alive = '7s'", ":5: transports.tcp.keep_alive is set twice"),
@@ -78,8 +78,7 @@ fn a_change_of_value_and_spelling_is_one_difference() {
             format!("node.cluster = 'c'\nadmission = 'open'\ntransports.quic.{name} = '{value}'");
         fs::write(&file, text).expect("a file");
         let sources = Sources { file: Some(file), ..Sources::default() };
-        sources
-            .load(&rumormill::registry().expect("transports"))
+        Loaded::load(&sources, &Default::default(), &rumormill::registry().expect("transports"))
             .expect("it is valid")
             .to_settings()
     };

@@ -42,14 +42,18 @@ fn the_default_follows_the_addresses_and_yields_to_the_key() {
         ("only dials", builder().join("tcp://127.0.0.1:1"), true),
         ("an edit of another key", listener().settings(|it| it.relay = false), true),
         ("the key", listener().set("reach.loopback", false), false),
-        ("an edit", listener().settings(|it| it.config.reach.loopback = false), false),
+        ("an edit", listener().settings(|it| it.reach.loopback = Some(false)), false),
         ("all addresses", builder().listen("tcp://0.0.0.0:0").join("tcp://127.0.0.1:1"), false),
         ("a second listener", listener().listen("udp://192.0.2.1:1"), false),
         ("behind a proxy", listener().advertise("tcp://192.0.2.1:1"), false),
         ("dials elsewhere", builder().join("tcp://127.0.0.1:1").join("tcp://192.0.2.1:1"), false),
         ("no address", builder(), false),
     ] {
-        assert_eq!(builder.load().unwrap().config.reach.loopback, expected, "{case}");
+        assert_eq!(
+            builder.load().unwrap().to_settings().reach.policy().loopback,
+            expected,
+            "{case}"
+        );
     }
 }
 
@@ -59,7 +63,7 @@ async fn a_reload_keeps_the_default_of_the_start() {
     let proxied = || builder().listen(LOOPBACK).advertise("tcp://192.0.2.1:1");
     let changed = node.operator().reload(&proxied().load().unwrap()).await.unwrap();
     assert_eq!(changed.iter().map(|it| &*it.key).collect::<Vec<_>>(), ["advertise"]);
-    assert!(node.operator().settings().config.reach.loopback);
+    assert!(node.operator().settings().reach.policy().loopback);
 
     let denied = proxied().set("reach.loopback", false).load().unwrap();
     let refused = node.operator().reload(&denied).await;
@@ -83,17 +87,21 @@ mod directories {
             ("also the loopback", local().listen(LOOPBACK), 1),
             ("two sockets and an edit", local().listen(second).settings(|it| it.relay = false), 1),
             (
-                "added by an edit",
-                local().settings(move |it| it.config.reach.directories.push(path.clone())),
+                "set by an edit",
+                local().settings(move |it| it.reach.directories = Some(vec![path.clone()])),
                 1,
             ),
-            ("removed by an edit", local().settings(|it| it.config.reach.directories.clear()), 0),
+            (
+                "removed by an edit",
+                local().settings(|it| it.reach.directories = Some(Vec::new())),
+                0,
+            ),
             ("the key", local().set("reach.directories", "[]"), 0),
             ("all addresses", local().listen("tcp://0.0.0.0:0"), 0),
             ("behind a proxy", local().listen(LOOPBACK).advertise("tcp://192.0.2.1:1"), 0),
             ("dials elsewhere", local().join("tcp://192.0.2.1:1"), 0),
         ] {
-            let directories = builder.load().expect(case).config.reach.directories;
+            let directories = builder.load().expect(case).to_settings().reach.policy().directories;
             assert_eq!(directories, vec![folder.path(); count], "{case}");
         }
     }
@@ -104,7 +112,7 @@ mod directories {
         let node = in_directory(folder.path(), 0o755).start().await.unwrap();
         let private = in_directory(folder.path(), 0o700).load().unwrap();
         assert!(node.operator().reload(&private).await.unwrap().is_empty());
-        assert!(node.operator().settings().config.reach.directories.is_empty());
+        assert!(node.operator().settings().reach.policy().directories.is_empty());
     }
 
     fn in_directory(path: &Path, mode: u32) -> NodeBuilder {

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
 
 use rumormill::{
     Addr, Node, NodeBuilder,
-    config::{Admission, Config, Loaded, Preset},
+    config::{Loaded, Preset, Settings},
     endpoint::Inbox,
     gossip::{Event, MemberStatus, RumorEvent},
     identity::SecretKey,
@@ -27,7 +27,7 @@ async fn start(name: &str, listen: &[&str], join: &[Addr]) -> (Node, Inbox) {
     builder(name, listen).join_all(join).start_with_inbox().await.unwrap()
 }
 
-fn loaded(config: &Config) -> Loaded {
+fn loaded(config: &Settings) -> Loaded {
     Loaded::of(config.clone(), &rumormill::registry().unwrap()).unwrap()
 }
 
@@ -153,7 +153,7 @@ async fn a_reload_is_all_or_nothing() {
     wait_for_live_members(&alice, 1).await;
     alice.set_metadata("of the program").await.unwrap();
 
-    let before = alice.operator().settings().config;
+    let before = alice.operator().settings();
     let mut wanted = before.clone();
     wanted.node.name = "alicia".into();
     wanted.endpoint.max_conns += 1;
@@ -161,7 +161,7 @@ async fn a_reload_is_all_or_nothing() {
         Err(ReloadError::NeedsRestart(needs)) => assert_eq!(&*needs.keys[0], "endpoint.max_conns"),
         other => panic!("{other:?}"),
     }
-    assert_eq!(alice.operator().settings().config, before);
+    assert_eq!(alice.operator().settings(), before);
 
     wanted.endpoint.max_conns -= 1;
     let changed = alice.operator().reload(&loaded(&wanted)).await.unwrap();
@@ -177,7 +177,8 @@ async fn a_reload_is_all_or_nothing() {
     assert_eq!(&*alice.name(), "alicia");
 
     // A node that is no longer listed is removed from the peers.
-    wanted.admission = Admission::Nodes(BTreeSet::from([alice.id()]));
+    wanted.admission.open = false;
+    wanted.admission.nodes = Some(BTreeSet::from([alice.id()]));
     alice.operator().reload(&loaded(&wanted)).await.unwrap();
     let removed = async {
         while alice.endpoint().peers().iter().any(|peer| peer.node == bob.id()) {
@@ -193,7 +194,7 @@ async fn a_reload_is_all_or_nothing() {
 #[tokio::test]
 async fn advertised_addresses_follow_a_reload() {
     let (alice, _a) = start("alice", &["tcp://127.0.0.1:0"], &[]).await;
-    let mut config = alice.operator().settings().config;
+    let mut config = alice.operator().settings();
     assert_eq!(alice.operator().advertised(), alice.addresses());
     config.advertise = vec!["tcp://192.0.2.1:7946".parse().unwrap()];
     alice.operator().reload(&loaded(&config)).await.unwrap();
@@ -206,7 +207,7 @@ async fn reload_refuses_another_identity_key() {
     let identity = directory.path().join("key");
     SecretKey::generate().save(&identity).unwrap();
     let node = builder("", &["tcp://127.0.0.1:0"]).identity_file(&identity).start().await.unwrap();
-    let config = node.operator().settings().config;
+    let config = node.operator().settings();
     assert!(node.operator().reload(&loaded(&config)).await.unwrap().is_empty());
     fs::remove_file(&identity).unwrap();
     SecretKey::generate().save(&identity).unwrap();
@@ -219,9 +220,8 @@ async fn reload_refuses_another_identity_key() {
 #[tokio::test]
 async fn failed_start_explains_why_and_frees_its_addresses() {
     let wrong = builder("", &["tcp://127.0.0.1:0"]).settings(|settings| {
-        let config = &mut settings.config;
-        config.gossip.probe_timeout = 2 * config.gossip.probe_interval;
-        config.node.cluster = "".into();
+        settings.gossip.probe_timeout = 2 * settings.gossip.probe_interval;
+        settings.node.cluster = "".into();
     });
     let error = wrong.start().await.unwrap_err().to_string();
     assert!(error.contains("node.cluster is \"\""), "{error}");
@@ -283,12 +283,12 @@ async fn a_node_hosts_a_broker_until_it_leaves() {
     use rumormill::broker::{Client, ClientConfig, TopicConfig};
 
     let host = builder("host", &["tcp://127.0.0.1:0"]).settings(|settings| {
-        let broker = &mut settings.config.broker;
+        let broker = &mut settings.broker;
         broker.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
         broker.config.topics.insert("tasks".parse().unwrap(), TopicConfig::default());
     });
     let node = host.start().await.unwrap();
-    let mut config = node.operator().settings().config;
+    let mut config = node.operator().settings();
     let registry = Arc::new(rumormill::registry().unwrap());
     let client_config = ClientConfig { expect_broker: Some(node.id()), ..ClientConfig::default() };
     let client =

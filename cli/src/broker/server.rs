@@ -66,9 +66,8 @@ pub(super) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode
         ControlFlow::Continue(started) => started,
         ControlFlow::Break(code) => return Ok(code),
     };
-    let settings = server.settings();
-    let needs_key =
-        settings.config.server.identity.is_none() && settings.broker.certificates.is_none();
+    let settings = server.config().server;
+    let needs_key = settings.identity.is_none() && settings.certificates.is_none();
     if needs_key && is_secure(&server)? {
         output::note(format_args!(
             "node {} (a fresh key, for this run only; `rumormill keygen` makes one to keep, for server.identity)",

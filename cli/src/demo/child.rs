@@ -245,12 +245,11 @@ fn node_builder(start: ChildConfig, admission: Admission) -> NodeBuilder {
     let ChildConfig { cluster, name, folder, listen, chaos, .. } = start;
     let builder = Node::builder(cluster, admission).name(&name).preset(Preset::Local);
     listen.iter().fold(builder, NodeBuilder::listen).settings(move |settings| {
-        let config = &mut settings.config;
-        config.admin.socket = Some(admin_socket(&folder, &name));
-        config.reach.directories = vec![folder.clone()];
-        config.endpoint.timeouts = timeouts(chaos);
+        settings.admin.socket = Some(admin_socket(&folder, &name));
+        settings.reach.directories = Some(vec![folder.clone()]);
+        settings.endpoint.timeouts = timeouts(chaos);
         // Both directions are delayed.
-        config.gossip.probe_timeout += 2 * chaos.delay;
+        settings.gossip.probe_timeout += 2 * chaos.delay;
     })
 }
 

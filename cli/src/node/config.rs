@@ -147,10 +147,9 @@ impl AnyConfig {
     ) -> std::result::Result<Self, config::Error> {
         match kind {
             #[cfg(feature = "broker")]
-            Kind::Broker => {
-                sources.load_whole_broker(registry).map(|loaded| Self::Broker(loaded.into()))
-            }
-            Kind::Node => sources.load_whole(registry).map(|loaded| Self::Node(loaded.into())),
+            Kind::Broker => sources.load_broker(registry).map(|loaded| Self::Broker(loaded.into())),
+            Kind::Node => Loaded::load(sources, &Default::default(), registry)
+                .map(|loaded| Self::Node(loaded.into())),
         }
     }
 
@@ -174,18 +173,16 @@ impl AnyConfig {
         match self {
             #[cfg(feature = "broker")]
             Self::Broker(loaded) => &loaded.config.transports,
-            Self::Node(loaded) => &loaded.config.transports,
+            Self::Node(loaded) => &loaded.settings.transports,
         }
     }
 
     /// Returns what differs in `new`, which was loaded as the same kind.
     fn change_to(&self, new: &Self) -> Change {
         match (self, new) {
-            (Self::Node(old), Self::Node(new)) => old.to_settings().change_to(&new.to_settings()),
+            (Self::Node(old), Self::Node(new)) => old.settings.change_to(&new.settings),
             #[cfg(feature = "broker")]
-            (Self::Broker(old), Self::Broker(new)) => {
-                old.to_settings().change_to(&new.to_settings())
-            }
+            (Self::Broker(old), Self::Broker(new)) => old.config.change_to(&new.config),
             #[cfg(feature = "broker")]
             _ => Change::default(),
         }

@@ -60,7 +60,7 @@ impl NodeLoop {
         let reason = self.run_until_stopped().await;
         self.supervisor.notifier.stopping();
         if let StopReason::Signal = reason {
-            let deadline = self.node.operator().settings().config.leave.deadline;
+            let deadline = self.node.operator().settings().leave.deadline;
             output::note(format_args!(
                 "leaving the cluster within {deadline:?}; a second signal ends the node at once"
             ));
@@ -91,8 +91,7 @@ impl NodeLoop {
 
     fn print_start(&mut self) {
         let node = self.node.id();
-        let config = self.node.operator().settings().config;
-        let name = &*config.node.name;
+        let name = &*self.node.name();
         let cluster = self.node.operator().cluster();
         self.printer.print(&PrintedEvent::Started { node, name, cluster });
         for addr in self.node.addresses() {

@@ -248,10 +248,14 @@ mod tests {
             "log.level=debug",
         ];
         assert_eq!(sources.flags, expected);
-        let loaded = Sources { file: None, environment: Vec::new(), ..sources }
-            .load(&rumormill_registry::Registry::linked().unwrap());
+        let sources = Sources { file: None, environment: Vec::new(), ..sources };
+        let loaded = rumormill_node::config::Loaded::load(
+            &sources,
+            &Default::default(),
+            &rumormill_registry::Registry::linked().unwrap(),
+        );
         if rumormill_registry::Registry::linked().unwrap().contains("mem") {
-            assert_eq!(loaded.unwrap().config.listen.len(), 2);
+            assert_eq!(loaded.unwrap().settings.listen.len(), 2);
         }
     }
 
@@ -260,7 +264,12 @@ mod tests {
         let args = parse(&["--preset", "moon", "--set", "gossip.packet=1"]);
         let (sources, flag_names) = args.sources(None);
         let sources = Sources { file: None, environment: Vec::new(), ..sources };
-        let error = sources.load(&rumormill_registry::Registry::linked().unwrap()).unwrap_err();
+        let error = rumormill_node::config::Loaded::load(
+            &sources,
+            &Default::default(),
+            &rumormill_registry::Registry::linked().unwrap(),
+        )
+        .unwrap_err();
         let texts: Vec<_> = error.problems.iter().map(|it| flag_names.describe(it)).collect();
         assert!(texts.iter().any(|it| it.starts_with("--preset: node.preset is \"moon\"; write ")));
         assert!(texts.iter().any(|it| it.starts_with("--set: gossip.packet is \"1\", which ")));

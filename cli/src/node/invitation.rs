@@ -7,7 +7,7 @@ use std::{
 
 use rumormill_node::{
     Secret, Setup, SetupError,
-    config::Sources,
+    config::{Loaded, Sources},
     tickets::{Invitation, ParseError, StateDir},
 };
 use rumormill_registry::Registry;
@@ -140,13 +140,13 @@ impl Options<'_> {
         // These lists are signed by the issuer, whose place the secret has taken.
         sources.flags.retain(|flag| !flag.trim_start().starts_with(REVOCATIONS));
         sources.flags.push(format!("{REVOCATIONS}=[]"));
-        let loaded = sources.load_whole(registry).map_err(|error| {
+        let loaded = Loaded::load(&sources, &Default::default(), registry).map_err(|error| {
             let lines: Vec<_> = error.problems.iter().map(|it| self.names.describe(it)).collect();
             Error::Options { problems: lines.join("\n") }
         })?;
-        loaded.config.configure(registry)?;
-        self.setup.listen = loaded.config.listen;
-        self.setup.advertise = loaded.config.advertise;
+        loaded.settings.configure(registry)?;
+        self.setup.listen = loaded.settings.listen;
+        self.setup.advertise = loaded.settings.advertise;
         Ok(())
     }
 }

@@ -20,12 +20,13 @@ no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config
 new cluster with `rumormill init NAME`, or join one with the line of `rumormill invite`";
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
-        let mut loaded = sources.load_whole(registry)?;
+        let mut loaded = Self::load(sources, &Default::default(), registry)?;
         let is_set = |it: &Setting| &*it.key == "node.name" && it.origin != Origin::Default;
-        let has_name = !loaded.config.node.name.is_empty() || loaded.settings().iter().any(is_set);
+        let has_name =
+            !loaded.settings.node.name.is_empty() || loaded.settings().iter().any(is_set);
         // The nodes of a cluster on one machine would all have the same name.
-        if !has_name && loaded.config.node.preset != Preset::Local {
-            loaded.config.node.name = defaults::host_name();
+        if !has_name && loaded.settings.node.preset != Preset::Local {
+            loaded.settings.node.name = defaults::host_name();
         }
         Ok(loaded)
     }
@@ -39,11 +40,11 @@ new cluster with `rumormill init NAME`, or join one with the line of `rumormill 
     }
 
     fn log(&self) -> &Log {
-        &self.config.log
+        &self.settings.log
     }
 
     fn admin(&mut self) -> &mut config::Admin {
-        &mut self.config.admin
+        &mut self.settings.admin
     }
 
     #[cfg(feature = "admin")]
@@ -52,7 +53,7 @@ new cluster with `rumormill init NAME`, or join one with the line of `rumormill 
     }
 
     fn watched_files(&self) -> Vec<PathBuf> {
-        self.to_settings().watched_files()
+        self.settings.watched_files()
     }
 }
 

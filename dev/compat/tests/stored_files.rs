@@ -15,7 +15,7 @@ use std::{
 
 use rumormill::{
     broker::{Broker, Config},
-    config::Sources,
+    config::{Loaded, Sources},
     endpoint::{Admission, Revocations, Ticket, Tickets, seal::Cluster},
     identity::{PublicKey, SecretKey},
 };
@@ -25,7 +25,7 @@ use tokio::task::spawn_blocking;
 #[test]
 fn every_key_of_a_node_is_known() -> Outcome {
     check_config("v0_1/node.toml", |sources| {
-        sources.load(&rumormill::registry()?)?;
+        Loaded::load(&sources, &Default::default(), &rumormill::registry()?)?;
         Ok(())
     })
 }

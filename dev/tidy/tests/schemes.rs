@@ -97,7 +97,6 @@ const LISTED: &[(&str, usize, &str)] = &[
     ("node/src/admin/addr.rs", 2, "the admin API uses no transport"),
     ("node/src/config/broker.rs", 2, "keys that take a socket or a socket file"),
     ("node/src/config/checks/listeners.rs", 2, "keys that take a socket or a socket file"),
-    ("node/src/config/conversion.rs", 1, "where `Config` keeps the key relay"),
     ("node/src/config/key.rs", 1, "an example in a message"),
     ("node/src/config/nats_listener.rs", 2, "the listeners for NATS use no transport"),
     ("node/src/config/rule/text.rs", 1, "an example in a message"),

@@ -91,13 +91,8 @@ enum RumorRejection {
 }
 
 impl Broadcaster {
-    pub(crate) fn new(
-        config: &Config,
-        quota: QuotaConfig,
-        own: &Record,
-        now: Time,
-        rng: &mut dyn Rng,
-    ) -> Self {
+    pub(crate) fn new(config: &Config, own: &Record, now: Time, rng: &mut dyn Rng) -> Self {
+        let quota = QuotaConfig::from(&config.rumors);
         let epoch = own.version.epoch;
         let interval = config.rumors.repair_interval.unwrap_or_default();
         Self {

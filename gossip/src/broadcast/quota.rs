@@ -138,7 +138,8 @@ mod tests {
 
     #[test]
     fn a_burst_passes_and_then_the_rate() {
-        let config = Dissemination { per_second: 10, burst: 20, ..Dissemination::default() };
+        let config =
+            Dissemination { per_second: Some(10), burst: Some(20), ..Dissemination::default() };
         let (quota, mut usage) = (Quota::new(QuotaConfig::from(&config), 1), QuotaUsage::default());
         assert_eq!(burst(&mut usage, quota, 0, at(0)), 20);
         assert_eq!(usage.wait(0, quota, at(0)), Duration::from_millis(100));
@@ -153,9 +154,9 @@ mod tests {
     #[test]
     fn bytes_count_and_the_longest_always_passes_once() {
         let config = Dissemination {
-            per_second: 1000,
-            burst: 1000,
-            bytes_per_second: 1000,
+            per_second: Some(1000),
+            burst: Some(1000),
+            bytes_per_second: Some(1000),
             longest: 5000,
             ..Dissemination::default()
         };
@@ -169,9 +170,9 @@ mod tests {
     fn zero_and_huge_rates_do_not_panic() {
         for count in [0, 1, usize::MAX] {
             let config = Dissemination {
-                per_second: count,
-                burst: count,
-                bytes_per_second: count,
+                per_second: Some(count),
+                burst: Some(count),
+                bytes_per_second: Some(count),
                 longest: 1,
                 ..Dissemination::default()
             };

@@ -4,10 +4,12 @@ use crate::config::Dissemination;
 
 /// The three values of a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct QuotaValues {
-    pub(crate) per_second: usize,
-    pub(crate) burst: usize,
-    pub(crate) bytes_per_second: usize,
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct QuotaValues {
+    pub per_second: usize,
+    pub burst: usize,
+    pub bytes_per_second: usize,
 }
 
 /// The default quota.
@@ -19,26 +21,14 @@ const LOW_QUOTA: QuotaValues =
 /// The rumors that version 0.12 gossips in a second by default.
 const GOSSIPED_PER_SECOND: usize = 100;
 
-/// The values of the quota that a user has set. They apply as given even if they equal their defaults.
-// Complete: it has a flag for each value of the quota in `Dissemination`.
-#[derive(Clone, Copy, Debug, Default)]
-#[doc(hidden)]
-pub struct ChosenQuota {
-    /// Whether [`Dissemination::per_second`] is set.
-    pub per_second: bool,
-    /// Whether [`Dissemination::burst`] is set.
-    pub burst: bool,
-    /// Whether [`Dissemination::bytes_per_second`] is set.
-    pub bytes_per_second: bool,
-}
-
 /// What a [`Quota`](super::quota::Quota) is computed from.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QuotaConfig {
     pub(crate) values: QuotaValues,
     pub(crate) max_len: usize,
     pub(crate) max_batch: usize,
-    chosen: ChosenQuota,
+    /// The values with the lower defaults.
+    low: QuotaValues,
 }
 
 impl QuotaValues {
@@ -48,29 +38,12 @@ impl QuotaValues {
             && self.burst >= HIGH_QUOTA.burst
             && self.bytes_per_second >= HIGH_QUOTA.bytes_per_second
     }
-
-    /// Replaces each value of `from` with that of `to`, unless it is chosen.
-    fn lowered(self, from: Self, to: Self, chosen: ChosenQuota) -> Self {
-        let lowered = |field: fn(Self) -> usize, is_chosen: bool| {
-            if field(self) == field(from) && !is_chosen { field(to) } else { field(self) }
-        };
-        Self {
-            per_second: lowered(|quota| quota.per_second, chosen.per_second),
-            burst: lowered(|quota| quota.burst, chosen.burst),
-            bytes_per_second: lowered(|quota| quota.bytes_per_second, chosen.bytes_per_second),
-        }
-    }
 }
 
 impl QuotaConfig {
-    pub(crate) fn new(config: &Dissemination, chosen: ChosenQuota) -> Self {
-        let max_batch = config.max_batch();
-        Self { values: config.quota(), max_len: config.longest, max_batch, chosen }
-    }
-
     /// Returns the quota of rumors, and of topics while a member lacks the feature `HIGH_QUOTA`.
     pub(crate) fn low(self) -> Self {
-        Self { values: self.values.lowered(HIGH_QUOTA, LOW_QUOTA, self.chosen), ..self }
+        Self { values: self.low, ..self }
     }
 
     /// Returns the highest quota of topics. One value below its default lowers the other defaults, too.
@@ -85,10 +58,14 @@ impl QuotaConfig {
     }
 }
 
-#[cfg(test)]
 impl From<&Dissemination> for QuotaConfig {
     fn from(config: &Dissemination) -> Self {
-        Self::new(config, ChosenQuota::default())
+        Self {
+            values: config.quota(),
+            max_len: config.longest,
+            max_batch: config.max_batch(),
+            low: config.quota_or(LOW_QUOTA),
+        }
     }
 }
 
@@ -97,32 +74,27 @@ mod tests {
     use super::*;
 
     /// The values for topics and for rumors.
-    fn values(config: &Dissemination, chosen: ChosenQuota) -> [QuotaValues; 2] {
-        let quota = QuotaConfig::new(config, chosen);
+    fn values(config: &Dissemination) -> [QuotaValues; 2] {
+        let quota = QuotaConfig::from(config);
         [quota.for_topics(), quota.low()].map(|quota| quota.values)
     }
 
     #[test]
     fn the_defaults_count_as_less_for_rumors() {
-        let all = values(&Dissemination::default(), ChosenQuota::default());
-        assert_eq!(all, [HIGH_QUOTA, LOW_QUOTA]);
+        assert_eq!(values(&Dissemination::default()), [HIGH_QUOTA, LOW_QUOTA]);
     }
 
     #[test]
     fn a_chosen_default_applies_as_given_and_leaves_the_other_values_alone() {
-        let chosen = ChosenQuota { burst: true, ..ChosenQuota::default() };
+        let config = Dissemination { burst: Some(HIGH_QUOTA.burst), ..Dissemination::default() };
         let expected =
             [HIGH_QUOTA, LOW_QUOTA].map(|quota| QuotaValues { burst: HIGH_QUOTA.burst, ..quota });
-        assert_eq!(values(&Dissemination::default(), chosen), expected);
+        assert_eq!(values(&config), expected);
     }
 
     #[test]
-    fn any_other_value_means_the_same_whether_it_is_chosen_or_not() {
-        for per_second in [1, 100, 5000, 119_999, 120_001] {
-            let config = Dissemination { per_second, ..Dissemination::default() };
-            let chosen = ChosenQuota { per_second: true, ..ChosenQuota::default() };
-            let unchosen = values(&config, ChosenQuota::default());
-            assert_eq!(values(&config, chosen), unchosen, "{per_second}");
-        }
+    fn one_value_below_its_default_lowers_the_other_defaults() {
+        let config = Dissemination { per_second: Some(119_999), ..Dissemination::default() };
+        assert_eq!(values(&config), [QuotaValues { per_second: 119_999, ..LOW_QUOTA }; 2]);
     }
 }

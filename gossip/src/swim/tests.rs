@@ -511,9 +511,9 @@ fn senseless(time: Duration, factor: f64, count: usize) -> Config {
         leave_asked: count,
         rumors: Dissemination {
             longest: count,
-            per_second: count,
-            burst: count,
-            bytes_per_second: count,
+            per_second: Some(count),
+            burst: Some(count),
+            bytes_per_second: Some(count),
             kept: time,
             kept_bytes: count,
             repair_interval: Some(time),

@@ -17,7 +17,7 @@ use super::{
     advertise::{advertised, candidates, external, fitting, is_loopback, unspecified, usable},
     interfaces::InterfaceAddress,
 };
-use crate::config::{Config, NatsListener};
+use crate::config::{NatsListener, Settings};
 
 /// The addresses at which a node and its broker listen, as bound.
 #[derive(Clone, Copy)]
@@ -92,13 +92,13 @@ impl MachineIps {
 impl OwnProfile {
     /// Returns what a node with this configuration advertises if it listens at `bound`.
     pub(crate) fn new(
-        config: &Config,
+        settings: &Settings,
         bound: Bound<'_>,
         ips: MachineIps,
         metadata: Bytes,
     ) -> Result<Self, ProfileError> {
-        let addresses = packed_addresses(config, bound, &ips);
-        let profile = Profile { name: config.node.name.clone(), addresses, metadata };
+        let addresses = packed_addresses(settings, bound, &ips);
+        let profile = Profile { name: settings.node.name.clone(), addresses, metadata };
         profile.check()?;
         Ok(Self { profile, ips, has_logged_omitted: false })
     }
@@ -110,8 +110,8 @@ impl OwnProfile {
     }
 
     /// Logs once that the record has no room for all addresses of the listeners.
-    pub(crate) fn log_omitted(&mut self, config: &Config, bound: &[Addr]) {
-        if self.has_logged_omitted || !config.advertise.is_empty() {
+    pub(crate) fn log_omitted(&mut self, settings: &Settings, bound: &[Addr]) {
+        if self.has_logged_omitted || !settings.advertise.is_empty() {
             return;
         }
         let mut omitted = candidates(bound, &self.ips.usable);
@@ -148,8 +148,12 @@ impl Bound<'_> {
 /// Returns the addresses for a node's record: the configured ones, or else where it listens, and then
 /// those of its broker and the entry with its features, as far as there is room. Gossip adds the features
 /// to a record whose places are all taken.
-pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineIps) -> Vec<Bytes> {
-    let (mut own, needed): (Vec<_>, _) = match &*config.advertise {
+pub(crate) fn packed_addresses(
+    settings: &Settings,
+    bound: Bound<'_>,
+    ips: &MachineIps,
+) -> Vec<Bytes> {
+    let (mut own, needed): (Vec<_>, _) = match &*settings.advertise {
         [] => {
             let addrs = fitting(ips.by_priority(bound.node));
             (addrs.iter().filter_map(pack).collect(), bound.node.len())
@@ -165,7 +169,7 @@ pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineI
     let announced = bound
         .broker
         .iter()
-        .filter_map(|addr| announced(bound.registry, addr, &config.advertise, &ips.usable));
+        .filter_map(|addr| announced(bound.registry, addr, &settings.advertise, &ips.usable));
     let mut entries: Vec<_> = announced.filter_map(|addr| pack_broker(&addr)).collect();
     // Last, since gossip finds room for them in any case.
     entries.push(pack_features(Features::SUPPORTED));
@@ -176,7 +180,7 @@ pub(crate) fn packed_addresses(config: &Config, bound: Bound<'_>, ips: &MachineI
     while needed.max(MIN_OWN_ADDRESSES) < own.len() && !fits(&own, &entries) {
         own.pop();
     }
-    if config.advertise.is_empty() {
+    if settings.advertise.is_empty() {
         let order: Vec<_> = ips.in_order(bound.node).iter().filter_map(pack).collect();
         own.sort_by_key(|addr| order.iter().position(|other| other == addr));
     }
@@ -224,10 +228,7 @@ mod tests {
     use rumormill_gossip::unpack_features;
 
     use super::*;
-    use crate::{
-        addresses::advertise::tests::machine,
-        config::{Admission, Preset},
-    };
+    use crate::{addresses::advertise::tests::machine, config::Preset};
 
     /// Returns how many addresses the node advertises, and those of its broker.
     fn record(advertise: &str, node: &str, broker: &str) -> (usize, String) {
@@ -240,10 +241,7 @@ mod tests {
         let parse = |text: &str| -> Vec<Addr> {
             text.split_whitespace().map(|addr| addr.parse().unwrap()).collect()
         };
-        let config = Config {
-            advertise: parse(advertise),
-            ..Config::preset("c", Admission::Open, Preset::Lan)
-        };
+        let settings = Settings { advertise: parse(advertise), ..Settings::open("c", Preset::Lan) };
         let usable = (1..=9).map(|last| IpAddr::from([10, 0, 0, last])).collect();
         let bound = Bound {
             node: &parse(node),
@@ -251,7 +249,7 @@ mod tests {
             registry: &Registry::of([]).unwrap(),
         };
         OwnProfile::new(
-            &config,
+            &settings,
             bound,
             MachineIps { usable, ..MachineIps::default() },
             Bytes::new(),
@@ -261,7 +259,7 @@ mod tests {
 
     #[test]
     fn a_preferred_address_gets_room_and_changes_no_order() {
-        let config = Config::preset("c", Admission::Open, Preset::Lan);
+        let settings = Settings::open("c", Preset::Lan);
         let node = ["tcp://0.0.0.0:1", "udp://0.0.0.0:1"].map(|addr| addr.parse().unwrap());
         let bound = Bound {
             node: &node,
@@ -281,7 +279,7 @@ mod tests {
                 preferred: preferred.iter().map(ip).collect(),
                 ..MachineIps::default()
             };
-            let own = OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap();
+            let own = OwnProfile::new(&settings, bound, ips, Bytes::new()).unwrap();
             let found: Vec<_> = own.addresses().iter().map(|addr| addr.rest().to_owned()).collect();
             assert_eq!(found, expected.map(|last| format!("10.0.0.{last}:1")), "{preferred:?}");
             assert_eq!(own.broker_addresses()[0].rest(), "10.0.0.1:2");
@@ -290,7 +288,7 @@ mod tests {
 
     /// Returns what a node with a broker advertises that has these transports in both IP versions.
     fn of_dual_stack(schemes: &[&str], ips: MachineIps) -> Vec<String> {
-        let config = Config::preset("c", Admission::Open, Preset::Lan);
+        let settings = Settings::open("c", Preset::Lan);
         let of_host = |host| schemes.iter().map(move |scheme| Addr::new(scheme, host).unwrap());
         let node: Vec<_> = ["0.0.0.0:1", "[::]:1"].into_iter().flat_map(of_host).collect();
         let bound = Bound {
@@ -298,7 +296,7 @@ mod tests {
             broker: &["tcp://0.0.0.0:2".parse().unwrap()],
             registry: &Registry::of([]).unwrap(),
         };
-        let own = OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap();
+        let own = OwnProfile::new(&settings, bound, ips, Bytes::new()).unwrap();
         own.addresses().iter().map(Addr::to_string).collect()
     }
 
@@ -351,11 +349,11 @@ mod tests {
 
     #[test]
     fn a_path_of_the_transport_is_advertised() {
-        let mut config = Config::preset("c", Admission::Open, Preset::Lan);
-        config.transports.entry("ws".into()).or_default().insert("path", "/gossip");
+        let mut settings = Settings::open("c", Preset::Lan);
+        settings.transports.entry("ws".into()).or_default().insert("path", "/gossip");
         let node = ["ws://10.0.0.1:1?path=/gossip".parse().unwrap()];
         let own = OwnProfile::new(
-            &config,
+            &settings,
             Bound { node: &node, broker: &[], registry: &Registry::of([]).unwrap() },
             MachineIps::default(),
             Bytes::new(),

@@ -10,33 +10,33 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort, with_causes};
 
 use super::advertise::is_loopback;
-use crate::config::Config;
+use crate::config::Settings;
 
 /// Logs a warning with the remedy for each address that members cannot dial.
 pub(crate) fn warn_of_undiallable(
     registry: &Registry,
-    config: &Config,
+    settings: &Settings,
     bound: &[Addr],
     advertised: &[Addr],
 ) {
     // With `advertise`, members do not learn the addresses of the listeners.
-    let listeners = if config.advertise.is_empty() { bound } else { &[] };
+    let listeners = if settings.advertise.is_empty() { bound } else { &[] };
     let of_listeners =
         listeners.iter().filter_map(|addr| Some((addr, listener_problem(registry, addr)?)));
     of_listeners.for_each(|(addr, problem)| warn(addr, &problem));
 
     let check = |addr: &Addr| {
         let transport = registry.transport(addr.scheme()).ok()?;
-        Some((addr.clone(), config.reach.check_unresolved(addr, &transport)))
+        Some((addr.clone(), settings.reach.policy().check_unresolved(addr, &transport)))
     };
     let checked: Vec<_> = advertised.iter().filter_map(check).collect();
     // Beside an allowed address, listeners have others that the operator has not chosen, such as that of a bridge.
-    let is_needed = !config.advertise.is_empty() || checked.iter().all(|(_, it)| it.is_err());
+    let is_needed = !settings.advertise.is_empty() || checked.iter().all(|(_, it)| it.is_err());
     for (addr, result) in checked {
         match result {
             Ok(None) => (),
             Ok(Some(name)) => {
-                drop(tokio::spawn(boxed(check_name(addr, name, config.reach.clone()))))
+                drop(tokio::spawn(boxed(check_name(addr, name, settings.reach.policy()))))
             }
             Err(denied) => {
                 if let Some(problem) = policy_problem(&addr, &denied, is_needed) {

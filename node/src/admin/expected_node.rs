@@ -13,17 +13,17 @@ use rumormill_transport_api::{Addr, HostPort, excerpt};
 
 use super::{AdminAddr, default_socket};
 use crate::{
-    config::{Config, Loaded},
+    config::{Loaded, Settings},
     json::{NodeInfo, Process},
 };
 
 /// The node of a configuration's file.
 #[derive(Debug)]
-#[doc(hidden)] // For the program's option --config.
+#[doc(hidden)] // For the program's option --settings.
 pub struct ExpectedNode {
     pub(super) file: PathBuf,
     /// What the file says, if it is valid.
-    config: Option<Config>,
+    settings: Option<Settings>,
     /// The id of its key, if it has a lasting one.
     node: Option<String>,
 }
@@ -32,9 +32,9 @@ impl ExpectedNode {
     /// Returns the node of a file, with what was loaded from that.
     pub fn new(file: PathBuf, loaded: Option<&Loaded>) -> Self {
         let has_key =
-            |loaded: &&Loaded| loaded.config.node.identity.as_deref().is_some_and(Path::exists);
+            |loaded: &&Loaded| loaded.settings.node.identity.as_deref().is_some_and(Path::exists);
         let node = loaded.filter(has_key).map(|loaded| loaded.files.key.node().to_string());
-        Self { file, config: loaded.map(|loaded| loaded.config.clone()), node }
+        Self { file, settings: loaded.map(|loaded| loaded.settings.clone()), node }
     }
 
     /// Checks the file from which a process has started. Returns `None` if that does not decide.
@@ -43,7 +43,7 @@ impl ExpectedNode {
         addr: &AdminAddr,
         process: &Process,
     ) -> Option<Result<(), String>> {
-        match (&*process.kind, &self.config) {
+        match (&*process.kind, &self.settings) {
             ("node", _) => self.check_file(addr, process),
             (_, Some(_)) => Some(Err("it is a broker".into())),
             // The file of a broker is no valid file of a node, so the address was given beside it.
@@ -70,16 +70,16 @@ impl ExpectedNode {
 
     /// Compares the file with what a node says of itself.
     pub(super) fn check_node(&self, info: &NodeInfo) -> Result<(), String> {
-        let config = self.config.as_ref().ok_or("that file is not valid")?;
-        let name = &*config.node.name;
+        let settings = self.settings.as_ref().ok_or("that file is not valid")?;
+        let name = &*settings.node.name;
         let is_bound = |addr: &&Addr| info.listen.iter().any(|bound| may_be_bound_as(addr, bound));
-        if *config.node.cluster != info.cluster {
+        if *settings.node.cluster != info.cluster {
             Err(format!("it is in the cluster \"{}\"", excerpt(&info.cluster)))
         } else if let Some(node) = &self.node {
             if *node == info.node { Ok(()) } else { Err("it has another key".into()) }
         } else if !name.is_empty() && name != info.name {
             Err(format!("it has the name \"{}\"", excerpt(&info.name)))
-        } else if let Some(addr) = config.listen.iter().find(|addr| !is_bound(addr)) {
+        } else if let Some(addr) = settings.listen.iter().find(|addr| !is_bound(addr)) {
             Err(format!("it does not listen at {}", addr.redacted()))
         } else {
             Ok(())
@@ -113,7 +113,7 @@ fn file_in_command_line(Process { kind, pid, .. }: &Process) -> Option<PathBuf> 
     let variables = fs::read(process.join("environ")).ok().filter(|_| !args.is_empty())?;
     let variables = String::from_utf8_lossy(&variables);
     let variable = || variables.split('\0').find_map(|it| it.strip_prefix("RUMORMILL_CONFIG="));
-    let named = option("--config").or_else(variable).or_else(|| option("--optional-config"))?;
+    let named = option("--settings").or_else(variable).or_else(|| option("--optional-settings"))?;
     let file = fs::read_link(process.join("cwd")).ok()?.join(named);
     file.is_file().then_some(file)
 }
@@ -129,8 +129,9 @@ mod tests {
     fn a_node_that_names_no_file_is_compared_with_the_settings() {
         let flags = ["node.cluster=c", "admission=open", "node.name=a"].map(String::from).into();
         let sources = Sources { flags, ..Sources::default() };
-        let mut loaded = sources.load_whole(&Registry::linked().unwrap()).unwrap();
-        loaded.config.listen = vec!["tcp://127.0.0.1:1".parse().unwrap()];
+        let mut loaded =
+            Loaded::load(&sources, &Default::default(), &Registry::linked().unwrap()).unwrap();
+        loaded.settings.listen = vec!["tcp://127.0.0.1:1".parse().unwrap()];
         let expected = ExpectedNode::new("a.toml".into(), Some(&loaded));
         let check = |cluster: &str, name: &str, port: u16| {
             let listen = vec![format!("tcp://127.0.0.1:{port}")];
@@ -156,7 +157,7 @@ mod tests {
         fs::write(&own, "").unwrap();
         fs::write(&other, "").unwrap();
         let mut command = Command::new("sh");
-        command.args(["-c", "echo; read line", "node", "--name", "x", "--config", "a.toml"]);
+        command.args(["-c", "echo; read line", "node", "--name", "x", "--settings", "a.toml"]);
         command.current_dir(&folder).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
         child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();

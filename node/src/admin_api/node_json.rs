@@ -63,7 +63,7 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         certificate_expires: operator.certificate_expires().map(|end| end.to_string()),
         secrets: node.admitter().secret_fingerprints(),
         issuers: node.admitter().count_by_issuer(&live),
-        permissive: operator.settings().permissive_admission,
+        permissive: operator.settings().admission.permissive,
         rumors_lost: metrics.gossip.rumors_lost,
         joining: !node.has_joined() || node.join_status().misses_cluster(&others),
         join_attempts: operator.join_attempts().iter().map(join_attempt).collect(),

@@ -60,7 +60,7 @@ fn is_silent(node: &Node, member: &MemberInfo) -> bool {
 /// Whether a live member answers. Its status does not show that, since members are probed one by one.
 fn has_witness(node: &Node, members: &[MemberInfo]) -> bool {
     let live = || members.iter().filter(|it| it.status().is_live()).map(|it| it.node);
-    let limit = node.operator().settings().config.gossip.probe_interval * WITNESS_INTERVALS;
+    let limit = node.operator().settings().gossip.probe_interval * WITNESS_INTERVALS;
     let is_heard = |id| {
         let silence = node.endpoint().peer_status(id).and_then(|status| status.last_heard);
         silence.is_some_and(|silence| silence <= limit)

@@ -34,7 +34,7 @@ use tracing::warn;
 
 use self::{other_issuers::OtherIssuers, renewal::Lifetime};
 use crate::{
-    config::{Issuing, Loaded},
+    config::{Issuing, Loaded, Settings},
     tickets::{
         Issued, IssuerKey, Ledger, StateDir, StateError, is_ticket_text,
         journal::{Journal, Record},
@@ -110,7 +110,7 @@ impl Admitter {
             removed: Mutex::default(),
             issued: Mutex::default(),
             other_issuers: Mutex::default(),
-            state_dir: loaded.to_settings().state_dir.map(StateDir::new),
+            state_dir: loaded.settings.node.state_dir.as_ref().map(StateDir::new),
             disk: Mutex::default(),
             learned_lifetime: Mutex::default(),
         };
@@ -295,20 +295,19 @@ impl Admitter {
 
 impl Policy {
     fn of(loaded: &Loaded) -> Arc<Self> {
-        let settings = loaded.to_settings();
-        let node = settings.config.node;
-        let in_state_dir = settings.state_dir.map(|dir| StateDir::new(dir).journal_file());
-        let beside_key = settings.issuer_key.as_deref().map(journal_beside);
+        let Settings { node, admission, .. } = loaded.to_settings();
+        let in_state_dir = node.state_dir.map(|dir| StateDir::new(dir).journal_file());
+        let beside_key = admission.issuer_key.as_deref().map(journal_beside);
         Arc::new(Self {
             rules: loaded.files.admission.clone(),
             issuing: loaded.issuing.clone(),
-            is_permissive: settings.permissive_admission,
+            is_permissive: admission.permissive,
             is_self_issued: loaded.issuing.own_ticket(loaded.files.key.node(), "", 0).is_some(),
-            ledger: settings.issuer_key.as_deref().map(Ledger::of_key),
+            ledger: admission.issuer_key.as_deref().map(Ledger::of_key),
             journal: in_state_dir.or(beside_key).map(Journal::new),
             ticket_file: node.ticket.filter(|file| !file.to_str().is_some_and(is_ticket_text)),
             name: node.name,
-            lifetime: settings.ticket_lifetime.as_secs(),
+            lifetime: node.ticket_lifetime.as_secs(),
         })
     }
 

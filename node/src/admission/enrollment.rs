@@ -19,7 +19,7 @@ use tracing::warn;
 
 use self::{client::Client, config_file::ConfigFile, resident::Resident};
 use crate::{
-    config::{self, Config, Fault, Loaded, Origin, Preset},
+    config::{self, Fault, Loaded, Origin, Preset, Settings},
     tickets::{
         Invitation, IssueRefusal, KeyOrigin, StateDir, StateError, StateLock, has_secret,
         replace_file, replace_key,
@@ -360,10 +360,10 @@ impl Setup {
         registry: &Registry,
         counts: fn(&Fault) -> bool,
     ) -> Result<(), SetupError> {
-        let mut config = Config::new("setup", config::Admission::Open);
-        config.listen.clone_from(&self.listen);
-        config.advertise.clone_from(&self.advertise);
-        let Err(mut error) = Loaded::of(config, registry) else { return Ok(()) };
+        let mut settings = Settings::open("setup", Preset::Lan);
+        settings.listen.clone_from(&self.listen);
+        settings.advertise.clone_from(&self.advertise);
+        let Err(mut error) = Loaded::of(settings, registry) else { return Ok(()) };
         error.problems.retain(|problem| counts(&problem.fault));
         error.problems.iter_mut().for_each(|problem| problem.origin = Origin::Default);
         if error.problems.is_empty() { Ok(()) } else { Err(SetupError::Addresses(error)) }

@@ -2,21 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use rumormill_broker::{Access, Broker, Config, TopicConfig, TopicName};
+use rumormill_broker::{Access, Broker, TopicConfig, TopicName};
 use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort, NodeId, excerpt};
 use tracing::warn;
 
-use crate::config::{BrokerSettings, loopback::is_in_network};
+use crate::config::{self, loopback::is_in_network};
 
-/// Returns the configuration with which a broker runs. An open one admits all clients where a topic has no list.
-pub(super) fn opened(mut config: Config, settings: &BrokerSettings) -> Config {
-    let all = config.topics.values_mut().flat_map(|it| [&mut it.publish, &mut it.subscribe]);
+/// Returns the settings with which a broker runs. An open one admits all clients where a topic has no list.
+pub(super) fn opened(mut settings: config::Broker) -> config::Broker {
+    let topics = settings.config.topics.values_mut();
+    let all = topics.flat_map(|it| [&mut it.publish, &mut it.subscribe]);
     for access in all.filter(|access| settings.open && **access == Access::Trusted) {
         *access = Access::Anybody;
     }
-    config
+    settings
 }
 
 /// Logs one line about who is admitted: at the start, and after each reload that admits more clients.
@@ -50,7 +51,7 @@ impl AccessLog {
     }
 
     /// Logs what the current configuration admits beyond the last one.
-    pub(super) fn report(&self, broker: &Broker, settings: &BrokerSettings) {
+    pub(super) fn report(&self, broker: &Broker, settings: &config::Broker) {
         let addr = &self.addr;
         let (members, key) = match self.host {
             Some(_) => ("members of the cluster, ", "broker.open = true"),

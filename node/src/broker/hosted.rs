@@ -12,7 +12,7 @@ use rumormill_transport_api::{Addr, NodeId};
 use super::access::{self, AccessLog};
 use crate::{
     certificate_expiry,
-    config::{self, BrokerSettings, NeedsRestart, broker::carry_frames},
+    config::{self, NeedsRestart, broker::carry_frames},
     live_certificates::LiveCertificates,
 };
 
@@ -29,8 +29,7 @@ pub(crate) struct HostedBroker {
 /// What the configuration of a node or of a broker server says about its broker.
 pub(crate) struct BrokerSetup {
     key: Option<SecretKey>,
-    config: Config,
-    settings: BrokerSettings,
+    settings: config::Broker,
     certificates: Option<LiveCertificates>,
     /// The node that hosts it, if any.
     host: Option<NodeId>,
@@ -61,7 +60,6 @@ impl HostedBroker {
     /// its addresses as bound.
     pub(crate) async fn start(
         registry: Registry,
-        addrs: &[Addr],
         mut setup: BrokerSetup,
     ) -> Result<(Self, Vec<Addr>), HostError> {
         setup.certificates = setup.follow_certificates();
@@ -70,9 +68,9 @@ impl HostedBroker {
         let key = setup.key.clone().unwrap_or_else(SecretKey::generate);
         let registry = registry.with_credentials(key.credentials().into());
         let registry =
-            prepare(registry, addrs, &setup).map_err(|error| HostError::Registry(error.into()))?;
-        let broker =
-            Broker::start(registry.clone(), setup.key, setup.config).map_err(HostError::Config)?;
+            prepare(registry, &setup).map_err(|error| HostError::Registry(error.into()))?;
+        let broker = Broker::start(registry.clone(), setup.key, setup.settings.config.clone())
+            .map_err(HostError::Config)?;
         if let Some(host) = setup.host {
             broker.set_members(ClusterMembers {
                 live: [host].into(),
@@ -85,7 +83,7 @@ impl HostedBroker {
         if !setup.settings.uplink.is_empty() {
             broker.attach(&setup.settings.uplink).await.map_err(HostError::Uplink)?;
         }
-        let bound = listen(&broker, addrs).await.map_err(HostError::Listen)?;
+        let bound = listen(&broker, &setup.settings.listen).await.map_err(HostError::Listen)?;
         let access_log = AccessLog::of(&broker, &registry, setup.host);
         if let Some(log) = &access_log {
             log.report(&broker, &setup.settings);
@@ -109,7 +107,7 @@ impl HostedBroker {
     /// [`NeedsRestart`] if a topic allows messages that are longer than the window.
     pub(crate) fn check(&self, setup: &BrokerSetup) -> Result<Config, NeedsRestart> {
         let window = self.broker.config().limits.publish_window;
-        let mut config = setup.config.clone();
+        let mut config = setup.settings.config.clone();
         let too_long = config.topics.iter().find(|(_, topic)| topic.max_message_size > window);
         if let Some((name, _)) = too_long {
             return Err(NeedsRestart {
@@ -154,40 +152,32 @@ impl BrokerSetup {
 
 impl From<&config::Loaded> for BrokerSetup {
     fn from(loaded: &config::Loaded) -> Self {
-        let settings = loaded.to_settings();
         Self {
             key: Some(loaded.files.key.clone()),
-            config: access::opened(settings.config.broker.config, &settings.broker),
             host: Some(loaded.files.key.node()),
-            settings: settings.broker,
-            certificates: loaded.certificates().cloned(),
+            settings: access::opened(loaded.settings.broker.clone()),
+            certificates: loaded.checked.certificates.clone(),
         }
     }
 }
 
 impl From<&config::broker::Loaded> for BrokerSetup {
     fn from(loaded: &config::broker::Loaded) -> Self {
-        let settings = loaded.to_settings();
         Self {
-            key: loaded.files.key.clone(),
-            config: access::opened(settings.config.broker, &settings.broker),
+            key: loaded.key.clone(),
             host: None,
-            settings: settings.broker,
-            certificates: loaded.certificates().cloned(),
+            settings: access::opened(loaded.config.hosted()),
+            certificates: loaded.checked.certificates.clone(),
         }
     }
 }
 
 /// Gives the transports the certificates of the broker, and room for its longest message.
-fn prepare(
-    registry: Registry,
-    addrs: &[Addr],
-    setup: &BrokerSetup,
-) -> rumormill_registry::Result<Arc<Registry>> {
+fn prepare(registry: Registry, setup: &BrokerSetup) -> rumormill_registry::Result<Arc<Registry>> {
     if let Some(certificates) = &setup.certificates {
         registry.configure_secure(|context| certificates.add_to(context))?;
     }
-    carry_frames(&registry, addrs, setup.config.limits.max_frame())?;
+    carry_frames(&registry, &setup.settings.listen, setup.settings.config.limits.max_frame())?;
     Ok(registry.into())
 }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use rumormill_broker::{Broker, StopReport};
-use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::sync::{OnceCell, watch};
@@ -26,7 +26,7 @@ use crate::{
     broker::{hosted::HostedBroker, metrics::broker_page},
     config::{
         AdminTokens, Difference, Token,
-        broker::{Config, Loaded, Settings},
+        broker::{Config, Loaded},
     },
     metrics::{AdmissionMetrics, build_page},
 };
@@ -64,7 +64,7 @@ pub(crate) struct WeakBrokerServer(std::sync::Weak<Inner>);
 
 struct Inner {
     hosted: HostedBroker,
-    settings: Mutex<Settings>,
+    config: Mutex<Config>,
     tokens: watch::Sender<AdminTokens>,
     is_stopping: AtomicBool,
     report: OnceCell<StopReport>,
@@ -79,15 +79,14 @@ impl BrokerServer {
         registry: Registry,
         loaded: &Loaded,
     ) -> Result<Self, StartError> {
-        let settings = loaded.to_settings();
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
-        settings.config.configure(&registry)?;
-        let addrs = settings.config.addresses().map_err(StartError::Address)?;
-        let (hosted, _) = HostedBroker::start(registry, &addrs, loaded.into()).await?;
+        loaded.config.configure(&registry)?;
+        loaded.config.addresses().map_err(StartError::Address)?;
+        let (hosted, _) = HostedBroker::start(registry, loaded.into()).await?;
         Ok(Self(Arc::new(Inner {
             hosted,
-            settings: Mutex::new(settings),
-            tokens: watch::Sender::new(loaded.admin_tokens()),
+            config: Mutex::new(loaded.config.clone()),
+            tokens: watch::Sender::new(loaded.checked.tokens.clone()),
             is_stopping: AtomicBool::new(false),
             report: OnceCell::new(),
             has_stopped: watch::Sender::new(false),
@@ -112,13 +111,8 @@ impl BrokerServer {
     }
 
     /// The settings that are in force.
-    pub fn settings(&self) -> Settings {
-        self.0.settings().clone()
-    }
-
-    /// Those of the [`settings`](Self::settings) that version 0.2 has.
     pub fn config(&self) -> Config {
-        self.0.settings().to_released()
+        self.0.config.lock().clone()
     }
 
     /// The token that clients of the admin API show over TCP, as last read.
@@ -150,17 +144,17 @@ impl BrokerServer {
     /// # Errors
     /// [`ReloadError`]; no key has changed. New tokens in the files of the admin API take effect even then.
     pub fn reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        let mut current = self.0.settings();
+        let mut current = self.0.config.lock();
         if !self.is_ready() {
             return Err(ReloadError::Over);
         }
-        let settings = loaded.to_settings();
-        self.0.tokens.send_if_modified(|tokens| loaded.renew_tokens(&current, tokens));
-        let change = current.change_to(&settings).into_live()?;
+        let (edited, read) = (&loaded.config.admin, loaded.checked.tokens.clone());
+        self.0.tokens.send_if_modified(|tokens| tokens.renew(&current.admin, edited, read));
+        let change = current.change_to(&loaded.config).into_live()?;
         self.0.hosted.apply::<ReloadError>(&loaded.into())?;
-        self.0.tokens.send_replace(loaded.admin_tokens());
+        self.0.tokens.send_replace(loaded.checked.tokens.clone());
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
-        *current = settings;
+        current.clone_from(&loaded.config);
         Ok(change)
     }
 
@@ -169,7 +163,7 @@ impl BrokerServer {
     /// # Errors
     /// As for [`reload`](Self::reload), as far as they can be known beforehand.
     pub fn check_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        let change = self.settings().change_to(&loaded.to_settings()).into_live()?;
+        let change = self.config().change_to(&loaded.config).into_live()?;
         self.0.hosted.check(&loaded.into())?;
         Ok(change)
     }
@@ -182,7 +176,7 @@ impl BrokerServer {
     pub async fn stop(&self) -> StopReport {
         let report = self.0.report.get_or_init(async || {
             self.0.is_stopping.store(true, Relaxed);
-            let deadline = self.0.settings().config.server.stop_deadline;
+            let deadline = self.0.config.lock().server.stop_deadline;
             let report = self.broker().stop(deadline).await;
             #[cfg(feature = "admin")]
             self.0.admin.stop(self.0.has_stopped.clone());
@@ -247,11 +241,5 @@ impl WeakBrokerServer {
 impl fmt::Debug for BrokerServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("BrokerServer").field(&self.addresses()).finish()
-    }
-}
-
-impl Inner {
-    fn settings(&self) -> MutexGuard<'_, Settings> {
-        self.settings.lock()
     }
 }

@@ -24,36 +24,31 @@ use std::{
     time::Duration,
 };
 
-use rumormill_broker::Limits;
-use rumormill_identity::SecretKey;
+use rumormill_identity::{PkiFiles, SecretKey};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Factory, Options};
 
 use super::{
-    Admin, AdminTokens, BrokerSettings, Change, Log,
-    certificates::Certificates,
+    Admin, Broker, Change, Log,
     checks::Checks,
-    configure_transports,
     credentials::{Refreshed, take_access_to_topics},
     draft,
-    files::{FileLoader, Token, load_key},
+    files::{FileLoader, load_key},
+    hosted::{BrokerKeys, HostedDraft},
     key::Key,
     kind::{self, Checked, ConfigKind},
     merge::{self, entries_of},
     origin::Origin,
     problem::{Diagnostics, Error, Problem},
-    service::Common,
+    service::configure_transports,
     sources::{Entries, Setting, Sources},
     table,
     template::{TAIL, row, sections},
     toml_file::TomlFile,
     topic,
 };
-use crate::live_certificates::LiveCertificates;
 
-pub use super::settings::of_broker::Settings;
-
-/// The settings of a broker that version 0.1 has. [`Settings`] adds the newer ones.
+/// All settings of a broker that is no node, grouped like its configuration file.
 ///
 /// Later versions may add fields, so build it from another value: `Config { field, ..base }`.
 // Complete: programs build it with `..base`, which `#[non_exhaustive]` forbids.
@@ -87,6 +82,13 @@ pub struct Server {
     pub listen: Vec<Addr>,
     /// The file of the broker's key; `None`, the default, for a broker without an identity.
     pub identity: Option<PathBuf>,
+    /// As [`Broker::uplink`].
+    #[cfg(feature = "nats")]
+    pub uplink: Vec<Addr>,
+    /// As [`Broker::open`].
+    pub open: bool,
+    /// As [`Broker::certificates`].
+    pub certificates: Option<PkiFiles>,
     /// How long the stop may take; 5 s by default.
     pub stop_deadline: Duration,
 }
@@ -123,6 +125,32 @@ impl Config {
         let addrs = self.addresses().unwrap_or_default();
         carry_frames(registry, &addrs, self.broker.limits.max_frame())
     }
+
+    /// Returns what differs in `new`.
+    pub fn change_to(&self, new: &Self) -> Change {
+        Change::of(Draft::of(self.clone()), Draft::of(new.clone()))
+    }
+
+    /// Returns the settings that the broker of a node has, too.
+    #[doc(hidden)]
+    pub fn hosted(&self) -> Broker {
+        Broker {
+            listen: self.addresses().unwrap_or_default(),
+            #[cfg(feature = "nats")]
+            uplink: self.server.uplink.clone(),
+            open: self.server.open,
+            certificates: self.server.certificates.clone(),
+            config: self.broker.clone(),
+        }
+    }
+
+    fn set_hosted(&mut self, hosted: Broker) {
+        #[cfg(feature = "nats")]
+        self.server.uplink.clone_from(&hosted.uplink);
+        self.server.open = hosted.open;
+        self.server.certificates = hosted.certificates;
+        self.broker = hosted.config;
+    }
 }
 
 impl Default for Server {
@@ -132,6 +160,10 @@ impl Default for Server {
             socket_path: None,
             listen: Vec::new(),
             identity: None,
+            #[cfg(feature = "nats")]
+            uplink: Vec::new(),
+            open: false,
+            certificates: None,
             stop_deadline: Duration::from_secs(5),
         }
     }
@@ -139,40 +171,24 @@ impl Default for Server {
 
 /// A checked configuration of a broker, and where each value comes from.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Loaded {
-    /// The settings that version 0.2 has; [`to_settings`](Self::to_settings) returns all.
+    /// The settings.
     pub config: Config,
-    /// The contents of the files that it names.
-    pub(crate) files: Files,
-    /// All settings as they were read. A program may have changed `config` since.
-    read: Settings,
-    checked: Checked,
-}
-
-/// The contents of the files that a broker's configuration names, read and checked.
-#[derive(Clone, Debug)]
-pub(crate) struct Files {
     /// The broker's key; `None` if no file is named.
-    pub(crate) key: Option<SecretKey>,
-    /// The token that clients of the admin API show over TCP.
-    pub(crate) token: Option<Token>,
+    #[doc(hidden)]
+    pub key: Option<SecretKey>,
+    #[doc(hidden)]
+    pub checked: Checked,
 }
 
 impl Sources {
-    /// Loads and checks the configuration of a broker, as [`load`](Self::load) does for a node.
+    /// Loads and checks the configuration of a broker, and reads the files that it names. The transports of
+    /// `registry` have to accept its addresses and options. None of them is built.
     ///
     /// # Errors
     /// [`Error`] with all problems.
     pub fn load_broker(&self, registry: &Registry) -> Result<Loaded, Error> {
-        let loaded = self.load_whole_broker(registry)?;
-        Settings::from(loaded.config.clone()).change_to(&loaded.read).warn_of_newer_keys();
-        Ok(loaded)
-    }
-
-    /// [`load_broker`](Self::load_broker) for a caller that uses the whole result, and so needs no
-    /// warning.
-    #[doc(hidden)]
-    pub fn load_whole_broker(&self, registry: &Registry) -> Result<Loaded, Error> {
         Loaded::read(self.entries::<Draft>(), registry)
     }
 
@@ -192,44 +208,20 @@ impl Sources {
     }
 }
 
-impl Change {
-    /// Returns the differences between two configurations of a broker.
-    pub fn between_brokers(old: &Config, new: &Config) -> Self {
-        Self::of(Draft::of(old.clone()), Draft::of(new.clone()))
-    }
-}
-
-impl Settings {
-    /// Returns what differs in `new`.
-    pub fn change_to(&self, new: &Self) -> Change {
-        Change::of(Draft::of(self.clone()), Draft::of(new.clone()))
-    }
-
-    /// Checks these settings, and reads the files that they name.
-    ///
-    /// # Errors
-    /// [`Error`] with all problems.
-    pub fn load(self, registry: &Registry) -> Result<Loaded, Error> {
-        let entries = entries_of(&mut Draft::of(self.clone()), &mut Draft::default(), |_| false);
-        let read = Loaded::read(entries.into(), registry)?;
-        // The values that were read back may be rounded.
-        Ok(Loaded { config: self.to_released(), read: self, ..read })
-    }
-}
-
 impl Loaded {
     /// Checks a configuration that a program has made, and reads the files that it names.
     ///
     /// # Errors
     /// [`Error`] with all problems.
     pub fn of(config: Config, registry: &Registry) -> Result<Self, Error> {
-        Settings::from(config).load(registry)
+        let entries = entries_of(&mut Draft::of(config.clone()), &mut Draft::default(), |_| false);
+        // The values that were read back may be rounded.
+        Ok(Self { config, ..Self::read(entries.into(), registry)? })
     }
 
     fn read(entries: Entries, registry: &Registry) -> Result<Self, Error> {
-        let (read, key, checked) = kind::read(Draft::default(), entries, registry)?;
-        let files = Files { key, token: checked.tokens.full.clone() };
-        Ok(Self { config: read.to_released(), files, read, checked })
+        let (config, key, checked) = kind::read(Draft::default(), entries, registry)?;
+        Ok(Self { config, key, checked })
     }
 
     /// Returns the settings that have no effect, or not the one that they should have: at most 100.
@@ -238,53 +230,27 @@ impl Loaded {
         &self.checked.warnings
     }
 
-    /// Returns all settings, with the present values of [`config`](Self::config).
-    pub fn to_settings(&self) -> Settings {
-        self.read.clone().with_released(self.config.clone())
-    }
-
     /// Reads the tokens of this configuration again, with the access lists of an edit that cannot be applied as a
     /// whole.
     #[doc(hidden)] // For the program, which applies the result if a reload is refused.
     pub fn refresh_credentials(&self, edited: Option<&Self>) -> Refreshed<Self> {
-        let mut settings = self.to_settings();
-        if let Some(edited) = edited.map(Self::to_settings) {
-            take_access_to_topics(
-                (&mut settings.config.broker, &mut settings.broker),
-                (&edited.config.broker, &edited.broker),
-            );
-            if settings.config.admin.tcp.is_some() && edited.config.admin.tcp.is_some() {
-                settings.admin_read_token = edited.admin_read_token;
-            }
+        let mut config = self.config.clone();
+        if let Some(edited) = edited {
+            let mut hosted = config.hosted();
+            take_access_to_topics(&mut hosted, &edited.config.hosted());
+            config.set_hosted(hosted);
+            config.admin.take_access(edited.config.admin.clone());
         }
-        let (refreshed, ()) = self.checked.refresh(&settings.common(), |_| ());
+        let (refreshed, ()) = self.checked.refresh(&config.admin, |_| ());
         let Refreshed { loaded: checked, mut changed, problems } = refreshed;
-        changed.extend(self.to_settings().change_to(&settings).live.into_iter().map(|it| it.key));
-        let files = Files { key: self.files.key.clone(), token: checked.tokens.full.clone() };
-        let loaded = Self { config: settings.to_released(), files, read: settings, checked };
-        Refreshed { loaded, changed, problems }
-    }
-
-    /// Replaces the tokens in force whose files this configuration has read, too. Returns whether any has changed.
-    pub(crate) fn renew_tokens(&self, in_force: &Settings, tokens: &mut AdminTokens) -> bool {
-        tokens.renew(&in_force.common(), &self.to_settings().common(), self.admin_tokens())
-    }
-
-    /// Returns the tokens of the admin API.
-    pub(crate) fn admin_tokens(&self) -> AdminTokens {
-        self.checked.tokens_with(self.files.token.clone())
-    }
-
-    /// Returns the certificates of the broker, read and checked.
-    pub(crate) fn certificates(&self) -> Option<&LiveCertificates> {
-        self.checked.certificates.as_ref()
+        changed.extend(self.config.change_to(&config).live.into_iter().map(|it| it.key));
+        Refreshed { loaded: Self { config, key: self.key.clone(), checked }, changed, problems }
     }
 
     /// Returns all keys with their values, in the order of the table.
     pub fn settings(&self) -> Vec<Setting> {
-        merge::settings(&mut Draft::of(self.to_settings()), &self.checked.locations, |_| {
-            Origin::Default
-        })
+        let mut draft = Draft::of(self.config.clone());
+        merge::settings(&mut draft, &self.checked.locations, |_| Origin::Default)
     }
 }
 
@@ -302,96 +268,44 @@ pub fn sample() -> String {
 /// The configuration of a broker that is no node, while its sources are merged.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Draft {
-    pub(super) settings: Settings,
+    config: Config,
     pub(super) hosted: HostedDraft,
 }
 
-/// What all brokers have, whether they stand alone or in a node, while the sources are merged.
-#[derive(Clone, Debug, Default)]
-pub(super) struct HostedDraft {
-    pub(super) limits: Limits,
-    pub(super) settings: BrokerSettings,
-    pub(super) topics: Vec<topic::Draft>,
-    /// The files of the certificates, of which some may be missing.
-    pub(super) certificates: Certificates,
-    /// The publish window, if it is configured.
-    pub(super) publish_window: Option<usize>,
-}
-
-/// The paths of the keys of a [`HostedDraft`] that checks name. Each kind of configuration has them in
-/// another section.
-pub(super) struct BrokerKeys {
-    pub(super) listen: &'static str,
-    #[cfg(feature = "nats")]
-    pub(super) uplink: &'static str,
-    pub(super) ca: &'static str,
-    pub(super) cert: &'static str,
-    pub(super) key: &'static str,
-    pub(super) memory: &'static str,
-    pub(super) publish_window: &'static str,
-}
-
 impl Draft {
-    pub(super) fn of(settings: impl Into<Settings>) -> Self {
-        let settings: Settings = settings.into();
-        Self { hosted: HostedDraft::of(&settings.config.broker, &settings.broker), settings }
-    }
-
-    /// Returns the settings, once their checks have found no problem.
-    pub(super) fn finish(self) -> Settings {
-        let Self { mut settings, hosted } = self;
-        (settings.config.broker, settings.broker) = hosted.finish();
-        settings
-    }
-}
-
-impl HostedDraft {
-    pub(super) fn of(config: &rumormill_broker::Config, settings: &BrokerSettings) -> Self {
-        Self {
-            limits: config.limits,
-            settings: settings.clone(),
-            topics: topic::drafts(&config.topics),
-            certificates: settings.certificates.clone().into(),
-            publish_window: topic::explicit_publish_window(config),
-        }
-    }
-
-    /// Returns the topics with the limits, and the newer settings, once their checks have found no problem.
-    pub(super) fn finish(self) -> (rumormill_broker::Config, BrokerSettings) {
-        let Self { limits, mut settings, topics, certificates, publish_window } = self;
-        settings.certificates = certificates.files();
-        (topic::config(limits, topics, publish_window), settings)
+    fn of(config: Config) -> Self {
+        Self { hosted: HostedDraft::of(config.hosted()), config }
     }
 }
 
 impl Deref for Draft {
-    type Target = Settings;
+    type Target = Config;
 
-    fn deref(&self) -> &Settings {
-        &self.settings
+    fn deref(&self) -> &Config {
+        &self.config
     }
 }
 
 impl DerefMut for Draft {
-    fn deref_mut(&mut self) -> &mut Settings {
-        &mut self.settings
+    fn deref_mut(&mut self) -> &mut Config {
+        &mut self.config
     }
 }
 
 impl ConfigKind for Draft {
-    type Settings = Settings;
+    type Settings = Config;
     type Files = Option<SecretKey>;
     type Other = draft::Draft;
     const COMMAND: &'static str = "broker";
     const BROKER_KEYS: BrokerKeys = table::PATHS_OF_BROKER;
     const SECTIONS: &'static [&'static [Key<Self>]] = table::OF_BROKER;
 
-    fn common(&self) -> Common {
-        self.settings.common()
+    fn admin(&self) -> &Admin {
+        &self.admin
     }
 
     fn transports(&mut self) -> &mut BTreeMap<Box<str>, Options> {
-        &mut self.settings.config.transports
+        &mut self.config.transports
     }
 
     fn topics(&mut self) -> &mut Vec<topic::Draft> {
@@ -406,9 +320,10 @@ impl ConfigKind for Draft {
         checks.check_server();
     }
 
-    fn read_files(self, loader: &mut FileLoader<'_>) -> (Settings, Self::Files) {
-        let key = loader.load("server.identity", self.config.server.identity.as_deref(), load_key);
-        (self.finish(), key)
+    fn read_files(mut self, loader: &mut FileLoader<'_>) -> (Config, Self::Files) {
+        let key = loader.load("server.identity", self.server.identity.as_deref(), load_key);
+        self.config.set_hosted(self.hosted.finish());
+        (self.config, key)
     }
 
     fn broker_key(key: &Self::Files) -> SecretKey {

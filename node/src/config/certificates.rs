@@ -11,7 +11,7 @@ use rumormill_transport_api::Addr;
 #[cfg(feature = "identity")]
 use rumormill_transport_api::{Credentials, Error, with_causes};
 
-use super::{broker::BrokerKeys, checks::Checks, files::FileLoader, kind::ConfigKind};
+use super::{checks::Checks, files::FileLoader, hosted::BrokerKeys, kind::ConfigKind};
 use crate::live_certificates::LiveCertificates;
 
 /// The files of certificates. All of them are needed, or none.
@@ -125,7 +125,10 @@ fn load_certificates(path: &Path) -> Result<Vec<Vec<u8>>, String> {
 mod tests {
     use std::fs;
 
-    use crate::config::{Sources, tests::write_certificate};
+    use crate::config::{
+        Sources,
+        tests::{load_sources, write_certificate},
+    };
 
     #[test]
     fn an_expired_certificate_is_an_error() {
@@ -150,7 +153,7 @@ mod tests {
         let broker = files("server").load_broker(&registry).expect_err("it has expired");
         let mut node = files("broker");
         node.flags = ["node.cluster=c", "admission=open"].map(String::from).into();
-        let node = node.load(&registry).expect_err("it has expired");
+        let node = load_sources(&node).expect_err("it has expired");
         for (error, key) in [(broker, "server.cert"), (node, "broker.cert")] {
             let expected = format!(
                 "{path}/a.toml:3: {key} is \"{path}/cert.pem\": has expired at \

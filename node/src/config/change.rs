@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill_transport_api::Options;
-use tracing::warn;
 
 use super::{
-    Config, Settings,
+    Settings,
     draft::Draft,
     key::{self, ReloadEffect},
     kind::ConfigKind,
@@ -50,23 +49,6 @@ pub struct NeedsRestart {
 }
 
 impl Change {
-    /// Returns the differences between two configurations of a node.
-    pub fn between(old: &Config, new: &Config) -> Self {
-        Self::of(Draft::of(old.clone()), Draft::of(new.clone()))
-    }
-
-    /// Warns of the keys that differ from what a released `Config` can hold of them.
-    pub(super) fn warn_of_newer_keys(self) {
-        let keys: Vec<_> = self.live.into_iter().chain(self.restart).map(|it| it.key).collect();
-        if !keys.is_empty() {
-            warn!(
-                keys = keys.join(", "),
-                "`loaded.config` cannot hold these keys; `Node::builder` and \
-                 `BrokerServer::start_with` apply them"
-            );
-        }
-    }
-
     pub(super) fn of<K: ConfigKind>(mut old: K, mut new: K) -> Self {
         let mut change = Self::default();
         for key in key::all() {

@@ -11,13 +11,12 @@ use std::collections::BTreeSet;
 use rumormill_broker::Access;
 
 #[cfg(feature = "broker")]
-use super::BrokerSettings;
+use super::Broker;
 use super::{
-    AdminTokens, Admission, Settings,
+    Admin, AdminTokens, Settings,
     files::FileLoader,
     kind::Checked,
     problem::{Diagnostics, Problem},
-    service::Common,
 };
 
 /// A configuration in force, with the credentials that its files hold now.
@@ -36,51 +35,47 @@ pub struct Refreshed<L> {
 impl Settings {
     /// Takes the keys that say who is admitted from an edit that waits for a restart.
     pub(super) fn take_access(&mut self, edited: Self) {
-        let (node, new) = (&self.config.node, &edited.config.node);
+        let (node, new) = (&self.node, &edited.node);
         // The admission of another cluster, key or ticket would shut this node out.
-        let is_same_member = (&node.cluster, &node.identity, &node.ticket, &self.state_dir)
-            == (&new.cluster, &new.identity, &new.ticket, &edited.state_dir);
+        let is_same_member = (&node.cluster, &node.identity, &node.ticket, &node.state_dir)
+            == (&new.cluster, &new.identity, &new.ticket, &new.state_dir);
         if is_same_member && (self.admits_all() || !edited.admits_all()) {
-            self.config.admission = edited.config.admission;
-            self.secrets = edited.secrets;
-            self.secret_file = edited.secret_file;
-            self.issuer_key = edited.issuer_key;
-            self.permissive_admission = edited.permissive_admission;
+            self.admission = edited.admission;
         }
-        if self.config.admin.tcp.is_some() && edited.config.admin.tcp.is_some() {
-            self.admin_read_token = edited.admin_read_token;
-            self.admin_service_token = edited.admin_service_token;
-        }
+        self.admin.take_access(edited.admin);
         #[cfg(feature = "broker")]
-        take_access_to_topics(
-            (&mut self.config.broker.config, &mut self.broker),
-            (&edited.config.broker.config, &edited.broker),
-        );
+        take_access_to_topics(&mut self.broker, &edited.broker);
     }
 
     fn admits_all(&self) -> bool {
-        self.config.admission == Admission::Open || self.permissive_admission
+        self.admission.open || self.admission.permissive
+    }
+}
+
+impl Admin {
+    /// Takes the files of the tokens that a reload can change.
+    pub(super) fn take_access(&mut self, edited: Self) {
+        if self.tcp.is_some() && edited.tcp.is_some() {
+            self.read_token = edited.read_token;
+            self.service_token = edited.service_token;
+        }
     }
 }
 
 /// Takes the access lists of the topics that both brokers have.
 #[cfg(feature = "broker")]
-pub(super) fn take_access_to_topics(
-    into: (&mut rumormill_broker::Config, &mut BrokerSettings),
-    from: (&rumormill_broker::Config, &BrokerSettings),
-) {
-    let (was_open, is_open) = (into.1.open, into.1.open && from.1.open);
-    into.1.open = is_open;
-    let adds_topics = from.0.topics.keys().any(|name| !into.0.topics.contains_key(name));
-    for (name, topic) in &mut into.0.topics {
-        let Some(edited) = from.0.topics.get(name) else { continue };
+pub(super) fn take_access_to_topics(into: &mut Broker, from: &Broker) {
+    let (was_open, is_open) = (into.open, into.open && from.open);
+    into.open = is_open;
+    let adds_topics = from.config.topics.keys().any(|name| !into.config.topics.contains_key(name));
+    for (name, topic) in &mut into.config.topics {
+        let Some(edited) = from.config.topics.get(name) else { continue };
         // Until the restart, a pattern also covers the topics that the edit gives lists of their own.
         let may_grant = !(adds_topics && name.is_pattern());
         for (list, new) in
             [(&mut topic.publish, &edited.publish), (&mut topic.subscribe, &edited.subscribe)]
         {
-            let taken =
-                take_list(in_effect(list, was_open), in_effect(new, from.1.open), may_grant);
+            let taken = take_list(in_effect(list, was_open), in_effect(new, from.open), may_grant);
             if taken != *in_effect(list, is_open) {
                 *list = taken;
             }
@@ -113,16 +108,12 @@ fn take_list(old: &Access, new: &Access, may_grant: bool) -> Access {
 
 impl AdminTokens {
     /// Takes the tokens whose files are the same in both configurations. Returns whether any has changed.
-    pub(super) fn renew(&mut self, in_force: &Common, edited: &Common, read: Self) -> bool {
+    pub fn renew(&mut self, in_force: &Admin, edited: &Admin, read: Self) -> bool {
         let mut has_changed = false;
         for (token, new, is_same_file) in [
-            (&mut self.full, read.full, in_force.admin.token == edited.admin.token),
-            (&mut self.read, read.read, in_force.admin_read_token == edited.admin_read_token),
-            (
-                &mut self.service,
-                read.service,
-                in_force.admin_service_token == edited.admin_service_token,
-            ),
+            (&mut self.full, read.full, in_force.token == edited.token),
+            (&mut self.read, read.read, in_force.read_token == edited.read_token),
+            (&mut self.service, read.service, in_force.service_token == edited.service_token),
         ] {
             if is_same_file && *token != new {
                 *token = new;
@@ -137,7 +128,7 @@ impl Checked {
     /// Reads the tokens again, and with `read` further files. Returns what `read` returns.
     pub(super) fn refresh<T>(
         &self,
-        common: &Common,
+        admin: &Admin,
         read: impl FnOnce(&mut FileLoader<'_>) -> T,
     ) -> (Refreshed<Self>, T) {
         let mut diagnostics = Diagnostics::default();
@@ -147,7 +138,7 @@ impl Checked {
             diagnostics: &mut diagnostics,
         };
         let files = read(&mut loader);
-        let (tokens, changed) = loader.refresh_admin_tokens(common, &self.tokens);
+        let (tokens, changed) = loader.refresh_admin_tokens(admin, &self.tokens);
         let loaded = Self {
             tokens,
             // Those in force follow their files, and may be newer than those that were loaded.

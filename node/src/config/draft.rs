@@ -1,74 +1,54 @@
 //! A node's configuration while its sources are merged.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     ops::{Deref, DerefMut},
-    path::PathBuf,
 };
 
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::Options;
 
-#[cfg(feature = "broker")]
-use super::broker::HostedDraft;
 #[cfg(not(feature = "broker"))]
 use super::topic::HostedDraft;
-use super::{Admission, Config, Identity, Preset, Settings, origin::KeyLocations};
+use super::{
+    Admin, Identity, Preset, Settings,
+    checks::Checks,
+    files::{FileLoader, Files},
+    issuing::Issuing,
+    key::Key,
+    kind::ConfigKind,
+    loopback,
+    origin::KeyLocations,
+    table, topic,
+};
+#[cfg(feature = "broker")]
+use super::{
+    broker,
+    hosted::{BrokerKeys, HostedDraft},
+};
 use crate::tickets::StateDir;
 
-/// A node's configuration while its sources are merged. Several keys set parts of admission and
-/// topics.
+/// A node's configuration while its sources are merged.
 #[derive(Clone, Debug)]
 pub(super) struct Draft {
-    pub(super) settings: Settings,
-    pub(super) admission: AdmissionDraft,
+    settings: Settings,
     /// The key and the ticket, if the program passes them.
     pub(super) identity: Option<Identity>,
     pub(super) hosted: HostedDraft,
 }
 
-/// The keys of admission, of which too few or too many may be set.
-#[derive(Clone, Debug, Default)]
-pub(super) struct AdmissionDraft {
-    pub(super) open: Option<OpenAdmission>,
-    pub(super) nodes: Option<BTreeSet<NodeId>>,
-    pub(super) issuers: Option<BTreeSet<NodeId>>,
-    pub(super) revocations: Option<Vec<PathBuf>>,
-    pub(super) permissive: Option<bool>,
-}
-
-/// All nodes that know the name of the cluster may be members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct OpenAdmission;
-
 impl Draft {
     /// Returns the defaults of a preset, without cluster and admission.
     pub(super) fn new(preset: Preset) -> Self {
-        let settings = Settings::new(Config::preset("", Admission::Open, preset));
-        Self { admission: AdmissionDraft::default(), ..Self::of(settings) }
+        let mut draft = Self::of(Settings::open("", preset));
+        draft.admission.open = false;
+        draft
     }
 
-    pub(super) fn of(settings: impl Into<Settings>) -> Self {
-        let settings: Settings = settings.into();
-        let config = &settings.config;
-        let mut admission = match config.admission.clone() {
-            Admission::Open => {
-                AdmissionDraft { open: Some(OpenAdmission), ..AdmissionDraft::default() }
-            }
-            Admission::Nodes(nodes) => {
-                AdmissionDraft { nodes: Some(nodes), ..AdmissionDraft::default() }
-            }
-            Admission::Tickets { issuers, revocations } => {
-                let revocations = (!revocations.is_empty()).then_some(revocations);
-                let issuers = Some(issuers).filter(|it| !it.is_empty() || !settings.can_issue());
-                AdmissionDraft { issuers, revocations, ..AdmissionDraft::default() }
-            }
-        };
-        admission.permissive = settings.permissive_admission.then_some(true);
+    pub(super) fn of(settings: Settings) -> Self {
         Self {
-            admission,
             identity: None,
             #[cfg(feature = "broker")]
-            hosted: HostedDraft::of(&config.broker.config, &settings.broker),
+            hosted: HostedDraft::of(settings.broker.clone()),
             #[cfg(not(feature = "broker"))]
             hosted: HostedDraft::default(),
             settings,
@@ -81,8 +61,8 @@ impl Draft {
     }
 
     /// Names the files of the state directory for the keys that no source sets.
-    pub(super) fn name_state_files(&mut self, locations: &KeyLocations) {
-        let Some(dir) = self.settings.state_dir.clone().map(StateDir::new) else { return };
+    fn name_state_files(&mut self, locations: &KeyLocations) {
+        let Some(dir) = self.node.state_dir.clone().map(StateDir::new) else { return };
         let is_unset = |key: &str| !locations.contains_key(key);
         if is_unset("node.identity") && !self.has_passed_key() {
             self.node.identity = Some(dir.key_file());
@@ -91,41 +71,85 @@ impl Draft {
             }
         }
         if is_unset("admission.issuer_key") && self.admission.issuers.is_some() {
-            self.settings.issuer_key = Some(dir.issuer_key_file()).filter(|file| file.exists());
+            self.admission.issuer_key = Some(dir.issuer_key_file()).filter(|file| file.exists());
         }
     }
 
     /// Returns the settings, once their checks have found no problem.
     pub(super) fn finish(self) -> Settings {
-        let Self { mut settings, admission, .. } = self;
-        let AdmissionDraft { nodes, issuers, revocations, permissive, .. } = admission;
-        settings.permissive_admission = permissive.unwrap_or_default();
-        let issuers = issuers.or_else(|| settings.can_issue().then(BTreeSet::new));
-        settings.config.admission = match (nodes, issuers) {
-            (Some(nodes), _) => Admission::Nodes(nodes),
-            (None, Some(issuers)) => {
-                Admission::Tickets { issuers, revocations: revocations.unwrap_or_default() }
-            }
-            (None, None) => Admission::Open,
-        };
-        #[cfg(feature = "broker")]
-        {
-            (settings.config.broker.config, settings.broker) = self.hosted.finish();
+        Settings {
+            #[cfg(feature = "broker")]
+            broker: self.hosted.finish(),
+            ..self.settings
         }
-        settings
+    }
+}
+
+impl ConfigKind for Draft {
+    type Settings = Settings;
+    type Files = (Files, Issuing);
+    #[cfg(feature = "broker")]
+    type Other = broker::Draft;
+    #[cfg(feature = "broker")]
+    const COMMAND: &'static str = "node";
+    #[cfg(feature = "broker")]
+    const BROKER_KEYS: BrokerKeys = table::PATHS_OF_NODE;
+    const SECTIONS: &'static [&'static [Key<Self>]] = table::OF_NODE;
+
+    fn admin(&self) -> &Admin {
+        &self.admin
+    }
+
+    fn transports(&mut self) -> &mut BTreeMap<Box<str>, Options> {
+        &mut self.settings.transports
+    }
+
+    fn topics(&mut self) -> &mut Vec<topic::Draft> {
+        &mut self.hosted.topics
+    }
+
+    #[cfg(feature = "broker")]
+    fn hosted(&self) -> &HostedDraft {
+        &self.hosted
+    }
+
+    fn check(checks: &mut Checks<'_, Self>) {
+        checks.draft.name_state_files(&checks.locations);
+        let settings = checks.draft.settings.clone();
+        let transports = &mut |scheme: &str| checks.trial(scheme, &Options::default());
+        let is_only_on_loopback = loopback::is_only_on_loopback(&settings, transports);
+        let private_directories = loopback::private_directories(&settings, transports);
+        let reach = &mut checks.draft.reach;
+        reach.default_loopback |= is_only_on_loopback;
+        if reach.default_directories.is_empty() {
+            reach.default_directories = private_directories;
+        }
+        checks.check_node();
+    }
+
+    fn read_files(mut self, loader: &mut FileLoader<'_>) -> (Settings, Self::Files) {
+        let identity = self.identity.take();
+        let mut settings = self.finish();
+        let files = loader.node_files(&mut settings, identity);
+        (settings, files)
+    }
+
+    #[cfg(feature = "broker")]
+    fn broker_key(files: &Self::Files) -> rumormill_identity::SecretKey {
+        files.0.key.clone()
     }
 }
 
 impl Deref for Draft {
-    type Target = Config;
+    type Target = Settings;
 
-    fn deref(&self) -> &Config {
-        &self.settings.config
+    fn deref(&self) -> &Settings {
+        &self.settings
     }
 }
 
 impl DerefMut for Draft {
-    fn deref_mut(&mut self) -> &mut Config {
-        &mut self.settings.config
+    fn deref_mut(&mut self) -> &mut Settings {
+        &mut self.settings
     }
 }

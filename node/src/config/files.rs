@@ -17,7 +17,7 @@ use rumormill_identity::{PublicKey, SecretKey};
 use rumormill_transport_api::{NodeId, with_causes};
 
 use super::{
-    Admission, Config,
+    Settings,
     input::{self, read_bounded},
     origin::{KeyLocation, KeyLocations, SourceLocation, whole_path},
     problem::{Diagnostics, Fault},
@@ -33,8 +33,6 @@ pub(crate) struct Files {
     pub(crate) ticket: Bytes,
     /// Which nodes may be members, with the revoked tickets.
     pub(crate) admission: endpoint::Admission,
-    /// The token that clients of the admin API show over TCP.
-    pub(crate) token: Option<Token>,
 }
 
 /// The key of a node, and its ticket if the cluster has tickets, in memory instead of in files.
@@ -141,29 +139,29 @@ impl Debug for Token {
 }
 
 impl Files {
-    /// Reads the files, except for the token and those whose contents are in `identity`. Reports what
+    /// Reads the files, except for those whose contents are in `identity`. Reports what
     /// cannot be used, and returns a harmless value in its place. `replace` may return a ticket to use instead.
     pub(super) fn read(
-        config: &Config,
+        settings: &Settings,
         identity: Option<Identity>,
         replace: impl FnOnce(&[u8]) -> Option<Bytes>,
         loader: &mut FileLoader<'_>,
     ) -> Self {
         let (key, ticket) = identity.map(|it| (it.key, it.ticket)).unzip();
-        let key =
-            key.or_else(|| loader.load("node.identity", config.node.identity.as_deref(), load_key));
+        let key = key
+            .or_else(|| loader.load("node.identity", settings.node.identity.as_deref(), load_key));
         let key_or_fresh = key.clone().unwrap_or_else(SecretKey::generate);
-        let admission = loader.admission(config);
+        let admission = loader.admission(settings);
         let ticket = match ticket.flatten() {
             Some(ticket) => loader.passed_ticket(ticket),
-            None => loader.load("node.ticket", config.node.ticket.as_deref(), load_ticket),
+            None => loader.load("node.ticket", settings.node.ticket.as_deref(), load_ticket),
         };
         let ticket = ticket.map(|ticket| replace(&ticket).unwrap_or(ticket));
         if let (Some(ticket), Some(key)) = (&ticket, &key) {
-            let path = config.node.ticket.as_deref();
-            loader.check_ticket(path, ticket, key, &admission, &config.node.cluster);
+            let path = settings.node.ticket.as_deref();
+            loader.check_ticket(path, ticket, key, &admission, &settings.node.cluster);
         }
-        Self { key: key_or_fresh, ticket: ticket.unwrap_or_default(), admission, token: None }
+        Self { key: key_or_fresh, ticket: ticket.unwrap_or_default(), admission }
     }
 }
 
@@ -187,19 +185,17 @@ impl FileLoader<'_> {
         read(path).map_err(|problem| self.push(&location, key, path, problem)).ok()
     }
 
-    fn admission(&mut self, config: &Config) -> endpoint::Admission {
-        match &config.admission {
-            Admission::Open => endpoint::Admission::Open,
-            Admission::Nodes(nodes) => endpoint::Admission::Nodes(Arc::new(nodes.clone())),
-            Admission::Tickets { issuers, revocations } => {
-                let issuers = issuers.iter().filter_map(|issuer| PublicKey::of(*issuer));
-                let mut tickets = Tickets::by(issuers);
-                for (index, path) in revocations.iter().enumerate() {
-                    self.revoke(index, path, &mut tickets, &config.node.cluster);
-                }
-                endpoint::Admission::Tickets(Arc::new(tickets))
-            }
+    fn admission(&mut self, settings: &Settings) -> endpoint::Admission {
+        let admission = &settings.admission;
+        if let Some(nodes) = &admission.nodes {
+            return endpoint::Admission::Nodes(Arc::new(nodes.clone()));
         }
+        let Some(issuers) = &admission.issuers else { return endpoint::Admission::Open };
+        let mut tickets = Tickets::by(issuers.iter().filter_map(|issuer| PublicKey::of(*issuer)));
+        for (index, path) in admission.revocations.iter().enumerate() {
+            self.revoke(index, path, &mut tickets, &settings.node.cluster);
+        }
+        endpoint::Admission::Tickets(Arc::new(tickets))
     }
 
     fn revoke(&mut self, index: usize, path: &Path, tickets: &mut Tickets, cluster: &str) {

@@ -10,7 +10,7 @@ use rumormill_transport_api::NodeId;
 use tracing::warn;
 
 use super::{
-    Admission, Config, Identity, Settings,
+    Identity, Settings,
     files::{FileLoader, Files, MAX_REVOCATIONS_BYTES, load_key},
     input::read_bounded,
     rule::MAX_SECRETS,
@@ -63,11 +63,12 @@ impl Issuing {
     }
 
     /// Adds the keys to the issuers that a configuration lists.
-    fn admitted_in(&self, mut config: Config) -> Config {
-        if let Admission::Tickets { issuers, .. } = &mut config.admission {
+    fn admitted_in(&self, mut settings: Settings) -> Settings {
+        if settings.admission.nodes.is_none() && settings.admission.has_tickets() {
+            let issuers = settings.admission.issuers.get_or_insert_default();
             issuers.extend(self.keys().map(IssuerKey::id));
         }
-        config
+        settings
     }
 }
 
@@ -107,32 +108,35 @@ impl FileLoader<'_> {
         mut issuing: Issuing,
         earlier_ticket: Option<&Bytes>,
     ) -> (Files, Issuing) {
-        let config = issuing.admitted_in(settings.config.clone());
+        let admitted = issuing.admitted_in(settings.clone());
         let identity = choose_identity(settings, identity);
         let now = Timestamp::now().0;
-        let lifetime = settings.ticket_lifetime.as_secs();
+        let lifetime = settings.node.ticket_lifetime.as_secs();
         let replace =
             |ticket: &[u8]| issuing.issuer.as_ref()?.replace_expired(ticket, now, lifetime);
-        let mut files = Files::read(&config, identity, replace, self);
+        let mut files = Files::read(&admitted, identity, replace, self);
         if let Some(ticket) = earlier_ticket.filter(|_| self.diagnostics.has_error(TICKET)) {
             files.ticket = ticket.clone();
         }
         issuing.is_self_issued = files.ticket.is_empty();
-        if let Admission::Tickets { issuers, revocations } = &config.admission {
+        if let Some(issuers) = &admitted.admission.issuers {
             // A list that is refused would keep those behind it from being passed on.
-            let cluster = Cluster::named(&config.node.cluster);
+            let cluster = Cluster::named(&admitted.node.cluster);
             let mut tickets = Tickets::by(issuers.iter().filter_map(|id| PublicKey::of(*id)));
-            let lists =
-                revocations.iter().flat_map(|path| read_bounded(path, MAX_REVOCATIONS_BYTES));
+            let lists = admitted
+                .admission
+                .revocations
+                .iter()
+                .flat_map(|path| read_bounded(path, MAX_REVOCATIONS_BYTES));
             let lists = lists.filter(|list| tickets.revoke(&cluster, list).is_ok());
             issuing.revocations = lists.map(Bytes::from).collect();
-            take_name(&mut settings.config.node.name, &files.ticket);
+            take_name(&mut settings.node.name, &files.ticket);
         }
         let not_after = now + lifetime;
-        if let Some(ticket) = issuing.own_ticket(files.key.node(), &config.node.name, not_after) {
+        if let Some(ticket) = issuing.own_ticket(files.key.node(), &admitted.node.name, not_after) {
             files.ticket = ticket;
         }
-        if settings.permissive_admission {
+        if settings.admission.permissive {
             warn!(
                 "admission.permissive admits every node; turn it off once `rumormill status` counts no \
                  member without a ticket"
@@ -143,11 +147,11 @@ impl FileLoader<'_> {
     }
 
     fn issuing(&mut self, settings: &Settings) -> Issuing {
-        let cluster = &*settings.config.node.cluster;
-        let issuer = self.load(ISSUER_KEY, settings.issuer_key.as_deref(), load_key);
-        let file = settings.secret_file.as_deref();
+        let cluster = &*settings.node.cluster;
+        let issuer = self.load(ISSUER_KEY, settings.admission.issuer_key.as_deref(), load_key);
+        let file = settings.admission.secret_file.as_deref();
         let of_file = self.load(SECRET_FILE, file, load_secrets);
-        let secrets = settings.secrets.iter().chain(of_file.iter().flatten());
+        let secrets = settings.admission.secrets.iter().chain(of_file.iter().flatten());
         Issuing {
             issuer: issuer.map(|key| IssuerKey::new(key, cluster)),
             fingerprints: secrets.clone().map(Secret::fingerprint).collect(),
@@ -160,8 +164,8 @@ impl FileLoader<'_> {
 /// Returns the identity, unless it is to be read from a file. The start of the node saves the first key of a state
 /// directory.
 fn choose_identity(settings: &Settings, passed: Option<Identity>) -> Option<Identity> {
-    let Some(file) = &settings.config.node.identity else { return passed };
-    let is_kept = settings.state_dir.iter().any(|dir| StateDir::new(dir).key_file() == *file);
+    let Some(file) = &settings.node.identity else { return passed };
+    let is_kept = settings.node.state_dir.iter().any(|dir| StateDir::new(dir).key_file() == *file);
     if is_kept && matches!(file.try_exists(), Ok(false)) {
         passed.or_else(|| Some(SecretKey::generate().into()))
     } else {
@@ -242,7 +246,11 @@ mod tests {
     fn load(flags: &[String], environment: &[(&str, &str)]) -> Result<Loaded, Error> {
         let flags = [flags, &["node.cluster=c".into()]].concat();
         let environment = environment.iter().map(|(name, it)| (name.into(), it.into())).collect();
-        Sources { file: None, environment, flags }.load_whole(&Registry::linked().unwrap())
+        Loaded::load(
+            &Sources { file: None, environment, flags },
+            &Default::default(),
+            &Registry::linked().unwrap(),
+        )
     }
 
     fn admits(one: &Loaded, other: &Loaded) -> bool {
@@ -332,7 +340,7 @@ mod tests {
             let builder = Node::builder("c", crate::Admission::tickets([issuer.id()]));
             let builder = builder.identity(key.clone()).name("db").set("node.ticket", value);
             let loaded = builder.load().unwrap();
-            assert_eq!((&loaded.files.ticket, &*loaded.config.node.name), (&ticket, "web"));
+            assert_eq!((&loaded.files.ticket, &*loaded.settings.node.name), (&ticket, "web"));
         }
     }
 

@@ -28,14 +28,21 @@ pub(super) enum ReloadEffect {
     Restart,
 }
 
-/// The keys of one section, as rows: path, reload effect, rule, field, doc.
+/// The keys of one section, as rows: path, reload effect, rule, field, doc. If the default of a key depends on others,
+/// its field is an `Option`, and is followed by `=>` and the default that is shown.
 macro_rules! keys {
-    ($kind:ty: $($path:expr, $reload:ident $rule:expr, |$draft:ident| $field:expr, $doc:literal;)*) => {
+    (@field $kind:ty, $rule:expr, |$draft:ident| $field:expr) => {
+        &$crate::config::rule::Field::<_, $kind> { rule: $rule, of: |$draft| &mut $field }
+    };
+    (@field $kind:ty, $rule:expr, |$draft:ident| $field:expr => $default:expr) => {
+        &$crate::config::adaptive::AdaptiveField::<_, $kind> { rule: $rule, of: |$draft| &mut $field, default: $default }
+    };
+    ($kind:ty: $($path:expr, $reload:ident $rule:expr, |$draft:ident| $field:expr $(=> $default:expr)?, $doc:literal;)*) => {
         &[$($crate::config::key::Key {
             path: $path,
             doc: $doc,
             reload: $crate::config::key::ReloadEffect::$reload,
-            field: &$crate::config::rule::Field::<_, $kind> { rule: $rule, of: |$draft| &mut $field },
+            field: keys!(@field $kind, $rule, |$draft| $field $(=> $default)?),
         }),*]
     };
 }
@@ -120,6 +127,14 @@ impl<K: ConfigKind> KeyRef<K> {
                 let topic = into.topics().get_mut(*index);
                 topic.map_or_else(Vec::new, |topic| key.field.read(from, topic))
             }
+        }
+    }
+
+    /// Whether a key whose default depends on others is set; `None` for other keys.
+    pub(super) fn is_set(&self, draft: &mut K) -> Option<bool> {
+        match self {
+            Self::Key(key) => key.field.is_set(draft),
+            Self::TopicKey(..) => None,
         }
     }
 

@@ -8,15 +8,15 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::Options;
 
 #[cfg(feature = "broker")]
-use super::broker::{BrokerKeys, HostedDraft};
+use super::hosted::{BrokerKeys, HostedDraft};
 use super::{
     checks::{Checks, Trials},
-    files::{FileLoader, Token},
+    files::FileLoader,
     key::Key,
     merge::Merger,
     origin::KeyLocations,
     problem::{Error, Problem},
-    service::{AdminTokens, Common},
+    service::{Admin, AdminTokens},
     sources::{Completeness, Entries},
     topic,
 };
@@ -39,7 +39,7 @@ pub(super) trait ConfigKind: Sized + 'static {
     /// All keys except for those of topics, by section.
     const SECTIONS: &'static [&'static [Key<Self>]];
 
-    fn common(&self) -> Common;
+    fn admin(&self) -> &Admin;
     /// The options of transports, by scheme.
     fn transports(&mut self) -> &mut BTreeMap<Box<str>, Options>;
     /// The topics, in the order in which they were written.
@@ -57,11 +57,13 @@ pub(super) trait ConfigKind: Sized + 'static {
 
 /// What a checked configuration of either kind has, besides its settings and the files of its kind.
 #[derive(Debug)]
-pub(super) struct Checked {
-    pub(super) tokens: AdminTokens,
+#[doc(hidden)]
+pub struct Checked {
+    /// The tokens of the admin API.
+    pub tokens: AdminTokens,
     /// The certificates of the broker.
     #[cfg(feature = "broker")]
-    pub(super) certificates: Option<LiveCertificates>,
+    pub(crate) certificates: Option<LiveCertificates>,
     pub(super) warnings: Vec<Problem>,
     pub(super) locations: KeyLocations,
 }
@@ -94,24 +96,16 @@ pub(super) fn read<K: ConfigKind>(
         invalid_keys: &invalid_keys,
         diagnostics: &mut diagnostics,
     };
-    let common = draft.common();
+    let admin = draft.admin().clone();
     #[cfg(feature = "broker")]
     let certificates = draft.hosted().certificates.clone();
     let (settings, files) = draft.read_files(&mut loader);
     let checked = Checked {
-        tokens: loader.admin_tokens(&common),
+        tokens: loader.admin_tokens(&admin),
         #[cfg(feature = "broker")]
         certificates: loader.certificates(&K::BROKER_KEYS, &certificates, &K::broker_key(&files)),
         warnings: diagnostics.finish()?.into_warnings(),
         locations,
     };
     Ok((settings, files, checked))
-}
-
-impl Checked {
-    /// Returns the tokens of the admin API. `full` is that of the public `Files`, which a program may
-    /// have replaced.
-    pub(super) fn tokens_with(&self, full: Option<Token>) -> AdminTokens {
-        AdminTokens { full, ..self.tokens.clone() }
-    }
 }

@@ -7,11 +7,7 @@ use std::{
 
 use rumormill_transport_api::{Addr, AnyTransport, HostPort, Transport};
 
-use super::{Config, Settings};
-
-/// The key.
-pub(super) const KEY: &str = "reach.loopback";
-pub(super) const DIRECTORIES_KEY: &str = "reach.directories";
+use super::Settings;
 
 /// Returns the transport of a scheme.
 pub(super) type Transports<'a> = &'a mut dyn FnMut(&str) -> Option<AnyTransport>;
@@ -28,22 +24,22 @@ enum Scope {
 /// Whether the node is in the network only by the loopback. Its members are then on this machine, and
 /// advertise the loopback, too.
 pub(super) fn is_only_on_loopback(
-    Settings { config, discover, .. }: &Settings,
+    Settings { listen, advertise, join, discover, .. }: &Settings,
     transports: Transports<'_>,
 ) -> bool {
-    let mut scope = widest_scope(&config.listen, transports);
+    let mut scope = widest_scope(listen, transports);
     // A node that only dials is where its cluster is. What a source will find is not known.
     if scope == Scope::NoNetwork && discover.is_empty() {
-        scope = widest_scope(&config.join, transports);
+        scope = widest_scope(join, transports);
     }
     // A node behind a proxy listens on the loopback, but has members on other machines.
-    scope == Scope::Loopback && widest_scope(&config.advertise, transports) != Scope::Network
+    scope == Scope::Loopback && widest_scope(advertise, transports) != Scope::Network
 }
 
 /// Returns the private directories of the node's socket files, unless it listens, advertises or joins in a network.
 /// Its members then run on this machine, and can reach all sockets there by themselves.
 pub(super) fn private_directories(
-    Config { listen, advertise, join, .. }: &Config,
+    Settings { listen, advertise, join, .. }: &Settings,
     transports: Transports<'_>,
 ) -> Vec<PathBuf> {
     if [listen, advertise, join]
@@ -53,7 +49,7 @@ pub(super) fn private_directories(
         return Vec::new();
     }
     let directories = listen.iter().filter_map(|addr| Path::new(addr.rest()).parent());
-    // The default has to be a valid value of its key, since edited settings are read again.
+    // The default has to be a valid value of its key, since `config print` writes it.
     let is_valid = |path: &Path| {
         path.is_absolute() && path.components().all(|part| part != Component::ParentDir)
     };

@@ -185,7 +185,8 @@ pub(super) fn entries_of<K: ConfigKind>(
     for key in KeyRef::all(draft) {
         let Some(value) = key.show(draft) else { continue };
         let path = key.path();
-        if is_always(&path) || Some(&value) != key.show(default).as_ref() {
+        let differs = is_always(&path) || Some(&value) != key.show(default).as_ref();
+        if key.is_set(draft).unwrap_or(differs) {
             all.push((path, value));
         }
     }

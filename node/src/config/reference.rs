@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Admission, Config, Preset,
+    Preset, Settings,
     draft::Draft,
     key::{self, Key, ReloadEffect},
     kind::ConfigKind,
-    table::PRESETS,
+    preset::PRESETS,
 };
 #[cfg(feature = "broker")]
 use super::{broker, topic};
@@ -83,7 +83,7 @@ fn default(key: &Key<Draft>) -> String {
         return "none: choose".into();
     }
     let default_of = |preset| {
-        let mut draft = Draft::of(Config::preset("", Admission::Open, preset));
+        let mut draft = Draft::of(Settings::open("", preset));
         draft.node.preset = Preset::default();
         key.field.show(&mut draft)
     };
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn reference_has_a_row_for_every_key_with_its_default() {
         let page = reference();
-        let mut draft = Draft::of(Config::new("", Admission::Open));
+        let mut draft = Draft::of(Settings::open("", Preset::Lan));
         for key in key::all::<Draft>() {
             let start = format!("| `{}` | ", key.path);
             let row = page.lines().find(|line| line.starts_with(&start));

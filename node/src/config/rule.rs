@@ -62,6 +62,10 @@ pub(super) trait ErasedField<K>: Sync {
     /// Sets the value, and returns what of it is invalid.
     fn read(&self, from: &RawValue, into: &mut K) -> Vec<InvalidValue>;
     fn show(&self, draft: &mut K) -> Option<Value>;
+    /// Whether a key whose default depends on others is set; `None` for other keys.
+    fn is_set(&self, _: &mut K) -> Option<bool> {
+        None
+    }
 }
 
 impl<R: Rule, K> ErasedField<K> for Field<R, K> {
@@ -189,6 +193,25 @@ impl<R: Rule> Rule for NoDefault<R> {
 
     fn show(&self, value: &Self::Value) -> Option<Value> {
         value.as_ref().and_then(|value| self.0.show(value))
+    }
+}
+
+/// What another rule takes, for a key that is shown only if it is true or not empty.
+pub(super) struct UnlessEmpty<R>(pub(super) R);
+
+impl<R: Rule<Value: Default + PartialEq>> Rule for UnlessEmpty<R> {
+    type Value = R::Value;
+
+    fn takes(&self) -> String {
+        self.0.takes()
+    }
+
+    fn read(&self, from: &RawValue, invalid: &mut Vec<InvalidValue>) -> Option<Self::Value> {
+        self.0.read(from, invalid)
+    }
+
+    fn show(&self, value: &Self::Value) -> Option<Value> {
+        self.0.show(value).filter(|_| *value != Self::Value::default())
     }
 }
 

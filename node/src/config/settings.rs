@@ -1,61 +1,43 @@
-//! All settings of a node and of a broker, in types that can grow.
+//! All settings of a node, grouped like its configuration file.
 //!
-//! The builder, the file, the environment and the flags fill [`Settings`], and the node reads nothing
-//! else. To add a key:
-//!
-//! 1. Add a field with its default: to [`Settings`] for nodes, to `broker::Settings` for brokers that
-//!    are no nodes, or to [`BrokerSettings`] for all brokers. A key of both nodes and brokers is a field of
-//!    the first two and of [`Common`].
-//! 2. Add one row in `table.rs` or below it. Reading, printing, the reference and the differences of a
-//!    reload follow from the row.
-//! 3. If the key needs a check or names a file, add that to `service.rs` for a key of both, and to `checks/`
-//!    and `files.rs` for others.
-//! 4. Apply it where the node starts and reloads, or in `HostedBroker`, which does both for all brokers.
+//! The builder, the file, the environment and the flags fill [`Settings`], and the node reads nothing else. A key is
+//! one field here, and one row in `table.rs` or below it: see CONTRIBUTING.md.
 
-use std::collections::BTreeMap;
-use std::{path::PathBuf, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    time::Duration,
+};
 
 use rumormill_discovery::Context;
-#[cfg(feature = "broker")]
-use rumormill_identity::PkiFiles;
-use rumormill_transport_api::Addr;
+use rumormill_endpoint::{self as endpoint, DialPolicy, QueueLimits, Retry, Secret, Signing, pool};
+use rumormill_gossip as gossip;
+use rumormill_registry::Registry;
+use rumormill_transport_api::{Addr, IpNetwork, NodeId, Options, Timeouts};
 
-use super::{Admission, Config, service::Common};
-use crate::tickets::Secret;
+use super::{Admin, Log, Preset, service::configure_transports};
 
-/// All settings of a node. Later versions add fields.
+/// All settings of a node, grouped like its configuration file. Later versions add fields.
 ///
-/// A [`Config`] converts into this with `into`.
+/// A setting whose default depends on others is an `Option`, and `None` chooses that default.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The settings that version 0.1 has.
-    pub config: Config,
-    /// The directory in which the node keeps its key and what it learns. The default is none.
-    pub state_dir: Option<PathBuf>,
-    /// The secrets of the cluster; the first issues the node's ticket. With any of them, `config.admission`
-    /// is by tickets, and lists further issuers or none.
-    pub secrets: Vec<Secret>,
-    /// A file with further secrets, one in each line.
-    pub secret_file: Option<PathBuf>,
-    /// The file of an issuer's key, with which this node invites, renews and removes members.
-    pub issuer_key: Option<PathBuf>,
-    /// Whether the node presents its ticket, but admits every node, while an open cluster moves to a secret.
-    /// The default is false.
-    pub permissive_admission: bool,
-    /// For how long the tickets that this node issues are valid; 90 days by default.
-    pub ticket_lifetime: Duration,
-    /// The tags with which the node starts, by name. The default is none.
-    pub tags: BTreeMap<Box<str>, Box<str>>,
-    /// For how long a report of the node's service to the admin API keeps the node ready. The default is none: the
-    /// node needs no reports.
-    pub health_ttl: Option<Duration>,
-    /// The most bytes of the node's state beside its tags; 4 MiB by default.
-    pub max_state: usize,
-    /// The most bytes of the states of all members that the node holds; 64 MiB by default.
-    pub max_all_states: usize,
+    /// The addresses at which the node listens; none, the default, for a node that only dials.
+    pub listen: Vec<Addr>,
+    /// The addresses that the node advertises, best first; empty, the default, for those at which
+    /// it listens.
+    pub advertise: Vec<Addr>,
+    /// The addresses of members that the node joins. One that answers is enough.
+    pub join: Vec<Addr>,
     /// The sources of addresses to join, as in `srv://_rumormill._tcp.example.com`. The default is none.
     pub discover: Vec<Addr>,
+    /// The node itself.
+    pub node: Node,
+    /// Which nodes may be members.
+    pub admission: Admission,
+    /// The keys of `[gossip]` that need a restart. The three that a reload can change follow.
+    pub gossip: gossip::Config,
     /// Whether the node relays connections between members that cannot dial each other; the default
     /// is true.
     pub relay: bool,
@@ -64,140 +46,292 @@ pub struct Settings {
     pub crash_detection: bool,
     /// Whether the node takes no work while it loses most of its traffic or stalls often; the default is true.
     pub degradation: bool,
-    /// The origins of web pages that may use the admin API over TCP, with its token, as in
-    /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
-    pub admin_origins: Vec<Box<str>>,
-    /// The file of a second token for the admin API over TCP, which allows only requests that change
-    /// nothing. The default is none.
-    pub admin_read_token: Option<PathBuf>,
-    /// The file of a token for services, which can call and serve but cannot operate the node. The default is none.
-    pub admin_service_token: Option<PathBuf>,
-    /// A Unix socket at which the group of the process has the rights of that token. The default is none.
-    pub admin_service_socket: Option<PathBuf>,
-    /// Further settings of the hosted broker.
+    /// The limits of the members' states.
+    pub state: State,
+    /// Messages to other nodes.
+    pub endpoint: Endpoint,
+    /// Which of the addresses that members advertise are dialled.
+    pub reach: Reach,
+    /// The limits of the pool of conns for raw requests. `conns` has no effect here:
+    /// [`Endpoint::max_conns`] bounds the pool.
+    pub pool: pool::Limits,
+    /// The broker that the node hosts, if it listens anywhere.
     #[cfg(feature = "broker")]
-    pub broker: BrokerSettings,
+    pub broker: super::Broker,
+    /// The options of transports, by scheme. The registry and the transports check them.
+    pub transports: BTreeMap<Box<str>, Options>,
+    /// The admin API.
+    pub admin: Admin,
+    /// What the node logs.
+    pub log: Log,
+    /// How the node leaves.
+    pub leave: Leave,
 }
 
-/// The settings of a hosted or standalone broker that are newer than version 0.1.
-#[cfg(feature = "broker")]
+/// The identity of a node, and what it says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct BrokerSettings {
-    /// The files of the certificates by which the broker and its clients prove names over transports
-    /// that encrypt. The default is none: they prove node ids.
-    pub certificates: Option<PkiFiles>,
-    /// Whether topics without an access list admit all clients, and not only the
-    /// [trusted](rumormill_broker::Access::Trusted) ones. The default is false.
+pub struct Node {
+    /// The name of the cluster. There is no default: two clusters that meet on recycled addresses
+    /// must not merge.
+    pub cluster: Box<str>,
+    /// The name of the node for humans; empty, the default, for none.
+    pub name: Box<str>,
+    /// The file of the node's key; `None`, the default, for a fresh key at each start, and so a new
+    /// node.
+    pub identity: Option<PathBuf>,
+    /// The file of the node's ticket, which a cluster with tickets requires.
+    pub ticket: Option<PathBuf>,
+    /// The directory in which the node keeps its key and what it learns. The default is none.
+    pub state_dir: Option<PathBuf>,
+    /// For how long the tickets that this node issues are valid; 90 days by default.
+    pub ticket_lifetime: Duration,
+    /// What applications publish about the node.
+    pub metadata: Box<str>,
+    /// The tags with which the node starts, by name. The default is none.
+    pub tags: BTreeMap<Box<str>, Box<str>>,
+    /// For how long a report of the node's service to the admin API keeps the node ready. The default is none: the
+    /// node needs no reports.
+    pub health_ttl: Option<Duration>,
+    /// The kind of network, which decides defaults.
+    pub preset: Preset,
+}
+
+/// Which nodes may be members: all, those of a list, or those with a ticket. Exactly one of these has to be chosen.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Admission {
+    /// Whether all nodes that know the name of the cluster are admitted. For tests, and networks that no attacker
+    /// reaches.
     pub open: bool,
-    /// The NATS servers to which the broker [attaches](rumormill_broker::Broker::attach) as a leaf node;
-    /// by default none.
-    #[cfg(feature = "nats")]
-    pub uplink: Vec<Addr>,
+    /// These nodes and no others.
+    pub nodes: Option<BTreeSet<NodeId>>,
+    /// The secrets of the cluster; the first issues the node's ticket.
+    pub secrets: Vec<Secret>,
+    /// A file with further secrets, one in each line.
+    pub secret_file: Option<PathBuf>,
+    /// The nodes whose keys sign tickets.
+    pub issuers: Option<BTreeSet<NodeId>>,
+    /// Files with signed lists of revoked tickets.
+    pub revocations: Vec<PathBuf>,
+    /// The file of an issuer's key, with which this node invites, renews and removes members.
+    pub issuer_key: Option<PathBuf>,
+    /// Whether the node presents its ticket, but admits every node, while an open cluster moves to a secret.
+    /// The default is false.
+    pub permissive: bool,
+}
+
+/// The limits of the members' states.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct State {
+    /// The most bytes of the node's state beside its tags; 4 MiB by default.
+    pub max_size: usize,
+    /// The most bytes of the states of all members that the node holds; 64 MiB by default.
+    pub max_total: usize,
+}
+
+/// Messages to other nodes. [`endpoint::Config`] says what happens at each limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Endpoint {
+    /// Whether frames are signed one by one, or encrypted with session keys, which is the default.
+    pub signing: Signing,
+    /// Whether to refuse peers whose messages other machines could read; the default is not to.
+    pub confidential: bool,
+    /// The longest message in bytes, both ways; 10 MiB by default.
+    pub max_message: usize,
+    /// How much may be queued to one peer, in each class; 4,096 messages and 32 MiB by default.
+    pub outbox: Queue,
+    /// How much of each class may be queued for the application, from all peers together; 4,096
+    /// messages and 64 MiB by default.
+    pub inbox: Queue,
+    /// Peers that are known at a time; by default 16,384, or `gossip.members_max` if that is more.
+    pub max_peers: Option<usize>,
+    /// Conns that are open at a time, including those of the pool; 1,000 by default.
+    pub max_conns: usize,
+    /// Accepted conns that are open at a time; 1,000 by default.
+    pub max_accepted: usize,
+    /// How long dials, handshakes and writes may take; the preset decides the default.
+    pub timeouts: Timeouts,
+    /// How long an idle conn is kept; 90 s by default.
+    pub idle: Duration,
+    /// When failed dials are retried; three attempts by default.
+    pub retry: Retry,
+}
+
+/// How much may be queued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Queue {
+    /// The number of messages.
+    pub messages: usize,
+    /// Their bytes. The default also has room for one message of [`Endpoint::max_message`].
+    pub bytes: Option<usize>,
+}
+
+/// Which of the addresses that members advertise are dialled. [`DialPolicy`] says what each field means.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reach {
+    /// The schemes that are dialled; `None`, the default, for all.
+    pub schemes: Option<BTreeSet<Box<str>>>,
+    /// The networks that are dialled; empty, the default, for all.
+    pub networks: Vec<IpNetwork>,
+    /// The networks that are never dialled.
+    pub denied: Vec<IpNetwork>,
+    /// Whether loopback addresses are dialled. By default they are with [`Preset::Local`], and by a node that
+    /// starts with only loopback addresses.
+    pub loopback: Option<bool>,
+    /// Whether names are dialled without a check of their addresses.
+    pub names: bool,
+    /// The directories whose sockets are dialled. By default those are all with [`Preset::Local`], and else the
+    /// private directories of the sockets of a node that starts with only addresses of this machine.
+    pub directories: Option<Vec<PathBuf>>,
+    /// Whether other names within this machine are dialled.
+    pub local: bool,
+    pub(super) default_loopback: bool,
+    pub(super) default_directories: Vec<PathBuf>,
+}
+
+/// How a node leaves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Leave {
+    /// How long the leave may take in all: members confirm it, and queued messages are sent.
+    pub deadline: Duration,
 }
 
 impl Settings {
-    /// Returns the files that these settings name, and that only a reload reads again.
-    #[doc(hidden)] // For the program, which reloads when one of them changes.
-    pub fn watched_files(&self) -> Vec<PathBuf> {
-        let mut files = Vec::from_iter(self.config.node.ticket.clone());
-        files.extend(self.common().watched_files());
-        files.extend(self.secret_file.clone());
-        if let Admission::Tickets { revocations, .. } = &self.config.admission {
-            files.extend_from_slice(revocations);
-        }
-        files
-    }
-
-    pub(super) fn common(&self) -> Common {
-        Common {
-            admin: self.config.admin.clone(),
-            admin_origins: self.admin_origins.clone(),
-            admin_read_token: self.admin_read_token.clone(),
-            admin_service_token: self.admin_service_token.clone(),
-        }
-    }
-
-    /// Whether the node has a key with which it issues tickets.
-    pub(super) fn can_issue(&self) -> bool {
-        !self.secrets.is_empty() || self.secret_file.is_some() || self.issuer_key.is_some()
-    }
-
-    /// Returns the input from which a source of this node is built.
-    pub(crate) fn source_context(&self, source: &Addr) -> Context {
-        let mut context = Context::from(source.clone());
-        context.cluster = Some(self.config.node.cluster.clone());
-        context.listen.clone_from(&self.config.listen);
-        context
-    }
-
-    /// Returns `config` with the defaults of all newer settings.
-    pub(super) fn new(config: Config) -> Self {
+    /// Returns the defaults for a cluster with open admission on this kind of network.
+    #[doc(hidden)]
+    pub fn open(cluster: &str, preset: Preset) -> Self {
+        let ticket_lifetime = Duration::from_secs(90 * 24 * 3600);
         Self {
-            config,
-            state_dir: None,
-            secrets: Vec::new(),
-            secret_file: None,
-            issuer_key: None,
-            permissive_admission: false,
-            ticket_lifetime: Duration::from_secs(90 * 24 * 3600),
-            tags: BTreeMap::new(),
-            health_ttl: None,
-            max_state: rumormill_state::MAX_STATE,
-            max_all_states: rumormill_state::MAX_ALL_STATES,
+            listen: Vec::new(),
+            advertise: Vec::new(),
+            join: Vec::new(),
             discover: Vec::new(),
+            node: Node { cluster: cluster.into(), ticket_lifetime, preset, ..Node::default() },
+            admission: Admission { open: true, ..Admission::default() },
+            gossip: preset.gossip(),
             relay: true,
             crash_detection: true,
             degradation: true,
-            admin_origins: Vec::new(),
-            admin_read_token: None,
-            admin_service_token: None,
-            admin_service_socket: None,
+            state: State {
+                max_size: rumormill_state::MAX_STATE,
+                max_total: rumormill_state::MAX_ALL_STATES,
+            },
+            endpoint: Endpoint::of(preset),
+            reach: Reach::of(preset),
+            pool: pool::Limits::default(),
             #[cfg(feature = "broker")]
-            broker: BrokerSettings::default(),
+            broker: super::Broker::default(),
+            transports: BTreeMap::new(),
+            admin: Admin::default(),
+            log: Log::default(),
+            leave: Leave { deadline: Duration::from_secs(5) },
         }
+    }
+
+    /// Passes the options of transports to a registry, before it builds any.
+    ///
+    /// # Errors
+    /// As for [`Registry::configure`]. The transports before the one in the error are configured.
+    pub fn configure(&self, registry: &Registry) -> rumormill_registry::Result<()> {
+        configure_transports(registry, &self.transports)
+    }
+
+    /// Returns the files that these settings name, and that only a reload reads again.
+    #[doc(hidden)] // For the program, which reloads when one of them changes.
+    pub fn watched_files(&self) -> Vec<PathBuf> {
+        let Admission { secret_file, revocations, .. } = &self.admission;
+        let files = self.node.ticket.iter().chain(self.admin.token_files());
+        files.chain(secret_file).chain(revocations).cloned().collect()
+    }
+
+    /// Returns the input from which a source of this node is built.
+    #[doc(hidden)]
+    pub fn source_context(&self, source: &Addr) -> Context {
+        let mut context = Context::from(source.clone());
+        context.cluster = Some(self.node.cluster.clone());
+        context.listen.clone_from(&self.listen);
+        context
     }
 }
 
-/// `config::broker` exports these.
-#[cfg(feature = "broker")]
-pub(super) mod of_broker {
-    use std::path::PathBuf;
+impl Admission {
+    /// Whether members need a ticket.
+    pub(super) fn has_tickets(&self) -> bool {
+        self.issuers.is_some()
+            || self.issuer_key.is_some()
+            || self.secret_file.is_some()
+            || !self.secrets.is_empty()
+    }
+}
 
-    use crate::config::{BrokerSettings, broker::Config, service::Common};
-
-    /// All settings of a broker that is no node. Later versions add fields.
-    ///
-    /// A [`Config`] converts into this with `into`.
-    #[derive(Clone, Debug, Default, PartialEq, Eq)]
-    #[non_exhaustive]
-    pub struct Settings {
-        /// The settings that version 0.1 has.
-        pub config: Config,
-        /// The origins of web pages that may use the admin API over TCP, with its token, as in
-        /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
-        pub admin_origins: Vec<Box<str>>,
-        /// The file of a second token for the admin API over TCP, which allows only requests that change
-        /// nothing. The default is none.
-        pub admin_read_token: Option<PathBuf>,
-        /// Further settings of the broker.
-        pub broker: BrokerSettings,
+impl Endpoint {
+    fn of(preset: Preset) -> Self {
+        let default = Self::defaults();
+        Self {
+            signing: default.signing,
+            confidential: default.confidential,
+            max_message: default.max_message,
+            outbox: Queue { messages: default.outbox.messages, bytes: None },
+            inbox: Queue { messages: default.inbox.messages, bytes: None },
+            max_peers: None,
+            max_conns: default.max_conns,
+            max_accepted: default.max_accepted,
+            timeouts: preset.timeouts(),
+            idle: default.idle,
+            retry: default.retry,
+        }
     }
 
-    impl Settings {
-        /// Returns the files that these settings name, and that only a reload reads again.
-        #[doc(hidden)] // For the program, which reloads when one of them changes.
-        pub fn watched_files(&self) -> Vec<PathBuf> {
-            self.common().watched_files().collect()
-        }
+    /// Returns the defaults of an endpoint without a node.
+    pub(super) fn defaults() -> endpoint::Config {
+        endpoint::Config::new("", endpoint::Admission::Open)
+    }
+}
 
-        pub(in crate::config) fn common(&self) -> Common {
-            Common {
-                admin: self.config.admin.clone(),
-                admin_origins: self.admin_origins.clone(),
-                admin_read_token: self.admin_read_token.clone(),
-                admin_service_token: None,
-            }
+impl Queue {
+    pub(super) fn or(self, default: QueueLimits) -> QueueLimits {
+        QueueLimits { messages: self.messages, bytes: self.bytes.unwrap_or(default.bytes) }
+    }
+}
+
+impl Reach {
+    /// The addresses of one machine are the loopback, sockets in files, and names in a process. A
+    /// member can make others dial any port of the loopback, so a limit to some directories would
+    /// protect nothing.
+    fn of(preset: Preset) -> Self {
+        let is_local = preset == Preset::Local;
+        Self {
+            denied: DialPolicy::default().denied,
+            local: is_local,
+            default_loopback: is_local,
+            default_directories: Vec::from_iter(is_local.then(|| "/".into())),
+            ..Self::default()
         }
+    }
+
+    /// Returns the policy that applies, with the defaults for the addresses of the node.
+    pub fn policy(&self) -> DialPolicy {
+        DialPolicy {
+            schemes: self.schemes.clone(),
+            networks: self.networks.clone(),
+            denied: self.denied.clone(),
+            loopback: self.loopback.unwrap_or(self.default_loopback),
+            names: self.names,
+            directories: self.directories.as_ref().unwrap_or(&self.default_directories).clone(),
+            local: self.local,
+        }
+    }
+
+    /// Takes the defaults that were found for other settings.
+    #[doc(hidden)]
+    pub fn keep_defaults_of(&mut self, other: &Self) {
+        self.default_loopback = other.default_loopback;
+        self.default_directories.clone_from(&other.default_directories);
     }
 }

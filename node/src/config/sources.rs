@@ -6,6 +6,7 @@ use std::{
     ffi::OsString,
     fmt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use rumormill_transport_api::excerpt;
@@ -14,6 +15,7 @@ use tracing::warn;
 #[cfg(feature = "broker")]
 use super::broker;
 use super::{
+    Identity, Settings,
     draft::Draft,
     input,
     key::{self, TRANSPORTS, option_path},
@@ -219,9 +221,19 @@ fn from_flags(flags: &[String], diagnostics: &mut Diagnostics) -> Vec<Entry> {
     entries
 }
 
-/// Keys and their values, in the order in which they were first set. Nothing is checked yet.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ProgramValues(Vec<(String, RawValue)>);
+/// What a program sets through the builder. Nothing is checked yet.
+#[derive(Clone, Default)]
+#[doc(hidden)]
+pub struct ProgramValues {
+    /// Keys and their values, in the order in which they were first set.
+    keys: Vec<(String, RawValue)>,
+    /// The key and the ticket, if the program passes them.
+    pub identity: Option<Identity>,
+    /// The changes of the typed settings, which run last.
+    pub edits: Vec<Arc<Edit>>,
+}
+
+type Edit = dyn Fn(&mut Settings) + Send + Sync;
 
 impl ProgramValues {
     /// Sets a key to a value of any kind, written as after `--set`.
@@ -245,7 +257,7 @@ impl ProgramValues {
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry> {
-        self.0.iter().cloned().enumerate().map(|(index, (path, raw_value))| {
+        self.keys.iter().cloned().enumerate().map(|(index, (path, raw_value))| {
             let location = SourceLocation { origin: Origin::Program, order: (Layer::Flags, index) };
             Entry { path, location, items: Vec::new(), raw_value, is_section: false }
         })
@@ -253,11 +265,11 @@ impl ProgramValues {
 
     fn value(&mut self, key: &str) -> &mut RawValue {
         let key = topic::canonical(key.trim().into());
-        let index = self.0.iter().position(|(path, _)| *path == key).unwrap_or_else(|| {
-            self.0.push((key, RawValue::unquoted("")));
-            self.0.len() - 1
+        let index = self.keys.iter().position(|(path, _)| *path == key).unwrap_or_else(|| {
+            self.keys.push((key, RawValue::unquoted("")));
+            self.keys.len() - 1
         });
-        &mut self.0[index].1
+        &mut self.keys[index].1
     }
 }
 

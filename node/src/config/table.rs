@@ -19,7 +19,6 @@ use super::{
 
 #[cfg(feature = "broker")]
 pub(super) use broker::{OF_BROKER, PATHS_OF_BROKER, PATHS_OF_NODE};
-pub(super) use node::PRESETS;
 
 /// All keys of a node, except for those of topics. Those without a section come first, as TOML requires it.
 pub(super) const OF_NODE: &[&[Key<Draft>]] = &[
@@ -49,20 +48,20 @@ macro_rules! common {
     ($kind:ty $(, $($tokens:tt)+)?) => {
         keys! {
             $kind:
-            "admin.socket", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/admin.sock")), |c| c.settings.config.admin.socket,
+            "admin.socket", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/admin.sock")), |c| c.admin.socket,
                 "The Unix socket of the admin API. Only the user of the process can open it. If this is not set, the program opens one at its usual place, and the library none.";
-            "admin.tcp", Restart OrKeyword(OFF, socket()), |c| c.settings.config.admin.tcp,
+            "admin.tcp", Restart OrKeyword(OFF, socket()), |c| c.admin.tcp,
                 "The address and port at which the admin API listens over TCP, for clients with the token.";
-            "admin.token", Restart OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/admin.token")), |c| c.settings.config.admin.token,
+            "admin.token", Restart OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/admin.token")), |c| c.admin.token,
                 "The file of that token: 16 to 256 letters, digits and signs. Only the user of the process may read it.";
-            "admin.read_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/read.token")), |c| c.settings.admin_read_token,
+            "admin.read_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/read.token")), |c| c.admin.read_token,
                 "The file of a second token, for Prometheus for example. It allows only requests that change nothing, and shows no payloads.";
             $($($tokens)+)?
-            "admin.origins", Live list(page_origin()), |c| c.settings.admin_origins,
+            "admin.origins", Live list(page_origin()), |c| c.admin.origins,
                 "Web pages of other origins that may use the admin API over TCP, with the token. Empty: only the page that it serves itself.";
-            "log.level", Live OneOf(LEVELS), |c| c.settings.config.log.level,
+            "log.level", Live OneOf(LEVELS), |c| c.log.level,
                 "The lowest level of messages that are logged.";
-            "log.format", Restart OneOf(FORMATS), |c| c.settings.config.log.format,
+            "log.format", Restart OneOf(FORMATS), |c| c.log.format,
                 "The format of messages: lines of text, or a JSON object in each line.";
         }
     };
@@ -70,9 +69,9 @@ macro_rules! common {
 
 const COMMON_OF_NODE: &[Key<Draft>] = common! {
     Draft,
-    "admin.service_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/service.token")), |c| c.settings.admin_service_token,
+    "admin.service_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/service.token")), |c| c.admin.service_token,
         "The file of a token for services. It can read, call, serve, publish and report health, but cannot invite, remove, drain, reload or leave.";
-    "admin.service_socket", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/service.sock")), |c| c.settings.admin_service_socket,
+    "admin.service_socket", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/service.sock")), |c| c.admin.service_socket,
         "A Unix socket for services that run as other users, and so cannot read the node's keys. The group of the process can open it, and has the rights of admin.service_token there.";
 };
 #[cfg(feature = "broker")]

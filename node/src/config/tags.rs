@@ -78,9 +78,7 @@ const MAX_TAGS: usize = 128;
 
 #[cfg(test)]
 mod tests {
-    use rumormill_registry::Registry;
-
-    use crate::config::Sources;
+    use crate::config::{Sources, tests::load_sources};
 
     fn load(tags: &str, flags: &[&str]) -> Result<Vec<String>, String> {
         let folder = tempfile::tempdir().unwrap();
@@ -92,10 +90,10 @@ mod tests {
             environment: vec![("RUMORMILL__NODE__TAGS__RACK".into(), "r7".into())],
             flags: flags.iter().map(|flag| (*flag).into()).collect(),
         };
-        let loaded =
-            sources.load(&Registry::linked().unwrap()).map_err(|error| error.to_string())?;
+        let loaded = load_sources(&sources).map_err(|error| error.to_string())?;
         Ok(loaded
-            .to_settings()
+            .settings
+            .node
             .tags
             .iter()
             .map(|(name, value)| format!("{name}={value}"))

@@ -1,7 +1,7 @@
 //! Sample configurations, with comments for each key.
 
 use super::{
-    Admission, Config, Preset,
+    Preset, Settings,
     draft::Draft,
     key::{self, Key, ReloadEffect},
     kind::ConfigKind,
@@ -11,13 +11,13 @@ use super::{
 /// it takes, and its default in this preset, behind a `#` unless it has to be set. The sample can
 /// be loaded as it is, and has open admission.
 pub fn sample(cluster: &str, preset: Preset) -> String {
-    text(Draft::of(Config::preset(cluster, Admission::Open, preset)))
+    text(Draft::of(Settings::open(cluster, preset)))
 }
 
 /// Returns a [`sample`] that chooses no admission. It loads once one is added.
 pub fn sample_without_admission(cluster: &str, preset: Preset) -> String {
-    let mut draft = Draft::of(Config::preset(cluster, Admission::Open, preset));
-    draft.admission.open = None;
+    let mut draft = Draft::of(Settings::open(cluster, preset));
+    draft.admission.open = false;
     text(draft)
 }
 
@@ -116,7 +116,7 @@ mod tests {
 
     fn check(preset: Preset, text: &str) {
         let loaded = load(text).unwrap_or_else(|error| panic!("{error}"));
-        assert_eq!(loaded.config, Config::preset("a cluster", Admission::Open, preset));
+        assert_eq!(loaded.settings, Settings::open("a cluster", preset));
     }
 
     #[test]

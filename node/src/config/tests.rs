@@ -1,6 +1,10 @@
 //! Tests of a node's configuration: its sources, their order, and the origin of each value.
 
-use std::{fmt::Debug, fs};
+use std::{fmt::Debug, fs, time::Duration};
+
+use rumormill_endpoint as endpoint;
+use rumormill_registry::Registry;
+use rumormill_transport_api::NodeId;
 
 use super::*;
 use crate::config::draft::Draft;
@@ -10,15 +14,19 @@ pub(super) fn load(text: &str) -> Result<Loaded, Error> {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("node.toml");
     fs::write(&file, text).expect("a file");
-    Sources { file: Some(file), ..Sources::default() }.load(&registry())
+    load_sources(&Sources { file: Some(file), ..Sources::default() })
+}
+
+pub(super) fn load_sources(sources: &Sources) -> Result<Loaded, Error> {
+    Loaded::load(sources, &ProgramValues::default(), &registry())
 }
 
 fn registry() -> Registry {
     Registry::linked().expect("transports")
 }
 
-fn base() -> Config {
-    Config::new("c", Admission::Open)
+fn base() -> Settings {
+    Settings::open("c", Preset::Lan)
 }
 
 /// Returns a configuration as `config print` shows it.
@@ -54,8 +62,8 @@ fn printed_settings_load_again() {
     let folder = KeyFiles::new();
     let first = load(&folder.named(text)).unwrap_or_else(|error| panic!("{error}"));
     let again = load(&printed(&first)).unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(first.config, again.config);
-    assert_eq!(first.config.gossip.packet, 1280);
+    assert_eq!(first.settings, again.settings);
+    assert_eq!(first.settings.gossip.packet, 1280);
 }
 
 #[test]
@@ -107,7 +115,7 @@ fn check(folder: &KeyFiles, key: &str, value: &str, with: &str, source: &str) {
     }
     fs::write(folder.path("node.toml"), &file).expect("a file");
     let sources = Sources { file: Some(folder.path("node.toml").into()), environment, flags };
-    let loaded = sources.load(&registry()).unwrap_or_else(|it| panic!("{key} by {source}: {it}"));
+    let loaded = load_sources(&sources).unwrap_or_else(|it| panic!("{key} by {source}: {it}"));
     let settings = loaded.settings();
     let setting = settings.iter().find(|it| &*it.key == key).expect("it is set");
     assert_eq!((setting.value.to_string(), setting.origin.to_string()), (value.into(), origin));
@@ -190,7 +198,7 @@ fn a_file_has_room_for_the_longest_list_of_nodes() {
     let node = files.named("node.cluster = 'c'\nnode.identity = 'FOLDER/key'");
     let own = files.named("'ALICE'");
     let loaded = load(&format!("{node}\nadmission.nodes = [\n{nodes}{own}]\n")).unwrap();
-    assert!(matches!(loaded.config.admission, Admission::Nodes(nodes) if nodes.len() == 16_384));
+    assert_eq!(loaded.settings.admission.nodes.unwrap().len(), 16_384);
 }
 
 #[test]
@@ -201,7 +209,7 @@ fn flags_override_the_environment_which_overrides_the_file() {
         .expect("a file");
     let mut sources = Sources { file: Some(file), ..Sources::default() };
     let check = |sources: &Sources, packet: usize| {
-        assert_eq!(sources.load(&registry()).unwrap().config.gossip.packet, packet);
+        assert_eq!(load_sources(sources).unwrap().settings.gossip.packet, packet);
     };
     check(&sources, 1001);
     sources.environment = vec![("RUMORMILL__GOSSIP__PACKET".into(), "1002".into())];
@@ -218,10 +226,10 @@ fn explicit_values_override_the_preset() {
         .unwrap();
     let flags = vec!["node.preset=satellite".into()];
     let sources = Sources { file: Some(file), flags, ..Sources::default() };
-    let loaded = sources.load(&registry()).unwrap();
-    let mut expected = Config::preset("c", Admission::Open, Preset::Satellite);
+    let loaded = load_sources(&sources).unwrap();
+    let mut expected = Settings::open("c", Preset::Satellite);
     expected.gossip.probe_timeout = Duration::from_secs(1);
-    assert_eq!(loaded.config, expected);
+    assert_eq!(loaded.settings, expected);
     let origin = |key: &str| {
         let settings = loaded.settings();
         settings.into_iter().find(|it| &*it.key == key).map(|it| it.origin)
@@ -235,7 +243,7 @@ fn explicit_values_override_the_preset() {
 #[test]
 fn endpoint_config_has_the_values_of_the_node_config() {
     let loaded = load("node.cluster = 'c'\nadmission = 'open'").unwrap();
-    let found = loaded.config.endpoint(&loaded.files);
+    let found = loaded.endpoint();
     let default = endpoint::Config::new("c", endpoint::Admission::Open);
     assert_eq!(shown(&found), shown(&endpoint::Config { clock: found.clock, ..default }));
 
@@ -243,13 +251,13 @@ fn endpoint_config_has_the_values_of_the_node_config() {
     let with = "node.cluster = 'c'\nnode.identity = 'FOLDER/key'\nnode.ticket = 'FOLDER/ticket'\n\
                 admission.issuers = ['ALICE']\nadmission.revocations = ['FOLDER/list']\n\
                 endpoint.max_conns = 7\nendpoint.retry.jitter = 'none'\nreach.names = true";
-    let Loaded { config, files, .. } = load(&folder.named(with)).unwrap();
-    let found = config.endpoint(&files);
+    let loaded = load(&folder.named(with)).unwrap();
+    let found = loaded.endpoint();
     assert_eq!((found.max_conns, found.retry.jitter), (7, endpoint::Jitter::None));
     assert!(found.reach.names && !found.ticket.is_empty());
     let admitted = found.admission.admit(
         &endpoint::seal::Cluster::named("c"),
-        files.key.node(),
+        loaded.files.key.node(),
         &found.ticket,
         1_000_000_000,
     );
@@ -276,11 +284,12 @@ fn transports_get_their_options() {
 #[test]
 fn a_reload_is_live_or_needs_a_restart() {
     let old = base();
-    assert!(Change::between(&old, &old).is_empty());
+    assert!(old.change_to(&old).is_empty());
     let mut new = base();
     new.node.name = "a".into();
-    new.admission = Admission::Nodes([NodeId([1; 32])].into());
-    let change = Change::between(&old, &new);
+    new.admission.open = false;
+    new.admission.nodes = Some([NodeId([1; 32])].into());
+    let change = old.change_to(&new);
     let keys = |all: &[Difference]| all.iter().map(|it| it.key.to_string()).collect::<Vec<_>>();
     assert_eq!(keys(&change.live), ["admission", "node.name", "admission.nodes"]);
     assert_eq!(change.into_live().map(|live| live.len()), Ok(3));
@@ -288,7 +297,7 @@ fn a_reload_is_live_or_needs_a_restart() {
     new.gossip.packet = 1000;
     let options = [("nodelay", "false")].into_iter().collect();
     new.transports.insert("tcp".into(), options);
-    let change = Change::between(&old, &new);
+    let change = old.change_to(&new);
     let refused = change.into_live().unwrap_err().to_string();
     let expected = "nothing was changed: gossip.packet, transports.tcp.nodelay can change only \
                     with a restart";
@@ -299,13 +308,12 @@ fn a_reload_is_live_or_needs_a_restart() {
 fn relaying_is_a_live_setting() {
     let config = |text: &str| {
         let text = format!("node.cluster = \"c\"\nadmission = \"open\"\n{text}");
-        load(&text).expect("it is valid").config
+        load(&text).expect("it is valid").settings
     };
     let (on, off) = (config(""), config("gossip.relay = false"));
-    let live = Change::between(&on, &off).into_live().expect("it needs no restart");
+    let live = on.change_to(&off).into_live().expect("it needs no restart");
     assert_eq!(live.iter().map(|it| &*it.key).collect::<Vec<_>>(), ["gossip.relay"]);
     let registry = Registry::linked().expect("transports are linked");
-    off.configure(&registry).expect("it is no transport");
     let loaded = Loaded::of(off, &registry).expect("it was valid");
     let settings = loaded.settings();
     let shown = settings.iter().find(|setting| &*setting.key == "gossip.relay");
@@ -323,7 +331,7 @@ fn octal_permissions_are_read_as_they_are_written() {
         load(&format!("{text}[transports.unix]\nbacklog = 0o20\nmode = {mode}"))
     };
     for (mode, expected) in [("0o660", "0o660"), ("\"0660\"", "0660"), ("0o600", "0o600")] {
-        let config = with_mode(mode).unwrap_or_else(|error| panic!("{error}")).config;
+        let config = with_mode(mode).unwrap_or_else(|error| panic!("{error}")).settings;
         assert_eq!(config.transports["unix"].get("mode"), Some(expected));
         assert_eq!(config.gossip.packet, 1024);
     }

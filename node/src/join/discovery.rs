@@ -52,7 +52,7 @@ impl Discovery {
         let discovery = Self { screen, advertised, sources: Mutex::new(None), gains };
         let run = |(name, source)| discovery.run(name, Origin::Program, source);
         let mut sources: Vec<_> = of_program.into_iter().map(run).collect();
-        if let Some(dir) = &settings.state_dir {
+        if let Some(dir) = &settings.node.state_dir {
             let (source, writer) = remembered::open(dir, gossip.clone(), discovery.screen.clone());
             let mut running = discovery.run(REMEMBERED.into(), Origin::Remembered, source);
             running.tasks.spawn(boxed(writer));

@@ -32,9 +32,9 @@ impl Seed {
         settings: &Settings,
         of_program: Vec<(Box<str>, AnySource)>,
     ) -> Vec<Self> {
-        let policy = settings.config.reach.clone();
+        let policy = settings.reach.policy();
         let screen = Arc::new(Screen { node, registry, policy, own_addrs: None });
-        let mut kinds: Vec<_> = settings.config.join.iter().cloned().map(Kind::Addr).collect();
+        let mut kinds: Vec<_> = settings.join.iter().cloned().map(Kind::Addr).collect();
         kinds.extend(of_program.into_iter().map(|(name, it)| Kind::Source(name.into(), it)));
         for addr in &settings.discover {
             match settings.source_context(addr).build() {

@@ -8,7 +8,7 @@ use super::lookups::{Lookup, Resolver};
 use super::*;
 use crate::{
     Node,
-    config::{Admission, Config, Loaded, Preset},
+    config::{Loaded, Preset},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ fn addr(name: &str) -> Addr {
 }
 
 async fn start(name: &str) -> Node {
-    let mut config = Config::preset("join", Admission::Open, Preset::Local);
+    let mut config = Settings::open("join", Preset::Local);
     config.listen = vec![addr(name)];
     let registry: Registry = rumormill::registry().unwrap();
     let loaded = Loaded::of(config, &registry).unwrap();

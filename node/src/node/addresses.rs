@@ -58,7 +58,7 @@ impl Node {
         let bound = &*self.0.addresses;
         let advertised = self.0.advertised.subscribe();
         let own_addrs = OwnAddressReader { bound: bound.into(), advertised };
-        let probe_interval = self.0.settings().config.gossip.probe_interval;
+        let probe_interval = self.0.settings().gossip.probe_interval;
         let conflicts = AddressConflicts::new(self.0.gossip.clone(), own_addrs, probe_interval);
         let mut tasks = self.0.address_tasks.lock();
         if !bound.is_empty() {
@@ -89,7 +89,7 @@ impl Node {
     /// invites the first member cannot know yet which of them that member reaches.
     pub(super) fn addresses_for_joiners(&self) -> Vec<Addr> {
         let mut addrs = self.0.advertised.borrow().clone();
-        if !self.bound().has_unspecified() || !self.0.settings().config.advertise.is_empty() {
+        if !self.bound().has_unspecified() || !self.0.settings().advertise.is_empty() {
             return addrs;
         }
         let external = advertise::external(&interfaces::read().unwrap_or_default());
@@ -103,7 +103,7 @@ impl Node {
     fn log_unlisted(&self, error: &io::Error, has_warned: &mut bool) {
         // A lack of descriptors passes, and has its own warning.
         let is_shortage = LocalFault::of(error) == Some(LocalFault::Shortage);
-        if *has_warned || is_shortage || !self.0.settings().config.advertise.is_empty() {
+        if *has_warned || is_shortage || !self.0.settings().advertise.is_empty() {
             debug!(%error, "the interfaces of this machine cannot be listed");
         } else {
             *has_warned = true;
@@ -131,7 +131,7 @@ impl Node {
         if current.ips == ips {
             return;
         }
-        let mut addresses = packed_addresses(&self.0.settings().config, self.bound(), &ips);
+        let mut addresses = packed_addresses(&self.0.settings(), self.bound(), &ips);
         // One listener may have lost its family while another still has a network.
         addresses.retain(|entry| !current.is_new_loopback(entry));
         let before = mem::replace(&mut current.ips, ips).usable;
@@ -150,7 +150,7 @@ impl Node {
                 }
             }
         }
-        current.log_omitted(&self.0.settings().config, &self.0.addresses);
+        current.log_omitted(&self.0.settings(), &self.0.addresses);
     }
 }
 

@@ -61,7 +61,7 @@ impl Node {
     }
 
     fn broker_policy(&self) -> DialPolicy {
-        DialPolicy { schemes: None, ..self.0.settings().config.reach.clone() }
+        DialPolicy { schemes: None, ..self.0.settings().reach.policy() }
     }
 
     /// Whether clients may dial an address that another member has announced.

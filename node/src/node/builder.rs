@@ -48,13 +48,9 @@ use crate::{
 pub struct NodeBuilder {
     sources: Sources,
     values: ProgramValues,
-    identity: Option<Identity>,
     registry: Option<Registry>,
-    edits: Vec<Box<Edit>>,
     options: StartOptions,
 }
-
-type Edit = dyn Fn(&mut Settings) + Send + Sync;
 
 impl NodeBuilder {
     pub(super) fn new(cluster: String, admission: &Admission) -> Self {
@@ -157,7 +153,7 @@ impl NodeBuilder {
     /// Sets the key of the node, or its key and its ticket. The default is a fresh key, and so a new
     /// node at each start.
     pub fn identity(mut self, identity: impl Into<Identity>) -> Self {
-        self.identity = Some(identity.into());
+        self.values.identity = Some(identity.into());
         self
     }
 
@@ -203,19 +199,19 @@ impl NodeBuilder {
     /// Changes the typed settings. `edit` runs after all other steps, if they are valid, and its result
     /// is checked again. If it changes the preset, the keys that are not set get the defaults of that preset.
     ///
-    /// A value that `edit` leaves at its default counts as unset. To choose a default, use [`set`](Self::set).
+    /// A setting whose default depends on others is an `Option`, and counts as set once it is `Some`.
     ///
     /// ```
     /// # use rumormill::{Admission, Node};
     /// let builder = Node::builder("orders", Admission::Open).settings(|settings| {
     ///     settings.relay = false;
-    ///     settings.config.endpoint.max_message = 1 << 20;
+    ///     settings.endpoint.max_message = 1 << 20;
     /// });
     /// assert!(!builder.load()?.to_settings().relay);
     /// # Ok::<(), rumormill::StartError>(())
     /// ```
     pub fn settings(mut self, edit: impl Fn(&mut Settings) + Send + Sync + 'static) -> Self {
-        self.edits.push(Box::new(edit));
+        self.values.edits.push(Arc::new(edit));
         self
     }
 
@@ -335,22 +331,7 @@ impl NodeBuilder {
     }
 
     fn load_for(&self, registry: &Registry) -> Result<Loaded, StartError> {
-        let mut loaded = self.sources.load_with(&self.values, self.identity.clone(), registry)?;
-        if self.edits.is_empty() {
-            return Ok(loaded);
-        }
-        let mut settings = loaded.to_settings();
-        self.edits.iter().for_each(|edit| edit(&mut settings));
-        let preset = settings.config.node.preset;
-        if preset != loaded.config.node.preset {
-            // The defaults of other keys follow the preset.
-            let mut values = self.values.clone();
-            values.set_text("node.preset", preset.name());
-            let of_preset = self.sources.load_with(&values, self.identity.clone(), registry)?;
-            settings = loaded.rebase(settings, &of_preset);
-            loaded = of_preset;
-        }
-        Ok(loaded.edited(self.identity.clone(), settings, registry)?)
+        Ok(Loaded::load(&self.sources, &self.values, registry)?)
     }
 
     fn set_text(mut self, key: &str, text: impl Into<String>) -> Self {
@@ -359,14 +340,10 @@ impl NodeBuilder {
     }
 
     fn empty() -> Self {
-        let sources = Sources::default();
-        let values = ProgramValues::default();
         Self {
-            sources,
-            values,
-            identity: None,
+            sources: Sources::default(),
+            values: ProgramValues::default(),
             registry: None,
-            edits: Vec::new(),
             options: StartOptions::default(),
         }
     }

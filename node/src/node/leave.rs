@@ -101,7 +101,7 @@ impl Node {
         let inner = &*self.0;
         inner.is_leaving.store(true, Relaxed);
         inner.join_task.abort();
-        let schedule = Schedule::new(inner.settings().config.leave.deadline);
+        let schedule = Schedule::new(inner.settings().leave.deadline);
         let mut drained = DrainReport::default();
         drained.note("calls and streams", self.drain_protocols(schedule).await);
         self.stop_watching_addresses();
@@ -152,7 +152,7 @@ impl Node {
         let gossip = self.0.gossip.clone();
         let protocols = self.0.protocols.clone();
         let state = self.0.state.clone();
-        let probe_timeout = self.0.settings().config.gossip.probe_timeout;
+        let probe_timeout = self.0.settings().gossip.probe_timeout;
         let mut is_draining = state.watch_draining();
         async move {
             while is_draining.wait_for(|is_draining| *is_draining).await.is_ok() {

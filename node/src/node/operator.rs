@@ -113,7 +113,7 @@ impl<'a> Operator<'a> {
         inner.requested_joins.join(&inner.gossip, addr).await
     }
 
-    /// The last attempt to join at each address of [`Config::join`](crate::config::Config::join), the latest first.
+    /// The last attempt to join at each address of [`Settings::join`], the latest first.
     /// At most 256 are remembered.
     pub fn join_attempts(self) -> Vec<JoinAttempt> {
         self.inner().join_status.last_attempts()
@@ -188,7 +188,7 @@ impl Operator<'_> {
     /// # Errors
     /// [`InviteError`].
     pub fn invite(self, valid_for: Duration) -> Result<Invitation, InviteError> {
-        let preset = self.inner().settings().config.node.preset;
+        let preset = self.inner().settings().node.preset;
         self.inner().admitter.invite(valid_for, preset, self.addresses_to_invite())
     }
 

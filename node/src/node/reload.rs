@@ -8,7 +8,7 @@ use tracing::warn;
 use super::{Node, ReloadError, start::metadata};
 use crate::{
     addresses::{OwnProfile, warn_of_undiallable},
-    config::{Config, Difference, Files, Loaded, Settings, Value},
+    config::{Difference, Loaded, Settings, Value},
 };
 
 impl Node {
@@ -25,7 +25,8 @@ impl Node {
     pub(super) fn take_revocations_and_tokens(&self, refused: &Loaded) {
         self.0.admitter.take_revocations(refused);
         let in_force = self.operator().settings();
-        self.0.tokens.send_if_modified(|tokens| refused.renew_tokens(&in_force, tokens));
+        let (edited, read) = (&refused.settings.admin, refused.checked.tokens.clone());
+        self.0.tokens.send_if_modified(|tokens| tokens.renew(&in_force.admin, edited, read));
     }
 
     pub(super) fn changes_of_reload(
@@ -33,8 +34,7 @@ impl Node {
         loaded: &Loaded,
     ) -> Result<Vec<Difference>, ReloadError> {
         let settings = self.settings_of_reload(loaded);
-        let (config, files) = (&settings.config, &loaded.files);
-        self.check_key(config, files)?;
+        self.check_key(loaded)?;
         let mut change = self.operator().settings().change_to(&settings).into_live()?;
         self.add_change_of_secrets(loaded, &mut change);
         self.state().check(&self.tag_changes(&settings))?;
@@ -47,20 +47,19 @@ impl Node {
 
     pub(super) async fn try_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
         let settings = self.settings_of_reload(loaded);
-        let config = &settings.config;
         let mut current = self.0.profile.lock().await;
         if self.0.is_leaving.load(Relaxed) {
             return Err(ReloadError::Over);
         }
-        let old = self.operator().settings().config;
+        let old = self.operator().settings();
         let change = self.changes_of_reload(loaded)?;
-        let metadata = if old.node.metadata == config.node.metadata {
+        let metadata = if old.node.metadata == settings.node.metadata {
             current.profile.metadata.clone()
         } else {
-            Bytes::copy_from_slice(metadata(config))
+            Bytes::copy_from_slice(metadata(&settings))
         };
         let ips = current.ips.clone();
-        let OwnProfile { profile, .. } = OwnProfile::new(config, self.bound(), ips, metadata)?;
+        let OwnProfile { profile, .. } = OwnProfile::new(&settings, self.bound(), ips, metadata)?;
         #[cfg(feature = "broker")]
         if let Some(hosted) = &self.0.broker {
             hosted.apply::<ReloadError>(&loaded.into())?;
@@ -72,20 +71,25 @@ impl Node {
         self.0.gossip.set_relaying(settings.relay);
         self.0.gossip.set_crash_detection(settings.crash_detection);
         self.0.gossip.set_degradation(settings.degradation);
-        self.0.tokens.send_replace(loaded.admin_tokens());
+        self.0.tokens.send_replace(loaded.checked.tokens.clone());
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         *self.0.settings() = settings.clone();
         self.0.join_addrs.send_if_modified(|addrs| {
-            let is_changed = self.0.discovery.configure(&settings) || *addrs != config.join;
-            addrs.clone_from(&config.join);
+            let is_changed = self.0.discovery.configure(&settings) || *addrs != settings.join;
+            addrs.clone_from(&settings.join);
             is_changed
         });
         if is_record_changed {
             self.change_profile(&mut current, profile).await?;
         }
-        if old.advertise != config.advertise {
-            warn_of_undiallable(&self.0.registry, config, &self.0.addresses, &current.addresses());
-            current.log_omitted(config, &self.0.addresses);
+        if old.advertise != settings.advertise {
+            warn_of_undiallable(
+                &self.0.registry,
+                &settings,
+                &self.0.addresses,
+                &current.addresses(),
+            );
+            current.log_omitted(&settings, &self.0.addresses);
         }
         self.0.gossip.recheck_admission().await;
         Ok(change)
@@ -95,16 +99,7 @@ impl Node {
     /// a change of `advertise` or `join` could need a restart.
     fn settings_of_reload(&self, loaded: &Loaded) -> Settings {
         let mut settings = loaded.to_settings();
-        if self.0.has_default_loopback && loaded.has_default_loopback(&self.0.registry) {
-            settings.config.reach.loopback = self.0.settings().config.reach.loopback;
-        }
-        if self.0.has_default_directories && loaded.has_default_directories() {
-            settings
-                .config
-                .reach
-                .directories
-                .clone_from(&self.0.settings().config.reach.directories);
-        }
+        settings.reach.keep_defaults_of(&self.0.settings().reach);
         settings
     }
 
@@ -124,8 +119,8 @@ impl Node {
     }
 
     /// Refuses another key, since the key is the identity of the node.
-    fn check_key(&self, config: &Config, files: &Files) -> Result<(), ReloadError> {
-        if config.node.identity.is_some() && files.key.node() != self.id() {
+    fn check_key(&self, Loaded { settings, files, .. }: &Loaded) -> Result<(), ReloadError> {
+        if settings.node.identity.is_some() && files.key.node() != self.id() {
             Err(ReloadError::AnotherKey(files.key.node()))
         } else {
             Ok(())

@@ -61,7 +61,7 @@ impl Node {
 
     /// Whether a service reports its health, or is expected to.
     pub(crate) fn has_service(&self) -> bool {
-        self.has_health_reports() || self.0.settings().health_ttl.is_some()
+        self.has_health_reports() || self.0.settings().node.health_ttl.is_some()
     }
 
     /// Begins or ends the drain of an operator. Blocks while it writes to the state directory.
@@ -72,7 +72,8 @@ impl Node {
         let _saving = self.0.service_health.saving.lock();
         let settings = self.operator().settings();
         // Without health reports, a restart ends a drain, since scripts that drain and restart rely on that.
-        let dir = settings.state_dir.filter(|_| settings.health_ttl.is_some() || !is_drained);
+        let dir =
+            settings.node.state_dir.filter(|_| settings.node.health_ttl.is_some() || !is_drained);
         let save = || dir.map_or(Ok(()), |dir| StateDir::new(dir).save_drained(is_drained));
         if is_drained {
             let report = self.0.service_health.last.lock();
@@ -83,7 +84,7 @@ impl Node {
         save()?;
         let report = self.0.service_health.last.lock();
         let is_healthy =
-            report.as_ref().map_or_else(|| settings.health_ttl.is_none(), Report::is_valid);
+            report.as_ref().map_or_else(|| settings.node.health_ttl.is_none(), Report::is_valid);
         self.set_readiness(if is_healthy { Readiness::Ready } else { Readiness::Starting });
         Ok(())
     }
@@ -91,7 +92,7 @@ impl Node {
     /// Whether the node expects reports, and has none that is valid.
     pub(crate) fn is_unhealthy(&self) -> bool {
         let is_valid = self.0.service_health.last.lock().as_ref().map(Report::is_valid);
-        is_valid.map_or_else(|| self.0.settings().health_ttl.is_some(), |is_valid| !is_valid)
+        is_valid.map_or_else(|| self.0.settings().node.health_ttl.is_some(), |is_valid| !is_valid)
     }
 
     fn apply_health(&self, cause: &str) {

@@ -39,7 +39,7 @@ use crate::{
     admission::Admitter,
     certificate_expiry,
     client::{Client, Directory},
-    config::{Admission, Config, Loaded, Settings, loopback::is_in_network},
+    config::{Loaded, Settings, loopback::is_in_network},
     join::{JoinLoop, Seed},
     tickets::{StateDir, StateLock},
 };
@@ -103,27 +103,25 @@ impl Node {
         let (protocols, seed) = options.apply(&endpoint)?;
         let (settings, admitter) = (loaded.to_settings(), Admitter::new(endpoint.clone(), loaded));
         #[cfg(feature = "admin")]
-        if settings.health_ttl.is_some() {
+        if settings.node.health_ttl.is_some() {
             // After a quick restart, callers still take this node for an owner.
             protocols.expect_workers(super::VACANCY_TIMEOUT);
         }
-        let config = &settings.config;
         let state_lock =
-            settings.state_dir.as_ref().and_then(|dir| StateLock::shared(&StateDir::new(dir)));
+            settings.node.state_dir.as_ref().and_then(|dir| StateLock::shared(&StateDir::new(dir)));
         Box::pin(admitter.catch_up(&registry, loaded)).await;
-        let addresses = listen(&endpoint, &config.listen).await?;
+        let addresses = listen(&endpoint, &settings.listen).await?;
         #[cfg(feature = "broker")]
         let (broker, broker_addresses) = start_hosted_broker(&registry, loaded, &expiry).await?;
         #[cfg(not(feature = "broker"))]
         let broker_addresses = Vec::new();
         let bound = Bound { node: &addresses, broker: &broker_addresses, registry: &registry };
-        let (own, interfaces) = first_profile(&registry, config, bound)?;
+        let (own, interfaces) = first_profile(&registry, &settings, bound)?;
         let Inboxes { control, gossip, bulk } = inboxes;
-        let gossip = Gossip::start_with_quota(
+        let gossip = Gossip::start(
             endpoint.clone(),
             [control, gossip],
-            config.gossip.clone(),
-            loaded.chosen_quota(),
+            settings.gossip.clone(),
             own.profile.clone(),
             seed,
         );
@@ -132,13 +130,13 @@ impl Node {
         gossip.set_crash_detection(settings.crash_detection);
         gossip.set_degradation(settings.degradation);
         routes::serve(&endpoint, &gossip, &protocols);
-        let (join_addrs, join_addrs_receiver) = watch::channel(config.join.clone());
+        let (join_addrs, join_addrs_receiver) = watch::channel(settings.join.clone());
         let (ready_sender, is_ready, became_ready) = ready_channel();
         let layers = (&endpoint, &*gossip, &protocols);
         let state = state::start(layers, is_ready.clone(), &settings, (first_state, seed))?;
         let layers = (&endpoint, &gossip, &protocols);
         let (clients, serving_clients) =
-            Directory::start(layers, &state, is_ready.clone(), config.endpoint.max_conns);
+            Directory::start(layers, &state, is_ready.clone(), settings.endpoint.max_conns);
         let advertised = watch::Sender::new(own.addresses());
         let own_addrs = OwnAddressReader {
             bound: addresses.clone().into(),
@@ -162,14 +160,12 @@ impl Node {
             key: loaded.files.key.clone(),
             addresses,
             broker_addresses,
-            has_default_loopback: loaded.has_default_loopback(&registry),
             registry,
             settings: Mutex::new(settings),
-            has_default_directories: loaded.has_default_directories(),
             advertised,
             announced: watch::Sender::new(own.broker_addresses()),
             profile: Arc::new(tokio::sync::Mutex::new(own)),
-            tokens: watch::Sender::new(loaded.admin_tokens()),
+            tokens: watch::Sender::new(loaded.checked.tokens.clone()),
             join_addrs,
             is_ready,
             became_ready,
@@ -211,7 +207,7 @@ pub(super) fn start_client(
         let (endpoint, _, registry) = start_endpoint(registry, loaded, &options)?;
         endpoint.declare_client();
         let sources = std::mem::take(&mut options.sources);
-        let seeds = Seed::all(endpoint.node(), registry, &loaded.to_settings(), sources);
+        let seeds = Seed::all(endpoint.node(), registry, &loaded.settings, sources);
         let (protocols, _) = options.apply(&endpoint)?;
         Ok(Client::connect(endpoint, protocols, seeds, loaded).await?)
     })
@@ -223,9 +219,9 @@ fn start_endpoint(
     loaded: &Loaded,
     options: &StartOptions,
 ) -> Result<(Arc<Endpoint>, Inboxes, Arc<Registry>), StartError> {
-    let (Settings { config, .. }, files) = (loaded.to_settings(), &loaded.files);
+    let Loaded { settings, files, .. } = loaded;
     loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
-    config.configure(&registry)?;
+    settings.configure(&registry)?;
     keepalive::set_default(&registry)?;
     create_state_dir(loaded)?;
     let registry = Arc::new(registry.with_credentials(files.key.credentials().into()));
@@ -243,9 +239,11 @@ fn start_endpoint(
 
 /// Creates the state directory, if there is one, and saves the key of a first start there.
 fn create_state_dir(loaded: &Loaded) -> Result<(), StartError> {
-    let Some(dir) = loaded.to_settings().state_dir.map(StateDir::new) else { return Ok(()) };
+    let Some(dir) = loaded.settings.node.state_dir.as_ref().map(StateDir::new) else {
+        return Ok(());
+    };
     dir.create()?;
-    if loaded.config.node.identity == Some(dir.key_file()) {
+    if loaded.settings.node.identity == Some(dir.key_file()) {
         dir.keep_key(&loaded.files.key)?;
     }
     Ok(())
@@ -273,18 +271,18 @@ async fn listen(endpoint: &Endpoint, addrs: &[Addr]) -> Result<Vec<Addr>, StartE
 /// Returns what the node advertises at first, and the addresses of this machine that it has considered.
 fn first_profile(
     registry: &Registry,
-    config: &Config,
+    settings: &Settings,
     bound: Bound<'_>,
 ) -> Result<(OwnProfile, Vec<InterfaceAddress>), StartError> {
     let interfaces = read_interfaces(bound);
-    let metadata = Bytes::copy_from_slice(metadata(config));
+    let metadata = Bytes::copy_from_slice(metadata(settings));
     let ips = MachineIps::new(&interfaces, Vec::new());
-    let mut own = OwnProfile::new(config, bound, ips, metadata)?;
-    own.log_omitted(config, bound.node);
-    warn_of_internal_ipv4(config, bound.node, &interfaces);
-    warn_of_loopback(config, bound.node, &own);
-    warn_of_undiallable(registry, config, bound.node, &own.addresses());
-    warn_if_open(registry, config, bound.node);
+    let mut own = OwnProfile::new(settings, bound, ips, metadata)?;
+    own.log_omitted(settings, bound.node);
+    warn_of_internal_ipv4(settings, bound.node, &interfaces);
+    warn_of_loopback(settings, bound.node, &own);
+    warn_of_undiallable(registry, settings, bound.node, &own.addresses());
+    warn_if_open(registry, settings, bound.node);
     Ok((own, interfaces))
 }
 
@@ -298,22 +296,21 @@ fn read_interfaces(bound: Bound<'_>) -> Vec<InterfaceAddress> {
 }
 
 /// Warns if every host of the network can become a member.
-fn warn_if_open(registry: &Registry, config: &Config, bound: &[Addr]) {
+fn warn_if_open(registry: &Registry, settings: &Settings, bound: &[Addr]) {
     let is_public = |addr: &&Addr| {
         let transport = registry.transport(addr.scheme());
         transport.is_ok_and(|transport| is_in_network(addr, &transport))
     };
-    if let Some(addr) = bound.iter().find(is_public).filter(|_| config.admission == Admission::Open)
-    {
+    if let Some(addr) = bound.iter().find(is_public).filter(|_| settings.admission.open) {
         warn!(%addr, "admission is open, so every host that reaches this address can join; use `rumormill init`, or a secret");
     }
 }
 
 /// Warns if other nodes cannot reach this one because of the loopback.
-fn warn_of_loopback(config: &Config, bound: &[Addr], own: &OwnProfile) {
+fn warn_of_loopback(settings: &Settings, bound: &[Addr], own: &OwnProfile) {
     let loopback = |addrs: &[Addr]| addrs.iter().find(|addr| is_loopback(addr)).cloned();
-    let is_behind_proxy = !config.advertise.is_empty() && loopback(&config.advertise).is_none();
-    if config.reach.loopback || is_behind_proxy {
+    let is_behind_proxy = !settings.advertise.is_empty() && loopback(&settings.advertise).is_none();
+    if settings.reach.policy().loopback || is_behind_proxy {
         return;
     }
     if let Some(addr) = loopback(bound) {
@@ -328,9 +325,9 @@ fn warn_of_loopback(config: &Config, bound: &[Addr], own: &OwnProfile) {
 }
 
 /// Warns if the node accepts only IPv4, which this machine has only for its containers.
-fn warn_of_internal_ipv4(config: &Config, bound: &[Addr], interfaces: &[InterfaceAddress]) {
+fn warn_of_internal_ipv4(settings: &Settings, bound: &[Addr], interfaces: &[InterfaceAddress]) {
     let is_ipv4 = |addr| advertise::unspecified(addr).is_some_and(|socket| socket.is_ipv4());
-    if bound.is_empty() || !bound.iter().all(is_ipv4) || !config.advertise.is_empty() {
+    if bound.is_empty() || !bound.iter().all(is_ipv4) || !settings.advertise.is_empty() {
         return;
     }
     // Without any IPv4 address, the node advertises the loopback, which has its own warning.
@@ -348,12 +345,12 @@ async fn start_hosted_broker(
     loaded: &Loaded,
     expiry: &ExpiryMonitor,
 ) -> Result<(Option<HostedBroker>, Vec<Addr>), StartError> {
-    let addrs = &loaded.config.broker.listen;
+    let addrs = &loaded.settings.broker.listen;
     if addrs.is_empty() {
         return Ok((None, Vec::new()));
     }
     let of_broker = further_transports(registry)?;
-    let (hosted, bound) = HostedBroker::start(of_broker, addrs, loaded.into()).await?;
+    let (hosted, bound) = HostedBroker::start(of_broker, loaded.into()).await?;
     expiry.include(hosted.expiry());
     Ok((Some(hosted), bound))
 }
@@ -388,6 +385,6 @@ fn ready_channel() -> (watch::Sender<bool>, watch::Receiver<bool>, Arc<Notify>) 
     (has_joined_sender, is_ready, became_ready)
 }
 
-pub(super) fn metadata(config: &Config) -> &[u8] {
-    config.node.metadata.as_bytes()
+pub(super) fn metadata(settings: &Settings) -> &[u8] {
+    settings.node.metadata.as_bytes()
 }

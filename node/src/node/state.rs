@@ -14,8 +14,8 @@ use crate::{config::Settings, tickets::StateDir};
 impl Node {
     /// Returns what differs between the configured tags. Those that the program has set stay.
     pub(super) fn tag_changes(&self, new: &Settings) -> Edit {
-        let old = self.0.settings().tags.clone();
-        let new = &new.tags;
+        let old = self.0.settings().node.tags.clone();
+        let new = &new.node.tags;
         let mut edit = Edit::default();
         for name in old.keys().filter(|name| !new.contains_key(*name)) {
             edit.remove_tag(name);
@@ -34,17 +34,17 @@ pub(super) fn start(
     settings: &Settings,
     (first, seed): (Edit, Option<u64>),
 ) -> Result<ClusterState, StartError> {
-    let timeout = (settings.config.gossip.probe_timeout * 4).max(MIN_REPLY_TIMEOUT);
-    let limits = (settings.max_state, settings.max_all_states);
+    let timeout = (settings.gossip.probe_timeout * 4).max(MIN_REPLY_TIMEOUT);
+    let limits = (settings.state.max_size, settings.state.max_total);
     let state = ClusterState::start(layers, has_joined, timeout, limits, seed)?;
     state.update(|edit| {
         *edit = first;
-        if settings.health_ttl.is_some() {
+        if settings.node.health_ttl.is_some() {
             let is_drained =
-                settings.state_dir.as_ref().is_some_and(|dir| StateDir::new(dir).is_drained());
+                settings.node.state_dir.as_ref().is_some_and(|dir| StateDir::new(dir).is_drained());
             edit.set_readiness(if is_drained { Readiness::Draining } else { Readiness::Starting });
         }
-        for (name, value) in &settings.tags {
+        for (name, value) in &settings.node.tags {
             edit.set_tag(name, value);
         }
     })?;

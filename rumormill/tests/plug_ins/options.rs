@@ -52,7 +52,9 @@ fn an_error_names_only_the_wrong_key_and_its_line() {
             format!("node.cluster = 'c'\nadmission = 'open'\n[transports.own]\n{options}"),
         )
         .unwrap();
-        let error = sources.load(&registry(None)).unwrap_err().to_string();
+        let error = config::Loaded::load(&sources, &Default::default(), &registry(None))
+            .unwrap_err()
+            .to_string();
         assert!(
             error.contains(expected) && error.matches("transports.own").count() == 1,
             "{error}"

@@ -82,7 +82,7 @@ fn the_loopback_is_dialled_only_if_no_address_leads_further() {
         [("own://key@127.0.0.1:1", true), ("own://key@10.0.0.1:1", false), ("own://key", false)]
     {
         let loaded = builder(key_with_hosts).listen("tcp://127.0.0.1:1").listen(other).load();
-        assert_eq!(loaded.unwrap().to_settings().config.reach.loopback, expected, "{other}");
+        assert_eq!(loaded.unwrap().to_settings().reach.policy().loopback, expected, "{other}");
     }
 }
 

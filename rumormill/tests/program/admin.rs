@@ -46,7 +46,7 @@ impl AdminNode {
             .join_all(join.map(Node::addresses).unwrap_or_default())
             .set("admin.socket", socket.display())
             // On a busy machine, the timings of `local` would get members suspected.
-            .settings(|settings| settings.config.gossip = rumormill::gossip::Config::lan());
+            .settings(|settings| settings.gossip = rumormill::gossip::Config::lan());
         let (node, inbox) =
             configure(builder, &directory).start_with_inbox().await.expect("a node");
         timeout(DEADLINE, node.ready()).await.expect("in time");
@@ -369,8 +369,7 @@ async fn admin_over_tcp_needs_the_token() {
     // Another token takes the place of the first without a restart.
     write_private(&path, "0123456789abcdef-tokem");
     let loaded =
-        Loaded::of(node.node.operator().settings().config, &rumormill::registry().unwrap())
-            .unwrap();
+        Loaded::of(node.node.operator().settings(), &rumormill::registry().unwrap()).unwrap();
     node.node.operator().reload(&loaded).await.unwrap();
     let good = run_at(&["members", "--token", other.to_str().unwrap()], &addr).await;
     assert_eq!(good.code, Some(0), "{good:?}");

@@ -55,7 +55,7 @@ impl Case {
             environment: environment.map(|(name, text)| (name.into(), text.into())).collect(),
             flags: self.flags.clone(),
         };
-        sources.load(&rumormill::registry().expect("transports"))
+        Loaded::load(&sources, &Default::default(), &rumormill::registry().expect("transports"))
     }
 }
 

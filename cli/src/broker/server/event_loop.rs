@@ -33,7 +33,7 @@ impl BrokerLoop {
         self.notify_status();
         self.run_until_stopped().await;
         self.supervisor.notifier.stopping();
-        let deadline = self.server.settings().config.server.stop_deadline;
+        let deadline = self.server.config().server.stop_deadline;
         output::note(format_args!(
             "stopping within {deadline:?}; a second signal ends the broker at once"
         ));

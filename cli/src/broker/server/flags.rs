@@ -89,7 +89,7 @@ impl Args {
     pub(crate) fn worker_threads(&self) -> Option<usize> {
         let topics = ("--topic", "topics", list(&self.key_flags.topics()));
         let (sources, _) = self.config.clone().sources([topics]);
-        let loaded = sources.load_whole_broker(&Registry::linked().ok()?).ok()?;
+        let loaded = sources.load_broker(&Registry::linked().ok()?).ok()?;
         loaded.config.worker_threads
     }
 }

@@ -19,7 +19,7 @@ no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config
 try `rumormill broker --topic events`";
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
-        sources.load_whole_broker(registry)
+        sources.load_broker(registry)
     }
 
     fn refresh_credentials(&self, edited: Option<&Self>) -> Refreshed<Self> {
@@ -44,7 +44,7 @@ try `rumormill broker --topic events`";
     }
 
     fn watched_files(&self) -> Vec<PathBuf> {
-        self.to_settings().watched_files()
+        self.config.admin.token_files().cloned().collect()
     }
 }
 
@@ -71,7 +71,7 @@ impl Service for BrokerServer {
     }
 
     fn watched_files(&self) -> Vec<PathBuf> {
-        self.settings().watched_files()
+        self.config().admin.token_files().cloned().collect()
     }
 
     fn take_renewal(&self) -> Option<rumormill_transport_api::Result<()>> {

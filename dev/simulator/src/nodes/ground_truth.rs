@@ -65,7 +65,7 @@ impl GroundTruth {
     #[must_use]
     pub fn new(scenario: &Scenario) -> Self {
         let mut truth = Self {
-            config: config::Config::preset("", config::Admission::Open, scenario.preset).gossip,
+            config: config::Settings::open("", scenario.preset).gossip,
             now: Duration::ZERO,
             processes: BTreeMap::new(),
             views: BTreeMap::new(),

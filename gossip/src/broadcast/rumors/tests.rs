@@ -180,7 +180,8 @@ fn digests_have_the_latest_and_the_others_in_turn() {
 
 #[test]
 fn an_origin_has_its_quota_locally_and_twice_that_at_others() {
-    let config = Dissemination { per_second: 10, burst: 10, ..Dissemination::default() };
+    let config =
+        Dissemination { per_second: Some(10), burst: Some(10), ..Dissemination::default() };
     let mut test = TestState::new(&config);
     for number in 1..=10 {
         assert_eq!(test.state.reserve_number(1, test.now), Ok((1, number)));

@@ -288,7 +288,8 @@ fn false_watermarks_hide_no_later_rumors() {
 
 #[test]
 fn rumors_above_the_quota_are_dropped_and_accepted_later() {
-    let limits = Dissemination { per_second: 10, burst: 10, ..Dissemination::default() };
+    let limits =
+        Dissemination { per_second: Some(10), burst: Some(10), ..Dissemination::default() };
     let mut world = World::instant(3, rumors(limits));
     let flood: Vec<Bytes> = (1..=100).map(|number| rumor(2, 1, number, b"flood").whole).collect();
     world.processes[0].is_cut_off = true;

@@ -216,7 +216,7 @@ fn a_member_bounds_the_messages_and_signatures_of_an_origin_that_floods() {
 
 #[test]
 fn a_member_with_a_lowered_quota_accepts_no_more_bytes_than_the_low_quota() {
-    let rumors = Dissemination { per_second: 5000, ..Dissemination::default() };
+    let rumors = Dissemination { per_second: Some(5000), ..Dissemination::default() };
     let mut world = World::mixed(&[Features::SUPPORTED; 2], rumors);
     let entry = Entry { payload: vec![7; 200_000].into(), ..entry() };
     for first in 1..100 {

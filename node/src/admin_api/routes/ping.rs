@@ -64,7 +64,7 @@ pub(super) async fn findings(mut request: Request<'_>) -> Reply {
     if tested.len() > MAX_TESTED {
         return Err(HttpError::bad_request(format!("test takes at most {MAX_TESTED} members")));
     }
-    let timeouts = node.operator().settings().config.endpoint.timeouts;
+    let timeouts = node.operator().settings().endpoint.timeouts;
     // A test that fails is repeated once, and then an open conn is tested.
     let attempts = if tested.is_empty() { 1 } else { 4 };
     let known_by = Instant::now() + timeouts.dial;

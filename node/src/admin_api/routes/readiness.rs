@@ -42,7 +42,7 @@ pub(super) fn health(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
     let ttl = if is_healthy {
         let text = "ttl is missing; write ?ttl=10s, or start the node with node.health_ttl";
-        let ttl = ttl.or_else(|| node.operator().settings().health_ttl);
+        let ttl = ttl.or_else(|| node.operator().settings().node.health_ttl);
         ttl.ok_or_else(|| HttpError::bad_request(text))?
     } else {
         Duration::ZERO

@@ -56,7 +56,7 @@ pub(super) async fn states(mut request: Request<'_>) -> Reply {
 pub(super) async fn set(mut request: Request<'_>) -> Reply {
     let node = request.node()?;
     // Base64 and escapes make the values longer.
-    let limit = 2 * node.operator().settings().max_state + MAX_TAGS_PATCH;
+    let limit = 2 * node.operator().settings().state.max_size + MAX_TAGS_PATCH;
     let (body, _permit) = request.read_message(limit).await?;
     let invalid = || {
         HttpError::bad_request(

@@ -32,13 +32,13 @@ impl Admitter {
             self.on_disk(move |_| (saved_members(dir.path()), dir.key_origin())).await;
         let removed = self.revoked.lock().serials();
         members.retain(|it| it.node.is_none_or(|node| !removed.contains(&Ticket::serial_of(node))));
-        let addrs = members.into_iter().map(|it| it.addr).chain(loaded.config.join.clone());
+        let addrs = members.into_iter().map(|it| it.addr).chain(loaded.settings.join.clone());
         let addrs = usable(addrs, registry);
         let endpoint =
             (!addrs.is_empty()).then(|| self.throw_away_endpoint(issuer.key, registry, loaded));
         let mut replies = 0;
         if let Some(endpoint) = endpoint.flatten() {
-            replies = self.ask_all(endpoint, addrs, loaded.config.endpoint.timeouts.dial).await;
+            replies = self.ask_all(endpoint, addrs, loaded.settings.endpoint.timeouts.dial).await;
             info!(replies, "asked members for the removals that this node has missed");
         }
         if replies == 0 && origin == KeyOrigin::Elsewhere {
@@ -92,7 +92,7 @@ impl Admitter {
             ticket: issuer.sign(&IssuerKey::ticket_for(key.node(), "", self.now() + DAY)),
             admission: self.policy().rules_with(&self.revoked.lock()),
             clock: self.endpoint.clock(),
-            ..loaded.config.endpoint(&loaded.files)
+            ..loaded.endpoint()
         };
         Endpoint::start(registry.into(), key, config).ok().map(|(endpoint, _)| endpoint.into())
     }

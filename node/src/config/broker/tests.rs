@@ -8,7 +8,11 @@ use rumormill_transport_api::Transport;
 use rumormill_transport_api::Context;
 
 use super::*;
-use crate::config::{Change, Error, Setting, Sources, key, tests::write_certificates, topic};
+use crate::config::{
+    Error, Setting, Sources, key,
+    tests::{load_sources, write_certificates},
+    topic,
+};
 
 /// A file as users have it, which has to load as it is.
 const GIVEN: &str = include_str!("tests/given.toml");
@@ -341,7 +345,7 @@ fn a_reload_compares_topics_by_name() {
     let old = loaded("[[topics]]\nname = 'a'\n[[topics]]\nname = 'b'\n").config;
     let new = "[[topics]]\nname = 'c'\nrouting = 'queue'\n[[topics]]\nname = 'b'\nbuffer_size = 7\n\
                [server]\nmax_connections = 5";
-    let change = Change::between_brokers(&old, &loaded(new).config);
+    let change = old.change_to(&loaded(new).config);
     let found: Vec<_> = change
         .live
         .iter()
@@ -360,7 +364,7 @@ fn a_reload_compares_topics_by_name() {
     assert_eq!(found, expected);
     assert!(change.restart.is_empty());
     let new = loaded("[[topics]]\nname = 'a'\nrouting = 'queue'\n[[topics]]\nname = 'b'").config;
-    let refused = Change::between_brokers(&old, &new).into_live().unwrap_err().to_string();
+    let refused = old.change_to(&new).into_live().unwrap_err().to_string();
     assert_eq!(refused, "nothing was changed: topics.a.routing can change only with a restart");
 }
 
@@ -395,7 +399,7 @@ fn a_configuration_of_the_other_kind_is_one_problem() {
         assert_eq!(error.to_string(), expected);
     };
     for text in [&*sample(), GIVEN, "[server]"] {
-        check(sources(text).load(&registry()).unwrap_err(), "broker");
+        check(load_sources(&sources(text)).unwrap_err(), "broker");
     }
     let node = crate::config::sample("c", crate::config::Preset::Lan);
     for text in [&*node, "[node]\ncluster = 'c'\n[[topics]]\nname = 'a'"] {
@@ -424,7 +428,7 @@ fn variables_of_the_other_kind_are_ignored_unless_they_are_misspelled() {
         assert!(broker(name).unwrap_err().to_string().contains(name));
     }
     let of_node = sources("RUMORMILL__SERVER__MEMORY", &["node.cluster=c", "admission=open"]);
-    of_node.load(&registry()).unwrap_or_else(|error| panic!("{error}"));
+    load_sources(&of_node).unwrap_or_else(|error| panic!("{error}"));
 }
 
 #[test]

@@ -10,7 +10,8 @@ use rumormill_transport_api::{Addr, Transport, excerpt};
 
 use super::{Checks, ListenAddr};
 use crate::config::{
-    broker::{self, BrokerKeys, MAX_MESSAGE, Server, has_max_message},
+    broker::{self, MAX_MESSAGE, Server, has_max_message},
+    hosted::BrokerKeys,
     kind::ConfigKind,
     origin::SourceLocation,
     problem::{Fault, Severity},
@@ -29,7 +30,7 @@ impl<K: ConfigKind> Checks<'_, K> {
         self.check_uplink(addrs);
         let publish_window = self.draft.hosted().publish_window;
         self.check_fits_largest_message(K::BROKER_KEYS.publish_window, publish_window);
-        let memory = self.draft.hosted().limits.memory;
+        let memory = self.draft.hosted().broker.config.limits.memory;
         self.check_fits_largest_message(K::BROKER_KEYS.memory, Some(memory));
     }
 
@@ -37,7 +38,7 @@ impl<K: ConfigKind> Checks<'_, K> {
     #[cfg(feature = "nats")]
     fn check_uplink(&mut self, addrs: Option<&[Addr]>) {
         let key = K::BROKER_KEYS.uplink;
-        let hubs = &self.draft.hosted().settings.uplink;
+        let hubs = &self.draft.hosted().broker.uplink;
         if hubs.is_empty() {
             return;
         }
@@ -67,7 +68,7 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     /// Warns of the first list that spells out "trusted" in an open broker, since it restricts nothing there.
     fn check_open(&mut self, topics: &[Draft]) {
-        if !self.draft.hosted().settings.open {
+        if !self.draft.hosted().broker.open {
             return;
         }
         let lists = topics.iter().enumerate().flat_map(|(index, Draft { topic, .. })| {
@@ -403,7 +404,7 @@ impl Checks<'_, broker::Draft> {
 
     /// Returns all addresses at which the broker listens, unless one of them is invalid.
     fn check_server_addresses(&mut self) -> Option<Vec<Addr>> {
-        let Server { bind_address, socket_path, listen, .. } = self.draft.config.server.clone();
+        let Server { bind_address, socket_path, listen, .. } = self.draft.server.clone();
         self.check_listen_addresses("server.listen", &listen);
         self.check_streams("server.listen", &listen);
         let tcp = ListenAddr::tcp("server.bind_address", bind_address);
@@ -417,7 +418,7 @@ impl Checks<'_, broker::Draft> {
         }
         let all = listeners.into_iter().chain(ListenAddr::list("server.listen", &listen)).collect();
         self.check_listeners(all);
-        let addrs = self.draft.config.addresses();
+        let addrs = self.draft.addresses();
         addrs.map_err(|error| self.reject("server.socket_path", &format!("but {error}"))).ok()
     }
 }

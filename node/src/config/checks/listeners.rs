@@ -71,7 +71,7 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     /// Checks these listeners, and those of the admin API.
     pub(super) fn check_listeners(&mut self, others: Vec<ListenAddr>) {
-        let admin = &self.draft.common().admin;
+        let admin = &self.draft.admin().clone();
         self.check_admin_address(admin);
         let all: Vec<_> = others.into_iter().chain(ListenAddr::admin(admin)).collect();
         let sockets: Vec<_> = all.iter().map(|listener| self.sockets_of(listener)).collect();

@@ -8,7 +8,6 @@ use rumormill_transport_api::{
 
 use super::{Checks, ListenAddr};
 use crate::config::{
-    adaptive::QUEUE_KEYS,
     draft::Draft,
     files::NEW_INVITATION,
     problem::{Fault, Severity},
@@ -32,7 +31,7 @@ impl Checks<'_, Draft> {
 
     #[cfg(feature = "broker")]
     fn check_hosted_broker(&mut self) {
-        let addrs = self.draft.broker.listen.clone();
+        let addrs = self.draft.hosted.broker.listen.clone();
         self.check_listen_addresses("broker.listen", &addrs);
         self.check_streams("broker.listen", &addrs);
         self.check_broker(Some(&addrs));
@@ -78,9 +77,9 @@ impl Checks<'_, Draft> {
     /// other limit.
     fn check_members_max(&mut self) {
         let key = "gossip.members_max";
-        let max_peers = self.draft.endpoint.max_peers;
-        let is_set = |key: &str| self.locations.contains_key(key);
-        if is_set(key) && is_set("endpoint.max_peers") && self.draft.gossip.members_max > max_peers
+        if let Some(max_peers) = self.draft.endpoint.max_peers
+            && self.locations.contains_key(key)
+            && self.draft.gossip.members_max > max_peers
         {
             let problem = format!(
                 "but endpoint.max_peers is {max_peers}, and each member is a peer; raise that, too"
@@ -96,14 +95,15 @@ impl Checks<'_, Draft> {
         let endpoint = &self.draft.endpoint;
         let needed = endpoint.max_message.saturating_add(MESSAGE_OVERHEAD_BYTES);
         let is_cap_low = endpoint.retry.cap < endpoint.retry.base;
-        let queues = [endpoint.outbox.bytes, endpoint.inbox.bytes].map(|bytes| bytes < needed);
+        let queues =
+            [("endpoint.outbox.bytes", endpoint.outbox), ("endpoint.inbox.bytes", endpoint.inbox)];
         if is_cap_low {
             let remedy = "make the longest wait at least the first";
             self.clash("endpoint.retry.cap", "endpoint.retry.base", remedy);
         }
-        for (key, is_small) in QUEUE_KEYS.into_iter().zip(queues) {
+        for (key, queue) in queues {
             // A queue whose limit is not set takes one message of any allowed length.
-            if is_small && self.locations.contains_key(key) {
+            if queue.bytes.is_some_and(|bytes| bytes < needed) {
                 let remedy = "make room for one of the longest, and 64 bytes more";
                 self.clash(key, "endpoint.max_message", remedy);
             }
@@ -122,10 +122,8 @@ impl Checks<'_, Draft> {
                 others.iter().for_each(|other| self.reject_both(first, other));
             }
         }
-        let admission = &self.draft.admission;
-        if admission.revocations.is_some()
-            && admission.issuers.is_none()
-            && !self.draft.settings.can_issue()
+        if self.locations.contains_key("admission.revocations")
+            && !self.draft.admission.has_tickets()
         {
             self.reject("admission.revocations", "but tickets count only with admission.issuers");
         }
@@ -140,13 +138,13 @@ impl Checks<'_, Draft> {
 
     fn check_permissive(&mut self) {
         let key = "admission.permissive";
-        let Draft { admission, settings, .. } = &self.draft;
-        if admission.permissive != Some(true) {
+        let admission = &self.draft.admission;
+        if !admission.permissive {
             return;
         }
-        if settings.issuer_key.is_some() {
+        if admission.issuer_key.is_some() {
             self.reject(key, "but a node with the issuer's key has to check tickets; leave it out");
-        } else if admission.open.is_some() || admission.nodes.is_some() {
+        } else if admission.open || admission.nodes.is_some() {
             self.reject(
                 key,
                 "but this node has no ticket; set admission.secret_file as its admission",
@@ -168,13 +166,12 @@ impl Checks<'_, Draft> {
     /// Returns the keys that say which nodes may be members. Exactly one is valid.
     fn chosen_admissions(&self) -> Vec<&'static str> {
         let admission = &self.draft.admission;
-        let open = admission.open.map(|_| OPEN);
+        let open = admission.open.then_some(OPEN);
         let nodes = admission.nodes.as_ref().map(|_| NODES);
-        let settings = &self.draft.settings;
         let tickets = [
-            (!settings.secrets.is_empty()).then_some("admission.secrets"),
-            settings.secret_file.as_ref().map(|_| "admission.secret_file"),
-            settings.issuer_key.as_ref().map(|_| "admission.issuer_key"),
+            (!admission.secrets.is_empty()).then_some("admission.secrets"),
+            admission.secret_file.as_ref().map(|_| "admission.secret_file"),
+            admission.issuer_key.as_ref().map(|_| "admission.issuer_key"),
             admission.issuers.as_ref().map(|_| ISSUERS),
         ];
         // All of these mean tickets, so they go together.
@@ -209,7 +206,7 @@ impl Checks<'_, Draft> {
         if self.draft.admission.issuers.iter().any(|issuers| issuers.is_empty()) {
             self.reject(ISSUERS, "but then no node may join; list the issuers whose tickets count");
         } else if !is_passed && self.draft.node.ticket.is_none() {
-            let problem = if self.draft.settings.state_dir.is_some() {
+            let problem = if self.draft.node.state_dir.is_some() {
                 &format!("but the state directory has no ticket; {NEW_INVITATION}")
             } else {
                 "but this node has none of their tickets; name its file by node.ticket"
@@ -231,7 +228,7 @@ impl Checks<'_, Draft> {
 
     fn listeners(&self) -> Vec<ListenAddr> {
         #[cfg(feature = "broker")]
-        let of_broker = &*self.draft.broker.listen;
+        let of_broker = &*self.draft.hosted.broker.listen;
         #[cfg(not(feature = "broker"))]
         let of_broker = &[];
         let listeners = ListenAddr::list("listen", &self.draft.listen);
@@ -376,8 +373,8 @@ impl Checks<'_, Draft> {
     }
 
     fn check_discovery(&mut self) {
-        for (index, source) in self.draft.settings.discover.clone().iter().enumerate() {
-            let built = self.draft.settings.source_context(source).build();
+        for (index, source) in self.draft.discover.clone().iter().enumerate() {
+            let built = self.draft.source_context(source).build();
             let scheme = source.options().get("scheme");
             let problem = built.err().map(|error| error.to_string());
             if let Some(problem) = problem.or_else(|| self.scheme_problem(scheme?)) {

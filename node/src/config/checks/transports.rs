@@ -12,11 +12,12 @@ use rumormill_transport_api::{Caps, Delivery};
 
 use super::Checks;
 use crate::config::{
-    NatsListener, context_with,
+    NatsListener,
     key::{TRANSPORTS, option_path},
     kind::ConfigKind,
     origin::SourceLocation,
     problem::Fault,
+    service::context_with,
 };
 
 /// Instances of transports that only try options and addresses. None of them opens anything.

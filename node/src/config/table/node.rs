@@ -7,13 +7,14 @@ use rumormill_gossip::MAX_RUMOR;
 
 use super::{DAY, GIB, HOUR, MIB, MS, OFF, S, YEAR, duration, integer, list, set, size};
 use crate::config::{
-    Preset,
-    draft::{Draft, OpenAdmission},
+    Endpoint,
+    draft::Draft,
     key::{Key, keys},
+    preset::PRESETS,
     rule::{
         Boolean, DurationRange, FloatRange, IntegerRange, Letters, ListOf, NoDefault, OneOf,
-        OrKeyword, Secrets, SizeRange, Text, address, directory, file, network, node, scheme,
-        source,
+        OrKeyword, Secrets, SizeRange, Text, UnlessEmpty, address, directory, file, network, node,
+        scheme, source,
     },
     tags::Tags,
 };
@@ -26,9 +27,9 @@ pub(super) const TOP: &[Key<Draft>] = keys! {
         "The addresses that the node advertises, best first. Empty: those of `listen`; 0.0.0.0 and [::] stand for up to 7 addresses of the machine, and change with them.";
     "join", Live list(address()), |c| c.join,
         "The addresses of members to join. One that replies is enough, and the node ignores its own. Empty: other nodes join this one.";
-    "discover", Live list(source()), |c| c.settings.discover,
+    "discover", Live list(source()), |c| c.discover,
         "Sources of further addresses to join: file://PATH, exec://PROGRAM, srv://NAME, kubernetes://LABEL=VALUE or mdns://. `rumormill discover` lists their options. What they find is dialled only if [reach] allows it.";
-    "admission", Live NoDefault(OneOf(&[("open", OpenAdmission)])), |c| c.admission.open,
+    "admission", Live UnlessEmpty(OneOf(&[("open", true)])), |c| c.admission.open,
         "Which nodes may be members; there is no default. \"open\": all that know the cluster's name, for tests and trusted networks. Otherwise set admission.secret_file, admission.nodes or admission.issuers.";
 };
 
@@ -42,15 +43,15 @@ pub(super) const NODE: &[Key<Draft>] = keys! {
         "The file of the node's key, which `rumormill keygen` makes; only its owner may read it. \"off\": a fresh key at each start, which makes it a new node each time.";
     "node.ticket", Restart OrKeyword(OFF, file("the path of a ticket's file", "/etc/rumormill/node.ticket")), |c| c.node.ticket,
         "The file of the node's ticket, signed by a key of the cluster for the key of node.identity; or the ticket itself, as text. A name in it is the node's name.";
-    "node.state_dir", Restart OrKeyword(OFF, file("the path of a directory", "/var/lib/rumormill")), |c| c.settings.state_dir,
+    "node.state_dir", Restart OrKeyword(OFF, file("the path of a directory", "/var/lib/rumormill")), |c| c.node.state_dir,
         "The directory in which the node keeps what it needs for its next start. Its files node.key, node.ticket and issuer.key are the defaults of node.identity, node.ticket and admission.issuer_key. The first start creates the key.";
-    "node.ticket_lifetime", Live duration(S.saturating_mul(10), YEAR.saturating_mul(10)), |c| c.settings.ticket_lifetime,
+    "node.ticket_lifetime", Live duration(S.saturating_mul(10), YEAR.saturating_mul(10)), |c| c.node.ticket_lifetime,
         "For how long the tickets that this node issues are valid. It renews them when half of this time is left. Tickets of `rumormill ticket issue` keep their own lifetime.";
     "node.metadata", Live METADATA, |c| c.node.metadata,
         "Data for applications, which all members receive.";
-    "node.tags", Live Tags, |c| c.settings.tags,
+    "node.tags", Live Tags, |c| c.node.tags,
         "What the node says about itself, so that selectors find it, as in `rumormill members --tag role=search`. The environment and flags add to the tags of the file.";
-    "node.health_ttl", Restart OrKeyword(OFF, duration(MS, DAY)), |c| c.settings.health_ttl,
+    "node.health_ttl", Restart OrKeyword(OFF, duration(MS, DAY)), |c| c.node.health_ttl,
         "For a service in another process: the node is ready only for so long after each `POST /health` to its admin API. With a state directory, a drain then outlasts a restart. \"off\": the node needs no reports.";
     "node.preset", Restart OneOf(PRESETS), |c| c.node.preset,
         "The kind of network, which sets defaults: \"lan\" for a data centre, \"wan\" for several continents, \"satellite\" for round trips of more than half a second, \"local\" for one machine.";
@@ -58,27 +59,27 @@ pub(super) const NODE: &[Key<Draft>] = keys! {
 
 pub(super) const ADMISSION: &[Key<Draft>] = keys! {
     Draft:
-    "admission.secrets", Live Secrets, |c| c.settings.secrets,
+    "admission.secrets", Live Secrets, |c| c.admission.secrets,
         "Secrets from `rumormill secret`: a node that has one of them may be a member. This node uses the first. The variable RUMORMILL_SECRET sets this, too, unless --secret-file is given. Only a fingerprint is ever shown.";
-    "admission.secret_file", Live NoDefault(file("the path of a file", "/etc/rumormill/secret")), |c| c.settings.secret_file,
+    "admission.secret_file", Live NoDefault(file("the path of a file", "/etc/rumormill/secret")), |c| c.admission.secret_file,
         "A file with such secrets, one in each line. It is read again at every reload.";
     "admission.nodes", Live NoDefault(set(node())), |c| c.admission.nodes,
         "The ids of the nodes that may be members.";
     "admission.issuers", Live NoDefault(set(node())), |c| c.admission.issuers,
         "The ids of the keys that sign tickets. A node with a valid ticket may be a member. List two keys while one replaces the other.";
-    "admission.revocations", Live NoDefault(list(file("the path of a file", "/etc/rumormill/revoked"))), |c| c.admission.revocations,
+    "admission.revocations", Live UnlessEmpty(list(file("the path of a file", "/etc/rumormill/revoked"))), |c| c.admission.revocations,
         "Files with lists of revoked tickets, signed by an issuer. They are read again at every reload, and passed on to all members.";
-    "admission.issuer_key", Live NoDefault(file("the path of a key's file", "/etc/rumormill/issuer.key")), |c| c.settings.issuer_key,
+    "admission.issuer_key", Live NoDefault(file("the path of a key's file", "/etc/rumormill/issuer.key")), |c| c.admission.issuer_key,
         "The file of an issuer's key. With it this node issues its own ticket, and invites, renews and removes members.";
-    "admission.permissive", Live NoDefault(Boolean), |c| c.admission.permissive,
+    "admission.permissive", Live UnlessEmpty(Boolean), |c| c.admission.permissive,
         "With true, the node presents its ticket, but admits every node. Set it only while an open cluster moves to a secret.";
 };
 
 pub(super) const STATE: &[Key<Draft>] = keys! {
     Draft:
-    "state.max_size", Restart size(0, 64 * MIB), |c| c.settings.max_state,
+    "state.max_size", Restart size(0, 64 * MIB), |c| c.state.max_size,
         "The keys and values that this node may publish beside its tags. A change beyond it is refused.";
-    "state.max_total", Restart size(0, GIB), |c| c.settings.max_all_states,
+    "state.max_total", Restart size(0, GIB), |c| c.state.max_total,
         "The states of all members that this node holds. Beyond it, it holds only the tags and the readiness of the largest.";
 };
 
@@ -117,7 +118,7 @@ pub(super) const GOSSIP: &[Key<Draft>] = keys! {
         "How often state is exchanged with a random failed member, to heal a partition.";
     "gossip.second_opinion", Restart Boolean, |c| c.gossip.second_opinion,
         "Whether this node reports a member failed only after its own suspicion has timed out.";
-    "gossip.crash_detection", Live Boolean, |c| c.settings.crash_detection,
+    "gossip.crash_detection", Live Boolean, |c| c.crash_detection,
         "Whether a member whose machine refuses dials is reported failed after a short suspicion. If false, this node waits for the full suspicion of others, and they do so for this one.";
     "gossip.packet", Restart integer(960, 65_507), |c| c.gossip.packet,
         "The longest packet, signature included. 960 bytes hold a record of any length.";
@@ -133,9 +134,9 @@ pub(super) const GOSSIP: &[Key<Draft>] = keys! {
         "The record of an unknown member is refused if it is older than this, or as far in the future.";
     "gossip.resign_interval", Restart duration(S, YEAR), |c| c.gossip.resign_interval,
         "How often the node signs its record again; less than gossip.record_age_max.";
-    "gossip.relay", Live Boolean, |c| c.settings.relay,
+    "gossip.relay", Live Boolean, |c| c.relay,
         "Whether the node relays conns between members that cannot dial each other.";
-    "gossip.degradation", Live Boolean, |c| c.settings.degradation,
+    "gossip.degradation", Live Boolean, |c| c.degradation,
         "Whether the node declares itself degraded, and takes no work, while it loses most of its traffic or stalls often, and other members do not.";
     "gossip.leave_asked", Restart integer(1, 1024), |c| c.gossip.leave_asked,
         "How many members a leaving node asks to confirm.";
@@ -145,11 +146,11 @@ pub(super) const RUMORS: &[Key<Draft>] = keys! {
     Draft:
     "gossip.rumors.longest", Restart size(0, MAX_RUMOR), |c| c.gossip.rumors.longest,
         "The longest rumor that this node broadcasts.";
-    "gossip.rumors.per_second", Restart integer(1, 1 << 20), |c| c.gossip.rumors.per_second,
+    "gossip.rumors.per_second", Restart integer(1, 1 << 20), |c| c.gossip.rumors.per_second => |c| c.gossip.rumors.quota().per_second,
         "Topic messages that a node may publish in a second, and as many rumors. Members accept twice as many from one origin. Unless this key is set, it counts as 5000 for rumors, and for topics while a member has lowered its quota.";
-    "gossip.rumors.burst", Restart integer(1, 1 << 20), |c| c.gossip.rumors.burst,
+    "gossip.rumors.burst", Restart integer(1, 1 << 20), |c| c.gossip.rumors.burst => |c| c.gossip.rumors.quota().burst,
         "Topic messages that a node may publish in one burst. Rumors have a separate limit of the same size. Unless this key is set, lower limits apply in two cases. Rumors are limited to 5000. While a member has lowered its quota, topic messages are limited to 5000, too.";
-    "gossip.rumors.bytes_per_second", Restart size(1, GIB), |c| c.gossip.rumors.bytes_per_second,
+    "gossip.rumors.bytes_per_second", Restart size(1, GIB), |c| c.gossip.rumors.bytes_per_second => |c| c.gossip.rumors.quota().bytes_per_second,
         "Bytes of topic messages that a node may publish in a second, and in one burst. Rumors have a separate limit of the same size. Unless this key is set, lower limits apply in two cases. Rumors are limited to 4MiB. While a member has lowered its quota, topic messages are limited to 4MiB, too.";
     "gossip.rumors.kept", Restart duration(S, DAY), |c| c.gossip.rumors.kept,
         "How long a rumor is kept for members that have not received it.";
@@ -169,7 +170,7 @@ pub(super) const ENDPOINT: &[Key<Draft>] = keys! {
         "Whether to refuse peers whose messages others could read: those that can only sign, over transports that neither encrypt nor stay on this machine.";
     "endpoint.max_message", Restart size(64 << 10, GIB), |c| c.endpoint.max_message,
         "The length of the longest message that is sent or received. Raising it needs no other key.";
-    "endpoint.max_peers", Restart COUNT, |c| c.endpoint.max_peers,
+    "endpoint.max_peers", Restart COUNT, |c| c.endpoint.max_peers => |_| Endpoint::defaults().max_peers,
         "Peers that are known at once. Members that have failed or left make room; then a further one is refused. Peers that have only dialled this node get at most half of the places. The default grows with gossip.members_max.";
     "endpoint.max_conns", Restart COUNT, |c| c.endpoint.max_conns,
         "Open conns, those of the pool included. Idle ones are closed for new ones; then dials wait. Up to 16 more are open while their peers are authenticated.";
@@ -179,11 +180,11 @@ pub(super) const ENDPOINT: &[Key<Draft>] = keys! {
         "How long a conn without messages is kept.";
     "endpoint.outbox.messages", Restart COUNT, |c| c.endpoint.outbox.messages,
         "Messages of each class that may wait to be sent to one peer.";
-    "endpoint.outbox.bytes", Restart BYTES, |c| c.endpoint.outbox.bytes,
+    "endpoint.outbox.bytes", Restart BYTES, |c| c.endpoint.outbox.bytes => |_| Endpoint::defaults().outbox.bytes,
         "The bytes of these messages, plus 64 for each. There has to be room for the longest one.";
     "endpoint.inbox.messages", Restart COUNT, |c| c.endpoint.inbox.messages,
         "Received messages of each class that may wait for the application, for all peers together.";
-    "endpoint.inbox.bytes", Restart BYTES, |c| c.endpoint.inbox.bytes,
+    "endpoint.inbox.bytes", Restart BYTES, |c| c.endpoint.inbox.bytes => |_| Endpoint::defaults().inbox.bytes,
         "The bytes of these messages, plus 64 for each.";
     "endpoint.timeouts.dial", Restart WAIT, |c| c.endpoint.timeouts.dial,
         "How long a dial and a handshake may take.";
@@ -209,11 +210,11 @@ pub(super) const REACH: &[Key<Draft>] = keys! {
         "The networks in which advertised addresses are dialled. Empty: all.";
     "reach.denied", Restart list(network()), |c| c.reach.denied,
         "The networks in which they are never dialled. A list of your own replaces the default one, but the metadata services of clouds stay denied unless reach.networks has that single address.";
-    "reach.loopback", Restart Boolean, |c| c.reach.loopback,
+    "reach.loopback", Restart Boolean, |c| c.reach.loopback => |c| c.reach.policy().loopback,
         "Whether loopback addresses are dialled. Unless it is set, it is also true for a node that starts with only loopback addresses in listen and advertise. For a node without listen and discover, the addresses in join decide.";
     "reach.names", Restart Boolean, |c| c.reach.names,
         "Whether names are dialled without a check of their addresses, which those need that only a proxy knows. A name may then lead to any address.";
-    "reach.directories", Restart list(directory()), |c| c.reach.directories,
+    "reach.directories", Restart list(directory()), |c| c.reach.directories => |c| c.reach.policy().directories,
         "The directories whose sockets are dialled, with those below them. Only trusted users may write there. Unless it is set, a node that starts with only addresses of this machine in listen, advertise and join dials the directories of its own sockets, if only their owner and group have access.";
     "reach.local", Restart Boolean, |c| c.reach.local,
         "Whether other names within this machine are dialled, such as those of nodes in the same process.";
@@ -237,12 +238,6 @@ pub(super) const POOL: &[Key<Draft>] = keys! {
         "How long that dial may take.";
 };
 
-pub(in crate::config) const PRESETS: &[(&str, Preset)] = &[
-    ("lan", Preset::Lan),
-    ("wan", Preset::Wan),
-    ("satellite", Preset::Satellite),
-    ("local", Preset::Local),
-];
 const CLUSTER: Text = Text { min: 1, max: 255, letters: Letters::Printable };
 const NAME: Text = Text { min: 0, max: rumormill_gossip::MAX_NAME, letters: Letters::Printable };
 const METADATA: Text = Text { min: 0, max: rumormill_gossip::MAX_METADATA, letters: Letters::Any };
