@@ -12,6 +12,7 @@ mod event;
 mod member;
 mod node;
 mod process;
+mod route_facts;
 mod routes;
 mod state;
 mod value;
@@ -36,6 +37,7 @@ pub use node::{
     TransportCounts,
 };
 pub use process::{LastReload, Process, ReloadOutcome};
+pub use route_facts::{FindingKind, FindingsOutcome, RouteFault};
 pub use routes::{FailedTransport, RouteFinding, RouteFindings, RouteTest, Routes};
 pub use state::{KeyOwners, MemberState, ReadinessSet, StateSet};
 #[cfg(feature = "admin")]

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::event_log::EventLog;
 use crate::{
     Node,
-    json::{AddressFailure, FailedTransport, Member, NamedNode, Payload, Routes, texts},
+    json::{self, AddressFailure, FailedTransport, Member, NamedNode, Payload, Routes, texts},
     member_lookup::find,
     node::{Tags, replaced::successors, routes},
 };
@@ -199,9 +199,9 @@ fn member(member: &MemberInfo, reach: &MemberReach) -> Member {
 
 fn routes_of(verdict: &RouteVerdict) -> Routes {
     let fault = verdict.fault.map(|fault| match fault {
-        RouteFault::Relayed => "relayed",
-        RouteFault::Unreachable => "unreachable",
-        _ => "fallback",
+        RouteFault::Relayed => json::RouteFault::Relayed,
+        RouteFault::Unreachable => json::RouteFault::Unreachable,
+        _ => json::RouteFault::Fallback,
     });
     let failed = verdict.failed.iter().map(|failed| FailedTransport {
         transport: failed.scheme().into(),
@@ -209,7 +209,7 @@ fn routes_of(verdict: &RouteVerdict) -> Routes {
         reason: failed.reason.to_string(),
     });
     Routes {
-        fault: fault.map(Into::into),
+        fault,
         calls: verdict.calls.as_deref().map(Into::into),
         probes: verdict.probes.as_deref().map(Into::into),
         relay: verdict.relay.map(|node| node.to_string()),

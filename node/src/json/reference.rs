@@ -60,7 +60,7 @@ fn kind(rust: &str) -> String {
         Some(("Vec", inner)) => format!("array of {}", kind(inner)),
         Some(("BTreeMap", inner)) => format!("object of {}", kind(&inner["String, ".len()..])),
         _ => match rust {
-            "String" => "string".into(),
+            "String" | "FindingKind" | "FindingsOutcome" | "RouteFault" => "string".into(),
             "bool" => "boolean".into(),
             "f64" => "number".into(),
             "u32" | "u64" => "integer".into(),

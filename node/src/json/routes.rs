@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::{FindingKind, FindingsOutcome, RouteFault};
 use crate::route_findings::{MAX_TESTED, MIN_LOSS};
 
 /// Which transports carry the traffic to a member, and which have failed.
@@ -10,7 +11,7 @@ use crate::route_findings::{MAX_TESTED, MIN_LOSS};
 #[non_exhaustive]
 pub struct Routes {
     /// `fallback` if a transport has failed, `relayed` if a relay has been needed for some seconds, or `unreachable`.
-    pub fault: Option<String>,
+    pub fault: Option<RouteFault>,
     /// The scheme of the transport that carries calls, or `relay`. It is not known if the next call has to dial.
     pub calls: Option<String>,
     /// The same for the probes of gossip.
@@ -69,7 +70,7 @@ pub struct RouteTest {
 #[non_exhaustive]
 pub struct RouteFindings {
     /// `answered` or `unanswered`.
-    pub outcome: String,
+    pub outcome: FindingsOutcome,
     /// Why there is no answer.
     pub problem: Option<String>,
     /// The results of the requested tests, and the faults in its verdicts.
@@ -85,7 +86,7 @@ pub struct RouteFinding {
     pub node: String,
     /// `passed`, `failed`, `packet_loss` or `only_own_socket` for one transport, `relayed` or `unreachable` for all,
     /// and `wrong_mtu` for either. `open` means that no new dial works, but an open connection does.
-    pub result: String,
+    pub result: FindingKind,
     /// The scheme of the transport.
     pub transport: Option<String>,
     /// Why it has failed, in the words of the reporting member. For `open`, the address at the other end.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use rumormill_node::json::{AddressFailure, Member, Routes};
+use rumormill_node::json::{AddressFailure, Member, RouteFault, Routes};
 use rumormill_transport_api::NodeId;
 
 use crate::{
@@ -142,7 +142,7 @@ fn transports_in_use(member: &Member, routes: &Routes) -> String {
     used.dedup();
     let text =
         if used.is_empty() { member.transport.clone().unwrap_or_default() } else { used.join("+") };
-    if routes.fault.as_deref() == Some("fallback") { format!("{text},FALLBACK") } else { text }
+    if routes.fault == Some(RouteFault::Fallback) { format!("{text},FALLBACK") } else { text }
 }
 
 /// Returns a message for each transport that has failed, and one for the members that need a relay.
@@ -152,7 +152,7 @@ fn fallback_notes(members: &[&Member]) -> Vec<String> {
     for member in members {
         let Some(routes) = &member.routes else { continue };
         let name = label(&member.name, &member.node);
-        if routes.fault.as_deref() == Some("relayed") {
+        if routes.fault == Some(RouteFault::Relayed) {
             relayed.push(name);
             continue;
         }

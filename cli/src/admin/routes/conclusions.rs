@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rumormill_node::json::{Member, RouteTest, Status};
+use rumormill_node::json::{FindingsOutcome, Member, RouteTest, Status};
 
 use super::{
     evidence::{Evidence, Transports},
-    fault::{Fault, Kind, names, names_of},
+    fault::{Detail, Fault, Kind, names, names_of},
     survey::{Survey, Surveyed},
 };
 use crate::{admin::member_names::enumerate, output::quantity::counted};
@@ -36,7 +36,7 @@ pub(super) fn faults(survey: &Survey) -> Vec<Fault> {
     faults.extend(of_pairs(survey, &evidence));
     let mut silent = BTreeMap::<_, Vec<_>>::new();
     for Surveyed { member, report, .. } in &survey.members {
-        if report.outcome == "unanswered" {
+        if report.outcome == FindingsOutcome::Unanswered {
             silent.entry(report.problem.as_deref().unwrap_or_default()).or_default().push(member);
         }
     }
@@ -163,7 +163,7 @@ fn take_loss_on_all_routes(
         *other == kind && *from == own && (*from == member || *to == member)
     });
     let (to, found): (Vec<_>, Vec<_>) = tested.map(|(((_, to), _), found)| (*to, found)).unzip();
-    let detail = found.iter().map(|found| detail_of(found)).reduce(higher)?.to_owned();
+    let detail = found.iter().map(|found| detail_of(found)).reduce(Detail::higher)?.clone();
     let transports: BTreeSet<_> = found.into_iter().flat_map(schemes).collect();
     let fault = Fault::new(kind, &[own], &to, &Vec::from_iter(transports));
     evidence.remove(member, kind, |_| true);
@@ -172,7 +172,7 @@ fn take_loss_on_all_routes(
 
 /// Returns the faults that no single member explains.
 fn of_pairs(survey: &Survey, evidence: &Evidence<'_>) -> Vec<Fault> {
-    let mut by_target = BTreeMap::<_, (Vec<&str>, &str)>::new();
+    let mut by_target = BTreeMap::<_, (Vec<&str>, &Detail)>::new();
     for (((from, to), kind), transports) in &evidence.faults {
         let has = |kind| evidence.faults.contains_key(&((*from, *to), kind));
         // These say more.
@@ -187,15 +187,18 @@ fn of_pairs(survey: &Survey, evidence: &Evidence<'_>) -> Vec<Fault> {
         {
             continue;
         }
-        let (dialers, detail) = by_target.entry((*kind, schemes(transports), *to)).or_default();
+        let (dialers, detail) = by_target
+            .entry((*kind, schemes(transports), *to))
+            .or_insert((Vec::new(), &Detail::None));
         dialers.push(from);
-        *detail = higher(detail, detail_of(transports));
+        *detail = detail.higher(detail_of(transports));
     }
-    let mut by_dialers = BTreeMap::<_, (Vec<&str>, &str)>::new();
+    let mut by_dialers = BTreeMap::<_, (Vec<&str>, &Detail)>::new();
     for ((kind, schemes, to), (dialers, new)) in by_target {
-        let (targets, detail) = by_dialers.entry((kind, schemes, dialers)).or_default();
+        let (targets, detail) =
+            by_dialers.entry((kind, schemes, dialers)).or_insert((Vec::new(), &Detail::None));
         targets.push(to);
-        *detail = higher(detail, new);
+        *detail = detail.higher(new);
     }
     let faults = by_dialers.into_iter().map(|((kind, transports, from), (to, detail))| {
         let sources = evidence.sources_of(to[0]);
@@ -208,13 +211,8 @@ fn schemes<'a>(transports: &Transports<'a>) -> Vec<&'a str> {
     transports.keys().copied().filter(|scheme| !scheme.is_empty()).collect()
 }
 
-fn detail_of<'a>(transports: &'a Transports<'_>) -> &'a str {
-    transports.values().map(String::as_str).fold("", higher)
-}
-
-/// Returns the higher of two losses, or of other details the one that says more.
-fn higher<'a>(one: &'a str, other: &'a str) -> &'a str {
-    std::cmp::max_by_key(one, other, |detail| (detail.len(), *detail))
+fn detail_of<'a>(transports: &'a Transports<'_>) -> &'a Detail {
+    transports.values().fold(&Detail::None, Detail::higher)
 }
 
 /// The faults that a test finds on its way there or back.

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rumormill_node::json::{RouteFinding, RouteTest};
+use rumormill_node::json::{FindingKind, RouteFault, RouteFinding, RouteTest};
 
 use super::{
-    fault::Kind,
+    fault::{Detail, Kind},
     survey::{Survey, Surveyed},
 };
 
@@ -13,7 +13,7 @@ use super::{
 pub(super) type Pair<'a> = (&'a str, &'a str);
 
 /// The transports that a fault concerns, each with a detail for its sentence. An empty one stands for any.
-pub(super) type Transports<'a> = BTreeMap<&'a str, String>;
+pub(super) type Transports<'a> = BTreeMap<&'a str, Detail>;
 
 /// What all members have found.
 #[derive(Default)]
@@ -33,8 +33,8 @@ impl<'a> Evidence<'a> {
         for Surveyed { member, tests, report } in &survey.members {
             let pair = (&*survey.own.node, &*member.node);
             tests.iter().for_each(|test| evidence.add_test(pair, test));
-            if member.routes.as_ref().is_some_and(|it| it.fault.as_deref() == Some("relayed")) {
-                evidence.add(pair, Kind::Relayed, "", String::new());
+            if member.routes.as_ref().is_some_and(|it| it.fault == Some(RouteFault::Relayed)) {
+                evidence.add(pair, Kind::Relayed, "", Detail::None);
             }
             // A member may know others that this node has seen fail or leave.
             let known = report.findings.iter().filter(|it| survey.member(&it.node).is_some());
@@ -132,7 +132,7 @@ impl<'a> Evidence<'a> {
             self.passed.remove(&(pair, transport));
             let detail =
                 format!("{address}: no answer to a new flow, but an open connection works");
-            self.add(pair, Kind::NoConnection, transport, detail);
+            self.add(pair, Kind::NoConnection, transport, Detail::Reason(detail));
         }
     }
 
@@ -141,7 +141,7 @@ impl<'a> Evidence<'a> {
         if !test.admitted {
             let detail =
                 format!("{}: {}", test.address, test.problem.as_deref().unwrap_or_default());
-            return self.add(pair, Kind::NoConnection, transport, detail);
+            return self.add(pair, Kind::NoConnection, transport, Detail::Reason(detail));
         }
         if !test.indirect {
             self.passed.insert((pair, transport));
@@ -152,10 +152,10 @@ impl<'a> Evidence<'a> {
             self.own_port.insert((pair, transport), &test.address);
         }
         if test.long_messages == Some(false) {
-            self.add(pair, Kind::LargeMessages, transport, String::new());
+            self.add(pair, Kind::LargeMessages, transport, Detail::None);
         }
         if let Some(loss) = test.loss.filter(|_| test.is_lossy()) {
-            self.add(pair, Kind::PacketLoss, transport, format!("{:.0} %", loss * 100.0));
+            self.add(pair, Kind::PacketLoss, transport, Detail::Loss(loss));
         }
     }
 
@@ -163,20 +163,24 @@ impl<'a> Evidence<'a> {
         let pair = (from, &*finding.node);
         let transport = finding.transport.as_deref().unwrap_or_default();
         let reason = finding.reason.as_deref().unwrap_or_default();
-        match &*finding.result {
-            "passed" => _ = self.passed.insert((pair, transport)),
-            "only_own_socket" => _ = self.own_port.insert((pair, transport), reason),
-            "open" => _ = self.sources.insert((pair.1, reason)),
-            "failed" => self.add(pair, Kind::NoConnection, transport, reason.into()),
-            "wrong_mtu" => self.add(pair, Kind::LargeMessages, transport, String::new()),
-            "packet_loss" => self.add(pair, Kind::PacketLoss, transport, reason.into()),
-            "relayed" => self.add(pair, Kind::Relayed, "", reason.into()),
-            "unreachable" => self.add(pair, Kind::Unreachable, "", reason.into()),
+        match finding.result {
+            FindingKind::Passed => _ = self.passed.insert((pair, transport)),
+            FindingKind::OnlyOwnSocket => _ = self.own_port.insert((pair, transport), reason),
+            FindingKind::Open => _ = self.sources.insert((pair.1, reason)),
+            FindingKind::Failed => {
+                self.add(pair, Kind::NoConnection, transport, Detail::Reason(reason.into()))
+            }
+            FindingKind::WrongMtu => self.add(pair, Kind::LargeMessages, transport, Detail::None),
+            FindingKind::PacketLoss => {
+                self.add(pair, Kind::PacketLoss, transport, Detail::of_loss(reason))
+            }
+            FindingKind::Relayed => self.add(pair, Kind::Relayed, "", Detail::None),
+            FindingKind::Unreachable => self.add(pair, Kind::Unreachable, "", Detail::None),
             _ => (),
         }
     }
 
-    fn add(&mut self, pair: Pair<'a>, kind: Kind, transport: &'a str, detail: String) {
+    fn add(&mut self, pair: Pair<'a>, kind: Kind, transport: &'a str, detail: Detail) {
         self.faults.entry((pair, kind)).or_default().entry(transport).or_insert(detail);
     }
 }

@@ -1,6 +1,6 @@
 //! A fault that `ping --all` reports, and its sentence.
 
-use std::net::IpAddr;
+use std::{fmt, net::IpAddr};
 
 use rumormill_node::json::Member;
 use rumormill_transport_api::{Addr, HostPort};
@@ -35,6 +35,45 @@ pub(super) enum Kind {
     Failed,
 }
 
+/// What the sentence of a fault says beside its kind.
+#[derive(Clone, Debug)]
+pub(super) enum Detail {
+    None,
+    /// The share of datagrams that were lost.
+    Loss(f64),
+    /// Why a dial has failed.
+    Reason(String),
+}
+
+impl Detail {
+    /// Reads a loss as members report it, such as `12 %`.
+    pub(super) fn of_loss(text: &str) -> Self {
+        let percent = text.trim_end_matches([' ', '%']).parse::<f64>();
+        percent.map_or_else(|_| Self::Reason(text.into()), |percent| Self::Loss(percent / 100.0))
+    }
+
+    /// Returns the higher of two losses, or of two reasons the one that says more.
+    pub(super) fn higher<'a>(&'a self, other: &'a Self) -> &'a Self {
+        let is_higher = match (self, other) {
+            (Self::Loss(one), Self::Loss(other)) => one > other,
+            (Self::Reason(one), Self::Reason(other)) => (one.len(), one) > (other.len(), other),
+            (Self::Loss(_), _) | (_, Self::None) => true,
+            _ => false,
+        };
+        if is_higher { self } else { other }
+    }
+}
+
+impl fmt::Display for Detail {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::None => Ok(()),
+            Self::Loss(loss) => write!(f, "{:.0} %", loss * 100.0),
+            Self::Reason(reason) => f.write_str(reason),
+        }
+    }
+}
+
 impl Fault {
     /// Returns a fault that still lacks its text.
     pub(super) fn new(kind: Kind, from: &[&str], to: &[&str], transports: &[&str]) -> Self {
@@ -44,7 +83,7 @@ impl Fault {
     }
 
     /// Adds the text of a fault of routes. The member that is dialled has open conns from `sources`.
-    pub(super) fn described(self, survey: &Survey, detail: &str, sources: &[&str]) -> Self {
+    pub(super) fn described(self, survey: &Survey, detail: &Detail, sources: &[&str]) -> Self {
         let from = names_of(survey, &self.from);
         let to = names_of(survey, &self.to);
         let at = self.at.as_ref().map(|at| names_of(survey, std::slice::from_ref(at)));

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use rumormill_node::{
     admin::Client,
-    json::{Member, RouteFindings, RouteTest, Status},
+    json::{FindingKind, Member, RouteFindings, RouteTest, Status},
 };
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -166,7 +166,7 @@ async fn ask(
     let mut report = request(&tested).await?;
     // A verdict outlasts the repair of its fault until the member's next dial, so a test has to confirm it.
     let mut doubted: Vec<_> = report.findings.iter().map(|finding| finding.node.clone()).collect();
-    if report.findings.iter().any(|finding| finding.result == "only_own_socket") {
+    if report.findings.iter().any(|finding| finding.result == FindingKind::OnlyOwnSocket) {
         doubted.splice(..0, control);
     }
     doubted.retain(|other| !missed.contains(other) && !tested.contains(other) && *other != node);

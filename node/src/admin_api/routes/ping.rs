@@ -79,14 +79,14 @@ pub(super) async fn findings(mut request: Request<'_>) -> Reply {
         }
     };
     let unanswered = |problem: String| json::RouteFindings {
-        outcome: "unanswered".into(),
+        outcome: json::FindingsOutcome::Unanswered,
         problem: Some(problem),
         findings: Vec::new(),
     };
     let reply = match reply {
         Ok(reply) => match route_findings::decode(&reply) {
             Some(findings) => json::RouteFindings {
-                outcome: "answered".into(),
+                outcome: json::FindingsOutcome::Answered,
                 problem: None,
                 findings: findings.into_iter().map(route_finding).collect(),
             },
@@ -139,19 +139,19 @@ fn route_test((addr, report): (Addr, RouteReport)) -> json::RouteTest {
 
 fn route_finding(Finding { node, kind, scheme, reason }: Finding) -> json::RouteFinding {
     let result = match kind {
-        FindingKind::Passed => "passed",
-        FindingKind::Failed => "failed",
-        FindingKind::Relayed => "relayed",
-        FindingKind::Unreachable => "unreachable",
-        FindingKind::WrongMtu => "wrong_mtu",
-        FindingKind::Open => "open",
-        FindingKind::PacketLoss => "packet_loss",
-        FindingKind::OwnSocket => "only_own_socket",
+        FindingKind::Passed => json::FindingKind::Passed,
+        FindingKind::Failed => json::FindingKind::Failed,
+        FindingKind::Relayed => json::FindingKind::Relayed,
+        FindingKind::Unreachable => json::FindingKind::Unreachable,
+        FindingKind::WrongMtu => json::FindingKind::WrongMtu,
+        FindingKind::Open => json::FindingKind::Open,
+        FindingKind::PacketLoss => json::FindingKind::PacketLoss,
+        FindingKind::OwnSocket => json::FindingKind::OnlyOwnSocket,
     };
     let unless_empty = |text: Box<str>| (!text.is_empty()).then(|| text.into());
     json::RouteFinding {
         node: node.to_string(),
-        result: result.into(),
+        result,
         transport: unless_empty(scheme),
         reason: unless_empty(reason),
     }

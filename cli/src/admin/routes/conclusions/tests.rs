@@ -123,6 +123,19 @@ fn a_loss_is_laid_to_a_member_only_if_each_of_its_tested_routes_has_it() {
 }
 
 #[test]
+fn the_highest_loss_of_the_tests_and_the_reports_is_named() {
+    for (own, reported, highest) in [(0.09, "12 %", "12 %"), (0.25, "9 %", "25 %")] {
+        let mut survey = healthy(4);
+        survey.members[1].tests[1].loss = Some(own);
+        let finding = json!({ "node": "n3", "result": "packet_loss", "transport": "udp", "reason": reported });
+        report(&mut survey, 2, finding);
+        report(&mut survey, 4, json!({ "node": "n3", "result": "passed", "transport": "udp" }));
+        let [text] = &texts(&survey)[..] else { panic!("{:#?}", texts(&survey)) };
+        assert!(text.contains(&format!("is up to {highest} over udp")), "{text}");
+    }
+}
+
+#[test]
 fn a_node_that_is_alone_has_a_fault_only_while_it_tries_to_join() {
     let mut survey = healthy(1);
     let attempts = json!([{ "address": "tcp://10.0.0.2:1", "reason": "refused" }]);
