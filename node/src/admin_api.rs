@@ -40,7 +40,7 @@ use crate::{
     admin::{
         Error,
         conns::{ServiceListener, serve},
-        server::{AdminListeners, AdminServer, keep_inherited},
+        server::{AdminListeners, AdminServer},
     },
     config::{self, AdminTokens},
     node::StatusEvents,
@@ -62,22 +62,19 @@ pub(crate) struct ListeningServer {
 }
 
 impl ListeningServer {
-    /// Listens at the configured addresses. Must be called inside a tokio runtime.
+    /// Listens at the configured addresses, if there are any. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// [`Error`]; nothing is left behind.
     ///
     /// # Cancel safety
     /// Dropping the future leaves nothing behind.
-    pub(crate) async fn listen(config: &config::Admin) -> Result<Self, Error> {
+    pub(crate) async fn listen(config: &config::Admin) -> Result<Option<Self>, Error> {
+        if !config.is_on() {
+            return Ok(None);
+        }
         let (server, listeners) = AdminServer::listen(config).await?;
-        Ok(Self { server, listeners })
-    }
-
-    /// Also listens at the socket for services.
-    pub(crate) fn listen_for_services(&mut self, path: &std::path::Path) -> Result<(), Error> {
-        self.listeners.service_socket = Some(self.server.listen_for_services(path)?);
-        Ok(())
+        Ok(Some(Self { server, listeners }))
     }
 
     /// Serves a node or a broker, which `upgrade` returns until it has ended.
@@ -123,31 +120,22 @@ impl ListeningServer {
         target: impl Fn() -> Option<Target> + Send + Sync + 'static,
         log: watch::Receiver<EventLog>,
     ) -> AdminServer {
-        let Self { server, listeners: AdminListeners { socket, service_socket, tcp } } = self;
+        let Self { server, mut listeners } = self;
         if let (Some(addr), Some(target)) = (server.tcp(), target()) {
             warn_of_readable_tokens(addr, &target.tokens().borrow());
         }
         let handler = Arc::new(Handler::new(target, server.hooks(), log));
         // These tasks end with the server.
-        if let Some(listener) = socket {
+        if let Some(listener) = listeners.socket.take() {
             drop(tokio::spawn(boxed(serve(listener, handler.clone(), server.shutdown()))));
         }
-        if let Some(listener) = service_socket.map(ServiceListener) {
+        if let Some(listener) = listeners.service_socket.take().map(ServiceListener) {
             drop(tokio::spawn(boxed(serve(listener, handler.clone(), server.shutdown()))));
         }
-        if let Some(listener) = tcp {
+        if let Some(listener) = listeners.tcp.take() {
             drop(tokio::spawn(boxed(serve(listener, handler, server.shutdown()))));
         }
         server
-    }
-
-    /// Closes the server, since its node or broker has not started. A socket that was handed over to the
-    /// process is kept for the next one.
-    pub(crate) fn give_up(self) {
-        let Self { server, listeners } = self;
-        if let Some(inherited) = listeners.socket.filter(|_| server.socket().is_none()) {
-            keep_inherited(inherited);
-        }
     }
 }
 

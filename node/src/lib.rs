@@ -25,8 +25,8 @@ mod metrics;
 #[cfg(not(feature = "admin"))]
 mod no_admin;
 pub mod node;
+mod node_core;
 mod route_findings;
-mod startup;
 pub mod tickets;
 
 #[doc(hidden)]

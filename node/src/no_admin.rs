@@ -7,3 +7,8 @@
 )]
 #[non_exhaustive]
 pub struct NoAdmin;
+
+/// Refuses a configuration that turns the admin API on.
+pub(crate) fn refuse(admin: &crate::config::Admin) -> Result<(), NoAdmin> {
+    if admin.is_on() { Err(NoAdmin) } else { Ok(()) }
+}

@@ -1,35 +1,27 @@
 //! A cluster node: endpoint, membership, metrics and admin API, started from a configuration.
 
-mod addresses;
 #[cfg(feature = "broker")]
 mod broker_client;
 #[cfg(feature = "broker")]
 mod brokers;
 pub(crate) mod builder;
 mod error;
-mod exclusion;
 mod health;
-mod keepalive;
 mod leave;
 mod metrics;
 mod not_ready;
 mod operator;
 mod reload;
 pub(crate) mod replaced;
-pub(crate) mod routes;
 #[cfg(feature = "admin")]
 mod service_health;
 mod start;
-mod state;
 #[cfg(feature = "json")]
 mod status_events;
 
 use std::{
     fmt,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -41,38 +33,23 @@ use rumormill_gossip::{
     BroadcastError, Gossip, LeaveReport, MemberInfo, ProfileError, RumorId, RumorReceiver, Topic,
     TopicError,
 };
-use rumormill_identity::ExpiryMonitor;
-use rumormill_primitives::{
-    sync::{Mutex, MutexGuard},
-    task::boxed,
-};
+use rumormill_primitives::sync::Mutex;
 #[cfg(feature = "typed")]
 use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{
     PendingCall, PendingOpen, Protocol, Protocols, Query, ServeError, ServiceClient,
 };
-use rumormill_registry::Registry;
 use rumormill_state::{ClusterState, MemberChanges, Owners, Placement, Selector, View};
 use rumormill_transport_api::{Addr, NodeId};
-use tokio::{
-    sync::{Notify, OnceCell, watch},
-    task::{AbortHandle, JoinSet},
-};
+use tokio::sync::{OnceCell, watch};
 
 #[cfg(feature = "admin")]
 use crate::admin::server::AdminHandle;
 #[cfg(feature = "broker")]
 use crate::broker::hosted::HostedBroker;
-use crate::{
-    addresses::OwnProfile,
-    admission::{Admission, Admitter},
-    client::Followers,
-    config::{AdminTokens, Settings},
-    join::{Discovery, JoinStatus, RequestedJoins},
-    tickets::StateLock,
-};
+use crate::{admission::Admission, config::AdminTokens, node_core::NodeCore};
 
-use self::{builder::NodeBuilder, operator::ReloadStatus};
+use self::builder::NodeBuilder;
 
 #[cfg(feature = "admin")]
 pub(crate) use self::service_health::VACANCY_TIMEOUT;
@@ -93,7 +70,6 @@ pub use leave::DrainReport;
 pub use metrics::metrics_reference;
 pub use not_ready::NotReady;
 pub use operator::Operator;
-pub(crate) use start::StartOptions;
 #[cfg(feature = "json")]
 #[doc(hidden)]
 pub use status_events::{StatusEvents, Tags};
@@ -151,45 +127,14 @@ pub struct ShutdownReport {
 }
 
 struct Inner {
-    endpoint: Arc<Endpoint>,
-    gossip: Arc<Gossip>,
-    protocols: Protocols,
-    admitter: Arc<Admitter>,
-    exclusion: Arc<exclusion::ExclusionCheck>,
-    state: ClusterState,
-    clients: Arc<Followers>,
+    core: Arc<NodeCore>,
     #[cfg(feature = "broker")]
     broker: Option<HostedBroker>,
     /// Signs for the clients of brokers that act for this node.
     #[cfg(feature = "broker")]
     key: rumormill_identity::SecretKey,
-    addresses: Vec<Addr>,
-    broker_addresses: Vec<Addr>,
-    registry: Arc<Registry>,
-    settings: Mutex<Settings>,
-    /// What gossip advertises of this node. A change holds the lock until gossip has it, so that
-    /// both see all changes in the same order.
-    profile: Arc<tokio::sync::Mutex<OwnProfile>>,
-    /// The addresses of that profile: those of the node, and those of its broker.
-    advertised: watch::Sender<Vec<Addr>>,
-    announced: watch::Sender<Vec<Addr>>,
     tokens: watch::Sender<AdminTokens>,
-    join_addrs: watch::Sender<Vec<Addr>>,
-    requested_joins: Arc<RequestedJoins>,
-    is_ready: watch::Receiver<bool>,
-    /// Wakes the callers of `ready`.
-    became_ready: Arc<Notify>,
-    join_status: Arc<JoinStatus>,
-    discovery: Arc<Discovery>,
-    join_task: AbortHandle,
-    /// The tasks that watch the addresses of this machine and of the members, and those of the admission and for clients.
-    address_tasks: Mutex<JoinSet<()>>,
-    /// The certificates of its listeners and of its broker.
-    expiry: ExpiryMonitor,
-    reload_status: ReloadStatus,
-    /// Held until the node has ended.
-    state_lock: Mutex<Option<StateLock>>,
-    is_leaving: AtomicBool,
+    last_reload: Mutex<Option<LastReload>>,
     shutdown_report: OnceCell<(ShutdownReport, DrainReport)>,
     has_left: watch::Sender<bool>,
     #[cfg(feature = "admin")]
@@ -229,11 +174,11 @@ impl Node {
     /// # }
     /// ```
     pub async fn ready(&self) {
-        let became_ready = self.0.became_ready.notified();
-        if !*self.0.is_ready.borrow() {
+        let became_ready = self.0.core.became_ready.notified();
+        if !self.0.core.has_joined() {
             became_ready.await;
         }
-        self.0.gossip.topics_ready().await;
+        self.0.core.gossip.topics_ready().await;
     }
 
     /// Finishes the work that the node has accepted, and leaves the cluster, within the configured
@@ -407,7 +352,7 @@ impl Node {
     /// # }
     /// ```
     pub fn protocols(&self) -> &Protocols {
-        &self.0.protocols
+        &self.0.core.protocols
     }
 }
 
@@ -441,7 +386,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn state(&self) -> &ClusterState {
-        &self.0.state
+        &self.0.core.state
     }
 
     /// Returns the live members whose tags match a selector. This node may be one of them.
@@ -496,7 +441,7 @@ impl Node {
         &self,
         is_enough: impl FnMut(&Vec<MemberInfo>) -> bool,
     ) -> Vec<MemberInfo> {
-        self.0.gossip.wait_for(is_enough).await
+        self.0.core.gossip.wait_for(is_enough).await
     }
 
     /// Replaces the metadata of this node: up to 512 bytes, which members of all versions fetch. The
@@ -514,11 +459,7 @@ impl Node {
     /// # Cancel safety
     /// If the future is dropped, the metadata may stay as it was.
     pub async fn set_metadata(&self, metadata: impl Into<Bytes>) -> Result<(), ProfileError> {
-        let metadata = metadata.into();
-        let mut current = self.0.profile.lock().await;
-        self.0.gossip.set_metadata(metadata.clone()).await?;
-        current.profile.metadata = metadata;
-        Ok(())
+        self.0.core.set_metadata(metadata.into()).await
     }
 }
 
@@ -541,7 +482,7 @@ impl Node {
     /// # Errors
     /// [`TopicError::InvalidName`].
     pub fn topic(&self, name: &str) -> Result<Topic, TopicError> {
-        self.0.gossip.topic(name)
+        self.0.core.gossip.topic(name)
     }
 
     /// Sends a rumor to all members: see [`Gossip::broadcast`].
@@ -558,7 +499,7 @@ impl Node {
     /// # Cancel safety
     /// If the future is dropped, the rumor may or may not be sent.
     pub async fn broadcast(&self, bytes: impl Into<Bytes>) -> Result<RumorId, BroadcastError> {
-        self.0.gossip.broadcast(bytes).await
+        self.0.core.gossip.broadcast(bytes).await
     }
 
     /// Subscribes to the rumors of other nodes from now on.
@@ -574,7 +515,7 @@ impl Node {
     /// # }
     /// ```
     pub fn rumors(&self) -> RumorReceiver {
-        self.0.gossip.rumors()
+        self.0.core.gossip.rumors()
     }
 }
 
@@ -593,7 +534,7 @@ impl Node {
     /// # Errors
     /// [`SendError`]; the message was not queued.
     pub fn send(&self, to: NodeId, message: impl Into<Bytes>) -> Result<(), SendError> {
-        self.0.endpoint.send(to, Class::Bulk, message)
+        self.0.core.endpoint.send(to, Class::Bulk, message)
     }
 
     /// Sends a request to another node, and waits for the reply, but no longer than `deadline`. The
@@ -618,7 +559,7 @@ impl Node {
         request: impl Into<Bytes>,
         deadline: Duration,
     ) -> Result<Bytes, RequestError> {
-        self.0.endpoint.request(to, request, deadline).await
+        self.0.core.endpoint.request(to, request, deadline).await
     }
 
     /// Replies to a request. Does nothing if `to` is a message that expects no reply.
@@ -634,7 +575,7 @@ impl Node {
     /// # Errors
     /// [`SendError`]; the reply was not queued.
     pub fn reply(&self, to: &Message, reply: impl Into<Bytes>) -> Result<(), SendError> {
-        self.0.endpoint.reply(to, reply)
+        self.0.core.endpoint.reply(to, reply)
     }
 }
 
@@ -648,7 +589,7 @@ impl Node {
     /// # }
     /// ```
     pub fn id(&self) -> NodeId {
-        self.0.endpoint.node()
+        self.0.core.endpoint.node()
     }
 
     /// The configured name of the node; may be empty.
@@ -659,7 +600,7 @@ impl Node {
     /// # }
     /// ```
     pub fn name(&self) -> Box<str> {
-        self.0.settings().node.name.clone()
+        self.0.core.settings.lock().node.name.clone()
     }
 
     /// The addresses at which the node listens, as bound.
@@ -670,7 +611,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn addresses(&self) -> Vec<Addr> {
-        self.0.addresses.clone()
+        self.0.core.addresses.clone()
     }
 
     /// The clock of the node, for timestamps. In a `testing::Cluster` it follows the virtual time.
@@ -776,7 +717,7 @@ impl Node {
     /// # }
     /// ```
     pub fn gossip(&self) -> &Gossip {
-        &self.0.gossip
+        &self.0.core.gossip
     }
 
     /// The endpoint of the node, which sends batches of messages, and knows the routes to its peers.
@@ -787,7 +728,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn endpoint(&self) -> &Endpoint {
-        &self.0.endpoint
+        &self.0.core.endpoint
     }
 }
 
@@ -795,61 +736,16 @@ impl Node {
     /// Ends the node as dropping all of its handles would.
     #[doc(hidden)]
     pub async fn crash(&self) {
-        self.0.is_leaving.store(true, Relaxed);
-        self.0.join_task.abort();
-        self.stop_watching_addresses();
-        self.0.endpoint.close(Duration::ZERO).await;
-        self.0.protocols.close();
-        self.0.state_lock.lock().take();
+        self.0.core.crash().await;
     }
 
-    #[cfg(feature = "admin")]
-    pub(crate) fn admin(&self) -> &AdminHandle {
-        &self.0.admin
+    pub(crate) fn core(&self) -> &NodeCore {
+        &self.0.core
     }
 
     #[cfg(feature = "admin")]
     pub(crate) fn admin_tokens(&self) -> watch::Receiver<AdminTokens> {
         self.0.tokens.subscribe()
-    }
-
-    #[cfg(feature = "admin")]
-    pub(crate) fn admitter(&self) -> &Arc<Admitter> {
-        &self.0.admitter
-    }
-
-    #[cfg(feature = "admin")]
-    pub(crate) fn join_status(&self) -> Arc<JoinStatus> {
-        self.0.join_status.clone()
-    }
-
-    #[cfg(feature = "admin")]
-    pub(crate) fn has_joined(&self) -> bool {
-        *self.0.is_ready.borrow()
-    }
-
-    /// Returns what a test needs to run a join loop of its own.
-    #[cfg(test)]
-    pub(crate) fn parts_for_joining(
-        &self,
-    ) -> (Arc<Endpoint>, Arc<Gossip>, Arc<JoinStatus>, Arc<Discovery>) {
-        let Inner { endpoint, gossip, join_status, discovery, .. } = &*self.0;
-        (endpoint.clone(), gossip.clone(), join_status.clone(), discovery.clone())
-    }
-
-    fn admission(&self) -> crate::admission::Context {
-        crate::admission::Context {
-            admitter: self.0.admitter.clone(),
-            gossip: self.0.gossip.clone(),
-            protocols: self.0.protocols.clone(),
-            join_status: self.0.join_status.clone(),
-            profile: self.0.profile.clone(),
-        }
-    }
-
-    fn keep_admitted(&self) {
-        self.0.address_tasks.lock().spawn(boxed(self.admission().keep_admitted()));
-        self.0.address_tasks.lock().spawn(boxed(self.0.exclusion.clone().repeat()));
     }
 }
 
@@ -869,18 +765,5 @@ impl fmt::Debug for Node {
 impl fmt::Debug for WeakNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("WeakNode")
-    }
-}
-
-impl Inner {
-    fn settings(&self) -> MutexGuard<'_, Settings> {
-        self.settings.lock()
-    }
-}
-
-impl Drop for Inner {
-    fn drop(&mut self) {
-        self.join_task.abort();
-        self.protocols.close();
     }
 }

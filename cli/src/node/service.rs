@@ -92,7 +92,7 @@ impl Service for Node {
     }
 
     async fn apply_credentials(&self, loaded: &Loaded) -> ReloadResult {
-        self.apply_credentials(loaded).await.map_err(|error| with_causes(&error))
+        self.apply(loaded).await.map_err(|error| with_causes(&error))
     }
 
     fn check_reload(&self, loaded: &Loaded) -> ReloadResult {

@@ -101,7 +101,7 @@ const LISTED: &[(&str, usize, &str)] = &[
     ("node/src/config/nats_listener.rs", 2, "the listeners for NATS use no transport"),
     ("node/src/config/rule/text.rs", 1, "an example in a message"),
     ("node/src/join/dial.rs", 1, "tries TCP to explain why a join over UDP gets no reply"),
-    ("node/src/node/routes.rs", 1, "the admin API reports a relay in place of a transport"),
+    ("node/src/node_core/routes.rs", 1, "the admin API reports a relay in place of a transport"),
     ("rumormill/src/testing/transports.rs", 2, "simulated clusters run on mem"),
     ("transport-api/src/addr_syntax/assumed.rs", 3, "for code that has no transport to ask"),
     ("transport-api/src/passwords.rs", 1, "URLs of other programs that take a token"),

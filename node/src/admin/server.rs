@@ -30,13 +30,13 @@ use crate::config;
 pub use hooks::{Hooks, Reload};
 pub(crate) use hooks::{MirroredMessage, OpenCall, ReloadRecord};
 #[cfg(windows)]
-pub(crate) use named_pipe::{
+use named_pipe::{
     SocketListener, SocketPath, keep_inherited, listen as listen_at_socket, listen_for_group,
 };
 #[cfg(unix)]
 pub use socket_file::inherit;
 #[cfg(unix)]
-pub(crate) use socket_file::{
+use socket_file::{
     SocketListener, SocketPath, keep_inherited, listen as listen_at_socket, listen_for_group,
 };
 
@@ -92,6 +92,8 @@ pub(crate) struct AdminListeners {
     pub(crate) socket: Option<SocketListener>,
     pub(crate) service_socket: Option<SocketListener>,
     pub(crate) tcp: Option<TcpListener>,
+    /// Whether a service manager has opened the socket.
+    is_inherited: bool,
 }
 
 impl Error {
@@ -155,21 +157,14 @@ impl AdminServer {
             }
             None => (None, None),
         };
-        let server = Self {
-            socket,
-            service_socket: None,
-            tcp: addr,
-            hooks: Hooks::new(),
-            shutdown: watch::Sender::new(false),
-        };
-        Ok((server, AdminListeners { socket: listener, service_socket: None, tcp }))
-    }
-
-    /// Also listens at the socket for services.
-    pub(crate) fn listen_for_services(&mut self, path: &Path) -> Result<SocketListener, Error> {
-        let (socket, listener) = listen_for_group(path)?;
-        self.service_socket = Some(socket);
-        Ok(listener)
+        let is_inherited = socket.is_none();
+        let mut listeners =
+            AdminListeners { socket: listener, service_socket: None, tcp, is_inherited };
+        let for_services = config.service_socket.as_deref().map(listen_for_group).transpose()?;
+        let service_socket;
+        (service_socket, listeners.service_socket) = for_services.unzip();
+        let shutdown = watch::Sender::new(false);
+        Ok((Self { socket, service_socket, tcp: addr, hooks: Hooks::new(), shutdown }, listeners))
     }
 
     /// Connects the program to the admin API.
@@ -203,6 +198,15 @@ impl AdminServer {
     /// most. Cancel-safe.
     pub(crate) async fn stopped(&self) {
         timeout(SHUTDOWN_TIMEOUT, self.shutdown.closed()).await.unwrap_or_default();
+    }
+}
+
+impl Drop for AdminListeners {
+    /// If the node or broker has not started, a socket that was handed over to the process is kept for the next one.
+    fn drop(&mut self) {
+        if let Some(socket) = self.socket.take().filter(|_| self.is_inherited) {
+            keep_inherited(socket);
+        }
     }
 }
 

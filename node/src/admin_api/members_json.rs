@@ -13,7 +13,8 @@ use crate::{
     Node,
     json::{self, AddressFailure, FailedTransport, Member, NamedNode, Payload, Routes, texts},
     member_lookup::find,
-    node::{Tags, replaced::successors, routes},
+    node::{Tags, replaced::successors},
+    node_core::routes,
 };
 
 /// How the node reaches a member, and for how long the member has had its status.

@@ -39,9 +39,9 @@ impl From<ResolveError> for HttpError {
 
 /// Finds another member of a node. A name in a ticket counts before one that a member only claims.
 pub(super) fn find_member(node: &Node, text: &str) -> Result<NodeId, ResolveError> {
-    let name_in_ticket = |id| node.admitter().name_in_ticket(id);
+    let name_in_ticket = |id| node.core().admitter.name_in_ticket(id);
     let members = node.gossip().members();
-    let is_issued = node.admitter().is_name_issued(text);
+    let is_issued = node.core().admitter.is_name_issued(text);
     let others = without_false_claims(text, is_issued, node.id(), members, name_in_ticket);
     find(text, (node.id(), &node.name()), &others)
 }

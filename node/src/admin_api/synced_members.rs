@@ -25,7 +25,7 @@ impl SyncedMembers {
     pub(super) fn of(node: &Node) -> Self {
         Self {
             state: node.state().clone(),
-            join_status: node.join_status(),
+            join_status: node.core().join_status.clone(),
             node: node.downgrade(),
         }
     }
@@ -101,7 +101,7 @@ pub(super) fn check_admitted(node: &Node) -> Result<(), HttpError> {
 pub(super) async fn wait_for_tags(node: &Node) {
     let looking = async {
         let (_, mut members) = node.gossip().watch_records();
-        let join_status = node.join_status();
+        let join_status = node.core().join_status.clone();
         // As in `SyncedMembers::view`, which would have all members exchange their states.
         tokio::select! {
             biased;
@@ -110,7 +110,7 @@ pub(super) async fn wait_for_tags(node: &Node) {
         }
         node.state().look().await;
     };
-    if node.has_joined() && timeout(SYNC_TIMEOUT, looking).await.is_err() {
+    if node.core().has_joined() && timeout(SYNC_TIMEOUT, looking).await.is_err() {
         debug!("the members are listed although some have no tags yet");
     }
 }

@@ -56,7 +56,7 @@ impl Fixture {
         let socket = directory.path().join("admin.sock");
         let node = builder().start().await.unwrap();
         let config = config::Admin { socket: Some(socket.clone()), ..config::Admin::default() };
-        let admin = ListeningServer::listen(&config).await.unwrap();
+        let admin = ListeningServer::listen(&config).await.unwrap().unwrap();
         let events = broadcast::Sender::new(64);
         let log =
             admin.record(&node, events.subscribe(), tokio::sync::watch::channel(vec![member(0)]).1);

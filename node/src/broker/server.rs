@@ -21,7 +21,7 @@ use tracing::warn;
 pub use error::{NotListening, ReloadError, StartError};
 
 #[cfg(feature = "admin")]
-use crate::admin::server::AdminHandle;
+use crate::{admin::server::AdminHandle, admin_api::ListeningServer};
 use crate::{
     broker::{hosted::HostedBroker, metrics::broker_page},
     config::{
@@ -58,10 +58,6 @@ use crate::{
 #[derive(Clone)]
 pub struct BrokerServer(Arc<Inner>);
 
-/// A reference to a [`BrokerServer`] that does not keep it running.
-#[cfg(feature = "admin")]
-pub(crate) struct WeakBrokerServer(std::sync::Weak<Inner>);
-
 struct Inner {
     hosted: HostedBroker,
     config: Mutex<Config>,
@@ -74,16 +70,39 @@ struct Inner {
 }
 
 impl BrokerServer {
-    /// Starts a broker as [`start_with`](Self::start_with) does, but without its admin API.
-    pub(crate) async fn start_without_admin(
-        registry: Registry,
-        loaded: &Loaded,
-    ) -> Result<Self, StartError> {
+    /// Starts a broker with the transports of this program. Returns once it listens. Must be
+    /// called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing is left open.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves nothing open.
+    pub async fn start(config: Config) -> Result<Self, StartError> {
+        let registry = Registry::linked()?;
+        let loaded = Loaded::of(config, &registry)?;
+        Self::start_with(registry, &loaded).await
+    }
+
+    /// Starts a broker with the transports of `registry`, none of which may have been built
+    /// yet, and a configuration that was checked.
+    ///
+    /// # Errors
+    /// As for [`start`](Self::start).
+    ///
+    /// # Cancel safety
+    /// As for [`start`](Self::start).
+    pub async fn start_with(registry: Registry, loaded: &Loaded) -> Result<Self, StartError> {
+        #[cfg(not(feature = "admin"))]
+        crate::no_admin::refuse(&loaded.config.admin)?;
+        // Before the broker, which would otherwise accept clients although it cannot stay.
+        #[cfg(feature = "admin")]
+        let admin = ListeningServer::listen(&loaded.config.admin).await?;
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         loaded.config.configure(&registry)?;
         loaded.config.addresses().map_err(StartError::Address)?;
         let (hosted, _) = HostedBroker::start(registry, loaded.into()).await?;
-        Ok(Self(Arc::new(Inner {
+        let server = Self(Arc::new(Inner {
             hosted,
             config: Mutex::new(loaded.config.clone()),
             tokens: watch::Sender::new(loaded.checked.tokens.clone()),
@@ -92,7 +111,13 @@ impl BrokerServer {
             has_stopped: watch::Sender::new(false),
             #[cfg(feature = "admin")]
             admin: AdminHandle::default(),
-        })))
+        }));
+        #[cfg(feature = "admin")]
+        if let Some(admin) = admin {
+            let weak = Arc::downgrade(&server.0);
+            server.0.admin.set(admin.serve(move || weak.upgrade().map(Self)));
+        }
+        Ok(server)
     }
 
     /// The broker itself.
@@ -217,24 +242,6 @@ impl BrokerServer {
     #[cfg(feature = "admin")]
     pub(crate) fn admin_tokens(&self) -> watch::Receiver<AdminTokens> {
         self.0.tokens.subscribe()
-    }
-
-    #[cfg(feature = "admin")]
-    pub(crate) fn admin(&self) -> &AdminHandle {
-        &self.0.admin
-    }
-
-    /// Returns a reference that does not keep the broker running.
-    #[cfg(feature = "admin")]
-    pub(crate) fn downgrade(&self) -> WeakBrokerServer {
-        WeakBrokerServer(Arc::downgrade(&self.0))
-    }
-}
-
-#[cfg(feature = "admin")]
-impl WeakBrokerServer {
-    pub(crate) fn upgrade(&self) -> Option<BrokerServer> {
-        self.0.upgrade().map(BrokerServer)
     }
 }
 

@@ -90,6 +90,11 @@ pub struct AdminTokens {
 }
 
 impl Admin {
+    /// Whether the admin API listens anywhere.
+    pub fn is_on(&self) -> bool {
+        self.socket.is_some() || self.tcp.is_some() || self.service_socket.is_some()
+    }
+
     /// Returns the files that a reload reads again.
     #[doc(hidden)] // For the program, which reloads when one of them changes.
     pub fn token_files(&self) -> impl Iterator<Item = &PathBuf> {

@@ -1,14 +1,14 @@
 //! Tests of joining, in virtual time, with name servers that are slow or down.
 
-use std::io;
+use std::{error::Error, io};
 
 use tokio::time::timeout;
 
 use super::lookups::{Lookup, Resolver};
 use super::*;
 use crate::{
-    Node,
     config::{Loaded, Preset},
+    node_core::{NodeCore, Starting},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -34,28 +34,35 @@ fn addr(name: &str) -> Addr {
     format!("mem://{name}").parse().unwrap()
 }
 
-async fn start(name: &str) -> Node {
+async fn start(name: &str) -> Arc<NodeCore> {
     let mut config = Settings::open("join", Preset::Local);
     config.listen = vec![addr(name)];
     let registry: Registry = rumormill::registry().unwrap();
     let loaded = Loaded::of(config, &registry).unwrap();
-    Node::start_without_admin(registry, &loaded, Default::default()).await.unwrap().0
+    let mut starting =
+        Starting::new::<Box<dyn Error>>(registry, &loaded, Default::default()).unwrap();
+    let listening = starting.listen(&loaded).await.unwrap();
+    starting.finish::<Box<dyn Error>>(listening, &loaded.settings, Vec::new()).unwrap().0
 }
 
 /// Returns a join loop for a node that has none of its own, and whether it has joined.
-fn join_loop(node: &Node, names: &[&str], slow: Vec<Addr>) -> (JoinLoop, watch::Receiver<bool>) {
-    let (endpoint, gossip, status, discovery) = node.parts_for_joining();
+fn join_loop(
+    node: &NodeCore,
+    names: &[&str],
+    slow: Vec<Addr>,
+) -> (JoinLoop, watch::Receiver<bool>) {
+    let (status, discovery) = (node.join_status.clone(), node.discovery.clone());
     let (ready_sender, is_ready) = watch::channel(false);
     let join_loop = JoinLoop {
         rng: rand::make_rng(),
-        endpoint,
-        gossip,
+        endpoint: node.endpoint.clone(),
+        gossip: node.gossip.clone(),
         lookups: Lookups::new(Arc::new(NameServer(slow)), status.clone(), 3 * SECOND),
         discovery: discovery.clone(),
         gains: Gains::of(discovery),
         own_addrs: OwnAddressReader {
-            bound: node.addresses().into(),
-            advertised: watch::channel(node.operator().advertised()).1,
+            bound: node.addresses.clone().into(),
+            advertised: watch::channel(node.advertised.borrow().clone()).1,
         },
         join_addrs: watch::channel(names.iter().copied().map(addr).collect()).1,
         ready_sender,
@@ -71,10 +78,10 @@ async fn a_name_is_joined_although_its_look_up_takes_longer_than_a_dial_may() {
     let (first, second) = (start("slow-first").await, start("slow-second").await);
     let node = start("slow-joiner").await;
     let (mut join_loop, _) =
-        join_loop(&node, &[], [first.addresses(), second.addresses()].concat());
+        join_loop(&node, &[], [first.addresses.clone(), second.addresses.clone()].concat());
     assert_eq!(join_loop.join_round(&[addr("slow")]).await, JoinOutcome::Joined);
-    assert_eq!(node.gossip().live_members().len(), 2, "both addresses are joined");
-    assert!(node.operator().join_attempts().iter().all(|attempt| attempt.outcome.is_ok()));
+    assert_eq!(node.gossip.live_members().len(), 2, "both addresses are joined");
+    assert!(node.join_status.last_attempts().iter().all(|attempt| attempt.outcome.is_ok()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,9 +94,9 @@ async fn an_address_does_not_wait_behind_a_name_not_even_for_its_retries() {
         attempt.outcome.as_ref().is_err_and(|why| why.contains("still waiting"))
     };
     assert!(
-        node.operator().join_attempts().iter().any(is_slow),
+        node.join_status.last_attempts().iter().any(is_slow),
         "{:?}",
-        node.operator().join_attempts()
+        node.join_status.last_attempts()
     );
     let _seed = start("late-seed").await;
     assert!(timeout(16 * SECOND, is_ready.wait_for(|it| *it)).await.is_ok());

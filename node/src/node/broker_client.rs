@@ -10,7 +10,7 @@ use rumormill_primitives::task::BoxFuture;
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::time::timeout;
 
-use super::{Node, WeakNode, start::further_transports};
+use super::{Node, WeakNode, brokers::further_transports};
 
 /// # Clients of brokers
 impl Node {
@@ -40,7 +40,7 @@ impl Node {
     /// # Errors
     /// As for `connect_broker`.
     pub async fn connect_broker_with(&self, config: ClientConfig) -> Result<Client, ClientError> {
-        let mut brokers = self.0.gossip.brokers();
+        let mut brokers = self.0.core.gossip.brokers();
         let first_broker = async {
             while self.dialable_brokers().is_empty()
                 && self.named_brokers().is_empty()
@@ -50,7 +50,7 @@ impl Node {
         timeout(config.timeouts.dial, first_broker).await.unwrap_or_default();
         // Over all transports, the node's key is proven by its signature.
         let credentials = SecretKey::generate().credentials().into();
-        let registry = further_transports(&self.0.registry)?.with_credentials(credentials);
+        let registry = further_transports(&self.0.core.registry)?.with_credentials(credentials);
         let membership = Arc::new(NodeMembership(self.downgrade()));
         let config = ClientConfig { membership: Some(membership), ..config };
         Ok(Client::connect(registry.into(), [], config).await?)
@@ -69,15 +69,10 @@ impl Node {
         is_known.then(|| self.0.key.sign(Purpose::Broker, &digest))
     }
 
-    #[cfg(feature = "admin")]
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.0.is_leaving.load(std::sync::atomic::Ordering::Relaxed)
-    }
-
     /// Leaves out the addresses for NATS clients.
     fn dialable_brokers(&self) -> Vec<(NodeId, Addr)> {
         let mut brokers = self.brokers();
-        brokers.retain(|(_, addr)| self.0.registry.contains(addr.scheme()));
+        brokers.retain(|(_, addr)| self.0.core.registry.contains(addr.scheme()));
         brokers
     }
 }

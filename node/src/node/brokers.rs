@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
+use rumormill_broker::ClusterMembers;
 use rumormill_endpoint::DialPolicy;
+use rumormill_gossip::MemberStatus;
+use rumormill_primitives::task::boxed;
+use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Caps, HostPort, NodeId};
 use tokio::{task::JoinSet, time::timeout};
 use tracing::debug;
@@ -13,9 +17,9 @@ use crate::config::NatsListener;
 impl Node {
     pub(super) fn known_brokers(&self) -> Vec<(NodeId, Addr)> {
         let policy = self.broker_policy();
-        let mut brokers = self.0.gossip.brokers().borrow().clone();
+        let mut brokers = self.0.core.gossip.brokers().borrow().clone();
         brokers.retain(|(_, addr)| self.may_dial_broker(&policy, addr));
-        brokers.extend(self.0.announced.borrow().iter().map(|addr| (self.id(), addr.clone())));
+        brokers.extend(self.0.core.announced.borrow().iter().map(|addr| (self.id(), addr.clone())));
         brokers.sort_by_key(|(node, _)| *node);
         brokers
     }
@@ -23,9 +27,9 @@ impl Node {
     /// Returns the brokers of other members that may be dialled only at the allowed addresses of a name.
     pub(super) fn named_brokers(&self) -> Vec<(NodeId, Addr, HostPort)> {
         let policy = self.broker_policy();
-        let brokers = self.0.gossip.brokers().borrow().clone();
+        let brokers = self.0.core.gossip.brokers().borrow().clone();
         let with_name = |(node, addr): (NodeId, Addr)| {
-            let transport = self.0.registry.transport(addr.scheme()).ok()?;
+            let transport = self.0.core.registry.transport(addr.scheme()).ok()?;
             let name = policy.check_unresolved(&addr, &transport).ok()??;
             Some((node, addr, name))
         };
@@ -61,30 +65,26 @@ impl Node {
     }
 
     fn broker_policy(&self) -> DialPolicy {
-        DialPolicy { schemes: None, ..self.0.settings().reach.policy() }
+        DialPolicy { schemes: None, ..self.0.core.settings.lock().reach.policy() }
     }
 
     /// Whether clients may dial an address that another member has announced.
     fn may_dial_broker(&self, policy: &DialPolicy, addr: &Addr) -> bool {
-        match self.0.registry.transport(addr.scheme()) {
+        match self.0.core.registry.transport(addr.scheme()) {
             Ok(transport) => policy.check(addr, &transport).is_ok(),
             Err(_) => {
-                NatsListener::of(&self.0.registry, addr.scheme()) == Some(NatsListener::Tcp)
+                NatsListener::of(&self.0.core.registry, addr.scheme()) == Some(NatsListener::Tcp)
                     && policy.allows(addr, &Caps::STREAM).is_ok()
             }
         }
     }
 
     /// Keeps the hosted broker informed of the members, since its topics admit the live ones by default.
-    #[cfg(feature = "broker")]
     pub(super) fn admit_members_to_broker(&self) {
-        use rumormill_broker::ClusterMembers;
-        use rumormill_gossip::MemberStatus;
-
         let Some(broker) = self.broker().cloned() else { return };
-        let (_, mut others) = self.0.gossip.watch_records();
-        let became_ready = self.0.became_ready.clone();
-        let is_ready = self.0.is_ready.clone();
+        let (_, mut others) = self.0.core.gossip.watch_records();
+        let became_ready = self.0.core.became_ready.clone();
+        let is_ready = self.0.core.is_ready.clone();
         let id = self.id();
         let follow = async move {
             loop {
@@ -109,15 +109,17 @@ impl Node {
                 }
             }
         };
-        self.0.address_tasks.lock().spawn(rumormill_primitives::task::boxed(follow));
+        self.0.core.spawn(boxed(follow));
+        #[cfg(feature = "nats")]
+        self.0.core.spawn(boxed(self.follow_brokers()));
     }
 
     /// Returns a task that tells the NATS clients of the hosted broker where the brokers are that share
     /// its messages.
     #[cfg(feature = "nats")]
-    pub(super) fn follow_brokers(&self) -> impl Future<Output = ()> + use<> {
-        let mut others = self.0.gossip.brokers();
-        let mut own = self.0.announced.subscribe();
+    fn follow_brokers(&self) -> impl Future<Output = ()> + use<> {
+        let mut others = self.0.core.gossip.brokers();
+        let mut own = self.0.core.announced.subscribe();
         let mut peers = self.broker().map(|broker| broker.uplink_peers());
         let node = self.downgrade();
         self.set_connect_urls();
@@ -143,6 +145,16 @@ impl Node {
         brokers.retain(|(node, _)| *node == self.id() || peers.borrow().contains(node));
         broker.set_connect_urls(&brokers.into_iter().map(|(_, addr)| addr).collect::<Vec<_>>());
     }
+}
+
+/// Returns further instances of the node's transports, for a broker or its client. Those of the cluster
+/// prove the node id, and carry no longer messages than the cluster needs.
+pub(super) fn further_transports(registry: &Registry) -> rumormill_registry::Result<Registry> {
+    let further = Registry::of(registry.factories().copied())?;
+    for scheme in registry.schemes() {
+        further.configure(scheme, registry.context(scheme)?)?;
+    }
+    Ok(further)
 }
 
 /// How long a name may delay the dials of all brokers. Its own broker is then left out until the next attempt.

@@ -18,7 +18,8 @@ use crate::{
     admission::Admission,
     client::Client,
     config::{Identity, Loaded, Preset, ProgramValues, Settings, Sources},
-    node::{Node, StartError, StartOptions},
+    node::{Node, StartError},
+    node_core::StartOptions,
     tickets::StateDir,
 };
 
@@ -298,7 +299,7 @@ impl NodeBuilder {
     pub async fn start_with_inbox(mut self) -> Result<(Node, Inbox), StartError> {
         let registry = self.registry.take().map_or_else(Registry::linked, Ok)?;
         let loaded = self.load_for(&registry)?;
-        Node::start_with_options(registry, &loaded, self.options).await
+        super::start::start(registry, &loaded, self.options).await
     }
 
     /// Starts a [`Client`], which calls the members and is none itself. Returns once it has their list.

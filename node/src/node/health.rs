@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use rumormill_endpoint::RouteFault;
 use rumormill_gossip::Incidents;
 
-use super::{
-    Node, NotReady,
-    replaced::successors,
-    routes::{RELAY, fallbacks, faulty_routes},
+use super::{Node, NotReady, replaced::successors};
+use crate::{
+    metrics::{Family, families},
+    node_core::routes::{RELAY, fallbacks, faulty_routes},
 };
-use crate::metrics::{Family, families};
 
 /// The members and sources of a node at one moment.
 #[derive(Debug)]
@@ -67,7 +66,7 @@ impl Health {
         let unreachable =
             verdicts.iter().filter(|(_, it)| it.fault == Some(RouteFault::Unreachable));
         // A series that begins at zero shows on a graph when the fault began.
-        let usual = node.0.addresses.iter().map(|addr| addr.scheme()).chain([RELAY]);
+        let usual = node.0.core.addresses.iter().map(|addr| addr.scheme()).chain([RELAY]);
         let found =
             fallbacks(&verdicts).into_iter().map(|(transport, members)| (transport, members.len()));
         let mut health = Self {

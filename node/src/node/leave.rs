@@ -1,13 +1,12 @@
 //! The leave of a node: it finishes the work that it has accepted, and then tells the members.
 
-use std::{future::pending, sync::atomic::Ordering::Relaxed, time::Duration};
+use tokio::time::Instant;
+#[cfg(any(feature = "admin", feature = "broker"))]
+use tokio::time::timeout_at;
+use tracing::warn;
 
-use rumormill_endpoint::Class;
-use rumormill_gossip::MemberStatus;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
-use tracing::{debug, warn};
-
-use super::{Inner, Node, Operator, ShutdownReport};
+use super::{Node, Operator, ShutdownReport};
+use crate::node_core::{Departure, NodeCore, Schedule};
 
 /// What a [leave](Node::leave) has cut off.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,15 +26,6 @@ pub struct DrainReport {
     pub unsent_broadcasts: u64,
     /// The same for changes of shared values.
     pub unsent_changes: u64,
-}
-
-/// The times of a leave.
-#[derive(Clone, Copy)]
-struct Schedule {
-    allowed: Duration,
-    /// When the leave stops waiting for calls and streams.
-    drain_end: Instant,
-    deadline: Instant,
 }
 
 impl DrainReport {
@@ -99,12 +89,10 @@ impl Node {
     /// Waits for each part that has accepted work. A part comes before those to which it may give work.
     pub(super) async fn drain_and_leave(&self) -> (ShutdownReport, DrainReport) {
         let inner = &*self.0;
-        inner.is_leaving.store(true, Relaxed);
-        inner.join_task.abort();
-        let schedule = Schedule::new(inner.settings().leave.deadline);
+        let schedule = inner.core.begin_leave();
         let mut drained = DrainReport::default();
         drained.note("calls and streams", self.drain_protocols(schedule).await);
-        self.stop_watching_addresses();
+        inner.core.stop_tasks();
         let leaving = Box::pin(self.leave_cluster(schedule, &mut drained));
         #[cfg(not(feature = "broker"))]
         let report = leaving.await;
@@ -113,7 +101,7 @@ impl Node {
         #[cfg(feature = "broker")]
         drained.note("broker", report.broker.iter().all(|broker| *broker == Default::default()));
         drained.log();
-        inner.state_lock.lock().take();
+        inner.core.unlock_state_dir();
         #[cfg(feature = "admin")]
         inner.admin.stop(inner.has_left.clone());
         #[cfg(not(feature = "admin"))]
@@ -123,11 +111,10 @@ impl Node {
 
     /// Finishes the calls and streams of the program. Returns whether all have ended in time.
     async fn drain_protocols(&self, schedule: Schedule) -> bool {
-        let Inner { gossip, protocols, state, .. } = &*self.0;
+        let NodeCore { gossip, protocols, .. } = &*self.0.core;
         let draining = async {
-            if protocols.is_in_use() && !gossip.is_over() {
-                state.announce_drain();
-                timeout(schedule.allowed / 3, protocols.draining()).await.unwrap_or_default();
+            if protocols.is_in_use() {
+                self.0.core.hand_over(schedule).await;
             }
             let has_ended = protocols.drain(schedule.drain_end).await;
             // A service in another process cannot await its calls before the leave. Its handlers may have made some.
@@ -143,35 +130,6 @@ impl Node {
             // Each reply would need a handshake, which ends the calls to the process that has the key now.
             _ = gossip.key_conflict() => protocols.drain(Instant::now()).await,
             has_ended = draining => has_ended,
-        }
-    }
-
-    /// Returns the task that follows each drain, with or without a leave. It informs the handlers and the leave
-    /// once the members have moved this node's keys, and the calls that they had sent before have arrived.
-    pub(super) fn follow_drains(&self) -> impl Future<Output = ()> + use<> {
-        let gossip = self.0.gossip.clone();
-        let protocols = self.0.protocols.clone();
-        let state = self.0.state.clone();
-        let probe_timeout = self.0.settings().gossip.probe_timeout;
-        let mut is_draining = state.watch_draining();
-        async move {
-            while is_draining.wait_for(|is_draining| *is_draining).await.is_ok() {
-                let hand_over = async {
-                    let settle = state.pushed().await;
-                    if !gossip.live_members().is_empty() {
-                        // The probe timeout is for the further hops of the state, and for the last calls.
-                        sleep_until(Instant::now() + settle + probe_timeout).await;
-                    }
-                    debug!(?settle, "the node drains, and callers choose other members by now");
-                    protocols.set_handed_over(true);
-                    pending().await
-                };
-                tokio::select! {
-                    biased;
-                    _ = is_draining.changed() => protocols.set_handed_over(false),
-                    () = hand_over => (),
-                }
-            }
         }
     }
 
@@ -193,19 +151,9 @@ impl Node {
 
     /// Delivers the last changes and messages, tells the members, and closes all conns.
     async fn leave_cluster(&self, schedule: Schedule, drained: &mut DrainReport) -> ShutdownReport {
-        let Inner { endpoint, gossip, protocols, state, .. } = &*self.0;
-        state.refuse_changes();
-        // A stuck handler has used up the time to drain, and must not cost these changes.
-        let until = schedule.drain_end.max(Instant::now() + schedule.remaining() / 2);
-        let is_flushed = timeout_at(until, state.flushed()).await.is_ok();
-        let leave = gossip.leave(schedule.remaining()).await;
-        let is_confirmed = leave.is_some_and(|leave| leave.confirmed > 0);
-        let (topics, rumors, changes) = if is_confirmed || self.is_whole_cluster() {
-            (0, 0, 0)
-        } else {
-            let changes = gossip.unheard_changes().load(Relaxed);
-            (gossip.unheard_topic_messages(), gossip.unheard_rumors(), changes)
-        };
+        let NodeCore { gossip, protocols, .. } = &*self.0.core;
+        let Departure { leave, is_flushed, unheard, .. } = self.0.core.depart(schedule).await;
+        let (topics, rumors, changes) = unheard;
         drained.note("state and shared values", is_flushed && changes == 0);
         drained.note("topics", topics == 0 && !gossip.has_undelivered_topics());
         drained.note("rumors", rumors == 0);
@@ -222,12 +170,8 @@ impl Node {
         drained.refused_calls = protocols.refused_calls();
         drained.dropped_calls = protocols.unfinished_calls();
         drained.dropped_streams = protocols.unfinished_streams();
-        // Only messages of applications are worth the whole deadline; queued gossip is not.
-        let is_idle = endpoint.snapshot().class(Class::Bulk).in_flight() == 0;
-        let limit = if is_idle { IDLE_CLOSE_TIMEOUT } else { Duration::MAX };
-        let mut report = endpoint.close(schedule.remaining().min(limit)).await;
+        let mut report = self.0.core.close(schedule).await;
         report.unsent += drained.unsent_broadcasts + drained.unsent_changes;
-        protocols.close();
         ShutdownReport {
             leave,
             report,
@@ -235,39 +179,4 @@ impl Node {
             broker: None,
         }
     }
-
-    /// Whether the node misses no member: it had none to join, or the last one has left. Its own subscribers are
-    /// then the only ones to which it owes its messages.
-    fn is_whole_cluster(&self) -> bool {
-        let Inner { gossip, is_ready, join_status, .. } = &*self.0;
-        let members = gossip.members();
-        let departures = members.iter().map(|member| {
-            (gossip.status_since(member.node), member.status() != MemberStatus::Left)
-        });
-        // A leave shows that the network has worked after the earlier failures, which stay listed for a day.
-        let misses_members = match departures.min() {
-            Some((_, has_failed)) => has_failed || join_status.is_cut_off(),
-            None => join_status.misses_cluster(&members),
-        };
-        *is_ready.borrow()
-            && gossip.exclusion().is_none()
-            && !misses_members
-            && !members.iter().any(|member| member.status().is_live())
-    }
 }
-
-impl Schedule {
-    fn new(allowed: Duration) -> Self {
-        let deadline = Instant::now() + allowed;
-        Self { allowed, drain_end: deadline - (allowed / 4).min(MAX_RESERVE), deadline }
-    }
-
-    fn remaining(self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
-    }
-}
-
-/// The longest part of the deadline that is kept for what comes after the calls and streams.
-const MAX_RESERVE: Duration = Duration::from_secs(5);
-/// How long conns may take to close once no message of applications is in flight. Acks arrive sooner.
-const IDLE_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -41,19 +41,19 @@ pub(super) fn node_page(node: &Node) -> String {
     let operator = node.operator();
     let admission = AdmissionMetrics {
         ticket_expires: operator.ticket_expires(),
-        ticket_lifetime: node.0.admitter.own_lifetime(),
-        revoked: Some(node.0.admitter.revoked_count()),
+        ticket_lifetime: node.0.core.admitter.own_lifetime(),
+        revoked: Some(node.0.core.admitter.revoked_count()),
         ..AdmissionMetrics::default()
     };
-    let admission = admission.with_certificate(node.0.expiry.check());
+    let admission = admission.with_certificate(node.0.core.expiry.check());
     operator.metrics().prometheus()
         + &page(POOL, node.endpoint().pool())
         + &page(HEALTH, &Health::of(node))
-        + &page(BROADCAST, &node.0.gossip.counters())
+        + &page(BROADCAST, &node.0.core.gossip.counters())
         + &page(GAPS, node.gossip())
-        + &page(PROTOCOLS, &node.0.protocols.stats())
-        + &page(CLIENTS, &node.0.clients)
-        + &page(STATE, &node.0.state.stats())
+        + &page(PROTOCOLS, &node.0.core.protocols.stats())
+        + &page(CLIENTS, &node.0.core.clients)
+        + &page(STATE, &node.0.core.state.stats())
         + &admission.page()
 }
 

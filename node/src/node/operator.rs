@@ -1,12 +1,11 @@
 //! What an operator does with a running node, or a program that runs it for one.
 
+use std::time::Duration;
 #[cfg(feature = "admin")]
 use std::{net::SocketAddr, path::PathBuf};
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_gossip::{Exclusion, JoinError, KeyConflict};
 use rumormill_identity::Timestamp;
-use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_state::Readiness;
 use rumormill_transport_api::{Addr, Delivery, NodeId, Transport};
@@ -20,6 +19,7 @@ use super::{
 use crate::admin::Hooks;
 use crate::{
     config::{Difference, Loaded, Settings, Token},
+    node_core::NodeCore,
     tickets::{Invitation, StateError},
 };
 
@@ -41,28 +41,24 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub struct Operator<'a>(pub(super) &'a Node);
 
-/// The last reload of a node.
-#[derive(Debug, Default)]
-pub(super) struct ReloadStatus(Mutex<Option<LastReload>>);
-
 /// # Joining and readiness
 impl<'a> Operator<'a> {
     /// The name of the node's cluster.
     pub fn cluster(self) -> &'a str {
-        self.inner().endpoint.cluster()
+        self.core().endpoint.cluster()
     }
 
     /// The addresses that the node advertises to the other members now, the best first: the
     /// configured ones, or else those at which it listens. There, the addresses of this machine
     /// stand for an unspecified one (`0.0.0.0`, `[::]`), and change with them.
     pub fn advertised(self) -> Vec<Addr> {
-        self.inner().advertised.borrow().clone()
+        self.core().advertised.borrow().clone()
     }
 
     /// The addresses at which the hosted broker listens, as bound; empty if there is none.
     #[cfg(feature = "broker")]
     pub fn broker_addresses(self) -> Vec<Addr> {
-        self.inner().broker_addresses.clone()
+        self.core().broker_addresses.clone()
     }
 
     /// Whether the node takes part in the cluster: it listens, has not left, has joined if its
@@ -74,18 +70,18 @@ impl<'a> Operator<'a> {
     /// Why the node is not [ready](Self::is_ready); `None` if it is. Of several reasons, this is the one that
     /// has to be fixed first.
     pub fn why_not_ready(self) -> Option<NotReady> {
-        let inner = self.inner();
-        let has_joined = *inner.is_ready.borrow();
-        if inner.is_leaving.load(Relaxed) || inner.gossip.is_over() {
+        let core = self.core();
+        let has_joined = core.has_joined();
+        if core.is_leaving() || core.gossip.is_over() {
             return Some(NotReady::Leaving);
         }
         // Checked now, so that a publish right after this call agrees with its result.
-        let exclusion = inner.exclusion.run();
+        let exclusion = core.check_exclusion();
         Some(match self.0.state().local().readiness() {
             _ if exclusion == Some(Exclusion::Removed) => NotReady::Removed,
-            _ if inner.admitter.own_denial().is_some() => NotReady::TicketInvalid,
-            _ if exclusion.is_some() || inner.join_status.is_cut_off() => NotReady::Refused,
-            _ if !has_joined && inner.join_status.was_refused() => NotReady::Refused,
+            _ if core.admitter.own_denial().is_some() => NotReady::TicketInvalid,
+            _ if exclusion.is_some() || core.join_status.is_cut_off() => NotReady::Refused,
+            _ if !has_joined && core.join_status.was_refused() => NotReady::Refused,
             _ if !has_joined => NotReady::Joining,
             Readiness::Ready => return None,
             Readiness::Draining => NotReady::Draining,
@@ -109,19 +105,19 @@ impl<'a> Operator<'a> {
     /// If the future is dropped, a conn to the node at `addr` may stay open, and that node may
     /// still send the members that it knows.
     pub async fn join(self, addr: &Addr) -> Result<NodeId, JoinError> {
-        let inner = self.inner();
-        inner.requested_joins.join(&inner.gossip, addr).await
+        let core = self.core();
+        core.requested_joins.join(&core.gossip, addr).await
     }
 
     /// The last attempt to join at each address of [`Settings::join`], the latest first.
     /// At most 256 are remembered.
     pub fn join_attempts(self) -> Vec<JoinAttempt> {
-        self.inner().join_status.last_attempts()
+        self.core().join_status.last_attempts()
     }
 
     /// What each source of [`Settings::discover`] has found. Empty once the node has left.
     pub fn sources(self) -> Vec<SourceStatus> {
-        self.inner().discovery.statuses()
+        self.core().discovery.statuses()
     }
 }
 
@@ -129,7 +125,7 @@ impl<'a> Operator<'a> {
 impl<'a> Operator<'a> {
     /// The settings that are in force.
     pub fn settings(self) -> Settings {
-        self.inner().settings().clone()
+        self.core().settings.lock().clone()
     }
 
     /// Returns the keys that [`reload`](Self::reload) would change.
@@ -137,7 +133,13 @@ impl<'a> Operator<'a> {
     /// # Errors
     /// As for [`reload`](Self::reload), as far as they can be known beforehand.
     pub fn check_reload(self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        self.0.changes_of_reload(loaded)
+        self.0.check_key(loaded)?;
+        let change = self.core().changes_of_reload::<ReloadError>(loaded)?;
+        #[cfg(feature = "broker")]
+        if let Some(hosted) = &self.inner().broker {
+            hosted.check(&loaded.into())?;
+        }
+        Ok(change)
     }
 
     /// Applies another configuration, and the contents of the files that it names, to the running
@@ -154,29 +156,29 @@ impl<'a> Operator<'a> {
     /// If the future is dropped while it waits for another change of the profile, nothing has
     /// changed. If it is dropped later, some of the configuration may be in force.
     pub async fn reload(self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        let reloaded = self.0.try_reload(loaded).await;
+        let reloaded = self.0.apply(loaded).await;
         if !matches!(reloaded, Ok(_) | Err(ReloadError::Over)) {
             self.0.take_revocations_and_tokens(loaded);
         }
-        self.inner().reload_status.record(reloaded.is_ok());
+        *self.inner().last_reload.lock() = Some(LastReload::record(reloaded.is_ok()));
         reloaded
     }
 
     /// The last call of [`reload`](Self::reload) or [`reload_failed`](Self::reload_failed), if
     /// there was any.
     pub fn last_reload(self) -> Option<LastReload> {
-        self.inner().reload_status.last()
+        *self.inner().last_reload.lock()
     }
 
     /// Records a reload that has failed before [`reload`](Self::reload) could be called, because
     /// the configuration could not be read or was invalid.
     pub fn reload_failed(self) {
-        self.inner().reload_status.record(false);
+        *self.inner().last_reload.lock() = Some(LastReload::record(false));
     }
 
     /// The transports of the node.
     pub fn registry(self) -> &'a Registry {
-        &self.inner().registry
+        &self.core().registry
     }
 }
 
@@ -188,8 +190,8 @@ impl Operator<'_> {
     /// # Errors
     /// [`InviteError`].
     pub fn invite(self, valid_for: Duration) -> Result<Invitation, InviteError> {
-        let preset = self.inner().settings().node.preset;
-        self.inner().admitter.invite(valid_for, preset, self.addresses_to_invite())
+        let preset = self.core().settings.lock().node.preset;
+        self.core().admitter.invite(valid_for, preset, self.addresses_to_invite())
     }
 
     /// Cancels an invitation of this node by its [`id`](Invitation::id), and returns once that is on the disk.
@@ -200,7 +202,7 @@ impl Operator<'_> {
     /// # Cancel safety
     /// Dropping the future may or may not prevent it.
     pub async fn cancel_invitation(self, id: NodeId) -> Result<OpenInvitation, CancelError> {
-        self.inner().admitter.cancel(id).await
+        self.core().admitter.cancel(id).await
     }
 
     /// Cancels all invitations of this node, even those that it has no record of, and returns those that
@@ -212,7 +214,7 @@ impl Operator<'_> {
     /// # Cancel safety
     /// Dropping the future may or may not prevent it.
     pub async fn cancel_all_invitations(self) -> Result<Vec<OpenInvitation>, CancelError> {
-        self.inner().admitter.cancel_all().await
+        self.core().admitter.cancel_all().await
     }
 
     /// Lists the open invitations of this node, and the tickets and removals that it knows.
@@ -220,7 +222,7 @@ impl Operator<'_> {
     /// # Errors
     /// [`StateError::Io`] if the ledger or the journal cannot be read.
     pub async fn admission_records(self) -> Result<AdmissionRecords, StateError> {
-        self.0.admission().records().await
+        self.core().admission().records().await
     }
 
     /// Removes a member from the cluster for good, whether it runs or not: no ticket admits its key any
@@ -235,25 +237,25 @@ impl Operator<'_> {
     /// # Cancel safety
     /// Dropping the future may or may not prevent it.
     pub async fn remove(self, member: NodeId) -> Result<Removal, RemoveError> {
-        let removal = self.0.admission().remove(member).await?;
-        self.inner().gossip.recheck_tickets().await;
+        let removal = self.core().admission().remove(member).await?;
+        self.core().gossip.recheck_tickets().await;
         let unlisted =
             self.0.wait_for_members(|members| members.iter().all(|it| it.node != member));
         drop(timeout(Duration::from_secs(1), unlisted).await);
         // After a restart, the member may be remembered without being listed.
-        self.inner().gossip.removals().send(member).ok();
+        self.core().gossip.removals().send(member).ok();
         Ok(removal)
     }
 
     /// When the ticket of this node ends, unless it is renewed; `None` if the cluster has no tickets.
     pub fn ticket_expires(self) -> Option<Timestamp> {
-        self.inner().admitter.own_ticket().map(|ticket| Timestamp(ticket.not_after))
+        self.core().admitter.own_ticket().map(|ticket| Timestamp(ticket.not_after))
     }
 
     /// When the next certificate of this node or its broker ends; `None` if none was read from a file. One
     /// whose renewal is overdue takes precedence.
     pub fn certificate_expires(self) -> Option<Timestamp> {
-        self.inner().expiry.check().map(|dates| dates.end)
+        self.core().expiry.check().map(|dates| dates.end)
     }
 
     /// Returns the result of the latest change of the broker's certificate files, once.
@@ -280,7 +282,7 @@ impl Operator<'_> {
     /// Waits until another process continues with this node's key, and this one has ended because
     /// of it: see [`Gossip::key_conflict`](rumormill_gossip::Gossip::key_conflict).
     pub async fn key_conflict(self) -> KeyConflict {
-        self.inner().gossip.key_conflict().await
+        self.core().gossip.key_conflict().await
     }
 }
 
@@ -288,10 +290,10 @@ impl Operator<'_> {
 impl Operator<'_> {
     /// The metrics of the node at this moment. [`Node::prometheus`] returns them as text, and further ones.
     pub fn metrics(self) -> Metrics {
-        let mut members = self.inner().gossip.members();
+        let mut members = self.core().gossip.members();
         let replaced = super::replaced::successors(self.0, &members);
         members.retain(|member| !replaced.contains_key(&member.node));
-        Metrics::of(&self.inner().endpoint, &self.inner().gossip, &members)
+        Metrics::of(&self.core().endpoint, &self.core().gossip, &members)
     }
 
     /// The path of the Unix socket that the node's admin API has made; `None` if there is none, or
@@ -324,6 +326,10 @@ impl<'a> Operator<'a> {
         &self.0.0
     }
 
+    fn core(self) -> &'a NodeCore {
+        self.0.core()
+    }
+
     /// Returns the addresses of streams, if there are any, since a closed port shows at once there.
     fn addresses_to_invite(self) -> Vec<Addr> {
         let is_stream = |addr: &Addr| {
@@ -331,17 +337,7 @@ impl<'a> Operator<'a> {
             transport.is_ok_and(|transport| transport.caps().delivery != Delivery::Datagram)
         };
         let (streams, others): (Vec<_>, _) =
-            self.0.addresses_for_joiners().into_iter().partition(is_stream);
+            self.core().addresses_for_joiners().into_iter().partition(is_stream);
         if streams.is_empty() { others } else { streams }
-    }
-}
-
-impl ReloadStatus {
-    pub(super) fn record(&self, is_applied: bool) {
-        *self.0.lock() = Some(LastReload::record(is_applied));
-    }
-
-    fn last(&self) -> Option<LastReload> {
-        *self.0.lock()
     }
 }

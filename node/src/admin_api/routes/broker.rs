@@ -41,7 +41,7 @@ pub(super) fn prove(mut request: Request<'_>) -> Reply {
         malformed("'nonces' are not those of the Hello and the Welcome, in base64url")
     })?;
     // The broker would end the client's subscriptions for good, although the node may only restart.
-    if node.is_leaving() {
+    if node.core().is_leaving() {
         return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "the node is leaving"));
     }
     let unknown =

@@ -3,7 +3,12 @@
 //! A change counts only after some seconds, so a short outage is not announced to the whole
 //! cluster. An address that comes and goes has to stay longer each time.
 
-use std::{future::pending, io, mem, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    future::pending,
+    io, mem,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use rumormill_gossip::{Event, Profile, ProfileError};
 use rumormill_primitives::task::boxed;
@@ -15,7 +20,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{Node, WeakNode};
+use super::NodeCore;
 use crate::addresses::{
     AddressConflicts, Bound, Evidence, LostAddresses, MachineAddresses, MachineIps,
     OwnAddressReader, OwnProfile, advertise,
@@ -23,19 +28,9 @@ use crate::addresses::{
     packed_addresses, warn_while_relayed,
 };
 
-impl Node {
+impl NodeCore {
     pub(super) fn bound(&self) -> Bound<'_> {
-        Bound {
-            node: &self.0.addresses,
-            broker: &self.0.broker_addresses,
-            registry: &self.0.registry,
-        }
-    }
-
-    /// Returns the registry, for code that reads addresses and must not keep the node alive.
-    #[cfg(feature = "admin")]
-    pub(crate) fn shared_registry(&self) -> std::sync::Arc<rumormill_registry::Registry> {
-        self.0.registry.clone()
+        Bound { node: &self.addresses, broker: &self.broker_addresses, registry: &self.registry }
     }
 
     /// Has gossip advertise another profile. The caller holds the lock of the current one, so that
@@ -45,55 +40,45 @@ impl Node {
         current: &mut OwnProfile,
         profile: Profile,
     ) -> Result<(), ProfileError> {
-        self.0.gossip.change(profile.clone()).await?;
+        self.gossip.change(profile.clone()).await?;
         current.profile = profile;
-        self.0.advertised.send_replace(current.addresses());
-        self.0.announced.send_replace(current.broker_addresses());
+        self.advertised.send_replace(current.addresses());
+        self.announced.send_replace(current.broker_addresses());
         Ok(())
     }
 
     /// Starts to watch the addresses of this machine, which has those of `interfaces` now, and of
     /// the members.
-    pub(super) fn watch_addresses(&self, interfaces: &[InterfaceAddress]) {
-        let bound = &*self.0.addresses;
-        let advertised = self.0.advertised.subscribe();
+    pub(super) fn watch_addresses(self: &Arc<Self>, interfaces: &[InterfaceAddress]) {
+        let bound = &*self.addresses;
+        let advertised = self.advertised.subscribe();
         let own_addrs = OwnAddressReader { bound: bound.into(), advertised };
-        let probe_interval = self.0.settings().gossip.probe_interval;
-        let conflicts = AddressConflicts::new(self.0.gossip.clone(), own_addrs, probe_interval);
-        let mut tasks = self.0.address_tasks.lock();
+        let probe_interval = self.settings.lock().gossip.probe_interval;
+        let conflicts = AddressConflicts::new(self.gossip.clone(), own_addrs, probe_interval);
         if !bound.is_empty() {
-            tasks.spawn(boxed(conflicts.run()));
-            tasks.spawn(boxed(warn_while_relayed(self.0.endpoint.clone())));
+            self.spawn(boxed(conflicts.run()));
+            self.spawn(boxed(warn_while_relayed(self.endpoint.clone())));
         }
         if self.bound().has_unspecified() {
-            let events = self.0.gossip.events();
+            let events = self.gossip.events();
             let addresses = MachineAddresses::new(interfaces.to_vec(), bound);
-            tasks.spawn(boxed(follow_addresses(self.downgrade(), addresses, events)));
-        }
-        #[cfg(feature = "nats")]
-        if self.broker().is_some() {
-            tasks.spawn(boxed(self.follow_brokers()));
+            self.spawn(boxed(follow_addresses(Arc::downgrade(self), addresses, events)));
         }
         let lost = LostAddresses::new(bound);
         if !lost.is_empty() {
-            tasks.spawn(boxed(report_lost_addresses(lost)));
+            self.spawn(boxed(report_lost_addresses(lost)));
         }
-    }
-
-    /// Stops what [`watch_addresses`](Self::watch_addresses) has started.
-    pub(super) fn stop_watching_addresses(&self) {
-        self.0.address_tasks.lock().abort_all();
     }
 
     /// Returns the advertised addresses, and then those of uplinks for which the record has no room. A node that
     /// invites the first member cannot know yet which of them that member reaches.
-    pub(super) fn addresses_for_joiners(&self) -> Vec<Addr> {
-        let mut addrs = self.0.advertised.borrow().clone();
-        if !self.bound().has_unspecified() || !self.0.settings().advertise.is_empty() {
+    pub(crate) fn addresses_for_joiners(&self) -> Vec<Addr> {
+        let mut addrs = self.advertised.borrow().clone();
+        if !self.bound().has_unspecified() || !self.settings.lock().advertise.is_empty() {
             return addrs;
         }
         let external = advertise::external(&interfaces::read().unwrap_or_default());
-        let mut omitted = advertise::candidates(&self.0.addresses, &external);
+        let mut omitted = advertise::candidates(&self.addresses, &external);
         omitted.retain(|addr| !addrs.contains(addr) && !advertise::is_loopback(addr));
         addrs.extend(omitted.into_iter().take(MAX_OMITTED_FOR_JOINERS));
         addrs
@@ -103,7 +88,7 @@ impl Node {
     fn log_unlisted(&self, error: &io::Error, has_warned: &mut bool) {
         // A lack of descriptors passes, and has its own warning.
         let is_shortage = LocalFault::of(error) == Some(LocalFault::Shortage);
-        if *has_warned || is_shortage || !self.0.settings().advertise.is_empty() {
+        if *has_warned || is_shortage || !self.settings.lock().advertise.is_empty() {
             debug!(%error, "the interfaces of this machine cannot be listed");
         } else {
             *has_warned = true;
@@ -118,20 +103,20 @@ impl Node {
     /// Takes a poll of the interfaces, and closes the conns at addresses that are lost for good.
     fn use_listing(&self, listing: Listing, addresses: &mut MachineAddresses) {
         let lost = addresses.update(&listing.connected);
-        self.0.endpoint.set_local_ips(listing.local_ips);
+        self.endpoint.set_local_ips(listing.local_ips);
         if !lost.is_empty() {
-            self.0.endpoint.close_conns_at(&lost);
+            self.endpoint.close_conns_at(&lost);
         }
     }
 
     /// Takes the IP addresses at which this machine is reached now, and advertises them unless the
     /// configuration says what to advertise.
     async fn use_ips(&self, ips: MachineIps) {
-        let mut current = self.0.profile.lock().await;
+        let mut current = self.profile.lock().await;
         if current.ips == ips {
             return;
         }
-        let mut addresses = packed_addresses(&self.0.settings(), self.bound(), &ips);
+        let mut addresses = packed_addresses(&self.settings.lock(), self.bound(), &ips);
         // One listener may have lost its family while another still has a network.
         addresses.retain(|entry| !current.is_new_loopback(entry));
         let before = mem::replace(&mut current.ips, ips).usable;
@@ -150,14 +135,14 @@ impl Node {
                 }
             }
         }
-        current.log_omitted(&self.0.settings(), &self.0.addresses);
+        current.log_omitted(&self.settings.lock(), &self.addresses);
     }
 }
 
 /// Polls the interfaces of this machine, which has these `addresses` now, and has the node advertise the best
 /// ones. Ends with the node.
 async fn follow_addresses(
-    node: WeakNode,
+    node: Weak<NodeCore>,
     mut addresses: MachineAddresses,
     mut events: broadcast::Receiver<Event>,
 ) {
@@ -183,10 +168,10 @@ async fn follow_addresses(
             // If the record lacks the address of the first conn, the node depends on its seed until that changes.
             () = next_join(&mut events), if evidence.is_empty() => (),
         }
-        let node = node.upgrade().filter(|node| !node.0.is_leaving.load(Relaxed));
+        let node = node.upgrade().filter(|node| !node.is_leaving());
         let Some(node) = node else { return };
         let usable = advertise::usable(addresses.current());
-        let in_use = node.0.endpoint.ips_with_members(&usable);
+        let in_use = node.endpoint.ips_with_members(&usable);
         evidence.update(&usable, &in_use, Instant::now());
         node.use_ips(MachineIps::new(addresses.current(), evidence.preferred())).await;
     }

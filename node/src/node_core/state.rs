@@ -4,17 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::Gossip;
-use rumormill_protocol::Protocols;
-use rumormill_state::{ClusterState, Edit, Readiness};
+use rumormill_protocol::{Protocols, ServeError};
+use rumormill_state::{ClusterState, Edit, Readiness, StateError};
 use tokio::sync::watch;
 
-use super::{Node, StartError};
+use super::NodeCore;
 use crate::{config::Settings, tickets::StateDir};
 
-impl Node {
+impl NodeCore {
     /// Returns what differs between the configured tags. Those that the program has set stay.
     pub(super) fn tag_changes(&self, new: &Settings) -> Edit {
-        let old = self.0.settings().node.tags.clone();
+        let old = self.settings.lock().node.tags.clone();
         let new = &new.node.tags;
         let mut edit = Edit::default();
         for name in old.keys().filter(|name| !new.contains_key(*name)) {
@@ -28,12 +28,12 @@ impl Node {
 }
 
 /// Starts the state of a node that has not joined yet, so that no member sees it without its tags.
-pub(super) fn start(
+pub(super) fn start<E: From<ServeError> + From<StateError>>(
     layers: (&Arc<Endpoint>, &Gossip, &Protocols),
     has_joined: watch::Receiver<bool>,
     settings: &Settings,
     (first, seed): (Edit, Option<u64>),
-) -> Result<ClusterState, StartError> {
+) -> Result<ClusterState, E> {
     let timeout = (settings.gossip.probe_timeout * 4).max(MIN_REPLY_TIMEOUT);
     let limits = (settings.state.max_size, settings.state.max_total);
     let state = ClusterState::start(layers, has_joined, timeout, limits, seed)?;

@@ -1,0 +1,139 @@
+//! The steps of a leave that concern the cluster: the hand-over of keys, the last messages, and the close.
+
+use std::{future::pending, sync::atomic::Ordering::Relaxed, time::Duration};
+
+use rumormill_endpoint::{Class, CloseReport};
+use rumormill_gossip::{LeaveReport, MemberStatus};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tracing::debug;
+
+use super::NodeCore;
+
+/// The times of a leave.
+#[derive(Clone, Copy)]
+pub(crate) struct Schedule {
+    pub(crate) allowed: Duration,
+    /// When the leave stops waiting for calls and streams.
+    pub(crate) drain_end: Instant,
+    deadline: Instant,
+}
+
+/// How a node has told the members that it leaves.
+#[non_exhaustive]
+pub(crate) struct Departure {
+    pub(crate) leave: Option<LeaveReport>,
+    /// Whether the last changes of its state and of shared values were passed on in time.
+    pub(crate) is_flushed: bool,
+    /// The topic messages, rumors and changes of shared values that no member is known to have.
+    pub(crate) unheard: (u64, u64, u64),
+}
+
+impl NodeCore {
+    /// Stops joining, and returns the times of a leave that begins now.
+    pub(crate) fn begin_leave(&self) -> Schedule {
+        self.is_leaving.store(true, Relaxed);
+        self.join_task.abort();
+        Schedule::new(self.settings.lock().leave.deadline)
+    }
+
+    /// Becomes draining, and waits until the members have moved this node's keys.
+    pub(crate) async fn hand_over(&self, schedule: Schedule) {
+        if !self.gossip.is_over() {
+            self.state.announce_drain();
+            timeout(schedule.allowed / 3, self.protocols.draining()).await.unwrap_or_default();
+        }
+    }
+
+    /// Returns the task that follows each drain, with or without a leave. It informs the handlers and the leave
+    /// once the members have moved this node's keys, and the calls that they had sent before have arrived.
+    pub(super) fn follow_drains(&self) -> impl Future<Output = ()> + use<> {
+        let gossip = self.gossip.clone();
+        let protocols = self.protocols.clone();
+        let state = self.state.clone();
+        let probe_timeout = self.settings.lock().gossip.probe_timeout;
+        let mut is_draining = state.watch_draining();
+        async move {
+            while is_draining.wait_for(|is_draining| *is_draining).await.is_ok() {
+                let hand_over = async {
+                    let settle = state.pushed().await;
+                    if !gossip.live_members().is_empty() {
+                        // The probe timeout is for the further hops of the state, and for the last calls.
+                        sleep_until(Instant::now() + settle + probe_timeout).await;
+                    }
+                    debug!(?settle, "the node drains, and callers choose other members by now");
+                    protocols.set_handed_over(true);
+                    pending().await
+                };
+                tokio::select! {
+                    biased;
+                    _ = is_draining.changed() => protocols.set_handed_over(false),
+                    () = hand_over => (),
+                }
+            }
+        }
+    }
+
+    /// Delivers the last changes and messages, and tells the members.
+    pub(crate) async fn depart(&self, schedule: Schedule) -> Departure {
+        let Self { gossip, state, .. } = self;
+        state.refuse_changes();
+        // A stuck handler has used up the time to drain, and must not cost these changes.
+        let until = schedule.drain_end.max(Instant::now() + schedule.remaining() / 2);
+        let is_flushed = timeout_at(until, state.flushed()).await.is_ok();
+        let leave = gossip.leave(schedule.remaining()).await;
+        let is_confirmed = leave.is_some_and(|leave| leave.confirmed > 0);
+        let unheard = if is_confirmed || self.is_whole_cluster() {
+            (0, 0, 0)
+        } else {
+            let changes = gossip.unheard_changes().load(Relaxed);
+            (gossip.unheard_topic_messages(), gossip.unheard_rumors(), changes)
+        };
+        Departure { leave, is_flushed, unheard }
+    }
+
+    /// Sends the queued messages, and closes all conns.
+    pub(crate) async fn close(&self, schedule: Schedule) -> CloseReport {
+        // Only messages of applications are worth the whole deadline; queued gossip is not.
+        let is_idle = self.endpoint.snapshot().class(Class::Bulk).in_flight() == 0;
+        let limit = if is_idle { IDLE_CLOSE_TIMEOUT } else { Duration::MAX };
+        let report = self.endpoint.close(schedule.remaining().min(limit)).await;
+        self.protocols.close();
+        report
+    }
+
+    /// Whether the node misses no member: it had none to join, or the last one has left. Its own subscribers are
+    /// then the only ones to which it owes its messages.
+    fn is_whole_cluster(&self) -> bool {
+        let Self { gossip, is_ready, join_status, .. } = self;
+        let members = gossip.members();
+        let departures = members.iter().map(|member| {
+            (gossip.status_since(member.node), member.status() != MemberStatus::Left)
+        });
+        // A leave shows that the network has worked after the earlier failures, which stay listed for a day.
+        let misses_members = match departures.min() {
+            Some((_, has_failed)) => has_failed || join_status.is_cut_off(),
+            None => join_status.misses_cluster(&members),
+        };
+        *is_ready.borrow()
+            && gossip.exclusion().is_none()
+            && !misses_members
+            && !members.iter().any(|member| member.status().is_live())
+    }
+}
+
+impl Schedule {
+    fn new(allowed: Duration) -> Self {
+        let deadline = Instant::now() + allowed;
+        Self { allowed, drain_end: deadline - (allowed / 4).min(MAX_RESERVE), deadline }
+    }
+
+    /// Returns the time until the deadline.
+    pub(crate) fn remaining(self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+}
+
+/// The longest part of the deadline that is kept for what comes after the calls and streams.
+const MAX_RESERVE: Duration = Duration::from_secs(5);
+/// How long conns may take to close once no message of applications is in flight. Acks arrive sooner.
+const IDLE_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
