@@ -44,7 +44,7 @@ use std::{
     str::FromStr,
 };
 
-use rumormill_node::{
+use rumormill_host::{
     admin::{AdminAddr, Client, ClientError, ExpectedNode, default_socket},
     config::{Loaded, Sources, Token},
 };

@@ -25,7 +25,7 @@ mod chaos;
 
 use std::{collections::BTreeSet, io, path::PathBuf, process::ExitCode};
 
-use rumormill_node::{config, node::StartError};
+use rumormill_host::{config, node::StartError};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr, AddrUse, Delivery, Error as TransportError, Factory, Transport,

@@ -16,7 +16,7 @@ mod state;
 
 use std::{collections::BTreeSet, ops::ControlFlow, process::ExitCode};
 
-use rumormill_node::{
+use rumormill_host::{
     Node,
     node::{StartError, StatusEvents},
     tickets::StateDir,

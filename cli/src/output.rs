@@ -175,7 +175,7 @@ pub(crate) fn stderr_line(line: &str) {
 pub(crate) fn hide_secrets(text: &str) -> String {
     let text = hide_passwords(text);
     #[cfg(feature = "node")]
-    if let std::borrow::Cow::Owned(hidden) = rumormill_node::tickets::hide_secrets(&text) {
+    if let std::borrow::Cow::Owned(hidden) = rumormill_host::tickets::hide_secrets(&text) {
         return hidden;
     }
     text.into_owned()

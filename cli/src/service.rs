@@ -16,7 +16,7 @@ pub(crate) mod undelivered;
 
 use std::{ops::ControlFlow, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
-use rumormill_node::config::{self, Difference, Refreshed, Sources};
+use rumormill_host::config::{self, Difference, Refreshed, Sources};
 use rumormill_transport_api::with_causes;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 

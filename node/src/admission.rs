@@ -5,9 +5,10 @@ mod enrollment;
 
 use std::{collections::BTreeSet, path::PathBuf};
 
+use rumormill_config::ProgramValues;
 use rumormill_transport_api::NodeId;
 
-pub(crate) use self::admitter::{Admitter, Context};
+pub use self::admitter::{Admitter, Context};
 pub use self::{
     admitter::{
         AdmissionRecords, CancelError, InviteError, KnownTicket, OpenInvitation, Removal,
@@ -15,7 +16,7 @@ pub use self::{
     },
     enrollment::{Setup, SetupError},
 };
-use crate::{config::ProgramValues, tickets::Secret};
+use crate::tickets::Secret;
 
 /// Which nodes may be members of a cluster. There is no default, and later versions add variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +55,8 @@ impl Admission {
     }
 
     /// Sets the keys that express this.
-    pub(crate) fn write(&self, into: &mut ProgramValues) {
+    #[doc(hidden)]
+    pub fn write(&self, into: &mut ProgramValues) {
         match self {
             Self::Open => into.set_text("admission", "open"),
             Self::Nodes(nodes) => {

@@ -4,7 +4,7 @@ use rumormill_identity::ExpiryMonitor;
 use rumormill_registry::Registry;
 
 /// Returns a monitor to which the listeners of these transports report their certificates.
-pub(crate) fn monitor(registry: &Registry) -> ExpiryMonitor {
+pub fn monitor(registry: &Registry) -> ExpiryMonitor {
     let monitor = ExpiryMonitor::default();
     for scheme in registry.schemes() {
         let configured = registry.context(scheme).and_then(|mut context| {

@@ -15,6 +15,7 @@ mod wire;
 
 use std::{fmt, mem, sync::Arc, time::Duration};
 
+use rumormill_config::Loaded;
 use rumormill_endpoint::Endpoint;
 use rumormill_primitives::{sync::Mutex, task::boxed};
 #[cfg(feature = "typed")]
@@ -31,20 +32,19 @@ use self::{
 };
 use crate::{
     admission::Admitter,
-    config::Loaded,
     join::Seed,
     tickets::{StateDir, StateLock},
 };
 
 pub(crate) use directory::Directory;
 pub use error::FollowError;
-pub(crate) use followers::{CLIENTS, Followers};
+pub use followers::Followers;
 pub use wire::recode_client_frame;
 
 /// Calls the members of a cluster and follows their changes, without being a member.
 ///
 /// A client owns no keys, no view lists it, and its start and its end cause no event.
-/// [`NodeBuilder::start_client`](crate::NodeBuilder::start_client) returns one. It is a handle and cheap to clone;
+/// `NodeBuilder::start_client` returns one. It is a handle and cheap to clone;
 /// when the last one is dropped, its calls and streams fail, including those of its services.
 ///
 /// ```
@@ -83,7 +83,7 @@ struct Parts {
 }
 
 impl Client {
-    /// Returns the ready members that match a selector as one service, as [`Node::service`](crate::Node::service)
+    /// Returns the ready members that match a selector as one service, as `Node::service`
     /// does.
     pub fn service(&self, selector: Selector) -> ServiceClient {
         self.0.parts.mirror.service(selector)

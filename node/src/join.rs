@@ -22,6 +22,7 @@ mod source_task;
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
 use rand::{SeedableRng, rngs::StdRng};
+use rumormill_config::Settings;
 use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Denied, Endpoint, Jitter, Retry};
 use rumormill_gossip::{Gossip, JoinError, MemberInfo, MemberStatus};
@@ -33,17 +34,16 @@ use tokio::{
 };
 use tracing::debug;
 
-#[cfg(feature = "admin")]
-pub(crate) use self::discovery::REMEMBERED;
-pub(crate) use self::{
-    discovery::Discovery, reason::dial_reason, remembered::saved_members,
-    requested::RequestedJoins, seed::Seed, status::JoinStatus,
-};
 use self::{discovery::Gains, lookups::Lookups, reason::Reason, screen::Screen};
-pub use self::{source_task::SourceStatus, status::JoinAttempt};
+pub use self::{
+    discovery::{Discovery, REMEMBERED},
+    requested::RequestedJoins,
+    source_task::SourceStatus,
+    status::{JoinAttempt, JoinStatus},
+};
+pub(crate) use self::{reason::dial_reason, remembered::saved_members, seed::Seed};
 use crate::{
     addresses::OwnAddressReader,
-    config::Settings,
     member_lookup::{find, member_ids},
 };
 

@@ -1,53 +1,37 @@
-//! Nodes and brokers as a whole: their configuration, their start, and their admin API.
+//! A running node: its start, its joins, its admission, its addresses and its leave; and a client of a cluster.
 //!
-//! Programs use all of this through the crate `rumormill`, which also links the transports.
+//! It knows neither the admin API nor the broker. `rumormill-host` adds those, and has the `Node` that programs use
+//! through the crate `rumormill`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod addresses;
-#[cfg(feature = "admin")]
-pub mod admin;
-#[cfg(feature = "admin")]
-mod admin_api;
-mod admission;
-#[cfg(feature = "broker")]
-mod broker;
-mod certificate_expiry;
-mod client;
-pub mod config;
-mod join;
-// `rumormill` has it as `admin::json`. The program prints events with it, even without the admin API.
-#[cfg(feature = "json")]
-pub mod json;
-#[cfg(feature = "broker")]
-mod live_certificates;
-mod member_lookup;
-mod metrics;
-#[cfg(not(feature = "admin"))]
-mod no_admin;
-pub mod node;
+// Its types are only for `rumormill-host`.
+#[doc(hidden)]
 mod node_core;
-mod route_findings;
+
+mod admission;
+mod client;
+mod join;
+
+mod addresses;
+#[doc(hidden)]
+pub mod certificate_expiry;
+#[doc(hidden)]
+pub mod member_lookup;
+#[doc(hidden)]
+pub mod route_findings;
 pub mod tickets;
 
 #[doc(hidden)]
 pub use addresses::advertise::{has_ipv4_uplink, has_only_ipv6, has_only_ipv6_uplinks};
-pub use admission::{Admission, Setup, SetupError};
-#[cfg(feature = "broker")]
-#[doc(inline)]
-pub use broker::server as broker_server;
+pub use admission::{
+    Admission, AdmissionRecords, Admitter, CancelError, Context as AdmissionContext, InviteError,
+    KnownTicket, OpenInvitation, Removal, RemoveError, RemovedNode, Setup, SetupError,
+};
 #[doc(hidden)]
 pub use client::recode_client_frame;
-pub use client::{Client, FollowError};
-#[doc(inline)]
-pub use config::Preset;
-#[doc(inline)]
-pub use node::{Node, StartError, builder::NodeBuilder};
-#[doc(no_inline)]
-pub use rumormill_endpoint::{Inbox, Message};
-#[doc(no_inline)]
-pub use rumormill_gossip::{Rumor, RumorEvent, Topic, TopicEvent};
-#[doc(inline)]
-pub use tickets::Secret;
+pub use client::{Client, FollowError, Followers};
+pub use join::{Discovery, JoinAttempt, JoinStatus, REMEMBERED, RequestedJoins, SourceStatus};
+pub use node_core::{Departure, Listening, NodeCore, Schedule, StartOptions, Starting, routes};
 
 // Unit tests need the transports that it links.
 #[cfg(test)]

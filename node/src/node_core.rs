@@ -5,7 +5,7 @@ mod start;
 mod addresses;
 mod exclusion;
 mod keepalive;
-pub(crate) mod routes;
+pub mod routes;
 mod state;
 
 mod leave;
@@ -20,6 +20,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_config::Settings;
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::{Exclusion, Gossip, ProfileError};
 use rumormill_identity::ExpiryMonitor;
@@ -33,56 +34,55 @@ use tokio::{
     task::{AbortHandle, JoinSet},
 };
 
-pub(crate) use self::{
+pub use self::{
     leave::{Departure, Schedule},
-    start::{StartOptions, Starting},
+    start::{Listening, StartOptions, Starting},
 };
 use crate::{
     addresses::OwnProfile,
     admission::{Admitter, Context},
     client::Followers,
-    config::Settings,
     join::{Discovery, JoinStatus, RequestedJoins},
     tickets::StateLock,
 };
 
 /// The layers of a running node, with the tasks that keep it joined, admitted and reachable. Dropping it ends the
 /// node as a crash does.
-pub(crate) struct NodeCore {
-    pub(crate) endpoint: Arc<Endpoint>,
-    pub(crate) gossip: Arc<Gossip>,
-    pub(crate) protocols: Protocols,
-    pub(crate) admitter: Arc<Admitter>,
+pub struct NodeCore {
+    pub endpoint: Arc<Endpoint>,
+    pub gossip: Arc<Gossip>,
+    pub protocols: Protocols,
+    pub admitter: Arc<Admitter>,
     exclusion: Arc<exclusion::ExclusionCheck>,
-    pub(crate) state: ClusterState,
-    pub(crate) clients: Arc<Followers>,
+    pub state: ClusterState,
+    pub clients: Arc<Followers>,
     /// The addresses at which the node listens, as bound.
-    pub(crate) addresses: Vec<Addr>,
+    pub addresses: Vec<Addr>,
     /// The same for the broker that its record announces.
-    pub(crate) broker_addresses: Vec<Addr>,
-    pub(crate) registry: Arc<Registry>,
+    pub broker_addresses: Vec<Addr>,
+    pub registry: Arc<Registry>,
     /// The settings in force. Only a reload changes them.
-    pub(crate) settings: Mutex<Settings>,
+    pub settings: Mutex<Settings>,
     /// What gossip advertises of this node. A change holds the lock until gossip has it, so that
     /// both see all changes in the same order.
     profile: Arc<tokio::sync::Mutex<OwnProfile>>,
     /// The addresses of the node in that profile.
-    pub(crate) advertised: watch::Sender<Vec<Addr>>,
+    pub advertised: watch::Sender<Vec<Addr>>,
     /// Those of its broker.
-    pub(crate) announced: watch::Sender<Vec<Addr>>,
+    pub announced: watch::Sender<Vec<Addr>>,
     join_addrs: watch::Sender<Vec<Addr>>,
-    pub(crate) requested_joins: Arc<RequestedJoins>,
+    pub requested_joins: Arc<RequestedJoins>,
     /// Whether the node has joined, or has nothing to join.
-    pub(crate) is_ready: watch::Receiver<bool>,
+    pub is_ready: watch::Receiver<bool>,
     /// Wakes those that wait until the node has joined.
-    pub(crate) became_ready: Arc<Notify>,
-    pub(crate) join_status: Arc<JoinStatus>,
-    pub(crate) discovery: Arc<Discovery>,
+    pub became_ready: Arc<Notify>,
+    pub join_status: Arc<JoinStatus>,
+    pub discovery: Arc<Discovery>,
     join_task: AbortHandle,
     /// The tasks that run until the calls and streams of a leave have ended.
     tasks: Mutex<JoinSet<()>>,
     /// The certificates of its listeners and of its broker.
-    pub(crate) expiry: ExpiryMonitor,
+    pub expiry: ExpiryMonitor,
     /// Held until the node has ended.
     state_lock: Mutex<Option<StateLock>>,
     is_leaving: AtomicBool,
@@ -90,22 +90,22 @@ pub(crate) struct NodeCore {
 
 impl NodeCore {
     /// Whether the node has joined, or has nothing to join.
-    pub(crate) fn has_joined(&self) -> bool {
+    pub fn has_joined(&self) -> bool {
         *self.is_ready.borrow()
     }
 
     /// Whether a leave has begun.
-    pub(crate) fn is_leaving(&self) -> bool {
+    pub fn is_leaving(&self) -> bool {
         self.is_leaving.load(Relaxed)
     }
 
     /// Checks now whether the cluster has excluded the node.
-    pub(crate) fn check_exclusion(&self) -> Option<Exclusion> {
+    pub fn check_exclusion(&self) -> Option<Exclusion> {
         self.exclusion.run()
     }
 
     /// Replaces the metadata of the node.
-    pub(crate) async fn set_metadata(&self, metadata: Bytes) -> Result<(), ProfileError> {
+    pub async fn set_metadata(&self, metadata: Bytes) -> Result<(), ProfileError> {
         let mut current = self.profile.lock().await;
         self.gossip.set_metadata(metadata.clone()).await?;
         current.profile.metadata = metadata;
@@ -113,7 +113,7 @@ impl NodeCore {
     }
 
     /// Returns what invites, renews and removes members.
-    pub(crate) fn admission(&self) -> Context {
+    pub fn admission(&self) -> Context {
         Context {
             admitter: self.admitter.clone(),
             gossip: self.gossip.clone(),
@@ -124,22 +124,22 @@ impl NodeCore {
     }
 
     /// Runs a task until [`stop_tasks`](Self::stop_tasks), or until the node is dropped.
-    pub(crate) fn spawn(&self, task: Boxed<()>) {
+    pub fn spawn(&self, task: Boxed<()>) {
         self.tasks.lock().spawn(task);
     }
 
     /// Aborts the tasks that watch addresses, keep the node admitted and serve its clients.
-    pub(crate) fn stop_tasks(&self) {
+    pub fn stop_tasks(&self) {
         self.tasks.lock().abort_all();
     }
 
     /// Lets another process use the state directory.
-    pub(crate) fn unlock_state_dir(&self) {
+    pub fn unlock_state_dir(&self) {
         self.state_lock.lock().take();
     }
 
     /// Ends the node as dropping it would.
-    pub(crate) async fn crash(&self) {
+    pub async fn crash(&self) {
         self.begin_leave();
         self.stop_tasks();
         self.endpoint.close(Duration::ZERO).await;

@@ -1,22 +1,21 @@
 //! The reply in which a member reports on its routes. docs/reference/wire.md specifies it.
 
-#[cfg(any(feature = "admin", test))]
 use bytes::Buf;
 use bytes::{BufMut, Bytes};
 use rumormill_transport_api::NodeId;
 
 /// What a member has found out about its routes to another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Finding {
-    pub(crate) node: NodeId,
-    pub(crate) kind: FindingKind,
+pub struct Finding {
+    pub node: NodeId,
+    pub kind: FindingKind,
     /// Empty if the finding concerns all transports.
-    pub(crate) scheme: Box<str>,
-    pub(crate) reason: Box<str>,
+    pub scheme: Box<str>,
+    pub reason: Box<str>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FindingKind {
+pub enum FindingKind {
     /// A new dial over the transport has led to the member.
     Passed = 0,
     /// That dial has failed, or the verdict has the transport as failed.
@@ -33,7 +32,7 @@ pub(crate) enum FindingKind {
     OwnSocket = 7,
 }
 
-pub(crate) fn encode(findings: &[Finding]) -> Bytes {
+pub fn encode(findings: &[Finding]) -> Bytes {
     let mut bytes = Vec::new();
     for Finding { node, kind, scheme, reason } in findings.iter().take(MAX_FINDINGS) {
         bytes.put_slice(&node.0);
@@ -49,8 +48,7 @@ pub(crate) fn encode(findings: &[Finding]) -> Bytes {
 }
 
 /// Returns `None` if the reply is malformed. Kinds of later versions are skipped.
-#[cfg(any(feature = "admin", test))]
-pub(crate) fn decode(mut rest: &[u8]) -> Option<Vec<Finding>> {
+pub fn decode(mut rest: &[u8]) -> Option<Vec<Finding>> {
     use FindingKind::{
         Failed, Open, OwnSocket, PacketLoss, Passed, Relayed, Unreachable, WrongMtu,
     };
@@ -72,11 +70,11 @@ pub(crate) fn decode(mut rest: &[u8]) -> Option<Vec<Finding>> {
     Some(findings)
 }
 
-pub(crate) const PROTOCOL: &str = "rumormill/routes/1";
+pub const PROTOCOL: &str = "rumormill/routes/1";
 /// The members that one request can have tested. Further ones are ignored.
-pub(crate) const MAX_TESTED: usize = 4;
+pub const MAX_TESTED: usize = 4;
 /// The share of lost datagrams from which a route has a fault.
-pub(crate) const MIN_LOSS: f64 = 0.02;
+pub const MIN_LOSS: f64 = 0.02;
 /// Further findings are left out.
 const MAX_FINDINGS: usize = 1024;
 

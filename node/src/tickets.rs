@@ -3,10 +3,8 @@
 //! All of it makes ordinary tickets and lists, so nodes of all versions admit the same members.
 
 mod invitation;
-mod text;
 
 mod issued;
-mod issuer_key;
 pub(crate) mod journal;
 mod key_origin;
 mod ledger;
@@ -20,19 +18,24 @@ mod state_lock;
 use bytes::Bytes;
 
 pub use invitation::Invitation;
-pub(crate) use issued::{Issued, is_like_id};
-pub(crate) use issuer_key::IssuerKey;
+pub(crate) use issued::Issued;
+#[doc(hidden)]
+pub use issued::is_like_id;
 pub(crate) use key_origin::KeyOrigin;
 pub(crate) use ledger::Entry;
 pub use ledger::Ledger;
 pub use request::IssueRefusal;
 pub(crate) use request::{Redeem, TicketRequest};
+pub(crate) use rumormill_config::IssuerKey;
+#[doc(hidden)]
+pub use rumormill_config::ticket_text::hide_secrets;
+pub(crate) use rumormill_config::ticket_text::{has_secret, is_ticket_text};
+#[doc(inline)]
+pub use rumormill_config::ticket_text::{ticket_from_text, ticket_to_text};
 pub use rumormill_endpoint::{ParseError, Secret};
 pub use state_dir::{StateDir, StateError};
 pub(crate) use state_dir::{read_file, replace_file, replace_key};
 pub(crate) use state_lock::StateLock;
-pub(crate) use text::{has_secret, is_ticket_text};
-pub use text::{hide_secrets, ticket_from_text, ticket_to_text};
 
 /// Runs all decoders of this module, for the fuzzer.
 ///

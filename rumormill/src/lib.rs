@@ -269,21 +269,21 @@ pub use rumormill_gossip as gossip;
 #[cfg(feature = "gossip")]
 #[doc(no_inline)]
 pub use rumormill_gossip::Compression;
-#[cfg(feature = "keys")]
-#[doc(inline)]
-pub use rumormill_identity as identity;
 #[cfg(feature = "admin")]
 #[doc(inline)]
-pub use rumormill_node::admin;
+pub use rumormill_host::admin;
 #[cfg(all(feature = "broker", feature = "node"))]
 #[doc(inline)]
-pub use rumormill_node::broker_server;
+pub use rumormill_host::broker_server;
 #[cfg(feature = "node")]
 #[doc(inline)]
-pub use rumormill_node::{
+pub use rumormill_host::{
     Admission, Client, FollowError, Inbox, Message, Node, NodeBuilder, Preset, Rumor, RumorEvent,
     Setup, SetupError, StartError, Topic, TopicEvent, config, node, tickets,
 };
+#[cfg(feature = "keys")]
+#[doc(inline)]
+pub use rumormill_identity as identity;
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use rumormill_protocol as protocol;

@@ -36,8 +36,8 @@ use std::{
 };
 
 use rumormill_endpoint::Clock;
+use rumormill_host::{Admission, Client, Node, NodeBuilder, Preset, StartError};
 use rumormill_identity::SecretKey;
-use rumormill_node::{Admission, Client, Node, NodeBuilder, Preset, StartError};
 use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::Addr;
 pub use rumormill_transport_mem::{Event, EventKind, Link, Network};

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::AdmissionRecords;
+use rumormill_host::json::AdmissionRecords;
 
 use super::{AdminArgs, print_json, typed};
 use crate::{

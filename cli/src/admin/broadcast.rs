@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::{Published, RumorId};
+use rumormill_host::json::{Published, RumorId};
 
 use super::{AdminArgs, TextOrStdin, percent_encode, print_json};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, path::PathBuf};
 
-use rumormill_node::admin::{AdminAddr, Client, ClientError, default_broker_socket};
+use rumormill_host::admin::{AdminAddr, Client, ClientError, default_broker_socket};
 
 use super::error::Error;
 use crate::Result;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::{json::OpenInvitation, tickets::Invitation};
+use rumormill_host::{json::OpenInvitation, tickets::Invitation};
 
 use super::{AdminArgs, percent_encode, print_json, typed};
 use crate::{

@@ -4,9 +4,9 @@ mod browser;
 
 use std::{io::IsTerminal, process::ExitCode};
 
-use rumormill_node::admin::{AdminAddr, Client, Dashboard};
+use rumormill_host::admin::{AdminAddr, Client, Dashboard};
 #[cfg(feature = "broker")]
-use rumormill_node::admin::{ClientError, default_broker_socket, default_socket};
+use rumormill_host::admin::{ClientError, default_broker_socket, default_socket};
 use serde_json::json;
 
 use super::{AdminArgs, error::Error, print_json};

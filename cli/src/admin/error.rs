@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use rumormill_node::{
+use rumormill_host::{
     admin::{AdminAddr, AdminAddrParseError, ClientError},
     config,
     tickets::ParseError,

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, process::ExitCode, time::Duration};
 
-use rumormill_node::{
+use rumormill_host::{
     admin::{Client, ClientError},
     json::{End, Event, EventKind, Member},
 };

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::NamedNode;
+use rumormill_host::json::NamedNode;
 
 use super::{AdminArgs, percent_encode, print_json, typed};
 use crate::{

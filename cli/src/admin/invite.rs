@@ -2,7 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use rumormill_node::{json::Invited, tickets::Invitation};
+use rumormill_host::{json::Invited, tickets::Invitation};
 use rumormill_transport_api::{Addr, HostPort};
 
 use super::{AdminArgs, print_json, typed};

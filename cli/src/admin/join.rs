@@ -2,7 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use rumormill_node::json::NamedNode;
+use rumormill_host::json::NamedNode;
 use rumormill_transport_api::Addr;
 
 use super::{AdminArgs, percent_encode, print_json, typed};

@@ -2,7 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use rumormill_node::{admin::ClientError, json::LeaveReport};
+use rumormill_host::{admin::ClientError, json::LeaveReport};
 
 use super::{AdminArgs, print_json, typed};
 use crate::{

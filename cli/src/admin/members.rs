@@ -5,7 +5,7 @@ mod table;
 
 use std::{collections::HashMap, process::ExitCode};
 
-use rumormill_node::json::Member;
+use rumormill_host::json::Member;
 
 use self::{
     filter::Filter,

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::KeyOwners;
+use rumormill_host::json::KeyOwners;
 
 use super::{AdminArgs, percent_encode, print_json, typed};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::{ChangedJobs, ParkedJob, ParkedJobs, Topic};
+use rumormill_host::json::{ChangedJobs, ParkedJob, ParkedJobs, Topic};
 use serde_json::Value;
 
 use super::{

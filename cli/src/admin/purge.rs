@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::ChangedJobs;
+use rumormill_host::json::ChangedJobs;
 
 use super::{
     broker_args::{BrokerArgs, explain},

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::ReadinessSet;
+use rumormill_host::json::ReadinessSet;
 
 use super::{AdminArgs, print_json, typed};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use rumormill_node::json::{Difference, Reloaded};
+use rumormill_host::json::{Difference, Reloaded};
 
 use super::{AdminArgs, print_json};
 use crate::{

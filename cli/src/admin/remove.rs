@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::Removed;
+use rumormill_host::json::Removed;
 
 use super::{AdminArgs, percent_encode, print_json, typed};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use rumormill_node::json::Payload;
+use rumormill_host::json::Payload;
 use serde_json::json;
 
 use super::{AdminArgs, TextOrStdin, percent_encode, print_json};

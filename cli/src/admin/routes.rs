@@ -8,7 +8,7 @@ mod table;
 
 use std::{process::ExitCode, time::Duration};
 
-use rumormill_node::json::RouteTest;
+use rumormill_host::json::RouteTest;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 

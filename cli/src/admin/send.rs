@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::Sent;
+use rumormill_host::json::Sent;
 
 use super::{AdminArgs, TextOrStdin, percent_encode, print_json};
 use crate::{

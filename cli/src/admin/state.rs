@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::{MemberState, Payload};
+use rumormill_host::json::{MemberState, Payload};
 
 use super::{AdminArgs, natural_order, percent_encode, print_json, typed};
 use crate::{

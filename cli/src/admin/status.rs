@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, process::ExitCode};
 
-use rumormill_node::{
+use rumormill_host::{
     json::{JoinAttempt, NodeInfo, Process, Refusal, RoundTrips, Source, Status, Uplink},
     node::metrics_reference,
 };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, process::ExitCode};
 
-use rumormill_node::json::Member;
+use rumormill_host::json::Member;
 use rumormill_state::{StateError, parse_tag};
 use serde_json::{Map, Value, json};
 

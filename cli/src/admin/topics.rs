@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, iter::repeat, process::ExitCode, time::Duration};
 
-use rumormill_node::{admin::Client, json::Topic};
+use rumormill_host::{admin::Client, json::Topic};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 

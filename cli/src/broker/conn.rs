@@ -36,7 +36,7 @@ pub(crate) struct ConnectArgs {
     /// of its socket, or tcp://HOST:PORT
     #[cfg(feature = "admin")]
     #[arg(long, value_name = "ADDR", conflicts_with = "broker")]
-    admin: Option<rumormill_node::admin::AdminAddr>,
+    admin: Option<rumormill_host::admin::AdminAddr>,
     /// The file of the token, which --admin tcp:// needs
     #[cfg(feature = "admin")]
     #[arg(long, value_name = "FILE", conflicts_with = "broker")]
@@ -79,7 +79,7 @@ impl ConnectArgs {
     /// configuration of a client that acts for that node.
     #[cfg(feature = "admin")]
     async fn as_member(&self, config: ClientConfig) -> Result<(Vec<Addr>, ClientConfig)> {
-        let default = rumormill_node::admin::default_socket;
+        let default = rumormill_host::admin::default_socket;
         let node = crate::admin::client(self.admin.as_ref(), self.token.as_deref(), default)?;
         let registry = Registry::linked()?;
         // An address that comes from another program never starts one.

@@ -35,7 +35,7 @@ pub(crate) enum Error {
     #[error(
         "the node at {addr} knows no member with a broker; set broker.listen of one to a tcp:// address"
     )]
-    NoClusterBroker { addr: rumormill_node::admin::AdminAddr },
+    NoClusterBroker { addr: rumormill_host::admin::AdminAddr },
     /// A topic has no groups, since it is a queue or not there.
     #[error(
         "the broker has no fanout topic {topic}; the subscribers of a queue share its messages without --group"

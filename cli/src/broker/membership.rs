@@ -2,11 +2,11 @@
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use rumormill_broker::{ClusterBrokers, Membership, wire::NONCE};
-use rumormill_identity::SIGNATURE_LEN;
-use rumormill_node::{
+use rumormill_host::{
     admin::{Client, ClientError},
     json::{BrokerAddress, BrokerProof},
 };
+use rumormill_identity::SIGNATURE_LEN;
 use rumormill_primitives::{sync::Mutex, task::BoxFuture};
 use rumormill_transport_api::{Addr, NodeId};
 

@@ -7,7 +7,7 @@ mod service;
 use std::{ops::ControlFlow, process::ExitCode};
 
 use rumormill_broker::ListenError;
-use rumormill_node::broker_server::{BrokerServer, StartError};
+use rumormill_host::broker_server::{BrokerServer, StartError};
 use rumormill_registry::{Error as RegistryError, Registry};
 use tracing::level_filters::LevelFilter;
 

@@ -9,8 +9,8 @@ use std::{
 
 use rumormill_endpoint::{Inbox, Message};
 use rumormill_gossip::{Event, MemberStatus, RumorEvent};
+use rumormill_host::{Admission, Node, NodeBuilder, Preset};
 use rumormill_identity::SecretKey;
-use rumormill_node::{Admission, Node, NodeBuilder, Preset};
 use rumormill_primitives::task::boxed;
 use rumormill_transport_api::{Addr, NodeId, Timeouts, with_causes};
 use rumormill_transport_faulty::Traffic;

@@ -2,8 +2,8 @@
 
 use std::{fs, io, path::Path, process, thread, time::Duration};
 
+use rumormill_host::admin::{AdminAddr, Client, Dashboard};
 use rumormill_identity::SecretKey;
-use rumormill_node::admin::{AdminAddr, Client, Dashboard};
 use rumormill_registry::Registry;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::Secret;
+use rumormill_host::Secret;
 
 use crate::{Result, output};
 

@@ -58,7 +58,7 @@ enum Error {
     NoKey { node: NodeId },
     /// The record of issued tickets could not be read.
     #[error(transparent)]
-    Ledger(#[from] rumormill_node::tickets::StateError),
+    Ledger(#[from] rumormill_host::tickets::StateError),
     /// No ticket of this key was found.
     #[error(
         "this key has issued no ticket for '{what}', as far as {ledger} shows; name the ticket or its serial"

@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, env, path::PathBuf, process::ExitCode};
 
 use clap::{Subcommand, ValueEnum};
-use rumormill_identity::SecretKey;
-use rumormill_node::{
+use rumormill_host::{
     config::{self, Change, Difference, Loaded, Origin, Setting, Sources, Value as ConfigValue},
     tickets::StateDir,
 };
+use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::Options;
 use serde_json::{Value, json};

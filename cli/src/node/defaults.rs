@@ -8,11 +8,11 @@ use std::{
 };
 
 use rumormill_endpoint::MAX_NAME;
-use rumormill_identity::SecretKey;
-use rumormill_node::{
+use rumormill_host::{
     Preset, Setup, SetupError, has_only_ipv6, has_only_ipv6_uplinks,
     tickets::{ParseError, StateDir},
 };
+use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, BareIpv6, HostPort};
 
@@ -75,7 +75,7 @@ pub(crate) enum Error {
 impl CommandError for Error {
     fn is_usage(&self) -> bool {
         use SetupError::{Listen, Refused, Running, State, Unreachable};
-        use rumormill_node::tickets::IssueRefusal::NotSaved;
+        use rumormill_host::tickets::IssueRefusal::NotSaved;
         match self {
             Self::Setup(
                 Listen { .. } | Refused(NotSaved) | Running { .. } | State(_) | Unreachable { .. },

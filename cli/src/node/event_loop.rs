@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, process::ExitCode};
 
 use rumormill_endpoint::{Inbox, Message};
 use rumormill_gossip::{Event, KeyConflict, MemberInfo, MemberStatus, RumorEvent, RumorReceiver};
-use rumormill_node::{
+use rumormill_host::{
     Node,
     config::Loaded,
     node::{NotReady, ShutdownReport, StatusEvents},

@@ -2,7 +2,7 @@
 
 use std::{env, net::SocketAddr, path::PathBuf};
 
-use rumormill_node::config::Sources;
+use rumormill_host::config::Sources;
 use rumormill_transport_api::NodeId;
 use tracing::level_filters::LevelFilter;
 
@@ -249,7 +249,7 @@ mod tests {
         ];
         assert_eq!(sources.flags, expected);
         let sources = Sources { file: None, environment: Vec::new(), ..sources };
-        let loaded = rumormill_node::config::Loaded::load(
+        let loaded = rumormill_host::config::Loaded::load(
             &sources,
             &Default::default(),
             &rumormill_registry::Registry::linked().unwrap(),
@@ -264,7 +264,7 @@ mod tests {
         let args = parse(&["--preset", "moon", "--set", "gossip.packet=1"]);
         let (sources, flag_names) = args.sources(None);
         let sources = Sources { file: None, environment: Vec::new(), ..sources };
-        let error = rumormill_node::config::Loaded::load(
+        let error = rumormill_host::config::Loaded::load(
             &sources,
             &Default::default(),
             &rumormill_registry::Registry::linked().unwrap(),

@@ -5,7 +5,7 @@ use std::{
     io::{self, BufRead, IsTerminal},
 };
 
-use rumormill_node::{
+use rumormill_host::{
     Secret, Setup, SetupError,
     config::{Loaded, Sources},
     tickets::{Invitation, ParseError, StateDir},

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_node::has_ipv4_uplink;
+use rumormill_host::has_ipv4_uplink;
 use tokio::{
     task::spawn_blocking,
     time::{MissedTickBehavior, interval},

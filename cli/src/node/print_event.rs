@@ -4,7 +4,7 @@ use std::{io, time::SystemTime};
 
 use rumormill_endpoint::Message;
 use rumormill_gossip::{Event, Gap, MemberInfo, Rumor, RumorEvent};
-use rumormill_node::{
+use rumormill_host::{
     json::{EventKind, Time},
     node::Tags,
 };

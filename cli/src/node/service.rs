@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use rumormill_endpoint::Inbox;
-use rumormill_node::{
+use rumormill_host::{
     Node,
     config::{self, Loaded, Log, Origin, Preset, Refreshed, Setting, Sources},
     node::StartError,
@@ -49,7 +49,7 @@ new cluster with `rumormill init NAME`, or join one with the line of `rumormill 
 
     #[cfg(feature = "admin")]
     fn default_socket() -> PathBuf {
-        rumormill_node::admin::default_socket()
+        rumormill_host::admin::default_socket()
     }
 
     fn watched_files(&self) -> Vec<PathBuf> {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use rumormill_node::{config::Sources, tickets::StateDir};
+use rumormill_host::{config::Sources, tickets::StateDir};
 
 use super::defaults::{self, Error};
 use crate::service::list;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rumormill_node::json::{EventKind, Gap, MemberEvent, NameConflict, Payload};
+use rumormill_host::json::{EventKind, Gap, MemberEvent, NameConflict, Payload};
 
 use super::{columns::escape, quantity::counted};
 

@@ -32,7 +32,7 @@ pub(crate) fn init(max: LevelFilter) {
     result.expect("invariant: this is called once, and nothing else sets a subscriber");
     LEVEL.set(handle).unwrap_or_default();
     #[cfg(feature = "node")]
-    rumormill_node::node::count_dropped_lines([
+    rumormill_host::node::count_dropped_lines([
         ("stdout", &output::DROPPED_FROM_STDOUT),
         ("stderr", &output::DROPPED_FROM_STDERR),
     ]);

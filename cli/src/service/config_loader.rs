@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_node::config::{
+use rumormill_host::config::{
     self, Fault, Format, Level, Log, Origin, Problem, Refreshed, Setting, Sources,
 };
 use rumormill_registry::Registry;

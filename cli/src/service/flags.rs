@@ -2,7 +2,7 @@
 
 use std::{env, path::PathBuf};
 
-use rumormill_node::config::{Origin, Problem, Sources};
+use rumormill_host::config::{Origin, Problem, Sources};
 use serde_json::{Value, json};
 
 /// An option of the command line, the key that it sets, and its value if it was used.

@@ -2,7 +2,7 @@
 //! mirrors messages.
 
 use rumormill_endpoint::Message;
-use rumormill_node::{Node, config::Difference};
+use rumormill_host::{Node, config::Difference};
 
 #[cfg(not(feature = "admin"))]
 pub(crate) use self::disabled::Hooks;
@@ -18,7 +18,7 @@ pub(crate) type ReloadResult = Result<Vec<Difference>, String>;
 
 #[cfg(feature = "admin")]
 mod enabled {
-    use rumormill_node::admin;
+    use rumormill_host::admin;
     use tokio::sync::mpsc::Receiver;
 
     use super::{Message, Node, ReloadResult};
@@ -35,7 +35,7 @@ mod enabled {
         }
 
         #[cfg(feature = "broker")]
-        pub(crate) fn of_broker(server: &rumormill_node::broker_server::BrokerServer) -> Self {
+        pub(crate) fn of_broker(server: &rumormill_host::broker_server::BrokerServer) -> Self {
             Self::from_admin(server.hooks())
         }
 
@@ -91,7 +91,7 @@ mod disabled {
         }
 
         #[cfg(feature = "broker")]
-        pub(crate) fn of_broker(_: &rumormill_node::broker_server::BrokerServer) -> Self {
+        pub(crate) fn of_broker(_: &rumormill_host::broker_server::BrokerServer) -> Self {
             Self
         }
 

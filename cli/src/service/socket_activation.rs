@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rumormill_node::admin::inherit;
+use rumormill_host::admin::inherit;
 use rumormill_transport_api::with_causes;
 
 use crate::{output, passed_sockets};

@@ -1,7 +1,7 @@
 //! The messages that a broker could not deliver before it stopped, as text and as JSON.
 
 use rumormill_broker::{StopReport, Undelivered, UndeliveredState};
-use rumormill_node::json;
+use rumormill_host::json;
 use serde_json::{Value, json};
 
 use crate::output::{self, columns::escape, quantity::counted};

@@ -117,9 +117,11 @@ fn words(text: &str) -> Vec<&str> {
 const CRATES: &[&str] = &[
     "broker",
     "cli",
+    "config",
     "discovery",
     "endpoint",
     "gossip",
+    "host",
     "identity",
     "node",
     "protocol",

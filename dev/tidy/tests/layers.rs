@@ -15,7 +15,9 @@ const LAYERS: &[&str] = &[
     "endpoint discovery-sources",
     "broker gossip protocol",
     "state",
+    "config",
     "node",
+    "host",
     "cli",
     "rumormill",
 ];
@@ -50,6 +52,27 @@ fn the_modules_of_the_endpoint_import_only_from_lower_layers() {
     let layers = imports::layers(&page, "The modules of `endpoint/src/`");
     let files = tree::files("rs");
     assert_clean(files.iter().flat_map(|file| imports::upward(file, "endpoint/src/", &layers)));
+}
+
+#[test]
+fn the_modules_of_the_node_and_its_host_import_only_from_lower_layers() {
+    let page = tree::text("ARCHITECTURE.md");
+    let files = tree::files("rs");
+    for folder in ["node/src/", "host/src/"] {
+        let layers = imports::layers(&page, &format!("those of `{folder}`"));
+        assert_clean(files.iter().flat_map(|file| imports::upward(file, folder, &layers)));
+    }
+}
+
+/// `host` has the admin API and the broker, and `config` only the settings of the broker.
+#[test]
+fn the_node_knows_neither_http_nor_the_broker() {
+    let members = members();
+    let node = members.iter().find(|member| folder(member) == "node").expect("it is a member");
+    for dependency in node.dependencies.iter().filter(|it| !is_for_tests(it)) {
+        let name = &dependency.name;
+        assert!(!["broker", "http", "hyper"].iter().any(|it| name.contains(it)), "node -> {name}");
+    }
 }
 
 /// Other crates take an `AnyTransport`, and branch on `Caps`.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_config::{NatsListener, Settings};
 use rumormill_endpoint::Features;
 use rumormill_gossip::{
     Profile, ProfileError, pack, pack_broker, pack_features, unpack, unpack_broker,
@@ -17,7 +18,6 @@ use super::{
     advertise::{advertised, candidates, external, fitting, is_loopback, unspecified, usable},
     interfaces::InterfaceAddress,
 };
-use crate::config::{NatsListener, Settings};
 
 /// The addresses at which a node and its broker listen, as bound.
 #[derive(Clone, Copy)]
@@ -228,7 +228,8 @@ mod tests {
     use rumormill_gossip::unpack_features;
 
     use super::*;
-    use crate::{addresses::advertise::tests::machine, config::Preset};
+    use crate::addresses::advertise::tests::machine;
+    use rumormill_config::Preset;
 
     /// Returns how many addresses the node advertises, and those of its broker.
     fn record(advertise: &str, node: &str, broker: &str) -> (usize, String) {
@@ -241,7 +242,8 @@ mod tests {
         let parse = |text: &str| -> Vec<Addr> {
             text.split_whitespace().map(|addr| addr.parse().unwrap()).collect()
         };
-        let settings = Settings { advertise: parse(advertise), ..Settings::open("c", Preset::Lan) };
+        let mut settings = Settings::open("c", Preset::Lan);
+        settings.advertise = parse(advertise);
         let usable = (1..=9).map(|last| IpAddr::from([10, 0, 0, last])).collect();
         let bound = Bound {
             node: &parse(node),

@@ -3,6 +3,7 @@
 //! Such a node still joins and works, as long as it can dial the others or a member relays. So without a
 //! warning at the start, the mistake would show only when the seed is gone.
 
+use rumormill_config::Settings;
 use rumormill_endpoint::{DialDenied, DialPolicy};
 use rumormill_gossip::{MAX_ADDRESS, pack};
 use rumormill_primitives::task::boxed;
@@ -10,7 +11,6 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort, with_causes};
 
 use super::advertise::is_loopback;
-use crate::config::Settings;
 
 /// Logs a warning with the remedy for each address that members cannot dial.
 pub(crate) fn warn_of_undiallable(

@@ -23,6 +23,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_config::{Issuing, Loaded, Settings};
 use rumormill_endpoint::{Admission, Denied, Endpoint, Ticket, Tickets, seal::Cluster};
 use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::{NodeId, with_causes};
@@ -33,23 +34,20 @@ use tokio::{
 use tracing::warn;
 
 use self::{other_issuers::OtherIssuers, renewal::Lifetime};
-use crate::{
-    config::{Issuing, Loaded, Settings},
-    tickets::{
-        Issued, IssuerKey, Ledger, StateDir, StateError, is_ticket_text,
-        journal::{Journal, Record},
-        read_file, replace_file,
-        revocation_set::{MAX_LISTS, NotAdded, RevocationSet},
-    },
+use crate::tickets::{
+    Issued, IssuerKey, Ledger, StateDir, StateError, is_ticket_text,
+    journal::{Journal, Record},
+    read_file, replace_file,
+    revocation_set::{MAX_LISTS, NotAdded, RevocationSet},
 };
 
 pub use invitations::{CancelError, InviteError};
 pub use records::{AdmissionRecords, KnownTicket, OpenInvitation, RemovedNode};
 pub use removal::{Removal, RemoveError};
-pub(crate) use task::Context;
+pub use task::Context;
 
 /// The admission of a running node.
-pub(crate) struct Admitter {
+pub struct Admitter {
     endpoint: Arc<Endpoint>,
     cluster: Cluster,
     policy: watch::Sender<Arc<Policy>>,
@@ -143,7 +141,7 @@ impl Admitter {
     }
 
     /// Adds those revocations of a refused configuration that an issuer in force has signed.
-    pub(crate) fn take_revocations(&self, loaded: &Loaded) {
+    pub fn take_revocations(&self, loaded: &Loaded) {
         // One by one, since a list of another issuer would end the others.
         for list in &loaded.issuing.revocations {
             self.merge(std::iter::once(&list[..]));
@@ -151,7 +149,7 @@ impl Admitter {
     }
 
     /// Returns why all members refuse this node's ticket, if it has expired or is revoked.
-    pub(crate) fn own_denial(&self) -> Option<Denied> {
+    pub fn own_denial(&self) -> Option<Denied> {
         let own = self.endpoint.still_admits(self.endpoint.node(), &self.endpoint.ticket());
         own.err().filter(|why| matches!(why, Denied::Expired | Denied::Revoked))
     }
@@ -163,18 +161,19 @@ impl Admitter {
     }
 
     /// The ticket of this node, if the cluster has tickets.
-    pub(crate) fn own_ticket(&self) -> Option<Ticket> {
+    pub fn own_ticket(&self) -> Option<Ticket> {
         self.policy().has_ticket().then_some(())?;
         Ticket::unverified(&self.endpoint.ticket()).ok().map(|(ticket, _)| ticket)
     }
 
     /// The lifetime of that ticket in seconds: as its issuer has shown it, or else the configured one.
-    pub(crate) fn own_lifetime(&self) -> Option<u64> {
+    pub fn own_lifetime(&self) -> Option<u64> {
         let learned = self.lifetime_until(self.own_ticket()?.not_after);
         Some(learned.unwrap_or_else(|| self.policy().lifetime))
     }
 
-    pub(crate) fn revoked_count(&self) -> usize {
+    /// The number of tickets that this node knows as revoked.
+    pub fn revoked_count(&self) -> usize {
         self.revoked.lock().count(self.now())
     }
 

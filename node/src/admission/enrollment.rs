@@ -11,6 +11,8 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_config as config;
+use rumormill_config::{Fault, Loaded, Origin, Preset, Settings};
 use rumormill_endpoint::{self as endpoint, Denied, Ticket};
 use rumormill_identity::{SecretKey, Timestamp};
 use rumormill_registry::Registry;
@@ -18,12 +20,9 @@ use rumormill_transport_api::{Addr, NodeId, with_causes};
 use tracing::warn;
 
 use self::{client::Client, config_file::ConfigFile, resident::Resident};
-use crate::{
-    config::{self, Fault, Loaded, Origin, Preset, Settings},
-    tickets::{
-        Invitation, IssueRefusal, KeyOrigin, StateDir, StateError, StateLock, has_secret,
-        replace_file, replace_key,
-    },
+use crate::tickets::{
+    Invitation, IssueRefusal, KeyOrigin, StateDir, StateError, StateLock, has_secret, replace_file,
+    replace_key,
 };
 
 /// What the configuration of a new node says, beside its cluster and admission.

@@ -4,26 +4,27 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::metrics::{Family, families};
-
 /// A permit for each client that gets the changes of the list.
-pub(crate) struct Followers {
+pub struct Followers {
     permits: Semaphore,
     max: usize,
     turned_away: AtomicU64,
 }
 
-pub(crate) const CLIENTS: &[Family<Followers>] = families! { |followers|
-    /// Clients that follow the members through this node; the limit is a quarter of endpoint.max_conns.
-    Gauge "rumormill_clients" => followers.max - followers.permits.available_permits();
-    /// Times that a client got the list only once because of that limit. It asks another member, or again.
-    Counter "rumormill_clients_turned_away_total" => followers.turned_away.load(Relaxed);
-};
-
 impl Followers {
     pub(super) fn new(max_conns: usize) -> Self {
         let max = max_conns.div_ceil(4).min(Semaphore::MAX_PERMITS);
         Self { permits: Semaphore::new(max), max, turned_away: AtomicU64::new(0) }
+    }
+
+    /// The clients that follow the members through this node now.
+    pub fn count(&self) -> usize {
+        self.max - self.permits.available_permits()
+    }
+
+    /// The times that no permit was free.
+    pub fn turned_away(&self) -> u64 {
+        self.turned_away.load(Relaxed)
     }
 
     /// Returns a permit, or counts that none is free.

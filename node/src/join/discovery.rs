@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rumormill_config::Settings;
 use rumormill_discovery::AnySource;
 use rumormill_gossip::Gossip;
 use rumormill_primitives::{sync::Mutex, task::boxed};
@@ -14,10 +15,9 @@ use super::{
     screen::Screen,
     source_task::{Answer, Origin, SourceHandle, SourceStatus},
 };
-use crate::config::Settings;
 
 /// The sources of a node. Each has a task, which asks it when the join loop wants that.
-pub(crate) struct Discovery {
+pub struct Discovery {
     pub(super) screen: Arc<Screen>,
     advertised: watch::Receiver<Vec<Addr>>,
     /// `None` once the node has stopped.
@@ -114,7 +114,7 @@ impl Discovery {
     }
 
     /// Returns what each source has found.
-    pub(crate) fn statuses(&self) -> Vec<SourceStatus> {
+    pub fn statuses(&self) -> Vec<SourceStatus> {
         self.handles().iter().map(|source| source.status()).collect()
     }
 
@@ -164,4 +164,4 @@ impl Drop for Gains {
 }
 
 /// The name of the source of the members in the state directory.
-pub(crate) const REMEMBERED: &str = "remembered";
+pub const REMEMBERED: &str = "remembered";

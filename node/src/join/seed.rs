@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
+use rumormill_config::Settings;
 use rumormill_discovery::AnySource;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, NameLookup, NodeId};
@@ -9,7 +10,6 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::{lookups::Resolver, screen::Screen};
-use crate::config::Settings;
 
 /// An address to join, or a source of addresses.
 #[derive(Clone)]

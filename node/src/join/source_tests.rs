@@ -10,13 +10,12 @@ use std::{
     time::Duration,
 };
 
+use rumormill::{Admission, Node, NodeBuilder, Preset};
 use rumormill_discovery::{Announcement, Candidate, Error, Source};
 use tokio::{
     sync::watch,
     time::{interval, timeout},
 };
-
-use crate::{Admission, Node, NodeBuilder, Preset};
 
 /// A source whose answer the test sets. `None` never answers.
 #[derive(Clone, Default)]

@@ -20,7 +20,7 @@ use super::{is_alone, reason::Reason};
 
 /// What became of the attempts to join. The join loop writes it, and the node's users read it.
 #[derive(Debug)]
-pub(crate) struct JoinStatus {
+pub struct JoinStatus {
     is_cut_off: AtomicBool,
     is_revoked: AtomicBool,
     has_had_round: watch::Sender<bool>,
@@ -38,6 +38,13 @@ pub struct JoinAttempt {
     pub at: SystemTime,
     /// The node that was joined there, or the reason why none was.
     pub outcome: Result<NodeId, Box<str>>,
+}
+
+impl JoinAttempt {
+    #[doc(hidden)]
+    pub fn new(address: Addr, at: SystemTime, outcome: Result<NodeId, Box<str>>) -> Self {
+        Self { address, at, outcome }
+    }
 }
 
 #[derive(Debug)]
@@ -63,7 +70,7 @@ fn have_left(members: &[MemberInfo]) -> bool {
 
 impl JoinStatus {
     /// Returns the last attempt at each address, the latest first.
-    pub(crate) fn last_attempts(&self) -> Vec<JoinAttempt> {
+    pub fn last_attempts(&self) -> Vec<JoinAttempt> {
         let report = |(address, Attempt { at, outcome, .. }): (&Addr, &Attempt)| JoinAttempt {
             address: address.clone(),
             at: *at,
@@ -82,7 +89,7 @@ impl JoinStatus {
     }
 
     /// Whether the last attempts show that the cluster does not admit this node.
-    pub(crate) fn was_refused(&self) -> bool {
+    pub fn was_refused(&self) -> bool {
         let attempts = self.attempts();
         let reasons = || attempts.by_address.values().filter_map(|it| it.outcome.as_ref().err());
         // Another cluster may have taken one address, while the seed at another is only late.
@@ -92,7 +99,7 @@ impl JoinStatus {
 
     /// Whether the node is alone among `members` against its will: it is refused, or an address does not answer.
     /// A node that only remembers members counts as joined even then.
-    pub(crate) fn misses_cluster(&self, members: &[MemberInfo]) -> bool {
+    pub fn misses_cluster(&self, members: &[MemberInfo]) -> bool {
         let has_failed = |attempt: &Attempt| match &attempt.outcome {
             // The network works, and the member may have left before this node's restart.
             Err(Reason::Join(JoinError::Endpoint(error))) if error.is_no_listener() => false,
@@ -108,8 +115,7 @@ impl JoinStatus {
     }
 
     /// Waits until the node has tried each address once, including those that it only remembers. Cancel-safe.
-    #[cfg(feature = "admin")]
-    pub(crate) async fn first_round(&self) {
+    pub async fn first_round(&self) {
         drop(self.has_had_round.subscribe().wait_for(|has_had_round| *has_had_round).await);
     }
 
@@ -118,7 +124,7 @@ impl JoinStatus {
     }
 
     /// Whether the cluster refuses this node, which was a member before.
-    pub(crate) fn is_cut_off(&self) -> bool {
+    pub fn is_cut_off(&self) -> bool {
         self.is_cut_off.load(Relaxed)
     }
 

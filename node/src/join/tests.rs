@@ -2,14 +2,12 @@
 
 use std::{error::Error, io};
 
+use rumormill_config::{Loaded, Preset};
 use tokio::time::timeout;
 
 use super::lookups::{Lookup, Resolver};
 use super::*;
-use crate::{
-    config::{Loaded, Preset},
-    node_core::{NodeCore, Starting},
-};
+use crate::node_core::{NodeCore, Starting};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -72,7 +72,7 @@ impl NodeCore {
 
     /// Returns the advertised addresses, and then those of uplinks for which the record has no room. A node that
     /// invites the first member cannot know yet which of them that member reaches.
-    pub(crate) fn addresses_for_joiners(&self) -> Vec<Addr> {
+    pub fn addresses_for_joiners(&self) -> Vec<Addr> {
         let mut addrs = self.advertised.borrow().clone();
         if !self.bound().has_unspecified() || !self.settings.lock().advertise.is_empty() {
             return addrs;

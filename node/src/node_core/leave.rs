@@ -11,33 +11,33 @@ use super::NodeCore;
 
 /// The times of a leave.
 #[derive(Clone, Copy)]
-pub(crate) struct Schedule {
-    pub(crate) allowed: Duration,
+pub struct Schedule {
+    pub allowed: Duration,
     /// When the leave stops waiting for calls and streams.
-    pub(crate) drain_end: Instant,
+    pub drain_end: Instant,
     deadline: Instant,
 }
 
 /// How a node has told the members that it leaves.
 #[non_exhaustive]
-pub(crate) struct Departure {
-    pub(crate) leave: Option<LeaveReport>,
+pub struct Departure {
+    pub leave: Option<LeaveReport>,
     /// Whether the last changes of its state and of shared values were passed on in time.
-    pub(crate) is_flushed: bool,
+    pub is_flushed: bool,
     /// The topic messages, rumors and changes of shared values that no member is known to have.
-    pub(crate) unheard: (u64, u64, u64),
+    pub unheard: (u64, u64, u64),
 }
 
 impl NodeCore {
     /// Stops joining, and returns the times of a leave that begins now.
-    pub(crate) fn begin_leave(&self) -> Schedule {
+    pub fn begin_leave(&self) -> Schedule {
         self.is_leaving.store(true, Relaxed);
         self.join_task.abort();
         Schedule::new(self.settings.lock().leave.deadline)
     }
 
     /// Becomes draining, and waits until the members have moved this node's keys.
-    pub(crate) async fn hand_over(&self, schedule: Schedule) {
+    pub async fn hand_over(&self, schedule: Schedule) {
         if !self.gossip.is_over() {
             self.state.announce_drain();
             timeout(schedule.allowed / 3, self.protocols.draining()).await.unwrap_or_default();
@@ -74,7 +74,7 @@ impl NodeCore {
     }
 
     /// Delivers the last changes and messages, and tells the members.
-    pub(crate) async fn depart(&self, schedule: Schedule) -> Departure {
+    pub async fn depart(&self, schedule: Schedule) -> Departure {
         let Self { gossip, state, .. } = self;
         state.refuse_changes();
         // A stuck handler has used up the time to drain, and must not cost these changes.
@@ -92,7 +92,7 @@ impl NodeCore {
     }
 
     /// Sends the queued messages, and closes all conns.
-    pub(crate) async fn close(&self, schedule: Schedule) -> CloseReport {
+    pub async fn close(&self, schedule: Schedule) -> CloseReport {
         // Only messages of applications are worth the whole deadline; queued gossip is not.
         let is_idle = self.endpoint.snapshot().class(Class::Bulk).in_flight() == 0;
         let limit = if is_idle { IDLE_CLOSE_TIMEOUT } else { Duration::MAX };
@@ -128,7 +128,7 @@ impl Schedule {
     }
 
     /// Returns the time until the deadline.
-    pub(crate) fn remaining(self) -> Duration {
+    pub fn remaining(self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 }

@@ -1,25 +1,23 @@
 //! Reloading the configuration of a running node.
 
 use bytes::Bytes;
+use rumormill_config::{Difference, Loaded, NeedsRestart, Settings};
 use rumormill_gossip::ProfileError;
 use rumormill_state::StateError;
 use tracing::warn;
 
 use super::NodeCore;
-use crate::{
-    addresses::{OwnProfile, warn_of_undiallable},
-    config::{Difference, Loaded, NeedsRestart, Settings, Value},
-};
+use crate::addresses::{OwnProfile, warn_of_undiallable};
 
 impl NodeCore {
     /// Returns the keys that a reload would change.
-    pub(crate) fn changes_of_reload<E>(&self, loaded: &Loaded) -> Result<Vec<Difference>, E>
+    pub fn changes_of_reload<E>(&self, loaded: &Loaded) -> Result<Vec<Difference>, E>
     where
         E: From<NeedsRestart> + From<StateError>,
     {
         let settings = self.settings_of_reload(loaded);
         let mut change = self.settings.lock().change_to(&settings).into_live()?;
-        self.add_change_of_secrets(loaded, &mut change);
+        loaded.issuing.report_secrets(&self.admitter.secret_fingerprints(), &mut change);
         self.state.check(&self.tag_changes(&settings))?;
         Ok(change)
     }
@@ -28,7 +26,7 @@ impl NodeCore {
     ///
     /// `commit` applies what the caller runs beside the node. It is called once the node has accepted the
     /// configuration, before anything has changed, and while no other reload runs.
-    pub(crate) async fn reload<E>(
+    pub async fn reload<E>(
         &self,
         loaded: &Loaded,
         commit: impl FnOnce() -> Result<(), E>,
@@ -79,20 +77,5 @@ impl NodeCore {
         let mut settings = loaded.to_settings();
         settings.reach.keep_defaults_of(&self.settings.lock().reach);
         settings
-    }
-
-    /// Reports the secrets in the file of `admission.secret_file` as a part of `admission.secrets`.
-    fn add_change_of_secrets(&self, loaded: &Loaded, change: &mut Vec<Difference>) {
-        let shown = |fingerprints: &[String]| {
-            let hidden = fingerprints.iter().map(|it| Value::Text(format!("hidden {it}").into()));
-            (!fingerprints.is_empty()).then(|| Value::List(hidden.collect()))
-        };
-        let from = shown(&self.admitter.secret_fingerprints());
-        let to = shown(&loaded.issuing.fingerprints);
-        if from != to {
-            let key = "admission.secrets";
-            change.retain(|difference| &*difference.key != key);
-            change.push(Difference { key: key.into(), from, to });
-        }
     }
 }

@@ -18,10 +18,7 @@ use crate::{
 };
 
 /// Returns the verdicts that have a fault, of the live ones among `members`.
-pub(crate) fn faulty_routes(
-    endpoint: &Endpoint,
-    members: &[MemberInfo],
-) -> Vec<(NodeId, RouteVerdict)> {
+pub fn faulty_routes(endpoint: &Endpoint, members: &[MemberInfo]) -> Vec<(NodeId, RouteVerdict)> {
     let troubled = endpoint.troubled_peers().into_iter().map(|peer| peer.node);
     let live = troubled.filter(|node| is_live(members, *node));
     let verdicts = live.filter_map(|node| Some((node, endpoint.route_verdict(node)?)));
@@ -29,7 +26,7 @@ pub(crate) fn faulty_routes(
 }
 
 /// Returns the members on a fallback by each transport that has failed, and the relayed ones under [`RELAY`].
-pub(crate) fn fallbacks(verdicts: &[(NodeId, RouteVerdict)]) -> BTreeMap<String, Vec<NodeId>> {
+pub fn fallbacks(verdicts: &[(NodeId, RouteVerdict)]) -> BTreeMap<String, Vec<NodeId>> {
     let mut members = BTreeMap::<_, Vec<_>>::new();
     for (node, verdict) in verdicts {
         let causes = match verdict.fault {
@@ -131,7 +128,7 @@ fn is_live(members: &[MemberInfo], node: NodeId) -> bool {
 }
 
 /// Stands for a relay among the schemes of transports.
-pub(crate) const RELAY: &str = "relay";
+pub const RELAY: &str = "relay";
 /// The calls that run at a time, and those that wait. Further ones are refused as busy.
 const MAX_CALLS: usize = 4;
 const MAX_QUEUED: usize = 64;

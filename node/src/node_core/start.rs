@@ -7,6 +7,7 @@
 use std::sync::{Arc, atomic::AtomicBool};
 
 use bytes::Bytes;
+use rumormill_config::{Loaded, Settings, is_in_network};
 use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Clock, Endpoint, Error as EndpointError, Inbox, Inboxes};
 use rumormill_gossip::{Gossip, ProfileError};
@@ -30,43 +31,42 @@ use crate::{
     admission::Admitter,
     certificate_expiry,
     client::{Client, Directory, FollowError},
-    config::{Loaded, Settings, loopback::is_in_network},
     join::{JoinLoop, Seed},
     tickets::{StateDir, StateError, StateLock},
 };
 
 /// What a builder passes to the start beside the settings.
 #[derive(Default)]
-pub(crate) struct StartOptions {
+pub struct StartOptions {
     /// The protocols that are served before the node listens.
-    pub(crate) protocols: Vec<Protocol>,
-    pub(crate) propagator: Option<Arc<dyn Propagator>>,
-    pub(crate) interceptor: Option<Arc<dyn Interceptor>>,
+    pub protocols: Vec<Protocol>,
+    pub propagator: Option<Arc<dyn Propagator>>,
+    pub interceptor: Option<Arc<dyn Interceptor>>,
     /// The first keys and the readiness of the node.
-    pub(crate) state: Edit,
+    pub state: Edit,
     /// The sources that the program has built, with their names.
-    pub(crate) sources: Vec<(Box<str>, AnySource)>,
+    pub sources: Vec<(Box<str>, AnySource)>,
     /// Whether the program will drop the inbox.
-    pub(crate) has_no_inbox: bool,
+    pub has_no_inbox: bool,
     /// The seed of all random choices and the clock, in a simulation.
-    pub(crate) simulation: Option<(u64, Clock)>,
+    pub simulation: Option<(u64, Clock)>,
 }
 
 /// A node that has an endpoint, and has met no member yet.
 ///
 /// After an error the caller closes that endpoint, which frees the addresses for the next attempt at once.
-pub(crate) struct Starting {
-    pub(crate) endpoint: Arc<Endpoint>,
-    pub(crate) registry: Arc<Registry>,
-    pub(crate) protocols: Protocols,
+pub struct Starting {
+    pub endpoint: Arc<Endpoint>,
+    pub registry: Arc<Registry>,
+    pub protocols: Protocols,
     /// The certificates of the listeners.
-    pub(crate) expiry: ExpiryMonitor,
+    pub expiry: ExpiryMonitor,
     inboxes: Inboxes,
     options: StartOptions,
 }
 
 /// What a node has once it listens.
-pub(crate) struct Listening {
+pub struct Listening {
     addresses: Vec<Addr>,
     admitter: Arc<Admitter>,
     state_lock: Option<StateLock>,
@@ -74,11 +74,7 @@ pub(crate) struct Listening {
 
 impl Starting {
     /// Starts an endpoint that does not listen yet. An error leaves nothing open.
-    pub(crate) fn new<E>(
-        registry: Registry,
-        loaded: &Loaded,
-        mut options: StartOptions,
-    ) -> Result<Self, E>
+    pub fn new<E>(registry: Registry, loaded: &Loaded, mut options: StartOptions) -> Result<Self, E>
     where
         E: From<RegistryError> + From<StateError> + From<EndpointError>,
     {
@@ -105,12 +101,12 @@ impl Starting {
     }
 
     /// Serves the protocols of the builder.
-    pub(crate) fn serve(&mut self) -> Result<(), ServeError> {
+    pub fn serve(&mut self) -> Result<(), ServeError> {
         self.options.protocols.drain(..).try_for_each(|protocol| self.protocols.serve(protocol))
     }
 
     /// Makes a client of the endpoint instead of a node.
-    pub(crate) async fn into_client(self, loaded: &Loaded) -> Result<Client, FollowError> {
+    pub async fn into_client(self, loaded: &Loaded) -> Result<Client, FollowError> {
         let Self { endpoint, registry, protocols, inboxes, options, .. } = self;
         // Without its inboxes, the endpoint drops direct messages and gossip.
         drop(inboxes);
@@ -123,7 +119,7 @@ impl Starting {
     ///
     /// # Errors
     /// The address at which the endpoint cannot listen, and the cause.
-    pub(crate) async fn listen(
+    pub async fn listen(
         &mut self,
         loaded: &Loaded,
     ) -> Result<Listening, (Addr, Box<EndpointError>)> {
@@ -145,7 +141,7 @@ impl Starting {
     }
 
     /// Starts the membership and all tasks. The record of the node announces a broker at `broker_addresses`.
-    pub(crate) fn finish<E>(
+    pub fn finish<E>(
         self,
         Listening { addresses, admitter, state_lock }: Listening,
         settings: &Settings,

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use rumormill_config::Settings;
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::Gossip;
 use rumormill_protocol::{Protocols, ServeError};
@@ -9,7 +10,7 @@ use rumormill_state::{ClusterState, Edit, Readiness, StateError};
 use tokio::sync::watch;
 
 use super::NodeCore;
-use crate::{config::Settings, tickets::StateDir};
+use crate::tickets::StateDir;
 
 impl NodeCore {
     /// Returns what differs between the configured tags. Those that the program has set stay.

@@ -3,12 +3,11 @@
 use std::{fmt, str::FromStr};
 
 use bytes::Bytes;
+use rumormill_config::ticket_text::INVITATION;
 use rumormill_endpoint::{ParseError, Ticket, text::MAX_BYTES};
 use rumormill_identity::{SecretKey, Timestamp};
 use rumormill_transport_api::{Addr, NodeId};
 use zeroize::Zeroizing;
-
-use super::text::INVITATION;
 
 /// One line of text with which one machine becomes a member. [`Operator::invite`](crate::node::Operator::invite)
 /// makes

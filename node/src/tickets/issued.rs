@@ -73,7 +73,8 @@ impl FromIterator<Entry> for Issued {
 }
 
 /// Whether commands could take a name for an id, or for the start of one. `node1` and `node1-db` are names.
-pub(crate) fn is_like_id(name: &str) -> bool {
+#[doc(hidden)]
+pub fn is_like_id(name: &str) -> bool {
     let is_digit = |c: char| bech32::Fe32::from_char(c).is_ok();
     let name = name.to_ascii_lowercase();
     name.strip_prefix("node1").is_some_and(|rest| rest.len() >= 8 && rest.chars().all(is_digit))

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use rumormill_config::state_files;
 use rumormill_identity::SecretKey;
 use rumormill_primitives::atomic_file;
 use rumormill_transport_api::excerpt;
@@ -51,9 +52,7 @@ impl StateDir {
 
     /// Returns the directory whose [`config_file`](Self::config_file) this is, if a node was made there.
     pub fn of_config_file(path: &Path) -> Option<Self> {
-        let parent = path.parent().filter(|_| path.ends_with("node.toml"))?;
-        let dir = Self::new(if parent == Path::new("") { Path::new(".") } else { parent });
-        (dir.version_file().is_file() && dir.key_file().is_file()).then_some(dir)
+        state_files::dir_of(path).map(Self::new)
     }
 
     /// The path of the directory.
@@ -63,23 +62,23 @@ impl StateDir {
 
     /// The file of the node's configuration.
     pub fn config_file(&self) -> PathBuf {
-        self.0.join("node.toml")
+        self.0.join(state_files::CONFIG)
     }
 
     pub(crate) fn version_file(&self) -> PathBuf {
-        self.0.join("version")
+        self.0.join(state_files::VERSION)
     }
 
     pub(crate) fn key_file(&self) -> PathBuf {
-        self.0.join("node.key")
+        self.0.join(state_files::KEY)
     }
 
     pub(crate) fn ticket_file(&self) -> PathBuf {
-        self.0.join("node.ticket")
+        self.0.join(state_files::TICKET)
     }
 
     pub(crate) fn issuer_key_file(&self) -> PathBuf {
-        self.0.join("issuer.key")
+        self.0.join(state_files::ISSUER_KEY)
     }
 
     pub(crate) fn revocations_file(&self) -> PathBuf {
@@ -99,8 +98,8 @@ impl StateDir {
         self.drained_file().exists()
     }
 
-    #[cfg(feature = "admin")]
-    pub(crate) fn save_drained(&self, is_drained: bool) -> Result<(), StateError> {
+    #[doc(hidden)]
+    pub fn save_drained(&self, is_drained: bool) -> Result<(), StateError> {
         let path = self.drained_file();
         if is_drained {
             return replace_file(&path, b"");

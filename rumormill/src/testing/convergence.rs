@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rumormill_node::Node;
+use rumormill_host::Node;
 
 use crate::state::{MemberState, Readiness};
 

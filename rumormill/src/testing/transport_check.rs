@@ -4,8 +4,8 @@ use std::{error::Error, fmt, time::Duration};
 
 use rumormill_endpoint::Secret;
 use rumormill_gossip::{GapCause, MemberInfo, Subscription, Topic, TopicEvent};
+use rumormill_host::{Node, NodeBuilder, StartError};
 use rumormill_identity::SecretKey;
-use rumormill_node::{Node, NodeBuilder, StartError};
 use rumormill_protocol::Protocol;
 use rumormill_transport_api::{Addr, NodeId, with_causes};
 use tokio::time::{Instant, sleep_until, timeout};

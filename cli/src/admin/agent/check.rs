@@ -3,7 +3,7 @@
 use std::{convert::Infallible, ffi::OsString, process::ExitCode, time::Duration};
 
 use rumormill_child_process::{Exited, Output, Program};
-use rumormill_node::admin::{Client, ClientError};
+use rumormill_host::admin::{Client, ClientError};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep_until, timeout},

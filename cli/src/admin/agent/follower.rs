@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_node::{
+use rumormill_host::{
     admin::{Client, ClientError, Lines},
     json::{Event, EventKind},
 };

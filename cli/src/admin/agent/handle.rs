@@ -11,7 +11,7 @@ use std::{
 };
 
 use rumormill_child_process::{Exited, Failure, Output, Program};
-use rumormill_node::{
+use rumormill_host::{
     admin::Client,
     json::{EventKind, IncomingCall},
 };

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::{
+use rumormill_host::{
     admin::ClientError,
     json::{End, Event, EventKind, QueryResult},
 };

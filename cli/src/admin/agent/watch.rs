@@ -4,7 +4,7 @@ use std::{ffi::OsString, pin::pin, process::ExitCode, time::Duration};
 
 use rumormill_child_process::{Output, Program};
 use rumormill_gossip::TopicGap;
-use rumormill_node::json::{EventKind, Process, ReadyMember};
+use rumormill_host::json::{EventKind, Process, ReadyMember};
 use rumormill_primitives::json_line;
 use rumormill_state::Selector;
 use serde_json::json;

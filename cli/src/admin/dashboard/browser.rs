@@ -47,7 +47,7 @@ mod desktop {
         path::PathBuf,
     };
 
-    use rumormill_node::admin::default_socket;
+    use rumormill_host::admin::default_socket;
 
     pub(super) const OPENER: &str = "xdg-open";
 

@@ -1,6 +1,6 @@
 //! Filters of `rumormill members`.
 
-use rumormill_node::json::Member;
+use rumormill_host::json::Member;
 use rumormill_state::Selector;
 
 /// Which members are listed. Each filter that is given has to match.

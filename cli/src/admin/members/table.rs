@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use rumormill_node::json::{AddressFailure, Member, RouteFault, Routes};
+use rumormill_host::json::{AddressFailure, Member, RouteFault, Routes};
 use rumormill_transport_api::NodeId;
 
 use crate::{

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rumormill_node::json::{FindingsOutcome, Member, RouteTest, Status};
+use rumormill_host::json::{FindingsOutcome, Member, RouteTest, Status};
 
 use super::{
     evidence::{Evidence, Transports},

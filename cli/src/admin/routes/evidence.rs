@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rumormill_node::json::{FindingKind, RouteFault, RouteFinding, RouteTest};
+use rumormill_host::json::{FindingKind, RouteFault, RouteFinding, RouteTest};
 
 use super::{
     fault::{Detail, Kind},

@@ -2,7 +2,7 @@
 
 use std::{fmt, net::IpAddr};
 
-use rumormill_node::json::Member;
+use rumormill_host::json::Member;
 use rumormill_transport_api::{Addr, HostPort};
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use rumormill_node::{
+use rumormill_host::{
     admin::Client,
     json::{FindingKind, Member, RouteFindings, RouteTest, Status},
 };

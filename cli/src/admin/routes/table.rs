@@ -1,6 +1,6 @@
 //! The tables of tested routes.
 
-use rumormill_node::json::RouteTest;
+use rumormill_host::json::RouteTest;
 
 use super::{evidence::scheme, survey::Surveyed};
 use crate::output::{

@@ -2,7 +2,7 @@
 
 use std::{pin::pin, process::ExitCode, time::Duration};
 
-use rumormill_node::{broker_server::BrokerServer, config::broker::Loaded};
+use rumormill_host::{broker_server::BrokerServer, config::broker::Loaded};
 use rumormill_primitives::json_line;
 use serde_json::{Value, json};
 

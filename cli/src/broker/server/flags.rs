@@ -1,6 +1,6 @@
 //! Options of `rumormill broker`: short forms of `--set`, and the configuration's file.
 
-use rumormill_node::config::Sources;
+use rumormill_host::config::Sources;
 use rumormill_registry::Registry;
 use rumormill_transport_api::Addr;
 use tracing::level_filters::LevelFilter;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use rumormill_node::{
+use rumormill_host::{
     broker_server::BrokerServer,
     config::{self, Log, Refreshed, Setting, Sources, broker::Loaded},
     node::LastReload,
@@ -40,7 +40,7 @@ try `rumormill broker --topic events`";
 
     #[cfg(feature = "admin")]
     fn default_socket() -> PathBuf {
-        rumormill_node::admin::default_broker_socket()
+        rumormill_host::admin::default_broker_socket()
     }
 
     fn watched_files(&self) -> Vec<PathBuf> {
@@ -58,7 +58,7 @@ impl Service for BrokerServer {
         let started = Self::start_with(registry, loaded).await;
         started.map(|server| (server, ())).map_err(|error| match error {
             #[cfg(feature = "admin")]
-            rumormill_node::broker_server::StartError::Admin(ref cause) => {
+            rumormill_host::broker_server::StartError::Admin(ref cause) => {
                 let problem = with_causes(cause);
                 StartFailure::Admin { problem, error: Error::Start(error.into()).into() }
             }

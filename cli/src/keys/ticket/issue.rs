@@ -7,8 +7,8 @@ use std::{
 };
 
 use rumormill_endpoint::{MAX_NAME, Ticket, seal::Cluster};
+use rumormill_host::tickets::{Ledger, ticket_to_text};
 use rumormill_identity::{PublicKey, SecretKey};
-use rumormill_node::tickets::{Ledger, ticket_to_text};
 use rumormill_primitives::atomic_file;
 use rumormill_transport_api::{NodeId, with_causes};
 

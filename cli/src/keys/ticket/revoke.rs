@@ -8,8 +8,8 @@ use std::{
 };
 
 use rumormill_endpoint::{Denied, MAX_REVOKED, Revocations, Ticket, seal::Cluster};
+use rumormill_host::tickets::Ledger;
 use rumormill_identity::{PublicKey, SecretKey};
-use rumormill_node::tickets::Ledger;
 use rumormill_primitives::atomic_file;
 use rumormill_transport_api::{NodeId, excerpt};
 

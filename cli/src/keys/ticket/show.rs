@@ -9,8 +9,8 @@ use std::{
 
 use encoding_rs::UTF_8;
 use rumormill_endpoint::{Admission, MAX_REVOKED, Revocations, Ticket, Tickets, seal::Cluster};
+use rumormill_host::tickets::ticket_from_text;
 use rumormill_identity::PublicKey;
-use rumormill_node::tickets::ticket_from_text;
 use rumormill_transport_api::NodeId;
 use serde_json::{Value, json};
 

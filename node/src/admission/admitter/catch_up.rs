@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use rumormill_config::Loaded;
 use rumormill_endpoint::{Config, Endpoint, Ticket};
 use rumormill_identity::SecretKey;
 use rumormill_protocol::{Protocols, REVOCATIONS_PROTOCOL};
@@ -18,7 +19,6 @@ use tracing::{info, warn};
 
 use super::{Admitter, DAY};
 use crate::{
-    config::Loaded,
     join::saved_members,
     tickets::{IssuerKey, KeyOrigin, revocation_set::decode},
 };

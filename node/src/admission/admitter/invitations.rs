@@ -3,18 +3,16 @@
 use std::{sync::Arc, time::Duration};
 
 use rand::{RngExt, rand_core::UnwrapErr, rngs::SysRng};
+use rumormill_config::Preset;
 use rumormill_identity::{SecretKey, Timestamp};
 use rumormill_transport_api::{Addr, NodeId, with_causes};
 use tracing::warn;
 use zeroize::Zeroizing;
 
 use super::{Admitter, DAY, OpenInvitation};
-use crate::{
-    config::Preset,
-    tickets::{
-        Entry, Invitation, StateError,
-        journal::{Kind, Record},
-    },
+use crate::tickets::{
+    Entry, Invitation, StateError,
+    journal::{Kind, Record},
 };
 
 /// Why a node makes no invitation.
@@ -66,7 +64,7 @@ pub enum CancelError {
 
 impl Admitter {
     /// Returns an invitation that leads to these addresses of this node.
-    pub(crate) fn invite(
+    pub fn invite(
         &self,
         valid_for: Duration,
         preset: Preset,
@@ -104,10 +102,8 @@ impl Admitter {
         Ok(invitation)
     }
 
-    pub(crate) async fn cancel(
-        self: &Arc<Self>,
-        id: NodeId,
-    ) -> Result<OpenInvitation, CancelError> {
+    /// Cancels an invitation, and returns once that is on the disk.
+    pub async fn cancel(self: &Arc<Self>, id: NodeId) -> Result<OpenInvitation, CancelError> {
         let cancelled = self.on_disk(move |this| {
             let policy = this.policy();
             let issuer = policy.issuer().ok_or(CancelError::NoIssuerKey)?;
@@ -126,7 +122,8 @@ impl Admitter {
         cancelled.await
     }
 
-    pub(crate) async fn cancel_all(self: &Arc<Self>) -> Result<Vec<OpenInvitation>, CancelError> {
+    /// Cancels all invitations, and returns those that were listed as open.
+    pub async fn cancel_all(self: &Arc<Self>) -> Result<Vec<OpenInvitation>, CancelError> {
         let cancelled = self.on_disk(|this| {
             let policy = this.policy();
             let issuer = policy.issuer().ok_or(CancelError::NoIssuerKey)?;

@@ -1,9 +1,7 @@
 //! What an operator needs to know while a secret or an issuer replaces another.
 
-#[cfg(feature = "admin")]
 use std::collections::BTreeMap;
 
-#[cfg(feature = "admin")]
 use rumormill_endpoint::Ticket;
 use rumormill_transport_api::NodeId;
 
@@ -11,7 +9,7 @@ use super::Admitter;
 
 impl Admitter {
     /// The fingerprints of the secrets that are in force, in their order.
-    pub(crate) fn secret_fingerprints(&self) -> Vec<String> {
+    pub fn secret_fingerprints(&self) -> Vec<String> {
         self.policy().issuing.fingerprints.clone()
     }
 
@@ -24,8 +22,7 @@ impl Admitter {
 
     /// Counts this node and `members` by the issuers of their tickets. Returns nothing if this node knows
     /// no issuer.
-    #[cfg(feature = "admin")]
-    pub(crate) fn count_by_issuer(&self, members: &[NodeId]) -> BTreeMap<String, u64> {
+    pub fn count_by_issuer(&self, members: &[NodeId]) -> BTreeMap<String, u64> {
         let policy = self.policy();
         let secrets = || policy.issuing.of_secrets.iter().zip(&policy.issuing.fingerprints);
         let name = |issuer: NodeId| match secrets().find(|(key, _)| key.id() == issuer) {

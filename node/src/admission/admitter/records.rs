@@ -1,7 +1,6 @@
 //! What a node shows of its admission: open invitations, tickets and removals.
 
 use std::collections::{BTreeMap, BTreeSet};
-#[cfg(feature = "admin")]
 use std::sync::Arc;
 
 use rumormill_endpoint::Ticket;
@@ -75,7 +74,8 @@ impl OpenInvitation {
 }
 
 impl Context {
-    pub(crate) async fn records(&self) -> Result<AdmissionRecords, StateError> {
+    /// Lists the open invitations, the tickets and the removals.
+    pub async fn records(&self) -> Result<AdmissionRecords, StateError> {
         let members = member_ids(&self.gossip, |_| true);
         let records = self.admitter.on_disk(move |this| {
             let issued = this.read_ledger()?;
@@ -144,11 +144,10 @@ impl Admitter {
 }
 
 /// What commands need to find a node by its name.
-#[cfg(feature = "admin")]
 impl Admitter {
     /// Returns the nodes that have this name by the ledger. Those whose tickets have expired count only if
     /// there are no others.
-    pub(crate) async fn holders_in_ledger(
+    pub async fn holders_in_ledger(
         self: &Arc<Self>,
         name: &str,
     ) -> Result<BTreeSet<NodeId>, StateError> {
@@ -160,20 +159,20 @@ impl Admitter {
     }
 
     /// Whether a node has this name by the ledger as it was read last.
-    pub(crate) fn is_name_issued(&self, name: &str) -> bool {
+    pub fn is_name_issued(&self, name: &str) -> bool {
         let issued = self.issued.lock().clone();
         self.unrevoked(&issued).any(|ticket| *ticket.name == *name)
     }
 
     /// Returns the node with this name that was removed last.
-    pub(crate) fn removed_by_name(&self, name: &str) -> Option<NodeId> {
+    pub fn removed_by_name(&self, name: &str) -> Option<NodeId> {
         let removed = self.removed.lock();
         let named = removed.values().filter(|record| *record.name == *name);
         named.max_by_key(|record| record.at).map(|record| record.id)
     }
 
     /// Returns the name in the ticket of a member, if it has one.
-    pub(crate) fn name_in_ticket(&self, member: NodeId) -> Option<Box<str>> {
+    pub fn name_in_ticket(&self, member: NodeId) -> Option<Box<str>> {
         let ticket = self.ticket_of(member).map(|(ticket, _)| ticket);
         let ticket = if member == self.endpoint.node() { self.own_ticket() } else { ticket };
         ticket.map(|ticket| ticket.name).filter(|name| !name.is_empty())

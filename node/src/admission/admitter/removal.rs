@@ -78,7 +78,7 @@ pub enum RemoveError {
 
 impl Context {
     /// Revokes the key of a member, saves that, and tells the live members.
-    pub(crate) async fn remove(&self, node: NodeId) -> Result<Removal, RemoveError> {
+    pub async fn remove(&self, node: NodeId) -> Result<Removal, RemoveError> {
         let admitter = &self.admitter;
         let policy = admitter.policy();
         let tickets = admitter.tickets_to_revoke(node).await?;

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rumormill_config::load_ticket;
 use rumormill_endpoint::{Retry, Ticket};
 use rumormill_identity::Timestamp;
 use rumormill_protocol::{Protocols, TICKETS_PROTOCOL};
@@ -16,7 +17,6 @@ use tracing::{debug, info, warn};
 
 use super::{Admitter, DAY, task::Context};
 use crate::{
-    config::load_ticket,
     member_lookup::member_ids,
     tickets::{StateDir, StateError, TicketRequest, read_file, replace_file},
 };

@@ -19,7 +19,7 @@ use crate::{addresses::OwnProfile, join::JoinStatus};
 
 /// What the parts of the task share. It does not keep the node running.
 #[derive(Clone)]
-pub(crate) struct Context {
+pub struct Context {
     pub(crate) admitter: Arc<Admitter>,
     pub(crate) gossip: Arc<Gossip>,
     pub(crate) protocols: Protocols,

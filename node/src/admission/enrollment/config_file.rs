@@ -1,11 +1,11 @@
 //! The file `node.toml` of a state directory, which operators may have edited.
 
 use encoding_rs::UTF_8;
+use rumormill_config::Value;
 use rumormill_transport_api::{Addr, NodeId};
 use toml::de::{DeTable, DeValue};
 
 use super::Setup;
-use crate::config::Value;
 
 /// The text of a configuration. It names no files, so the directory can be moved.
 #[derive(Clone, Debug, PartialEq, Eq)]

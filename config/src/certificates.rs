@@ -1,0 +1,165 @@
+//! The certificates by which a broker and its clients prove names to each other.
+
+#[cfg(feature = "identity")]
+use std::path::Path;
+use std::path::PathBuf;
+
+use rumormill_identity::{PkiFiles, SecretKey};
+#[cfg(feature = "identity")]
+use rumormill_identity::{Timestamp, read_certificate_key, read_certificates, tls::check_dates};
+use rumormill_transport_api::Addr;
+#[cfg(feature = "identity")]
+use rumormill_transport_api::{Credentials, Error, with_causes};
+
+use super::{checks::Checks, files::FileLoader, hosted::BrokerKeys, kind::ConfigKind};
+use crate::live_certificates::LiveCertificates;
+
+/// The files of certificates. All of them are needed, or none.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Certificates {
+    pub(super) ca: Option<PathBuf>,
+    pub(super) cert: Option<PathBuf>,
+    pub(super) key: Option<PathBuf>,
+}
+
+impl Certificates {
+    pub(super) fn files(self) -> Option<PkiFiles> {
+        Some(PkiFiles { ca: self.ca?, cert: self.cert?, key: self.key? })
+    }
+}
+
+impl From<Option<PkiFiles>> for Certificates {
+    fn from(files: Option<PkiFiles>) -> Self {
+        files.map_or_else(Self::default, |PkiFiles { ca, cert, key }| Self {
+            ca: Some(ca),
+            cert: Some(cert),
+            key: Some(key),
+        })
+    }
+}
+
+impl<K: ConfigKind> Checks<'_, K> {
+    /// Checks that all of the files are configured, or none, and that a listener needs them.
+    pub(super) fn check_certificates(&mut self, addrs: &[Addr]) {
+        let BrokerKeys { ca, cert, key, listen, .. } = K::BROKER_KEYS;
+        let files = self.draft.hosted().certificates.clone();
+        let all = [(ca, &files.ca), (cert, &files.cert), (key, &files.key)];
+        let Some((set, _)) = all.iter().find(|(_, path)| path.is_some()) else { return };
+        if let Some((missing, _)) = all.iter().find(|(_, path)| path.is_none()) {
+            let problem = format!("but {missing} is not set; {ca}, {cert} and {key} go together");
+            self.reject_beside(set, missing, &problem);
+        } else if !self.is_any(addrs, |caps| caps.secure) {
+            let problem = format!(
+                "but the broker listens over no transport that encrypts; add one to {listen}, as in \
+                 \"tls://0.0.0.0:4323\""
+            );
+            self.reject_beside(set, listen, &problem);
+        }
+    }
+}
+
+#[cfg(feature = "identity")]
+impl FileLoader<'_> {
+    /// Reads the files if all are configured, and checks that they belong together. `node` is the
+    /// key by which the broker proves its node id above the transports.
+    pub(super) fn certificates(
+        &mut self,
+        keys: &BrokerKeys,
+        files: &Certificates,
+        node: &SecretKey,
+    ) -> Option<LiveCertificates> {
+        let authorities = self.load(keys.ca, files.ca.as_deref(), load_certificates);
+        let chain = self.load(keys.cert, files.cert.as_deref(), load_certificates);
+        let key = self.load(keys.key, files.key.as_deref(), |path| {
+            read_certificate_key(path).map_err(|error| with_causes(&error))
+        });
+        let authorities = authorities?;
+        let chain = chain?;
+        let key = key?;
+        let credentials = Credentials { node: node.node(), chain, key, authorities };
+        let checked = LiveCertificates::new(credentials).and_then(|certificates| {
+            check_dates(&certificates.credentials(), Timestamp::now()).map(|()| certificates)
+        });
+        let error = match checked {
+            Ok(certificates) => return Some(certificates),
+            Err(error) => error,
+        };
+        let (option, problem) = match error {
+            Error::Option { key, problem } => (key, problem.into()),
+            error => ("cert".into(), with_causes(&error)),
+        };
+        let (key, path) = match &*option {
+            "ca" | "authorities" => (keys.ca, &files.ca),
+            "key" => (keys.key, &files.key),
+            _ => (keys.cert, &files.cert),
+        };
+        let location = self.location(key, None);
+        self.push(&location, key, path.as_deref()?, problem);
+        None
+    }
+}
+
+#[cfg(not(feature = "identity"))]
+impl FileLoader<'_> {
+    /// Refuses the certificates if all of their files are configured, since this build cannot check them.
+    pub(super) fn certificates(
+        &mut self,
+        keys: &BrokerKeys,
+        files: &Certificates,
+        _: &SecretKey,
+    ) -> Option<LiveCertificates> {
+        let files = files.clone().files()?;
+        let location = self.location(keys.cert, None);
+        let problem = "needs TLS: build the program with the cargo feature `tls` or `quic`";
+        self.push(&location, keys.cert, &files.cert, problem.into());
+        None
+    }
+}
+
+#[cfg(feature = "identity")]
+fn load_certificates(path: &Path) -> Result<Vec<Vec<u8>>, String> {
+    read_certificates(path).map_err(|error| with_causes(&error))
+}
+
+#[cfg(all(test, feature = "identity"))]
+mod tests {
+    use std::fs;
+
+    use crate::{
+        Sources,
+        tests::{load_sources, write_certificate},
+    };
+
+    #[test]
+    fn an_expired_certificate_is_an_error() {
+        let folder = tempfile::tempdir().expect("a folder");
+        write_certificate(folder.path(), 2020);
+        let path = folder.path().to_str().expect("a path in UTF-8");
+        let registry = rumormill_registry::Registry::linked().expect("transports");
+        if !registry.contains("tls") {
+            return;
+        }
+        let files = |section: &str| {
+            let key = |name: &str| format!("{section}.{name} = '{path}/{name}.pem'\n");
+            let listen = format!("{section}.listen = ['tls://127.0.0.1:0']\n");
+            let sources = |text: String| {
+                let file = folder.path().join("a.toml");
+                fs::write(&file, listen.clone() + &text + "[[topics]]\nname = 'a'")
+                    .expect("a file");
+                Sources { file: Some(file), ..Sources::default() }
+            };
+            sources(["ca", "cert", "key"].map(key).concat())
+        };
+        let broker = files("server").load_broker(&registry).expect_err("it has expired");
+        let mut node = files("broker");
+        node.flags = ["node.cluster=c", "admission=open"].map(String::from).into();
+        let node = load_sources(&node).expect_err("it has expired");
+        for (error, key) in [(broker, "server.cert"), (node, "broker.cert")] {
+            let expected = format!(
+                "{path}/a.toml:3: {key} is \"{path}/cert.pem\": has expired at \
+                 2020-01-01T00:00:00Z; renew it"
+            );
+            assert_eq!(error.to_string(), expected);
+        }
+    }
+}

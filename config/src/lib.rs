@@ -1,0 +1,120 @@
+//! The configuration of a node or a broker, and where each value comes from.
+//!
+//! A program that embeds a node needs only `Node::builder`, which takes all keys.
+//!
+//! [`Settings`] are plain structs. They are loaded from a TOML file, the environment and the steps of the
+//! builder or flags, each of which overrides the one before. An error lists all problems at once. A table has
+//! each key with its meaning, the values that it takes, its default, and whether a running node can
+//! apply a change. Reading, printing and the reference page use this table.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use rumormill::{Admission, Node, config::Origin};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let loaded = Node::builder("docs", Admission::Open).set("gossip.probe_interval", "2s").load()?;
+//! let gossip = loaded.to_settings().gossip;
+//! assert_eq!(gossip.probe_interval, Duration::from_secs(2));
+//! assert_eq!(gossip.probe_timeout, Duration::from_millis(500));
+//!
+//! let settings = loaded.settings();
+//! let timeout = settings.iter().find(|setting| &*setting.key == "gossip.probe_timeout");
+//! assert_eq!(timeout.map(|setting| &setting.origin), Some(&Origin::Default));
+//! # Ok(())
+//! # }
+//! ```
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
+mod preset;
+mod settings;
+
+mod credentials;
+mod loaded;
+mod merge;
+mod sources;
+
+mod input;
+mod origin;
+mod pasted;
+mod toml_file;
+
+mod checks;
+mod files;
+mod issuer_key;
+mod issuing;
+mod service;
+#[doc(hidden)]
+pub mod state_files;
+#[doc(hidden)]
+pub mod ticket_text;
+
+mod adaptive;
+mod draft;
+mod key;
+mod kind;
+mod loopback;
+mod nats_listener;
+mod rule;
+mod table;
+mod tags;
+mod value;
+
+#[cfg(feature = "broker")]
+pub mod broker;
+#[cfg(feature = "broker")]
+mod certificates;
+#[cfg(feature = "broker")]
+mod hosted;
+#[cfg(feature = "broker")]
+mod live_certificates;
+#[cfg(feature = "broker")]
+mod topic;
+#[cfg(not(feature = "broker"))]
+mod topic_stub;
+
+mod change;
+mod problem;
+mod reference;
+mod template;
+
+pub use change::{Change, Difference, NeedsRestart};
+pub use files::{Identity, Token};
+#[cfg(feature = "broker")]
+pub use hosted::Broker;
+#[cfg(feature = "broker")]
+#[doc(hidden)]
+pub use live_certificates::LiveCertificates;
+pub use loaded::Loaded;
+pub use origin::Origin;
+pub use preset::Preset;
+pub use problem::{Error, Fault, Problem};
+pub use reference::reference;
+pub use service::{Admin, Format, Level, Log};
+pub use settings::{Admission, Endpoint, Leave, Node, Queue, Reach, Settings, State};
+pub use sources::{Setting, Sources};
+pub use template::{sample, sample_without_admission};
+pub use value::Value;
+#[doc(hidden)]
+pub use {
+    adaptive::is_adaptive,
+    credentials::Refreshed,
+    files::{Files, load_ticket},
+    issuer_key::IssuerKey,
+    issuing::Issuing,
+    kind::Checked,
+    loopback::is_in_network,
+    nats_listener::NatsListener,
+    service::AdminTokens,
+    sources::ProgramValues,
+};
+
+#[cfg(not(feature = "broker"))]
+use self::topic_stub as topic;
+
+// Unit tests need the transports that it links.
+#[cfg(test)]
+use rumormill as _;
+
+#[cfg(test)]
+mod tests;
