@@ -343,7 +343,7 @@ impl LazyTransport {
         context.credentials = context.credentials.or_else(|| credentials.cloned());
         // The lock is held meanwhile, so that concurrent first users share one instance. A build
         // opens nothing and does not block.
-        let transport = (self.factory.build)(&context)?;
+        let transport = self.factory.build_layers(context).0?;
         Ok(state.built.insert(transport).clone())
     }
 

@@ -12,6 +12,7 @@ mod slow_dials;
 mod small_datagrams;
 mod transport;
 mod wrapper;
+mod wrapper_options;
 
 use rumormill::{
     Addr,

@@ -156,7 +156,7 @@ impl Addr {
         Ok(Some((self.with_options(others), node)))
     }
 
-    fn with_options(&self, options: Options) -> Self {
+    pub(crate) fn with_options(&self, options: Options) -> Self {
         Self { extra: Extra::of(options, self.resolved_name().cloned()), ..self.clone() }
     }
 

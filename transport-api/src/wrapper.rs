@@ -9,6 +9,7 @@
 
 mod transport;
 
+mod layers;
 mod reader;
 mod writer;
 
@@ -17,7 +18,7 @@ use std::future::ready;
 use bytes::Bytes;
 
 use self::transport::WrappedTransport;
-use crate::{AnyTransport, Context, Factory, Info, Result, Target};
+use crate::{AnyTransport, Context, Factory, Info, Options, Result, Target};
 
 /// What a transport adds to another one, such as logging, a header or compression.
 ///
@@ -65,6 +66,53 @@ pub trait Wrapper: Clone + Send + Sync + 'static {
     /// more ends its writer with [`Error::Unsupported`](crate::Error::Unsupported).
     const OVERHEAD: usize = 0;
 
+    /// Reads options: first the configured ones, and then, on a clone, those of an address that is dialled, listened at
+    /// or checked. So change only what `options` has, and keep it in a field that clones do not share.
+    ///
+    /// The wrapper's factory lists its options. The inner transport gets all others, and refuses unknown ones. Both get
+    /// an option that both list. `options` has those of the inner transport, too.
+    ///
+    /// ```
+    /// # mod rumormill { pub use rumormill_transport_api as transport; }
+    /// # use rumormill::transport::{Caps, Error};
+    /// # const TCP: Factory = Factory {
+    /// #     scheme: "tcp", provider: "", caps: Caps::STREAM, options: &[], build: |_| Err(Error::Finished),
+    /// # };
+    /// use rumormill::transport::{Factory, OptionSpec, Options, Result, Wrapper, wrapper_options};
+    ///
+    /// const QUIET: OptionSpec = OptionSpec::new("quiet", "false", "whether to log only errors");
+    ///
+    /// pub const FACTORY: Factory = Factory {
+    ///     scheme: "logged+tcp",
+    ///     provider: "my-wrapper 1",
+    ///     options: wrapper_options![TCP, QUIET],
+    ///     build: |context| TCP.build_wrapped(FACTORY.scheme, Logged::default(), context),
+    ///     ..TCP
+    /// };
+    ///
+    /// #[derive(Clone, Default)]
+    /// struct Logged {
+    ///     is_quiet: bool,
+    /// }
+    ///
+    /// impl Wrapper for Logged {
+    ///     fn set_options(&mut self, options: &Options) -> Result<()> {
+    ///         self.is_quiet = options.flag(QUIET.name)?.unwrap_or(self.is_quiet);
+    ///         Ok(())
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// A program that calls [`Factory::build`] itself, without a registry, has to [submit](crate::submit) the factory.
+    /// Otherwise the list is not found.
+    ///
+    /// # Errors
+    /// [`Error::Option`](crate::Error::Option) for a wrong value. The build, the dial, the listen or the check fails with it.
+    fn set_options(&mut self, options: &Options) -> Result<()> {
+        let _ = options;
+        Ok(())
+    }
+
     /// Runs before each kind of dial.
     ///
     /// # Errors
@@ -107,7 +155,7 @@ pub trait Wrapper: Clone + Send + Sync + 'static {
 
 impl Factory {
     /// Builds this transport inside a [`Wrapper`]. The addresses of the result have the scheme `scheme`, and the
-    /// syntax and the options of this transport.
+    /// syntax and the options of this transport. The wrapper may [add options](Wrapper::set_options).
     ///
     /// # Errors
     /// Those of [`build`](Self::build).

@@ -31,11 +31,17 @@ pub(crate) struct Trials {
 }
 
 impl Trials {
-    fn build(&self, factory: &Factory, mut context: Context) -> Result<AnyTransport> {
+    fn build(
+        &self,
+        factory: &Factory,
+        mut context: Context,
+        set: &Options,
+    ) -> Result<AnyTransport> {
         let credentials =
             || self.credentials.get_or_init(|| SecretKey::generate().credentials().into()).clone();
         context.credentials.get_or_insert_with(credentials);
-        (factory.build)(&context)
+        let (transport, known) = factory.build_layers(context);
+        set.check(&known).and(transport)
     }
 }
 
@@ -117,7 +123,7 @@ impl<K: ConfigKind> Checks<'_, K> {
     fn build_trial(&self, scheme: &str, options: &Options) -> Option<Result<AnyTransport>> {
         let factory = self.factory(scheme)?;
         let context = context_with(self.registry, scheme, options).ok()?;
-        Some(options.check(factory.options).and_then(|()| self.trials.build(&factory, context)))
+        Some(self.trials.build(&factory, context, options))
     }
 
     /// Returns the configured options of a transport, overridden by those of an address.

@@ -6,6 +6,7 @@ use tracing::debug;
 
 use super::{
     Wrapper,
+    layers::Layers,
     reader::WrappedReader,
     writer::{self, WrappedWriter},
 };
@@ -17,6 +18,7 @@ use crate::{
 pub(super) struct WrappedTransport<W> {
     inner: AnyTransport,
     inner_scheme: &'static str,
+    layers: Layers,
     conns: ConnWrapper<W>,
 }
 
@@ -40,22 +42,38 @@ impl<W: Wrapper> WrappedTransport<W> {
     pub(super) fn build(
         inner: &Factory,
         scheme: &'static str,
-        wrapper: W,
+        mut wrapper: W,
         context: &Context,
     ) -> Result<Self> {
+        let (transport, layers) = Layers::build(inner, scheme, context)?;
+        wrapper.set_options(&context.options)?;
         let conns = ConnWrapper { wrapper, scheme, counters: context.counters.clone() };
-        Ok(Self { inner: (inner.build)(context)?, inner_scheme: inner.scheme, conns })
+        Ok(Self { inner: transport, inner_scheme: inner.scheme, layers, conns })
     }
 
     fn inner_addr(&self, addr: &Addr) -> Result<Addr> {
-        addr.with_scheme(self.inner_scheme)
+        self.layers.strip(addr).with_scheme(self.inner_scheme)
     }
 
-    /// Runs the hook of a dial. Returns the target for the inner transport, and the wrapper for the conn.
+    /// Returns the wrapper for the conns of an address, which has read the options in it.
+    fn conns_at(&self, addr: &Addr) -> Result<ConnWrapper<W>> {
+        let mut conns = self.conns.clone();
+        if !addr.options().is_empty() {
+            conns.wrapper.set_options(addr.options())?;
+        }
+        Ok(conns)
+    }
+
+    /// Returns what the inner transport has made of an address, with an error that knows all options.
+    fn explain<T>(&self, addr: &Addr, result: Result<T>) -> Result<T> {
+        result.map_err(|error| self.layers.explain(error, addr.options()))
+    }
+
+    /// Runs the hooks of a dial. Returns the target for the inner transport, and the wrapper for the conn.
     async fn begin_dial(&self, target: &Target) -> Result<(Target, ConnWrapper<W>)> {
         let addr = self.inner_addr(&target.addr)?;
         let from = target.from.as_ref().map(|from| self.inner_addr(from)).transpose()?;
-        let mut conns = self.conns.clone();
+        let mut conns = self.conns_at(&target.addr)?;
         conns.wrapper.before_dial(target).await?;
         Ok((Target { addr, from, ..target.clone() }, conns))
     }
@@ -72,7 +90,7 @@ impl<W: Wrapper> Transport for WrappedTransport<W> {
 
     async fn dial(&self, target: &Target) -> Result<WrappedConn<W>> {
         let (target, conns) = self.begin_dial(target).await?;
-        conns.wrap(self.inner.dial(&target).await?)
+        conns.wrap(self.explain(&target.addr, self.inner.dial(&target).await)?)
     }
 
     async fn dial_with_request(
@@ -83,7 +101,8 @@ impl<W: Wrapper> Transport for WrappedTransport<W> {
         let (target, mut conns) = self.begin_dial(target).await?;
         let len = request.as_bytes().len();
         let request = Idempotent::new(writer::encode(&mut conns.wrapper, request.into_bytes())?);
-        let conn = conns.wrap(self.inner.dial_with_request(&target, request).await?)?;
+        let dialled = self.inner.dial_with_request(&target, request).await;
+        let conn = conns.wrap(self.explain(&target.addr, dialled)?)?;
         // Only the conn knows its limit. The inner transport has checked the encoded length, which may be less.
         let max = conn.info.caps.max_message;
         if len > max { Err(Error::TooLarge { len, max }) } else { Ok(conn) }
@@ -91,17 +110,18 @@ impl<W: Wrapper> Transport for WrappedTransport<W> {
 
     async fn redial(&self, target: &Target, fault: PathFault) -> Result<WrappedConn<W>> {
         let (target, conns) = self.begin_dial(target).await?;
-        conns.wrap(self.inner.redial(&target, fault).await?)
+        conns.wrap(self.explain(&target.addr, self.inner.redial(&target, fault).await)?)
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WrappedListener<W>> {
-        let inner = self.inner.listen(&self.inner_addr(addr)?).await?;
+        let conns = self.conns_at(addr)?;
+        let inner = self.explain(addr, self.inner.listen(&self.inner_addr(addr)?).await)?;
         let addr = inner.addr().with_scheme(self.conns.scheme)?;
-        Ok(WrappedListener { inner, addr, conns: self.conns.clone() })
+        Ok(WrappedListener { inner, addr, conns })
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        self.inner.describe_addr(&self.inner_addr(addr)?)
+        self.explain(addr, self.inner.describe_addr(&self.inner_addr(addr)?))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {
@@ -109,11 +129,12 @@ impl<W: Wrapper> Transport for WrappedTransport<W> {
     }
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
-        self.inner.check_addr(&self.inner_addr(addr)?, purpose)
+        self.conns_at(addr)?;
+        self.explain(addr, self.inner.check_addr(&self.inner_addr(addr)?, purpose))
     }
 
     fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
-        self.inner.check_files(&self.inner_addr(addr)?, purpose)
+        self.explain(addr, self.inner.check_files(&self.inner_addr(addr)?, purpose))
     }
 }
 
