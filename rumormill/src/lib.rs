@@ -218,7 +218,7 @@
 //! | `broker`, `nats`, `nats-tls` | the broker; its listener for NATS clients; TLS for that |
 //! | `admin` | the admin API of nodes and brokers, and its client |
 //! | `keys`, `identity` | the module `identity`: keys of nodes; certificates, too |
-//! | `stream`, `serde` | `Stream` for messages, events and subscriptions; serde for [`NodeId`] and [`Addr`] |
+//! | `stream`, `serde` | `Stream` for messages, events and subscriptions; serde for [`NodeId`] and [`Addr`], which `typed` includes |
 //! | `cli`, `demo` | the program `rumormill`; its command `demo` |
 //!
 // What a build does not have leads to the list of features.
