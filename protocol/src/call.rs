@@ -46,6 +46,7 @@ pub(crate) struct EncodedCall<T, E> {
     pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) name: Cow<'static, str>,
     encoding: Encoding,
+    pub(crate) compression: Compression,
     /// The request without its metadata, or why the call cannot be made.
     pub(crate) request: Result<Vec<u8>, Failure>,
     pub(crate) metadata: Metadata,
@@ -109,6 +110,14 @@ impl<T, E> PendingCall<T, E> {
     }
 }
 
+impl PendingCall {
+    /// Sets whether this request of bytes is compressed. The server chooses [for its replies](crate::Protocol::compression).
+    pub fn compression(mut self, compression: Compression) -> Self {
+        self.call.compression = compression;
+        self
+    }
+}
+
 impl<T: Send + 'static, E: Send + 'static> IntoFuture for PendingCall<T, E> {
     type Output = Result<T, CallError<E>>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
@@ -156,7 +165,16 @@ impl<T, E> EncodedCall<T, E> {
         decode: (Decode<T>, Decode<E>),
     ) -> Self {
         let metadata = dispatcher.propagation.inject(&name);
-        Self { dispatcher, name, encoding, request, metadata, limit: TimeLimit::default(), decode }
+        Self {
+            dispatcher,
+            name,
+            encoding,
+            compression: Compression::Off,
+            request,
+            metadata,
+            limit: TimeLimit::default(),
+            decode,
+        }
     }
 
     pub(crate) fn add_metadata(&mut self, key: &str, value: &str) {
@@ -224,8 +242,7 @@ impl<T, E> EncodedCall<T, E> {
 
     /// Returns the compressed request with its metadata, if the program has chosen that and it pays.
     fn compress(&self, to: NodeId, request: &[u8], metadata: &Metadata) -> Option<Vec<u8>> {
-        let compression = self.dispatcher.tasks.compression.get(&self.name);
-        if compression == Compression::Off {
+        if self.compression == Compression::Off {
             return None;
         }
         let link = self.dispatcher.link_for_request(to, &self.name).ok()?;
@@ -234,7 +251,7 @@ impl<T, E> EncodedCall<T, E> {
         if !sender.carries(Request::len_with(request, metadata)) {
             return None;
         }
-        Request::compress(request, metadata, compression)
+        Request::compress(request, metadata, self.compression)
     }
 }
 

@@ -80,6 +80,7 @@ pub(crate) struct Served {
     /// Whether a stream opens only when its handler accepts it.
     pub(crate) handler_accepts: bool,
     pub(crate) encoding: Encoding,
+    pub(crate) compression: Compression,
     pub(crate) warned_of_codec: Once,
 }
 
@@ -268,7 +269,7 @@ impl Dispatcher {
                     };
                     let reply_compression = match &reply_to {
                         ReplyTo::Local(_) => Compression::Off,
-                        ReplyTo::Remote(..) => self.tasks.compression.get(name),
+                        ReplyTo::Remote(..) => served.compression,
                     };
                     let arrival = Instant::now();
                     let deadline = arrival + timeout;

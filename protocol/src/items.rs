@@ -8,6 +8,7 @@ mod receiver;
 mod sender;
 
 use rumormill_codec::Codec;
+use rumormill_compression::Compression;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::{
@@ -59,6 +60,8 @@ pub trait StreamCall: Serialize + DeserializeOwned + Send + 'static {
     const CODEC: Codec = Codec::MarkedMessagePack;
     /// How many [levels](Codec#limits) each of them may have. More levels need a larger stack.
     const MAX_CODEC_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
+    /// Whether the items and the error are compressed. Only the sender's choice counts, so it may change without a new name.
+    const COMPRESSION: Compression = Compression::Off;
     /// What the handler sends.
     type Item: Serialize + DeserializeOwned + Send + 'static;
     /// The error with which the handler can end; [`Never`](crate::Never) if it cannot fail.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_compression::Compression;
 use rumormill_transport_api::{NodeId, excerpt};
 
 use crate::{
@@ -41,6 +42,7 @@ pub struct Protocol {
     pub(crate) is_replacing: bool,
     handler_accepts: bool,
     encoding: Encoding,
+    compression: Compression,
 }
 
 enum Unstarted {
@@ -162,6 +164,14 @@ impl Protocol {
         self
     }
 
+    /// Sets whether the replies of a protocol of [`bytes`](Self::bytes) are compressed. Its callers choose
+    /// [for their requests](crate::PendingCall::compression). A type has the constant `COMPRESSION` for both, and
+    /// streams ignore this.
+    pub fn compression(mut self, compression: Compression) -> Self {
+        self.compression = compression;
+        self
+    }
+
     /// Allows a name that begins with `rumormill/`. Only the crates of rumormill call this.
     #[doc(hidden)]
     pub fn reserved(mut self) -> Self {
@@ -242,6 +252,7 @@ impl Protocol {
             handler,
             handler_accepts: self.handler_accepts,
             encoding: self.encoding,
+            compression: self.compression,
             warned_of_codec: Once::new(),
         };
         // The state of a replaced handler is dropped without the lock.
@@ -277,6 +288,7 @@ impl Protocol {
             is_replacing: false,
             handler_accepts: false,
             encoding: Encoding::Unstated,
+            compression: Compression::Off,
         }
     }
 }

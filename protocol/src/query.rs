@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use rumormill_compression::Compression;
 use rumormill_transport_api::NodeId;
 use tokio::{sync::Semaphore, task::JoinSet};
 use tracing::Instrument;
@@ -38,6 +39,14 @@ pub struct QuorumError<T = Bytes, E = Bytes> {
     pub replies: Vec<(NodeId, T)>,
     /// The nodes whose calls have failed.
     pub errors: Vec<(NodeId, CallError<E>)>,
+}
+
+impl Query {
+    /// Sets whether this request of bytes is compressed, as [`PendingCall::compression`](crate::PendingCall::compression) does.
+    pub fn compression(mut self, compression: Compression) -> Self {
+        self.call.compression = compression;
+        self
+    }
 }
 
 impl<T: Send + 'static, E: Send + 'static> Query<T, E> {

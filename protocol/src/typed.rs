@@ -4,6 +4,7 @@ use std::{fmt, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_codec::{Codec, CodecError, LimitedCodec};
+use rumormill_compression::Compression;
 use rumormill_primitives::long_buffers;
 use rumormill_transport_api::NodeId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
@@ -58,6 +59,8 @@ pub trait Call: Serialize + DeserializeOwned + Send + 'static {
     const CODEC: Codec = Codec::MarkedMessagePack;
     /// How many [levels](Codec#limits) each of them may have. More levels need a larger stack.
     const MAX_CODEC_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
+    /// Whether each of them is compressed. Only the sender's choice counts, so it may change without a new name.
+    const COMPRESSION: Compression = Compression::Off;
     /// What the handler returns.
     type Reply: Serialize + DeserializeOwned + Send + 'static;
     /// The error of the handler; [`Never`] if it cannot fail.
@@ -141,7 +144,7 @@ impl Protocol {
                 })
             }
         });
-        protocol.encoding(C::CODEC.into())
+        protocol.encoding(C::CODEC.into()).compression(C::COMPRESSION)
     }
 }
 
@@ -168,7 +171,7 @@ impl Protocols {
             C::NAME.as_bytes(),
             expected_len::<C>(request),
         );
-        EncodedCall::new(
+        let mut call = EncodedCall::new(
             Arc::clone(&self.0),
             C::NAME.into(),
             encoding,
@@ -177,7 +180,9 @@ impl Protocols {
                 |bytes| codec::<C>().decode(&bytes).map_err(Cause::new),
                 |bytes| codec::<C>().decode(&bytes).map_err(Cause::new),
             ),
-        )
+        );
+        call.compression = C::COMPRESSION;
+        call
     }
 }
 
