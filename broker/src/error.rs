@@ -8,10 +8,12 @@ use rumormill_transport_api::Addr;
 use crate::TopicName;
 
 /// Everything that is wrong with a configuration. The broker has not changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct ConfigError {
     faults: Vec<ConfigFault>,
 }
+
+rumormill_primitives::readable_debug!(ConfigError);
 
 /// One thing that is wrong with a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,7 +85,7 @@ pub enum ConfigFault {
 }
 
 /// Why a broker cannot listen at an address. Nothing was opened.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ListenError {
     /// The transport sends datagrams, which can get lost. A broker needs ordered, reliable
@@ -101,8 +103,10 @@ pub enum ListenError {
     Stopped,
 }
 
+rumormill_primitives::readable_debug!(ListenError);
+
 /// Why a broker does not serve a conn. The conn is closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
     /// The transport sends datagrams, which can get lost. A broker needs ordered, reliable
@@ -116,6 +120,8 @@ pub enum ServeError {
     #[error("the broker has max_conns conns already")]
     TooManyConns,
 }
+
+rumormill_primitives::readable_debug!(ServeError);
 
 impl ConfigError {
     /// Returns `Err` if there are any faults.

@@ -17,12 +17,14 @@ use rumormill_transport_api::excerpt;
 pub struct TopicName(Arc<str>);
 
 /// Why a text is not a valid topic name.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("'{text}' is no name of a topic: {problem}")]
 pub struct NameError {
     text: Box<str>,
     problem: &'static str,
 }
+
+rumormill_primitives::readable_debug!(NameError);
 
 /// What a level of a pattern covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::fmt;
 use crate::Codec;
 
 /// Why a value was not encoded or decoded. Its text names the cause and the way out.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct CodecError {
     text: Box<str>,
     kind: Kind,
@@ -140,6 +140,13 @@ impl CodecError {
 impl fmt::Display for CodecError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
+    }
+}
+
+/// Rust prints this form when `main` returns the error.
+impl fmt::Debug for CodecError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 

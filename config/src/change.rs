@@ -40,13 +40,15 @@ pub struct Difference {
 }
 
 /// A running node cannot apply a change. Nothing was changed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("nothing was changed: {} can change only with a restart", .keys.join(", "))]
 #[non_exhaustive]
 pub struct NeedsRestart {
     /// The keys that need a restart.
     pub keys: Vec<Box<str>>,
 }
+
+rumormill_primitives::readable_debug!(NeedsRestart);
 
 impl Difference {
     #[doc(hidden)]

@@ -15,13 +15,15 @@ use crate::ticket_text::{has_secret, hide_secrets};
 /// the environment and of the flags. Nothing was opened or changed.
 ///
 /// `Display` has a line for each problem.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Error {
     /// The problems: at least one, at most 100.
     pub problems: Vec<Problem>,
     /// The number of further problems.
     pub more: usize,
 }
+
+rumormill_primitives::readable_debug!(Error);
 
 /// A problem of a configuration. `Display` writes one line: where, what, and how to correct it.
 #[derive(Clone, Debug, PartialEq, Eq)]

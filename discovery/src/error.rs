@@ -6,7 +6,7 @@ use rumormill_transport_api as api;
 use crate::Candidate;
 
 /// Why a source cannot be built, or has no complete answer. The text says what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The text that names the source is invalid. Nothing was built.
@@ -46,6 +46,8 @@ pub enum Error {
         linked: Vec<&'static str>,
     },
 }
+
+rumormill_primitives::readable_debug!(Error);
 
 impl Error {
     /// Returns an [`Error::Config`].

@@ -68,7 +68,7 @@ pub struct Revocations {
 }
 
 /// Why a node is not admitted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Denied {
     /// The ticket has expired.
@@ -90,6 +90,8 @@ pub enum Denied {
     #[error("its ticket was revoked")]
     Revoked,
 }
+
+rumormill_primitives::readable_debug!(Denied);
 
 /// The maximum length of [`Ticket::name`] in bytes.
 pub const MAX_NAME: usize = 64;

@@ -13,7 +13,7 @@ use crate::admission::{
 };
 
 /// Why an endpoint could not start, listen or connect. It keeps no new conn or listener.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The maximum number of conns is open, and none was closed in time.
@@ -27,7 +27,8 @@ pub enum Error {
     Closed,
     /// Neither the transport nor the endpoint encrypts, and the endpoint is confidential.
     #[error(
-        "{addr} is not encrypted, and the endpoint is confidential; use tls or quic, or do not sign always"
+        "{} is not encrypted, and the endpoint is confidential; use tls or quic, or do not sign always",
+        .addr.redacted()
     )]
     Confidential {
         /// The address.
@@ -71,7 +72,8 @@ pub enum Error {
     Registry(#[from] RegistryError),
     /// The peer did not reply in time.
     #[error(
-        "{addr} did not answer within {after:?}; if dials take longer, raise endpoint.timeouts.dial"
+        "{} did not answer within {after:?}; if dials take longer, raise endpoint.timeouts.dial",
+        .addr.redacted()
     )]
     Timeout {
         /// The address.
@@ -86,6 +88,8 @@ pub enum Error {
         limit: usize,
     },
 }
+
+rumormill_primitives::readable_debug!(Error);
 
 /// The reason for an [`Error::NoPeer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -183,7 +187,7 @@ impl From<TransportError> for Error {
 }
 
 /// Why a message was not queued. Nothing was sent, and nothing has changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
     /// The endpoint is closed.
@@ -205,8 +209,10 @@ pub enum SendError {
     UnknownPeer,
 }
 
+rumormill_primitives::readable_debug!(SendError);
+
 /// Why a message to an address was not queued. Nothing was sent, and nothing has changed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SendToError {
     /// The address has no transport in this program, or that transport cannot dial it.
@@ -224,8 +230,10 @@ pub enum SendToError {
     },
 }
 
+rumormill_primitives::readable_debug!(SendToError);
+
 /// Why a [transfer](crate::Endpoint::transfer) is incomplete. Any of its messages may have arrived, or still arrive.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferError {
     /// The address cannot be dialled, or the table of peers is full. Nothing was sent.
@@ -256,8 +264,10 @@ pub enum TransferError {
     Unreachable,
 }
 
+rumormill_primitives::readable_debug!(TransferError);
+
 /// Why a request has no reply. [`may_have_run`](Self::may_have_run) says whether it is safe to send it again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
     /// This node has left, or its endpoint was closed.
@@ -297,6 +307,8 @@ pub enum RequestError {
     #[error("no route leads to the peer")]
     Unreachable,
 }
+
+rumormill_primitives::readable_debug!(RequestError);
 
 impl RequestError {
     /// Whether the peer's program may have received the request, and acted on it.

@@ -26,7 +26,7 @@ use rumormill_transport_api::NodeId;
 pub struct Features(u64);
 
 /// A peer lacks features that a call needs. Nothing was sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{node} runs a version that does not support: {missing}; update it")]
 #[non_exhaustive]
 #[doc(hidden)]
@@ -36,6 +36,8 @@ pub struct Unsupported {
     /// The features that it lacks.
     pub missing: Features,
 }
+
+rumormill_primitives::readable_debug!(Unsupported);
 
 impl Features {
     /// No feature.

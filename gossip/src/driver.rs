@@ -112,7 +112,7 @@ pub struct KeyConflict {
 }
 
 /// Why a node could not join.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinError {
     /// The endpoint could not connect to the address.
@@ -125,6 +125,8 @@ pub enum JoinError {
     #[error("{0} replies but sends no members; unless it is only busy, join another one")]
     Silent(NodeId),
 }
+
+rumormill_primitives::readable_debug!(JoinError);
 
 #[derive(Debug)]
 enum Command {

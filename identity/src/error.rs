@@ -6,7 +6,7 @@ use std::{io, path::PathBuf};
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// Why a key or certificate could not be read or written. Existing files are unchanged.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The file exists already, and a key is never overwritten.
@@ -58,3 +58,5 @@ pub enum Error {
         problem: &'static str,
     },
 }
+
+rumormill_primitives::readable_debug!(Error);

@@ -33,7 +33,7 @@ pub struct SignedMessage<'a> {
 }
 
 /// Why bytes are no valid signed message. Nothing in them can be trusted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum VerifyError {
     /// The signature does not verify.
@@ -52,6 +52,8 @@ pub enum VerifyError {
         version: u8,
     },
 }
+
+rumormill_primitives::readable_debug!(VerifyError);
 
 impl SecretKey {
     /// Returns `bytes` together with this node's id and its signature, for [`SignedMessage::verify`].

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Why a call has no reply. `E` is the error of the handler.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError<E = Bytes> {
     /// The handler has run, and has returned this error.
@@ -25,14 +25,18 @@ pub enum CallError<E = Bytes> {
     Other(#[from] Error),
 }
 
+rumormill_primitives::readable_debug!(CallError<E>);
+
 /// Why a call or a stream has failed, with the node and the protocol.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Error {
     kind: ErrorKind,
     node: NodeId,
     protocol: Box<str>,
     cause: Option<Cause>,
 }
+
+rumormill_primitives::readable_debug!(Error);
 
 /// The reason of an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
@@ -107,7 +111,7 @@ pub enum ErrorKind {
 }
 
 /// Why a node does not serve a protocol. Nothing has changed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
     /// The node has left.
@@ -131,6 +135,8 @@ pub enum ServeError {
         name: Box<str>,
     },
 }
+
+rumormill_primitives::readable_debug!(ServeError);
 
 /// An [`Error`] without its node and its protocol.
 #[derive(Clone, Debug)]

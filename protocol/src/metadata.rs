@@ -29,7 +29,7 @@ pub struct Metadata {
 }
 
 /// Why a pair was not added to [`Metadata`]. Nothing has changed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetadataError {
     /// The key is not allowed.
@@ -48,6 +48,8 @@ pub enum MetadataError {
         len: usize,
     },
 }
+
+rumormill_primitives::readable_debug!(MetadataError);
 
 /// Carries context, such as a trace or a token, from the code that makes a call to its handler.
 ///

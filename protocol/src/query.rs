@@ -30,7 +30,6 @@ pub struct Query<T = Bytes, E = Bytes> {
 }
 
 /// Too few nodes of a [`Query`] have replied. Their handlers may have run.
-#[derive(Debug)]
 #[non_exhaustive]
 pub struct QuorumError<T = Bytes, E = Bytes> {
     /// How many replies were needed.
@@ -40,6 +39,8 @@ pub struct QuorumError<T = Bytes, E = Bytes> {
     /// The nodes whose calls have failed.
     pub errors: Vec<(NodeId, CallError<E>)>,
 }
+
+rumormill_primitives::readable_debug!(QuorumError<T, E>);
 
 impl Query {
     /// Sets whether this request of bytes is compressed, as [`PendingCall::compression`](crate::PendingCall::compression) does.

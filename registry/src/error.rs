@@ -8,7 +8,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// Why a call of the registry failed.
 ///
 /// The transports and settings of the registry are unchanged in any case.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The settings come too late: the transport was built before, and keeps the settings that it
@@ -63,6 +63,8 @@ pub enum Error {
         feature: Option<&'static str>,
     },
 }
+
+rumormill_primitives::readable_debug!(Error);
 
 impl Error {
     /// Whether the same call can succeed later without a change to the program, a name or a

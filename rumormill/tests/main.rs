@@ -17,6 +17,7 @@ mod degraded;
 mod dependencies;
 mod distant_members;
 mod dropped_streams;
+mod error_texts;
 mod event_loops;
 mod exclusion;
 mod failures;

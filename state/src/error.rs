@@ -5,7 +5,7 @@ use rumormill_gossip::Exclusion;
 use crate::member_state::{MAX_KEY, MAX_TAG_NAME, MAX_TAG_VALUE};
 
 /// Why the state of this node was not changed. None of the changes of the call has been applied.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StateError {
     /// The node has left.
@@ -43,8 +43,10 @@ pub enum StateError {
     },
 }
 
+rumormill_primitives::readable_debug!(StateError);
+
 /// A text is no [`Selector`](crate::Selector).
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "'{term}' is no term of a selector; write NAME=VALUE, NAME!=VALUE, NAME or !NAME, with commas \
      between terms"
@@ -54,3 +56,5 @@ pub struct SelectorError {
     /// The term, shortened and escaped.
     pub term: Box<str>,
 }
+
+rumormill_primitives::readable_debug!(SelectorError);

@@ -70,7 +70,7 @@ pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 
 pub struct Shared<T: Merge>(Arc<Held<T>>);
 
 /// Why a shared value cannot be used, or a change was refused. Nothing has changed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SharedError {
     /// The node has left.
@@ -135,6 +135,8 @@ pub enum SharedError {
     )]
     Unencodable,
 }
+
+rumormill_primitives::readable_debug!(SharedError);
 
 /// Releases the holder when the last handle is dropped.
 struct Held<T: Merge> {

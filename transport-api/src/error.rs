@@ -1,6 +1,6 @@
 //! Errors of the contract: what they leave behind, and whether a retry can help.
 
-use std::{error, fmt, io, time::Duration};
+use std::{fmt, io, time::Duration};
 
 use crate::{Addr, LocalFault, hide_password, hide_passwords};
 
@@ -19,7 +19,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// | `recv`, `send`, `close` | that half is finished; the other half is not touched |
 ///
 /// A finished half returns [`Closed`](Self::Closed) to every further call.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// No transport, or not this one, can parse or use the address. Nothing was opened.
@@ -52,8 +52,9 @@ pub enum Error {
     /// Another listener or conn holds the address. It was not disturbed. The system may hold a port
     /// for a minute after its last conn has ended (`TIME_WAIT`).
     #[error(
-        "{addr} is in use; choose another address, stop the process that uses it, or wait a minute \
-         if it has just ended"
+        "{} is in use; choose another address, stop the process that uses it, or wait a minute \
+         if it has just ended",
+        .addr.redacted()
     )]
     InUse {
         /// The requested address.
@@ -161,6 +162,8 @@ pub enum Error {
         source: Option<Box<Self>>,
     },
 }
+
+rumormill_primitives::readable_debug!(Error);
 
 impl Error {
     /// Whether the same call can succeed later without a change to an address, an option or a
@@ -340,15 +343,6 @@ pub fn excerpt(text: &str) -> String {
         shown.push('…');
     }
     shown
-}
-
-/// Formats an error and its sources in one line. An [`Error`] names the failed operation, and its
-/// source the reason.
-pub fn with_causes(error: &dyn error::Error) -> String {
-    match error.source() {
-        Some(cause) => format!("{error}: {}", with_causes(cause)),
-        None => error.to_string(),
-    }
 }
 
 const MAX_EXCERPT_CHARS: usize = 80;

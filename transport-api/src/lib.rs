@@ -236,7 +236,7 @@ pub use batch::{Batch, Message};
 pub use caps::{Caps, Delivery, End};
 pub use conn::{Conn, Expect, Info, PathFault, PeerIdentity, Target};
 pub use erased::{AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter};
-pub use error::{Error, Result, excerpt, with_causes};
+pub use error::{Error, Result, excerpt};
 pub use factory::{Context, Counter, Counters, Credentials, Extensions, Factory};
 #[doc(hidden)]
 pub use local_fault::LocalFault;
@@ -245,6 +245,8 @@ pub use options::{OptionSpec, Options};
 #[doc(hidden)]
 pub use passwords::{hide_password, hide_passwords};
 pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
+#[doc(inline)]
+pub use rumormill_primitives::with_causes;
 pub use transport::{Idempotent, Listener, MAX_RECV, Reader, Transport, Writer};
 
 // Parts that transports are built from.

@@ -2,6 +2,7 @@
 
 use std::{fmt, time::Duration};
 
+use rumormill_primitives::with_causes;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Error as TransportError, NodeId, excerpt};
 
@@ -12,7 +13,7 @@ use crate::{
 };
 
 /// Why a call of a client has failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
     /// The text is not a valid address.
@@ -53,8 +54,10 @@ pub enum ClientError {
     Subscribe(#[from] SubscribeError),
 }
 
+rumormill_primitives::readable_debug!(ClientError);
+
 /// Why the client could not connect. Nothing is left open.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
     /// No address was given.
@@ -65,8 +68,10 @@ pub enum ConnectError {
     Nobody(Vec<(Addr, ConnectAttemptError)>),
 }
 
+rumormill_primitives::readable_debug!(ConnectError);
+
 /// Why an attempt to connect to one address failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectAttemptError {
     /// The transport broke during the handshake. Perhaps the other end is not a broker.
@@ -114,6 +119,8 @@ pub enum ConnectAttemptError {
     },
 }
 
+rumormill_primitives::readable_debug!(ConnectAttemptError);
+
 /// Why a conn was lost.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -145,7 +152,7 @@ pub enum DisconnectReason {
 }
 
 /// Why a message was not published.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError {
     /// The client is closed.
@@ -176,8 +183,10 @@ pub enum PublishError {
     Unsent,
 }
 
+rumormill_primitives::readable_debug!(PublishError);
+
 /// Why there is no reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
     /// The conn was lost, the client is closed, or too many replies came at once.
@@ -194,8 +203,10 @@ pub enum RequestError {
     Timeout(Duration),
 }
 
+rumormill_primitives::readable_debug!(RequestError);
+
 /// Why a subscription failed. No subscription is left behind.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SubscribeError {
     /// This client is already subscribed to the topic. Share that subscription, or use another
@@ -216,8 +227,10 @@ pub enum SubscribeError {
     Timeout(Duration),
 }
 
+rumormill_primitives::readable_debug!(SubscribeError);
+
 /// Why a subscription has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Ended {
     /// The broker has ended it.
@@ -230,6 +243,8 @@ pub enum Ended {
     #[error(transparent)]
     Refused(#[from] RefusedWhy),
 }
+
+rumormill_primitives::readable_debug!(Ended);
 
 impl From<Malformed> for DisconnectReason {
     fn from(malformed: Malformed) -> Self {
@@ -279,15 +294,6 @@ fn other_protocol(error: &ConnectAttemptError) -> Option<&'static str> {
             Some("the server there speaks another protocol, and is no broker")
         }
         _ => None,
-    }
-}
-
-/// Formats an error with its causes. [`ConnectError`] has no single `source`, since each address
-/// has its own.
-fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
-    match error.source() {
-        Some(cause) => format!("{error}: {}", with_causes(cause)),
-        None => error.to_string(),
     }
 }
 

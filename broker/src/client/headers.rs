@@ -11,7 +11,7 @@ use bytes::Bytes;
 pub struct Headers(Bytes);
 
 /// Why a header is not valid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HeaderError {
     /// The name is empty, or has white space, a control character or a colon.
@@ -21,6 +21,8 @@ pub enum HeaderError {
     #[error("the value of a header has a line break")]
     Value,
 }
+
+rumormill_primitives::readable_debug!(HeaderError);
 
 impl Headers {
     /// Appends a header. There may be several of the same name.

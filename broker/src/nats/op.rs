@@ -47,7 +47,7 @@ pub struct Publish<'a> {
 }
 
 /// Why the input is no operation. Nothing after it can be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ParseError {
     /// An operation has too few or too many arguments, or a length is no number.
@@ -63,6 +63,8 @@ pub enum ParseError {
     #[error("the input is no operation of the NATS protocol")]
     Unknown,
 }
+
+rumormill_primitives::readable_debug!(ParseError);
 
 /// The length of the longest arguments of an operation, in bytes.
 pub const MAX_CONTROL_LINE: usize = 4_096;

@@ -30,7 +30,7 @@ pub struct ParkedJob {
 }
 
 /// Why the jobs of a queue cannot be listed or changed. Nothing has changed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum QueueError {
     /// The topic has another routing.
@@ -46,6 +46,8 @@ pub enum QueueError {
         topic: TopicName,
     },
 }
+
+rumormill_primitives::readable_debug!(QueueError);
 
 impl Broker {
     /// Returns the statistics of each queue that has jobs, by its own name. [`stats`](Self::stats) has only the

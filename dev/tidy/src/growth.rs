@@ -18,7 +18,7 @@ pub fn closed_types(file: &File) -> Vec<Finding> {
 }
 
 /// Returns the keyword and the name, if the line begins a public struct or enum.
-fn declaration(line: &str) -> Option<(&str, &str)> {
+pub(crate) fn declaration(line: &str) -> Option<(&str, &str)> {
     let (keyword, rest) = line.trim_start().strip_prefix("pub ")?.split_once(' ')?;
     let name = rest.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next()?;
     (matches!(keyword, "enum" | "struct") && !name.is_empty()).then_some((keyword, name))

@@ -1,5 +1,6 @@
 //! Checks of this repository that no lint makes. The tests apply them.
 
+pub mod errors;
 mod finding;
 pub mod growth;
 pub mod imports;

@@ -2,6 +2,7 @@
 
 mod api_docs;
 mod docs;
+mod errors;
 mod growth;
 mod layers;
 mod packages;

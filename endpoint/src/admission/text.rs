@@ -4,7 +4,7 @@ use bech32::{Bech32m, Hrp, primitives::decode::CheckedHrpstring};
 use zeroize::Zeroizing;
 
 /// Why a text is no secret, invitation or ticket. It never contains the text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ParseError {
     /// The checksum is wrong.
@@ -30,6 +30,8 @@ pub enum ParseError {
         command: &'static str,
     },
 }
+
+rumormill_primitives::readable_debug!(ParseError);
 
 /// A kind of text.
 #[derive(Clone, Copy, Debug)]

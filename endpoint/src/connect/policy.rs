@@ -65,7 +65,7 @@ pub struct DialPolicy {
 }
 
 /// Why an advertised address is not dialled, and which setting would allow it.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum DialDenied {
     /// The address is in a denied network, or is translated into an address of one.
@@ -134,6 +134,8 @@ pub enum DialDenied {
         source: TransportError,
     },
 }
+
+rumormill_primitives::readable_debug!(DialDenied);
 
 impl DialDenied {
     /// Returns the key of a node's configuration that would allow the address.

@@ -46,7 +46,7 @@ pub struct PeerSender {
 }
 
 /// A message that was not queued, and why.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 #[non_exhaustive]
 pub struct TrySendError {
@@ -55,6 +55,8 @@ pub struct TrySendError {
     /// The reason.
     pub reason: SendError,
 }
+
+rumormill_primitives::readable_debug!(TrySendError);
 
 impl Endpoint {
     /// Returns a sender of messages to one peer.

@@ -6,7 +6,7 @@ use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Error as TransportError};
 
 /// Why a checkout, or the use of a conn of the pool, has failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// An earlier use of the conn has failed or was cancelled. Nothing was sent.
@@ -85,6 +85,8 @@ pub enum Error {
         addr: Box<Addr>,
     },
 }
+
+rumormill_primitives::readable_debug!(Error);
 
 impl Error {
     /// Whether nothing was sent, and the same call may succeed later without any change of an

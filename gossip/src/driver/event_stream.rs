@@ -22,9 +22,11 @@ pub struct EventStream(Option<Receiving>);
 
 /// This many events were dropped, because the stream was polled too late. Later ones follow.
 // Complete: it is a count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{0} events were missed; poll the stream more often")]
 pub struct MissedEvents(pub u64);
+
+rumormill_primitives::readable_debug!(MissedEvents);
 
 type Item = Result<Event, MissedEvents>;
 

@@ -8,7 +8,7 @@ use crate::Gossip;
 
 /// Why the cluster does not admit a node that keeps running. Such a node owns no keys, and refuses messages and
 /// changes for the members, until it is admitted again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Exclusion {
     /// It reaches no member, and most of them refuse it.
@@ -26,6 +26,8 @@ pub enum Exclusion {
     #[error("the ticket of this node was revoked; stop it, or give it a new invitation or ticket")]
     TicketRevoked,
 }
+
+rumormill_primitives::readable_debug!(Exclusion);
 
 #[doc(hidden)]
 impl Gossip {

@@ -50,7 +50,7 @@ pub struct Topic {
 }
 
 /// Why a topic cannot be used, or a message was not published. Nothing was sent.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TopicError {
     /// The value has no encoding.
@@ -84,6 +84,8 @@ pub enum TopicError {
         max: usize,
     },
 }
+
+rumormill_primitives::readable_debug!(TopicError);
 
 impl Gossip {
     /// Returns the topic with this name.

@@ -7,7 +7,7 @@ use rumormill_transport_api::NodeId;
 use crate::{encoding::Malformed, members::member::MemberStatus, signed::record::Version};
 
 /// Why a member cannot be forgotten. Nothing has changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ForgetError {
     /// The member is alive, or suspected and may still refute that.
@@ -23,6 +23,8 @@ pub enum ForgetError {
     #[error("no member has this id; it may have been forgotten before")]
     Unknown,
 }
+
+rumormill_primitives::readable_debug!(ForgetError);
 
 fn describe(status: MemberStatus) -> &'static str {
     match status {

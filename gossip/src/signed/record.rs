@@ -83,7 +83,7 @@ pub enum RecordState {
 }
 
 /// Why a profile does not fit into a record. Nothing has changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProfileError {
     /// An address is longer than allowed.
@@ -108,6 +108,8 @@ pub enum ProfileError {
     #[error("a ticket of {0} bytes, {MAX_TICKET} are the limit; have a shorter one issued")]
     Ticket(usize),
 }
+
+rumormill_primitives::readable_debug!(ProfileError);
 
 /// Bytes of a name, at most.
 pub const MAX_NAME: usize = 64;

@@ -54,7 +54,7 @@ pub struct Gap {
 }
 
 /// Why a rumor was not broadcast. Nothing was sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum BroadcastError {
     /// This node has broadcast as much as [`Dissemination`](crate::Dissemination) allows, or as the members take.
@@ -78,6 +78,8 @@ pub enum BroadcastError {
         most: usize,
     },
 }
+
+rumormill_primitives::readable_debug!(BroadcastError);
 
 /// The announcement that its sender, which runs version 0.12, has a rumor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,13 +24,15 @@ pub enum AdminAddr {
 }
 
 /// A text that is not the address of an admin API.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("'{text}' names no administration; write the path of a socket, or tcp://HOST:PORT")]
 #[non_exhaustive]
 pub struct AdminAddrParseError {
     /// The text, shortened and escaped.
     pub text: Box<str>,
 }
+
+rumormill_primitives::readable_debug!(AdminAddrParseError);
 
 /// Returns the default path of a node's admin socket: `rumormill/admin.sock` in `$XDG_RUNTIME_DIR`,
 /// or `/tmp/rumormill-UID/admin.sock` if that variable has no absolute path. On Windows it is the named pipe

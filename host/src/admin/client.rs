@@ -72,7 +72,7 @@ pub struct Lines {
 }
 
 /// Why a request to the admin API has failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
     /// The response is not that of a node, or is longer than 256 MiB.
@@ -147,6 +147,8 @@ pub enum ClientError {
     #[error("the token is none; its file has to hold letters, digits and signs")]
     Token,
 }
+
+rumormill_primitives::readable_debug!(ClientError);
 
 /// The task that drives a conn. Dropping it closes the conn.
 #[derive(Debug)]

@@ -41,7 +41,7 @@ use socket_file::{
 };
 
 /// Why the admin server does not start. Nothing is left open, and no file is left behind.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// Another process listens at the socket.
@@ -70,6 +70,8 @@ pub enum Error {
         problem: Box<str>,
     },
 }
+
+rumormill_primitives::readable_debug!(Error);
 
 /// Holds the admin server of a node or a broker; empty before the start and after the stop.
 #[derive(Debug, Default)]

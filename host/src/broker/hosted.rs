@@ -42,8 +42,8 @@ pub(crate) enum HostError {
 }
 
 /// An address at which a broker cannot listen.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot listen at {addr}")]
+#[derive(thiserror::Error)]
+#[error("cannot listen at {}", .addr.redacted())]
 #[non_exhaustive]
 pub struct NotListening {
     /// The address.
@@ -51,6 +51,8 @@ pub struct NotListening {
     /// The cause.
     pub source: Box<ListenError>,
 }
+
+rumormill_primitives::readable_debug!(NotListening);
 
 impl HostedBroker {
     /// Starts a broker with the transports of `registry`, none of which may have been built. Returns it with

@@ -10,7 +10,7 @@ use crate::broker::hosted::{HostError, NotListening};
 use crate::config::{Error as ConfigError, NeedsRestart};
 
 /// Why a node did not start. Nothing is left open.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// The admin API cannot listen.
@@ -39,7 +39,7 @@ pub enum StartError {
     #[error(transparent)]
     Endpoint(Box<EndpointError>),
     /// The endpoint cannot listen at an address.
-    #[error("cannot listen at {addr}")]
+    #[error("cannot listen at {}", .addr.redacted())]
     Listen {
         /// The address.
         addr: Addr,
@@ -67,6 +67,8 @@ pub enum StartError {
     Tags(#[from] rumormill_state::StateError),
 }
 
+rumormill_primitives::readable_debug!(StartError);
+
 impl From<EndpointError> for StartError {
     fn from(error: EndpointError) -> Self {
         Self::Endpoint(error.into())
@@ -93,7 +95,7 @@ impl From<RegistryError> for StartError {
 }
 
 /// Why a running node did not reload its configuration. No key has changed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
     /// The key file holds the key of another node.
@@ -116,6 +118,8 @@ pub enum ReloadError {
     #[error("nothing was changed")]
     Tags(#[from] rumormill_state::StateError),
 }
+
+rumormill_primitives::readable_debug!(ReloadError);
 
 impl From<ProfileError> for ReloadError {
     fn from(error: ProfileError) -> Self {

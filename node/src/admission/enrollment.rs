@@ -42,7 +42,7 @@ pub struct Setup {
 }
 
 /// Why a state directory was not filled or reset. It is as it was, unless the variant says otherwise.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SetupError {
     /// No node could start with the addresses of the [`Setup`].
@@ -87,7 +87,8 @@ pub enum SetupError {
     },
     /// The node could not listen at an address of the [`Setup`]. The invitation was not used.
     #[error(
-        "the invitation was not used; choose another --listen, since the node cannot listen at {addr}"
+        "the invitation was not used; choose another --listen, since the node cannot listen at {}",
+        .addr.redacted()
     )]
     Listen {
         /// The address.
@@ -137,6 +138,8 @@ pub enum SetupError {
         why: Denied,
     },
 }
+
+rumormill_primitives::readable_debug!(SetupError);
 
 /// The key for which a ticket was issued, and the ticket.
 struct Issued {

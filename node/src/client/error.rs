@@ -9,7 +9,7 @@ use crate::join::dial_reason;
 
 /// Why a [`Client`](super::Client) follows no member. `attempts` has the first addresses or members that were
 /// tried, each with what went wrong.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FollowError {
     /// The client was closed.
@@ -47,6 +47,8 @@ pub enum FollowError {
         attempts: Box<str>,
     },
 }
+
+rumormill_primitives::readable_debug!(FollowError);
 
 /// Why one attempt to follow a member has failed.
 #[derive(Debug)]

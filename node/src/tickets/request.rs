@@ -25,7 +25,7 @@ pub(crate) struct Redeem {
 }
 
 /// Why an issuer gives no ticket.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IssueRefusal {
     /// An operator has cancelled the invitation.
@@ -57,6 +57,8 @@ pub enum IssueRefusal {
     #[error("the invitation was used before, and works only once; run `rumormill invite` again")]
     Used = 5,
 }
+
+rumormill_primitives::readable_debug!(IssueRefusal);
 
 impl TicketRequest {
     pub(crate) fn encode(&self) -> Vec<u8> {

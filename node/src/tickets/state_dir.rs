@@ -18,7 +18,7 @@ use rumormill_transport_api::excerpt;
 pub struct StateDir(PathBuf);
 
 /// Why a state directory cannot be used. Each of its files is whole.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StateError {
     /// A file could not be read or written.
@@ -43,6 +43,8 @@ pub enum StateError {
         found: Box<str>,
     },
 }
+
+rumormill_primitives::readable_debug!(StateError);
 
 impl StateDir {
     /// Names a directory, which need not exist yet.

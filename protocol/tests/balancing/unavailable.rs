@@ -153,7 +153,7 @@ async fn the_type_of_an_error_decides_and_not_its_debug_text() {
             assert_eq!(error.kind(), cause.and(Some(ErrorKind::Unavailable)));
             let text = format!("{error:?}");
             assert!(
-                text.contains(cause.unwrap_or("Failed")) && !text.contains("password"),
+                text.contains(cause.unwrap_or("the handler failed")) && !text.contains("password"),
                 "{text}"
             );
         }

@@ -48,12 +48,7 @@ impl fmt::Display for TransportCheckError {
     }
 }
 
-// A failed test prints this form.
-impl fmt::Debug for TransportCheckError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
+rumormill_primitives::readable_debug!(TransportCheckError);
 
 impl Error for TransportCheckError {}
 

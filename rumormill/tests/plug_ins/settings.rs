@@ -2,7 +2,7 @@
 
 use rumormill::{
     Admission, Node, NodeBuilder, Secret,
-    endpoint::DialPolicy,
+    endpoint::{DialDenied, DialPolicy},
     transport::{AddrInfo, Caps, HostPort, with_causes},
 };
 use rumormill_testkit::Warnings;
@@ -19,24 +19,33 @@ fn reach_judges_each_host_in_an_address() {
     let policy =
         DialPolicy { networks: vec!["10.0.0.0/8".parse().unwrap()], ..DialPolicy::default() };
     let rows: &[(Describe, _, _)] = &[
-        (key_with_hosts, "key", "Ok"),
-        (key_with_hosts, "key@10.0.0.1:1@10.0.0.2:1", "Ok"),
-        (key_with_hosts, "key@169.254.169.254:80", "Err(Denied"),
-        (key_with_hosts, "key@10.0.0.1:1@[::ffff:169.254.169.254]:80", "Err(Denied"),
-        (key_with_hosts, "key@10.0.0.1:1@127.0.0.1:1", "Err(Loopback"),
-        (key_with_hosts, "key@192.0.2.1:1@10.0.0.1:1", "Err(Network"),
-        (key_with_hosts, "key@10.0.0.1:0", "Err(Malformed"),
-        (key_with_hosts, "key@", "Err(Malformed"),
-        (key_with_hosts, "key?alpn=other", "Err(Options"),
-        (host_behind_proxy, "node.invalid:1", "Err(Name"),
-        (only_names, "169.254.169.254", "Err(Denied"),
-        (only_names, "[fd00:ec2::254]", "Err(Denied"),
-        (AddrInfo::from_host_port, "key@10.0.0.1:1", "Err(Malformed"),
+        (key_with_hosts, "key", None),
+        (key_with_hosts, "key@10.0.0.1:1@10.0.0.2:1", None),
+        (key_with_hosts, "key@169.254.169.254:80", Some("Denied")),
+        (key_with_hosts, "key@10.0.0.1:1@[::ffff:169.254.169.254]:80", Some("Denied")),
+        (key_with_hosts, "key@10.0.0.1:1@127.0.0.1:1", Some("Loopback")),
+        (key_with_hosts, "key@192.0.2.1:1@10.0.0.1:1", Some("Network")),
+        (key_with_hosts, "key@10.0.0.1:0", Some("Malformed")),
+        (key_with_hosts, "key@", Some("Malformed")),
+        (key_with_hosts, "key?alpn=other", Some("Options")),
+        (host_behind_proxy, "node.invalid:1", Some("Name")),
+        (only_names, "169.254.169.254", Some("Denied")),
+        (only_names, "[fd00:ec2::254]", Some("Denied")),
+        (AddrInfo::from_host_port, "key@10.0.0.1:1", Some("Malformed")),
     ];
     for &(describe, rest, expected) in rows {
         let addr = format!("own://{rest}").parse().unwrap();
-        let checked = format!("{:?}", policy.check(&addr, &PlugIn::new(Caps::STREAM, describe)));
-        assert!(checked.starts_with(expected), "{rest}: {checked}");
+        let checked = policy.check(&addr, &PlugIn::new(Caps::STREAM, describe));
+        let variant = checked.as_ref().err().map(|denied| match denied {
+            DialDenied::Denied { .. } => "Denied",
+            DialDenied::Loopback { .. } => "Loopback",
+            DialDenied::Malformed { .. } => "Malformed",
+            DialDenied::Name => "Name",
+            DialDenied::Network { .. } => "Network",
+            DialDenied::Options => "Options",
+            _ => "another",
+        });
+        assert_eq!(variant, expected, "{rest}: {checked:?}");
     }
 }
 

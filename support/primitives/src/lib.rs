@@ -6,6 +6,7 @@ mod histogram;
 mod log_limiter;
 mod rate;
 
+mod error_text;
 mod json_line;
 pub mod quantity;
 mod suggest;
@@ -20,6 +21,7 @@ pub mod sync;
 pub mod task;
 
 pub use backoff::backoff_delay;
+pub use error_text::with_causes;
 pub use histogram::Histogram;
 pub use json_line::json_line;
 pub use log_limiter::{LogLimiter, Unlogged};

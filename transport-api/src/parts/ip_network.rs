@@ -23,7 +23,7 @@ use crate::excerpt;
 pub struct IpNetwork(IpNet);
 
 /// Why a text or an address is not a valid [`IpNetwork`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IpNetworkError {
     /// The address has bits set after the prefix.
@@ -53,6 +53,8 @@ pub enum IpNetworkError {
         max: u8,
     },
 }
+
+rumormill_primitives::readable_debug!(IpNetworkError);
 
 impl IpNetwork {
     /// Creates the network of all addresses whose first `prefix` bits are those of `addr`. The

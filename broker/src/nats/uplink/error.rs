@@ -7,7 +7,7 @@ use rumormill_transport_api::{Error, excerpt};
 use crate::nats::op::ParseError;
 
 /// Why [`Broker::attach`](crate::Broker::attach) has failed. The broker goes on as before.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum AttachError {
     /// The broker has an uplink already.
@@ -20,6 +20,8 @@ pub enum AttachError {
     #[error("the broker has stopped")]
     Stopped,
 }
+
+rumormill_primitives::readable_debug!(AttachError);
 
 /// Why an attempt has failed, or a conn has ended. The text is for the log, and names the cure.
 #[derive(Debug, thiserror::Error)]

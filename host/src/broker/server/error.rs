@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Why a broker did not start. Nothing is left open.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// The configured path of the Unix socket is not a valid address.
@@ -42,6 +42,8 @@ pub enum StartError {
     Uplink(#[from] rumormill_broker::nats::AttachError),
 }
 
+rumormill_primitives::readable_debug!(StartError);
+
 impl From<HostError> for StartError {
     fn from(error: HostError) -> Self {
         match error {
@@ -61,7 +63,7 @@ impl From<RegistryError> for StartError {
 }
 
 /// Why a running broker did not reload its configuration. No key has changed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
     /// The broker refused its topics or limits.
@@ -74,3 +76,5 @@ pub enum ReloadError {
     #[error("nothing was changed: the broker stops")]
     Over,
 }
+
+rumormill_primitives::readable_debug!(ReloadError);

@@ -16,7 +16,7 @@ use crate::tickets::{
 };
 
 /// Why a node makes no invitation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InviteError {
     /// The node has no address at which a new one could reach it.
@@ -36,8 +36,10 @@ pub enum InviteError {
     Secret = 2,
 }
 
+rumormill_primitives::readable_debug!(InviteError);
+
 /// Why an invitation was not cancelled.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum CancelError {
     /// The node does not have the key of an issuer, so none of its invitations works.
@@ -61,6 +63,8 @@ pub enum CancelError {
         name: Box<str>,
     },
 }
+
+rumormill_primitives::readable_debug!(CancelError);
 
 impl Admitter {
     /// Returns an invitation that leads to these addresses of this node.

@@ -39,7 +39,7 @@ pub struct Removal {
 }
 
 /// Why a member was not removed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum RemoveError {
     /// The nodes keep no more revocations.
@@ -75,6 +75,8 @@ pub enum RemoveError {
     )]
     NoTickets,
 }
+
+rumormill_primitives::readable_debug!(RemoveError);
 
 impl Context {
     /// Revokes the key of a member, saves that, and tells the live members.
