@@ -8,6 +8,7 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     task::Poll,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -22,7 +23,7 @@ use rumormill_primitives::{
 };
 use rumormill_transport_api::NodeId;
 use tokio::time::Instant;
-use tracing::{Instrument, info_span, warn};
+use tracing::{Instrument, debug, info_span, warn};
 
 use crate::{
     called::Called,
@@ -36,8 +37,8 @@ use crate::{
     stats::Stats,
     stream::{
         Stream,
-        driver::Opening,
-        slots::{HandlerSlot, Slots},
+        driver::{Driver, Opening},
+        slots::{HandlerSlot, Limit, Place, Resets, Slots},
         table::StreamTable,
     },
     tasks::{Tasks, TrackedStream},
@@ -89,11 +90,20 @@ pub(crate) enum Handler {
     Streams(Arc<Slots>, StreamHandler),
 }
 
-/// A stream for which there is room.
+/// A stream for which there is room, or will be soon.
 struct Admitted {
     id: u64,
     link: Link,
-    slot: Arc<HandlerSlot>,
+    place: Place,
+    tracked: Option<Arc<TrackedStream>>,
+}
+
+/// A stream that is in the table, and has no handler yet.
+struct Unhandled {
+    from: Origin,
+    served: Arc<Served>,
+    driver: Arc<Driver>,
+    metadata: Metadata,
     tracked: Option<Arc<TrackedStream>>,
 }
 
@@ -252,9 +262,8 @@ impl Dispatcher {
         let may_queue = !request.metadata.pop_flag(NO_QUEUE);
         let name = str::from_utf8(&request.name).unwrap_or_default();
         let served = self.served.read().get(name).cloned();
-        let served = served.as_deref();
-        let reply = match (request.kind, served) {
-            (RequestKind::Open, _) => return self.open(from, served, request, reply_to),
+        let reply = match (request.kind, served.as_deref()) {
+            (RequestKind::Open, _) => return self.open(from, served.as_ref(), request, reply_to),
             (RequestKind::Call, Some(served @ Served { handler: Handler::Calls(service), .. })) => {
                 let Some(refusal) =
                     self.refusal(served, from.node, request.encoding, &request.metadata)
@@ -327,18 +336,26 @@ impl Dispatcher {
     }
 
     /// Handles a request to open a stream. A repetition gets the same reply, whatever has changed meanwhile.
-    fn open(&self, from: Origin, served: Option<&Served>, request: Request, reply_to: ReplyTo) {
-        let Request { body, metadata, encoding, .. } = request;
+    fn open(
+        &self,
+        from: Origin,
+        served: Option<&Arc<Served>>,
+        request: Request,
+        reply_to: ReplyTo,
+    ) {
+        let Request { body, metadata, encoding, timeout, .. } = request;
         let id = body[..].try_into().map(u64::from_be_bytes).ok().filter(|id| id % 2 == 1);
         match id.and_then(|id| self.streams.earlier_reply(from.node, id)) {
             Some(Poll::Ready(reply)) => return reply_to.send_now(reply),
             Some(Poll::Pending) => return,
             None => (),
         }
-        let refusal = match served {
-            Some(served @ Served { handler: Handler::Streams(slots, _), .. }) => {
+        let refusal = match served.map(|served| (served, &served.handler)) {
+            Some((served, Handler::Streams(slots, _))) => {
                 let refusal = match self.admit(from, served, id, encoding, &metadata, slots) {
-                    Ok(admitted) => return self.accept(from, served, admitted, metadata, reply_to),
+                    Ok(admitted) => {
+                        return self.accept(from, served, admitted, metadata, timeout, reply_to);
+                    }
                     Err(refusal) => refusal,
                 };
                 slots.count(Status::of_reply(&refusal).expect("invariant: a reply has a status"));
@@ -371,28 +388,59 @@ impl Dispatcher {
         let Ok(link) = self.link(from.node) else {
             return Err(Status::Busy.with_body(b"it has just dropped this node; try again"));
         };
-        let Some(slot) = slots.take(from, id, metadata).map(Arc::new) else {
-            return Err(Status::Busy.with_body(
-                b"it is busy: it has as many streams as the concurrency of the protocol allows",
-            ));
-        };
-        Ok(Admitted { id, link: link.for_protocol(&served.name), slot, tracked })
+        let is_old = matches!(&link, Link::Remote(sender) if sender.lacks(Features::MARKED_CODEC));
+        let resets = if is_old { Resets::Late } else { Resets::BeforeNextOpen };
+        let place =
+            slots.take(from, resets).map_err(|limit| served.refuse_at(limit, slots, from.node))?;
+        Ok(Admitted { id, link: link.for_protocol(&served.name), place, tracked })
     }
 
-    /// Adds a stream, and starts its handler, which ends at the latest with the node.
+    /// Adds a stream, and starts its handler once it has a slot. Its opener waits for `timeout`.
     fn accept(
         &self,
         from: Origin,
-        served: &Served,
-        Admitted { id, link, slot, tracked }: Admitted,
+        served: &Arc<Served>,
+        Admitted { id, link, place, tracked }: Admitted,
         metadata: Metadata,
+        timeout: Duration,
         reply_to: ReplyTo,
     ) {
-        let Handler::Streams(slots, handler) = &served.handler else { return };
         // If a repetition has arrived at the same moment, that one gets the reply.
         let Some(driver) = self.streams.add(from.node, id, link, Opening::Awaited(reply_to)) else {
             return;
         };
+        let stream = Unhandled { from, served: served.clone(), driver, metadata, tracked };
+        let awaited = match place {
+            Place::Taken(slot) => return self.handle(stream, slot),
+            Place::Awaited(awaited) => awaited,
+        };
+        debug!(protocol = &*served.name, from = %from.node, "an open waits for a stream that is ending");
+        let this = self.this.clone();
+        self.tasks.spawn(async move {
+            // A refusal has to arrive in time. After a timeout, the opener could not know that no handler has run.
+            let slot = awaited.wait(timeout / 2).await;
+            let Some(this) = this.upgrade().filter(|this| !this.tasks.is_closed()) else { return };
+            match slot {
+                Ok(slot) => this.handle(stream, slot),
+                Err(limit) => this.refuse(&stream, limit),
+            }
+        });
+    }
+
+    /// Refuses a stream that has waited for a slot in vain.
+    fn refuse(&self, Unhandled { from, served, driver, .. }: &Unhandled, limit: Limit) {
+        let Handler::Streams(slots, _) = &served.handler else { return };
+        slots.count(Status::Busy);
+        driver.reply_to_open(served.refuse_at(limit, slots, from.node));
+        self.streams.remove(from.node, driver.id());
+    }
+
+    /// Starts the handler of a stream, which ends at the latest with the node.
+    fn handle(&self, stream: Unhandled, slot: HandlerSlot) {
+        let Unhandled { from, served, driver, metadata, tracked } = stream;
+        let Handler::Streams(slots, handler) = &served.handler else { return };
+        let id = driver.id();
+        let slot = Arc::new(slot);
         slots.count(Status::Ok);
         let name = &*served.name;
         let span =
@@ -443,6 +491,16 @@ impl Dispatcher {
 }
 
 impl Served {
+    /// Returns the reply to a stream that would exceed a limit. The first one at each limit is logged.
+    fn refuse_at(&self, limit: Limit, slots: &Slots, caller: NodeId) -> Bytes {
+        let protocol = &*self.name;
+        // No program sets the limits of rumormill's own protocols.
+        if !protocol.starts_with(RESERVED) && slots.is_first_refusal(limit) {
+            warn!(protocol, %caller, "refused a stream: {limit}");
+        }
+        Status::Busy.with_body(format!("it is busy: {limit}").as_bytes())
+    }
+
     fn allows(&self, node: NodeId) -> bool {
         let ask = |allow: &Allow| catch_unwind(AssertUnwindSafe(|| allow(node))).unwrap_or(false);
         self.allow.as_ref().is_none_or(ask)

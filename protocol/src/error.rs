@@ -42,8 +42,8 @@ rumormill_primitives::readable_debug!(Error);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The call would wait too long for a handler or for the link, the protocol has as many streams as it may,
-    /// or its node is [leaving](Error::is_leaving). The [reason](Error::reason) says which queue was full, and at
+    /// The call would wait too long for a handler or for the link, the protocol or this node has as many streams there
+    /// as it may, or its node is [leaving](Error::is_leaving). The [reason](Error::reason) says which limit was reached, and at
     /// which node. The handler has not run.
     #[error("it is busy; try again later, or try another node")]
     Busy,

@@ -37,7 +37,7 @@ pub(crate) struct Origin {
 }
 
 /// Names a handler in its table. It names no other one later.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
     index: usize,
     serial: u64,
@@ -152,7 +152,7 @@ impl Handlers {
         true
     }
 
-    /// Adds the handler of the request or stream `id`.
+    /// Adds the handler of the request `id`.
     pub(crate) fn add(&mut self, origin: Origin, id: u64) -> Key {
         self.last_serial += 1;
         self.attended += 1;

@@ -128,7 +128,8 @@ impl Protocol {
 
     /// Sets how many handlers run at a time, or how many streams are open; 256 by default, and at least
     /// one. Further calls are queued, and further streams get [`Busy`](crate::ErrorKind::Busy). One node
-    /// gets at most three quarters of the streams.
+    /// gets at most three quarters of the streams. A stream counts until its handler has returned. If one is just
+    /// ending, a further one waits up to a second for its place.
     ///
     /// A handler whose caller has gone counts only for that caller, so it keeps no other member out. Up to
     /// twice as many handlers then run. Beyond that, the one that has been without a caller for longest is

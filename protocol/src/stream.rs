@@ -39,8 +39,9 @@ use crate::{
 /// at most 64 MiB for one member, and 256 MiB for the node. Streams keep only so much in flight that a call to
 /// the same member waits for about one more round trip. While nothing else is sent, they may queue 2 ms.
 ///
-/// `shutdown` ends the writing direction, and returns once the other node has all bytes. A stream that
-/// is dropped before is reset, so a reader gets the end of the stream only if it is complete. Errors
+/// `shutdown` ends the writing direction, and returns once the other node has all bytes. It also succeeds if the
+/// other side has got them, and has already shut down and dropped its end. A stream that
+/// is dropped before its `shutdown` is reset, so a reader gets the end of the stream only if it is complete. Errors
 /// are [`io::Error`]s that wrap an [`Error`].
 ///
 /// Bytes that were written before a `flush` arrive before that reset: the reader gets them, and then
@@ -73,6 +74,7 @@ impl Stream {
         driver.state.lock().is_tracked = tracked.is_some();
         let running = driver.clone();
         let held = slot.as_ref().map(|slot| slot.0.clone());
+        held.iter().for_each(|slot| slot.on_started(driver.clone(), &metadata));
         dispatcher.tasks.spawn(async move {
             running.run(peer.session).await;
             if running.is_lingering() {
@@ -80,8 +82,11 @@ impl Stream {
                 debug!(peer = %peer.node, ?error, "a dropped stream has ended before its bytes were acked");
                 table.count_abandoned();
             }
-            if let Some(slot) = held.filter(|_| running.has_failed()) {
-                slot.orphan();
+            if let Some(slot) = held {
+                slot.on_ended();
+                if running.has_failed() {
+                    slot.orphan();
+                }
             }
             table.remove(peer.node, running.id());
             drop(tracked);
@@ -260,7 +265,7 @@ impl AsyncWrite for Stream {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut state = self.driver.state.lock();
-        if state.send.is_done() {
+        if state.send.is_done() || state.is_closed_by_peer() {
             return Poll::Ready(Ok(()));
         }
         if let Some(kind) = state.error {
@@ -277,7 +282,14 @@ impl Drop for Stream {
     fn drop(&mut self) {
         // A handler that has not decided may have had an effect, so its opener must not try another member.
         self.driver.reply_to_open(Status::Ok.encode());
-        self.driver.state.lock().is_dropped = true;
+        let mut state = self.driver.state.lock();
+        state.is_dropped = true;
+        let is_over = state.is_over();
+        drop(state);
+        // The stream's task would send the last message only after the program has opened its next stream.
+        if is_over {
+            self.driver.send_last();
+        }
         self.driver.control.notify_one();
     }
 }

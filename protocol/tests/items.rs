@@ -8,12 +8,15 @@ use std::{
     },
 };
 
-use rumormill_protocol::{CallError, Codec, ErrorKind, ItemSender, Items, Protocol, StreamCall};
+use rumormill_protocol::{
+    CallError, Codec, ErrorKind, ItemSender, Items, Protocol, Protocols, StreamCall,
+};
 use rumormill_transport_mem::Link;
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::mpsc,
+    task::JoinSet,
     time::timeout,
 };
 
@@ -232,4 +235,25 @@ async fn nested_calls_inherit_the_metadata_and_keep_their_own_timeout() {
     let call = a.protocols.call_stream(b.id, Lines { count: 0, len: 0, then: Then::Succeed });
     let mut items = call.metadata("tenant", "acme").await.unwrap();
     assert_eq!(items.next().await.unwrap().unwrap().1, "Some(\"acme\") 10s");
+}
+
+#[tokio::test(start_paused = true)]
+async fn workers_with_one_call_at_a_time_can_use_the_whole_share() {
+    let (a, b) = pair(&network(), "stream").await;
+    serve(&b);
+    for reads_all in [true, false] {
+        let worker = |protocols: Protocols| async move {
+            for _ in 0..5 {
+                let then = if reads_all { Then::Succeed } else { Then::Wait };
+                let call = protocols.call_stream(b.id, Lines { count: 1, len: 1, then });
+                let mut items = call.await.unwrap();
+                items.next().await.unwrap().unwrap();
+                if reads_all {
+                    assert_eq!(items.next().await, None);
+                }
+            }
+        };
+        let workers: JoinSet<_> = (0..192).map(|_| worker(a.protocols.clone())).collect();
+        workers.join_all().await;
+    }
 }

@@ -19,6 +19,7 @@ mod overload;
 mod queries;
 mod refusals;
 mod sessions;
+mod stream_limit;
 mod streams;
 mod tasks;
 #[cfg(feature = "typed")]

@@ -265,3 +265,34 @@ async fn idle_streams_give_their_windows_back() {
         pause(3 * SECOND).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_succeeds_if_the_peer_has_got_all_bytes_and_has_closed() {
+    let (a, b) = pair(&network(), "stream").await;
+    // The end may also be under way when the peer closes.
+    for (opener, delay) in [(&a, Duration::ZERO), (&a, SECOND), (&b, SECOND)] {
+        let (mut client, mut server) = open(opener, &b).await;
+        server.write_all(b"hello").await.unwrap();
+        client.read_exact(&mut [0; 5]).await.unwrap();
+        client.shutdown().await.unwrap();
+        drop(client);
+        pause(delay).await;
+        assert_eq!(server.read(&mut [0]).await.unwrap(), 0);
+        server.shutdown().await.unwrap();
+        server.write_all(b"late").await.unwrap_err();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_fails_if_the_peer_lacks_bytes_or_has_not_closed() {
+    let (a, b) = pair(&network(), "stream").await;
+    let (mut client, mut server) = open(&a, &b).await;
+    client.shutdown().await.unwrap();
+    drop(client);
+    server.write_all(b"late").await.unwrap();
+    assert_eq!(kind(&server.shutdown().await.unwrap_err()), ErrorKind::Reset);
+
+    let (client, mut server) = open(&a, &b).await;
+    drop(client);
+    assert_eq!(kind(&server.shutdown().await.unwrap_err()), ErrorKind::Reset);
+}

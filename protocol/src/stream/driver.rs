@@ -4,7 +4,15 @@
 //! reset, since a reset could overtake a lost piece. The writer never gets ahead of the peer's window, so that
 //! window bounds these bytes, and their ack does not wait for the reader.
 
-use std::{pin::pin, sync::Arc, task::Waker, time::Duration};
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::Waker,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_endpoint::{SendError, named::NamedKind};
@@ -39,6 +47,7 @@ pub(crate) struct Driver {
     pub(super) data: Notify,
     /// Wakes those that wait for the end of the stream.
     ended: Notify,
+    has_sent_last: AtomicBool,
 }
 
 /// The reply to the request that opens a stream.
@@ -109,6 +118,7 @@ impl Driver {
             control: Notify::new(),
             data: Notify::new(),
             ended: Notify::new(),
+            has_sent_last: AtomicBool::new(false),
         }
     }
 
@@ -159,6 +169,17 @@ impl Driver {
     pub(crate) fn is_lingering(&self) -> bool {
         let state = self.state.lock();
         state.is_tracked && state.is_dropped && !state.send.is_delivered()
+    }
+
+    /// Returns since when the stream is over, or this side has ended it and waits only for the last ack.
+    pub(super) fn ending_since(&self, now: Instant) -> Option<Instant> {
+        let state = self.state.lock();
+        if state.is_over() {
+            return Some(now);
+        }
+        let has_ended = state.is_dropped || state.send.is_shut_down();
+        (has_ended && !state.send.is_done() && state.send.unsent_len() == 0)
+            .then_some(state.advanced_at)
     }
 
     /// Waits until the stream is over. Cancel-safe.
@@ -275,6 +296,13 @@ impl Driver {
             Message::Ack { stream, ack }
         } else {
             Message::Reset { stream, received: ack.received }
+        }
+    }
+
+    /// Sends the last message, unless it was sent.
+    pub(super) fn send_last(&self) {
+        if !self.has_sent_last.swap(true, Relaxed) {
+            self.send(&self.last_message());
         }
     }
 
@@ -419,7 +447,12 @@ impl State {
         self.error.is_none() && self.send.has_next()
     }
 
-    fn is_over(&self) -> bool {
+    /// Whether the peer has all bytes, has ended its own direction, and has then dropped the stream.
+    pub(super) fn is_closed_by_peer(&self) -> bool {
+        self.error == Some(ErrorKind::Reset) && self.recv.is_complete() && self.send.is_acked()
+    }
+
+    pub(super) fn is_over(&self) -> bool {
         self.error.is_some()
             || (self.send.is_done() && self.recv.is_complete())
             || (self.is_dropped && self.send.is_delivered())

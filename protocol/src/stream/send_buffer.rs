@@ -143,6 +143,11 @@ impl SendBuffer {
         self.is_shut_down
     }
 
+    /// Whether the peer has all bytes that were written.
+    pub(crate) fn is_acked(&self) -> bool {
+        self.acked >= self.written
+    }
+
     /// Whether the peer has all bytes and the end.
     pub(crate) fn is_done(&self) -> bool {
         self.acked > self.written

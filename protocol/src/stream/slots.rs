@@ -1,10 +1,18 @@
 //! The limit of the streams that one protocol accepts.
+//!
+//! A stream ends at its opener first. The next open of that node can arrive before the last ack, or before the
+//! handler has had its turn to return. So an open that finds no room waits for the slot of a stream that is ending.
+//! The limit itself is never exceeded, and no more opens wait than streams are ending.
 
-use std::{ops::Deref, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, mem::take, ops::Deref, sync::Arc, time::Duration};
 
-use rumormill_primitives::sync::Mutex;
-use tokio::time::Instant;
+use rumormill_primitives::sync::{Mutex, MutexGuard};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
 
+use super::driver::Driver;
 use crate::{
     caller::{HandlerId, Registration, WeakProtocol},
     handlers::{Cancellation, Handlers, Key, Origin},
@@ -19,11 +27,16 @@ pub(crate) struct Slots {
     registration: Registration,
     pub(crate) tasks: Arc<Tasks>,
     cancellation: Cancellation,
-    state: Mutex<(Handlers, ProtocolStats)>,
+    concurrency: usize,
+    state: Mutex<State>,
 }
 
 /// Counts a stream until it is dropped.
-pub(crate) struct Slot(Arc<Slots>, Key);
+pub(crate) struct Slot {
+    slots: Arc<Slots>,
+    key: Key,
+    from: Origin,
+}
 
 /// The slot of a stream, as its handler and its handle share it.
 ///
@@ -31,70 +44,203 @@ pub(crate) struct Slot(Arc<Slots>, Key);
 /// out, and the number of its streams is still bounded.
 pub(crate) struct HandlerSlot(pub(super) Arc<Slot>);
 
+/// What an open gets unless it is refused at once.
+pub(crate) enum Place {
+    Taken(HandlerSlot),
+    Awaited(AwaitedSlot),
+}
+
+/// A slot that is about to become free.
+pub(crate) struct AwaitedSlot {
+    granted: oneshot::Receiver<HandlerSlot>,
+    limit: Limit,
+    timeout: Duration,
+}
+
+/// When the opener of a stream sends the reset of one that it has dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resets {
+    BeforeNextOpen,
+    /// As version 0.12 does. Any of its streams may be about to end.
+    Late,
+}
+
+/// The limit that a stream would exceed, with the concurrency of its protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Limit {
+    Concurrency(usize),
+    Orphans(usize),
+    Share(usize),
+}
+
+struct State {
+    handlers: Handlers,
+    stats: ProtocolStats,
+    streams: BTreeMap<Key, (Origin, Progress)>,
+    /// The opens that wait for a slot, the oldest first.
+    waiting: Vec<(Origin, oneshot::Sender<HandlerSlot>)>,
+    logged: Vec<Limit>,
+}
+
+enum Progress {
+    Open(Arc<Driver>),
+    /// The stream has ended at this time, and its handler has not returned yet.
+    Ended(Instant),
+}
+
 impl Slots {
     pub(crate) fn new(max: usize, cancellation: Cancellation, tasks: Arc<Tasks>) -> Arc<Self> {
-        let handlers = Handlers::new(max, max - max / 4, MIN_ORPHAN_TIME);
+        let state = Mutex::new(State {
+            handlers: Handlers::new(max, share(max), MIN_ORPHAN_TIME),
+            stats: ProtocolStats::default(),
+            streams: BTreeMap::new(),
+            waiting: Vec::new(),
+            logged: Vec::new(),
+        });
         Arc::new_cyclic(|this| Self {
             registration: Registration::new(WeakProtocol::Streams(this.clone())),
             tasks,
             cancellation,
-            state: Mutex::new((handlers, ProtocolStats::default())),
+            concurrency: max,
+            state,
         })
     }
 
     pub(crate) fn with_handlers<T>(&self, access: impl FnOnce(&mut Handlers) -> T) -> T {
-        access(&mut self.state.lock().0)
+        access(&mut self.state.lock().handlers)
     }
 
-    pub(crate) fn take(
-        self: &Arc<Self>,
-        from: Origin,
-        id: u64,
-        metadata: &Metadata,
-    ) -> Option<HandlerSlot> {
-        let (handlers, _) = &mut *self.state.lock();
+    /// Takes a slot, or a place among the opens that wait for one.
+    pub(crate) fn take(self: &Arc<Self>, from: Origin, resets: Resets) -> Result<Place, Limit> {
+        let mut state = self.state.lock();
         let now = Instant::now();
-        let has_room = handlers.has_room_for_stream(from, now) && handlers.make_room(now);
-        let key = has_room.then(|| handlers.add(from, id))?;
-        handlers.metadata(key)?.clone_from(metadata);
-        Some(HandlerSlot(Arc::new(Slot(self.clone(), key))))
+        let limit = match self.try_take(&mut state.handlers, from, now) {
+            Ok(slot) => return Ok(Place::Taken(slot)),
+            Err(limit) => limit,
+        };
+        state.waiting.retain(|(_, waiter)| !waiter.is_closed());
+        let competes = |other: &Origin| !matches!(limit, Limit::Share(_)) || *other == from;
+        let ahead = state.waiting.iter().filter(|(other, _)| competes(other)).count();
+        let streams = || state.streams.values().filter(|(other, _)| competes(other));
+        let timeout = if streams().filter(|(_, stream)| stream.is_ending(now)).count() > ahead {
+            ENDING_TIMEOUT
+        } else if resets == Resets::Late && streams().count() > ahead {
+            LATE_RESET_TIMEOUT
+        } else {
+            return Err(limit);
+        };
+        let (waiter, granted) = oneshot::channel();
+        state.waiting.push((from, waiter));
+        Ok(Place::Awaited(AwaitedSlot { granted, limit, timeout }))
+    }
+
+    /// Returns true for the first refusal at each limit.
+    pub(crate) fn is_first_refusal(&self, limit: Limit) -> bool {
+        let logged = &mut self.state.lock().logged;
+        let is_first = !logged.contains(&limit);
+        if is_first {
+            logged.push(limit);
+        }
+        is_first
     }
 
     pub(crate) fn count(&self, status: Status) {
-        self.state.lock().1.count(status);
+        self.state.lock().stats.count(status);
     }
 
     pub(crate) fn stats(&self) -> ProtocolStats {
-        let (handlers, stats) = &*self.state.lock();
-        ProtocolStats { running: handlers.len(), ..stats.clone() }
+        let state = self.state.lock();
+        ProtocolStats { running: state.handlers.len(), ..state.stats.clone() }
+    }
+
+    fn try_take(
+        self: &Arc<Self>,
+        handlers: &mut Handlers,
+        from: Origin,
+        now: Instant,
+    ) -> Result<HandlerSlot, Limit> {
+        if !handlers.has_room() {
+            Err(Limit::Concurrency(self.concurrency))
+        } else if !handlers.has_room_for_stream(from, now) {
+            Err(Limit::Share(self.concurrency))
+        } else if !handlers.make_room(now) {
+            Err(Limit::Orphans(self.concurrency))
+        } else {
+            // Only calls are looked up by their id.
+            let key = handlers.add(from, 0);
+            Ok(HandlerSlot(Arc::new(Slot { slots: self.clone(), key, from })))
+        }
+    }
+
+    /// Passes the room that has become free to the opens that wait, so that no later one takes it.
+    fn grant(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+        let mut granted = Vec::new();
+        for (from, waiter) in take(&mut state.waiting) {
+            if waiter.is_closed() {
+                continue;
+            }
+            match self.try_take(&mut state.handlers, from, Instant::now()) {
+                Ok(slot) => granted.push((waiter, slot)),
+                Err(_) => state.waiting.push((from, waiter)),
+            }
+        }
+        // A slot whose open has just given up is dropped here, which takes the lock.
+        drop(state);
+        granted.into_iter().for_each(|(waiter, slot)| drop(waiter.send(slot)));
+    }
+}
+
+impl AwaitedSlot {
+    /// Waits for the slot, for `max` at most.
+    pub(crate) async fn wait(self, max: Duration) -> Result<HandlerSlot, Limit> {
+        let granted = timeout(self.timeout.min(max), self.granted).await;
+        granted.ok().and_then(Result::ok).ok_or(self.limit)
     }
 }
 
 impl Slot {
     pub(crate) fn handler(&self) -> HandlerId {
-        self.0.registration.handler(self.1)
+        self.slots.registration.handler(self.key)
     }
 
     pub(crate) fn count(&self, status: Status) {
-        self.0.count(status);
+        self.slots.count(status);
+    }
+
+    /// Notes the stream that has this slot. Its task has to call [`on_ended`](Self::on_ended).
+    pub(super) fn on_started(&self, driver: Arc<Driver>, metadata: &Metadata) {
+        let mut state = self.slots.state.lock();
+        state.streams.insert(self.key, (self.from, Progress::Open(driver)));
+        state.handlers.metadata(self.key).into_iter().for_each(|own| own.clone_from(metadata));
+    }
+
+    pub(super) fn on_ended(&self) {
+        let ended = (self.from, Progress::Ended(Instant::now()));
+        self.slots.state.lock().streams.insert(self.key, ended);
     }
 
     /// Notes that the stream has failed, or that its handler has ended. It then counts only for its own caller.
     pub(crate) fn orphan(&self) {
-        self.0.state.lock().0.orphan(self.1, Instant::now());
+        let mut state = self.slots.state.lock();
+        state.handlers.orphan(self.key, Instant::now());
+        self.slots.grant(state);
     }
 
     /// Waits until the handler has to be dropped, and counts that.
     pub(crate) async fn cancelled(&self) {
-        let phases = self.0.state.lock().0.watch(self.1);
-        self.0.cancellation.due(phases).await;
-        self.0.state.lock().1.cancelled += 1;
+        let phases = self.slots.state.lock().handlers.watch(self.key);
+        self.slots.cancellation.due(phases).await;
+        self.slots.state.lock().stats.cancelled += 1;
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.0.state.lock().0.remove(self.1);
+        let mut state = self.slots.state.lock();
+        state.handlers.remove(self.key);
+        // The driver may hold the last reference to the handlers of the node, so it is dropped without the lock.
+        let _stream = state.streams.remove(&self.key);
+        self.slots.grant(state);
     }
 }
 
@@ -112,6 +258,50 @@ impl Drop for HandlerSlot {
     }
 }
 
+impl fmt::Display for Limit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Concurrency(max) => write!(
+                f,
+                "it has as many streams as the concurrency of the protocol allows, which is {max}"
+            ),
+            Self::Orphans(max) => write!(
+                f,
+                "with those whose streams have ended, it runs twice as many handlers as the protocol's \
+                 concurrency of {max}"
+            ),
+            Self::Share(max) => write!(
+                f,
+                "one member may have {} streams, three quarters of the protocol's concurrency of {max}, and each \
+                 counts until its handler returns",
+                share(max)
+            ),
+        }?;
+        f.write_str("; open fewer at a time, or raise Protocol::concurrency")
+    }
+}
+
+impl Progress {
+    /// Whether the opener may take the stream for ended, and its slot is likely to become free.
+    fn is_ending(&self, now: Instant) -> bool {
+        let since = match self {
+            Self::Open(driver) => driver.ending_since(now),
+            Self::Ended(since) => Some(*since),
+        };
+        since.is_some_and(|since| now.saturating_duration_since(since) < ENDING_TIMEOUT)
+    }
+}
+
+/// Returns how many streams one peer may have.
+fn share(concurrency: usize) -> usize {
+    concurrency - concurrency / 4
+}
+
 /// How long the handler of a failed stream runs before it may be dropped for a new one. Its caller may have
 /// sent all its bytes, and relies on their being handled. Until then, new streams get `Busy`.
 const MIN_ORPHAN_TIME: Duration = Duration::from_secs(10);
+/// How long a stream counts as ending, and an open waits for its slot. That allows for a lost ack. A handler that
+/// takes longer has work of its own, and the open gets `Busy`.
+const ENDING_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long an open waits for a reset that may be right behind it.
+const LATE_RESET_TIMEOUT: Duration = Duration::from_millis(50);

@@ -100,12 +100,11 @@ impl StreamTable {
         if state.ended.len() == MAX_ENDED {
             state.ended.pop_front();
         }
-        let last = driver.last_message();
-        state.ended.push_back((peer, id, last.clone()));
+        state.ended.push_back((peer, id, driver.last_message()));
         drop(state);
         // An opener that still waits for the handler learns of the end as any other does.
         driver.reply_to_open(Status::Ok.encode());
-        driver.send(&last);
+        driver.send_last();
     }
 
     /// Returns the reply to a piece of a stream that is not open.
