@@ -18,8 +18,8 @@ mod state;
 mod value;
 
 pub use action::{
-    Confirmations, Difference, ErrorReply, Invited, LeaveReport, NamedNode, Published, Reloaded,
-    Removed, RumorId, Sent,
+    Confirmations, Difference, ErrorReply, FailedHook, Invited, LeaveReport, NamedNode, Published,
+    Reloaded, Removed, RumorId, Sent,
 };
 pub use admission::{AdmissionRecords, KnownTicket, OpenInvitation, RemovedNode};
 pub use agent::{IncomingCall, MemberList, QueryResult, ReadyMember};

@@ -8,6 +8,7 @@ pub(crate) mod builder;
 mod error;
 mod health;
 mod leave;
+mod leave_hooks;
 mod metrics;
 mod not_ready;
 mod operator;
@@ -61,6 +62,7 @@ pub use crate::metrics::{LastReload, Metrics};
 pub use crate::no_admin::NoAdmin;
 pub use error::{ReloadError, StartError};
 pub use leave::DrainReport;
+pub use leave_hooks::{AlreadyLeaving, FailedHook};
 pub use metrics::metrics_reference;
 pub use not_ready::NotReady;
 pub use operator::Operator;
@@ -133,6 +135,7 @@ struct Inner {
     key: rumormill_identity::SecretKey,
     tokens: watch::Sender<AdminTokens>,
     last_reload: Mutex<Option<LastReload>>,
+    leave_hooks: leave_hooks::LeaveHooks,
     shutdown_report: OnceCell<(ShutdownReport, DrainReport)>,
     has_left: watch::Sender<bool>,
     #[cfg(feature = "admin")]
@@ -182,10 +185,12 @@ impl Node {
     /// Finishes the work that the node has accepted, and leaves the cluster, within the configured
     /// `leave.deadline`. Further calls return the same report.
     ///
-    /// 1. A node that serves protocols becomes [`Draining`](rumormill_state::Readiness::Draining), and serves on
-    ///    until the members know that and have moved its keys, for a third of the deadline at most.
-    /// 2. It refuses further calls and streams with [`Busy`](rumormill_protocol::ErrorKind::Busy), and waits for
-    ///    its queued calls, its handlers and its open streams. A handler that calls this should therefore spawn it.
+    /// 1. A node that serves protocols or has hooks becomes [`Draining`](rumormill_state::Readiness::Draining), and
+    ///    serves on until the members know that and have moved its keys, for a third of the deadline at most.
+    /// 2. It runs the hooks of [`before_leave`](Self::before_leave). Then it refuses further calls and streams with
+    ///    [`Busy`](rumormill_protocol::ErrorKind::Busy), and waits for its queued calls, its handlers and its open
+    ///    streams. A handler that calls this should therefore spawn it. It does not wait for the replies and items
+    ///    of its own calls.
     /// 3. It stops the hosted broker. State, shared values and topics refuse further changes and messages, and
     ///    deliver those that they have accepted. It tells the members, sends queued messages, and closes all
     ///    conns. A quarter of the deadline, at most 5 s, is kept for this.
@@ -202,6 +207,7 @@ impl Node {
     /// # Cancel safety
     /// If the future is dropped, the node has left in part; the next call continues the leave.
     pub async fn leave(&self) -> ShutdownReport {
+        self.end_calling_hook().await;
         let (report, _) = self.0.shutdown_report.get_or_init(|| self.drain_and_leave()).await;
         report.clone()
     }
@@ -734,6 +740,7 @@ impl Node {
     /// Ends the node as dropping all of its handles would.
     #[doc(hidden)]
     pub async fn crash(&self) {
+        self.0.leave_hooks.close();
         self.0.core.crash().await;
     }
 

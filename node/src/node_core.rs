@@ -125,7 +125,7 @@ impl NodeCore {
 
     /// Runs a task until [`stop_tasks`](Self::stop_tasks), or until the node is dropped.
     pub fn spawn(&self, task: Boxed<()>) {
-        self.tasks.lock().spawn(task);
+        self.tasks.lock().spawn_on(task, self.endpoint.runtime());
     }
 
     /// Aborts the tasks that watch addresses, keep the node admitted and serve its clients.

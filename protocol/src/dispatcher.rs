@@ -218,7 +218,7 @@ impl Dispatcher {
 
     /// Counts a stream for a drain, if it is one of the program.
     pub(crate) fn track_stream(&self, name: &str) -> Option<Arc<TrackedStream>> {
-        (!name.starts_with(RESERVED)).then(|| Arc::new(self.tasks.track_stream()))
+        (!name.starts_with(RESERVED)).then(|| Arc::new(self.tasks.track_stream(name)))
     }
 
     pub(crate) fn close(&self) {

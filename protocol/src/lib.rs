@@ -82,6 +82,8 @@ pub use service_client::{Candidate, CandidateSender};
 pub use service_client::{Hedging, ServiceClient};
 pub use stats::{CallStats, ProtocolStats, Stats};
 pub use stream::{Stream, incoming::IncomingStream};
+#[doc(hidden)]
+pub use tasks::UnfinishedWork;
 #[cfg(feature = "tower")]
 pub use tower::{CallRequest, Client};
 #[cfg(feature = "typed")]

@@ -42,6 +42,8 @@ pub struct PendingOpen {
     pub(crate) encoding: Encoding,
     pub(crate) metadata: Result<Metadata, MetadataError>,
     pub(crate) limit: TimeLimit,
+    /// Whether a leave of this node waits for the stream. It does not wait for the items of its own calls.
+    pub(crate) delays_leave: bool,
 }
 
 impl PendingOpen {
@@ -118,7 +120,7 @@ impl PendingOpen {
             .add(to, id, link.clone(), Opening::Accepted)
             .ok_or(ErrorKind::Busy)?;
         let unopened = RemoveOnDrop(dispatcher, to, id);
-        let tracked = dispatcher.track_stream(&self.name);
+        let tracked = self.delays_leave.then(|| dispatcher.track_stream(&self.name)).flatten();
         let mut request = Request::head(RequestKind::Open, self.encoding, self.name.as_bytes(), 8);
         request.extend_from_slice(&(id ^ 1).to_be_bytes());
         let request = Request::with_metadata(&request, metadata);

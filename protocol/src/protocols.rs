@@ -1,9 +1,6 @@
 //! The handle with which a node serves and calls protocols.
 
-use std::{
-    fmt,
-    sync::{Arc, atomic::Ordering::Relaxed},
-};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use rumormill_endpoint::Endpoint;
 use rumormill_transport_api::NodeId;
@@ -20,6 +17,7 @@ use crate::{
     query::Query,
     service_client::Destination,
     stats::Stats,
+    tasks::UnfinishedWork,
     time_limit::TimeLimit,
     wire::Encoding,
 };
@@ -106,6 +104,7 @@ impl Protocols {
             encoding: Encoding::Unstated,
             metadata,
             limit: TimeLimit::default(),
+            delays_leave: true,
         }
     }
 
@@ -180,9 +179,16 @@ impl Protocols {
         self.0.cancel_calls();
     }
 
-    /// The queued calls that the drain has refused.
-    pub fn refused_calls(&self) -> usize {
-        self.0.tasks.refused_calls.load(Relaxed)
+    /// The protocols that have unfinished calls or streams, or whose queued calls the drain has refused.
+    pub fn unfinished_work(&self) -> BTreeMap<Box<str>, UnfinishedWork> {
+        let mut work = self.0.tasks.work();
+        for service in self.0.services() {
+            let calls = service.unfinished();
+            if calls > 0 {
+                work.entry(service.name.clone()).or_default().calls += calls;
+            }
+        }
+        work
     }
 
     /// The calls that this node has accepted, and whose reply it has not queued yet.
@@ -190,9 +196,10 @@ impl Protocols {
         self.0.services().iter().map(|service| service.unfinished()).sum()
     }
 
-    /// The streams that are open or whose handler runs, whichever node has opened them.
+    /// The streams that are open or whose handler runs, whichever node has opened them, without the items that this
+    /// node reads.
     pub fn unfinished_streams(&self) -> usize {
-        self.0.tasks.streams()
+        self.0.tasks.work().values().map(|work| work.streams).sum()
     }
 }
 

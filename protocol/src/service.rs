@@ -5,13 +5,7 @@ mod queue;
 pub(crate) mod task;
 mod turns;
 
-use std::{
-    collections::BTreeMap,
-    iter::from_fn,
-    ops::Range,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{collections::BTreeMap, iter::from_fn, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_compression::Compression;
@@ -43,7 +37,7 @@ pub(crate) type CallHandler = Box<dyn Fn(Caller, Bytes) -> Boxed<Bytes> + Send +
 /// A protocol of calls that is served.
 pub(crate) struct Service {
     registration: Registration,
-    name: Box<str>,
+    pub(crate) name: Box<str>,
     handler: CallHandler,
     limits: Limits,
     pub(crate) tasks: Arc<Tasks>,
@@ -285,7 +279,7 @@ impl Service {
     fn refuse_queued_in(&self, mut state: MutexGuard<'_, State>) {
         let jobs: Vec<_> =
             from_fn(|| state.queue.pop(|_| true, |_| Duration::ZERO, Instant::now())).collect();
-        self.tasks.refused_calls.fetch_add(jobs.len(), Relaxed);
+        self.tasks.count_refused(&self.name, jobs.len());
         Self::refuse_with(state, jobs, &Status::Busy.with_body(LEAVING));
         self.tasks.on_idle();
     }

@@ -1,8 +1,11 @@
 //! The tasks of a node's protocols: where they run, when they end, and which of them a leave waits for.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst},
+    },
 };
 
 use rumormill_primitives::sync::Mutex;
@@ -26,19 +29,31 @@ pub(crate) struct Tasks {
     on_drain: Notify,
     /// When a drain stops waiting.
     drain_end: Mutex<Option<Instant>>,
-    /// The queued calls that a drain has refused, since it has no time left for them.
-    pub(crate) refused_calls: AtomicUsize,
-    /// The streams of the program that are open, or whose handler runs.
-    streams: AtomicUsize,
-    /// Those of them for which a drain waits.
+    /// The streams and the refused calls of those protocols of the program that have any.
+    work: Mutex<BTreeMap<Box<str>, UnfinishedWork>>,
+    /// The streams for which a drain waits.
     awaited_streams: AtomicUsize,
     /// Notified during a drain, when there may be nothing left to wait for.
     pub(crate) idle: Notify,
 }
 
+/// What a protocol would lose if its node closed now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct UnfinishedWork {
+    /// The queued calls that a drain has refused, since it has no time left for them.
+    pub refused_calls: usize,
+    /// The calls that the node has accepted, and whose reply it has not queued yet.
+    pub calls: usize,
+    /// The streams that are open, or whose handler runs.
+    pub streams: usize,
+}
+
 /// Counts a stream until it is dropped.
 pub(crate) struct TrackedStream {
     tasks: Arc<Tasks>,
+    protocol: Box<str>,
     /// Whether it has begun before a drain. Later streams could keep the drain from ever ending.
     pub(crate) is_awaited: bool,
 }
@@ -55,8 +70,7 @@ impl Tasks {
             hand_overs: AtomicU32::new(0),
             on_drain: Notify::new(),
             drain_end: Mutex::default(),
-            refused_calls: AtomicUsize::new(0),
-            streams: AtomicUsize::new(0),
+            work: Mutex::default(),
             awaited_streams: AtomicUsize::new(0),
             idle: Notify::new(),
         }
@@ -141,19 +155,26 @@ impl Tasks {
         }
     }
 
-    pub(crate) fn track_stream(self: &Arc<Self>) -> TrackedStream {
-        self.streams.fetch_add(1, SeqCst);
+    pub(crate) fn track_stream(self: &Arc<Self>, protocol: &str) -> TrackedStream {
+        self.work.lock().entry(protocol.into()).or_default().streams += 1;
         // Counted first, so that a drain either waits for this stream or is noticed here.
         self.awaited_streams.fetch_add(1, SeqCst);
         let is_awaited = !self.is_draining();
         if !is_awaited {
             self.release_awaited_stream();
         }
-        TrackedStream { tasks: self.clone(), is_awaited }
+        TrackedStream { tasks: self.clone(), protocol: protocol.into(), is_awaited }
     }
 
-    pub(crate) fn streams(&self) -> usize {
-        self.streams.load(SeqCst)
+    pub(crate) fn count_refused(&self, protocol: &str, calls: usize) {
+        if calls > 0 {
+            self.work.lock().entry(protocol.into()).or_default().refused_calls += calls;
+        }
+    }
+
+    /// Returns the streams and the refused calls of each protocol that has any.
+    pub(crate) fn work(&self) -> BTreeMap<Box<str>, UnfinishedWork> {
+        self.work.lock().clone()
     }
 
     pub(crate) fn awaited_streams(&self) -> usize {
@@ -169,7 +190,13 @@ impl Tasks {
 
 impl Drop for TrackedStream {
     fn drop(&mut self) {
-        self.tasks.streams.fetch_sub(1, SeqCst);
+        let mut all = self.tasks.work.lock();
+        let work = all.get_mut(&self.protocol).expect("invariant: the stream was counted");
+        work.streams -= 1;
+        if *work == UnfinishedWork::default() {
+            all.remove(&self.protocol);
+        }
+        drop(all);
         if self.is_awaited {
             self.tasks.release_awaited_stream();
         }

@@ -69,7 +69,8 @@ async fn a_queued_call_that_would_outlast_the_drain_is_refused_and_not_begun() {
     let calls: JoinSet<_> = (0..4).map(|_| call()).collect();
     pause(100 * MS).await;
     assert!(b.protocols.drain(Instant::now() + 5 * SECOND).await);
-    assert_eq!((b.protocols.refused_calls(), b.protocols.unfinished_calls()), (2, 0));
+    let work = b.protocols.unfinished_work()["echo/1"];
+    assert_eq!((work.refused_calls, work.calls), (2, 0));
     let errors = calls.join_all().await.into_iter().map(|reply| reply.err()?.kind());
     let busy = Some(ErrorKind::Busy);
     assert_eq!(Vec::from_iter(errors), [None, None, busy, busy]);

@@ -17,7 +17,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::mpsc,
     task::JoinSet,
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use crate::peer::{MS, Peer, SECOND, network, pair, pause};
@@ -256,4 +256,15 @@ async fn workers_with_one_call_at_a_time_can_use_the_whole_share() {
         let workers: JoinSet<_> = (0..192).map(|_| worker(a.protocols.clone())).collect();
         workers.join_all().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_does_not_wait_for_items_that_the_node_reads() {
+    let (a, b) = pair(&network(), "stream").await;
+    serve(&b);
+    let request = Lines { count: 1, len: 1, then: Then::Wait };
+    let _items = a.protocols.call_stream(b.id, request).await.unwrap();
+    assert!(!a.protocols.is_in_use());
+    assert!(a.protocols.drain(Instant::now() + SECOND).await);
+    assert!(!b.protocols.drain(Instant::now() + SECOND).await);
 }

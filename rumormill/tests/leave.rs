@@ -105,6 +105,7 @@ async fn a_leave_keeps_its_deadline_and_reports_what_it_cuts_off() {
     let report = node.operator().drain_report().unwrap();
     assert_eq!(report.unfinished, ["calls and streams"]);
     assert_eq!((report.refused_calls, report.dropped_calls, report.dropped_streams), (2, 1, 1));
+    assert_eq!(report.cut_protocols, ["download/1", "work/1"]);
     let kinds = [ErrorKind::Busy, ErrorKind::Busy, ErrorKind::PeerGone];
     assert_eq!(calls.join_all().await, kinds.map(|kind| Err(Some(kind))));
     assert_eq!(stream.await.unwrap(), Err(None));

@@ -29,6 +29,7 @@ mod incidents;
 mod keepalive;
 mod key_watches;
 mod leave;
+mod leave_hooks;
 mod local_faults;
 mod loopback;
 mod narrow_paths;

@@ -26,6 +26,8 @@ mod dashboard;
 #[cfg(unix)]
 mod demo;
 #[cfg(unix)]
+mod leave_hooks;
+#[cfg(unix)]
 mod saved_files;
 #[cfg(unix)]
 mod serve;

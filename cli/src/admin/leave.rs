@@ -2,7 +2,10 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use rumormill_host::{admin::ClientError, json::LeaveReport};
+use rumormill_host::{
+    admin::ClientError,
+    json::{FailedHook, LeaveReport},
+};
 
 use super::{AdminArgs, print_json, typed};
 use crate::{
@@ -13,7 +16,8 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Waits until the node has left, for up to leave.deadline of its configuration. Exits with 1 if too few members
-have confirmed that it leaves, if no member has got its last broadcasts, or if messages were left in its broker.
+have confirmed that it leaves, if a hook of its program has failed or was cut off, if no member has got its last
+broadcasts, or if messages were left in its broker.
 
 Example: rumormill leave --admin /run/rumormill/admin.sock")]
 pub(crate) struct Args {
@@ -42,6 +46,13 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
     } else {
         output::line(text(&report))?
     }
+    if !report.cut_protocols.is_empty() {
+        let protocols = report.cut_protocols.join(", ");
+        output::note(format_args!("the leave has cut off calls or streams of {protocols}"));
+    }
+    for FailedHook { name, reason, .. } in &report.failed_hooks {
+        output::error(format_args!("the hook '{name}' has not done its work: {reason}"));
+    }
     if let Some(broker) = report.broker.as_ref().filter(|broker| !broker.left.is_empty()) {
         let left = counted(broker.left.iter().map(|left| left.messages).sum::<u64>(), "message");
         output::error(format_args!(
@@ -54,7 +65,8 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         output::error(format_args!("the node reached no member, and has lost {lost}"));
         return Ok(ExitCode::FAILURE);
     }
-    if is_confirmed(&report) { Ok(ExitCode::SUCCESS) } else { Ok(ExitCode::FAILURE) }
+    let is_success = is_confirmed(&report) && report.failed_hooks.is_empty();
+    if is_success { Ok(ExitCode::SUCCESS) } else { Ok(ExitCode::FAILURE) }
 }
 
 fn text(report: &LeaveReport) -> String {

@@ -123,9 +123,26 @@ pub struct LeaveReport {
     /// Those of them that are topic messages and rumors of a node that reached no member. The field is missing if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unsent_broadcasts: Option<u64>,
+    /// The hooks of its program that have failed or were cut off. The field is missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failed_hooks: Vec<FailedHook>,
+    /// The protocols whose calls or streams were cut off. The field is missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cut_protocols: Vec<String>,
     /// How its broker has stopped. The field is missing if it hosted none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub broker: Option<StopReport>,
+}
+
+/// Work that a program has registered with `before_leave`, and has not done.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FailedHook {
+    /// The name that the program has given it.
+    pub name: String,
+    /// The text of its error, or that it has panicked or was cut off.
+    pub reason: String,
 }
 
 /// How many members have confirmed a leave. Three are enough, or all if there are fewer.

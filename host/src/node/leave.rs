@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use tokio::time::timeout_at;
 use tracing::warn;
 
-use super::{Node, Operator, ShutdownReport};
+use super::{FailedHook, Node, Operator, ShutdownReport};
 
 /// What a [leave](Node::leave) has cut off.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,6 +15,10 @@ pub struct DrainReport {
     /// The parts that still had work when their time was over: `calls and streams`, `state and shared values`,
     /// `topics`, `rumors` and `broker`. [`ShutdownReport`] lists the messages that a broker has not delivered.
     pub unfinished: Vec<&'static str>,
+    /// The hooks of [`Node::before_leave`] that have failed or were cut off.
+    pub failed_hooks: Vec<FailedHook>,
+    /// The names of the protocols whose calls or streams were refused or dropped, as counted below.
+    pub cut_protocols: Vec<String>,
     /// Queued calls that were refused, since no time was left for them. Their callers can safely repeat them.
     pub refused_calls: usize,
     /// Calls whose handler or reply was dropped when the node closed.
@@ -43,10 +47,14 @@ impl DrainReport {
 
     fn log(&self) {
         let Self { unfinished, refused_calls, dropped_calls, dropped_streams, .. } = self;
-        let Self { unsent_broadcasts, unsent_changes, .. } = self;
+        let Self { failed_hooks, cut_protocols, unsent_broadcasts, unsent_changes, .. } = self;
+        for FailedHook { name, reason } in failed_hooks {
+            warn!(hook = name, "a hook of the leave has not done its work: {reason}");
+        }
         if unsent_broadcasts + unsent_changes > 0 {
             warn!(
                 ?unfinished,
+                ?cut_protocols,
                 refused_calls,
                 dropped_calls,
                 dropped_streams,
@@ -55,9 +63,10 @@ impl DrainReport {
                 "the node has left with work unfinished: it reached no member, so its last broadcasts or changes \
                  of shared values are lost; wait until it is ready before it makes any"
             );
-        } else if !self.is_complete() {
+        } else if !unfinished.is_empty() || !cut_protocols.is_empty() {
             warn!(
                 ?unfinished,
+                ?cut_protocols,
                 refused_calls,
                 dropped_calls,
                 dropped_streams,
@@ -92,6 +101,7 @@ impl Node {
         let schedule = inner.core.begin_leave();
         let mut drained = DrainReport::default();
         drained.note("calls and streams", self.drain_protocols(schedule).await);
+        drained.failed_hooks = inner.leave_hooks.close();
         inner.core.stop_tasks();
         let leaving = Box::pin(self.leave_cluster(schedule, &mut drained));
         #[cfg(not(feature = "broker"))]
@@ -109,13 +119,16 @@ impl Node {
         (report, drained)
     }
 
-    /// Finishes the calls and streams of the program. Returns whether all have ended in time.
+    /// Runs the hooks of the program, and finishes its calls and streams. Returns whether these have ended in time.
     async fn drain_protocols(&self, schedule: Schedule) -> bool {
         let NodeCore { gossip, protocols, .. } = &*self.0.core;
         let draining = async {
-            if protocols.is_in_use() {
+            if protocols.is_in_use() || !self.0.leave_hooks.is_empty() {
                 self.0.core.hand_over(schedule).await;
             }
+            // A hook may wait for a task or a handler that ends with the drain, even if the members are late.
+            protocols.set_handed_over(true);
+            self.run_leave_hooks(schedule.drain_end).await;
             let has_ended = protocols.drain(schedule.drain_end).await;
             // A service in another process cannot await its calls before the leave. Its handlers may have made some.
             #[cfg(feature = "admin")]
@@ -167,9 +180,12 @@ impl Node {
             );
         }
         // Handlers have gone on meanwhile. From here on, their replies are not sent.
-        drained.refused_calls = protocols.refused_calls();
-        drained.dropped_calls = protocols.unfinished_calls();
-        drained.dropped_streams = protocols.unfinished_streams();
+        for (name, work) in protocols.unfinished_work() {
+            drained.cut_protocols.push(name.into());
+            drained.refused_calls += work.refused_calls;
+            drained.dropped_calls += work.calls;
+            drained.dropped_streams += work.streams;
+        }
         let mut report = self.0.core.close(schedule).await;
         report.unsent += drained.unsent_broadcasts + drained.unsent_changes;
         ShutdownReport {

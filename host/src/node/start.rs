@@ -77,6 +77,7 @@ async fn start_on_endpoint(
         key: loaded.files.key.clone(),
         tokens: watch::Sender::new(loaded.checked.tokens.clone()),
         last_reload: Mutex::default(),
+        leave_hooks: super::leave_hooks::LeaveHooks::new(),
         shutdown_report: OnceCell::new(),
         has_left: watch::Sender::new(false),
         #[cfg(feature = "admin")]

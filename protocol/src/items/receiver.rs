@@ -80,8 +80,9 @@ impl Protocols {
             )),
             encoded => encoded.map_err(Failure::of_unencodable_request),
         };
+        let open = self.open(to, C::NAME).encoding(C::CODEC.into());
         PendingItems {
-            open: self.open(to, C::NAME).encoding(C::CODEC.into()),
+            open: PendingOpen { delays_leave: false, ..open },
             request,
             decode: (
                 |bytes| {

@@ -111,6 +111,7 @@ pub(super) async fn reload(mut request: Request<'_>) -> Reply {
 
 fn leave_report(report: &ShutdownReport, node: &crate::node::Node) -> json::LeaveReport {
     let drained = node.operator().drain_report().unwrap_or_default();
+    let failed_hooks = drained.failed_hooks.into_iter();
     json::LeaveReport {
         leave: report.leave.as_ref().map(|leave| json::Confirmations {
             asked: leave.asked as u64,
@@ -119,6 +120,10 @@ fn leave_report(report: &ShutdownReport, node: &crate::node::Node) -> json::Leav
         }),
         unsent: report.report.unsent,
         unsent_broadcasts: Some(drained.unsent_broadcasts).filter(|count| *count > 0),
+        failed_hooks: failed_hooks
+            .map(|hook| json::FailedHook { name: hook.name, reason: hook.reason })
+            .collect(),
+        cut_protocols: drained.cut_protocols,
         #[cfg(feature = "broker")]
         broker: report.broker.as_ref().map(Into::into),
         #[cfg(not(feature = "broker"))]
