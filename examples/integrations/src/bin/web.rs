@@ -12,14 +12,8 @@ use axum::{
     serve::Listener,
 };
 use hyper_util::rt::TokioIo;
-use rumormill::{
-    Admission, Node, NodeBuilder, NodeId, Preset, Protocol, Readiness, Selector, Stream,
-    state::Member,
-};
-use tokio::{
-    sync::mpsc,
-    time::{Instant, sleep_until, timeout},
-};
+use rumormill::{Admission, Node, NodeBuilder, NodeId, Preset, Protocol, Selector, Stream};
+use tokio::{sync::mpsc, time::timeout};
 use tonic::{service::Routes, transport::Endpoint};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tower::{
@@ -42,7 +36,8 @@ async fn main() -> Result<(), Error> {
     let server = builder().listen("tcp://127.0.0.1:0").start().await?;
     let pages = Router::new().route("/hello", get(async || "hello from axum"));
     let (_reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(axum::serve(listen(&server, "pages/1")?, pages).into_future());
+    let pages = axum::serve(listen(&server, "pages/1")?, pages);
+    tokio::spawn(pages.with_graceful_shutdown(server.draining()).into_future());
     serve_grpc(&server, Routes::new(health))?;
 
     let client = builder().join_all(server.addresses()).start().await?;
@@ -91,16 +86,9 @@ async fn check_health(channel: &Balanced) -> Result<&'static str, Error> {
 
 /// Serves gRPC until the node drains, and gives the node the tag by which callers find it.
 fn serve_grpc(node: &Node, routes: Routes) -> Result<(), Error> {
-    let state = node.state().clone();
-    // An idle connection is an open stream, for which the node's leave would wait until its deadline.
-    let drained = async move {
-        let is_draining =
-            |member: &Member| member.is_local() && member.readiness() == Some(Readiness::Draining);
-        state.wait_for(|view| view.iter().any(is_draining)).await;
-        sleep_until(Instant::now() + DRAIN_NOTICE).await;
-    };
     let server = axum::serve(listen(node, "grpc/1")?, routes.into_axum_router());
-    tokio::spawn(server.with_graceful_shutdown(drained).into_future());
+    // An idle connection is an open stream, for which the node's leave would wait until its deadline.
+    tokio::spawn(server.with_graceful_shutdown(node.draining()).into_future());
     Ok(node.state().set_tag("role", "grpc")?)
 }
 
@@ -129,11 +117,10 @@ impl Listener for Streams {
 }
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long callers get to learn that a member drains, before it closes their connections.
-const DRAIN_NOTICE: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
     use tonic_health::ServingStatus;
 
     use super::*;
