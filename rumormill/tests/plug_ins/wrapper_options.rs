@@ -86,8 +86,10 @@ fn a_file_and_the_environment_set_the_options_of_all_layers() {
     fs::write(&file, text).unwrap();
     let environment = vec![("RUMORMILL__TRANSPORTS__NESTED+TCP__BY".into(), "addr".into())];
     let sources = config::Sources { file: Some(file), environment, ..Default::default() };
-    let loaded = sources.load(&Registry::of([NESTED]).unwrap()).unwrap();
-    let options = Vec::from_iter(loaded.config.transports[NESTED.scheme].iter());
+    let loaded =
+        config::Loaded::load(&sources, &Default::default(), &Registry::of([NESTED]).unwrap())
+            .unwrap();
+    let options = Vec::from_iter(loaded.settings.transports[NESTED.scheme].iter());
     assert_eq!(options, [("by", "addr"), ("level", "3"), ("nodelay", "true")]);
 }
 
