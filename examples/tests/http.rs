@@ -5,7 +5,7 @@
 #[path = "../src/bin/http.rs"]
 mod example;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use http_body_util::BodyExt;
 use hyper::{Request, client::conn::http1};
@@ -15,7 +15,7 @@ use rumormill::{
     testing::{Cluster, Link, Transports},
 };
 use rumormill_testkit::{Warnings, soon};
-use tokio::{task::JoinSet, time::interval};
+use tokio::{sync::Semaphore, task::JoinSet, time::interval};
 
 use self::example::{get, with_pages};
 
@@ -63,11 +63,15 @@ async fn restart_under_load(builder: impl Fn(&str) -> NodeBuilder) {
     let mut servers = vec![start("a").await, start("b").await, start("c").await];
     let pages = caller.service("role=pages".parse().unwrap());
     let (mut requests, mut ticks) = (JoinSet::new(), interval(Duration::from_millis(4)));
+    // On a busy machine, requests would otherwise pile up to the streams that a member may have.
+    let in_flight = Arc::new(Semaphore::new(128));
     let mut request = async || {
         ticks.tick().await;
+        let permit = in_flight.clone().acquire_owned().await.unwrap();
         let (pages, path) = (pages.clone(), format!("/{}", requests.len()));
         requests.spawn(async move {
             assert_eq!(get(&pages, &path).await.unwrap(), format!("this is {path}"));
+            drop(permit);
         });
         requests.len()
     };
