@@ -112,11 +112,11 @@ pub(super) const TAIL: &str = "
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::load;
+    use crate::tests::{explicit, load};
 
     fn check(preset: Preset, text: &str) {
         let loaded = load(text).unwrap_or_else(|error| panic!("{error}"));
-        assert_eq!(loaded.settings, Settings::open("a cluster", preset));
+        assert_eq!(explicit(loaded.settings), explicit(Settings::open("a cluster", preset)));
     }
 
     #[test]

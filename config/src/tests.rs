@@ -7,7 +7,7 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::NodeId;
 
 use super::*;
-use crate::draft::Draft;
+use crate::{draft::Draft, key::KeyRef, value::RawValue};
 
 /// Loads a file with this text.
 pub(super) fn load(text: &str) -> Result<Loaded, Error> {
@@ -19,6 +19,18 @@ pub(super) fn load(text: &str) -> Result<Loaded, Error> {
 
 pub(super) fn load_sources(sources: &Sources) -> Result<Loaded, Error> {
     Loaded::load(sources, &ProgramValues::default(), &registry())
+}
+
+/// Sets each key whose default depends on others to the value that it has now.
+pub(super) fn explicit(settings: Settings) -> Settings {
+    let mut draft = Draft::of(settings);
+    for key in KeyRef::all(&mut draft) {
+        if key.is_set(&mut draft) == Some(false) {
+            let shown = key.show(&mut draft).expect("a default");
+            assert!(key.read(&RawValue::from_value(&shown), &mut draft).is_empty());
+        }
+    }
+    draft.finish()
 }
 
 fn registry() -> Registry {
@@ -62,8 +74,8 @@ fn printed_settings_load_again() {
     let folder = KeyFiles::new();
     let first = load(&folder.named(text)).unwrap_or_else(|error| panic!("{error}"));
     let again = load(&printed(&first)).unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(first.settings, again.settings);
     assert_eq!(first.settings.gossip.packet, 1280);
+    assert_eq!(explicit(first.settings), again.settings);
 }
 
 #[test]
