@@ -65,13 +65,18 @@ impl Loaded {
         if !values.edits.is_empty() {
             let mut settings = loaded.to_settings();
             values.edits.iter().for_each(|edit| edit(&mut settings));
-            if settings.node.preset != loaded.settings.node.preset {
-                // The defaults of other keys follow the preset.
+            let has_moved = settings.node.state_dir != loaded.settings.node.state_dir;
+            if has_moved || settings.node.preset != loaded.settings.node.preset {
+                // The defaults of other keys follow the preset and the state directory.
                 let mut values = values.clone();
                 values.set_text(PRESET, settings.node.preset.name());
-                let of_preset = read(&values)?;
-                settings = loaded.rebase(settings, &of_preset);
-                loaded = of_preset;
+                if has_moved {
+                    let dir = settings.node.state_dir.as_ref().map(|dir| dir.to_string_lossy());
+                    values.set_text("node.state_dir", dir.as_deref().unwrap_or("off"));
+                }
+                let with_defaults = read(&values)?;
+                settings = loaded.rebase(settings, &with_defaults);
+                loaded = with_defaults;
             }
             let is_set = |key: &str| loaded.checked.locations.contains_key(key);
             loaded = Self::check(values.identity.clone(), settings, is_set, registry)?;

@@ -161,6 +161,23 @@ async fn a_limit_that_is_set_to_its_default_counts_as_set() {
     assert!(error.contains("endpoint.outbox.bytes"), "{error}");
 }
 
+#[tokio::test]
+async fn a_state_directory_from_the_typed_settings_keeps_the_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let replaced = folder.path().join("replaced");
+    for (name, builder) in [("set", local()), ("moved", local().state_dir(&replaced))] {
+        let dir = folder.path().join(name);
+        let edited = dir.clone();
+        let builder =
+            builder.settings(move |settings| settings.node.state_dir = Some(edited.clone()));
+        let node = builder.start().await.unwrap();
+        node.leave().await;
+        assert_eq!(local().state_dir(dir).start().await.unwrap().id(), node.id(), "{name}");
+    }
+    let without = local().state_dir(&replaced).settings(|settings| settings.node.state_dir = None);
+    assert_eq!(without.load().unwrap().to_settings().node.identity, None);
+}
+
 #[test]
 fn a_preset_from_the_typed_settings_changes_the_defaults_that_are_not_set() {
     let builder = local().set("gossip.gossip_fanout", 7).settings(|settings| {

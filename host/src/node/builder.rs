@@ -196,7 +196,7 @@ impl NodeBuilder {
     }
 
     /// Changes the typed settings. `edit` runs after all other steps, if they are valid, and its result
-    /// is checked again. If it changes the preset, the keys that are not set get the defaults of that preset.
+    /// is checked again. If it changes the preset or the state directory, the keys that are not set follow.
     ///
     /// A setting whose default depends on others is an `Option`, and counts as set once it is `Some`.
     ///
