@@ -179,6 +179,13 @@ async fn a_state_directory_from_the_typed_settings_keeps_the_key() {
 }
 
 #[test]
+fn only_a_list_of_revocations_with_files_needs_tickets() {
+    local().set("admission.revocations", "[]").load().unwrap();
+    let error = local().set("admission.revocations", "revoked").load().unwrap_err().to_string();
+    assert!(error.contains("but tickets count only with admission.issuers"), "{error}");
+}
+
+#[test]
 fn a_preset_from_the_typed_settings_changes_the_defaults_that_are_not_set() {
     let builder = local().set("gossip.gossip_fanout", 7).settings(|settings| {
         if settings.node.preset == Preset::Local {

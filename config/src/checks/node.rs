@@ -122,9 +122,7 @@ impl Checks<'_, Draft> {
                 others.iter().for_each(|other| self.reject_both(first, other));
             }
         }
-        if self.locations.contains_key("admission.revocations")
-            && !self.draft.admission.has_tickets()
-        {
+        if !self.draft.admission.revocations.is_empty() && !self.draft.admission.has_tickets() {
             self.reject("admission.revocations", "but tickets count only with admission.issuers");
         }
         self.check_permissive();
