@@ -276,7 +276,7 @@ impl fmt::Display for Attempts<'_> {
                 )) if at == addr => format!("no peer answers: {}", with_causes(source)),
                 _ => other_protocol(error).map_or_else(|| with_causes(error), String::from),
             };
-            write!(f, "{comma}{addr}: {reason}")?;
+            write!(f, "{comma}{}: {reason}", addr.redacted())?;
         }
         Ok(())
     }

@@ -99,7 +99,7 @@ impl Reason {
 /// Returns the error with its address and causes, and names the transport if the wrong one may have been dialled.
 pub(crate) fn dial_reason(addr: &Addr, error: &Error) -> String {
     let text = with_causes(error) + &hint(addr, error);
-    if named_addr(error) == Some(addr) { text } else { format!("{addr}: {text}") }
+    if named_addr(error) == Some(addr) { text } else { format!("{}: {text}", addr.redacted()) }
 }
 
 fn named_addr(error: &Error) -> Option<&Addr> {
