@@ -119,6 +119,41 @@ async fn hooks_that_fail_are_reported_and_keep_neither_others_nor_the_leave_from
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_hook_waits_for_keys_that_settle_slowly_and_fails_if_they_stay() {
+    for (settle, has_moved) in [(2 * SECOND, true), (10 * SECOND, false)] {
+        let (_cluster, leaver, _other) = start().await;
+        let owners = leaver.owners(Placement::new("documents").settle(settle));
+        owners.wait_for(|owners| owners.members().len() == 2).await;
+        let (done, kept) = oneshot::channel();
+        let hook = leaver.before_leave("documents", async move |_, _| {
+            done.send(owners.current().my_partitions().count()).unwrap();
+            Ok(())
+        });
+        hook.unwrap();
+        leaver.leave().await;
+        assert_eq!(kept.await.unwrap() == 0, has_moved);
+        let is_early = |failure: &String| failure.contains("before the node's keys had moved");
+        let early: Vec<_> = failures(&leaver).iter().map(is_early).collect();
+        assert_eq!(early, if has_moved { vec![] } else { vec![true] });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_member_has_no_keys_in_its_hooks() {
+    let mut cluster = Cluster::new(shifted(1));
+    let node = cluster.start_with("alone", |node| node.preset(Preset::Lan)).await.unwrap();
+    let owners = node.owners(Placement::new("documents"));
+    owners.wait_for(|owners| owners.is_mine("key")).await;
+    let hook = node.before_leave("documents", async move |_, _| {
+        owners.current().owner("key").ok_or("no owner")?;
+        Ok(())
+    });
+    hook.unwrap();
+    node.leave().await;
+    assert_eq!(failures(&node), ["documents: no owner"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_hook_runs_once_in_leaves_that_overlap_or_are_dropped() {
     let (_cluster, leaver, _other) = start().await;
     let runs = count_runs(&leaver);

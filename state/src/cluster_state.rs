@@ -312,6 +312,13 @@ impl ClusterState {
         self.followed.lock().longest_settle()
     }
 
+    /// Waits until this node, which drains, has no key in any of its [`Owners`]. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn keys_moved(&self) {
+        let moved = self.followed.lock().keys_moved();
+        moved.await;
+    }
+
     /// Refuses further changes of the state and of shared values, as after a leave.
     #[doc(hidden)]
     pub fn refuse_changes(&self) {

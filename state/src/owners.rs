@@ -212,6 +212,17 @@ impl Followed {
         let followed = self.0.iter().filter(|(_, latest)| latest.strong_count() > 0);
         followed.map(|(placement, _)| placement.settle).fold(DEFAULT_SETTLE, Duration::max)
     }
+
+    /// Waits until none of the present tables gives this node a key.
+    pub(crate) fn keys_moved(&self) -> impl Future<Output = ()> + use<> {
+        let tables: Vec<_> = self.0.iter().filter_map(|(_, latest)| latest.upgrade()).collect();
+        async move {
+            for table in tables {
+                let has_moved = || table.current().my_partitions().next().is_none().then_some(());
+                table.changed.until(has_moved).await;
+            }
+        }
+    }
 }
 
 impl Publisher {

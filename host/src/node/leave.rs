@@ -126,9 +126,10 @@ impl Node {
             if protocols.is_in_use() || !self.0.leave_hooks.is_empty() {
                 self.0.core.hand_over(schedule).await;
             }
+            let keys = self.await_keys_for_hooks(schedule).await;
             // A hook may wait for a task or a handler that ends with the drain, even if the members are late.
             protocols.set_handed_over(true);
-            self.run_leave_hooks(schedule.drain_end).await;
+            self.run_leave_hooks(schedule.drain_end, keys).await;
             let has_ended = protocols.drain(schedule.drain_end).await;
             // A service in another process cannot await its calls before the leave. Its handlers may have made some.
             #[cfg(feature = "admin")]

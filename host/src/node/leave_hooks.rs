@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, error::Error, future::pending, mem::take, sync::Arc};
 
+use rumormill_node::Schedule;
 use rumormill_primitives::{
     sync::Mutex,
     task::{Boxed, boxed},
@@ -13,7 +14,7 @@ use rumormill_transport_api::{NodeId, with_causes};
 use tokio::{
     sync::{Notify, watch},
     task::JoinSet,
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 use tracing::debug;
 
@@ -25,7 +26,7 @@ use super::Node;
 pub struct FailedHook {
     /// The name with which it was registered.
     pub name: String,
-    /// The text of its error, or that it has panicked or was cut off.
+    /// The text of its error, or that it has panicked, has begun too early or was cut off.
     pub reason: String,
 }
 
@@ -44,6 +45,13 @@ enum State {
     Registered(Vec<(String, Hook)>),
     /// The channel closes when no hook runs any more.
     Started(watch::Receiver<Unfinished>),
+}
+
+/// Whether the node's own tables had moved its keys when the hooks began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Keys {
+    Kept,
+    Moved,
 }
 
 type Hook = Box<dyn FnOnce(Node, Instant) -> Boxed<Outcome> + Send>;
@@ -67,9 +75,10 @@ impl Node {
     /// 5 s if that is less. It should not capture a `Node`, which would keep the node running until it leaves.
     /// Several hooks run at the same time.
     ///
-    /// A hook fails if it returns an error, panics, is cut off, or awaits `leave`, which waits for it. The leave
-    /// goes on, its [report](super::DrainReport::failed_hooks) has the name and the reason, and `rumormill leave`
-    /// exits with 1. No hook runs in a node that is dropped, or whose key another process has taken.
+    /// A hook fails if it returns an error, panics, is cut off, or awaits `leave`, which waits for it. It also fails
+    /// if the keys have not moved after two thirds of `leave.deadline`, when it starts regardless. The leave goes on,
+    /// its [report](super::DrainReport::failed_hooks) has the name and the reason, and `rumormill leave` exits with 1.
+    /// No hook runs in a node that is dropped, or whose key another process has taken.
     ///
     /// ```
     /// # async fn example(node: rumormill::Node, carts: Vec<(String, Vec<u8>)>) -> Result<(), Box<dyn std::error::Error>> {
@@ -115,11 +124,23 @@ impl Node {
 }
 
 impl Node {
+    /// Waits until the node's own tables have moved its keys, which may outlast the hand-over. A hook that began
+    /// earlier would find nothing to send, or send it to this node, and succeed. Cancel-safe.
+    pub(super) async fn await_keys_for_hooks(&self, schedule: Schedule) -> Keys {
+        let limit = schedule.remaining().saturating_sub(schedule.allowed / 3);
+        if self.0.leave_hooks.is_empty() || timeout(limit, self.state().keys_moved()).await.is_ok()
+        {
+            Keys::Moved
+        } else {
+            Keys::Kept
+        }
+    }
+
     /// Starts the hooks unless they have started, and waits until all have ended or are cut off. Cancel-safe.
-    pub(super) async fn run_leave_hooks(&self, deadline: Instant) {
+    pub(super) async fn run_leave_hooks(&self, deadline: Instant, keys: Keys) {
         let (mut unfinished, started) = self.0.leave_hooks.start(CUT_OFF);
         if let Some((hooks, sender)) = started.filter(|(hooks, _)| !hooks.is_empty()) {
-            let task = boxed(supervise(self.clone(), hooks, sender, deadline));
+            let task = boxed(supervise(self.clone(), hooks, sender, deadline, keys));
             self.0.core.spawn(task);
         }
         while unfinished.changed().await.is_ok() {}
@@ -176,6 +197,7 @@ async fn supervise(
     hooks: Vec<Hook>,
     unfinished: watch::Sender<Unfinished>,
     deadline: Instant,
+    keys: Keys,
 ) {
     let mut tasks = JoinSet::new();
     let spawn = |hook| tasks.spawn(boxed(run(node.clone(), hook, deadline))).id();
@@ -185,6 +207,10 @@ async fn supervise(
         let index = ids.iter().position(|spawned| *spawned == id);
         let index = index.expect("invariant: the set has only these tasks");
         debug!(index, is_ok = outcome.is_ok(), "a hook of the leave has ended");
+        let outcome = match (outcome, keys) {
+            (Ok(()), Keys::Kept) => Err(TOO_EARLY.into()),
+            (outcome, _) => outcome,
+        };
         unfinished.send_modify(|unfinished| match outcome {
             Ok(()) => _ = unfinished.remove(&index),
             Err(error) => {
@@ -208,3 +234,5 @@ const CALLS_LEAVE: &str = "it has called leave, which waits for it; remove that 
 const CUT_OFF: &str = "it was cut off; make it faster, or raise leave.deadline";
 const NOT_RUN: &str = "it has not run, since the node had ended or another process has its key";
 const PANICKED: &str = "it has panicked";
+const TOO_EARLY: &str = "it has begun before the node's keys had moved; raise leave.deadline to three times the \
+    longest settle";
