@@ -198,8 +198,9 @@ pub struct Reach {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leave {
-    /// How long the leave may take in all: members confirm it, and queued messages are sent.
-    pub deadline: Duration,
+    /// How long the leave may take in all: members confirm it, and queued messages are sent. The default is 5 s,
+    /// or 25 s for a node that holds shards.
+    pub deadline: Option<Duration>,
 }
 
 impl Settings {
@@ -230,7 +231,7 @@ impl Settings {
             transports: BTreeMap::new(),
             admin: Admin::default(),
             log: Log::default(),
-            leave: Leave { deadline: Duration::from_secs(5) },
+            leave: Leave { deadline: None },
         }
     }
 
@@ -258,6 +259,12 @@ impl Settings {
         context.listen.clone_from(&self.listen);
         context
     }
+}
+
+impl Leave {
+    /// The deadline of a node without shards.
+    #[doc(hidden)]
+    pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
 }
 
 impl Admission {

@@ -40,6 +40,11 @@ struct ServicesPage;
 #[doc = include_str!("../../docs/guide/state.md")]
 struct StatePage;
 
+/// Compiles the code in docs/guide/shards.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/shards.md")]
+struct ShardsPage;
+
 /// Compiles and runs the code in docs/guide/clients.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/clients.md")]

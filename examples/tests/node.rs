@@ -1,4 +1,4 @@
-//! Tests of the examples `calls`, `chat`, `counter`, `embedded`, `hello`, `presence`, `rpc` and `service`.
+//! Tests of the examples `calls`, `chat`, `counter`, `embedded`, `hello`, `presence`, `rpc`, `service` and `shards`.
 #![cfg(all(unix, feature = "quic", feature = "tcp", feature = "udp"))]
 
 use std::{
@@ -155,4 +155,11 @@ fn wrong_command_lines_say_what_is_right() {
     check(env!("CARGO_BIN_EXE_chat"), &["bob"], "usage: chat NAME ADDR");
     check(env!("CARGO_BIN_EXE_chat"), &["bob", "tpc://127.0.0.1:0"], "did you mean 'tcp'");
     check(env!("CARGO_BIN_EXE_chat"), &["bob", "--jion"], "usage: chat NAME ADDR");
+}
+
+#[test]
+fn shards_lose_nothing_while_all_holders_are_replaced() {
+    let mut shards = Example::start(env!("CARGO_BIN_EXE_shards"), &["300", "10000", "100"]);
+    shards.wait_for("nothing was lost");
+    shards.finish();
 }

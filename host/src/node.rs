@@ -16,6 +16,8 @@ mod reload;
 pub(crate) mod replaced;
 #[cfg(feature = "admin")]
 mod service_health;
+#[cfg(feature = "typed")]
+mod shards;
 mod start;
 #[cfg(feature = "json")]
 mod status_events;
@@ -85,6 +87,7 @@ pub use status_events::{StatusEvents, Tags};
 /// | get a reply from a member | [`serve`](Self::serve) and [`call`](#method.call); [`open`](Self::open) for data of any length |
 /// | see the members | [`watch_members`](Self::watch_members), [`state`](Self::state), [`select`](Self::select) |
 /// | spread work over the members | [`owners`](Self::owners) |
+/// | keep state for each key, across restarts | [`shards`](#method.shards) |
 /// | send to all members | [`topic`](Self::topic) |
 /// | reload the configuration, or invite and remove members | [`operator`](Self::operator) |
 ///
@@ -136,6 +139,8 @@ struct Inner {
     tokens: watch::Sender<AdminTokens>,
     last_reload: Mutex<Option<LastReload>>,
     leave_hooks: leave_hooks::LeaveHooks,
+    #[cfg(feature = "typed")]
+    shards: shards::HeldShards,
     shutdown_report: OnceCell<(ShutdownReport, DrainReport)>,
     has_left: watch::Sender<bool>,
     #[cfg(feature = "admin")]

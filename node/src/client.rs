@@ -21,6 +21,8 @@ use rumormill_primitives::{sync::Mutex, task::boxed};
 #[cfg(feature = "typed")]
 use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{PendingCall, PendingOpen, Protocols, ServiceClient};
+#[cfg(feature = "typed")]
+use rumormill_shards::{ShardClient, ShardsError};
 use rumormill_state::{MemberChanges, Mirror, Owners, Placement, Selector, View};
 use rumormill_transport_api::NodeId;
 use tokio::{runtime::Handle, sync::Notify, task::JoinSet, time::timeout};
@@ -92,6 +94,15 @@ impl Client {
     /// Computes the owners of keys as the members do, and calls them. The client is never one of them.
     pub fn owners(&self, placement: Placement) -> Owners {
         self.0.parts.mirror.owners(placement)
+    }
+
+    /// Returns a client that calls the keys which members hold as shards of this placement.
+    ///
+    /// # Errors
+    /// [`ShardsError`], if the placement cannot have shards.
+    #[cfg(feature = "typed")]
+    pub fn shard_client(&self, placement: Placement) -> Result<ShardClient, ShardsError> {
+        ShardClient::new(self.id(), self.protocols().clone(), placement, |it| self.owners(it))
     }
 
     /// Calls a member, and returns the reply of its handler.

@@ -174,6 +174,12 @@ impl Error {
         Failure::from(kind).at(node, protocol)
     }
 
+    /// Returns an error that a layer above the protocols has found.
+    #[doc(hidden)]
+    pub fn with_reason(kind: ErrorKind, node: NodeId, protocol: &str, reason: &str) -> Self {
+        Failure::new(kind, reason).at(node, protocol)
+    }
+
     /// The reason.
     pub fn kind(&self) -> ErrorKind {
         self.kind

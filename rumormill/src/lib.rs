@@ -123,7 +123,8 @@
 //! ```
 //!
 //! Members agree on a view within seconds, but not on an order of events. The module [`state`] also assigns keys to
-//! owners, and has values that all members write.
+//! owners, and has values that all members write. The module `shards` keeps a value for each key at its owner, and moves
+//! it when that member leaves.
 //!
 //! # Topics
 //!
@@ -211,7 +212,7 @@
 //! |---|---|
 //! | `endpoint` | the module [`endpoint`]: encrypted messages, the pool and retries; with `keys` |
 //! | `node` | [`Node`], with the layers below it: `gossip` (membership) and `endpoint` |
-//! | `typed`, `tower` | calls and topics with serde types; calls as a `tower::Service`, and services as a `Discover` |
+//! | `typed`, `tower` | calls, topics and the module `shards`, with serde types; calls as a `tower::Service`, and services as a `Discover` |
 //! | `compression` | `Compression::Lz4`, for calls, items and topics |
 //! | `testing` | the module `testing`: a cluster in virtual time, for the tests of a program |
 //! | `discover-file`, `discover-exec`, `discover-srv`, `discover-kubernetes`, `discover-mdns` | a source of addresses to join: see [`discovery`] |
@@ -294,6 +295,12 @@ pub use rumormill_protocol::{Call, Codec, ItemSender, Never, StreamCall};
 #[doc(no_inline)]
 pub use rumormill_protocol::{CallError, Caller, Hedging, Protocol, ServiceClient, Stream};
 pub use rumormill_registry::{Error as RegistryError, Registry};
+#[cfg(feature = "typed")]
+#[doc(inline)]
+pub use rumormill_shards as shards;
+#[cfg(feature = "typed")]
+#[doc(no_inline)]
+pub use rumormill_shards::Shards;
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use rumormill_state as state;

@@ -50,6 +50,7 @@ mod rumor_restarts;
 mod seeds;
 mod service_handles;
 mod services;
+mod shards;
 mod shared_values;
 mod started_programs;
 mod state;

@@ -107,6 +107,18 @@ impl Owners {
         self.latest.current()
     }
 
+    /// Whether the node has left, or the client is closed.
+    #[doc(hidden)]
+    pub fn has_ended(&self) -> bool {
+        self.latest.is_final.load(SeqCst)
+    }
+
+    /// Whether a member is live now. One that has failed owns its keys until the owners have settled.
+    #[doc(hidden)]
+    pub fn is_live(&self, member: NodeId) -> bool {
+        self.latest.view.read().get(member).is_some()
+    }
+
     /// Calls the first owner of a key, or the next of its [replicas](Placement::replicas) if that one fails
     /// calls, is busy, drains or is suspected. If no owner can be reached, the call waits until the key has
     /// moved, within its deadline. It is repeated by the rules of a [`ServiceClient`].
@@ -153,8 +165,7 @@ impl Owners {
         move || {
             let mut order = owners.current().partition_owners(partition).to_vec();
             // A call to a failed owner would wait for its dial, even after the key has moved.
-            let view = owners.latest.view.read();
-            order.retain(|owner| view.get(*owner).is_some());
+            order.retain(|owner| owners.is_live(*owner));
             order
         }
     }

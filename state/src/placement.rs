@@ -267,6 +267,26 @@ impl Placement {
     }
 }
 
+/// What shards read of their placement.
+#[doc(hidden)]
+impl Placement {
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn selector(&self) -> &Selector {
+        &self.selector
+    }
+
+    pub fn partition_count(&self) -> u32 {
+        self.partitions
+    }
+
+    pub fn has_replicas(&self) -> bool {
+        self.replicas > 1
+    }
+}
+
 impl Candidate {
     /// The best of as many scores as the weight says. Logarithms would differ between machines.
     fn score(&self, point: u64) -> u64 {

@@ -46,6 +46,13 @@ impl Selector {
             tag(name).is_some_and(is_equal) != *is_negated
         })
     }
+
+    /// Returns a selector that also requires a tag to have a value.
+    #[doc(hidden)]
+    pub fn with_tag(&self, name: &str, value: &str) -> Self {
+        let term = Term { name: name.into(), value: Some(value.into()), is_negated: false };
+        Self([&self.0[..], &[term]].concat())
+    }
 }
 
 impl FromStr for Selector {

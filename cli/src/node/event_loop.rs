@@ -60,7 +60,7 @@ impl NodeLoop {
         let reason = self.run_until_stopped().await;
         self.supervisor.notifier.stopping();
         if let StopReason::Signal = reason {
-            let deadline = self.node.operator().settings().leave.deadline;
+            let deadline = self.node.operator().leave_deadline();
             output::note(format_args!(
                 "leaving the cluster within {deadline:?}; a second signal ends the node at once"
             ));

@@ -7,7 +7,7 @@ use rumormill_gossip::MAX_RUMOR;
 
 use super::{DAY, GIB, HOUR, MIB, MS, OFF, S, YEAR, duration, integer, list, set, size};
 use crate::{
-    Endpoint,
+    Endpoint, Leave,
     draft::Draft,
     key::{Key, keys},
     preset::PRESETS,
@@ -85,8 +85,8 @@ pub(super) const STATE: &[Key<Draft>] = keys! {
 
 pub(super) const LEAVE: &[Key<Draft>] = keys! {
     Draft:
-    "leave.deadline", Live duration(MS, DAY), |c| c.leave.deadline,
-        "How long a leave may take: handlers and streams finish, members confirm it, and queued messages are sent.";
+    "leave.deadline", Live duration(MS, DAY), |c| c.leave.deadline => |_| Leave::DEFAULT_DEADLINE,
+        "How long a leave may take: handlers and streams finish, members confirm it, and queued messages are sent. Unless this key is set, a node that holds shards has 25s.";
 };
 
 /// All nodes of a cluster should have the same values for these keys and for [`RUMORS`].

@@ -24,6 +24,7 @@ mod nats_ops;
 mod protocols;
 mod proxy_headers;
 mod relay;
+mod shards;
 mod signed_messages;
 mod states;
 mod tickets;
@@ -52,6 +53,7 @@ pub use nats_ops::nats_ops;
 pub use protocols::protocols;
 pub use proxy_headers::proxy_headers;
 pub use relay::relay;
+pub use shards::shards;
 pub use signed_messages::signed_messages;
 pub use states::states;
 pub use tickets::tickets;
@@ -88,6 +90,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "protocols", run: protocols },
     Target { name: "proxy_headers", run: proxy_headers },
     Target { name: "relay", run: relay },
+    Target { name: "shards", run: shards },
     Target { name: "signed_messages", run: signed_messages },
     Target { name: "states", run: states },
     Target { name: "tickets", run: tickets },

@@ -125,6 +125,7 @@ const CRATES: &[&str] = &[
     "identity",
     "node",
     "protocol",
+    "shards",
     "state",
     "transport-api",
 ];

@@ -15,7 +15,7 @@ const LAYERS: &[&str] = &[
     "endpoint discovery-sources",
     "broker gossip protocol",
     "state",
-    "config",
+    "config shards",
     "node",
     "host",
     "cli",

@@ -21,8 +21,17 @@ fn tests_are_skipped_in_one_way() {
 
 #[test]
 fn simulated_nodes_poll_in_a_fixed_order() {
-    let crates =
-        ["discovery", "endpoint", "gossip", "host", "node", "protocol", "state", "transport-mem"];
+    let crates = [
+        "discovery",
+        "endpoint",
+        "gossip",
+        "host",
+        "node",
+        "protocol",
+        "shards",
+        "state",
+        "transport-mem",
+    ];
     let files = tree::files("rs");
     let sources = files.iter().filter(|file| {
         file.path.split_once("/src/").is_some_and(|(folder, _)| crates.contains(&folder))

@@ -1,5 +1,7 @@
 //! The leave of a node: it finishes the work that it has accepted, and then tells the members.
 
+use std::time::Duration;
+
 use rumormill_node::{Departure, NodeCore, Schedule};
 use tokio::time::Instant;
 #[cfg(any(feature = "admin", feature = "broker"))]
@@ -78,6 +80,14 @@ impl DrainReport {
 
 /// # Leaving
 impl Operator<'_> {
+    /// How long a leave may take: `leave.deadline`, or its default for this node.
+    pub fn leave_deadline(self) -> Duration {
+        let configured = self.0.core().settings.lock().leave.deadline;
+        #[cfg(feature = "typed")]
+        let configured = configured.or_else(|| self.0.0.shards.default_deadline());
+        configured.unwrap_or(crate::config::Leave::DEFAULT_DEADLINE)
+    }
+
     /// What the leave has cut off; `None` until [`Node::leave`] has returned. The node also logs a warning if
     /// there was anything.
     ///
@@ -98,7 +108,8 @@ impl Node {
     /// Waits for each part that has accepted work. A part comes before those to which it may give work.
     pub(super) async fn drain_and_leave(&self) -> (ShutdownReport, DrainReport) {
         let inner = &*self.0;
-        let schedule = inner.core.begin_leave();
+        inner.core.begin_leave();
+        let schedule = Schedule::new(self.operator().leave_deadline());
         let mut drained = DrainReport::default();
         drained.note("calls and streams", self.drain_protocols(schedule).await);
         drained.failed_hooks = inner.leave_hooks.close();

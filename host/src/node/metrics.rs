@@ -23,6 +23,8 @@ pub fn metrics_reference() -> String {
         &reference_rows(PROTOCOLS),
         &reference_rows(CLIENTS),
         &reference_rows(STATE),
+        #[cfg(feature = "typed")]
+        &reference_rows(super::shards::SHARDS),
         &reference_rows(ADMISSION),
         PROCESS_HEAD,
         &reference_rows(PROCESS),
@@ -45,6 +47,10 @@ pub(super) fn node_page(node: &Node) -> String {
         ..AdmissionMetrics::default()
     };
     let admission = admission.with_certificate(node.0.core.expiry.check());
+    #[cfg(feature = "typed")]
+    let shards = page(super::shards::SHARDS, &node.0.shards.stats());
+    #[cfg(not(feature = "typed"))]
+    let shards = String::new();
     operator.metrics().prometheus()
         + &page(POOL, node.endpoint().pool())
         + &page(HEALTH, &Health::of(node))
@@ -53,6 +59,7 @@ pub(super) fn node_page(node: &Node) -> String {
         + &page(PROTOCOLS, &node.0.core.protocols.stats())
         + &page(CLIENTS, &node.0.core.clients)
         + &page(STATE, &node.0.core.state.stats())
+        + &shards
         + &admission.page()
 }
 

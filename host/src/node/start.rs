@@ -78,6 +78,8 @@ async fn start_on_endpoint(
         tokens: watch::Sender::new(loaded.checked.tokens.clone()),
         last_reload: Mutex::default(),
         leave_hooks: super::leave_hooks::LeaveHooks::new(),
+        #[cfg(feature = "typed")]
+        shards: Default::default(),
         shutdown_report: OnceCell::new(),
         has_left: watch::Sender::new(false),
         #[cfg(feature = "admin")]

@@ -29,11 +29,10 @@ pub struct Departure {
 }
 
 impl NodeCore {
-    /// Stops joining, and returns the times of a leave that begins now.
-    pub fn begin_leave(&self) -> Schedule {
+    /// Stops joining, and refuses reloads.
+    pub fn begin_leave(&self) {
         self.is_leaving.store(true, Relaxed);
         self.join_task.abort();
-        Schedule::new(self.settings.lock().leave.deadline)
     }
 
     /// Becomes draining, and waits until the members have moved this node's keys.
@@ -122,7 +121,8 @@ impl NodeCore {
 }
 
 impl Schedule {
-    fn new(allowed: Duration) -> Self {
+    /// Returns the times of a leave that begins now.
+    pub fn new(allowed: Duration) -> Self {
         let deadline = Instant::now() + allowed;
         Self { allowed, drain_end: deadline - (allowed / 4).min(MAX_RESERVE), deadline }
     }

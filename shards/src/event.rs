@@ -1,0 +1,43 @@
+//! What shards report to their program and to operators.
+
+use rumormill_primitives::Histogram;
+use rumormill_transport_api::NodeId;
+
+/// State that shards could not keep: see [`Shards::on_event`](crate::Shards::on_event).
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Event<T> {
+    /// Two members have held a key, as after a split, and the shards have no [`merge`](crate::Shards::merge).
+    Duplicate {
+        /// The key, which keeps the value that this member has.
+        key: String,
+        /// The value of the other member.
+        value: T,
+    },
+    /// A member has failed or restarted without a leave. The keys that it held or had been offered are loaded again
+    /// at their next use.
+    Lost {
+        /// That member.
+        member: NodeId,
+    },
+}
+
+/// What one member holds and has moved.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Stats {
+    /// The keys that it holds.
+    pub keys: usize,
+    /// The partitions that it holds, including empty ones.
+    pub partitions: usize,
+    /// The partitions that it has handed over.
+    pub sent: u64,
+    /// The partitions that it has taken over.
+    pub received: u64,
+    /// For how long each batch of partitions that it has offered was frozen.
+    pub hand_overs: Histogram,
+    /// The members that have ended without handing their keys over.
+    pub losses: u64,
+    /// The keys of which it has received a second copy.
+    pub duplicates: u64,
+}

@@ -1,0 +1,238 @@
+//! The messages of shards. docs/reference/wire.md specifies them.
+
+use bytes::{Buf, BufMut, Bytes};
+use rumormill_transport_api::NodeId;
+
+use crate::tokens::{Answer, OfferId, Question};
+
+/// What a call has before its encoded request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CallHead<'a> {
+    /// Whether the caller has followed all hints in vain, so that the owner has to ask the members.
+    pub(crate) is_lost: bool,
+    pub(crate) key: &'a str,
+}
+
+/// The first byte of the reply to a call. The error of a handler is an error of the protocol instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Status {
+    /// The encoded reply follows.
+    Replied = 0,
+    /// The id of a member follows that may have the key. Without one, the caller tries again soon.
+    NotHere = 1,
+    /// The texts of these three errors follow.
+    LoadFailed = 2,
+    InvalidRequest = 3,
+    InvalidReply = 4,
+}
+
+/// What an offer has before its partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OfferHead {
+    /// The number of partitions of the placement.
+    pub(crate) partitions: u32,
+    pub(crate) id: OfferId,
+    /// The start of the receiver for which the offer is meant.
+    pub(crate) receiver_epoch: u64,
+}
+
+/// A partition of an offer.
+pub(crate) struct Offered<'a> {
+    pub(crate) partition: u32,
+    pub(crate) generation: u64,
+    /// Its keys, with their encoded values.
+    pub(crate) keys: Vec<(&'a str, &'a [u8])>,
+}
+
+impl<'a> CallHead<'a> {
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(self.key.len() + 128);
+        bytes.put_u8(self.is_lost.into());
+        put_bytes(&mut bytes, self.key.as_bytes());
+        bytes
+    }
+
+    /// Returns the head and the request.
+    pub(crate) fn decode(mut rest: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let is_lost = rest.try_get_u8().ok().filter(|flag| *flag <= 1)? == 1;
+        let key = str::from_utf8(get_bytes(&mut rest)?).ok()?;
+        Some((Self { is_lost, key }, rest))
+    }
+}
+
+impl Status {
+    pub(crate) fn with_body(self, body: &[u8]) -> Bytes {
+        [&[self as u8], body].concat().into()
+    }
+
+    pub(crate) fn not_here(hint: Option<NodeId>) -> Bytes {
+        Self::NotHere.with_body(hint.as_ref().map_or(&[], |hint| &hint.0))
+    }
+
+    /// Returns the status of a reply and its body.
+    pub(crate) fn decode(reply: &[u8]) -> Option<(Self, &[u8])> {
+        let (number, body) = reply.split_first()?;
+        let all = [
+            Self::Replied,
+            Self::NotHere,
+            Self::LoadFailed,
+            Self::InvalidRequest,
+            Self::InvalidReply,
+        ];
+        Some((*all.get(usize::from(*number))?, body))
+    }
+}
+
+impl OfferHead {
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        bytes.put_u32(self.partitions);
+        bytes.put_u64(self.id.epoch);
+        bytes.put_u64(self.id.serial);
+        bytes.put_u64(self.receiver_epoch);
+        bytes
+    }
+}
+
+/// Begins a partition of an offer. Each of its keys follows with [`put_bytes`], and then the value.
+pub(crate) fn put_partition(bytes: &mut Vec<u8>, partition: u32, generation: u64, keys: usize) {
+    bytes.put_u32(partition);
+    bytes.put_u64(generation);
+    bytes.put_u32(keys as u32);
+}
+
+pub(crate) fn decode_offer(mut rest: &[u8]) -> Option<(OfferHead, Vec<Offered<'_>>)> {
+    let partitions = rest.try_get_u32().ok()?;
+    let id = OfferId { epoch: rest.try_get_u64().ok()?, serial: rest.try_get_u64().ok()? };
+    let head = OfferHead { partitions, id, receiver_epoch: rest.try_get_u64().ok()? };
+    let mut offered = Vec::new();
+    while !rest.is_empty() {
+        let partition = rest.try_get_u32().ok().filter(|partition| *partition < partitions)?;
+        let generation = rest.try_get_u64().ok()?;
+        let mut keys = Vec::new();
+        for _ in 0..rest.try_get_u32().ok()? {
+            keys.push((str::from_utf8(get_bytes(&mut rest)?).ok()?, get_bytes(&mut rest)?));
+        }
+        offered.push(Offered { partition, generation, keys });
+    }
+    Some((head, offered))
+}
+
+/// Encodes the answer to an offer: the partitions that were taken, and why the sender should warn of others.
+pub(crate) fn encode_taken(taken: &[u32], problem: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    put_list(&mut bytes, taken);
+    bytes.put_slice(problem.as_bytes());
+    bytes
+}
+
+pub(crate) fn decode_taken(mut rest: &[u8]) -> Option<(Vec<u32>, &str)> {
+    Some((get_list(&mut rest)?, str::from_utf8(rest).ok()?))
+}
+
+/// Encodes a question of a member whose placement has so many partitions.
+pub(crate) fn encode_question(partitions: u32, question: &Question) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    bytes.put_u32(partitions);
+    bytes.put_u128(question.members);
+    put_list(&mut bytes, &question.partitions);
+    question.copies.iter().for_each(|generation| bytes.put_u64(*generation));
+    bytes
+}
+
+pub(crate) fn decode_question(mut rest: &[u8]) -> Option<(u32, Question)> {
+    let count = rest.try_get_u32().ok()?;
+    let members = rest.try_get_u128().ok()?;
+    let partitions =
+        get_list(&mut rest).filter(|list| list.iter().all(|partition| *partition < count))?;
+    let copies = partitions.iter().map_while(|_| rest.try_get_u64().ok()).collect();
+    Some((count, Question { members, partitions, copies }))
+}
+
+pub(crate) fn encode_answer(answer: &Answer) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    bytes.put_u64(answer.generations);
+    put_list(&mut bytes, &answer.held);
+    put_list(&mut bytes, &answer.pending);
+    bytes
+}
+
+pub(crate) fn decode_answer(mut rest: &[u8]) -> Option<Answer> {
+    let generations = rest.try_get_u64().ok()?;
+    Some(Answer { generations, held: get_list(&mut rest)?, pending: get_list(&mut rest)? })
+}
+
+/// Returns the encoding of each message that the input can be decoded as. Each is a prefix of the input.
+#[doc(hidden)] // For the fuzzer.
+pub fn recode(input: &[u8]) -> Vec<Vec<u8>> {
+    let offer = decode_offer(input).map(|(head, offered)| {
+        let mut bytes = head.encode();
+        for Offered { partition, generation, keys } in offered {
+            put_partition(&mut bytes, partition, generation, keys.len());
+            for (key, value) in keys {
+                put_bytes(&mut bytes, key.as_bytes());
+                put_bytes(&mut bytes, value);
+            }
+        }
+        bytes
+    });
+    let all = [
+        offer,
+        CallHead::decode(input).map(|(head, _)| head.encode()),
+        Status::decode(input).map(|(status, body)| status.with_body(body).into()),
+        decode_taken(input).map(|(taken, problem)| encode_taken(&taken, problem)),
+        decode_question(input).map(|(count, question)| encode_question(count, &question)),
+        decode_answer(input).map(|answer| encode_answer(&answer)),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+pub(crate) fn put_bytes(bytes: &mut Vec<u8>, item: &[u8]) {
+    bytes.put_u32(item.len() as u32);
+    bytes.put_slice(item);
+}
+
+fn get_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let len = rest.try_get_u32().ok()?;
+    rest.split_off(..len as usize)
+}
+
+fn put_list(bytes: &mut Vec<u8>, partitions: &[u32]) {
+    bytes.put_u32(partitions.len() as u32);
+    partitions.iter().for_each(|partition| bytes.put_u32(*partition));
+}
+
+fn get_list(rest: &mut &[u8]) -> Option<Vec<u32>> {
+    (0..rest.try_get_u32().ok()?).map(|_| rest.try_get_u32().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_vectors_in_the_docs_are_current() {
+        let id = OfferId { epoch: 1, serial: 2 };
+        let mut offer = OfferHead { partitions: 64, id, receiver_epoch: 3 }.encode();
+        put_partition(&mut offer, 7, 5, 1);
+        put_bytes(&mut offer, b"k");
+        put_bytes(&mut offer, b"v");
+        let question = Question { members: 9, partitions: vec![7, 8], copies: Vec::new() };
+        let answer = Answer { generations: 1, held: vec![7], pending: vec![8] };
+        let page = include_str!("../../docs/reference/wire.md");
+        let mut missing = String::new();
+        for (name, bytes) in [
+            ("shard call", CallHead { is_lost: false, key: "k" }.encode()),
+            ("shard offer", offer),
+            ("shard taken", encode_taken(&[7], "")),
+            ("shard question", encode_question(64, &question)),
+            ("shard answer", encode_answer(&answer)),
+        ] {
+            assert!(recode(&bytes).contains(&bytes), "{name}");
+            let hex = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
+            let row = format!("{name}: {hex}\n");
+            missing.extend((!page.lines().any(|line| line == row.trim_end())).then_some(row));
+        }
+        assert!(missing.is_empty(), "docs/reference/wire.md should say:\n{missing}");
+    }
+}
