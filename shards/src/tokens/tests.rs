@@ -280,3 +280,69 @@ fn a_partition_is_frozen_only_after_its_handlers_and_starts_no_further_ones() {
     tokens.settle(0, Some(id(2)));
     assert_eq!(tokens.enter(0), Access::Absent { hint: Some(id(2)) });
 }
+
+#[test]
+fn a_closed_member_runs_no_handler_and_offers_nothing() {
+    let mut tokens = holder(1, 1);
+    tokens.close();
+    assert_eq!((tokens.enter(0), tokens.freeze(0)), (Access::Moving, Freeze::Unavailable));
+}
+
+#[test]
+fn a_token_that_has_passed_a_member_shows_in_its_answer_and_its_late_offer_is_not_taken_again() {
+    let mut tokens = Tokens::new(id(1), 1);
+    let question = Question { members: 0, partitions: vec![0], copies: Vec::new() };
+    let mut answers = Vec::new();
+    for serial in [1, 2] {
+        assert_eq!(tokens.on_offer(id(2), OfferId { epoch: 1, serial }, &[(0, 1)]).0, [0]);
+        tokens.freeze(0);
+        tokens.settle(0, Some(id(3)));
+        answers.push(tokens.on_question(id(4), &question, 0));
+    }
+    assert_ne!(answers[0], answers[1]);
+    assert!(tokens.on_offer(id(2), OfferId { epoch: 1, serial: 1 }, &[(0, 1)]).0.is_empty());
+    assert_eq!(tokens.count(), 0);
+}
+
+#[test]
+fn a_token_that_returns_before_the_answer_to_its_offer_is_refused() {
+    let mut tokens = holder(1, 1);
+    tokens.freeze(0);
+    assert!(tokens.on_offer(id(2), OfferId { epoch: 1, serial: 1 }, &[(0, 2)]).0.is_empty());
+    assert_eq!(tokens.enter(0), Access::Moving);
+}
+
+#[test]
+fn a_token_that_passes_the_asker_is_not_made_again() {
+    let mut asker = Tokens::new(id(1), 1);
+    asker.begin_claim(&[0], false);
+    asker.begin_round(0);
+    assert_eq!(asker.end_round(0, 0), Verdict::Again);
+    asker.begin_round(0);
+    asker.on_offer(id(2), OfferId { epoch: 1, serial: 1 }, &[(0, 1)]);
+    asker.freeze(0);
+    asker.settle(0, Some(id(2)));
+    assert_eq!((asker.end_round(0, 0), asker.count()), (Verdict::Decided { found: vec![] }, 0));
+}
+
+#[test]
+fn a_round_counts_only_if_the_asker_has_known_the_same_members_throughout() {
+    let mut asker = Tokens::new(id(1), 1);
+    asker.begin_claim(&[0], false);
+    for (members, expected) in [(0, Verdict::Again), (1, Verdict::Undecided)] {
+        asker.begin_round(0);
+        assert_eq!(asker.end_round(0, members), expected);
+    }
+}
+
+#[test]
+fn the_copies_of_an_offer_stay_frozen_while_one_of_them_is_undecided() {
+    let mut tokens = Tokens::new(id(1), 2);
+    tokens.on_offer(id(0), OfferId { epoch: 1, serial: 1 }, &[(0, 1), (1, 1)]);
+    assert_eq!([0, 1].map(|partition| tokens.freeze(partition)), [Freeze::Frozen; 2]);
+    tokens.set_orphaned(&[0, 1], true);
+    tokens.begin_claim(&[0, 1], true);
+    tokens.begin_round(0);
+    tokens.on_answer(id(2), &Answer { pending: vec![1], ..Answer::default() });
+    assert_eq!((tokens.end_round(1, 0), tokens.held().count()), (Verdict::Undecided, 0));
+}
