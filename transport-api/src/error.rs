@@ -251,7 +251,7 @@ impl Error {
         if is_unreachable {
             Self::Unreachable { addr: addr.clone(), source }
         } else {
-            Self::io(format!("dialling {addr}"), source)
+            Self::io(format!("dialling {}", addr.redacted()), source)
         }
     }
 
