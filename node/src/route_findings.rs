@@ -5,6 +5,7 @@ use bytes::{BufMut, Bytes};
 use rumormill_transport_api::NodeId;
 
 /// What a member has found out about its routes to another one.
+// Complete: these are the fields on the wire.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub node: NodeId,
@@ -14,6 +15,7 @@ pub struct Finding {
     pub reason: Box<str>,
 }
 
+// Complete: only the host reads it, which has to handle each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FindingKind {
     /// A new dial over the transport has led to the member.

@@ -36,6 +36,7 @@ use crate::{
 };
 
 /// What a builder passes to the start beside the settings.
+// Complete: only the host builds it, and both crates have one version.
 #[derive(Default)]
 pub struct StartOptions {
     /// The protocols that are served before the node listens.
