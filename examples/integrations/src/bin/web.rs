@@ -13,7 +13,10 @@ use axum::{
 };
 use hyper_util::rt::TokioIo;
 use rumormill::{Admission, Node, NodeBuilder, NodeId, Preset, Protocol, Selector, Stream};
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
 use tonic::{service::Routes, transport::Endpoint};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tower::{
@@ -36,8 +39,7 @@ async fn main() -> Result<(), Error> {
     let server = builder().listen("tcp://127.0.0.1:0").start().await?;
     let pages = Router::new().route("/hello", get(async || "hello from axum"));
     let (_reporter, health) = tonic_health::server::health_reporter();
-    let pages = axum::serve(listen(&server, "pages/1")?, pages);
-    tokio::spawn(pages.with_graceful_shutdown(server.draining()).into_future());
+    serve_router(&server, "pages/1", pages)?;
     serve_grpc(&server, Routes::new(health))?;
 
     let client = builder().join_all(server.addresses()).start().await?;
@@ -84,12 +86,24 @@ async fn check_health(channel: &Balanced) -> Result<&'static str, Error> {
     Ok(reply.into_inner().status().as_str_name())
 }
 
-/// Serves gRPC until the node drains, and gives the node the tag by which callers find it.
+/// Serves gRPC, and gives the node the tag by which callers find it.
 fn serve_grpc(node: &Node, routes: Routes) -> Result<(), Error> {
-    let server = axum::serve(listen(node, "grpc/1")?, routes.into_axum_router());
-    // An idle connection is an open stream, for which the node's leave would wait until its deadline.
-    tokio::spawn(server.with_graceful_shutdown(node.draining()).into_future());
+    serve_router(node, "grpc/1", routes.into_axum_router())?;
     Ok(node.state().set_tag("role", "grpc")?)
+}
+
+/// Serves a router until the node leaves. A drain can be undone, so the server outlasts it.
+fn serve_router(node: &Node, name: &str, router: Router) -> Result<(), Error> {
+    let (stop, stopped) = oneshot::channel();
+    let server = axum::serve(listen(node, name)?, router);
+    let server = server.with_graceful_shutdown(async { stopped.await.unwrap_or_default() });
+    let server = tokio::spawn(server.into_future());
+    // An idle connection is an open stream, for which the leave would wait until its deadline.
+    node.before_leave(name, async move |_node, _deadline| {
+        stop.send(()).unwrap_or_default();
+        Ok(server.await??)
+    })?;
+    Ok(())
 }
 
 fn listen(node: &Node, name: &str) -> Result<Streams, Error> {
