@@ -241,6 +241,7 @@ fn decode<C: Call>(
             (ErrorKind::InvalidRequest, "the handler cannot decode the request")
         }
         Status::InvalidReply => (ErrorKind::InvalidReply, "the reply cannot be encoded"),
+        Status::Busy => (ErrorKind::Busy, "the key is busy"),
     };
     Ok(Err(fail(kind, what, &String::from_utf8_lossy(body))))
 }

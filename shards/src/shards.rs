@@ -6,6 +6,7 @@ use bytes::Bytes;
 use rumormill_protocol::{Call, Caller, Protocol, ServeError};
 use rumormill_transport_api::{NodeId, with_causes};
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::timeout;
 use tracing::debug;
 
 use crate::{
@@ -70,9 +71,11 @@ impl<T: Value> Shards<T> {
     /// Serves the calls of type `C`. The handler runs at the member that holds the key, for one call of a key at a
     /// time, and for different keys at once. It is cloned for each call.
     ///
-    /// The future of a handler is dropped when the deadline of its call passes, and what it has changed until then
-    /// stays. A partition moves only when its handlers have ended. So a handler that calls a key of its own partition
-    /// during a move waits until that call times out.
+    /// The future of a handler is dropped when the deadline of its call passes. What it has changed until then, or
+    /// until a panic, stays. A call that has waited for its key for four fifths of its time fails with `Busy`.
+    ///
+    /// A partition moves only when its handlers have ended. So a handler that calls a key of its own partition during
+    /// a move waits until that call times out.
     ///
     /// # Errors
     /// [`ServeError`]. The protocol is called `C::NAME`, an `@` and the name of the placement.
@@ -192,7 +195,10 @@ where
         Ok(request) => request,
         Err(error) => return Ok(Status::InvalidRequest.with_body(error.to_string().as_bytes())),
     };
-    let mut value = lease.lock().await;
+    // In an overload of the key, each handler would otherwise begin just before its deadline, and none would end.
+    let Ok(mut value) = timeout(caller.time_left() * 4 / 5, lease.lock()).await else {
+        return Ok(Status::Busy.with_body(b"its earlier calls have not ended in time"));
+    };
     if value.is_none() {
         match (holder.load)(head.key.to_owned()).await {
             Ok(loaded) => *value = Some(loaded),

@@ -20,10 +20,11 @@ pub(crate) enum Status {
     Replied = 0,
     /// The id of a member follows that may have the key. Without one, the caller tries again soon.
     NotHere = 1,
-    /// The texts of these three errors follow.
+    /// The texts of these errors follow.
     LoadFailed = 2,
     InvalidRequest = 3,
     InvalidReply = 4,
+    Busy = 5,
 }
 
 /// What an offer has before its partitions.
@@ -78,6 +79,7 @@ impl Status {
             Self::LoadFailed,
             Self::InvalidRequest,
             Self::InvalidReply,
+            Self::Busy,
         ];
         Some((*all.get(usize::from(*number))?, body))
     }
