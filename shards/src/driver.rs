@@ -132,6 +132,8 @@ async fn follow_owners<T: Value>(holder: &Arc<Holder<T>>) {
             change = owners.changed() => {
                 let Some(change) = change else { return };
                 note_former_owners(holder, &change);
+                // A sender may wait for the handlers of a partition that no longer has to move.
+                holder.changed.notify_waiters();
                 search_at = Some(Instant::now() + SEARCH_DELAY);
             }
             Some(ended) = senders.join_next() => match ended {
