@@ -99,7 +99,7 @@ impl<T: Value> Shards<T> {
 
 async fn run<T: Value>(closer: CloseOnDrop<T>) {
     let holder = &closer.0;
-    // A task of its own, since it calls the program, which may panic.
+    // A task of its own, since it calls the program, which may block.
     let mut losses = JoinSet::new();
     losses.spawn(boxed(report_losses(holder.clone())));
     let mut is_closed = holder.is_closed.subscribe();

@@ -21,7 +21,7 @@ use tracing::{debug, warn};
 use crate::{
     entry::Lease,
     event::Event,
-    holder::Holder,
+    holder::{Holder, without_panic},
     search,
     shards::Value,
     tokens::{Freeze, OfferId},
@@ -168,25 +168,23 @@ impl<T: Value> Sender<'_, T> {
         drop(table);
         let start = batch.offer.len();
         put_partition(&mut batch.offer, partition, generation, keys.len());
-        let mut encoded = Vec::new();
-        for (key, cell) in keys {
+        // It has dropped all cells before the partition is resumed, or a removed key would stay in the table.
+        let encoded = keys.into_iter().try_fold(Vec::new(), |buffer, (key, cell)| {
             let value =
                 cell.try_lock().expect("invariant: the keys of a frozen partition have no user");
             let value = value.as_ref().expect("invariant: a key without users has a value");
-            match Codec::default().encode(value, take(&mut encoded)) {
-                Ok(bytes) => encoded = bytes,
-                Err(error) => {
-                    batch.offer.truncate(start);
-                    self.holder.table.lock().tokens.settle(partition, None);
-                    return self.warn(&format!(
-                        "the value of '{}' cannot be encoded: {error}",
-                        excerpt(&key)
-                    ));
-                }
-            }
+            let mut encoded = without_panic(|| Codec::default().encode(value, buffer))
+                .and_then(|encoded| Ok(encoded?))
+                .map_err(|error| (excerpt(&key), error))?;
             put_bytes(&mut batch.offer, key.as_bytes());
             put_bytes(&mut batch.offer, &encoded);
             encoded.clear();
+            Ok(encoded)
+        });
+        if let Err((key, error)) = encoded {
+            batch.offer.truncate(start);
+            self.holder.table.lock().tokens.settle(partition, None);
+            return self.warn(&format!("the value of '{key}' cannot be encoded: {error}"));
         }
         batch.partitions.push(partition);
     }
@@ -279,7 +277,8 @@ async fn receive<T: Value>(holder: &Arc<Holder<T>>, mut stream: Stream) -> io::R
     let mut decoded = BTreeMap::new();
     for Offered { partition, generation, keys } in offered {
         let decode = |(key, value)| {
-            Ok((key, Codec::default().decode::<T>(value).map_err(|error| (key, error))?))
+            let value = without_panic(|| Codec::default().decode::<T>(value));
+            Ok((key, value.and_then(|value| Ok(value?)).map_err(|error| (key, error))?))
         };
         match keys.into_iter().map(decode).collect::<Result<Vec<_>, _>>() {
             Ok(keys) => _ = decoded.insert(partition, (generation, keys)),
@@ -340,7 +339,7 @@ async fn merge<T>(holder: &Holder<T>, from: NodeId, second_copies: Vec<(Lease<T>
         };
         count += 1;
         match &merge {
-            Some(merge) => merge(own, value),
+            Some(merge) => without_panic(|| merge(own, value)).unwrap_or_default(),
             None => holder.report(Event::Duplicate { key, value }),
         }
     }

@@ -1,6 +1,11 @@
 //! What the handlers and the tasks of one member's shards share: the tokens and the keys.
 
-use std::{collections::BTreeMap, error::Error, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    error::Error,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
 
 use rumormill_primitives::{
     sync::{Mutex, RwLock},
@@ -30,7 +35,7 @@ pub(crate) struct Holder<T> {
     pub(crate) load: Box<dyn Fn(String) -> Boxed<Result<T, BoxError>> + Send + Sync>,
     pub(crate) merge: RwLock<Option<Arc<Merge<T>>>>,
     pub(crate) on_event: RwLock<Option<Arc<OnEvent<T>>>>,
-    /// Notified when a partition arrives, is gone, or can be frozen.
+    /// Notified when a partition arrives, is gone, or can be frozen, and when the owners change.
     pub(crate) changed: Notify,
     /// Makes the member ask for the partitions that it owns and lacks.
     pub(crate) lacks: Notify,
@@ -63,7 +68,7 @@ impl<T> Holder<T> {
     pub(crate) fn report(&self, event: Event<T>) {
         let on_event = self.on_event.read().clone();
         if let Some(on_event) = on_event {
-            on_event(event);
+            without_panic(|| on_event(event)).unwrap_or_default();
         }
     }
 
@@ -77,6 +82,11 @@ impl<T> Holder<T> {
         self.table.lock().tokens.close();
         self.is_closed.send_replace(true);
     }
+}
+
+/// Runs code of the program, whose panic must not cost other keys their move. The panic hook reports it.
+pub(crate) fn without_panic<R>(code: impl FnOnce() -> R) -> Result<R, BoxError> {
+    catch_unwind(AssertUnwindSafe(code)).map_err(|_| "the program has panicked".into())
 }
 
 /// Returns the tag by which a member announces the shards with this name.
