@@ -60,7 +60,7 @@ async fn restart_under_load(builder: impl Fn(&str) -> NodeBuilder) {
         soon(caller.state().wait_for(|view| view.get(node.id()).is_some())).await;
         node
     };
-    let mut servers = vec![start("a").await, start("b").await, start("c").await];
+    let mut servers = [start("a").await, start("b").await, start("c").await];
     let pages = caller.service("role=pages".parse().unwrap());
     let (mut requests, mut ticks) = (JoinSet::new(), interval(Duration::from_millis(4)));
     // On a busy machine, requests would otherwise pile up to the streams that a member may have.
