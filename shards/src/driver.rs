@@ -225,7 +225,7 @@ async fn leave<T: Value>(holder: &Holder<T>, deadline: Instant) -> Result<(), St
         let reason = if has_takers.is_ok() {
             "no member is left to take them"
         } else {
-            "the time is over; raise leave.deadline"
+            "the time is over; see the warnings, check min_members, or raise leave.deadline"
         };
         return Err(format!(
             "{keys} keys were not handed over, since {reason}. `Shards::remaining` returns them"

@@ -45,6 +45,11 @@ struct Batch {
     offer: Vec<u8>,
 }
 
+/// The generation of an offered partition, and its keys with their values.
+type Decoded<'a, T> = (u64, Vec<(&'a str, T)>);
+/// The lease of a key that this member has, that key, and the value that was offered for it.
+type SecondCopy<T> = (Lease<T>, String, T);
+
 /// Returns the protocol that takes the offers of other members.
 pub(crate) fn protocol<T: Value>(holder: &Arc<Holder<T>>) -> Protocol {
     let handler = async |holder: Arc<Holder<T>>, stream: Stream| {
@@ -298,8 +303,8 @@ fn take_over<T>(
     holder: &Arc<Holder<T>>,
     from: NodeId,
     id: OfferId,
-    mut offered: BTreeMap<u32, (u64, Vec<(&str, T)>)>,
-) -> (Vec<u32>, Vec<(Lease<T>, String, T)>) {
+    mut offered: BTreeMap<u32, Decoded<'_, T>>,
+) -> (Vec<u32>, Vec<SecondCopy<T>>) {
     let view = holder.state.view();
     let mut second_copies = Vec::new();
     let mut table = holder.table.lock();
@@ -328,7 +333,7 @@ fn take_over<T>(
 }
 
 /// Passes the second copies of keys to the program, each once the handlers of its key have ended.
-async fn merge<T>(holder: &Holder<T>, from: NodeId, second_copies: Vec<(Lease<T>, String, T)>) {
+async fn merge<T>(holder: &Holder<T>, from: NodeId, second_copies: Vec<SecondCopy<T>>) {
     let merge = holder.merge.read().clone();
     let mut count = 0;
     for (lease, key, value) in second_copies {

@@ -196,7 +196,7 @@ where
         Err(error) => return Ok(Status::InvalidRequest.with_body(error.to_string().as_bytes())),
     };
     // In an overload of the key, each handler would otherwise begin just before its deadline, and none would end.
-    let Ok(mut value) = timeout(caller.time_left() * 4 / 5, lease.lock()).await else {
+    let Ok(mut value) = timeout(caller.time_left() / 5 * 4, lease.lock()).await else {
         return Ok(Status::Busy.with_body(b"its earlier calls have not ended in time"));
     };
     if value.is_none() {

@@ -53,7 +53,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let mut of_shards = Vec::new();
         for _ in 0..9 {
             let (owners, shards) = (owners.clone(), shards.clone());
-            of_owners.push(rate(callers, move |key| owners.call(key, IncrementKey(key.into()))).await);
+            of_owners
+                .push(rate(callers, move |key| owners.call(key, IncrementKey(key.into()))).await);
             of_shards.push(rate(callers, move |key| shards.call(key, Increment)).await);
         }
         let [owners, shards] = [of_owners, of_shards].map(median);
