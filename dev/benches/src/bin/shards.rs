@@ -1,19 +1,26 @@
-//! Compares the rate of calls to shards with that of `owners.call` to a map behind a lock.
-//!
-//! One caller and two holders talk over TCP in this process. The two kinds of calls take turns, and each figure is the
-//! median of nine turns.
-#![expect(clippy::print_stdout, reason = "it prints its figures")]
+//! Calls to shards, and `owners.call` to a map behind a lock.
 
 use std::{
     collections::HashMap,
-    error::Error,
+    process::ExitCode,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use rumormill::{Admission, Call, Never, Node, Placement, Protocol};
+use rumormill::{Call, CallError, Never, Node, Placement, Protocol, Secret};
+use rumormill_benches::{
+    Outcome,
+    options::Args,
+    report::{print_head, print_row, two_digits},
+    rounds::Rounds,
+    run_program,
+};
 use serde::{Deserialize, Serialize};
-use tokio::{task::JoinSet, time::Instant};
+use tokio::{
+    runtime::Runtime,
+    task::JoinSet,
+    time::{Instant, timeout},
+};
 
 #[derive(Serialize, Deserialize)]
 struct Increment;
@@ -33,9 +40,26 @@ impl Call for IncrementKey {
     type Error = Never;
 }
 
-#[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let builder = || Node::builder("bench", Admission::Open).listen("tcp://127.0.0.1:0");
+fn main() -> ExitCode {
+    run_program(|words| {
+        let mut rounds = 15;
+        let mut time = Duration::from_millis(300);
+        let mut args = Args::new(words, USAGE);
+        while let Some(option) = args.option() {
+            match option {
+                "--quick" => (rounds, time) = (1, Duration::ZERO),
+                "--rounds" => rounds = args.value::<usize>()?.max(1),
+                "--ms" => time = Duration::from_millis(args.value()?),
+                other => return Err(args.unknown(other)),
+            }
+        }
+        Runtime::new()?.block_on(print_table(rounds, time))
+    })
+}
+
+async fn print_table(count: usize, time: Duration) -> Outcome {
+    let secret = Secret::generate();
+    let builder = || Node::builder("bench", secret.clone()).listen("tcp://127.0.0.1:0");
     let caller = builder().start().await?;
     let mut holders = Vec::new();
     for _ in 0..2 {
@@ -45,25 +69,25 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let shards = caller.shard_client(Placement::new("counters"))?;
     let owners = caller.owners(Placement::new("counters").among("role=holder".parse()?));
-    owners.wait_for(|table| table.members().len() == 2).await;
+    timeout(JOIN_TIMEOUT, owners.wait_for(|table| table.members().len() == 2)).await?;
 
-    println!("| callers | `owners.call` | shards | ratio |\n|---|---|---|---|");
+    print_head("callers | shards, calls/s | `owners.call` | ÷ `owners.call`")?;
     for callers in [1, 8, 64] {
-        let mut of_owners = Vec::new();
-        let mut of_shards = Vec::new();
-        for _ in 0..9 {
+        let mut rounds = Rounds::default();
+        for _ in 0..count {
             let (owners, shards) = (owners.clone(), shards.clone());
-            of_owners
-                .push(rate(callers, move |key| owners.call(key, IncrementKey(key.into()))).await);
-            of_shards.push(rate(callers, move |key| shards.call(key, Increment)).await);
+            let call_owner = move |key: &str| owners.call(key, IncrementKey(key.into()));
+            rounds.add(OWNERS, rate(callers, time, call_owner).await?);
+            rounds.add(SHARDS, rate(callers, time, move |key| shards.call(key, Increment)).await?);
         }
-        let [owners, shards] = [of_owners, of_shards].map(median);
-        println!("| {callers} | {owners:.0} | {shards:.0} | {:.2} |", shards / owners);
+        let [shards, owners] = [SHARDS, OWNERS].map(|it| two_digits(rounds.median(it, f64::clone)));
+        let ratio = rounds.ratio_cell(SHARDS, OWNERS, f64::clone);
+        print_row(&format!("{callers} | {shards} | {owners} | {ratio}"))?;
     }
     Ok(())
 }
 
-fn hold(node: &Node) -> Result<(), Box<dyn Error>> {
+fn hold(node: &Node) -> Outcome {
     let counters = node.shards::<u64>(Placement::new("counters"), async |_key| Ok(0))?;
     counters.serve(async |count: &mut u64, Increment| {
         *count += 1;
@@ -77,32 +101,40 @@ fn hold(node: &Node) -> Result<(), Box<dyn Error>> {
 }
 
 /// Returns the calls in a second, of so many callers that each wait for their reply.
-async fn rate<F>(callers: usize, call: impl Fn(&str) -> F + Clone + Send + 'static) -> f64
+async fn rate<F>(
+    callers: usize,
+    time: Duration,
+    call: impl Fn(&str) -> F + Clone + Send + 'static,
+) -> Outcome<f64>
 where
-    F: IntoFuture<Output = Result<u64, rumormill::CallError<Never>>, IntoFuture: Send>,
+    F: IntoFuture<Output = Result<u64, CallError<Never>>, IntoFuture: Send>,
 {
     let began = Instant::now();
     let run = |caller: usize| {
         let call = call.clone();
         async move {
             let mut count = 0;
-            while began.elapsed() < TURN {
+            while count == 0 || began.elapsed() < time {
                 let key = format!("key/{}", (count * callers + caller) % KEYS);
                 let reply = call(&key).into_future();
-                reply.await.expect("no call fails");
+                reply.await?;
                 count += 1;
             }
-            count
+            Ok(count)
         }
     };
     let counts = (0..callers).map(run).collect::<JoinSet<_>>().join_all().await;
-    counts.iter().sum::<usize>() as f64 / began.elapsed().as_secs_f64()
+    Ok(counts.into_iter().sum::<Outcome<usize>>()? as f64 / began.elapsed().as_secs_f64())
 }
 
-fn median(mut rates: Vec<f64>) -> f64 {
-    rates.sort_by(f64::total_cmp);
-    rates[rates.len() / 2]
-}
-
+const OWNERS: &str = "owners";
+const SHARDS: &str = "shards";
 const KEYS: usize = 10_000;
-const TURN: Duration = Duration::from_millis(400);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+const USAGE: &str = "\
+usage: shards [--rounds N] [--ms SPAN] [--quick]
+
+  --rounds   rounds with each kind of call, of which the table shows the medians (15)
+  --ms       how long each runs in a round, in milliseconds (300)
+  --quick    one call of each caller, to see that it works";
