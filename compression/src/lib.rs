@@ -13,8 +13,9 @@ pub use decoder::{ExpandError, expand, expanded_len};
 
 /// Whether a node compresses what it sends in a protocol or a topic.
 ///
-/// A `Call` or a `StreamCall` chooses it with its constant `COMPRESSION`. Topics and calls of bytes have the method
-/// `compression`. It pays on links that are slower than the processor, for text and other repetitive data.
+/// A `Call` or a `StreamCall` chooses it with its constant `COMPRESSION`. `Protocols::set_compression` chooses it by a
+/// name, and `Topic::compression` for a topic. It pays on links that are slower than the processor, for text and other
+/// repetitive data.
 ///
 /// # Why it is off by default
 ///

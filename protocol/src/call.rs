@@ -111,7 +111,8 @@ impl<T, E> PendingCall<T, E> {
 }
 
 impl PendingCall {
-    /// Sets whether this request of bytes is compressed. The server chooses [for its replies](crate::Protocol::compression).
+    /// Sets the choice of the type that these bytes encode.
+    #[doc(hidden)]
     pub fn compression(mut self, compression: Compression) -> Self {
         self.call.compression = compression;
         self
@@ -242,7 +243,8 @@ impl<T, E> EncodedCall<T, E> {
 
     /// Returns the compressed request with its metadata, if the program has chosen that and it pays.
     fn compress(&self, to: NodeId, request: &[u8], metadata: &Metadata) -> Option<Vec<u8>> {
-        if self.compression == Compression::Off {
+        let compression = self.dispatcher.tasks.compression.get(&self.name, self.compression);
+        if compression == Compression::Off {
             return None;
         }
         let link = self.dispatcher.link_for_request(to, &self.name).ok()?;
@@ -251,7 +253,7 @@ impl<T, E> EncodedCall<T, E> {
         if !sender.carries(Request::len_with(request, metadata)) {
             return None;
         }
-        Request::compress(request, metadata, self.compression)
+        Request::compress(request, metadata, compression)
     }
 }
 

@@ -1,15 +1,23 @@
-//! The compression of replies, and the expansion of what a node receives.
+//! Which protocols a node compresses, and the expansion of what it receives.
 //!
 //! The sender alone decides, for each message and peer. So no state has to survive a restart of either node.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use rumormill_compression::{Compression, ExpandError, expand, expanded_len};
+use rumormill_primitives::sync::RwLock;
 use tracing::debug;
 
 use crate::{
     error::{Cause, ErrorKind, Failure},
+    protocols::Protocols,
     wire::Status,
 };
+
+/// What the program has chosen by the names of protocols.
+#[derive(Default)]
+pub(crate) struct CompressionTable(RwLock<BTreeMap<Box<str>, Compression>>);
 
 /// The body of a call that waits for its handler.
 #[derive(Default)]
@@ -17,6 +25,39 @@ pub(crate) struct Body {
     pub(crate) bytes: Bytes,
     /// The length that the bytes state, if they are compressed.
     expanded_len: Option<usize>,
+}
+
+impl Protocols {
+    /// Sets whether this node compresses what it sends in the protocol `name`: its requests as a caller, and its
+    /// replies and items as a server. That applies to the calls that begin from now on, however they are made.
+    ///
+    /// It is for protocols of bytes, and for a choice at run time. A typed call has the constant `COMPRESSION`, which
+    /// this overrides.
+    ///
+    /// The name is not checked, since a caller does not know which protocols others serve. A misspelt one has no effect.
+    ///
+    /// Other nodes need no setting. [`Compression`] says why it is off by default.
+    ///
+    /// ```
+    /// # mod rumormill { pub use rumormill_protocol::Compression; }
+    /// # #[cfg(feature = "compression")]
+    /// # fn example(protocols: rumormill_protocol::Protocols) {
+    /// use rumormill::Compression;
+    ///
+    /// protocols.set_compression("reports/1", Compression::Lz4);
+    /// # }
+    /// ```
+    pub fn set_compression(&self, name: &str, compression: Compression) {
+        debug!(protocol = name, ?compression, "set the compression of a protocol");
+        self.0.tasks.compression.0.write().insert(name.into(), compression);
+    }
+}
+
+impl CompressionTable {
+    /// Returns what the program has chosen for a protocol, or else the choice of its type.
+    pub(crate) fn get(&self, name: &str, of_type: Compression) -> Compression {
+        self.0.read().get(name).copied().unwrap_or(of_type)
+    }
 }
 
 impl Body {

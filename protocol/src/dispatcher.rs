@@ -278,7 +278,7 @@ impl Dispatcher {
                     };
                     let reply_compression = match &reply_to {
                         ReplyTo::Local(_) => Compression::Off,
-                        ReplyTo::Remote(..) => served.compression,
+                        ReplyTo::Remote(..) => self.tasks.compression.get(name, served.compression),
                     };
                     let arrival = Instant::now();
                     let deadline = arrival + timeout;

@@ -165,9 +165,8 @@ impl Protocol {
         self
     }
 
-    /// Sets whether the replies of a protocol of [`bytes`](Self::bytes) are compressed. Its callers choose
-    /// [for their requests](crate::PendingCall::compression). A type has the constant `COMPRESSION` for both, and
-    /// streams ignore this.
+    /// Sets the choice of the type that the replies encode.
+    #[doc(hidden)]
     pub fn compression(mut self, compression: Compression) -> Self {
         self.compression = compression;
         self

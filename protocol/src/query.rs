@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rumormill_compression::Compression;
 use rumormill_transport_api::NodeId;
 use tokio::{sync::Semaphore, task::JoinSet};
 use tracing::Instrument;
@@ -41,14 +40,6 @@ pub struct QuorumError<T = Bytes, E = Bytes> {
 }
 
 rumormill_primitives::readable_debug!(QuorumError<T, E>);
-
-impl Query {
-    /// Sets whether this request of bytes is compressed, as [`PendingCall::compression`](crate::PendingCall::compression) does.
-    pub fn compression(mut self, compression: Compression) -> Self {
-        self.call.compression = compression;
-        self
-    }
-}
 
 impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
     pub(crate) fn new(nodes: impl IntoIterator<Item = NodeId>, call: EncodedCall<T, E>) -> Self {

@@ -11,13 +11,14 @@ use std::{
 use rumormill_primitives::sync::Mutex;
 use tokio::{runtime::Handle, sync::Notify, time::Instant};
 
-use crate::send_queue::SendQueues;
+use crate::{compression::CompressionTable, send_queue::SendQueues};
 
 /// What all tasks of a node's protocols share.
 pub(crate) struct Tasks {
     /// The runtime of the node. That of a caller may end with its call.
     pub(crate) runtime: Handle,
     pub(crate) send_queues: Arc<SendQueues>,
+    pub(crate) compression: CompressionTable,
     is_closed: AtomicBool,
     /// Wakes the tasks in order. A `watch` would not, and a simulation would not repeat.
     on_close: Notify,
@@ -62,6 +63,7 @@ impl Tasks {
     pub(crate) fn new(runtime: Handle) -> Self {
         Self {
             send_queues: SendQueues::new(runtime.clone()),
+            compression: CompressionTable::default(),
             runtime,
             is_closed: AtomicBool::new(false),
             on_close: Notify::new(),

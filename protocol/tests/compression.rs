@@ -65,30 +65,24 @@ async fn check_echo(a: &Peer, b: &Peer) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_caller_and_the_server_of_bytes_each_choose_for_what_they_send() {
+async fn each_node_compresses_what_it_sends_once_it_is_turned_on() {
     for delivery in ["stream", "datagram"] {
-        for chosen in [[false, false], [true, false], [true, true], [false, true]] {
-            let [of_a, of_b] =
-                chosen.map(|is_on| if is_on { Compression::Lz4 } else { Compression::Off });
-            let (a, b) = pair(&network(), delivery).await;
-            b.serve(echo(NAME, MS).compression(of_b));
-            let call = async {
-                let call = a.protocols.call_bytes(b.id, NAME, text()).compression(of_a);
-                assert!(call.await == Ok(text()));
-            };
-            assert_eq!(who_compresses([&a, &b], call).await, chosen);
-            let query = async {
-                let mut query = a.protocols.query_bytes([b.id], NAME, text()).compression(of_a);
-                assert!(query.next().await == Some((b.id, Ok(text()))));
-            };
-            assert_eq!(who_compresses([&a, &b], query).await, chosen);
-        }
+        let (a, b) = pair(&network(), delivery).await;
+        b.serve(echo(NAME, MS));
+        a.protocols.set_compression("other/1", Compression::Lz4);
+        assert_eq!(who_compresses([&a, &b], check_echo(&a, &b)).await, [false, false]);
+        a.protocols.set_compression(NAME, Compression::Lz4);
+        assert_eq!(who_compresses([&a, &b], check_echo(&a, &b)).await, [true, false]);
+        b.protocols.set_compression(NAME, Compression::Lz4);
+        assert_eq!(who_compresses([&a, &b], check_echo(&a, &b)).await, [true, true]);
+        a.protocols.set_compression(NAME, Compression::Off);
+        assert_eq!(who_compresses([&a, &b], check_echo(&a, &b)).await, [false, true]);
     }
 }
 
 #[cfg(feature = "typed")]
 #[tokio::test(start_paused = true)]
-async fn a_type_chooses_for_its_requests_and_replies() {
+async fn a_type_chooses_for_its_requests_and_replies_unless_the_program_overrides_it() {
     use rumormill_protocol::{Call, Never};
 
     #[derive(serde::Serialize, serde::Deserialize)]
@@ -104,11 +98,14 @@ async fn a_type_chooses_for_its_requests_and_replies() {
     async fn check<const OF_A: bool, const OF_B: bool>() {
         let (a, b) = pair(&network(), "stream").await;
         b.serve(Protocol::calls((), async |(), _, Echo::<OF_B>(text)| Ok(text)));
-        let call = async {
+        let call = async || {
             let reply = a.protocols.call(b.id, Echo::<OF_A>("a".repeat(LEN))).await;
             assert!(reply == Ok("a".repeat(LEN)));
         };
-        assert_eq!(who_compresses([&a, &b], call).await, [OF_A, OF_B]);
+        assert_eq!(who_compresses([&a, &b], call()).await, [OF_A, OF_B]);
+        a.protocols.set_compression(NAME, Compression::Off);
+        b.protocols.set_compression(NAME, Compression::Lz4);
+        assert_eq!(who_compresses([&a, &b], call()).await, [false, true]);
     }
 
     check::<true, true>().await;
@@ -120,16 +117,14 @@ async fn a_type_chooses_for_its_requests_and_replies() {
 #[tokio::test(start_paused = true)]
 async fn metadata_and_errors_of_handlers_pass_beside_a_compressed_body() {
     let (a, b) = pair(&network(), "stream").await;
-    b.serve(
-        Protocol::bytes(NAME, (), async |(), caller: Caller, request| {
-            assert_eq!(caller.metadata().get("tenant"), Some("acme"));
-            Err(request)
-        })
-        .compression(Compression::Lz4),
-    );
+    b.serve(Protocol::bytes(NAME, (), async |(), caller: Caller, request| {
+        assert_eq!(caller.metadata().get("tenant"), Some("acme"));
+        Err(request)
+    }));
+    a.protocols.set_compression(NAME, Compression::Lz4);
+    b.protocols.set_compression(NAME, Compression::Lz4);
     let call = async {
-        let call = a.protocols.call_bytes(b.id, NAME, text()).compression(Compression::Lz4);
-        let result = call.metadata("tenant", "acme").await;
+        let result = a.protocols.call_bytes(b.id, NAME, text()).metadata("tenant", "acme").await;
         assert!(result == Err(CallError::Failed(text())));
     };
     assert_eq!(who_compresses([&a, &b], call).await, [true, true]);
@@ -139,10 +134,10 @@ async fn metadata_and_errors_of_handlers_pass_beside_a_compressed_body() {
 #[tokio::test(start_paused = true)]
 async fn no_longer_message_passes_than_without_compression() {
     let (a, b) = pair(&network(), "stream").await;
-    let protocol = Protocol::bytes(NAME, (), async |(), _, _| Ok(vec![0; MAX_MESSAGE].into()));
-    b.serve(protocol.compression(Compression::Lz4));
-    let call = a.protocols.call_bytes(b.id, NAME, vec![0; MAX_MESSAGE]);
-    let error = call.compression(Compression::Lz4).await.unwrap_err();
+    b.serve(Protocol::bytes(NAME, (), async |(), _, _| Ok(vec![0; MAX_MESSAGE].into())));
+    a.protocols.set_compression(NAME, Compression::Lz4);
+    b.protocols.set_compression(NAME, Compression::Lz4);
+    let error = a.protocols.call_bytes(b.id, NAME, vec![0; MAX_MESSAGE]).await.unwrap_err();
     assert_eq!(error.kind(), Some(ErrorKind::TooLarge));
     let error = a.protocols.call_bytes(b.id, NAME, "").await.unwrap_err();
     assert_eq!(error.kind(), Some(ErrorKind::InvalidReply));
@@ -153,13 +148,9 @@ async fn no_longer_message_passes_than_without_compression() {
 async fn the_queue_of_a_protocol_counts_the_compressed_bytes_that_it_holds() {
     let (a, b) = pair(&network(), "stream").await;
     b.serve(discard(SECOND).concurrency(1));
+    a.protocols.set_compression(NAME, Compression::Lz4);
     // Expanded, they would exceed its 64 MiB.
-    let call = |_| {
-        a.protocols
-            .call_bytes(b.id, NAME, vec![0; 9 << 20])
-            .compression(Compression::Lz4)
-            .timeout(600 * SECOND)
-    };
+    let call = |_| a.protocols.call_bytes(b.id, NAME, vec![0; 9 << 20]).timeout(600 * SECOND);
     let calls: JoinSet<_> = (0..10).map(call).map(IntoFuture::into_future).collect();
     assert_eq!(calls.join_all().await, vec![Ok(Bytes::new()); 10]);
 }
@@ -169,23 +160,23 @@ fn a_caller_does_not_keep_its_request_while_the_handler_runs() {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     let (a, b) = runtime.block_on(async { pair(&network(), "stream").await });
     b.serve(discard(8 * SECOND));
-    let kept_by_calls = |len, compression| {
+    let kept_by_calls = |len| {
         // Handlers of earlier calls would end meanwhile, and free their memory.
         runtime.block_on(pause(10 * SECOND));
         let calls = async {
             for _ in 0..100 {
-                let call =
-                    a.protocols.call_bytes(b.id, NAME, vec![0; len]).compression(compression);
+                let call = a.protocols.call_bytes(b.id, NAME, vec![0; len]);
                 tokio::spawn(call.metadata("tenant", "acme").into_future());
                 pause(20 * MS).await;
             }
         };
         allocation_counter::measure(|| runtime.block_on(calls)).bytes_current
     };
-    let overhead = kept_by_calls(0, Compression::Off);
+    let overhead = kept_by_calls(0);
     for compression in [Compression::Off, Compression::Lz4] {
+        a.protocols.set_compression(NAME, compression);
         // Longer buffers are pooled for the whole process, and so shared with other tests.
-        let kept = kept_by_calls(30_000, compression) - overhead;
+        let kept = kept_by_calls(30_000) - overhead;
         assert!(kept < 1_000_000, "{compression:?}: {kept} bytes");
     }
 }

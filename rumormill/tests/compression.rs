@@ -39,15 +39,14 @@ async fn a_member_that_restarts_with_compressed_frames_unacked_goes_on() {
     let cluster = Cluster::new(1);
     let origin = start(&cluster, 1, None).await;
     let member = start(&cluster, 2, Some(&origin)).await;
-    let call =
-        |to, number| origin.call_bytes(to, NAME, report(number)).compression(Compression::Lz4);
+    origin.protocols().set_compression(NAME, Compression::Lz4);
     let topic = origin.topic(NAME).unwrap().compression(Compression::Lz4);
     let exchange = async |member: &Node, first: usize| {
         let mut events = member.topic(NAME).unwrap().subscribe();
         let earlier = received_bytes(member);
         for number in first..first + 10 {
             topic.publish(report(number)).await.unwrap();
-            let reply = call(member.id(), number).await;
+            let reply = origin.call_bytes(member.id(), NAME, report(number)).await;
             assert!(reply.unwrap() == report(number));
             let event = soon(events.recv()).await.unwrap();
             assert!(matches!(event, TopicEvent::Message(it) if it.value == report(number)));
@@ -58,7 +57,7 @@ async fn a_member_that_restarts_with_compressed_frames_unacked_goes_on() {
 
     cluster.partition(&["n2"]);
     topic.publish(report(10)).await.unwrap();
-    let unacked = tokio::spawn(call(member.id(), 10).into_future());
+    let unacked = tokio::spawn(origin.call_bytes(member.id(), NAME, report(10)).into_future());
     sleep_until(Instant::now() + TICK).await;
     member.crash().await;
     cluster.heal();

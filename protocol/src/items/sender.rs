@@ -184,7 +184,7 @@ where
     let tasks = stream.tasks.clone();
     let compression = match &stream.driver.link {
         Link::Local(..) => Compression::Off,
-        Link::Remote(_) => C::COMPRESSION,
+        Link::Remote(_) => tasks.compression.get(C::NAME, C::COMPRESSION),
     };
     let writer = Writer {
         stream,

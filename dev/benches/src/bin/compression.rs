@@ -87,9 +87,9 @@ async fn serve() -> Outcome {
     let secret = Secret::generate();
     let node = Node::builder("bench", secret.clone()).listen("tcp://127.0.0.1:0").start().await?;
     for name in [PLAIN, COMPRESSED] {
-        let echo = Protocol::bytes(name, (), async |(), _, request| Ok(request));
-        node.serve(echo.compression(compression_of(name)))?;
+        node.serve(Protocol::bytes(name, (), async |(), _, request| Ok(request)))?;
     }
+    node.protocols().set_compression(COMPRESSED, Compression::Lz4);
     print_line(&secret.reveal())?;
     print_line(&node.addresses()[0])?;
     stdin().read_to_end(&mut Vec::new()).await?;
@@ -100,6 +100,7 @@ async fn print_table(link: &str, rows: Vec<Row>, options: Options) -> Outcome {
     let mut process = Process::start(&[SERVE])?;
     let secret: Secret = process.line()?.parse()?;
     let node = Node::builder("bench", secret).join(process.line()?).start().await?;
+    node.protocols().set_compression(COMPRESSED, Compression::Lz4);
     let members = timeout(JOIN_TIMEOUT, node.wait_for_members(|all| !all.is_empty())).await?;
     let server = members[0].node;
 
@@ -122,10 +123,6 @@ async fn print_table(link: &str, rows: Vec<Row>, options: Options) -> Outcome {
     Ok(())
 }
 
-fn compression_of(name: &str) -> Compression {
-    if name == COMPRESSED { Compression::Lz4 } else { Compression::Off }
-}
-
 /// Runs [`CALLERS`] tasks, each of which makes one call after the other.
 async fn measure(
     node: &Node,
@@ -143,8 +140,7 @@ async fn measure(
         callers.spawn(async move {
             let mut count = 0;
             while count == 0 || start.elapsed() < time {
-                let call = node.call_bytes(server, name, &body).compression(compression_of(name));
-                assert_eq!(call.await?.len(), body.len());
+                assert_eq!(node.call_bytes(server, name, &body).await?.len(), body.len());
                 count += 1;
             }
             Ok(count)

@@ -17,13 +17,11 @@ use super::{DEADLINE, Outcome, node::Node, programs::Programs};
 
 /// Its handler in 0.12 returns any request. `IS_NAMED` is the upgrade step.
 #[derive(Serialize, Deserialize)]
-struct Echo<const IS_NAMED: bool, const IS_COMPRESSED: bool = false>(String);
+struct Echo<const IS_NAMED: bool>(String);
 
-impl<const IS_NAMED: bool, const IS_COMPRESSED: bool> Call for Echo<IS_NAMED, IS_COMPRESSED> {
+impl<const IS_NAMED: bool> Call for Echo<IS_NAMED> {
     const NAME: &str = NAME;
     const CODEC: Codec = if IS_NAMED { Codec::Postcard } else { Codec::MarkedMessagePack };
-    const COMPRESSION: Compression =
-        if IS_COMPRESSED { Compression::Lz4 } else { Compression::Off };
     type Reply = String;
     type Error = Never;
 }
@@ -61,17 +59,14 @@ async fn call(node: &rumormill::Node, to: NodeId) -> Outcome {
         }
     };
     timeout(DEADLINE, served).await?;
-    let plain = || node.call(to, Echo::<false>("a".repeat(100_000)));
-    let compressed = || node.call(to, Echo::<false, true>("a".repeat(100_000)));
-    for call in [
-        plain(),
-        compressed(),
-        plain().metadata("tenant", "acme"),
-        compressed().metadata("tenant", "acme"),
-    ] {
-        let error = call.await.err().ok_or("the handler has run")?;
-        assert!(!error.may_have_run() && error.to_string().contains(STEP), "{error}");
-        assert_eq!(error.kind(), Some(ErrorKind::UnknownProtocol));
+    for compression in [Compression::Off, Compression::Lz4] {
+        node.protocols().set_compression(NAME, compression);
+        let call = || node.call(to, Echo::<false>("a".repeat(100_000)));
+        for result in [call().await, call().metadata("tenant", "acme").await] {
+            let error = result.err().ok_or("the handler has run")?;
+            assert!(!error.may_have_run() && error.to_string().contains(STEP), "{error}");
+            assert_eq!(error.kind(), Some(ErrorKind::UnknownProtocol));
+        }
     }
     let topic = node.topic(NAME)?.typed::<u8>();
     topic.publish(&1).await?;

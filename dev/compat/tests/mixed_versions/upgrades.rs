@@ -157,6 +157,7 @@ impl Worker {
         compression: Compression,
         targets: watch::Receiver<Vec<NodeId>>,
     ) -> Self {
+        node.protocols().set_compression(NAME, compression);
         let topic = node.topic(NAME).expect("the name is valid").compression(compression);
         let (counter, rounds) = watch::channel(0);
         let caller = node.clone();
@@ -168,8 +169,7 @@ impl Worker {
                 topic.publish(text(round)).await.expect("the node runs");
                 caller.broadcast(label(round)).await.expect("the node runs");
                 for to in targets {
-                    let call = caller.call_bytes(to, NAME, text(round)).compression(compression);
-                    let reply = call.timeout(DEADLINE).await;
+                    let reply = caller.call_bytes(to, NAME, text(round)).timeout(DEADLINE).await;
                     assert!(reply.expect("no call fails") == text(round));
                 }
                 ticks.tick().await;
