@@ -47,6 +47,7 @@ pub(crate) struct Driver {
     pub(crate) reach: watch::Receiver<Reach>,
     pub(crate) exclusion: watch::Receiver<Option<Exclusion>>,
     /// The changes of shared values since a member was last heard, which a leave would lose.
+    #[cfg(feature = "typed")]
     pub(crate) unheard_changes: Arc<AtomicU64>,
     /// Weak, so that handles do not keep a node running.
     endpoint: Weak<Endpoint>,
@@ -133,6 +134,7 @@ impl Driver {
             zone: gossip.zone_setter(),
             reach: gossip.watch_reach(),
             exclusion: gossip.watch_exclusion(),
+            #[cfg(feature = "typed")]
             unheard_changes: gossip.unheard_changes().clone(),
             endpoint: Arc::downgrade(endpoint),
             exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE).with_max_streams(MAX_STREAMS),
