@@ -9,9 +9,8 @@ use rumormill_identity::{SecretKey, Timestamp};
 use rumormill_transport_api::{Addr, NodeId};
 use zeroize::Zeroizing;
 
-/// One line of text with which one machine becomes a member. [`Operator::invite`](crate::node::Operator::invite)
-/// makes
-/// it, and [`StateDir::join`](super::StateDir::join) uses it.
+/// One line of text with which one machine becomes a member. `Operator::invite` makes it, and
+/// [`StateDir::join`](super::StateDir::join) uses it.
 ///
 /// It has a throw-away key, which can do nothing but ask the node that has invited for one ticket. `Debug`
 /// does not show it.

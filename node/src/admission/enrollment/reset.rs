@@ -9,8 +9,8 @@ impl StateDir {
     /// Deletes the key, the ticket and the configuration of the node, and what it has learned. Other
     /// files stay. Returns whether there was a node.
     ///
-    /// Its cluster learns nothing of this, so the ticket keeps its name until the node is
-    /// [removed](crate::node::Operator::remove) there.
+    /// Its cluster learns nothing of this, so the ticket keeps its name until `Operator::remove` is called
+    /// there.
     ///
     /// # Errors
     /// [`SetupError::IssuerKey`]. [`SetupError::Running`]. [`SetupError::State`], after which another call deletes the rest.
