@@ -33,7 +33,7 @@ pub(crate) fn protocol<T: Value>(holder: &Arc<Holder<T>>) -> Protocol {
     Protocol::bytes(&protocol_name(&holder.name), holder.clone(), handler)
 }
 
-/// Asks for the partitions that this member owns and lacks, whenever it is told to. Never returns.
+/// Asks for the partitions that this member owns and lacks, each time `lacks` is notified. Never returns.
 pub(crate) async fn find_lacking<T: Value>(holder: &Holder<T>) {
     let mut has_warned = false;
     loop {
