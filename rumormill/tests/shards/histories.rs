@@ -157,7 +157,11 @@ fn cases() -> Vec<(u64, usize)> {
     let factor = std::env::var("SEED_FACTOR").map_or(1, |factor| factor.parse().unwrap());
     let further =
         (0..factor).flat_map(|round| [1, 2, 5, 20].map(|size| (100 * round + size as u64, size)));
-    rows([(7, 3)], further).into_iter().map(|(number, size)| (seed(number), size)).collect()
+    // With 1002, a call fails unless a member that has handed all over waits for late calls.
+    rows([(7, 3), (1002, 2)], further)
+        .into_iter()
+        .map(|(number, size)| (seed(number), size))
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]
