@@ -5,7 +5,7 @@
 use std::{future::poll_fn, time::Duration};
 
 use rumormill::{
-    Call, Caller, ItemSender, Never, NodeBuilder, Placement, Protocol, StreamCall,
+    Call, Caller, ItemSender, Never, NodeBuilder, Placement, Protocol, Readiness, StreamCall,
     protocol::{CallRequest, Denial, Handling, Incoming, Interceptor},
     testing::Cluster,
 };
@@ -16,6 +16,8 @@ use tokio::{
 };
 
 use crate::seeds::shifted;
+
+const SECOND: Duration = Duration::from_secs(1);
 
 /// The reply is the name of the server.
 #[derive(Serialize, Deserialize)]
@@ -91,6 +93,78 @@ async fn each_kind_of_request_reaches_the_owner_of_its_key() {
         owners.open(key, "stream/1").await.unwrap().read_to_string(&mut read).await.unwrap();
         assert_eq!(read, owner);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_for_items_goes_on_from_an_owner_that_is_silent() {
+    let mut cluster = start(|node| node).await;
+    let client = cluster.client("client").await.unwrap();
+    let owners = client.owners(Placement::new("keys").partitions(16).replicas(2));
+    let watch = async || owners.call_stream("key", Watch).await.unwrap().next().await.unwrap();
+    let first = watch().await.unwrap();
+    cluster.power_off(&first).await;
+    assert_ne!(watch().await.unwrap(), first);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_handle_names_the_owner_that_an_earlier_one_would() {
+    let mut cluster = start(|node| node).await;
+    let client = cluster.client("client").await.unwrap();
+    let caller = cluster.start("caller").await.unwrap();
+    let among = Placement::new("keys").among("role=server".parse().unwrap());
+    let placement = || among.clone().partitions(16).settle(5 * SECOND);
+    let call = async || {
+        let handles = [caller.owners(placement()), client.owners(placement())];
+        [handles[0].call("key", Who).await.unwrap(), handles[1].call("key", Who).await.unwrap()]
+    };
+    let before = call().await;
+    cluster.node(&before[0]).state().set_readiness(Readiness::Draining).unwrap();
+    sleep_until(Instant::now() + 4 * SECOND).await;
+    assert_eq!(call().await, before);
+    sleep_until(Instant::now() + 2 * SECOND).await;
+    assert!(!call().await.contains(&before[0]));
+
+    // Each handle reports its own changes.
+    for _ in 0..2 {
+        let change = caller.owners(placement()).changed().await.unwrap();
+        assert_eq!((change.old.members().len(), change.new.members().len()), (0, 2));
+    }
+    let state = caller.state().clone();
+    cluster.leave("caller").await;
+    assert_eq!(state.owners(placement()).current().members().len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_keeps_the_tables_with_handles_and_those_of_its_last_64_placements() {
+    let cluster = start(|node| node).await;
+    let node = cluster.node("a");
+    let owners = |number: u32| node.owners(Placement::new(&number.to_string()).partitions(1));
+    // A new table has no owners until its task has run.
+    let is_kept = |number| owners(number).current().owner("key").is_some();
+    let _held = owners(0);
+    for number in 1..=65 {
+        owners(number).changed().await.unwrap();
+    }
+    assert!((2..=65).all(is_kept));
+    assert!(is_kept(0));
+    assert!(!is_kept(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_admin_api_shares_tables_and_prefers_a_placement_with_a_handle() {
+    let cluster = start(|node| node).await;
+    let state = cluster.node("a").state();
+    let placement = |partitions| Placement::new("keys").partitions(partitions);
+    let mut unlisted = state.unlisted_owners(placement(1));
+    unlisted.changed().await.unwrap();
+    assert_eq!(state.followed_placement("keys"), None);
+
+    let held = state.owners(placement(1));
+    assert_eq!(held.current().members().len(), 3);
+    drop((unlisted, state.owners(placement(2))));
+    assert_eq!(state.followed_placement("keys"), Some(placement(1)));
+    drop(held);
+    assert_eq!(state.followed_placement("keys"), Some(placement(2)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -21,9 +21,10 @@ use crate::{
     driver::Driver,
     edit::Edit,
     error::StateError,
+    followed::Followed,
     member_state::{MemberState, READINESS_KEY, Readiness},
     observer::Observer,
-    owners::{Followed, Owners},
+    owners::Owners,
     ownership::Ownership,
     placement::Placement,
     replica::{Replica, Stats},
@@ -243,27 +244,25 @@ impl ClusterState {
 
     /// Assigns keys to the ready members, and follows their changes. This is no lock: see [`Owners`].
     pub fn owners(&self, placement: Placement) -> Owners {
-        let owners = self.unlisted_owners(placement.clone());
-        self.followed.lock().add(placement, &owners);
-        owners
+        self.followed.lock().get(Observer::Member(self.driver.clone()), placement)
     }
 
     /// Returns the present owners of a placement, if the program [follows](Self::owners) one with this name.
     #[doc(hidden)]
     pub fn followed_ownership(&self, name: &str) -> Option<Ownership> {
-        self.followed.lock().current(name).map(|(_, ownership)| ownership)
+        self.followed.lock().named(name).map(|table| table.current())
     }
 
     /// Returns the rules of a placement, if the program follows one with this name.
     #[doc(hidden)]
     pub fn followed_placement(&self, name: &str) -> Option<Placement> {
-        self.followed.lock().current(name).map(|(placement, _)| placement.clone())
+        self.followed.lock().named(name).map(|table| table.placement.clone())
     }
 
     /// As [`owners`](Self::owners), for a placement that does not count as one of the program.
     #[doc(hidden)]
     pub fn unlisted_owners(&self, placement: Placement) -> Owners {
-        Owners::start(Observer::Member(self.driver.clone()), placement)
+        self.followed.lock().get_unlisted(Observer::Member(self.driver.clone()), placement)
     }
 
     /// Returns the partition of a key, and the owners that it has once the present members have settled.
@@ -315,8 +314,10 @@ impl ClusterState {
     /// Waits until this node, which drains, has no key in any of its [`Owners`]. Cancel-safe.
     #[doc(hidden)]
     pub async fn keys_moved(&self) {
-        let moved = self.followed.lock().keys_moved();
-        moved.await;
+        let tables: Vec<_> = self.followed.lock().listed().collect();
+        for table in tables {
+            table.keys_moved().await;
+        }
     }
 
     /// Refuses further changes of the state and of shared values, as after a leave.

@@ -42,6 +42,7 @@ mod error;
 
 mod driver;
 mod exchange;
+mod followed;
 mod key_watches;
 mod observer;
 mod pages;

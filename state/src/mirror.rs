@@ -11,6 +11,7 @@ use tokio::{runtime::Handle, task::JoinHandle};
 
 use crate::{
     changes::MemberChanges,
+    followed::Followed,
     member_state::{MemberState, READINESS_KEY, TAG_PREFIX, encode_entry},
     observer::{Observer, Views, ZONE_TAG},
     owners::Owners,
@@ -32,6 +33,7 @@ struct Inner {
     zone: Option<Box<str>>,
     state: Mutex<State>,
     services: Mutex<Services>,
+    followed: Mutex<Followed>,
     changed: Signal,
     closed: Signal,
     runtime: Handle,
@@ -64,6 +66,7 @@ impl Mirror {
             zone: tags.get(ZONE_TAG).cloned(),
             state: Mutex::default(),
             services: Mutex::new(Services::new(Some(endpoint.session()))),
+            followed: Mutex::default(),
             changed: Signal::default(),
             closed: Signal::default(),
             runtime: endpoint.runtime().clone(),
@@ -125,7 +128,7 @@ impl Mirror {
 
     /// See [`ClusterState::owners`](crate::ClusterState::owners).
     pub fn owners(&self, placement: Placement) -> Owners {
-        Owners::start(Observer::Client(self.clone()), placement)
+        self.0.followed.lock().get(Observer::Client(self.clone()), placement)
     }
 
     /// See [`ClusterState::service`](crate::ClusterState::service).

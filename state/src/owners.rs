@@ -3,12 +3,9 @@
 //! A change of the candidates takes effect after `settle`, whatever follows it. A node that drains relies on
 //! that: it serves for so long, and its keys have then moved everywhere.
 
-use std::{
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::SeqCst},
 };
 
 use rumormill_primitives::sync::RwLock;
@@ -30,16 +27,16 @@ use crate::{
     view::{Member, View},
 };
 
-/// Which members are responsible for a key. It follows the members until its last clone is dropped.
+/// Which members are responsible for a key. The handles of equal placements share one table, which follows the
+/// members, so a handle is cheap to get for each request.
 ///
 /// **This is no lock.** Each node computes the owners from its own view. Views differ for some seconds
 /// after a change, and for as long as a partition lasts, so a key can have two first owners or none. Use
 /// it for caches and for spreading work, and a system with consensus where two owners would do harm.
 ///
 /// There are no owners until the node is [synced](crate::ClusterState::synced), or a starting node would
-/// own everything. A new `Owners` takes its first table without waiting for [`settle`](Placement::settle), so
-/// create it once, and clone it. There are no owners either while the cluster
-/// [does not admit](rumormill_gossip::Exclusion) the node, or once it has left.
+/// own everything. There are no owners either while the cluster [does not admit](rumormill_gossip::Exclusion)
+/// the node, or once it has left.
 ///
 /// ```
 /// # use rumormill_state::{ClusterState, Placement};
@@ -53,11 +50,18 @@ use crate::{
 /// ```
 #[derive(Clone, Debug)]
 pub struct Owners {
-    latest: Arc<Latest>,
+    table: Arc<Table>,
     /// What [`changed`](Self::changed) has last returned.
     reported: Ownership,
+}
+
+/// What the handles of a placement share. It follows the members until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Table {
+    pub(crate) placement: Placement,
+    latest: Arc<Latest>,
     client: ServiceClient,
-    _task: Arc<AbortOnDrop>,
+    task: AbortHandle,
 }
 
 #[derive(Debug)]
@@ -72,51 +76,31 @@ struct Latest {
     changed: Signal,
 }
 
-/// The [`Owners`] that a program follows, each with its placement.
-#[derive(Debug, Default)]
-pub(crate) struct Followed(Vec<(Placement, Weak<Latest>)>);
-
 /// The task's side of [`Latest`], which ends all waits when it is dropped.
 struct Publisher(Arc<Latest>);
 
-#[derive(Debug)]
-struct AbortOnDrop(AbortHandle);
+impl From<Arc<Table>> for Owners {
+    fn from(table: Arc<Table>) -> Self {
+        Self { reported: table.latest.vacant.clone(), table }
+    }
+}
 
 impl Owners {
-    pub(crate) fn start(observer: Observer, placement: Placement) -> Self {
-        let reported = Ownership::among(Vec::new(), &placement, observer.node());
-        let latest = Arc::new(Latest {
-            ownership: RwLock::new(reported.clone()),
-            vacant: reported.clone(),
-            view: RwLock::new(View::default()),
-            is_final: AtomicBool::new(false),
-            changed: Signal::default(),
-        });
-        let publisher = Publisher(latest.clone());
-        let description = format!("owns a key of '{}'", placement.name);
-        // Owners are called in their order, so the seed decides nothing.
-        let (client, sender) = ServiceClient::new(observer.protocols().clone(), &description, 0);
-        let task = observer
-            .clone()
-            .spawn(async move { follow(&observer, &placement, publisher, sender).await });
-        Self { latest, reported, client, _task: Arc::new(AbortOnDrop(task.abort_handle())) }
-    }
-
     /// The present owners. Keep the result for many look-ups, or to use one view for all of them.
     pub fn current(&self) -> Ownership {
-        self.latest.current()
+        self.table.current()
     }
 
     /// Whether the node has left, or the client is closed.
     #[doc(hidden)]
     pub fn has_ended(&self) -> bool {
-        self.latest.is_final.load(SeqCst)
+        self.table.has_ended()
     }
 
     /// Whether a member is live now. One that has failed owns its keys until the owners have settled.
     #[doc(hidden)]
     pub fn is_live(&self, member: NodeId) -> bool {
-        self.latest.view.read().get(member).is_some()
+        self.table.latest.view.read().get(member).is_some()
     }
 
     /// Calls the first owner of a key, or the next of its [replicas](Placement::replicas) if that one fails
@@ -128,7 +112,7 @@ impl Owners {
         key: impl AsRef<[u8]>,
         request: C,
     ) -> PendingCall<C::Reply, C::Error> {
-        self.client.call(request).in_order(self.order(key.as_ref()))
+        self.table.client.call(request).in_order(self.order(key.as_ref()))
     }
 
     /// Calls the protocol `name` of an owner with bytes, and chooses that owner as `call` does. The call counts
@@ -139,7 +123,7 @@ impl Owners {
         name: &str,
         request: impl AsRef<[u8]>,
     ) -> PendingCall {
-        self.client.call_bytes(name, request).in_order(self.order(key.as_ref()))
+        self.table.client.call_bytes(name, request).in_order(self.order(key.as_ref()))
     }
 
     /// Calls an owner for a stream of items. The call stays with that member, even if the key moves.
@@ -149,12 +133,12 @@ impl Owners {
         key: impl AsRef<[u8]>,
         request: C,
     ) -> PendingItems<C::Item, C::Error> {
-        self.client.call_stream(request).in_order(self.order(key.as_ref()))
+        self.table.client.call_stream(request).in_order(self.order(key.as_ref()))
     }
 
     /// Opens a stream to the protocol `name` of an owner. It stays with that member, even if the key moves.
     pub fn open(&self, key: impl AsRef<[u8]>, name: &str) -> PendingOpen {
-        self.client.open(name).in_order(self.order(key.as_ref()))
+        self.table.client.open(name).in_order(self.order(key.as_ref()))
     }
 
     /// Returns a function that returns the live owners of a key at each moment.
@@ -175,13 +159,13 @@ impl Owners {
     /// many. Returns `None` once the node has left. Cancel-safe.
     pub async fn changed(&mut self) -> Option<OwnershipChange> {
         let check = || {
-            let is_final = self.latest.is_final.load(SeqCst);
+            let is_final = self.table.has_ended();
             // The end is reported as `None`, and not as a change to the vacant table.
-            let new = self.latest.ownership.read().clone();
+            let new = self.table.latest.ownership.read().clone();
             let has_changed = new.candidates() != self.reported.candidates();
             (has_changed || is_final).then(|| has_changed.then_some(new))
         };
-        let new = self.latest.changed.until(check).await?;
+        let new = self.table.latest.changed.until(check).await?;
         Some(OwnershipChange { old: std::mem::replace(&mut self.reported, new.clone()), new })
     }
 
@@ -192,47 +176,49 @@ impl Owners {
         mut is_enough: impl FnMut(&Ownership) -> bool,
     ) -> Option<Ownership> {
         let check = || {
-            let is_final = self.latest.is_final.load(SeqCst);
+            let is_final = self.table.has_ended();
             let enough = Some(self.current()).filter(&mut is_enough);
             (enough.is_some() || is_final).then_some(enough)
         };
-        self.latest.changed.until(check).await
+        self.table.latest.changed.until(check).await
     }
 }
 
-impl Latest {
-    fn current(&self) -> Ownership {
-        if self.is_final.load(SeqCst) { self.vacant.clone() } else { self.ownership.read().clone() }
-    }
-}
-
-impl Followed {
-    pub(crate) fn add(&mut self, placement: Placement, owners: &Owners) {
-        self.0.retain(|(_, latest)| latest.strong_count() > 0);
-        self.0.push((placement, Arc::downgrade(&owners.latest)));
-    }
-
-    /// Returns the placement with this name that was started last, and its present owners.
-    pub(crate) fn current(&self, name: &str) -> Option<(&Placement, Ownership)> {
-        let mut named = self.0.iter().rev().filter(|(known, _)| *known.name == *name);
-        named.find_map(|(known, latest)| Some((known, latest.upgrade()?.current())))
-    }
-
-    /// Returns the longest `settle`. It is at least the default, since callers may follow other placements.
-    pub(crate) fn longest_settle(&self) -> Duration {
-        let followed = self.0.iter().filter(|(_, latest)| latest.strong_count() > 0);
-        followed.map(|(placement, _)| placement.settle).fold(DEFAULT_SETTLE, Duration::max)
+impl Table {
+    pub(crate) fn start(observer: Observer, placement: Placement) -> Self {
+        debug!(placement = %placement.name, "following a placement");
+        let vacant = Ownership::among(Vec::new(), &placement, observer.node());
+        let latest = Arc::new(Latest {
+            ownership: RwLock::new(vacant.clone()),
+            vacant,
+            view: RwLock::new(View::default()),
+            is_final: AtomicBool::new(false),
+            changed: Signal::default(),
+        });
+        let publisher = Publisher(latest.clone());
+        let description = format!("owns a key of '{}'", placement.name);
+        // Owners are called in their order, so the seed decides nothing.
+        let (client, sender) = ServiceClient::new(observer.protocols().clone(), &description, 0);
+        let followed = placement.clone();
+        let task = observer
+            .clone()
+            .spawn(async move { follow(&observer, &followed, publisher, sender).await });
+        Self { placement, latest, client, task: task.abort_handle() }
     }
 
-    /// Waits until none of the present tables gives this node a key.
-    pub(crate) fn keys_moved(&self) -> impl Future<Output = ()> + use<> {
-        let tables: Vec<_> = self.0.iter().filter_map(|(_, latest)| latest.upgrade()).collect();
-        async move {
-            for table in tables {
-                let has_moved = || table.current().my_partitions().next().is_none().then_some(());
-                table.changed.until(has_moved).await;
-            }
-        }
+    pub(crate) fn current(&self) -> Ownership {
+        let Latest { ownership, vacant, .. } = &*self.latest;
+        if self.has_ended() { vacant.clone() } else { ownership.read().clone() }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.latest.is_final.load(SeqCst)
+    }
+
+    /// Waits until it gives this node no key.
+    pub(crate) async fn keys_moved(&self) {
+        let has_moved = || self.current().my_partitions().next().is_none().then_some(());
+        self.latest.changed.until(has_moved).await;
     }
 }
 
@@ -250,9 +236,9 @@ impl Drop for Publisher {
     }
 }
 
-impl Drop for AbortOnDrop {
+impl Drop for Table {
     fn drop(&mut self) {
-        self.0.abort();
+        self.task.abort();
     }
 }
 
