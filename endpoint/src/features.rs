@@ -111,6 +111,8 @@ impl Features {
     pub const PROBE_PADDING: Self = Self(1 << 30);
     /// The node says whether it has an inbox, so that a transfer to one without fails.
     pub const INBOX_CHECKS: Self = Self(1 << 31);
+    /// The node resets an unknown stream only for a probe, so the data of a stream may follow its open at once.
+    pub const EARLY_DATA: Self = Self(1 << 32);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN
         .difference(Self::IS_CLIENT.union(Self::IS_DEGRADED).union(Self::NO_PLAIN_FRAMES));
@@ -217,6 +219,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::COMPRESSION, "compression"),
     (Features::PROBE_PADDING, "probe-padding"),
     (Features::INBOX_CHECKS, "inbox-checks"),
+    (Features::EARLY_DATA, "early-data"),
 ];
 
 #[cfg(test)]

@@ -549,7 +549,9 @@ impl NamedReceiver for Dispatcher {
             Some(Message::Data { stream: id, data }) => match (stream(id), self.link(from)) {
                 (Some(stream), _) => stream.on_data(data),
                 (None, Ok(link)) => {
-                    link.send_or_drop(self.streams.reply_for_ended(from, id).encode());
+                    if let Some(reply) = self.streams.reply_for_ended(from, id, &data) {
+                        link.send_or_drop(reply.encode());
+                    }
                 }
                 (None, Err(_)) => (),
             },

@@ -2,12 +2,15 @@
 //!
 //! Over datagrams the request or its reply may be lost, so the request is repeated. All attempts are one
 //! request with one id, and only the start of the peer for which the first one has left gets the others.
+//!
+//! An opener that knows its whole request may send it right behind the open, which saves a round trip. That is
+//! ordinary data of the stream: it is limited by the windows, and sent again if the peer could not place it.
 
-use std::{convert::Infallible, pin::Pin, time::Duration};
+use std::{convert::Infallible, future::pending, pin::Pin, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    RequestError, SendError,
+    Features, RequestError, SendError,
     named::{NamedKind, NamedSender, OpenRequest},
 };
 use rumormill_transport_api::NodeId;
@@ -75,28 +78,42 @@ impl PendingOpen {
         Self { encoding, ..self }
     }
 
+    /// Opens a stream whose outgoing direction is `request`, and begins to send that without waiting for the reply.
+    /// Returns the rest of it, which the caller has to write before it shuts the stream down.
+    #[doc(hidden)]
+    pub async fn with_request<'a>(&self, request: &'a [u8]) -> Result<(Stream, &'a [u8]), Error> {
+        let stream = self.open(Some(request)).await?;
+        let written = stream.driver.written() as usize;
+        Ok((stream, &request[written..]))
+    }
+
     /// Opens the stream at its node, or at a member of its service.
-    pub(crate) async fn open(&self, deadline: Instant) -> Result<Stream, Error> {
+    async fn open(&self, early: Option<&[u8]>) -> Result<Stream, Error> {
         let timer = self.protocols.0.called.start(&self.name);
-        let opened = self.open_at_destination(deadline).await;
+        let opened = self.open_at_destination(early, self.limit.deadline()).await;
         timer
             .stop(opened.map_err(CallError::Other))
             .map_err(|CallError::<Infallible>::Other(error)| error)
     }
 
-    async fn open_at_destination(&self, deadline: Instant) -> Result<Stream, Error> {
-        let open_at = |to| async move {
-            self.open_at(to, deadline).await.map_err(|failure| self.fail(to, failure))
+    async fn open_at_destination(
+        &self,
+        early: Option<&[u8]>,
+        deadline: Instant,
+    ) -> Result<Stream, Error> {
+        let open_at = |to, early| async move {
+            self.open_at(to, early, deadline).await.map_err(|failure| self.fail(to, failure))
         };
         match &self.to {
-            Destination::Node(to) => open_at(*to).await,
+            Destination::Node(to) => open_at(*to, early).await,
             // No member could take it, so it fails at once, and spends no retry.
             Destination::Service(_) if self.metadata.is_err() => {
-                open_at(self.protocols.0.node).await
+                open_at(self.protocols.0.node, None).await
             }
             Destination::Service(selection) => {
-                // Streams have no queue.
-                let attempt = |to, _| async move { Ok(open_at(to).await?) };
+                // Streams have no queue. Nothing is sent early: a silent member that has the request may have run
+                // its handler, so no other member could take over.
+                let attempt = |to, _| async move { Ok(open_at(to, None).await?) };
                 let opened = selection.run(&self.name, deadline, attempt).await;
                 opened.map_err(|CallError::<Infallible>::Other(error)| error)
             }
@@ -109,7 +126,12 @@ impl PendingOpen {
         failure.at(to, &self.name)
     }
 
-    async fn open_at(&self, to: NodeId, deadline: Instant) -> Result<Stream, Failure> {
+    async fn open_at(
+        &self,
+        to: NodeId,
+        early: Option<&[u8]>,
+        deadline: Instant,
+    ) -> Result<Stream, Failure> {
         let dispatcher = &*self.protocols.0;
         let metadata = self.metadata.as_ref().map_err(Clone::clone)?;
         let link = dispatcher.link_for_request(to, &self.name)?;
@@ -119,14 +141,14 @@ impl PendingOpen {
             .streams
             .add(to, id, link.clone(), Opening::Accepted)
             .ok_or(ErrorKind::Busy)?;
-        let unopened = RemoveOnDrop(dispatcher, to, id);
+        let unopened = RemoveOnDrop(dispatcher, to, &driver);
         let tracked = self.delays_leave.then(|| dispatcher.track_stream(&self.name)).flatten();
         let mut request = Request::head(RequestKind::Open, self.encoding, self.name.as_bytes(), 8);
         request.extend_from_slice(&(id ^ 1).to_be_bytes());
         let request = Request::with_metadata(&request, metadata);
         let replied = match &link {
             Link::Local(..) => local(dispatcher, &link, request, deadline).await.map(|it| (it, 0)),
-            Link::Remote(sender) => remote(sender, &driver, request, deadline).await,
+            Link::Remote(sender) => remote(sender, &driver, request, early, deadline).await,
         };
         let ((status, body), session) = replied.map_err(|kind| explain(dispatcher, to, kind))?;
         if status != Status::Ok {
@@ -144,7 +166,7 @@ impl IntoFuture for PendingOpen {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { self.open(self.limit.deadline()).await })
+        Box::pin(async move { self.open(None).await })
     }
 }
 
@@ -153,11 +175,20 @@ async fn remote(
     sender: &NamedSender,
     driver: &Driver,
     mut request: Vec<u8>,
+    early: Option<&[u8]>,
     deadline: Instant,
 ) -> Result<((Status, Bytes), u64), ErrorKind> {
     let mut open = sender.open_request();
     Request::stamp(&mut request, open.id(), time_left(deadline)?);
-    let attempts = repeat(sender, &mut open, driver, request.into());
+    let request = Bytes::from(request);
+    let attempts = async {
+        queue(sender, &request).await?;
+        tokio::select! {
+            biased;
+            reply = repeat(sender, &mut open, driver, &request) => reply,
+            never = send_early(sender, driver, early) => match never {},
+        }
+    };
     let Ok(reply) = timeout_at(deadline, attempts).await else {
         return Err(if open.withdraw() { ErrorKind::Timeout } else { ErrorKind::NotSent });
     };
@@ -166,19 +197,33 @@ async fn remote(
     Ok((reply, open.session().ok_or(ErrorKind::Lost)?))
 }
 
-async fn repeat(
-    sender: &NamedSender,
-    open: &mut OpenRequest<'_>,
-    driver: &Driver,
-    request: Bytes,
-) -> Result<(Status, Bytes), ErrorKind> {
+async fn queue(sender: &NamedSender, request: &Bytes) -> Result<(), ErrorKind> {
     loop {
         sender.wait_for_room(request.len()).await.map_err(ErrorKind::of_send)?;
         match sender.try_send(NamedKind::Request, request.clone()) {
             Err(SendError::Full) => (),
-            sent => break sent.map_err(ErrorKind::of_send)?,
+            sent => return sent.map_err(ErrorKind::of_send),
         }
     }
+}
+
+async fn send_early(sender: &NamedSender, driver: &Driver, early: Option<&[u8]>) -> Infallible {
+    // Without a conn, the features are not certain, and the data would stay queued after its open is withdrawn.
+    if let Some(bytes) = early
+        && sender.status().is_some()
+        && !sender.lacks(Features::EARLY_DATA)
+    {
+        driver.send_early(bytes).await;
+    }
+    pending().await
+}
+
+async fn repeat(
+    sender: &NamedSender,
+    open: &mut OpenRequest<'_>,
+    driver: &Driver,
+    request: &Bytes,
+) -> Result<(Status, Bytes), ErrorKind> {
     let mut wait = RETRY_TIMEOUT;
     let mut until = Instant::now() + wait;
     loop {
@@ -200,11 +245,12 @@ async fn repeat(
 }
 
 /// Removes and resets a stream that was not opened.
-struct RemoveOnDrop<'a>(&'a Dispatcher, NodeId, u64);
+struct RemoveOnDrop<'a>(&'a Dispatcher, NodeId, &'a Driver);
 
 impl Drop for RemoveOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.streams.remove(self.1, self.2);
+        self.2.give_up_unacked();
+        self.0.streams.remove(self.1, self.2.id());
     }
 }
 

@@ -7,6 +7,8 @@ mod calls;
 mod compression;
 mod drain;
 mod dropped_streams;
+#[cfg(feature = "typed")]
+mod early_requests;
 mod flushing;
 mod gone_callers;
 mod inbox;

@@ -134,9 +134,10 @@ impl Exchange {
             .open(to.node, &self.streams)
             .encoding(self.encoding)
             .timeout(to.max_wait(0));
-        let mut stream = to.while_reached(open).await?.map_err(|error| error.kind())?;
+        let opened = to.while_reached(open.with_request(request)).await?;
+        let (mut stream, rest) = opened.map_err(|error| error.kind())?;
         let exchanging = async {
-            write(&mut stream, request).await?;
+            write(&mut stream, rest, allowance(request.len())).await?;
             read(&mut stream, self.max_len).await
         };
         exchanging.await.map_err(|error| match error.kind() {
@@ -157,7 +158,7 @@ impl Exchange {
         // Until a change is merged, repair must not take it for lost.
         let reply = handler(stream.peer(), request).ok_or(io::ErrorKind::InvalidData)?;
         drop(arrival);
-        write(stream, &reply).await
+        write(stream, &reply, allowance(reply.len())).await
     }
 }
 
@@ -220,12 +221,12 @@ async fn read(stream: impl AsyncRead + Unpin, max_len: usize) -> io::Result<Byte
 
 /// Writes and ends a direction. Buffers hide the progress from a writer, but the stream fails sooner if
 /// the reader sees none, or is silent.
-async fn write(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {
+async fn write(stream: &mut Stream, bytes: &[u8], limit: Duration) -> io::Result<()> {
     let writing = async {
         stream.write_all(bytes).await?;
         stream.shutdown().await
     };
-    timeout(allowance(bytes.len()), writing).await?
+    timeout(limit, writing).await?
 }
 
 /// Returns how long the transfer of so many bytes may take.

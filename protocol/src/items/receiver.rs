@@ -211,9 +211,9 @@ impl<T, E> fmt::Debug for Items<T, E> {
 async fn send_request(request: Box<Request>) -> Result<(Stream, Box<Request>), Error> {
     let Request { open, body } = &*request;
     let deadline = open.limit.deadline();
-    let mut stream = open.open(deadline).await?;
+    let (mut stream, rest) = open.with_request(body).await?;
     let sending = async {
-        stream.write_all(body).await?;
+        stream.write_all(rest).await?;
         stream.shutdown().await
     };
     let kind = match timeout_at(deadline, sending).await {

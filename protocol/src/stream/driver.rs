@@ -136,6 +136,9 @@ impl Driver {
             Opening::Awaited(reply_to) => {
                 drop(opening);
                 reply_to.send_now(reply);
+                // Data that has arrived while the open was waiting has got no ack yet.
+                let ack = self.state.lock().recv.take_ack();
+                self.send_ack((ack.gap_end > 0).then_some(ack));
             }
             earlier => *opening = earlier,
         }
@@ -153,6 +156,32 @@ impl Driver {
     /// Returns the reply with which the handler has declined the stream.
     pub(crate) fn refusal(&self) -> Option<Bytes> {
         self.open_reply().filter(|reply| *reply != Status::Ok.encode())
+    }
+
+    /// Sends the whole outgoing direction before the stream runs, as far as the peer's window allows. Cancel-safe:
+    /// [`written`](Self::written) counts what the stream has taken.
+    pub(crate) async fn send_early(&self, mut bytes: &[u8]) {
+        loop {
+            let has_next = {
+                let mut state = self.state.lock();
+                while let len @ 1.. = state.send.write(bytes) {
+                    bytes = &bytes[len..];
+                }
+                if bytes.is_empty() {
+                    state.send.shut_down();
+                }
+                state.has_next()
+            };
+            // The stream's task repeats a piece that was not queued, or finds the same error.
+            if !has_next || self.send_piece().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The bytes that were written so far.
+    pub(crate) fn written(&self) -> u64 {
+        self.state.lock().send.written()
     }
 
     pub(crate) fn is_accepted(&self) -> bool {
@@ -330,7 +359,7 @@ impl Driver {
     }
 
     /// Frees the bytes that will not be sent any more, and their part of the congestion window.
-    fn give_up_unacked(&self) {
+    pub(crate) fn give_up_unacked(&self) {
         let unacked = self.state.lock().send.clear();
         self.peer.on_acked(&self.link, unacked, None, Instant::now());
     }

@@ -163,6 +163,10 @@ impl SendBuffer {
         self.acked
     }
 
+    pub(crate) fn written(&self) -> u64 {
+        self.written
+    }
+
     pub(crate) fn unacked(&self) -> u64 {
         self.unacked
     }

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     error::ErrorKind,
     link::Link,
-    wire::{Message, Status},
+    wire::{Data, Message, Status},
 };
 
 /// The streams of a node, by peer and id.
@@ -108,9 +108,11 @@ impl StreamTable {
     }
 
     /// Returns the reply to a piece of a stream that is not open.
-    pub(crate) fn reply_for_ended(&self, peer: NodeId, id: u64) -> Message {
+    pub(crate) fn reply_for_ended(&self, peer: NodeId, id: u64, data: &Data) -> Option<Message> {
         let last = self.state.lock().last_message(peer, id).cloned();
-        last.unwrap_or(Message::Reset { stream: id ^ 1, received: 0 })
+        // Early data may have overtaken its open, or belong to one that was refused. Only an open stream probes.
+        let is_probe = data.bytes.is_empty() && !data.is_end;
+        last.or_else(|| is_probe.then_some(Message::Reset { stream: id ^ 1, received: 0 }))
     }
 
     /// Returns the streams that were dropped, and still send.
