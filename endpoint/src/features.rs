@@ -113,6 +113,8 @@ impl Features {
     pub const INBOX_CHECKS: Self = Self(1 << 31);
     /// The node resets an unknown stream only for a probe, so the data of a stream may follow its open at once.
     pub const EARLY_DATA: Self = Self(1 << 32);
+    /// A relay says in the acks that it passes on whether a conn may be faster than the base rate.
+    pub const RELAY_HEADROOM: Self = Self(1 << 33);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN
         .difference(Self::IS_CLIENT.union(Self::IS_DEGRADED).union(Self::NO_PLAIN_FRAMES));
@@ -220,6 +222,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::PROBE_PADDING, "probe-padding"),
     (Features::INBOX_CHECKS, "inbox-checks"),
     (Features::EARLY_DATA, "early-data"),
+    (Features::RELAY_HEADROOM, "relay-headroom"),
 ];
 
 #[cfg(test)]

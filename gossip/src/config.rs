@@ -74,6 +74,11 @@ pub struct Config {
     pub record_age_max: Duration,
     /// How often a member signs its record again; well below that age.
     pub resign_interval: Duration,
+    /// Bytes per second that this node relays for others, over all conns. Near this limit, it slows
+    /// each conn down to 6 MiB/s, and beyond it, it drops messages. Values below 8 MiB count as 8 MiB.
+    pub relay_bytes_per_second: usize,
+    /// The same for each direction of one relayed conn.
+    pub relay_conn_bytes_per_second: usize,
     /// How many members a leaving node asks to confirm, at most.
     pub leave_asked: usize,
     /// The configuration of rumors.
@@ -244,6 +249,8 @@ impl Config {
             tombstones_max: 65_536,
             record_age_max: Duration::from_secs(24 * 3600),
             resign_interval: Duration::from_secs(6 * 3600),
+            relay_bytes_per_second: 256 << 20,
+            relay_conn_bytes_per_second: 128 << 20,
             leave_asked: 16,
             rumors: Dissemination::default(),
         }

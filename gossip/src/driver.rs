@@ -62,7 +62,7 @@ use crate::{
         sources::{Sources, Work, when_woken},
     },
     ordered_watch,
-    relay::{Relay, RelayHandle},
+    relay::{Relay, RelayHandle, RelayRates},
 };
 
 #[cfg(feature = "stream")]
@@ -205,6 +205,7 @@ impl Gossip {
             epoch: clock.millis(),
             profile,
         };
+        let relay_rates = RelayRates::from(&config);
         let signer = EndpointSigner(endpoint.clone());
         let swim = Swim::new(config, signer, start, now(&clock), &mut rng)?;
         let swim = swim.with_conns(endpoint.clone());
@@ -224,7 +225,7 @@ impl Gossip {
         let (own_member_sender, own_member) = watch::channel(member_list::own_info(&swim));
         let endpoint_events = endpoint.events();
         let span = debug_span!(parent: None, "gossip", local = %endpoint.node());
-        let relay = Relay::start(endpoint.clone(), members.clone(), span.clone());
+        let relay = Relay::start(endpoint.clone(), members.clone(), relay_rates, span.clone());
         let relay_handle = relay.handle();
         let detects_crashes = Arc::new(AtomicBool::new(true));
         let driver = Driver {

@@ -9,6 +9,7 @@ mod inner;
 
 mod carried;
 mod conn;
+mod delay_window;
 mod dialer;
 
 mod any_conn;
@@ -24,6 +25,7 @@ use rumormill_primitives::task::boxed;
 use tokio::{sync::mpsc, task::JoinSet};
 use tracing::{Instrument, Span};
 
+pub(crate) use self::carried::RelayRates;
 use crate::{
     Counters, MemberInfo, ordered_watch,
     relay::{
@@ -47,10 +49,11 @@ impl Relay {
     pub(crate) fn start(
         endpoint: Arc<Endpoint>,
         members: ordered_watch::Receiver<Vec<MemberInfo>>,
+        rates: RelayRates,
         span: Span,
     ) -> Self {
         let (sender, accepted) = mpsc::channel(MAX_ACCEPTED);
-        let inner = Arc::new(RelayInner::new(endpoint, members, sender));
+        let inner = Arc::new(RelayInner::new(endpoint, members, rates, sender));
         let mut task = JoinSet::new();
         task.spawn(boxed(dialer::run(inner.clone(), accepted).instrument(span)));
         Self { inner, _task: task }

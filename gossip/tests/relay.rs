@@ -1,16 +1,17 @@
 //! Tests of members that cannot dial each other, and talk through a third one.
 
 mod node;
+mod rates;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill_endpoint::{Admission, Class, Config as EndpointConfig, PeerStatus};
+use rumormill_endpoint::{Class, PeerStatus};
 use rumormill_transport_api::NodeId;
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::{Instant, timeout};
 
-use node::{DEADLINE, INTERVAL, Node, registry};
+use node::{DEADLINE, INTERVAL, Node, Setup, registry};
 
 /// Has all nodes join the first one, and waits until each sees all others.
 async fn join(nodes: &[&Node]) {
@@ -31,7 +32,7 @@ async fn parted<const N: usize>(network: &Network) -> [Node; N] {
     network.partition_both(&format!("n{}", N - 1), &format!("n{N}"));
     let mut nodes = Vec::new();
     for number in 1..=N {
-        nodes.push(Node::start(network, number as u8).await);
+        nodes.push(Node::start(network, number as u8, Setup::default()).await);
     }
     join(&nodes.iter().collect::<Vec<_>>()).await;
     nodes.try_into().ok().expect("as many as were started")
@@ -115,11 +116,11 @@ async fn a_member_that_has_opted_out_relays_nothing() {
 
 #[tokio::test]
 async fn members_with_different_transports_talk_through_one_that_has_both() {
-    let config = || EndpointConfig::new("relay", Admission::Open);
     let (tcp, udp) = (rumormill_transport_tcp::FACTORY, rumormill_transport_udp::FACTORY);
-    let both = Node::start_with(registry([tcp, udp]), 1, "tcp://127.0.0.1:0", config()).await;
-    let by_tcp = Node::start_with(registry([tcp]), 2, "tcp://127.0.0.1:0", config()).await;
-    let by_udp = Node::start_with(registry([udp]), 3, "udp://127.0.0.1:0", config()).await;
+    let both =
+        Node::start_with(registry([tcp, udp]), 1, "tcp://127.0.0.1:0", Setup::default()).await;
+    let by_tcp = Node::start_with(registry([tcp]), 2, "tcp://127.0.0.1:0", Setup::default()).await;
+    let by_udp = Node::start_with(registry([udp]), 3, "udp://127.0.0.1:0", Setup::default()).await;
     both.gossip.join(&by_udp.addr).await.expect("it has udp");
     by_tcp.gossip.join(&both.addr).await.expect("it has tcp");
     for node in [&both, &by_tcp, &by_udp] {
@@ -140,7 +141,7 @@ fn to_relay(node: NodeId, conn: u64, body: &[u8]) -> Bytes {
 async fn a_flood_is_bounded_and_reaches_members_only() {
     let network = Network::new(7);
     let [relay, flooder, other] = parted(&network).await;
-    let stranger = Node::start(&network, 9).await;
+    let stranger = Node::start(&network, 9, Setup::default()).await;
     relay.endpoint.connect(&stranger.addr).await.expect("it is there");
     let send = |message: Bytes| {
         flooder.endpoint.send_over_stream(relay.id(), Class::Gossip, message).expect("it is known");

@@ -136,6 +136,10 @@ pub(super) const GOSSIP: &[Key<Draft>] = keys! {
         "How often the node signs its record again; less than gossip.record_age_max.";
     "gossip.relay", Live Boolean, |c| c.relay,
         "Whether the node relays conns between members that cannot dial each other.";
+    "gossip.relay_bytes_per_second", Restart size(8 * MIB, GIB), |c| c.gossip.relay_bytes_per_second,
+        "Bytes that the node relays in a second, over all conns. Near this limit, it slows each conn down to 6MiB, and beyond it, it drops messages, which are sent again.";
+    "gossip.relay_conn_bytes_per_second", Restart size(8 * MIB, GIB), |c| c.gossip.relay_conn_bytes_per_second,
+        "The same for each direction of one relayed conn.";
     "gossip.degradation", Live Boolean, |c| c.degradation,
         "Whether the node declares itself degraded, and takes no work, while it loses most of its traffic or stalls often, and other members do not.";
     "gossip.leave_asked", Restart integer(1, 1024), |c| c.gossip.leave_asked,

@@ -1,15 +1,29 @@
 //! The conns that this member relays for others, and their limits.
+//!
+//! Members send at a base rate, and faster only while their acks say that the relay has
+//! [headroom](CarriedConns::has_headroom). So they slow down before a limit drops their messages.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_transport_api::NodeId;
 use tokio::time::Instant;
 
-use crate::relay::{
-    message::{Body, CloseReason},
-    rate_limit::RateLimit,
-    window::WINDOW,
+use crate::{
+    Config,
+    relay::{
+        message::{Body, CloseReason},
+        rate_limit::RateLimit,
+        window::WINDOW,
+    },
 };
+
+/// The bytes per second that a member relays. What exceeds them is dropped, and sent again later.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RelayRates {
+    total: usize,
+    /// For each direction of a conn.
+    flow: usize,
+}
 
 /// The conns that this member relays for others.
 ///
@@ -20,6 +34,7 @@ pub(super) struct CarriedConns {
     /// The conns by their dialer and the member that was dialled.
     conns: BTreeMap<(NodeId, NodeId), ForwardedConn>,
     rate: RateLimit,
+    flow_bytes_per_second: usize,
     /// The bytes that were passed on and are not acked yet.
     in_flight: u64,
 }
@@ -40,6 +55,8 @@ struct Flow {
     /// The offset up to which the receiver has acked.
     received: u64,
     rate: RateLimit,
+    /// Limits the messages that no window bounds, such as repeated ones.
+    repeats: RateLimit,
 }
 
 /// What to do with a message.
@@ -53,10 +70,19 @@ pub(super) enum Verdict {
     Refuse,
 }
 
+impl From<&Config> for RelayRates {
+    fn from(config: &Config) -> Self {
+        Self {
+            total: config.relay_bytes_per_second.max(MIN_BYTES_PER_SECOND),
+            flow: config.relay_conn_bytes_per_second.max(MIN_BYTES_PER_SECOND),
+        }
+    }
+}
+
 impl CarriedConns {
-    pub(super) fn new(now: Instant) -> Self {
-        let rate = RateLimit::new(MAX_BYTES_PER_SECOND, MAX_BURST, now);
-        Self { conns: BTreeMap::new(), rate, in_flight: 0 }
+    pub(super) fn new(rates: RelayRates, now: Instant) -> Self {
+        let rate = RateLimit::new(rates.total, MAX_BURST, now);
+        Self { conns: BTreeMap::new(), rate, flow_bytes_per_second: rates.flow, in_flight: 0 }
     }
 
     /// Adds a conn. It replaces an earlier one between the same members.
@@ -76,8 +102,9 @@ impl CarriedConns {
         if self.conns.len() >= MAX_CONNS || share.count() >= MAX_CONNS / 2 {
             return Err(CloseReason::Full);
         }
-        let rate = RateLimit::new(MAX_FLOW_BYTES_PER_SECOND, MAX_BURST, now);
-        let flows = [Flow { end: 0, received: 0, rate }; 2];
+        let rate = RateLimit::new(self.flow_bytes_per_second, MAX_BURST, now);
+        let repeats = RateLimit::new(MIN_BYTES_PER_SECOND, MAX_BURST, now);
+        let flows = [Flow { end: 0, received: 0, rate, repeats }; 2];
         self.conns.insert((from, to), ForwardedConn { id, opened: now, last_used: now, flows });
         Ok(())
     }
@@ -104,13 +131,29 @@ impl CarriedConns {
         }
         let Some(added) = flow.growth(body) else { return Verdict::Drop };
         let is_full = added > 0 && self.in_flight + added > MAX_IN_FLIGHT;
-        if is_full || !self.rate.is_ready(now) || !flow.rate.try_take(len, now) {
+        if is_full || !self.rate.is_ready(now) || !flow.rate.is_ready(now) {
+            return Verdict::Drop;
+        }
+        let is_repeat = added == 0 && !matches!(body, Body::Ack { .. });
+        if is_repeat && !flow.repeats.try_take(len, now) {
             return Verdict::Drop;
         }
         self.rate.try_take(len, now);
+        flow.rate.try_take(len, now);
         flow.end += added;
         self.in_flight += added;
         Verdict::Forward
+    }
+
+    /// Whether half of each limit is left for a conn, whichever of the members has dialled it. The other half
+    /// takes what is on its way when the members slow down.
+    pub(super) fn has_headroom(&self, from: NodeId, to: NodeId, id: u64, now: Instant) -> bool {
+        let mut conns = [(from, to), (to, from)].into_iter().filter_map(|key| self.conns.get(&key));
+        let Some(conn) = conns.find(|conn| conn.id == id) else { return false };
+        // The acks for one flow count for the other one, so both need room.
+        conn.flows.iter().all(|flow| flow.rate.has_headroom(now))
+            && self.rate.has_headroom(now)
+            && self.in_flight <= MAX_IN_FLIGHT / 2
     }
 
     /// Removes a conn, whichever of the members has dialled it.
@@ -174,10 +217,8 @@ impl Flow {
 
 /// The maximum number of conns that a member relays. At this limit, it refuses further ones.
 pub(super) const MAX_CONNS: usize = 1024;
-/// The bytes per second of all relayed conns together, and of each direction of one. What exceeds it
-/// is dropped, and sent again later.
-const MAX_BYTES_PER_SECOND: u32 = 32 << 20;
-pub(super) const MAX_FLOW_BYTES_PER_SECOND: u32 = 8 << 20;
+/// The bytes per second that each relay of each version allows one direction of a conn.
+pub(super) const MIN_BYTES_PER_SECOND: usize = 8 << 20;
 /// How much of the bytes of a second may come at once.
 const MAX_BURST: Duration = Duration::from_millis(250);
 /// The bytes that were passed on and are not acked yet, of all conns together, at most. They wait
@@ -215,7 +256,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_messages_of_open_conns_pass() {
         let now = Instant::now();
-        let mut carried = CarriedConns::new(now);
+        let mut carried = CarriedConns::new((&Config::lan()).into(), now);
         assert_eq!(check(&mut carried, (A, B), &data(0, 1), now), Verdict::Refuse);
         carried.open(A, B, 7, now).unwrap();
         assert_eq!(check(&mut carried, (A, B), &data(0, 1), now), Verdict::Forward);
@@ -234,7 +275,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn unacked_bytes_are_bounded() {
         let now = Instant::now();
-        let mut carried = CarriedConns::new(now);
+        let mut carried = CarriedConns::new((&Config::lan()).into(), now);
         carried.open(A, B, 7, now).unwrap();
         let half = WINDOW / 2;
         for (offset, verdict) in
@@ -246,7 +287,7 @@ mod tests {
         assert_eq!(check(&mut carried, (A, B), &data(0, half), now), Verdict::Forward, "again");
         assert_eq!(carried.in_flight, WINDOW as u64);
         // An ack of bytes that were never sent makes no room for more.
-        let ack = Body::Ack { received: u64::MAX, taken: u64::MAX };
+        let ack = Body::Ack { received: u64::MAX, taken: u64::MAX, has_headroom: false };
         assert_eq!(check(&mut carried, (B, A), &ack, now), Verdict::Forward);
         assert_eq!(carried.in_flight, 0);
         assert_eq!(check(&mut carried, (A, B), &data(u64::MAX, 1), now), Verdict::Drop);
@@ -255,7 +296,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_flood_is_cut_to_the_rate_of_its_flow() {
         let (start, mut passed) = (Instant::now(), 0);
-        let mut carried = CarriedConns::new(start);
+        let mut carried = CarriedConns::new((&Config::lan()).into(), start);
         carried.open(A, B, 7, start).unwrap();
         for millis in 0..2000 {
             let now = start + Duration::from_millis(millis);
@@ -264,14 +305,14 @@ mod tests {
                 passed += if verdict == Verdict::Forward { 10_000 } else { 0 };
             }
         }
-        let allowed = MAX_FLOW_BYTES_PER_SECOND as usize * 9 / 4;
+        let allowed = MIN_BYTES_PER_SECOND * 9 / 4;
         assert!((allowed * 9 / 10..=allowed + 10_000).contains(&passed), "{passed} of {allowed}");
     }
 
     #[tokio::test(start_paused = true)]
     async fn one_member_cannot_use_all_conns() {
         let now = Instant::now();
-        let mut carried = CarriedConns::new(now);
+        let mut carried = CarriedConns::new((&Config::lan()).into(), now);
         let node = |number: usize| {
             let mut id = [9; 32];
             id[..8].copy_from_slice(&number.to_be_bytes());

@@ -10,7 +10,7 @@ use tokio::{
 
 use crate::relay::{
     any_conn::Streams,
-    carried::MAX_FLOW_BYTES_PER_SECOND,
+    carried::MIN_BYTES_PER_SECOND,
     inner::RelayedConn,
     message::{Body, MAX_DATA},
     rate_limit::RateLimit,
@@ -21,7 +21,9 @@ use crate::relay::{
 struct StreamState {
     sent: SendWindow,
     received: ReceiveWindow,
-    rate: RateLimit,
+    base_rate: RateLimit,
+    /// What the relay has said in the latest ack.
+    has_headroom: bool,
     /// When the endpoint has ended its stream.
     ended: Option<Instant>,
     /// The room for the next bytes of the endpoint. It grows while the conn is busy, so that an idle
@@ -76,7 +78,8 @@ impl RelayedConn {
         match body {
             Body::Data { offset, bytes } => state.received.receive(offset, &bytes, now),
             Body::End { offset } => state.received.receive_end(offset, now),
-            Body::Ack { received, taken } => {
+            Body::Ack { received, taken, has_headroom } => {
+                state.has_headroom = has_headroom;
                 let lost = state.sent.on_ack(received, taken, now);
                 lost.into_iter().for_each(|body| self.send(body));
             }
@@ -91,7 +94,8 @@ impl StreamState {
         Self {
             sent: SendWindow::new(now),
             received: ReceiveWindow::default(),
-            rate: RateLimit::new(MAX_BYTES_PER_SECOND, MAX_BURST, now),
+            base_rate: RateLimit::new(BASE_BYTES_PER_SECOND, MAX_BURST, now),
+            has_headroom: false,
             ended: None,
             read_len: MIN_READ,
         }
@@ -99,16 +103,18 @@ impl StreamState {
 
     /// Returns how many bytes may be read from the endpoint now.
     fn room(&self, now: Instant) -> usize {
-        let may_send = self.ended.is_none() && self.rate.is_ready(now);
+        // Beyond the base rate, a conn takes only what the relay and the links can spare.
+        let has_spare = self.has_headroom && self.sent.has_spare_room();
+        let may_send = self.ended.is_none() && (has_spare || self.base_rate.is_ready(now));
         if may_send { self.sent.room().min(MAX_DATA) } else { 0 }
     }
 
     fn send(&mut self, buffer: &mut BytesMut) -> Body {
         let bytes = buffer.split().freeze();
         let now = Instant::now();
-        let is_busy = self.read_len <= bytes.len();
+        let is_busy = bytes.len() >= self.read_len.min(self.sent.room());
         self.read_len = if is_busy { MAX_DATA } else { MIN_READ };
-        self.rate.try_take(bytes.len(), now);
+        self.base_rate.try_take(bytes.len(), now);
         self.sent.send(bytes, now)
     }
 
@@ -128,8 +134,8 @@ impl StreamState {
     /// Returns when there is something to do even if nothing happens.
     fn next_wake(&self, now: Instant) -> Instant {
         let linger = self.ended.map(|ended| ended + LINGER_TIMEOUT);
-        let is_paused = self.ended.is_none() && !self.rate.is_ready(now);
-        let paused = is_paused.then(|| self.rate.ready_at(now));
+        let is_paused = self.ended.is_none() && !self.base_rate.is_ready(now);
+        let paused = is_paused.then(|| self.base_rate.ready_at(now));
         let due = [self.received.ack_at(), self.sent.timeout_at(), linger, paused];
         due.into_iter().flatten().min().unwrap_or(now + MAX_SLEEP)
     }
@@ -151,9 +157,9 @@ async fn write(stream: &mut Option<DuplexStream>, bytes: &[u8]) -> io::Result<us
     }
 }
 
-/// The bytes per second that a member sends over a relayed conn, at most. A relay drops what exceeds
-/// its limit, which also counts acks and what is sent again.
-const MAX_BYTES_PER_SECOND: u32 = MAX_FLOW_BYTES_PER_SECOND / 4 * 3;
+/// The bytes per second that a member may always send over a relayed conn. The limit of a relay also
+/// counts acks and what is sent again.
+const BASE_BYTES_PER_SECOND: usize = MIN_BYTES_PER_SECOND / 4 * 3;
 const MAX_BURST: Duration = Duration::from_millis(100);
 /// How long the other end may go on after the endpoint has ended its stream.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(20);

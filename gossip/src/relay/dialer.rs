@@ -319,7 +319,9 @@ mod tests {
         };
         let members = ordered_watch::Sender::<Vec<MemberInfo>>::default();
         members.send_modify(|members| members.push(member));
-        let inner = RelayInner::new(Arc::new(endpoint), members.subscribe(), mpsc::channel(1).0);
+        let rates = (&crate::Config::lan()).into();
+        let inner =
+            RelayInner::new(Arc::new(endpoint), members.subscribe(), rates, mpsc::channel(1).0);
 
         inner.endpoint.send(node, Class::Control, "probe").unwrap();
         assert!(inner.is_worth_asking(node));

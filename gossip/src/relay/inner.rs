@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use rumormill_endpoint::{Class, Endpoint, Message, SendError};
+use rumormill_endpoint::{Class, Endpoint, Features, Message, SendError};
 use rumormill_primitives::{
     LogLimiter,
     sync::{Mutex, MutexGuard},
@@ -20,7 +20,7 @@ use crate::{
     Counters, MemberInfo, MemberStatus, ordered_watch,
     relay::{
         any_conn::SCHEME,
-        carried::{CarriedConns, Verdict},
+        carried::{CarriedConns, RelayRates, Verdict},
         message::{Body, CloseReason, RelayMessage, Step},
     },
 };
@@ -72,6 +72,7 @@ impl RelayInner {
     pub(super) fn new(
         endpoint: Arc<Endpoint>,
         members: ordered_watch::Receiver<Vec<MemberInfo>>,
+        rates: RelayRates,
         accepted: mpsc::Sender<RelayedConn>,
     ) -> Self {
         Self {
@@ -80,7 +81,7 @@ impl RelayInner {
             endpoint,
             members,
             is_enabled: AtomicBool::new(true),
-            carried: Mutex::new(CarriedConns::new(Instant::now())),
+            carried: Mutex::new(CarriedConns::new(rates, Instant::now())),
             conns: Mutex::default(),
             accepted,
             stats: RelayStats::default(),
@@ -127,7 +128,7 @@ impl RelayInner {
 
     /// Passes on a message that another member has sent to a third one.
     fn relay(&self, from: NodeId, message: RelayMessage, now: Instant) {
-        let RelayMessage { node: to, conn: id, body, .. } = message;
+        let RelayMessage { node: to, conn: id, mut body, .. } = message;
         // A reply that is not sent is one to a message that comes again.
         let reply = |why| {
             let body = Body::Close(why);
@@ -150,8 +151,9 @@ impl RelayInner {
             (Verdict::Drop, Body::Close(_)) | (Verdict::Forward, _) => (),
             (Verdict::Drop, _) => return self.stats.dropped(from, "a limit is reached", now),
         }
-        match &body {
+        match &mut body {
             Body::Accept => self.stats.opened(),
+            Body::Ack { has_headroom, .. } => *has_headroom = self.has_headroom(from, to, id, now),
             Body::Close(_) => self.carried().close(from, to, id),
             _ => (),
         }
@@ -167,6 +169,15 @@ impl RelayInner {
                 self.stats.late();
             }
         }
+    }
+
+    /// Whether a conn that this member relays may be faster than the base rate.
+    fn has_headroom(&self, from: NodeId, to: NodeId, id: u64, now: Instant) -> bool {
+        let has_feature = |node| {
+            let features = self.endpoint.peer_features(node);
+            features.is_some_and(|features| features.contains(Features::RELAY_HEADROOM))
+        };
+        has_feature(from) && has_feature(to) && self.carried().has_headroom(from, to, id, now)
     }
 
     /// Adds a conn between two other members, if this one may relay it.

@@ -41,7 +41,12 @@ pub(super) enum Body {
     End { offset: u64 },
     /// Tells up to which offset everything has arrived, and up to which it was taken. The sender may
     /// send [`WINDOW`](super::window::WINDOW) bytes more than were taken.
-    Ack { received: u64, taken: u64 },
+    Ack {
+        received: u64,
+        taken: u64,
+        /// Whether the relay is far from its limits. The relay sets this, whatever the member has sent.
+        has_headroom: bool,
+    },
     /// Ends the conn, or refuses it.
     Close(CloseReason),
     /// Something that only later versions know. It is passed on, and ignored by members.
@@ -125,7 +130,11 @@ impl Body {
                 Self::Data { offset, bytes: whole.slice(whole.len() - rest.len()..) }
             }
             4 => Self::End { offset: rest.try_get_u64()? },
-            5 => Self::Ack { received: rest.try_get_u64()?, taken: rest.try_get_u64()? },
+            5 => Self::Ack {
+                received: rest.try_get_u64()?,
+                taken: rest.try_get_u64()?,
+                has_headroom: rest.first() == Some(&1),
+            },
             6 => Self::Close(CloseReason::of(rest.try_get_u8()?)),
             _ => Self::Unknown(whole.clone()),
         })
@@ -144,10 +153,13 @@ impl Body {
                 buf.put_u8(4);
                 buf.put_u64(*offset);
             }
-            Self::Ack { received, taken } => {
+            Self::Ack { received, taken, has_headroom } => {
                 buf.put_u8(5);
                 buf.put_u64(*received);
                 buf.put_u64(*taken);
+                if *has_headroom {
+                    buf.put_u8(1);
+                }
             }
             Self::Close(why) => buf.put_slice(&[6, why.code()]),
             Self::Unknown(whole) => buf.put_slice(whole),
@@ -185,7 +197,7 @@ pub(super) const MAX_DATA: usize = 16 << 10;
 /// know relays count any other as malformed.
 const FORMAT: u8 = b'R';
 /// The length of a message without the bytes of the stream, at most.
-const HEAD: usize = 1 + 1 + 32 + 8 + 1 + 16;
+const HEAD: usize = 1 + 1 + 32 + 8 + 1 + 17;
 const MAX_LEN: usize = HEAD + MAX_DATA;
 
 #[cfg(test)]
@@ -199,7 +211,8 @@ mod tests {
             Body::Accept,
             Body::Data { offset: 1 << 40, bytes: "some bytes".into() },
             Body::End { offset: 7 },
-            Body::Ack { received: 9, taken: 8 },
+            Body::Ack { received: 9, taken: 8, has_headroom: false },
+            Body::Ack { received: 9, taken: 8, has_headroom: true },
             Body::Close(CloseReason::Full),
             Body::Close(CloseReason::Other(99)),
             Body::Unknown(Bytes::from_static(&[77, 1, 2])),

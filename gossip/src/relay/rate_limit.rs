@@ -10,14 +10,15 @@ use tokio::time::Instant;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RateLimit {
     rate: Rate,
+    burst: u64,
     usage: RateUsage,
 }
 
 impl RateLimit {
     /// Allows `per_second` bytes per second, and after a pause as many at once as in `burst`.
-    pub(super) fn new(per_second: u32, burst: Duration, now: Instant) -> Self {
-        let burst = burst.mul_f64(per_second.into()).as_secs();
-        Self { rate: Rate::per_second(per_second.into(), burst), usage: RateUsage::new(now) }
+    pub(super) fn new(per_second: usize, burst: Duration, now: Instant) -> Self {
+        let burst = burst.mul_f64(per_second as f64).as_secs();
+        Self { rate: Rate::per_second(per_second as u64, burst), burst, usage: RateUsage::new(now) }
     }
 
     /// Counts a message of this length if it is within the limit, and returns whether it is.
@@ -32,6 +33,11 @@ impl RateLimit {
     /// Whether the next message is within the limit.
     pub(super) fn is_ready(&self, now: Instant) -> bool {
         self.usage.wait(0, self.rate, now).is_zero()
+    }
+
+    /// Whether half of the burst is left.
+    pub(super) fn has_headroom(&self, now: Instant) -> bool {
+        self.usage.wait(self.burst / 2, self.rate, now).is_zero()
     }
 
     /// Returns when the next message is within the limit.

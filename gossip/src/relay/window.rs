@@ -8,7 +8,7 @@ use std::{
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::time::Instant;
 
-use crate::relay::message::Body;
+use crate::relay::{delay_window::DelayWindow, message::Body};
 
 /// The sending end. It keeps what is not acked, and sends it again when it is overdue.
 #[derive(Debug)]
@@ -28,6 +28,7 @@ pub(super) struct SendWindow {
     /// What was sent before this offset may have got lost together.
     recovery_end: u64,
     last_ack: Instant,
+    delay_window: DelayWindow,
 }
 
 #[derive(Debug)]
@@ -35,6 +36,8 @@ struct SentBody {
     end: u64,
     body: Body,
     sent: Instant,
+    /// The unacked bytes when it was sent, its own included.
+    in_flight: usize,
     is_retransmit: bool,
 }
 
@@ -68,12 +71,22 @@ impl SendWindow {
             repeated_acks: 0,
             recovery_end: 0,
             last_ack: now,
+            delay_window: DelayWindow::new(),
         }
     }
 
     /// Returns how many bytes may be sent.
     pub(super) fn room(&self) -> usize {
         WINDOW.saturating_sub((self.next - self.taken) as usize)
+    }
+
+    /// Whether a further message would cause no queue, neither on a link nor at the receiver.
+    pub(super) fn has_spare_room(&self) -> bool {
+        self.in_flight() < self.delay_window.size() && self.unacked.len() < MAX_SPARE_MESSAGES
+    }
+
+    fn in_flight(&self) -> usize {
+        (self.next - self.received) as usize
     }
 
     /// Returns the message that carries the next bytes.
@@ -92,7 +105,13 @@ impl SendWindow {
             self.last_ack = now;
         }
         self.next += body.len() as u64;
-        let sent = SentBody { end: self.next, body: body.clone(), sent: now, is_retransmit: false };
+        let sent = SentBody {
+            end: self.next,
+            body: body.clone(),
+            sent: now,
+            in_flight: self.in_flight(),
+            is_retransmit: false,
+        };
         self.unacked.push_back(sent);
         body
     }
@@ -112,6 +131,7 @@ impl SendWindow {
         {
             if !first.is_retransmit {
                 self.round_trip = now - first.sent;
+                self.delay_window.on_ack(first.body.len(), first.in_flight, self.round_trip);
             }
             self.unacked.pop_front();
         }
@@ -242,7 +262,11 @@ impl ReceiveWindow {
         let end = |at| u64::from(self.end == Some(at));
         let received = self.received;
         let taken = self.taken;
-        Body::Ack { received: received + end(received), taken: taken + end(taken) }
+        Body::Ack {
+            received: received + end(received),
+            taken: taken + end(taken),
+            has_headroom: false,
+        }
     }
 }
 
@@ -251,6 +275,9 @@ pub(super) const WINDOW: usize = 256 << 10;
 /// The number of messages that are kept although earlier ones are missing; further ones have to be
 /// sent again.
 const MAX_EARLY: usize = 256;
+/// The unacked messages up to which a sender may exceed the base rate. With as many acks, they fit the
+/// queue of messages that have arrived at the other end.
+const MAX_SPARE_MESSAGES: usize = 24;
 /// The number of acks without news after which a message counts as lost.
 const MAX_REPEATED_ACKS: u32 = 3;
 /// The longest time between the arrival of bytes and their ack.
@@ -277,7 +304,7 @@ mod tests {
     }
 
     fn acked(sender: &mut SendWindow, ack: &Body, now: Instant) -> Option<Body> {
-        let Body::Ack { received, taken } = *ack else { panic!("{ack:?} is no ack") };
+        let Body::Ack { received, taken, .. } = *ack else { panic!("{ack:?} is no ack") };
         sender.on_ack(received, taken, now)
     }
 
@@ -377,6 +404,6 @@ mod tests {
         assert_eq!((receiver.ready(), receiver.is_finished()), (&b"abc"[..], false));
         receiver.receive_end(3, now);
         receiver.receive(3, &"more".into(), now);
-        assert_eq!(receiver.ack(), Body::Ack { received: 4, taken: 0 });
+        assert_eq!(receiver.ack(), Body::Ack { received: 4, taken: 0, has_headroom: false });
     }
 }

@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    Admission, Config as EndpointConfig, DialPolicy, Endpoint, Inboxes, PeerStatus, RequestError,
+    Admission, Config as EndpointConfig, DialPolicy, Endpoint, Features, Inboxes, PeerStatus,
+    RequestError,
 };
 use rumormill_gossip::{Config, Gossip, Profile, pack};
 use rumormill_identity::SecretKey;
@@ -21,30 +22,44 @@ pub(crate) struct Node {
     _echo: JoinSet<()>,
 }
 
+/// What differs between the nodes.
+#[derive(Clone)]
+pub(crate) struct Setup {
+    pub(crate) config: Config,
+    pub(crate) features: Features,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self { config: Config::local(), features: Features::SUPPORTED }
+    }
+}
+
 impl Node {
     /// Starts a node on a host of its own in `network`.
-    pub(crate) async fn start(network: &Network, number: u8) -> Self {
-        let config = EndpointConfig::new("relay", Admission::Open);
+    pub(crate) async fn start(network: &Network, number: u8, setup: Setup) -> Self {
         let (registry, addr) = host(network, number);
-        Self::start_with(registry, number, &addr, config).await
+        Self::start_with(registry, number, &addr, setup).await
     }
 
     pub(crate) async fn start_with(
         registry: Arc<Registry>,
         number: u8,
         listen: &str,
-        config: EndpointConfig,
+        setup: Setup,
     ) -> Self {
+        let config = EndpointConfig::new("relay", Admission::Open);
         let reach = DialPolicy { loopback: true, local: true, ..DialPolicy::default() };
         let (config, key) =
             (EndpointConfig { reach, ..config }, SecretKey::from_bytes(&[number; 32]));
         let (endpoint, inboxes) = Endpoint::start(registry, key, config).expect("good settings");
+        endpoint.mask_features(setup.features);
         let endpoint = Arc::new(endpoint);
         let addr = endpoint.listen(&listen.parse().expect("an address")).await.expect("listening");
         let Inboxes { control, gossip, mut bulk } = inboxes;
         let profile =
             Profile { addresses: pack(&addr).into_iter().collect(), ..Profile::default() };
-        let (config, seed) = (Config::local(), Some(u64::from(number)));
+        let (config, seed) = (setup.config, Some(u64::from(number)));
         let gossip = Gossip::start(endpoint.clone(), [control, gossip], config, profile, seed)
             .expect("a good profile");
         let (mut echo, cloned) = (JoinSet::new(), endpoint.clone());
