@@ -446,7 +446,7 @@ impl Lines {
     pub async fn next_line(&mut self) -> Result<Option<Bytes>, ClientError> {
         loop {
             let unsearched = self.buffer.get(self.searched..).unwrap_or_default();
-            if let Some(end) = unsearched.iter().position(|byte| *byte == b'\n') {
+            if let Some(end) = memchr::memchr(b'\n', unsearched) {
                 let mut line = self.buffer.split_to(self.searched + end + 1);
                 line.truncate(self.searched + end);
                 self.searched = 0;

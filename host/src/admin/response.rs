@@ -10,7 +10,7 @@ use hyper::{
         ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
     },
 };
-use rumormill_primitives::json_line;
+use memchr::memchr3_iter;
 use rumormill_transport_api::hide_passwords;
 use serde::Serialize;
 
@@ -68,7 +68,28 @@ pub(crate) fn empty_response() -> Response<Body> {
 /// Returns a value as a line of JSON. The way through a `Value` sorts the keys of objects.
 pub(crate) fn line(value: &impl Serialize) -> String {
     let value = serde_json::to_value(value).expect("invariant: all keys of responses are strings");
-    json_line(&value) + "\n"
+    escape_controls(value.to_string()) + "\n"
+}
+
+/// Escapes the characters that JSON allows in a string, but that end a line for some clients or control a terminal.
+/// Testing each character instead would take longer than all else in a call.
+fn escape_controls(json: String) -> String {
+    let mut escaped = String::new();
+    let mut copied = 0;
+    // In UTF-8, each of them begins with one of these bytes.
+    for at in memchr3_iter(0x7f, 0xc2, 0xe2, json.as_bytes()) {
+        if let Some(control) = json[at..].chars().next().filter(|it| is_control(*it)) {
+            escaped.push_str(&json[copied..at]);
+            escaped.push_str(&format!("\\u{:04x}", u32::from(control)));
+            copied = at + control.len_utf8();
+        }
+    }
+    if copied == 0 { json } else { escaped + &json[copied..] }
+}
+
+/// Whether it is DEL, a C1 control, a separator of lines or paragraphs, or overrides the direction of text.
+fn is_control(character: char) -> bool {
+    matches!(character, '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 impl HttpError {
@@ -130,3 +151,26 @@ pub(crate) const BYTES: &str = "application/octet-stream";
 const JSON: &str = "application/json";
 /// Clients read at most so much of the response to a failed request. A longer one leaves out the error of a handler.
 pub(crate) const MAX_ERROR_BYTES: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_of_all_scripts_is_sent_as_it_is() {
+        let text = "こんにちは\u{3000}日本 น้ำ नमस्ते e\u{301} 👩\u{200d}💻 «—€»\u{a0}";
+        assert_eq!(line(&text), format!("\"{text}\"\n"));
+    }
+
+    #[test]
+    fn no_character_ends_a_line_or_controls_a_terminal() {
+        let text: String = ('\0'..=char::MAX).take(0x3100).collect();
+        let line = line(&text);
+        assert_eq!(serde_json::from_str::<String>(&line).unwrap(), text);
+        // Python's `splitlines` ends a line at control characters, and at the first two of these.
+        let others = ['\u{2028}', '\u{2029}', '\u{202a}', '\u{202e}', '\u{2066}', '\u{2069}'];
+        let end =
+            line.find(|character: char| character.is_control() || others.contains(&character));
+        assert_eq!(end, Some(line.len() - 1));
+    }
+}

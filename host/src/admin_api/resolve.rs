@@ -39,6 +39,10 @@ impl From<ResolveError> for HttpError {
 
 /// Finds another member of a node. A name in a ticket counts before one that a member only claims.
 pub(super) fn find_member(node: &Node, text: &str) -> Result<NodeId, ResolveError> {
+    // Services call by id, which needs no copy of the members.
+    if is_whole_id(text) {
+        return find(text, (node.id(), ""), &[]);
+    }
     let name_in_ticket = |id| node.core().admitter.name_in_ticket(id);
     let members = node.gossip().members();
     let is_issued = node.core().admitter.is_name_issued(text);
@@ -70,8 +74,7 @@ pub(super) fn find(
     others: &[MemberInfo],
 ) -> Result<NodeId, ResolveError> {
     let shortened = || excerpt(text);
-    let is_id = text.len() == ID_LENGTH && text.to_ascii_lowercase().starts_with(PREFIX);
-    let found = if is_id {
+    let found = if is_whole_id(text) {
         text.parse().map_err(|error: rumormill_transport_api::Error| ResolveError::Mistyped {
             problem: error.to_string(),
         })?
@@ -84,6 +87,10 @@ pub(super) fn find(
         }
     };
     if found == us.0 { Err(ResolveError::Myself { text: shortened() }) } else { Ok(found) }
+}
+
+fn is_whole_id(text: &str) -> bool {
+    text.len() == ID_LENGTH && text.to_ascii_lowercase().starts_with(PREFIX)
 }
 
 /// Removes the members that claim `name` although their ticket has another one, or although it is in the

@@ -57,12 +57,15 @@ impl Payload {
 
     /// Encodes the first bytes, at most `max`. Text ends with a whole character.
     pub(super) fn start(bytes: &[u8], max: usize) -> Self {
-        let mut end = max.min(bytes.len());
-        if let Ok(text) = str::from_utf8(bytes) {
-            end = (0..=end).rev().find(|end| text.is_char_boundary(*end)).unwrap_or_default();
+        let start = &bytes[..max.min(bytes.len())];
+        let text = match str::from_utf8(bytes) {
+            Ok(text) => (0..=start.len()).rev().find_map(|end| text.get(..end)),
+            Err(_) => str::from_utf8(start).ok(),
+        };
+        Self {
+            base64: text.is_none().then(|| STANDARD.encode(start)),
+            text: text.map(String::from),
         }
-        let text = str::from_utf8(&bytes[..end]).ok().map(String::from);
-        Self { base64: text.is_none().then(|| STANDARD.encode(&bytes[..end])), text }
     }
 }
 
