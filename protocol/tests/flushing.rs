@@ -3,12 +3,14 @@
 
 use std::{
     pin::Pin,
+    sync::Arc,
     task::{Context, Waker},
     time::Duration,
 };
 
 use bytes::Bytes;
-use rumormill_protocol::CallError;
+use rumormill_endpoint::Endpoint;
+use rumormill_protocol::{CallError, Protocol};
 
 use crate::peer::{MS, Peer, SECOND, echo, network, pair, pause};
 
@@ -30,7 +32,11 @@ fn begin(a: &Peer, b: &Peer, request: &str) -> Call {
 }
 
 fn frames_out(peer: &Peer) -> u64 {
-    peer.endpoint.snapshot().transports.iter().map(|transport| transport.frames_out).sum()
+    frames_of(&peer.endpoint)
+}
+
+fn frames_of(endpoint: &Endpoint) -> u64 {
+    endpoint.snapshot().transports.iter().map(|transport| transport.frames_out).sum()
 }
 
 #[tokio::test(start_paused = true)]
@@ -46,6 +52,21 @@ async fn a_single_caller_writes_its_request_and_further_ones_share_a_frame() {
     }
     assert_eq!(frames_out(&a), requests + 2);
     assert!(frames_out(&b) <= replies + 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_reply_of_a_batch_leaves_before_the_other_handlers_run() {
+    let (a, b) = pair(&network(), "stream").await;
+    let frames = async |endpoint: Arc<Endpoint>, _, _| Ok(frames_of(&endpoint).to_string().into());
+    b.serve(Protocol::bytes("echo/1", b.endpoint.clone(), frames));
+    for _ in 0..40 {
+        begin(&a, &b, "warm").await.unwrap();
+    }
+    let before = frames_out(&b);
+    let calls: Vec<_> = (0..4).map(|_| begin(&a, &b, "hi")).collect();
+    for (call, sent) in calls.into_iter().zip([0, 1, 1, 1]) {
+        assert_eq!(call.await.unwrap(), (before + sent).to_string());
+    }
 }
 
 #[tokio::test(start_paused = true)]
