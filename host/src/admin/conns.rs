@@ -155,6 +155,8 @@ pub(crate) struct Conn {
     pub(crate) ingress: Ingress,
     pub(crate) socket: Option<SocketId>,
     pub(crate) deadline: watch::Sender<Option<Instant>>,
+    /// When the timer next reads the deadline; `None` if it waits to be woken.
+    wakes_at: Mutex<Option<Instant>>,
     idle: IdleConn,
     permit: Mutex<Box<dyn Send>>,
     has_request: AtomicBool,
@@ -244,6 +246,7 @@ impl<H: RequestHandler> Shared<H> {
             idle,
             permit: Mutex::new(Box::new(permit)),
             deadline: watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT)),
+            wakes_at: Mutex::default(),
             has_request: AtomicBool::new(false),
             is_kept: AtomicBool::new(false),
             is_write_blocked: AtomicBool::new(false),
@@ -338,7 +341,13 @@ impl<H: RequestHandler> Shared<H> {
 impl Conn {
     /// Sets how long the client may take to send or read the next part. A handler with its own deadline sets `None`.
     pub(crate) fn set_timeout(&self, timeout: Option<Duration>) {
-        self.deadline.send_replace(timeout.map(|timeout| Instant::now() + timeout));
+        let due = timeout.map(|timeout| Instant::now() + timeout);
+        self.deadline.send_if_modified(|deadline| {
+            *deadline = due;
+            // The timer runs in this task, and a task that wakes itself wakes another thread, too. So a timer that
+            // is early costs less than one for each request.
+            due.is_some_and(|due| self.wakes_at.lock().is_none_or(|wakes_at| due < wakes_at))
+        });
     }
 
     /// Lets the conn count against another limit, which makes room for a further conn of its listener.
@@ -355,19 +364,24 @@ impl Conn {
     /// Waits until the client has missed a deadline, or has left the conn idle for too long.
     async fn expired(&self) -> End {
         let mut deadline = self.deadline.subscribe();
-        while let Ok(Some(due)) = deadline.wait_for(Option::is_some).await.map(|due| *due) {
-            if timeout_at(due, deadline.changed()).await.is_ok() {
-                continue;
-            }
-            if !self.is_kept.load(Relaxed) || self.is_write_blocked.load(Relaxed) {
-                return End::TimedOut;
-            }
-            // The next request sets a deadline.
-            if timeout(IDLE_TIMEOUT, deadline.changed()).await.is_err() {
-                break;
+        loop {
+            let now = Instant::now();
+            let wakes_at = match *deadline.borrow_and_update() {
+                None => None,
+                Some(due) if due > now => Some(due),
+                Some(_) if !self.is_kept.load(Relaxed) || self.is_write_blocked.load(Relaxed) => {
+                    return End::TimedOut;
+                }
+                // The next request sets a deadline.
+                Some(due) if due + IDLE_TIMEOUT > now => Some(due + IDLE_TIMEOUT),
+                Some(_) => return End::Closed,
+            };
+            *self.wakes_at.lock() = wakes_at;
+            match wakes_at {
+                Some(wakes_at) => _ = timeout_at(wakes_at, deadline.changed()).await,
+                None => _ = deadline.changed().await,
             }
         }
-        End::Closed
     }
 }
 
