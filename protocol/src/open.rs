@@ -142,6 +142,7 @@ impl PendingOpen {
             .add(to, id, link.clone(), Opening::Accepted)
             .ok_or(ErrorKind::Busy)?;
         let unopened = RemoveOnDrop(dispatcher, to, &driver);
+        let early = early.filter(|bytes| dispatcher.streams.may_send_early(to, bytes.len()));
         let tracked = self.delays_leave.then(|| dispatcher.track_stream(&self.name)).flatten();
         let mut request = Request::head(RequestKind::Open, self.encoding, self.name.as_bytes(), 8);
         request.extend_from_slice(&(id ^ 1).to_be_bytes());
@@ -152,6 +153,7 @@ impl PendingOpen {
         };
         let ((status, body), session) = replied.map_err(|kind| explain(dispatcher, to, kind))?;
         if status != Status::Ok {
+            dispatcher.streams.on_refused_by(to);
             let failure = Failure::of_reply(status, &body);
             return Err(explain_refusal(dispatcher, to, self.encoding, failure));
         }
@@ -209,8 +211,9 @@ async fn queue(sender: &NamedSender, request: &Bytes) -> Result<(), ErrorKind> {
 
 async fn send_early(sender: &NamedSender, driver: &Driver, early: Option<&[u8]>) -> Infallible {
     // Without a conn, the features are not certain, and the data would stay queued after its open is withdrawn.
+    // Datagrams could overtake the open, and only a probe would find that they were dropped.
     if let Some(bytes) = early
-        && sender.status().is_some()
+        && sender.status().is_some_and(|status| !status.has_datagrams)
         && !sender.lacks(Features::EARLY_DATA)
     {
         driver.send_early(bytes).await;

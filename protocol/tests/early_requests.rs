@@ -60,6 +60,14 @@ async fn round_trips(from: &Peer, to: &Peer, len: usize) -> u128 {
     (elapsed + ROUND_TRIP / 2).as_millis() / ROUND_TRIP.as_millis()
 }
 
+fn delivered_bytes(network: &Network) -> usize {
+    let lens = network.take_events().into_iter().map(|event| match event.kind {
+        EventKind::Delivered { len } => len,
+        _ => 0,
+    });
+    lens.sum()
+}
+
 /// Returns two peers that are connected. The second one has only these features.
 async fn connect(delivery: &str, features: Features) -> (Network, Peer, Peer) {
     let network = network();
@@ -78,9 +86,11 @@ async fn connect(delivery: &str, features: Features) -> (Network, Peer, Peer) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_takes_one_round_trip_and_two_with_the_last_release() {
-    for (features, expected) in [(Features::SUPPORTED, 1), (Features::REQUIRED, 2)] {
-        for (delivery, len) in [("stream", 0), ("stream", 100_000), ("datagram", 500)] {
+async fn a_call_takes_one_round_trip_and_two_over_datagrams_or_with_the_last_release() {
+    for (features, over_streams) in [(Features::SUPPORTED, 1), (Features::REQUIRED, 2)] {
+        for (delivery, len, expected) in
+            [("stream", 0, over_streams), ("stream", 100_000, over_streams), ("datagram", 500, 2)]
+        {
             let (_network, a, b) = connect(delivery, features).await;
             let runs = Arc::default();
             for (from, to) in [(&a, &b), (&b, &a)] {
@@ -102,7 +112,7 @@ async fn a_refused_call_runs_no_handler_and_leaves_the_window_to_others() {
     b.serve(Protocol::streams("hold/1", (), async |(), stream| stream.closed().await));
     let _held = a.protocols.open(b.id, "hold/1").await.unwrap();
     let refuse = async |kind| {
-        for len in [0, 1_000_000] {
+        for len in [0, 2000, 1_000_000] {
             let error = call(&a, &b, len).await.unwrap_err();
             assert_eq!((error.kind(), error.may_have_run()), (kind, false));
         }
@@ -118,10 +128,33 @@ async fn a_refused_call_runs_no_handler_and_leaves_the_window_to_others() {
     drop(first);
 
     b.serve(measure(&runs, Duration::ZERO));
-    assert_eq!(round_trips(&a, &b, 100_000).await, 1);
+    assert_eq!(round_trips(&a, &b, 2000).await, 1);
     assert!(!b.protocols.drain(Instant::now() + SECOND).await);
     refuse(ErrorKind::Busy).await;
     assert_eq!(runs.load(Relaxed), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_request_waits_for_its_open_after_a_refusal_and_beside_other_streams() {
+    let (network, a, b) = connect("stream", Features::SUPPORTED).await;
+    let runs = Arc::default();
+    b.serve(measure(&runs, Duration::ZERO).allow(|_| false));
+    network.record(10_000);
+    for _ in 0..10 {
+        assert!(!call(&a, &b, 100_000).await.unwrap_err().may_have_run());
+    }
+    assert!((100_000..110_000).contains(&delivered_bytes(&network)));
+    b.protocols.stop_serving(Measure::NAME);
+    b.serve(measure(&runs, Duration::ZERO));
+    assert_eq!(round_trips(&a, &b, 100_000).await, 2);
+    pause(60 * SECOND).await;
+    assert_eq!(round_trips(&a, &b, 20_000).await, 1);
+
+    b.serve(Protocol::streams("hold/1", (), async |(), stream| stream.closed().await));
+    let _held = a.protocols.open(b.id, "hold/1").await.unwrap();
+    assert_eq!(round_trips(&a, &b, 20_000).await, 2);
+    assert_eq!(round_trips(&a, &b, 2000).await, 1);
+    assert_eq!(runs.load(Relaxed), 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -134,19 +167,6 @@ async fn a_request_that_has_waited_for_a_place_is_acked_with_its_open() {
     let mut second = timeout(ROUND_TRIP * 3 / 2, call(&a, &b, 7)).await.unwrap().unwrap();
     assert_eq!(second.next().await, Some(Ok(7)));
     first.await.unwrap().unwrap().next().await.unwrap().unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn each_handler_runs_once_if_requests_overtake_their_opens() {
-    let (network, a, b) = connect("datagram", Features::SUPPORTED).await;
-    let link = Link { loss: 0.1, reorder: 0.3, duplicate: 0.1, ..network.link("h1", "h2") };
-    network.set_default_link(link);
-    let runs = Arc::default();
-    b.serve(measure(&runs, Duration::ZERO));
-    for len in [0, 1000, 20_000].repeat(20) {
-        round_trips(&a, &b, len).await;
-    }
-    assert_eq!(runs.load(Relaxed), 60);
 }
 
 #[tokio::test(start_paused = true)]
@@ -172,10 +192,6 @@ async fn a_stream_that_is_not_accepted_yet_gets_one_window_at_most() {
     network.record(10_000);
     let items = tokio::spawn(call(&a, &b, 1_000_000).into_future());
     pause(4 * SECOND).await;
-    let lens = network.take_events().into_iter().map(|event| match event.kind {
-        EventKind::Delivered { len } => len,
-        _ => 0,
-    });
-    assert!(lens.sum::<usize>() < 270_000);
+    assert!(delivered_bytes(&network) < 270_000);
     assert_eq!(items.await.unwrap().unwrap().next().await, None);
 }

@@ -4,12 +4,13 @@ use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
     task::Poll,
+    time::Duration,
 };
 
 use bytes::Bytes;
 use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::NodeId;
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::Instant};
 
 use super::{
     driver::{Driver, Opening},
@@ -39,6 +40,8 @@ struct State {
     ended: VecDeque<(NodeId, u64, Message)>,
     /// The opens that were refused last. A repetition that is under way must not run a handler after all.
     refused: VecDeque<(NodeId, u64, Bytes)>,
+    /// When each peer has last refused an open of this node, within [`REFUSAL_MEMORY`].
+    refused_by: BTreeMap<NodeId, Instant>,
     /// How many dropped streams have failed while they lingered.
     abandoned: u64,
 }
@@ -80,6 +83,24 @@ impl StreamTable {
 
     pub(crate) fn on_refused(&self, peer: NodeId, id: u64, reply: Bytes) {
         self.state.lock().add_refused(peer, id, reply);
+    }
+
+    /// Notes that a peer has refused an open of this node.
+    pub(crate) fn on_refused_by(&self, peer: NodeId) {
+        let refused_by = &mut self.state.lock().refused_by;
+        refused_by.retain(|_, at| at.elapsed() < REFUSAL_MEMORY);
+        refused_by.insert(peer, Instant::now());
+    }
+
+    /// Whether a request of this length may follow the open of the stream that was just added for it.
+    ///
+    /// A large one would take the window of other streams while its open waits, and the link if it is refused.
+    pub(crate) fn may_send_early(&self, peer: NodeId, len: usize) -> bool {
+        let state = self.state.lock();
+        let is_alone = state.peers.get(&peer).is_some_and(|(_, streams)| streams.len() == 1);
+        let has_refused = |at: &Instant| at.elapsed() < REFUSAL_MEMORY;
+        len <= MAX_SMALL_REQUEST
+            || (is_alone && !state.refused_by.get(&peer).is_some_and(has_refused))
     }
 
     pub(crate) fn get(&self, peer: NodeId, id: u64) -> Option<Arc<Driver>> {
@@ -167,3 +188,7 @@ const MAX_NODE_GROWTH: usize = 256 << 20;
 const MAX_ENDED: usize = 1024;
 /// The repetition of an older one is judged again.
 const MAX_REFUSED: usize = 1024;
+/// A request of this length costs little more than its open.
+const MAX_SMALL_REQUEST: usize = 2 << 10;
+/// How long a peer that has refused an open is expected to refuse further ones.
+const REFUSAL_MEMORY: Duration = Duration::from_secs(60);
