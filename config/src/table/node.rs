@@ -137,7 +137,7 @@ pub(super) const GOSSIP: &[Key<Draft>] = keys! {
     "gossip.relay", Live Boolean, |c| c.relay,
         "Whether the node relays conns between members that cannot dial each other.";
     "gossip.relay_bytes_per_second", Restart size(8 * MIB, GIB), |c| c.gossip.relay_bytes_per_second,
-        "Bytes that the node relays in a second, over all conns. Near this limit, it slows each conn down to 6MiB, and beyond it, it drops messages, which are sent again.";
+        "Bytes that the node relays in a second, over all conns. Near this limit, it slows each conn down to 6MiB per second, and beyond it, it drops messages, which are sent again.";
     "gossip.relay_conn_bytes_per_second", Restart size(8 * MIB, GIB), |c| c.gossip.relay_conn_bytes_per_second,
         "The same for each direction of one relayed conn.";
     "gossip.degradation", Live Boolean, |c| c.degradation,

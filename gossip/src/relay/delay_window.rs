@@ -25,8 +25,10 @@ impl DelayWindow {
 
     /// Handles the ack of a message of `len` bytes, with which `in_flight` bytes were unacked.
     pub(super) fn on_ack(&mut self, len: usize, in_flight: usize, round_trip: Duration) {
-        // A small message is transmitted so much faster that large ones would seem to have waited.
+        // A small message is transmitted so much faster that large ones would seem to have waited. But it bounds
+        // their shortest round trip, which a load that begins behind a queue would never show.
         if len < MAX_DATA / 2 {
+            self.min_round_trip = self.min_round_trip.min(round_trip + TRANSMISSION_TIME);
             return;
         }
         self.min_round_trip = self.min_round_trip.min(round_trip);
@@ -39,3 +41,5 @@ impl DelayWindow {
 
 /// How long messages may wait in queues. Beyond it, the window shrinks.
 const MAX_DELAY: Duration = Duration::from_millis(1);
+/// What a large message adds to a round trip over two links of 100 Mbit/s.
+const TRANSMISSION_TIME: Duration = Duration::from_micros(2600);

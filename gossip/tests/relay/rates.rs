@@ -103,6 +103,30 @@ async fn a_relay_with_100_mbit_keeps_its_own_requests_fast() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_load_that_begins_behind_a_queue_does_not_keep_it() {
+    let network = Network::new(7);
+    let [relay, one, other] = with_slow_link(&network, Features::SUPPORTED).await;
+    // The window of the relay's own conn grows.
+    rate(&relay, &other, 8 * MIB).await;
+    let after = |millis| sleep_until(Instant::now() + Duration::from_millis(millis));
+    let (.., latencies) = tokio::join!(
+        async {
+            let own = || rate(&relay, &other, MIB);
+            tokio::join!(own(), own(), own(), own())
+        },
+        async {
+            after(250).await;
+            tokio::join!(rate(&one, &other, 9 * MIB), rate(&one, &other, 9 * MIB))
+        },
+        async {
+            after(1000).await;
+            latencies(&relay, &other).await
+        }
+    );
+    assert!(latencies[50] <= Duration::from_millis(9), "{latencies:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_relay_with_100_mbit_keeps_half_of_it_and_its_members() {
     let network = Network::new(7);
     let [relay, one, other] = with_slow_link(&network, Features::SUPPORTED).await;
