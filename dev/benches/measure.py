@@ -67,6 +67,8 @@ def program(name: str, built: list[Path]) -> list[str | Path]:
         return [sys.executable, f"dev/benches/{name}", *(f"--built={folder.resolve()}" for folder in built)]
     if name in SCRIPTS:
         return [sys.executable, f"dev/benches/{name}", executable(SCRIPTS[name], built)]
+    if name == "features":
+        return [executable(name, built), executable("rumormill", built)]
     return [executable(name, built)]
 
 
