@@ -424,6 +424,9 @@ impl Driver {
     fn start_calls(self: &Arc<Self>, calls: &mut Calls) -> Option<Instant> {
         self.step(&mut self.locked.lock(), |replica, now| {
             replica.fetch_first(now, |node| self.is_connected(node));
+            if self.exchange.arriving().0 > 0 {
+                replica.defer_round(now);
+            }
             replica.wake(now);
             for (call, request) in replica.take_calls() {
                 let is_forward = matches!(call.step, Step::Push(push) if push.origin != self.node);

@@ -102,7 +102,6 @@ impl Exchange {
     }
 
     /// Returns how many requests are arriving on streams, and the age of the oldest.
-    #[cfg(feature = "typed")]
     pub(crate) fn arriving(&self) -> (usize, Duration) {
         let arriving = self.arriving.lock();
         (arriving.len(), arriving.first().map(Instant::elapsed).unwrap_or_default())
@@ -134,8 +133,15 @@ impl Exchange {
             .open(to.node, &self.streams)
             .encoding(self.encoding)
             .timeout(to.max_wait(0));
-        let opened = to.while_reached(open.with_request(request)).await?;
-        let (mut stream, rest) = opened.map_err(|error| error.kind())?;
+        let opening = async {
+            if request.len() <= MAX_SHORT {
+                return open.with_request(request).await;
+            }
+            // A long push goes to several members at once. On a slow link, their replies to the open spread that
+            // burst, behind which acks would be overdue.
+            Ok((open.await?, request))
+        };
+        let (mut stream, rest) = to.while_reached(opening).await?.map_err(|error| error.kind())?;
         let exchanging = async {
             write(&mut stream, rest, allowance(request.len())).await?;
             read(&mut stream, self.max_len).await

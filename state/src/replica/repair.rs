@@ -33,6 +33,8 @@ pub(super) struct Repair {
     pub(super) schedule: Schedule,
     /// When a round with a new successor may begin.
     earliest_round: Duration,
+    /// Until when any other round waits for a long push.
+    deferred_until: Duration,
     /// The last successor with which a round was started, and its epoch.
     successor: Option<(NodeId, u64)>,
     /// A member that has shown newer versions of long states, and is the partner of the next round.
@@ -74,7 +76,15 @@ impl Replica {
         let has_reason = self.store.bytes() > 0 || (self.is_wanted && !self.is_synced());
         let successor = self.successor().filter(|_| has_reason && !self.repair.is_round_open)?;
         let is_new = self.repair.successor != Some(successor);
-        Some(if is_new { self.repair.earliest_round } else { self.repair.schedule.due() })
+        let scheduled = self.repair.schedule.due().max(self.repair.deferred_until);
+        Some(if is_new { self.repair.earliest_round } else { scheduled })
+    }
+
+    /// Lets the next round wait a little, because a long push is arriving. It is not known whose state that is, so the
+    /// round would bring a second copy, over a link that is slow already.
+    pub(crate) fn defer_round(&mut self, now: Duration) {
+        let latest = self.repair.schedule.due() + MAX_DEFERRAL;
+        self.repair.deferred_until = latest.min(now + DEFERRAL);
     }
 
     pub(super) fn start_round(&mut self) {
@@ -135,7 +145,9 @@ impl Replica {
         versions: &[(NodeId, Version)],
     ) -> Message {
         let newer = versions.iter().filter(|(node, version)| self.lacks(*node, *version));
-        let has_long = |node: &NodeId| self.store.get(*node).is_some_and(Entry::is_long);
+        // A state that is still short may be the one whose long version is arriving.
+        let may_be_long = |entry: &Entry| entry.is_long() || now < self.repair.deferred_until;
+        let has_long = |node: &NodeId| self.store.get(*node).is_some_and(may_be_long);
         let (long, others): (Vec<_>, Vec<_>) = newer.map(|(node, _)| *node).partition(has_long);
         self.fetch(now, from, others);
         if !long.is_empty() {
@@ -354,6 +366,9 @@ fn total(sums: &[u64; RANGES]) -> u64 {
 
 /// The least time before a round with a new successor.
 const MIN_ROUND_GAP: Duration = Duration::from_millis(20);
+/// How long a round waits for a long push at a time, and in all. Steady pushes must not stop repair.
+const DEFERRAL: Duration = Duration::from_millis(200);
+const MAX_DEFERRAL: Duration = Duration::from_secs(4);
 const MIN_ASK_DELAY: Duration = Duration::from_millis(20);
 const ASK_DELAY_PER_MEMBER: Duration = Duration::from_millis(5);
 const ASK_RETRY: Duration = Duration::from_millis(500);
