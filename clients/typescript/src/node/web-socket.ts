@@ -1,4 +1,4 @@
-// WebSockets (RFC 6455) for Node.js: version 20 has none without a flag.
+// WebSockets (RFC 6455) for Node.js. Its own would buffer a message that is too long, and has no event for room to send.
 
 import { createHash, randomBytes } from "node:crypto";
 import { type ClientRequest, request as httpRequest } from "node:http";
