@@ -28,8 +28,9 @@ jobs:
       image: rust:bookworm
       options: --privileged
     env:
-      # Each new Rust has new lints, which would fail a change that did not cause them. The other job uses the newest.
-      RUSTUP_TOOLCHAIN: 1.95.0
+      # The declared minimal Rust. A newer one has new lints, which would fail a change that did not cause them.
+      # The other job uses the newest.
+      RUSTUP_TOOLCHAIN: 1.100.1
     steps:
       - uses: actions/checkout@v5
         with:
@@ -38,7 +39,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - run: |
           git config --global --add safe.directory '*'

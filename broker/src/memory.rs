@@ -66,7 +66,7 @@ impl MemoryLimiter {
         let add = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= limit);
         let set = Ordering::Relaxed;
         let get = Ordering::Relaxed;
-        let is_acquired = self.0.used.fetch_update(set, get, add).is_ok();
+        let is_acquired = self.0.used.try_update(set, get, add).is_ok();
         is_acquired.then(|| MemoryPermit { memory: self.clone(), bytes })
     }
 

@@ -11,7 +11,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     Codec, CodecError, LimitedCodec,
-    flavors::Input,
+    flavors::{Input, InputError, is_unsupported},
     limits::Limits,
     probe::{Branch, visit_branches},
     tried::{Untried, address},
@@ -62,7 +62,9 @@ fn arrives<T: Serialize + DeserializeOwned>(
     if let Some(error) = limits.check().err().filter(CodecError::is_too_deep) {
         return Err(error);
     }
-    if let Err(error @ postcard::Error::WontImplement) = &decoded {
+    if let Err(error) = &decoded
+        && is_unsupported(error)
+    {
         return Err(CodecError::of_postcard_decoder(error));
     }
     // Decoded fields that have moved up leave bytes over, or are encoded to other bytes.
@@ -79,7 +81,7 @@ fn arrives<T: Serialize + DeserializeOwned>(
     }
     match (arrived, decoded) {
         (Some(arrived), _) => compare_variants(codec, value, sent, &arrived).map(|()| true),
-        (None, Err(postcard::Error::SerdeDeCustom))
+        (None, Err(InputError::Custom(_)))
             if limits.check().is_ok() && through_names(codec, value).is_none() =>
         {
             Ok(false)

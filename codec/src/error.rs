@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use crate::Codec;
+use crate::{
+    Codec,
+    flavors::{InputError, OutputError, is_unsupported},
+};
 
 /// Why a value was not encoded or decoded. Its text names the cause and the way out.
 #[derive(Clone, PartialEq, Eq)]
@@ -113,9 +116,9 @@ impl CodecError {
     }
 
     #[cold]
-    pub(crate) fn of_postcard_encoder(error: postcard::Error) -> Self {
+    pub(crate) fn of_postcard_encoder(error: OutputError) -> Self {
         match error {
-            postcard::Error::SerializeSeqLengthUnknown => {
+            OutputError::SeqLengthUnknown => {
                 Self::not_for_postcard("#[serde(flatten)], or a collection of unknown length")
             }
             error => Self::new(format_args!("postcard has failed: {error}")),
@@ -123,13 +126,13 @@ impl CodecError {
     }
 
     #[cold]
-    pub(crate) fn of_postcard_decoder(error: &postcard::Error) -> Self {
+    pub(crate) fn of_postcard_decoder(error: &InputError) -> Self {
         match error {
-            postcard::Error::WontImplement => Self::not_for_postcard(
+            error if is_unsupported(error) => Self::not_for_postcard(
                 "a type that inspects its input, such as serde_json::Value or an enum with \
                  #[serde(tag)] or #[serde(untagged)]",
             ),
-            postcard::Error::SerdeDeCustom => Self::new(
+            InputError::Custom(_) => Self::new(
                 "its type refuses it, or lacks its variant; with postcard, a changed type needs a new name",
             ),
             _ => Self::other_type(),

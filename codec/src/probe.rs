@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use serde::{Serialize, Serializer, ser};
 
-use crate::{CodecError, LimitedCodec, limits::Limits};
+use crate::{CodecError, LimitedCodec, flavors::OutputError, limits::Limits};
 
 /// A part of a type that only some of its values have. `field` is the field that was named last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,8 +57,7 @@ impl<F: FnMut(Branch)> Probe<F> {
             Some(0) => (),
             Some(_) => (self.visit)(Branch::Elements { field: self.field }),
             None => {
-                let error = postcard::Error::SerializeSeqLengthUnknown;
-                return Err(CodecError::of_postcard_encoder(error));
+                return Err(CodecError::of_postcard_encoder(OutputError::SeqLengthUnknown));
             }
         }
         Ok(self)

@@ -159,7 +159,7 @@ fn only_the_first_value_with_a_branch_is_decoded_on_trial() {
     for len in 2..100 {
         let entry = |key| (key, if key % 2 == 0 { Ok(1) } else { Err("odd".into()) });
         let value = Counted((0..len).map(entry).collect());
-        assert_eq!(Postcard.encode(&value, Vec::new()).ok(), postcard::to_allocvec(&value).ok());
+        assert_eq!(Postcard.encode(&value, Vec::new()).ok(), postcard::to_vec(&value).ok());
     }
     assert_eq!(DECODED.get(), 1);
 }

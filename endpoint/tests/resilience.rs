@@ -114,7 +114,7 @@ async fn good_requests_refill_the_retry_budget() {
     let at = b.listen(&addr("mem://b")).await.expect("listening");
     let node = a.connect(&at).await.expect("it answers");
     tokio::spawn(async move {
-        for number in 1.. {
+        for number in 1..u32::MAX {
             let request = inboxes.bulk.recv().await.expect("it is open");
             if number % 20 != 0 {
                 b.reply(&request, "!").expect("room");

@@ -191,7 +191,7 @@
 //! | `tls` | TLS 1.3 over TCP | yes |
 //! | `quic` | QUIC, a stream for each connection | yes |
 //! | `udp` | UDP, a message in a datagram | no |
-//! | `dtls` | DTLS over UDP; needs Rust 1.89 | yes |
+//! | `dtls` | DTLS over UDP | yes |
 //! | `ws` | WebSocket | no |
 //! | `wss` | WebSocket over TLS 1.3 | yes |
 //! | `wt` | WebTransport | yes, if the dialer knows the certificate |

@@ -221,7 +221,7 @@ async fn a_joiner_on_a_slow_link_gets_tags_first_and_then_a_state_that_keeps_cha
     cluster.network().set_default_link(Link { bandwidth, latency, ..Link::default() });
     let state = writer.state().clone();
     tokio::spawn(async move {
-        for step in 0_u32.. {
+        for step in 0..u32::MAX {
             let step = step.to_string();
             state.update(|edit| _ = edit.set("task/0000", &step).set("task/4095", &step)).unwrap();
             pause(Duration::from_millis(150)).await;

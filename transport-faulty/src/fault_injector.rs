@@ -30,8 +30,9 @@ impl FaultInjector {
             Half::Reader => 0_u64,
             Half::Writer => 1,
         };
-        for (slot, word) in seed.chunks_exact_mut(8).zip([shared.faults.seed, conn, which]) {
-            slot.copy_from_slice(&word.to_le_bytes());
+        for (slot, word) in seed.as_chunks_mut().0.iter_mut().zip([shared.faults.seed, conn, which])
+        {
+            *slot = word.to_le_bytes();
         }
         Self { shared, rng: StdRng::from_seed(seed), message_count: 0 }
     }

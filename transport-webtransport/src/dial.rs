@@ -115,11 +115,13 @@ async fn open_session(
     }
     let (mut send, mut recv) = connection.open_bi().await.map_err(cut)?;
     request.write(&mut send).await.map_err(cut)?;
-    if let Err(error) = ConnectResponse::read(&mut recv).await {
-        return Err(match connection.close_reason() {
+    let response =
+        ConnectResponse::read(&mut recv).await.map_err(|_| match connection.close_reason() {
             Some(lost) => cut(lost),
-            None => refused(&error, settings),
-        });
+            None => Error::protocol("it answers a request for WebTransport as HTTP/3 does"),
+        })?;
+    if !response.status.is_success() {
+        return Err(refused(response.status, settings));
     }
     let stream = if settings.datagrams { None } else { Some(open_stream(&connection).await?) };
     Ok((Session::new(connection, control, (send, recv)), stream))

@@ -7,7 +7,7 @@ use rumormill_identity::Timestamp;
 use rumormill_transport_api::{Addr, Error, Handshakes, Result};
 use rumormill_web_listener::{RefusedPages, WebCertificate};
 use tokio::{sync::mpsc, task::yield_now};
-use web_transport_proto::{ConnectRequest, ConnectResponse};
+use web_transport_proto::{ConnectRequest, ConnectResponse, http::StatusCode};
 
 use crate::{
     FACTORY, Inner, Settings, WtConn, config,
@@ -127,7 +127,7 @@ impl ListenerContext {
             .iter()
             .any(|(name, value)| origins.is_forwarded(name.as_str(), value.as_bytes()));
         let peer = if headers.contains_key("origin") { Peer::Page } else { Peer::Program };
-        ConnectResponse::OK.write(&mut send).await.map_err(cut)?;
+        ConnectResponse::new(StatusCode::OK).write(&mut send).await.map_err(cut)?;
         let stream =
             if self.settings.datagrams { None } else { Some(accept_stream(&connection).await?) };
         let addr = |addr: SocketAddr| Addr::new(FACTORY.scheme, &addr.to_string());

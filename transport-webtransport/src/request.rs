@@ -70,11 +70,8 @@ impl Refusal {
 }
 
 /// Returns the error of a dial whose request got no session.
-pub(crate) fn refused(error: &ConnectError, settings: &Settings) -> Error {
-    let ConnectError::WrongStatus(Some(status)) = error else {
-        return Error::protocol("it answers a request for WebTransport as HTTP/3 does");
-    };
-    let problem = match *status {
+pub(crate) fn refused(status: StatusCode, settings: &Settings) -> Error {
+    let problem = match status {
         StatusCode::CONFLICT if settings.datagrams => {
             "it has streams: leave out the option 'datagrams'".into()
         }
@@ -144,10 +141,8 @@ mod tests {
 
     #[test]
     fn a_refused_dialer_is_told_what_to_change() {
-        let refused = |status, settings: &Settings| {
-            let status = StatusCode::from_u16(status).unwrap();
-            refused(&ConnectError::WrongStatus(Some(status)), settings)
-        };
+        let refused =
+            |status, settings: &Settings| refused(StatusCode::from_u16(status).unwrap(), settings);
         let streams = Settings::default();
         for (status, hint) in [
             (403, "answers 403"),

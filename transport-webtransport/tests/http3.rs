@@ -6,7 +6,7 @@ use quinn::Connection;
 use rumormill_transport_api::{Addr, Error, Listener, Reader, Transport, Writer};
 use rumormill_transport_webtransport::{WebTransport, WtListener};
 use tokio::{net::UdpSocket, time::timeout};
-use web_transport_proto::{ConnectError, ConnectRequest};
+use web_transport_proto::ConnectRequest;
 
 use crate::support::{HEADER, RawClient, WAIT, get, listen, recv};
 
@@ -21,10 +21,7 @@ fn serve(mut listener: WtListener) -> Addr {
 async fn refusal(client: &RawClient, addr: &Addr, request: &ConnectRequest) -> u16 {
     let connection = client.connect(addr).await.expect("a connection");
     let (response, _streams) = WAIT.soon(client.request(&connection, request)).await;
-    match response {
-        Err(ConnectError::WrongStatus(Some(status))) => status.as_u16(),
-        other => panic!("{other:?}"),
-    }
+    response.expect_err("a refusal").as_u16()
 }
 
 #[tokio::test]

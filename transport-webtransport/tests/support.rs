@@ -19,7 +19,7 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 use tokio::io::Join;
-use web_transport_proto::{ConnectError, ConnectRequest, ConnectResponse, Settings};
+use web_transport_proto::{ConnectRequest, ConnectResponse, Settings, http::StatusCode};
 
 /// Shorter than the idle timeout, which would end a connection even if its close were lost.
 pub(crate) const WAIT: Wait = Wait::within(Duration::from_secs(25));
@@ -66,17 +66,18 @@ impl RawClient {
         Ok(connecting.map_err(io::Error::other)?.await?)
     }
 
-    /// Sends settings and a request on a connection. Returns the response, and the streams of the
-    /// request.
+    /// Sends settings and a request on a connection. Returns the status if it is refused, and the streams
+    /// of the request.
     pub(crate) async fn request(
         &self,
         connection: &Connection,
         request: &ConnectRequest,
-    ) -> (Result<ConnectResponse, ConnectError>, (SendStream, RecvStream)) {
+    ) -> (Result<(), StatusCode>, (SendStream, RecvStream)) {
         self.send_settings(connection).await;
         let (mut send, mut recv) = connection.open_bi().await.expect("a stream");
         request.write(&mut send).await.expect("a request");
-        (ConnectResponse::read(&mut recv).await, (send, recv))
+        let status = ConnectResponse::read(&mut recv).await.expect("a response").status;
+        (if status.is_success() { Ok(()) } else { Err(status) }, (send, recv))
     }
 
     pub(crate) async fn send_settings(&self, connection: &Connection) {

@@ -187,7 +187,7 @@ fn a_few_bytes_cannot_claim_elements_without_end() {
     assert_eq!(Postcard.decode(&Postcard.encode(&longest, vec![]).unwrap()), Ok(longest));
     let lists = vec![vec![(); MAX_SURPLUS_ELEMENTS]; 2];
     let refusal = Postcard.encode(&lists, Vec::new()).unwrap_err();
-    let bytes = postcard::to_allocvec(&lists).unwrap();
+    let bytes = postcard::to_vec(&lists).unwrap();
     assert_eq!(Postcard.decode::<Vec<Vec<()>>>(&bytes), Err(refusal));
 
     let bytes = vec![vec![(7_u8, ())]; 2 * MAX_SURPLUS_ELEMENTS];

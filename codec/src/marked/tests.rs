@@ -206,7 +206,7 @@ fn mistaken_by_0_12<T: Random>(rng: &mut StdRng) -> usize {
         let marked = encode(&value);
         assert_eq!(Marked.decode(&marked).as_ref(), Ok(&value));
         assert_eq!(Marked.with_max_depth(128).encoded_len(&value), Ok(marked.len()));
-        let error = Marked.decode::<T>(&postcard::to_allocvec(&value).unwrap()).unwrap_err();
+        let error = Marked.decode::<T>(&postcard::to_vec(&value).unwrap()).unwrap_err();
         assert!(error.to_string().contains("name Codec::Postcard"), "{error}");
         for codec in [Json, MessagePack, Postcard] {
             assert!(codec.decode::<T>(&marked).unwrap_err().is_of_other_codec());

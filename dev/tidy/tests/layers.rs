@@ -22,9 +22,6 @@ const LAYERS: &[&str] = &[
     "rumormill",
 ];
 
-/// Members that need a newer Rust than the workspace, and declare it. No default feature needs them.
-const NEWER_RUST: &[&str] = &["transport-dtls"];
-
 #[test]
 fn every_released_crate_has_a_rank() {
     let members = members();
@@ -112,10 +109,6 @@ fn manifests_follow_the_workspace() {
         assert_eq!(member.name.as_str(), name, "a package is named after its folder");
         let manifest = tree::text(member.manifest_path.as_str());
         let lines = settings.map(|setting| format!("\n{setting}.workspace = true\n"));
-        let lines = lines
-            .into_iter()
-            .filter(|line| !(NEWER_RUST.contains(&folder) && line.contains("rust-version")));
-        let lines: Vec<_> = lines.collect();
         for line in lines.iter().map(String::as_str).chain(["\n[lints]\nworkspace = true\n"]) {
             assert!(manifest.contains(line), "{folder}/Cargo.toml lacks {line}");
         }

@@ -14,8 +14,7 @@ fn no_locked_dependency_needs_a_newer_rust() {
     let members = metadata.workspace_packages();
     let declared = members.iter().filter_map(|member| member.rust_version.as_ref()).min();
     let declared = declared.expect("the workspace declares rust-version");
-    let packages = metadata.packages.iter();
-    for package in packages.filter(|package| !OF_DTLS.contains(&package.name.as_str())) {
+    for package in &metadata.packages {
         let Some(needed) = &package.rust_version else { continue };
         let (name, version) = (&package.name, &package.version);
         assert!(
@@ -25,7 +24,3 @@ fn no_locked_dependency_needs_a_newer_rust() {
         );
     }
 }
-
-/// What only the transport `dtls` needs, which is no default feature, and whose manifest declares a newer
-/// Rust.
-const OF_DTLS: &[&str] = &["dimpl", "rumormill-transport-dtls"];

@@ -243,7 +243,7 @@ async fn a_second_reply_is_dropped() {
     let mut listener = fixture.listen("mem://peer:1").await;
     let server_task = tokio::spawn(async move {
         let mut conns = JoinSet::new();
-        for index in 0.. {
+        for index in 0..usize::MAX {
             let mut conn = accept(&mut listener).await;
             conns.spawn(async move {
                 let request = recv_one(&mut conn).await;

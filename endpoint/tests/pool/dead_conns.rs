@@ -249,7 +249,7 @@ async fn idempotent_requests_never_see_that_a_server_closes_its_conns() {
         let mut listener = fixture.listen(addr).await;
         let peer = target(&listener.addr().to_string());
         let server = tokio::spawn(async move {
-            for index in 0_usize.. {
+            for index in 0..usize::MAX {
                 let mut conn = accept(&mut listener).await;
                 for _ in 0..=index % 3 {
                     if conn.reader.recv(&mut Vec::new()).await.is_err() {

@@ -124,7 +124,7 @@ async fn idempotent_requests_never_see_that_a_server_closes_its_conns(scheme: &s
     let mut listener = fixture.listen(&fixture.free_addr(scheme)).await;
     let peer = Target::new(listener.addr().clone());
     let server = tokio::spawn(async move {
-        for index in 0_usize.. {
+        for index in 0..usize::MAX {
             let mut conn = accept(&mut listener).await;
             for _ in 0..=index % 3 {
                 send_reply(&mut conn).await;

@@ -184,7 +184,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// Sends the metadata of a member, if their hash is the requested one.
     fn handle_metadata_request(&mut self, now: Time, to: NodeId, about: NodeId, hash: &[u8; 16]) {
         let bytes = if about == self.node() {
-            Some(self.profile.metadata.clone()).filter(|_| self.own.metadata == *hash)
+            (self.own.metadata == *hash).then(|| self.profile.metadata.clone())
         } else {
             self.metadata.get(about, hash)
         };

@@ -1,11 +1,10 @@
 //! Keeps a reset, and the invitation of a second process, away from the state directory of a running node.
 
 use std::fs::File;
+#[cfg(unix)]
+use std::fs::TryLockError;
 #[cfg(windows)]
 use std::{fs::OpenOptions, os::windows::fs::OpenOptionsExt};
-
-#[cfg(unix)]
-use rustix::fs::{FlockOperation, flock};
 
 use super::StateDir;
 
@@ -21,18 +20,18 @@ pub(crate) struct StateLock {
 impl StateLock {
     /// Returns the lock of a running node.
     pub(crate) fn shared(dir: &StateDir) -> Option<Self> {
-        Self::take(dir, FlockOperation::NonBlockingLockShared)
+        Self::take(dir, File::try_lock_shared)
     }
 
     /// Returns `None` while a node runs.
     pub(crate) fn exclusive(dir: &StateDir) -> Option<Self> {
-        Self::take(dir, FlockOperation::NonBlockingLockExclusive)
+        Self::take(dir, File::try_lock)
     }
 
-    fn take(dir: &StateDir, operation: FlockOperation) -> Option<Self> {
+    fn take(dir: &StateDir, lock: fn(&File) -> Result<(), TryLockError>) -> Option<Self> {
         let directory = File::open(dir.path()).ok();
-        let locked = directory.as_ref().map(|directory| flock(directory, operation));
-        (locked != Some(Err(rustix::io::Errno::WOULDBLOCK))).then_some(Self { directory })
+        let is_taken = matches!(directory.as_ref().map(lock), Some(Err(TryLockError::WouldBlock)));
+        (!is_taken).then_some(Self { directory })
     }
 }
 
@@ -41,7 +40,7 @@ impl Drop for StateLock {
     fn drop(&mut self) {
         // A child process that is being started has a copy of the descriptor.
         if let Some(directory) = &self.directory {
-            flock(directory, FlockOperation::Unlock).unwrap_or_default();
+            directory.unlock().unwrap_or_default();
         }
     }
 }

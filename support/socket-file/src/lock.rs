@@ -4,14 +4,14 @@
 //! safe.
 
 use std::{
-    fs::{self, File, Metadata},
+    fs::{self, File, Metadata, TryLockError},
     io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
 use rustix::{
-    fs::{FlockOperation, Mode, OFlags, flock, open},
+    fs::{Mode, OFlags, open},
     io::Errno,
     process::geteuid,
 };
@@ -44,10 +44,10 @@ impl Lock {
         let path = PathBuf::from(path);
         for _ in 0..ATTEMPTS {
             let file = create_or_open(&path)?;
-            match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            match file.try_lock() {
                 Ok(()) => (),
-                Err(Errno::WOULDBLOCK) => break,
-                Err(source) => return Err(lock_error(&path, source.into())),
+                Err(TryLockError::WouldBlock) => break,
+                Err(TryLockError::Error(source)) => return Err(lock_error(&path, source)),
             }
             let id = FileId::of(&file).map_err(|source| lock_error(&path, source))?;
             // The previous holder may have removed the file after it was opened here, and before it

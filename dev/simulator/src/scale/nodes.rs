@@ -84,7 +84,7 @@ impl NodeCluster {
         let mut cluster = Self { cluster, rng, running: Vec::new(), started: 0, bytes: 0 };
         let (began, mut waiting) = (Instant::now(), JoinSet::new());
         for _ in 0..size {
-            let node = cluster.add(Some(0).filter(|_| cluster.started > 0)).await;
+            let node = cluster.add((cluster.started > 0).then_some(0)).await;
             let sees_all = move |members: &Vec<MemberInfo>| {
                 members.len() + 1 == size && members.iter().all(|it| it.status().is_live())
             };

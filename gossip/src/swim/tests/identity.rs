@@ -60,8 +60,8 @@ fn a_node_that_all_others_forgot_while_it_slept_returns() {
     };
     let mut world = World::new(4, config, 1);
     world.sleep(3, 25 * 3600 * SECOND);
-    for other in 0..3 {
-        assert!(world.processes[other].swim.member(node(3)).is_none(), "it was forgotten");
+    for other in &world.processes[..3] {
+        assert!(other.swim.member(node(3)).is_none(), "it was forgotten");
     }
     world.pass(180 * SECOND);
     world.assert_agreement();

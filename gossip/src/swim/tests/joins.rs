@@ -62,8 +62,8 @@ fn a_join_reaches_each_member_at_once_and_in_one_copy() {
     world.sent_kinds.clear();
     world.join_until_ready(Join::Announced);
     world.pass(10 * MILLI);
-    for at in 0..SIZE {
-        assert_eq!(world.processes[at].swim.live(), SIZE, "{at}");
+    for (at, process) in world.processes.iter().enumerate() {
+        assert_eq!(process.swim.live(), SIZE, "{at}");
     }
     world.pass(5 * SECOND);
     world.assert_agreement();

@@ -69,6 +69,8 @@ pub(crate) fn set_up(socket: &socket2::Socket, at: SocketAddr) -> io::Result<Udp
     let v4 = ip_mtu_discover(socket)?;
     let v6 = at.is_ipv6().then(|| ipv6_mtu_discover(socket)).transpose()?;
     let result = UdpSocketState::new(socket.into())?;
+    // It also asks for the time at which each packet arrives, which nothing here reads.
+    setsockopt(socket, sockopt::ReceiveTimestampns, &false)?;
     set_ip_mtu_discover(socket, v4)?;
     if let Some(v6) = v6 {
         set_ipv6_mtu_discover(socket, v6)?;

@@ -111,7 +111,7 @@ impl Replica {
         Snapshot { meta, snapshot }: Snapshot<TypeConfig>,
     ) -> Result<SnapshotResponse<u64>, Error> {
         let (mut stream, mut reply) = (self.0.open(self.1, SNAPSHOT).await?, Vec::new());
-        stream.write_all(&postcard::to_stdvec(&(vote, meta))?).await?;
+        stream.write_all(&postcard::to_vec(&(vote, meta))?).await?;
         stream.write_all(snapshot.get_ref()).await?;
         stream.shutdown().await?;
         stream.take(MAX_REPLY).read_to_end(&mut reply).await?;
@@ -127,7 +127,7 @@ async fn receive_snapshot(raft: Raft, mut stream: Stream) -> Result<(), Error> {
         postcard::take_from_bytes(&bytes)?;
     let snapshot = Snapshot { meta, snapshot: Box::new(Cursor::new(data.to_vec())) };
     let reply = raft.install_full_snapshot(vote, snapshot).await?;
-    stream.write_all(&postcard::to_stdvec(&reply)?).await?;
+    stream.write_all(&postcard::to_vec(&reply)?).await?;
     Ok(stream.shutdown().await?)
 }
 
