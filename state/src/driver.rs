@@ -424,8 +424,8 @@ impl Driver {
     fn start_calls(self: &Arc<Self>, calls: &mut Calls) -> Option<Instant> {
         self.step(&mut self.locked.lock(), |replica, now| {
             replica.fetch_first(now, |node| self.is_connected(node));
-            if self.exchange.arriving().0 > 0 {
-                replica.defer_round(now);
+            if let (1.., age) = self.exchange.arriving() {
+                replica.defer_round(now, now.saturating_sub(age));
             }
             replica.wake(now);
             for (call, request) in replica.take_calls() {

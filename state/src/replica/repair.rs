@@ -80,10 +80,10 @@ impl Replica {
         Some(if is_new { self.repair.earliest_round } else { scheduled })
     }
 
-    /// Lets the next round wait a little, because a long push is arriving. It is not known whose state that is, so the
-    /// round would bring a second copy, over a link that is slow already.
-    pub(crate) fn defer_round(&mut self, now: Duration) {
-        let latest = self.repair.schedule.due() + MAX_DEFERRAL;
+    /// Lets the next round wait a little, because a long push has been arriving since `began`. It is not known whose
+    /// state that is, so the round would bring a second copy, over a link that is slow already.
+    pub(crate) fn defer_round(&mut self, now: Duration, began: Duration) {
+        let latest = self.repair.schedule.due().min(began) + MAX_DEFERRAL;
         self.repair.deferred_until = latest.min(now + DEFERRAL);
     }
 
@@ -366,7 +366,7 @@ fn total(sums: &[u64; RANGES]) -> u64 {
 
 /// The least time before a round with a new successor.
 const MIN_ROUND_GAP: Duration = Duration::from_millis(20);
-/// How long a round waits for a long push at a time, and in all. Steady pushes must not stop repair.
+/// How long a round waits for a long push at a time, and in all. Neither steady pushes nor a dead one may stop repair.
 const DEFERRAL: Duration = Duration::from_millis(200);
 const MAX_DEFERRAL: Duration = Duration::from_secs(4);
 const MIN_ASK_DELAY: Duration = Duration::from_millis(20);

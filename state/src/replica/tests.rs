@@ -324,20 +324,23 @@ fn repair_brings_a_long_state_whose_push_is_lost_after_its_offer() {
 
 #[test]
 fn repair_waits_for_long_pushes_but_not_for_ever() {
-    let mut network = Network::new(1, 2);
-    (0..2).for_each(|at| network.set(at, "key", "old"));
-    network.run(SECOND);
-    network.sides[1] = 1;
-    network.set(0, "key", "new");
-    network.run(HOP);
-    network.sides[1] = 0;
-    let start = network.now;
-    while !network.agrees() && network.now < start + 10 * SECOND {
-        network.nodes.iter_mut().for_each(|node| node.defer_round(network.now));
-        network.run(SECOND / 10);
+    for (age, seconds) in [(Duration::ZERO, 4..6), (5 * SECOND, 0..2)] {
+        let mut network = Network::new(1, 2);
+        (0..2).for_each(|at| network.set(at, "key", "old"));
+        network.run(5 * SECOND);
+        network.sides[1] = 1;
+        network.set(0, "key", "new");
+        network.run(HOP);
+        network.sides[1] = 0;
+        let start = network.now;
+        while !network.agrees() && network.now < start + 10 * SECOND {
+            let now = network.now;
+            network.nodes.iter_mut().for_each(|node| node.defer_round(now, now - age));
+            network.run(SECOND / 10);
+        }
+        let waited = network.now - start;
+        assert!(seconds.contains(&waited.as_secs()), "{age:?}: {waited:?}");
     }
-    let waited = network.now - start;
-    assert!((4..6).contains(&waited.as_secs()), "{waited:?}");
 }
 
 #[test]
