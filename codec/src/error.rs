@@ -121,6 +121,7 @@ impl CodecError {
             OutputError::SeqLengthUnknown => {
                 Self::not_for_postcard("#[serde(flatten)], or a collection of unknown length")
             }
+            OutputError::Custom(_) => Self::new("its type refuses to encode it"),
             error => Self::new(format_args!("postcard has failed: {error}")),
         }
     }
