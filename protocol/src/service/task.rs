@@ -69,7 +69,8 @@ impl Service {
 
     /// Starts the jobs of the batch. Those that are added meanwhile get another task.
     pub(super) async fn run_batch(self: Arc<Self>) {
-        let mut jobs = take(&mut self.state.lock().batch).into_iter();
+        let mut batch = take(&mut self.state.lock().batch);
+        let mut jobs = batch.drain(..);
         let mut now = Instant::now();
         let until = now + MAX_BATCH_TIME;
         let mut unflushed = Unflushed::default();
@@ -94,6 +95,11 @@ impl Service {
         poll_once(begin_all).await;
         jobs.for_each(|(key, job)| self.spawn(key, job));
         unflushed.flush();
+        // The next batch gets this memory, unless it has begun.
+        let mut state = self.state.lock();
+        if state.batch.is_empty() {
+            state.batch = batch;
+        }
     }
 
     /// Returns the span of a handler. It has no parent: the current span is that of whichever call has started it.
