@@ -309,7 +309,7 @@ impl Error {
 /// Converts an I/O error of an open half to a [`Cut`](Error::Cut), as distinct from a clean end.
 /// `dial` and `listen` convert their errors themselves, since no conn was cut.
 ///
-/// A byte stream can return a more precise error as an [`io::Error::other`] around an [`Error`],
+/// A byte stream can return a more precise error as an `io::Error::other` around an [`Error`],
 /// which is unwrapped here. For example, it can report [`Refused`](Error::Refused) through
 /// [`FrameReader`](crate::FrameReader).
 impl From<io::Error> for Error {
