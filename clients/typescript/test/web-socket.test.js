@@ -61,7 +61,7 @@ function frame(first, payload) {
 /** Decodes the frames of a client. Each is [first byte, payload]. */
 function unmask(bytes) {
   const frames = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     assert.ok(bytes[at + 1] & 0x80, "it is masked");
     const short = bytes[at + 1] & 0x7f;
     const extended = { 126: 2, 127: 8 }[short] ?? 0;
