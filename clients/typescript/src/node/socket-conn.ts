@@ -18,7 +18,7 @@ export class SocketConn implements Conn {
     this.#framing = framing;
     this.#handler = handler;
     socket.setNoDelay(true);
-    socket.on("data", (bytes) => this.#receive(bytes));
+    socket.on("data", (bytes: Uint8Array) => this.#receive(bytes));
     socket.on("drain", () => handler.onDrain());
     socket.on("error", (error) => this.#lose(error));
     socket.on("close", () => this.#lose(new Error("the broker closed the conn")));
