@@ -40,8 +40,11 @@ impl Namespace {
     }
 
     pub(super) fn start_example(&self, name: &str, args: &[&str]) -> Process {
-        let program = env::current_exe().unwrap().with_file_name("../examples").join(name);
-        assert!(program.exists(), "{name} is missing; run `cargo build --examples`");
+        let test = env::current_exe().unwrap();
+        let mut programs = test.ancestors().map(|folder| folder.join("examples").join(name));
+        let Some(program) = programs.find(|program| program.is_file()) else {
+            panic!("{name} is missing; run `cargo build --examples`");
+        };
         Process::start(self.enter().arg(program).args(args))
     }
 
