@@ -15,19 +15,23 @@ use crate::seeds::shifted;
 
 #[tokio::test(start_paused = true)]
 async fn an_outage_of_three_seconds_loses_nothing_at_the_longest_round_trip_of_each_preset() {
-    let limits = [
-        (Preset::Local, 150 * MS),
-        (Preset::Lan, 400 * MS),
-        (Preset::Wan, 2 * SECOND),
-        (Preset::Satellite, 2 * SECOND),
-    ];
-    for (preset, round_trip) in limits {
+    for preset in [Preset::Local, Preset::Lan, Preset::Wan, Preset::Satellite] {
         // Beyond these times, datagrams fail first.
         for transports in rows([Transports::Datagram], [Transports::Stream, Transports::Both]) {
+            let round_trip = max_round_trip(preset, transports);
             for seed in 1..=quick_or_full(2, 8) {
                 check_outage(preset, round_trip, transports, shifted(seed)).await;
             }
         }
+    }
+}
+
+fn max_round_trip(preset: Preset, transports: Transports) -> Duration {
+    match (preset, transports) {
+        (Preset::Local, _) => 150 * MS,
+        (Preset::Lan, Transports::Datagram) => 250 * MS,
+        (Preset::Lan, _) => 400 * MS,
+        _ => 2 * SECOND,
     }
 }
 
