@@ -27,7 +27,7 @@ impl CodecError {
         self.kind == Kind::TooDeep
     }
 
-    /// Whether one side has the default codec, and the other one names a codec or runs version 0.12.
+    /// Whether one side has the default codec, and the other one names a codec.
     #[doc(hidden)]
     pub fn is_of_other_codec(&self) -> bool {
         self.kind == Kind::OtherCodec
@@ -67,8 +67,8 @@ impl CodecError {
 
     #[cold]
     pub(crate) fn lacks_mark() -> Self {
-        let text = "it is not of the default codec: its sender names another one, or runs version 0.12, whose \
-                    default is postcard; name Codec::Postcard on both sides first, or use a new name";
+        let text = "it is not of the default codec: its sender names another one; name that codec on both \
+                    sides, or use a new name";
         Self { text: text.into(), kind: Kind::OtherCodec }
     }
 

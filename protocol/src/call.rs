@@ -16,14 +16,14 @@ use crate::{
     caller::Caller,
     compression::expand_reply,
     dispatcher::Dispatcher,
-    error::{CallError, Cause, ErrorKind, Failure, LACKS_CODEC},
+    error::{CallError, Cause, ErrorKind, Failure},
     handlers::Origin,
     link::{Link, ReplyTo, too_long},
     metadata::Metadata,
     send_queue::{Outgoing, Queued, time_left},
     service_client::{Destination, Hedging, Queueing},
     time_limit::TimeLimit,
-    wire::{Encoding, Message, NO_QUEUE, Request, RequestKind, Status},
+    wire::{Message, NO_QUEUE, Request, RequestKind, Status},
 };
 
 /// A call that is made when it is awaited. `T` is its reply, and `E` the error of its handler.
@@ -45,7 +45,6 @@ pub struct PendingCall<T = Bytes, E = Bytes> {
 pub(crate) struct EncodedCall<T, E> {
     pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) name: Cow<'static, str>,
-    encoding: Encoding,
     pub(crate) compression: Compression,
     /// The request without its metadata, or why the call cannot be made.
     pub(crate) request: Result<Vec<u8>, Failure>,
@@ -144,15 +143,10 @@ impl<T: Send + 'static, E: Send + 'static> IntoFuture for PendingCall<T, E> {
 }
 
 impl EncodedCall<Bytes, Bytes> {
-    pub(crate) fn of_bytes(
-        dispatcher: Arc<Dispatcher>,
-        name: &str,
-        encoding: Encoding,
-        body: &[u8],
-    ) -> Self {
-        let mut request = Request::head(RequestKind::Call, encoding, name.as_bytes(), body.len());
+    pub(crate) fn of_bytes(dispatcher: Arc<Dispatcher>, name: &str, body: &[u8]) -> Self {
+        let mut request = Request::head(RequestKind::Call, name.as_bytes(), body.len());
         request.extend_from_slice(body);
-        Self::new(dispatcher, name.to_owned().into(), encoding, Ok(request), (Ok, Ok))
+        Self::new(dispatcher, name.to_owned().into(), Ok(request), (Ok, Ok))
     }
 }
 
@@ -161,7 +155,6 @@ impl<T, E> EncodedCall<T, E> {
     pub(crate) fn new(
         dispatcher: Arc<Dispatcher>,
         name: Cow<'static, str>,
-        encoding: Encoding,
         request: Result<Vec<u8>, Failure>,
         decode: (Decode<T>, Decode<E>),
     ) -> Self {
@@ -169,7 +162,6 @@ impl<T, E> EncodedCall<T, E> {
         Self {
             dispatcher,
             name,
-            encoding,
             compression: Compression::Off,
             request,
             metadata,
@@ -216,8 +208,6 @@ impl<T, E> EncodedCall<T, E> {
         };
         let decoded =
             reply.and_then(|reply| decode_reply(reply, dispatcher.max_message, self.decode));
-        let decoded =
-            decoded.map_err(|failure| explain_refusal(dispatcher, to, self.encoding, failure));
         let result = decoded.inspect_err(|failure| {
             // A call that has asked not to be queued expects this answer.
             if failure.kind != ErrorKind::Busy || queueing == Queueing::Allowed {
@@ -291,22 +281,6 @@ pub(crate) fn explain(dispatcher: &Dispatcher, to: NodeId, kind: ErrorKind) -> F
         );
     }
     kind.into()
-}
-
-/// Adds the upgrade step to the failure of a request that a node has refused because it lacks the default codec. It is
-/// `UnknownProtocol`, so a service tries another member, and a program can fall back to an earlier version of its protocol.
-pub(crate) fn explain_refusal(
-    dispatcher: &Dispatcher,
-    to: NodeId,
-    encoding: Encoding,
-    failure: Failure,
-) -> Failure {
-    // A node that waits for its workers replies `Busy` to unknown protocols.
-    let is_refused = failure.kind == ErrorKind::UnknownProtocol || failure.is_leaving();
-    if is_refused && dispatcher.lacks_encoding(to, encoding) {
-        return Failure::new(ErrorKind::UnknownProtocol, format_args!("the node {LACKS_CODEC}"));
-    }
-    failure
 }
 
 /// Sends a request, and returns the status and the body of its reply.

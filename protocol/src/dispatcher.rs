@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Once, Weak,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     task::Poll,
@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use rumormill_compression::Compression;
 use rumormill_endpoint::{
-    Endpoint, Features,
+    Endpoint,
     named::{NamedKind, NamedReceiver},
 };
 use rumormill_primitives::{
@@ -28,7 +28,7 @@ use tracing::{Instrument, debug, info_span, warn};
 use crate::{
     called::Called,
     compression::Body,
-    error::{ErrorKind, LACKS_CODEC, ServeError},
+    error::{ErrorKind, ServeError},
     handlers::Origin,
     interceptor::{self, Incoming, Interceptor},
     link::{Link, ReplyTo},
@@ -38,12 +38,12 @@ use crate::{
     stream::{
         Stream,
         driver::{Driver, Opening},
-        slots::{HandlerSlot, Limit, Place, Resets, Slots},
+        slots::{HandlerSlot, Limit, Place, Slots},
         table::StreamTable,
     },
     tasks::{Tasks, TrackedStream},
     wire::{
-        Encoding, LEAVING, MAX_NAME, Message, NO_QUEUE, RESERVED, Request, RequestKind, Status,
+        LEAVING, MAX_NAME, Message, NO_QUEUE, RESERVED, Request, RequestKind, Status,
         TICKETS_PROTOCOL,
     },
 };
@@ -80,9 +80,7 @@ pub(crate) struct Served {
     pub(crate) handler: Handler,
     /// Whether a stream opens only when its handler accepts it.
     pub(crate) handler_accepts: bool,
-    pub(crate) encoding: Encoding,
     pub(crate) compression: Compression,
-    pub(crate) warned_of_codec: Once,
 }
 
 pub(crate) enum Handler {
@@ -161,12 +159,6 @@ impl Dispatcher {
             Link::Remote(sender) if sender.has_left() => Err(ErrorKind::Unreachable),
             link => Ok(link.for_protocol(name)),
         }
-    }
-
-    /// Whether a node is known to run a version without this encoding.
-    pub(crate) fn lacks_encoding(&self, node: NodeId, encoding: Encoding) -> bool {
-        encoding == Encoding::Marked
-            && matches!(self.link(node), Ok(Link::Remote(sender)) if sender.lacks(Features::MARKED_CODEC))
     }
 
     /// Serves a protocol. Returns the one that it has replaced.
@@ -265,9 +257,7 @@ impl Dispatcher {
         let reply = match (request.kind, served.as_deref()) {
             (RequestKind::Open, _) => return self.open(from, served.as_ref(), request, reply_to),
             (RequestKind::Call, Some(served @ Served { handler: Handler::Calls(service), .. })) => {
-                let Some(refusal) =
-                    self.refusal(served, from.node, request.encoding, &request.metadata)
-                else {
+                let Some(refusal) = self.refusal(served, from.node, &request.metadata) else {
                     let Request { id, metadata, body, timeout, is_compressed, .. } = request;
                     let body = match Body::new(body, is_compressed, self.max_message) {
                         Ok(body) => body,
@@ -310,26 +300,10 @@ impl Dispatcher {
         self.interceptor.as_ref().filter(|_| !name.starts_with(RESERVED))
     }
 
-    /// Returns the reply to a request that its protocol does not allow or could decode wrongly, or that the
-    /// interceptor refuses.
-    fn refusal(
-        &self,
-        served: &Served,
-        caller: NodeId,
-        encoding: Encoding,
-        metadata: &Metadata,
-    ) -> Option<Bytes> {
+    /// Returns the reply to a request that its protocol does not allow, or that the interceptor refuses.
+    fn refusal(&self, served: &Served, caller: NodeId, metadata: &Metadata) -> Option<Bytes> {
         if !served.allows(caller) {
             return Some(Status::Denied.encode());
-        }
-        // A newer node may pass on a value as bytes, which its mark identifies.
-        if encoding == Encoding::Unstated && self.lacks_encoding(caller, served.encoding) {
-            let cause = format!("the caller {LACKS_CODEC}");
-            let protocol = &*served.name;
-            served
-                .warned_of_codec
-                .call_once(|| warn!(protocol, %caller, "refused a request: {cause}"));
-            return Some(Status::InvalidRequest.with_body(cause.as_bytes()));
         }
         let request = Incoming { caller, protocol: &served.name, metadata };
         interceptor::refusal(&**self.interceptor_of(&served.name)?, &request)
@@ -343,7 +317,7 @@ impl Dispatcher {
         request: Request,
         reply_to: ReplyTo,
     ) {
-        let Request { body, metadata, encoding, timeout, .. } = request;
+        let Request { body, metadata, timeout, .. } = request;
         let id = body[..].try_into().map(u64::from_be_bytes).ok().filter(|id| id % 2 == 1);
         match id.and_then(|id| self.streams.earlier_reply(from.node, id)) {
             Some(Poll::Ready(reply)) => return reply_to.send_now(reply),
@@ -352,7 +326,7 @@ impl Dispatcher {
         }
         let refusal = match served.map(|served| (served, &served.handler)) {
             Some((served, Handler::Streams(slots, _))) => {
-                let refusal = match self.admit(from, served, id, encoding, &metadata, slots) {
+                let refusal = match self.admit(from, served, id, &metadata, slots) {
                     Ok(admitted) => {
                         return self.accept(from, served, admitted, metadata, timeout, reply_to);
                     }
@@ -375,11 +349,10 @@ impl Dispatcher {
         from: Origin,
         served: &Served,
         id: Option<u64>,
-        encoding: Encoding,
         metadata: &Metadata,
         slots: &Arc<Slots>,
     ) -> Result<Admitted, Bytes> {
-        self.refusal(served, from.node, encoding, metadata).map_or(Ok(()), Err)?;
+        self.refusal(served, from.node, metadata).map_or(Ok(()), Err)?;
         let id = id.ok_or_else(|| Status::InvalidRequest.encode())?;
         let tracked = self.track_stream(&served.name);
         if tracked.as_ref().is_some_and(|tracked| !tracked.is_awaited) && from.node != self.node {
@@ -388,10 +361,7 @@ impl Dispatcher {
         let Ok(link) = self.link(from.node) else {
             return Err(Status::Busy.with_body(b"it has just dropped this node; try again"));
         };
-        let is_old = matches!(&link, Link::Remote(sender) if sender.lacks(Features::MARKED_CODEC));
-        let resets = if is_old { Resets::Late } else { Resets::BeforeNextOpen };
-        let place =
-            slots.take(from, resets).map_err(|limit| served.refuse_at(limit, slots, from.node))?;
+        let place = slots.take(from).map_err(|limit| served.refuse_at(limit, slots, from.node))?;
         Ok(Admitted { id, link: link.for_protocol(&served.name), place, tracked })
     }
 

@@ -98,8 +98,7 @@ pub enum ErrorKind {
     /// effect. So it counts as not run.
     #[error("its handler is unavailable; try again later, or try another node")]
     Unavailable,
-    /// The other node does not serve this name for calls, or not for streams, or it runs version 0.12 and the request
-    /// has the default codec. No handler has run.
+    /// The other node does not serve this name for calls, or not for streams. No handler has run.
     #[error("the node does not serve this protocol")]
     UnknownProtocol,
     /// The other node is unknown or has left, or no route leads to it. The request was not sent.
@@ -335,10 +334,6 @@ impl Failure {
         Self::new(ErrorKind::InvalidRequest, format_args!("the request cannot be encoded: {error}"))
     }
 
-    pub(crate) fn is_leaving(&self) -> bool {
-        is_leaving(self.kind, self.cause.as_ref())
-    }
-
     pub(crate) fn at(self, node: NodeId, protocol: &str) -> Error {
         Error { kind: self.kind, node, protocol: protocol.into(), cause: self.cause }
     }
@@ -406,10 +401,6 @@ impl std::error::Error for Error {}
 fn is_leaving(kind: ErrorKind, cause: Option<&Cause>) -> bool {
     kind == ErrorKind::Busy && cause.is_some_and(|cause| cause.as_bytes() == LEAVING)
 }
-
-/// Why requests with the default codec are not exchanged with a node.
-pub(crate) const LACKS_CODEC: &str = "runs version 0.12, whose default codec is postcard; name Codec::Postcard for \
-    this protocol first, or upgrade that node";
 
 const HANDLERS_BUSY: &str = "it is busy: the queue for its handlers is full; try again later, try another node, \
     or raise the concurrency of the protocol";

@@ -90,6 +90,6 @@ pub use tower::{CallRequest, Client};
 pub use typed::{Call, Never};
 pub use wire::MAX_NAME;
 #[doc(hidden)]
-pub use wire::{Encoding, REVOCATIONS_PROTOCOL, TICKETS_PROTOCOL};
+pub use wire::{REVOCATIONS_PROTOCOL, TICKETS_PROTOCOL};
 #[doc(hidden)]
 pub use wire::{recode, recode_item};

@@ -10,14 +10,14 @@ use std::{convert::Infallible, future::pending, pin::Pin, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    Features, RequestError, SendError,
+    RequestError, SendError,
     named::{NamedKind, NamedSender, OpenRequest},
 };
 use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    call::{explain, explain_refusal, local},
+    call::{explain, local},
     caller::Caller,
     dispatcher::Dispatcher,
     error::{CallError, Error, ErrorKind, Failure},
@@ -32,7 +32,7 @@ use crate::{
         driver::{Driver, Opening},
     },
     time_limit::TimeLimit,
-    wire::{Encoding, Request, RequestKind, Status},
+    wire::{Request, RequestKind, Status},
 };
 
 /// A stream that is opened when this is awaited. Dropping the future resets it.
@@ -42,7 +42,6 @@ pub struct PendingOpen {
     pub(crate) protocols: Protocols,
     pub(crate) to: Destination,
     pub(crate) name: Box<str>,
-    pub(crate) encoding: Encoding,
     pub(crate) metadata: Result<Metadata, MetadataError>,
     pub(crate) limit: TimeLimit,
     /// Whether a leave of this node waits for the stream. It does not wait for the items of its own calls.
@@ -70,12 +69,6 @@ impl PendingOpen {
         self.metadata =
             self.metadata.and_then(|mut own| own.inherit(&caller.metadata()).map(|()| own));
         self
-    }
-
-    /// Says how the values in the stream are encoded.
-    #[doc(hidden)]
-    pub fn encoding(self, encoding: Encoding) -> Self {
-        Self { encoding, ..self }
     }
 
     /// Opens a stream whose outgoing direction is `request`, and begins to send that without waiting for the reply.
@@ -144,7 +137,7 @@ impl PendingOpen {
         let unopened = RemoveOnDrop(dispatcher, to, &driver);
         let early = early.filter(|bytes| dispatcher.streams.may_send_early(to, bytes.len()));
         let tracked = self.delays_leave.then(|| dispatcher.track_stream(&self.name)).flatten();
-        let mut request = Request::head(RequestKind::Open, self.encoding, self.name.as_bytes(), 8);
+        let mut request = Request::head(RequestKind::Open, self.name.as_bytes(), 8);
         request.extend_from_slice(&(id ^ 1).to_be_bytes());
         let request = Request::with_metadata(&request, metadata);
         let replied = match &link {
@@ -154,8 +147,7 @@ impl PendingOpen {
         let ((status, body), session) = replied.map_err(|kind| explain(dispatcher, to, kind))?;
         if status != Status::Ok {
             dispatcher.streams.on_refused_by(to);
-            let failure = Failure::of_reply(status, &body);
-            return Err(explain_refusal(dispatcher, to, self.encoding, failure));
+            return Err(Failure::of_reply(status, &body));
         }
         std::mem::forget(unopened);
         let peer = Origin { session, node: to };
@@ -210,11 +202,10 @@ async fn queue(sender: &NamedSender, request: &Bytes) -> Result<(), ErrorKind> {
 }
 
 async fn send_early(sender: &NamedSender, driver: &Driver, early: Option<&[u8]>) -> Infallible {
-    // Without a conn, the features are not certain, and the data would stay queued after its open is withdrawn.
+    // Without a conn, the data would stay queued after its open is withdrawn.
     // Datagrams could overtake the open, and only a probe would find that they were dropped.
     if let Some(bytes) = early
         && sender.status().is_some_and(|status| !status.has_datagrams)
-        && !sender.lacks(Features::EARLY_DATA)
     {
         driver.send_early(bytes).await;
     }

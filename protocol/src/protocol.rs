@@ -1,10 +1,6 @@
 //! A protocol that a node can serve: its name, its handler and its limits.
 
-use std::{
-    fmt,
-    pin::pin,
-    sync::{Arc, Once},
-};
+use std::{fmt, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_compression::Compression;
@@ -19,7 +15,7 @@ use crate::{
     service::{CallHandler, Limits, Service},
     stream::{Stream, incoming::IncomingStream, slots::Slots},
     unavailable::{Marks, Repetition},
-    wire::{Encoding, MAX_NAME, RESERVED, Status},
+    wire::{MAX_NAME, RESERVED, Status},
 };
 
 /// A name, a handler and its limits.
@@ -41,7 +37,6 @@ pub struct Protocol {
     is_reserved: bool,
     pub(crate) is_replacing: bool,
     handler_accepts: bool,
-    encoding: Encoding,
     compression: Compression,
 }
 
@@ -179,12 +174,6 @@ impl Protocol {
         self
     }
 
-    /// Says how the bodies of its requests are encoded.
-    #[doc(hidden)]
-    pub fn encoding(self, encoding: Encoding) -> Self {
-        Self { encoding, ..self }
-    }
-
     /// The name.
     pub fn name(&self) -> &str {
         &self.name
@@ -251,9 +240,7 @@ impl Protocol {
             allow,
             handler,
             handler_accepts: self.handler_accepts,
-            encoding: self.encoding,
             compression: self.compression,
-            warned_of_codec: Once::new(),
         };
         // The state of a replaced handler is dropped without the lock.
         dispatcher.add(served, self.is_replacing).map(drop)
@@ -287,7 +274,6 @@ impl Protocol {
             is_reserved: false,
             is_replacing: false,
             handler_accepts: false,
-            encoding: Encoding::Unstated,
             compression: Compression::Off,
         }
     }

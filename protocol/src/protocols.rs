@@ -19,7 +19,6 @@ use crate::{
     stats::Stats,
     tasks::UnfinishedWork,
     time_limit::TimeLimit,
-    wire::Encoding,
 };
 
 /// Serves the protocols of a node, and calls those of all nodes, including its own.
@@ -59,26 +58,8 @@ impl Protocols {
 
     /// Calls the protocol `name` of a node with bytes.
     pub fn call_bytes(&self, to: NodeId, name: &str, request: impl AsRef<[u8]>) -> PendingCall {
-        self.call_encoded(to, name, Encoding::Unstated, request.as_ref())
-    }
-
-    /// Calls a node with bytes, and says how the values in them are encoded.
-    #[doc(hidden)]
-    pub fn call_encoded(
-        &self,
-        to: NodeId,
-        name: &str,
-        encoding: Encoding,
-        request: &[u8],
-    ) -> PendingCall {
-        let to = Destination::Node(to);
-        PendingCall { to, call: EncodedCall::of_bytes(self.0.clone(), name, encoding, request) }
-    }
-
-    /// Whether a node is known to refuse the requests with this encoding.
-    #[doc(hidden)]
-    pub fn lacks_encoding(&self, node: NodeId, encoding: Encoding) -> bool {
-        self.0.lacks_encoding(node, encoding)
+        let call = EncodedCall::of_bytes(self.0.clone(), name, request.as_ref());
+        PendingCall { to: Destination::Node(to), call }
     }
 
     /// Calls the protocol `name` of many nodes with the same bytes.
@@ -88,10 +69,7 @@ impl Protocols {
         name: &str,
         request: impl AsRef<[u8]>,
     ) -> Query {
-        Query::new(
-            nodes,
-            EncodedCall::of_bytes(self.0.clone(), name, Encoding::Unstated, request.as_ref()),
-        )
+        Query::new(nodes, EncodedCall::of_bytes(self.0.clone(), name, request.as_ref()))
     }
 
     /// Opens a stream to the protocol `name` of a node.
@@ -101,7 +79,6 @@ impl Protocols {
             protocols: self.clone(),
             to: Destination::Node(to),
             name: name.into(),
-            encoding: Encoding::Unstated,
             metadata,
             limit: TimeLimit::default(),
             delays_leave: true,

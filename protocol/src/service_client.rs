@@ -36,7 +36,6 @@ use crate::{
     call::{EncodedCall, PendingCall},
     open::PendingOpen,
     protocols::Protocols,
-    wire::Encoding,
 };
 #[cfg(feature = "typed")]
 use crate::{
@@ -96,12 +95,7 @@ impl ServiceClient {
 
     /// Calls the protocol `name` of one of the members with bytes. The call counts as not idempotent.
     pub fn call_bytes(&self, name: &str, request: impl AsRef<[u8]>) -> PendingCall {
-        let call = EncodedCall::of_bytes(
-            self.0.protocols.0.clone(),
-            name,
-            Encoding::Unstated,
-            request.as_ref(),
-        );
+        let call = EncodedCall::of_bytes(self.0.protocols.0.clone(), name, request.as_ref());
         PendingCall { to: self.any(Work::of_call(false)), call }
     }
 

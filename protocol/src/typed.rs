@@ -144,7 +144,7 @@ impl Protocol {
                 })
             }
         });
-        protocol.encoding(C::CODEC.into()).compression(C::COMPRESSION)
+        protocol.compression(C::COMPRESSION)
     }
 }
 
@@ -164,17 +164,10 @@ impl Protocols {
     }
 
     pub(crate) fn encode<C: Call>(&self, request: &C) -> EncodedCall<C::Reply, C::Error> {
-        let encoding = C::CODEC.into();
-        let head = Request::head(
-            RequestKind::Call,
-            encoding,
-            C::NAME.as_bytes(),
-            expected_len::<C>(request),
-        );
+        let head = Request::head(RequestKind::Call, C::NAME.as_bytes(), expected_len::<C>(request));
         let mut call = EncodedCall::new(
             Arc::clone(&self.0),
             C::NAME.into(),
-            encoding,
             codec::<C>().encode(request, head).map_err(Failure::of_unencodable_request),
             (
                 |bytes| codec::<C>().decode(&bytes).map_err(Cause::new),

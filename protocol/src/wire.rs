@@ -28,18 +28,6 @@ pub(crate) struct Request {
     pub(crate) body: Bytes,
     /// Whether the body of a call is compressed.
     pub(crate) is_compressed: bool,
-    pub(crate) encoding: Encoding,
-}
-
-/// What a request or a protocol says of the encoding of its bodies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-#[non_exhaustive]
-pub enum Encoding {
-    /// They have the default codec. A node of 0.12 could take them for postcard, so it must neither get nor send any.
-    Marked,
-    /// They are bytes, or have a codec that the program names.
-    Unstated,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,31 +119,13 @@ pub const TICKETS_PROTOCOL: &str = "rumormill/tickets/1";
 #[doc(hidden)]
 pub const REVOCATIONS_PROTOCOL: &str = "rumormill/revocations/1";
 
-#[cfg(feature = "typed")]
-impl From<rumormill_codec::Codec> for Encoding {
-    fn from(codec: rumormill_codec::Codec) -> Self {
-        if codec == rumormill_codec::Codec::MarkedMessagePack {
-            Self::Marked
-        } else {
-            Self::Unstated
-        }
-    }
-}
-
 impl Request {
     /// Returns the head of a request, to which the body is appended. [`stamp`](Self::stamp) completes it.
-    pub(crate) fn head(
-        kind: RequestKind,
-        encoding: Encoding,
-        name: &[u8],
-        body_len: usize,
-    ) -> Vec<u8> {
-        let mark = if encoding == Encoding::Marked { CODEC_MARK } else { &[] };
-        let mut head = long_buffers::take(REQUEST_HEAD + mark.len() + name.len() + body_len);
+    pub(crate) fn head(kind: RequestKind, name: &[u8], body_len: usize) -> Vec<u8> {
+        let mut head = long_buffers::take(REQUEST_HEAD + name.len() + body_len);
         head.put_u64(0);
         head.put_u8(kind as u8);
         head.put_u32(0);
-        head.put_slice(mark);
         head.put_u8(u8::try_from(name.len()).unwrap_or(u8::MAX));
         head.put_slice(name);
         head
@@ -190,7 +160,6 @@ impl Request {
         compression: Compression,
     ) -> Option<Vec<u8>> {
         let name = &encoded[REQUEST_HEAD - 1..];
-        let name = name.strip_prefix(CODEC_MARK).unwrap_or(name);
         let body = &name[1 + usize::from(name[0])..];
         let head = &encoded[..encoded.len() - body.len()];
         compression.compress(&mark_compressed(&Self::with_metadata(head, metadata)), body)
@@ -208,10 +177,9 @@ impl Request {
         if is_compressed {
             bytes.advance(COMPRESSED_MARK.len());
         }
-        let (encoding, name) = take_name(&mut bytes)?;
+        let name = take_name(&mut bytes)?;
         let metadata = Metadata::new();
-        let request =
-            Self { id, kind, timeout, metadata, name, body: bytes, is_compressed, encoding };
+        let request = Self { id, kind, timeout, metadata, name, body: bytes, is_compressed };
         if request.name.is_empty() {
             return Some(request.unwrap_metadata().unwrap_or(request));
         }
@@ -224,8 +192,8 @@ impl Request {
         let len = usize::from(body.try_get_u16().ok()?);
         let metadata = Metadata::decode(body.get(..len)?)?;
         body.advance(len);
-        let (encoding, name) = take_name(&mut body).filter(|(_, name)| !name.is_empty())?;
-        Some(Self { metadata, name, body, encoding, ..*self })
+        let name = take_name(&mut body).filter(|name| !name.is_empty())?;
+        Some(Self { metadata, name, body, ..*self })
     }
 }
 
@@ -344,8 +312,7 @@ pub fn recode_item(bytes: &[u8]) -> Option<Vec<u8>> {
 #[doc(hidden)]
 pub fn recode(bytes: &Bytes) -> [Option<Bytes>; 3] {
     let request = Request::decode(bytes.clone()).map(|request| {
-        let mut encoded =
-            Request::head(request.kind, request.encoding, &request.name, request.body.len());
+        let mut encoded = Request::head(request.kind, &request.name, request.body.len());
         encoded.extend_from_slice(&request.body);
         Request::stamp(&mut encoded, request.id, request.timeout);
         let encoded = Request::with_metadata(&encoded, &request.metadata);
@@ -360,15 +327,12 @@ fn mark_compressed(encoded: &[u8]) -> Vec<u8> {
     [numbers, COMPRESSED_MARK, rest].concat()
 }
 
-fn take_name(bytes: &mut Bytes) -> Option<(Encoding, Bytes)> {
-    let encoding = if bytes.starts_with(CODEC_MARK) {
+fn take_name(bytes: &mut Bytes) -> Option<Bytes> {
+    if bytes.starts_with(CODEC_MARK) {
         bytes.advance(CODEC_MARK.len());
-        Encoding::Marked
-    } else {
-        Encoding::Unstated
-    };
+    }
     let len = usize::from(bytes.try_get_u8().ok()?);
-    (len <= MAX_NAME.min(bytes.len())).then(|| (encoding, bytes.split_to(len)))
+    (len <= MAX_NAME.min(bytes.len())).then(|| bytes.split_to(len))
 }
 
 /// The length of a [`Message::Data`] without its bytes.
@@ -376,8 +340,7 @@ pub(crate) const DATA_HEAD: usize = 18;
 const REQUEST_HEAD: usize = 14;
 /// It is before the name of a compressed request, and reads as an empty name and an impossible length of metadata.
 const COMPRESSED_MARK: &[u8] = &[0, 0xff, 0xff];
-/// The same for a request with the default codec. A node of version 0.12 replies that it does not know the protocol.
-/// The features of the peer cannot decide that, since it may be rolled back while the request waits for a conn.
+/// Version 0.13 puts it before the name of a request with the default codec. It is skipped.
 const CODEC_MARK: &[u8] = &[0, 0xff, 0xfe];
 
 const CANCEL: u8 = 0;
@@ -411,7 +374,7 @@ mod tests {
     #[test]
     fn the_page_has_a_vector_of_each_message() {
         let request = |kind, body: &[u8]| {
-            let mut encoded = [&Request::head(kind, Encoding::Unstated, b"kv/1", 0), body].concat();
+            let mut encoded = [&Request::head(kind, b"kv/1", 0), body].concat();
             Request::stamp(&mut encoded, 7, Duration::from_secs(2));
             Bytes::from(encoded)
         };
@@ -422,11 +385,7 @@ mod tests {
         metadata.insert("k", "v").unwrap();
         let compressed = b"\0\0\0\x1b\x2fab\x02\0\x01\x50cdefg";
         let compressed_reply = b"\0\0\0\x1c\x3f\0ab\x02\0\x01\x50cdefg";
-        let mut marked = Request::head(RequestKind::Open, Encoding::Marked, b"kv/1", 0);
-        marked.put_u64(9);
-        Request::stamp(&mut marked, 7, Duration::from_secs(2));
         let vectors = [
-            (0, marked.into()),
             (0, mark_compressed(&request(RequestKind::Call, compressed)).into()),
             (1, Status::Compressed.with_body(compressed_reply)),
             (0, Request::with_metadata(&request(RequestKind::Call, b"hi"), &metadata).into()),
@@ -447,6 +406,24 @@ mod tests {
             let hex: String = vector.iter().map(|byte| format!("{byte:02x}")).collect();
             assert!(page.contains(&hex), "{hex}");
             assert_eq!(recode(&vector)[decoder].as_ref(), Some(&vector));
+        }
+    }
+
+    #[test]
+    fn the_mark_of_the_default_codec_is_skipped() {
+        let mut plain = Request::head(RequestKind::Open, b"kv/1", 0);
+        plain.put_u64(9);
+        Request::stamp(&mut plain, 7, Duration::from_secs(2));
+        let (numbers, rest) = plain.split_at(REQUEST_HEAD - 1);
+        let marked = [numbers, CODEC_MARK, rest].concat();
+        let hex: String = marked.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert!(include_str!("../../docs/reference/wire.md").contains(&hex), "{hex}");
+        let mut tenant = Metadata::new();
+        tenant.insert("tenant", "acme").unwrap();
+        for metadata in [Metadata::new(), tenant] {
+            let decode =
+                |encoded| Request::decode(Request::with_metadata(encoded, &metadata).into());
+            assert_eq!(decode(&marked).unwrap(), decode(&plain).unwrap());
         }
     }
 
@@ -474,8 +451,7 @@ mod tests {
             b"\0\0\0",
         ];
         for body in bodies {
-            let encoded =
-                [&Request::head(RequestKind::Call, Encoding::Unstated, b"", 0), body].concat();
+            let encoded = [&Request::head(RequestKind::Call, b"", 0), body].concat();
             let request = Request::decode(encoded.into()).unwrap();
             assert!(request.name.is_empty() && request.metadata.is_empty(), "{request:?}");
         }
@@ -483,7 +459,7 @@ mod tests {
 
     #[test]
     fn a_name_longer_than_its_request_is_refused() {
-        let head = Request::head(RequestKind::Call, Encoding::Unstated, b"name", 0);
+        let head = Request::head(RequestKind::Call, b"name", 0);
         assert!(Request::decode(head.clone().into()).is_some());
         for len in 0..head.len() {
             assert_eq!(Request::decode(Bytes::copy_from_slice(&head[..len])), None);

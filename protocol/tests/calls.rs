@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill_endpoint::Features;
 use rumormill_protocol::{CallError, Caller, ErrorKind, Protocol, Protocols, ServeError};
 use rumormill_transport_api::NodeId;
 use rumormill_transport_mem::Network;
@@ -80,14 +79,6 @@ async fn a_call_that_no_route_carries_is_unreachable() {
     b.endpoint.close(SECOND).await;
     let error = a.protocols.call_bytes(b.id, "echo/1", "").timeout(60 * SECOND).await.unwrap_err();
     assert_eq!(error.kind(), Some(ErrorKind::Unreachable));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_member_whose_record_has_no_room_for_its_features_is_called() {
-    let (a, b) = pair(&network(), "stream").await;
-    b.serve(echo("echo/1", MS));
-    a.endpoint.set_advertised_features(b.id, 1, Features::NONE);
-    assert_eq!(a.protocols.call_bytes(b.id, "echo/1", "hello").await.unwrap(), "hello");
 }
 
 #[tokio::test(start_paused = true)]

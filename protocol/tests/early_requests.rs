@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use rumormill_endpoint::Features;
 use rumormill_protocol::{Codec, ErrorKind, ItemSender, Never, PendingItems, Protocol, StreamCall};
 use rumormill_transport_mem::{EventKind, Link, Network};
 use serde::{Deserialize, Serialize};
@@ -68,13 +67,12 @@ fn delivered_bytes(network: &Network) -> usize {
     lens.sum()
 }
 
-/// Returns two peers that are connected. The second one has only these features.
-async fn connect(delivery: &str, features: Features) -> (Network, Peer, Peer) {
+/// Returns two peers that are connected.
+async fn connect(delivery: &str) -> (Network, Peer, Peer) {
     let network = network();
     network.set_default_link(Link { latency: ROUND_TRIP / 2, ..Link::default() });
     let a = Peer::start(&network, 1, delivery).await;
     let b = Peer::start(&network, 2, delivery).await;
-    b.endpoint.mask_features(features);
     a.add(&b);
     b.add(&a);
     // The window of a new conn is small.
@@ -86,27 +84,25 @@ async fn connect(delivery: &str, features: Features) -> (Network, Peer, Peer) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_takes_one_round_trip_and_two_over_datagrams_or_with_the_last_release() {
-    for (features, over_streams) in [(Features::SUPPORTED, 1), (Features::REQUIRED, 2)] {
-        for (delivery, len, expected) in
-            [("stream", 0, over_streams), ("stream", 100_000, over_streams), ("datagram", 500, 2)]
-        {
-            let (_network, a, b) = connect(delivery, features).await;
-            let runs = Arc::default();
-            for (from, to) in [(&a, &b), (&b, &a)] {
-                to.serve(measure(&runs, Duration::ZERO));
-                assert_eq!(round_trips(from, to, len).await, expected, "{len} B, {delivery}");
-                round_trips(from, to, 1_000_000).await;
-                pause(SECOND).await;
-            }
-            assert_eq!(runs.load(Relaxed), 4);
+async fn a_call_takes_one_round_trip_and_two_over_datagrams() {
+    for (delivery, len, expected) in
+        [("stream", 0, 1), ("stream", 100_000, 1), ("datagram", 500, 2)]
+    {
+        let (_network, a, b) = connect(delivery).await;
+        let runs = Arc::default();
+        for (from, to) in [(&a, &b), (&b, &a)] {
+            to.serve(measure(&runs, Duration::ZERO));
+            assert_eq!(round_trips(from, to, len).await, expected, "{len} B, {delivery}");
+            round_trips(from, to, 1_000_000).await;
+            pause(SECOND).await;
         }
+        assert_eq!(runs.load(Relaxed), 4);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_call_runs_no_handler_and_leaves_the_window_to_others() {
-    let (_network, a, b) = connect("stream", Features::SUPPORTED).await;
+    let (_network, a, b) = connect("stream").await;
     let runs = Arc::default();
     // The streams to a peer share a congestion window for as long as one is open.
     b.serve(Protocol::streams("hold/1", (), async |(), stream| stream.closed().await));
@@ -136,7 +132,7 @@ async fn a_refused_call_runs_no_handler_and_leaves_the_window_to_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_large_request_waits_for_its_open_after_a_refusal_and_beside_other_streams() {
-    let (network, a, b) = connect("stream", Features::SUPPORTED).await;
+    let (network, a, b) = connect("stream").await;
     let runs = Arc::default();
     b.serve(measure(&runs, Duration::ZERO).allow(|_| false));
     network.record(10_000);
@@ -159,7 +155,7 @@ async fn a_large_request_waits_for_its_open_after_a_refusal_and_beside_other_str
 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_has_waited_for_a_place_is_acked_with_its_open() {
-    let (_network, a, b) = connect("stream", Features::SUPPORTED).await;
+    let (_network, a, b) = connect("stream").await;
     b.serve(measure(&Arc::default(), Duration::ZERO).concurrency(1));
     let first = tokio::spawn(call(&a, &b, 0).into_future());
     // The second open arrives while the first stream waits for its last ack.
@@ -171,7 +167,7 @@ async fn a_request_that_has_waited_for_a_place_is_acked_with_its_open() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_that_is_dropped_before_its_reply_drops_its_handler() {
-    let (_network, a, b) = connect("stream", Features::SUPPORTED).await;
+    let (_network, a, b) = connect("stream").await;
     b.serve(measure(&Arc::default(), 60 * SECOND));
     for len in [0, 1_000_000] {
         timeout(10 * MS, call(&a, &b, len)).await.unwrap_err();
@@ -182,7 +178,7 @@ async fn a_call_that_is_dropped_before_its_reply_drops_its_handler() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_that_is_not_accepted_yet_gets_one_window_at_most() {
-    let (network, a, b) = connect("stream", Features::SUPPORTED).await;
+    let (network, a, b) = connect("stream").await;
     b.serve(Protocol::incoming_streams(Measure::NAME, (), async |(), incoming| {
         pause(5 * SECOND).await;
         let mut stream = incoming.accept();

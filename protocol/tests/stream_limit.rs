@@ -9,7 +9,6 @@ use std::{
     },
 };
 
-use rumormill_endpoint::Features;
 use rumormill_protocol::{ErrorKind, Protocol, Stream};
 use rumormill_testkit::Warnings;
 use rumormill_transport_mem::Link;
@@ -19,7 +18,7 @@ use tokio::{
     time::Instant,
 };
 
-use crate::peer::{MS, Peer, SECOND, network, pair, pause};
+use crate::peer::{MS, Peer, SECOND, network, pair};
 
 /// How the server and its caller end a stream after one byte.
 #[derive(Clone, Copy, Debug)]
@@ -93,22 +92,6 @@ async fn a_lost_last_ack_takes_no_place() {
     let (a, b) = pair(&network, "datagram").await;
     network.set_default_link(Link { loss: 0.03, reorder: 0.1, ..network.link("h1", "h2") });
     assert_eq!(refusals(&[(&a, 6)], &b, Ending::ServerShutsDown).await, 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_caller_of_the_last_release_may_reset_a_stream_after_it_has_opened_the_next() {
-    let network = network();
-    let (a, b) =
-        (Peer::start(&network, 1, "stream").await, Peer::start(&network, 2, "stream").await);
-    a.endpoint.mask_features(Features::REQUIRED);
-    a.add(&b);
-    b.serve(hold(1));
-    let first = a.protocols.open(b.id, "hold/1").await.unwrap();
-    let second = tokio::spawn(a.protocols.open(b.id, "hold/1").into_future());
-    pause(MS).await;
-    drop(first);
-    let _second = second.await.unwrap().unwrap();
-    assert_eq!(a.protocols.open(b.id, "hold/1").await.unwrap_err().kind(), ErrorKind::Busy);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,12 +1,11 @@
-//! The default codec in whole nodes: types that change, and members that have postcard as their default.
+//! The default codec in whole nodes: types that change, and members that name another codec.
 #![cfg(all(feature = "testing", feature = "typed"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::time::Duration;
 
 use rumormill::{
-    Admission, Call, CallError, Codec, ItemSender, Never, Node, Protocol, StreamCall, TopicEvent,
-    endpoint::Features,
+    Call, CallError, Codec, ItemSender, Never, Node, Protocol, StreamCall, TopicEvent,
     gossip::GapCause,
     protocol::ErrorKind,
     state::{Merge, SharedError},
@@ -16,7 +15,7 @@ use rumormill_testkit::{Warnings, soon};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 
-const STEP: &str = "name Codec::Postcard";
+const STEP: &str = "a new name";
 
 /// Defines calls whose reply is a text.
 macro_rules! calls {
@@ -29,30 +28,30 @@ macro_rules! calls {
     )*};
 }
 
-/// As postcard, its first field takes any mark. `IS_OLD` gives it the codec that it has in version 0.12.
+/// As postcard, its first field takes any mark. `IS_NAMED` gives it that codec.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Block<const IS_OLD: bool>([u8; 32], Vec<u8>);
+struct Block<const IS_NAMED: bool>([u8; 32], Vec<u8>);
 
-const fn codec(is_old: bool) -> Codec {
-    if is_old { Codec::Postcard } else { Codec::MarkedMessagePack }
+const fn codec(is_named: bool) -> Codec {
+    if is_named { Codec::Postcard } else { Codec::MarkedMessagePack }
 }
 
-impl<const IS_OLD: bool> Call for Block<IS_OLD> {
+impl<const IS_NAMED: bool> Call for Block<IS_NAMED> {
     const NAME: &str = "block/1";
-    const CODEC: Codec = codec(IS_OLD);
+    const CODEC: Codec = codec(IS_NAMED);
     type Reply = ();
     type Error = Never;
 }
 
-impl<const IS_OLD: bool> StreamCall for Block<IS_OLD> {
+impl<const IS_NAMED: bool> StreamCall for Block<IS_NAMED> {
     const NAME: &str = "blocks/1";
-    const CODEC: Codec = codec(IS_OLD);
+    const CODEC: Codec = codec(IS_NAMED);
     type Item = ();
     type Error = Never;
 }
 
-impl<const IS_OLD: bool> Merge for Block<IS_OLD> {
-    const CODEC: Codec = codec(IS_OLD);
+impl<const IS_NAMED: bool> Merge for Block<IS_NAMED> {
+    const CODEC: Codec = codec(IS_NAMED);
 
     fn merge(&mut self, other: Self) -> bool {
         let is_newer = other.0 > self.0;
@@ -63,14 +62,11 @@ impl<const IS_OLD: bool> Merge for Block<IS_OLD> {
     }
 }
 
-/// Starts a node, and one with the features of 0.12 that has joined it.
-async fn new_and_old(cluster: &mut Cluster) -> (Node, Node) {
-    let new = cluster.start("new").await.unwrap();
-    let old = cluster.builder("old", Admission::Open).unwrap().start().await.unwrap();
-    old.endpoint().mask_features(Features::SUPPORTED.difference(Features::MARKED_CODEC));
-    old.operator().join(&new.addresses()[0]).await.unwrap();
-    soon(old.synced()).await;
-    (new, old)
+async fn pair(cluster: &mut Cluster) -> (Node, Node) {
+    let default = cluster.start("default").await.unwrap();
+    let named = cluster.start("named").await.unwrap();
+    cluster.converged().await;
+    (default, named)
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,15 +119,15 @@ async fn an_old_server_gets_the_value_that_a_new_caller_has_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_handler_runs_for_a_request_with_the_other_default() {
-    fn serve<const IS_OLD: bool>(node: &Node) {
-        let items = async |(), _: Block<IS_OLD>, _: ItemSender<()>| Ok(());
-        node.serve(Protocol::calls((), async |(), _, _: Block<IS_OLD>| Ok(()))).unwrap();
+async fn no_handler_runs_for_a_request_with_another_codec() {
+    fn serve<const IS_NAMED: bool>(node: &Node) {
+        let items = async |(), _: Block<IS_NAMED>, _: ItemSender<()>| Ok(());
+        node.serve(Protocol::calls((), async |(), _, _: Block<IS_NAMED>| Ok(()))).unwrap();
         node.serve(Protocol::stream_calls((), items)).unwrap();
     }
 
-    async fn check<const IS_OLD: bool>(from: &Node, to: &Node) {
-        let request = Block::<IS_OLD>::default();
+    async fn check<const IS_NAMED: bool>(from: &Node, to: &Node) {
+        let request = Block::<IS_NAMED>::default();
         let of_call = from.call(to.id(), request.clone()).await.unwrap_err();
         let of_items = match from.call_stream(to.id(), request).await {
             Ok(mut items) => items.next().await.unwrap().unwrap_err(),
@@ -142,69 +138,50 @@ async fn no_handler_runs_for_a_request_with_the_other_default() {
         }
     }
 
-    let warnings = Warnings::capture();
     let mut cluster = Cluster::new(1);
-    let (new, old) = new_and_old(&mut cluster).await;
-    serve::<false>(&new);
-    serve::<true>(&old);
-    check::<false>(&new, &old).await;
-    check::<true>(&old, &new).await;
-
-    // These bytes can be postcard, too, so only the version of their sender tells.
-    let marked = Codec::default().encode(&Block::<false>::default(), Vec::new()).unwrap();
-    let refused = old.call_bytes(new.id(), "block/1", &marked).await.unwrap_err();
-    assert_eq!(refused.kind(), Some(ErrorKind::InvalidRequest));
-    new.call_bytes(new.id(), "block/1", &marked).await.unwrap();
-    assert_eq!(warnings.find(&["block/1", STEP]).len(), 1);
+    let (default, named) = pair(&mut cluster).await;
+    serve::<false>(&default);
+    serve::<true>(&named);
+    check::<false>(&default, &named).await;
+    check::<true>(&named, &default).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_program_that_names_postcard_works_beside_0_12() {
-    let mut cluster = Cluster::new(1);
-    let (new, old) = new_and_old(&mut cluster).await;
-    for node in [&new, &old] {
-        node.serve(Protocol::calls((), async |(), _, _: Block<true>| Ok(()))).unwrap();
-    }
-    new.call(old.id(), Block::<true>::default()).await.unwrap();
-    old.call(new.id(), Block::<true>::default()).await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_shared_value_is_not_synced_while_its_holder_has_the_other_default() {
+async fn a_shared_value_is_not_synced_while_its_holder_has_another_codec() {
     let warnings = Warnings::capture();
     let mut cluster = Cluster::new(1);
-    let (new, old) = new_and_old(&mut cluster).await;
-    let theirs = old.state().shared::<Block<true>>("block/1").unwrap();
+    let (default, named) = pair(&mut cluster).await;
+    let theirs = named.state().shared::<Block<true>>("block/1").unwrap();
     theirs.merge(Block([1; 32], Vec::new())).unwrap();
     soon(theirs.synced()).await;
     sleep_until(Instant::now() + Duration::from_secs(5)).await;
 
-    let ours = new.state().shared::<Block<false>>("block/1").unwrap();
+    let ours = default.state().shared::<Block<false>>("block/1").unwrap();
     let error = soon(ours.try_synced()).await.unwrap_err();
-    assert_eq!(error, SharedError::Incompatible { node: old.id() });
+    assert_eq!(error, SharedError::Incompatible { node: named.id() });
     assert!(error.to_string().contains(STEP), "{error}");
     ours.merge(Block([2; 32], Vec::new())).unwrap();
     timeout(Duration::from_secs(600), ours.synced()).await.unwrap_err();
     assert_eq!((ours.read(|block| block.0[0]), theirs.read(|block| block.0[0])), (2, 1));
     assert!(!warnings.find(&["another codec", STEP]).is_empty());
 
-    old.leave().await;
+    named.leave().await;
     soon(ours.synced()).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_with_the_other_default_is_a_gap_whose_warning_names_the_step() {
+async fn a_message_with_another_codec_is_a_gap_whose_warning_names_the_step() {
     let warnings = Warnings::capture();
     let mut cluster = Cluster::new(1);
-    let (new, old) = new_and_old(&mut cluster).await;
+    let (default, named) = pair(&mut cluster).await;
     // postcard's 21 is the 42 of MessagePack.
-    let ours = new.topic("numbers").unwrap().typed::<i32>();
-    let theirs = old.topic("numbers").unwrap().typed::<i32>().codec(Codec::Postcard);
+    let ours = default.topic("numbers").unwrap().typed::<i32>();
+    let theirs = named.topic("numbers").unwrap().typed::<i32>().codec(Codec::Postcard);
     for (from, to) in [(&theirs, &ours), (&ours, &theirs)] {
         let mut subscription = to.subscribe();
         from.publish(&21).await.unwrap();
         let event = soon(subscription.recv()).await.unwrap();
         assert!(matches!(event, TopicEvent::Gap(gap) if gap.cause == GapCause::Undecodable));
     }
-    assert_eq!(warnings.find(&["a topic has a gap", "version 0.12", STEP]).len(), 1);
+    assert_eq!(warnings.find(&["a topic has a gap", "is not of the default codec", STEP]).len(), 1);
 }

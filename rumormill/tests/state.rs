@@ -6,7 +6,6 @@ use std::{collections::BTreeSet, num::NonZeroU64, time::Duration};
 
 use rumormill::{
     Admission, MemberChange, Node, NodeBuilder, Placement, Preset, Readiness, View,
-    endpoint::Features,
     state::{Edit, MAX_STATE, MemberChanges, Removal, StateError},
     testing::{Cluster, Link},
 };
@@ -19,31 +18,28 @@ use crate::seeds::shifted;
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[tokio::test(start_paused = true)]
-async fn a_value_is_seen_after_few_round_trips_and_one_more_with_the_last_release() {
+async fn a_value_is_seen_after_few_round_trips() {
     const ROUND_TRIP: Duration = Duration::from_millis(100);
-    for (features, expected) in [(Features::SUPPORTED, [5, 25]), (Features::REQUIRED, [5, 35])] {
-        let mut cluster = Cluster::new(shifted(1));
-        cluster.network().set_default_link(Link { latency: ROUND_TRIP / 2, ..Link::default() });
-        let writer = cluster.start("writer").await.unwrap();
-        writer.endpoint().mask_features(features);
-        let reader = cluster.start("reader").await.unwrap();
-        cluster.converged().await;
-        let mut changes = reader.state().watch_keys("value");
-        // The window of a new conn is small.
-        writer.call_bytes(reader.id(), "none/1", vec![0; 1 << 20]).await.unwrap_err();
-        sleep_until(Instant::now() + MINUTE / 10).await;
-        for (len, expected) in [1000, 100_000].into_iter().zip(expected) {
-            let mut tenths = Vec::new();
-            for version in 0..3 {
-                sleep_until(Instant::now() + 10 * ROUND_TRIP).await;
-                let start = Instant::now();
-                writer.state().set("value", vec![version; len]).unwrap();
-                changes.next().await.unwrap();
-                tenths.push(10 * start.elapsed().as_millis() / ROUND_TRIP.as_millis());
-            }
-            tenths.sort_unstable();
-            assert_eq!(tenths[1], expected, "{len} B: {tenths:?}");
+    let mut cluster = Cluster::new(shifted(1));
+    cluster.network().set_default_link(Link { latency: ROUND_TRIP / 2, ..Link::default() });
+    let writer = cluster.start("writer").await.unwrap();
+    let reader = cluster.start("reader").await.unwrap();
+    cluster.converged().await;
+    let mut changes = reader.state().watch_keys("value");
+    // The window of a new conn is small.
+    writer.call_bytes(reader.id(), "none/1", vec![0; 1 << 20]).await.unwrap_err();
+    sleep_until(Instant::now() + MINUTE / 10).await;
+    for (len, expected) in [(1000, 5), (100_000, 25)] {
+        let mut tenths = Vec::new();
+        for version in 0..3 {
+            sleep_until(Instant::now() + 10 * ROUND_TRIP).await;
+            let start = Instant::now();
+            writer.state().set("value", vec![version; len]).unwrap();
+            changes.next().await.unwrap();
+            tenths.push(10 * start.elapsed().as_millis() / ROUND_TRIP.as_millis());
         }
+        tenths.sort_unstable();
+        assert_eq!(tenths[1], expected, "{len} B: {tenths:?}");
     }
 }
 

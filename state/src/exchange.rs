@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use rumormill_endpoint::Endpoint;
 use rumormill_primitives::sync::Mutex;
-use rumormill_protocol::{Encoding, ErrorKind, Protocol, Protocols, ServeError, Stream};
+use rumormill_protocol::{ErrorKind, Protocol, Protocols, ServeError, Stream};
 use rumormill_transport_api::NodeId;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
@@ -30,7 +30,6 @@ pub(crate) struct Exchange {
     max_len: usize,
     /// The streams that are served at a time. Further ones are refused.
     max_streams: usize,
-    encoding: Encoding,
     /// When each stream began whose request is being read, the oldest first.
     arriving: Arc<Mutex<Vec<Instant>>>,
 }
@@ -61,18 +60,12 @@ impl Exchange {
             streams: streams.into(),
             max_len,
             max_streams: MAX_STREAMS,
-            encoding: Encoding::Unstated,
             arriving: Arc::default(),
         }
     }
 
     pub(crate) fn with_max_streams(self, max_streams: usize) -> Self {
         Self { max_streams, ..self }
-    }
-
-    #[cfg(feature = "typed")]
-    pub(crate) fn with_encoding(self, encoding: Encoding) -> Self {
-        Self { encoding, ..self }
     }
 
     /// Serves requests. A handler that returns `None` fails the exchange.
@@ -88,7 +81,7 @@ impl Exchange {
         };
         // Callers fetch a longer reply over a stream, where it has no time to exceed.
         let calls = Protocol::short_calls(&self.calls, MAX_SHORT, on_call);
-        protocols.serve(calls.encoding(self.encoding).reserved())?;
+        protocols.serve(calls.reserved())?;
         let on_stream = move |exchange: Self, mut stream: Stream| {
             let handler = handler.clone();
             async move {
@@ -98,7 +91,7 @@ impl Exchange {
             }
         };
         let streams = Protocol::streams(&self.streams, self.clone(), on_stream);
-        protocols.serve(streams.concurrency(self.max_streams).encoding(self.encoding).reserved())
+        protocols.serve(streams.concurrency(self.max_streams).reserved())
     }
 
     /// Returns how many requests are arriving on streams, and the age of the oldest.
@@ -110,7 +103,7 @@ impl Exchange {
     /// Sends a request, and returns its reply.
     pub(crate) async fn request(&self, to: Callee<'_>, request: &[u8]) -> Result<Bytes, ErrorKind> {
         if request.len() <= MAX_SHORT {
-            let call = to.protocols.call_encoded(to.node, &self.calls, self.encoding, request);
+            let call = to.protocols.call_bytes(to.node, &self.calls, request);
             let reply = to.while_reached(call.timeout(to.max_wait(request.len()))).await?;
             match reply.map_err(|error| error.kind().unwrap_or(ErrorKind::InvalidRequest)) {
                 Err(ErrorKind::TooLarge | ErrorKind::InvalidReply) => (),
@@ -128,11 +121,7 @@ impl Exchange {
         to: Callee<'_>,
         request: &[u8],
     ) -> Result<Bytes, ErrorKind> {
-        let open = to
-            .protocols
-            .open(to.node, &self.streams)
-            .encoding(self.encoding)
-            .timeout(to.max_wait(0));
+        let open = to.protocols.open(to.node, &self.streams).timeout(to.max_wait(0));
         let opening = async {
             if request.len() <= MAX_SHORT {
                 return open.with_request(request).await;

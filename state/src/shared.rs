@@ -88,9 +88,8 @@ pub enum SharedError {
     /// The value of another holder cannot be used: it has another type or codec, has outgrown its limit, or
     /// makes [`Merge::merge`] panic. This node goes on with what it has.
     #[error(
-        "the shared value of {node} cannot be merged; give a changed type a new name, name \
-         Codec::Postcard first if that node runs version 0.12, and look for a panic or a full value in the \
-         logs of both nodes"
+        "the shared value of {node} cannot be merged; give a changed type or codec a new name, and \
+         look for a panic or a full value in the logs of both nodes"
     )]
     Incompatible {
         /// The holder.

@@ -1,4 +1,4 @@
-//! Tests of the default codec: what it carries, how its types may change, and that 0.12 cannot mistake it.
+//! Tests of the default codec: what it carries, how its types may change, and that no other codec mistakes it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -199,49 +199,37 @@ enum Shape {
 }
 
 /// Draws values of a type. Each has to arrive, and each codec has to refuse the bytes of the default, which has to
-/// refuse theirs. Returns how many of them version 0.12 would have decoded as postcard.
-fn mistaken_by_0_12<T: Random>(rng: &mut StdRng) -> usize {
-    let is_mistaken = |_: &usize| {
+/// refuse theirs.
+fn check_values<T: Random>(rng: &mut StdRng) {
+    for _ in 0..VALUES {
         let value = T::random(rng);
         let marked = encode(&value);
         assert_eq!(Marked.decode(&marked).as_ref(), Ok(&value));
         assert_eq!(Marked.with_max_depth(128).encoded_len(&value), Ok(marked.len()));
         let error = Marked.decode::<T>(&postcard::to_vec(&value).unwrap()).unwrap_err();
-        assert!(error.to_string().contains("name Codec::Postcard"), "{error}");
+        assert!(error.to_string().contains("name that codec"), "{error}");
         for codec in [Json, MessagePack, Postcard] {
             assert!(codec.decode::<T>(&marked).unwrap_err().is_of_other_codec());
         }
-        matches!(postcard::take_from_bytes::<T>(&marked), Ok((_, [])))
-    };
-    (0..VALUES).filter(is_mistaken).count()
+    }
 }
 
 #[test]
-fn no_value_is_decoded_wrongly_between_the_defaults_of_0_12_and_0_13() {
+fn no_value_is_decoded_wrongly_between_the_default_and_another_codec() {
     /// Checks each of the types alone, in containers, and in front of the ends that take most bytes.
     macro_rules! check {
         ($rng:ident: $($type:ty),*) => {$(
-            let mistaken = [
-                mistaken_by_0_12::<$type>($rng),
-                mistaken_by_0_12::<Option<$type>>($rng),
-                mistaken_by_0_12::<($type, Vec<u8>)>($rng),
-                mistaken_by_0_12::<Named<$type, (u64, Bytes)>>($rng),
-            ];
-            assert_eq!(mistaken, [0; 4], "{}", stringify!($type));
+            check_values::<$type>($rng);
+            check_values::<Option<$type>>($rng);
+            check_values::<($type, Vec<u8>)>($rng);
+            check_values::<Named<$type, (u64, Bytes)>>($rng);
         )*};
     }
 
     let rng = &mut StdRng::seed_from_u64(1);
     check!(rng: (), bool, char, u8, u16, u32, u64, u128, i8, i16, i32, i64, i128, f32, f64, [u8; 8]);
     check!(rng: String, Bytes, Duration, IpAddr, Vec<u8>, Vec<f32>, Option<u8>, Result<u8, String>);
-    check!(rng: BTreeSet<u16>, BTreeMap<String, i32>, Shape, Order);
-}
-
-/// This is the limit that the changelog names for topics. Calls and shared values do not rely on the mark.
-#[test]
-fn a_type_that_begins_with_many_plain_bytes_can_be_mistaken_by_0_12() {
-    let rng = &mut StdRng::seed_from_u64(1);
-    assert!((0..20).any(|_| mistaken_by_0_12::<([u8; 32], Vec<u8>)>(rng) > 0));
+    check!(rng: BTreeSet<u16>, BTreeMap<String, i32>, Shape, Order, [u8; 32]);
 }
 
 /// How many values of a type are drawn.

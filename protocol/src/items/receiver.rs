@@ -80,7 +80,7 @@ impl Protocols {
             )),
             encoded => encoded.map_err(Failure::of_unencodable_request),
         };
-        let open = self.open(to, C::NAME).encoding(C::CODEC.into());
+        let open = self.open(to, C::NAME);
         PendingItems {
             open: PendingOpen { delays_leave: false, ..open },
             request,

@@ -71,7 +71,7 @@ impl Protocol {
             let handler = handler.clone();
             serve(stream, move |request, items| handler(state, request, items))
         });
-        protocol.encoding(C::CODEC.into()).cancel_with_caller()
+        protocol.cancel_with_caller()
     }
 }
 

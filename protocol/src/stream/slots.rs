@@ -54,15 +54,6 @@ pub(crate) enum Place {
 pub(crate) struct AwaitedSlot {
     granted: oneshot::Receiver<HandlerSlot>,
     limit: Limit,
-    timeout: Duration,
-}
-
-/// When the opener of a stream sends the reset of one that it has dropped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resets {
-    BeforeNextOpen,
-    /// As version 0.12 does. Any of its streams may be about to end.
-    Late,
 }
 
 /// The limit that a stream would exceed, with the concurrency of its protocol.
@@ -111,7 +102,7 @@ impl Slots {
     }
 
     /// Takes a slot, or a place among the opens that wait for one.
-    pub(crate) fn take(self: &Arc<Self>, from: Origin, resets: Resets) -> Result<Place, Limit> {
+    pub(crate) fn take(self: &Arc<Self>, from: Origin) -> Result<Place, Limit> {
         let mut state = self.state.lock();
         let now = Instant::now();
         let limit = match self.try_take(&mut state.handlers, from, now) {
@@ -121,17 +112,13 @@ impl Slots {
         state.waiting.retain(|(_, waiter)| !waiter.is_closed());
         let competes = |other: &Origin| !matches!(limit, Limit::Share(_)) || *other == from;
         let ahead = state.waiting.iter().filter(|(other, _)| competes(other)).count();
-        let streams = || state.streams.values().filter(|(other, _)| competes(other));
-        let timeout = if streams().filter(|(_, stream)| stream.is_ending(now)).count() > ahead {
-            ENDING_TIMEOUT
-        } else if resets == Resets::Late && streams().count() > ahead {
-            LATE_RESET_TIMEOUT
-        } else {
+        let streams = state.streams.values().filter(|(other, _)| competes(other));
+        if streams.filter(|(_, stream)| stream.is_ending(now)).count() <= ahead {
             return Err(limit);
-        };
+        }
         let (waiter, granted) = oneshot::channel();
         state.waiting.push((from, waiter));
-        Ok(Place::Awaited(AwaitedSlot { granted, limit, timeout }))
+        Ok(Place::Awaited(AwaitedSlot { granted, limit }))
     }
 
     /// Returns true for the first refusal at each limit.
@@ -193,7 +180,7 @@ impl Slots {
 impl AwaitedSlot {
     /// Waits for the slot, for `max` at most.
     pub(crate) async fn wait(self, max: Duration) -> Result<HandlerSlot, Limit> {
-        let granted = timeout(self.timeout.min(max), self.granted).await;
+        let granted = timeout(ENDING_TIMEOUT.min(max), self.granted).await;
         granted.ok().and_then(Result::ok).ok_or(self.limit)
     }
 }
@@ -303,5 +290,3 @@ const MIN_ORPHAN_TIME: Duration = Duration::from_secs(10);
 /// How long a stream counts as ending, and an open waits for its slot. That allows for a lost ack. A handler that
 /// takes longer has work of its own, and the open gets `Busy`.
 const ENDING_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long an open waits for a reset that may be right behind it.
-const LATE_RESET_TIMEOUT: Duration = Duration::from_millis(50);

@@ -86,7 +86,7 @@ impl<T: Merge> Holder<T> {
             value: Mutex::new(Value::new(driver.now(), current.clone(), journal)),
             current,
             driver,
-            exchange: Exchange::new(&calls, &streams, MAX_MESSAGE).with_encoding(T::CODEC.into()),
+            exchange: Exchange::new(&calls, &streams, MAX_MESSAGE),
             unsent: Mutex::default(),
             backlog: Arc::default(),
             forwards,
@@ -281,9 +281,6 @@ impl<T: Merge> Holder<T> {
         let reply = reply.map_err(|error| {
             debug!(%to, value = self.key(), %error, "a request has failed");
             match error {
-                _ if self.driver.protocols.lacks_encoding(to, T::CODEC.into()) => {
-                    self.on_fault(Fault::OtherCodec)
-                }
                 ErrorKind::Busy => Failure::Busy,
                 ErrorKind::InvalidReply
                 | ErrorKind::InvalidRequest

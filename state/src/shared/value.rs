@@ -37,8 +37,7 @@ pub(super) struct Value<T> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(super) enum Fault {
     #[error(
-        "a member holds the value with another codec, or runs version 0.12, whose default is postcard; name \
-         Codec::Postcard on all holders first, or use a new name"
+        "a member holds the value with another codec; name the same one on all holders, or use a new name"
     )]
     OtherCodec,
     #[error("a member holds another type under this name; a changed type needs a new name")]

@@ -56,7 +56,7 @@ tests! {
 
     calls_fail_with_their_reason_when_a_node_is_rolled_back_under_load: protocols::check();
     a_released_node_calls_a_handler: protocols::check_handler();
-    the_default_codec_is_refused_in_both_directions_with_the_upgrade_step: codecs::check();
+    the_default_codec_crosses_between_the_versions: codecs::check();
     a_client_follows_through_a_member_of_either_version: clients::check();
 
     topics_work_beside_a_released_node: topics::check();

@@ -49,7 +49,7 @@ impl Process {
         self.wait_for_line(&expected.to_string(), |line| {
             let value: Value = serde_json::from_str(line).ok()?;
             let mut fields = expected.as_object()?.iter();
-            // `node --json` of 0.12 has the fields of a payload at the top level, so both places count.
+            // The fields of a payload count, too.
             let has = |(key, field): (&String, &Value)| {
                 value[key] == *field || value["payload"][key] == *field
             };
