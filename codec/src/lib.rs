@@ -19,8 +19,6 @@ use serde::{Serialize, de::DeserializeOwned};
 
 pub use error::CodecError;
 pub use limited_codec::LimitedCodec;
-#[doc(hidden)]
-pub use marked::is_marked;
 
 /// How the values of a serde type are encoded. All members have to use the same codec under one name.
 ///
@@ -67,8 +65,8 @@ pub enum Codec {
     /// fills a missing one that is an `Option` or has `#[serde(default)]`. It carries `Some(None)`, and writes a
     /// `Vec<u8>` in one piece.
     ///
-    /// The mark makes this codec and the others refuse each other's bytes. Nodes of version 0.12 do not have it: their
-    /// default is [`Postcard`](Self::Postcard).
+    /// The mark makes this codec and the others refuse each other's bytes. What the default of version 0.12
+    /// has stored is [`Postcard`](Self::Postcard).
     #[default]
     MarkedMessagePack,
 }

@@ -19,9 +19,8 @@ use self::decoder::Decoder;
 use crate::{CodecError, limits::Limits, message_pack};
 
 /// Whether a payload is of the default codec.
-#[doc(hidden)]
 #[inline]
-pub fn is_marked(payload: &[u8]) -> bool {
+pub(crate) fn is_marked(payload: &[u8]) -> bool {
     payload.starts_with(MARK)
 }
 

@@ -81,8 +81,7 @@ pub fn pack_features(features: Features) -> Bytes {
 #[doc(hidden)]
 pub fn unpack_features(addresses: &[Bytes]) -> Features {
     let entry = addresses.iter().find_map(|address| address.strip_prefix(&FEATURES));
-    // That bit describes one conn, and means nothing in a record.
-    entry.map_or(Features::NONE, Features::from_bytes).difference(Features::NO_PLAIN_FRAMES)
+    entry.map_or(Features::NONE, Features::from_bytes)
 }
 
 /// Removes features from the addresses of a record.
@@ -230,24 +229,24 @@ pub(crate) mod tests {
 
     #[test]
     fn features_are_an_entry_that_is_no_address() {
-        let (entry, address) = (pack_features(Features::PIECES), "tcp://a:1".parse().unwrap());
-        assert_eq!(*entry, [0, 0x40, 1]);
+        let (entry, address) = (pack_features(Features::CRASHES), "tcp://a:1".parse().unwrap());
+        assert_eq!(*entry, [0, 0x40, 0, 1]);
         assert!(unpack(&entry).is_err() && unpack_broker(&entry).is_err());
         let address = pack(&address).unwrap();
         assert_eq!(unpack_features(std::slice::from_ref(&address)), Features::NONE);
-        assert_eq!(unpack_features(&[address, entry]), Features::PIECES);
-        let with_unknown_bits = vec![0, 0x40, 1, 0, 0, 0, 0, 0, 7, 7];
-        assert_eq!(unpack_features(&[with_unknown_bits.into()]), Features::PIECES);
+        assert_eq!(unpack_features(&[address, entry]), Features::CRASHES);
+        let with_unknown_bits = vec![0, 0x40, 0, 1, 0, 0, 0, 0, 7, 7];
+        assert_eq!(unpack_features(&[with_unknown_bits.into()]), Features::CRASHES);
     }
 
     #[test]
     fn a_zone_follows_the_features_and_changes_none() {
-        let mut addresses = [pack_features(Features::TREE)];
+        let mut addresses = [pack_features(Features::CRASHES)];
         assert_eq!(unpack_zone(&addresses), Zone::NONE);
         pack_zone(&mut addresses, Zone::named("a"));
-        assert_eq!(*addresses[0], [0, 0x40, 8, 0, 0, 0, 0, 0, 0, 0, 0, 0x17, 0x76, 0x2f, 0xdd]);
+        assert_eq!(*addresses[0], [0, 0x40, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0x17, 0x76, 0x2f, 0xdd]);
         assert_eq!(unpack_zone(&addresses), Zone::named("a"));
-        assert_eq!(unpack_features(&addresses), Features::TREE);
+        assert_eq!(unpack_features(&addresses), Features::CRASHES);
         for_each_corruption(&addresses[0], |bytes| _ = unpack_zone(&[bytes.to_vec().into()]));
     }
 

@@ -23,9 +23,7 @@ use crate::{
     output::Via,
     signed::{
         accusation::{Accusation, RawAccusation},
-        batch::RawBatch,
         record::{MAX_METADATA, MAX_RECORD, Record, Version},
-        rumor::{ANNOUNCEMENT_UPDATE, Announcement, MAX_RUMORS_MESSAGE, RUMOR_UPDATE},
     },
 };
 
@@ -80,8 +78,6 @@ pub(crate) enum Body {
     RumorDigestReply(Vec<DigestEntry>),
     /// Asks for these rumors, as far as the receiver has them.
     RumorRequest(Vec<WantedNumbers>),
-    /// Carries rumors as updates. It may be longer than other messages.
-    Rumors,
     /// Asks for the watermarks of all origins.
     WatermarksRequest,
     /// Carries watermarks, and the number of pages that follow.
@@ -103,13 +99,10 @@ pub(crate) struct StateRequest {
 pub(crate) enum Update {
     Record(Record),
     Accusation(RawAccusation),
-    /// A batch with a single rumor. Only version 0.12 sends it, and announcements.
-    Rumor(Bytes),
-    Announcement(Announcement),
     Forgotten(Forgotten),
 }
 
-/// Bytes of a message, at most. Only a message with rumors may have [`MAX_RUMORS_MESSAGE`].
+/// Bytes of a message, at most. One of the tree may have [`MAX_RUMORS_MESSAGE`](crate::MAX_RUMORS_MESSAGE).
 #[doc(hidden)]
 pub const MAX_MESSAGE: usize = 64 << 10;
 /// Bytes of a message that several records share, at most. Sealed, it fits into a datagram.
@@ -205,7 +198,6 @@ pub(crate) fn encode_body(body: &Body) -> BytesMut {
 const RUMOR_DIGEST: u8 = 13;
 const RUMOR_DIGEST_REPLY: u8 = 14;
 const RUMOR_REQUEST: u8 = 15;
-const RUMORS: u8 = 16;
 const WATERMARKS_REQUEST: u8 = 17;
 const WATERMARKS: u8 = 18;
 const FORGET: u8 = 19;
@@ -224,7 +216,6 @@ fn put_rumor_body(buf: &mut BytesMut, body: &Body) {
             buf.put_u8(RUMOR_REQUEST);
             put_all(buf, wanted);
         }
-        Body::Rumors => buf.put_u8(RUMORS),
         Body::WatermarksRequest => buf.put_u8(WATERMARKS_REQUEST),
         Body::Watermarks { watermarks, pages_left } => {
             buf.put_u8(WATERMARKS);
@@ -263,8 +254,7 @@ pub(crate) fn encode_accusation(accusation: &Accusation) -> Bytes {
 
 impl Message {
     pub(crate) fn read(whole: &[u8]) -> Result<Self, Malformed> {
-        let max_len = if whole.get(1) == Some(&RUMORS) { MAX_RUMORS_MESSAGE } else { MAX_MESSAGE };
-        if max_len < whole.len() {
+        if whole.len() > MAX_MESSAGE {
             return Err(Malformed::Long);
         }
         let mut rest = whole;
@@ -308,7 +298,6 @@ impl Body {
             RUMOR_DIGEST => Self::RumorDigest(read_all(rest)?),
             RUMOR_DIGEST_REPLY => Self::RumorDigestReply(read_all(rest)?),
             RUMOR_REQUEST => Self::RumorRequest(read_all(rest)?),
-            RUMORS => Self::Rumors,
             WATERMARKS_REQUEST => Self::WatermarksRequest,
             WATERMARKS => {
                 let pages_left = rest.try_get_u16()?;
@@ -345,7 +334,6 @@ fn read_metadata(rest: &mut &[u8]) -> Result<Bytes, Malformed> {
 
 impl Update {
     fn read(rest: &mut &[u8]) -> Result<Self, Malformed> {
-        let start = *rest;
         match rest.try_get_u8()? {
             RECORD_UPDATE => {
                 let len = usize::from(rest.try_get_u16()?);
@@ -355,12 +343,6 @@ impl Update {
                 Record::read(slice(rest, len)?).map(Self::Record)
             }
             ACCUSATION_UPDATE => RawAccusation::read(rest).map(Self::Accusation),
-            RUMOR_UPDATE => {
-                // The kind of the update is that of the batch.
-                *rest = start;
-                RawBatch::read(rest).map(|raw| Self::Rumor(Bytes::copy_from_slice(raw.whole)))
-            }
-            ANNOUNCEMENT_UPDATE => Announcement::read(rest).map(Self::Announcement),
             FORGOTTEN_UPDATE => Forgotten::read(rest).map(Self::Forgotten),
             _ => Err(Malformed::Unknown),
         }
@@ -375,10 +357,6 @@ mod tests {
         signed::{
             accusation::AccusationKind,
             record::tests::record,
-            rumor::{
-                MAX_RUMOR,
-                tests::{announcement, rumor},
-            },
             signer::{ClusterSigner, TestSigner},
         },
     };
@@ -389,13 +367,7 @@ mod tests {
         let accusation =
             Accusation::sign(AccusationKind::Suspect, NodeId([2; 32]), version, &signer);
         let forgotten = Forgotten { node: NodeId([4; 32]), version };
-        vec![
-            encode_record(&record(1, 2, 3)),
-            encode_accusation(&accusation),
-            rumor(3, 4, 5, b"rumor").whole,
-            announcement(3, 4, 5),
-            forgotten.encode(),
-        ]
+        vec![encode_record(&record(1, 2, 3)), encode_accusation(&accusation), forgotten.encode()]
     }
 
     fn check(body: Body) {
@@ -404,7 +376,7 @@ mod tests {
         assert_eq!(bare, Message { body: body.clone(), updates: vec![] });
         updates().iter().for_each(|update| whole.put_slice(update));
         let message = Message::read(&whole).unwrap();
-        assert_eq!((&message.body, message.updates.len()), (&body, 5));
+        assert_eq!((&message.body, message.updates.len()), (&body, 3));
         for_each_corruption(&whole, |bytes| drop(Message::read(bytes)));
     }
 
@@ -438,7 +410,6 @@ mod tests {
         check(Body::RumorDigest(vec![DigestEntry { by, epoch, prefix: 3, highest }]));
         check(Body::RumorDigestReply(vec![DigestEntry { by, epoch, prefix: 3, highest }; 64]));
         check(Body::RumorRequest(vec![WantedNumbers { by, epoch, first: 5, map: 6 }; 2]));
-        check(Body::Rumors);
         check(Body::WatermarksRequest);
         check(Body::Forget);
         check(Body::Watermarks {
@@ -455,22 +426,6 @@ mod tests {
             assert_eq!(Message::read(&whole), Err(Malformed::Long), "{kind}");
         }
         assert_eq!(Message::read(&[FORMAT, WATERMARKS, 0, 0, 0xff, 0xff]), Err(Malformed::Long));
-    }
-
-    #[test]
-    fn only_messages_with_rumors_may_be_long() {
-        let longest = rumor(1, 1, 1, &vec![7; MAX_RUMOR]);
-        let whole = [&encode_body(&Body::Rumors), &longest.whole[..]].concat();
-        assert_eq!(
-            (whole.len(), Message::read(&whole).unwrap().updates.len()),
-            (MAX_RUMORS_MESSAGE, 1)
-        );
-        let whole = [&encode_body(&Body::Gossip), &longest.whole[..]].concat();
-        assert_eq!(Message::read(&whole), Err(Malformed::Long));
-        assert_eq!(
-            Message::read(&[&[FORMAT, RUMORS], &[0; MAX_RUMORS_MESSAGE][..]].concat()),
-            Err(Malformed::Long)
-        );
     }
 
     #[test]

@@ -13,7 +13,6 @@ mod zones;
 
 mod batch_repair;
 mod rumor_repair;
-mod single_rumors;
 mod summaries;
 
 mod join_reply;
@@ -195,7 +194,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             Body::Watermarks { watermarks, pages_left } => {
                 self.handle_watermarks(now, from, watermarks, pages_left)
             }
-            _ => debug_assert!(body == Body::Rumors, "invariant: membership handles {body:?}"),
+            _ => debug_assert!(false, "invariant: membership handles {body:?}"),
         }
     }
 
@@ -330,11 +329,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         self.tree.topics.on_timer(now, |by| self.members.table.matching(by).next().is_some());
         self.send_inquiries(None, now, rng);
         self.on_batch_repair_timer(now, rng);
-    }
-
-    /// Whether a member's record has its features. One of version 0.12 without them knows nothing of topics.
-    fn has_features(&self, node: NodeId) -> bool {
-        self.members.table.get(node).is_some_and(|member| member.record.has_features())
     }
 
     fn refresh_ring(&mut self) {

@@ -48,10 +48,9 @@ impl Quota {
         let rumors = Rate::per_second(per_second, scaled(config.values.burst));
         let low = config.low().values;
         let min_long_batch = config.max_batch.div_ceil(2);
-        // Those of an idle origin, those that version 0.12 signs singly, and those that are cut short.
+        // Those of an idle origin, as many again for repair, and those that are cut short.
         let signatures = [
-            BATCHES_PER_SECOND * times,
-            scaled(config.gossiped_per_second()),
+            2 * BATCHES_PER_SECOND * times,
             scaled(low.bytes_per_second) / min_long_batch as u64,
             scaled(low.per_second) / MAX_ENTRIES as u64,
         ];

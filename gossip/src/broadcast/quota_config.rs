@@ -18,8 +18,6 @@ pub(crate) const HIGH_QUOTA: QuotaValues =
 /// What the default counts as for rumors, and for topics if a member has lowered its quota.
 const LOW_QUOTA: QuotaValues =
     QuotaValues { per_second: 5000, burst: 5000, bytes_per_second: 4 << 20 };
-/// The rumors that version 0.12 gossips in a second by default.
-const GOSSIPED_PER_SECOND: usize = 100;
 
 /// What a [`Quota`](super::quota::Quota) is computed from.
 #[derive(Clone, Copy, Debug)]
@@ -49,12 +47,6 @@ impl QuotaConfig {
     /// Returns the highest quota of topics. One value below its default lowers the other defaults, too.
     pub(crate) fn for_topics(self) -> Self {
         if self.values.is_high() { self } else { self.low() }
-    }
-
-    /// Returns how many rumors an origin of version 0.12 signs singly in a second, while a record has no features.
-    pub(crate) fn gossiped_per_second(self) -> usize {
-        let per_second = self.low().values.per_second;
-        if per_second == LOW_QUOTA.per_second { GOSSIPED_PER_SECOND } else { per_second }
     }
 }
 

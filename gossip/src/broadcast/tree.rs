@@ -213,11 +213,6 @@ impl Claim {
 }
 
 impl Claims {
-    /// Whether a claim of the same peer waits that goes at least as far.
-    pub(crate) fn covers(&self, claim: Claim) -> bool {
-        self.waiting.get(&claim.key()).is_some_and(|waiting| waiting.highest >= claim.highest)
-    }
-
     /// Adds a claim, in place of an earlier one of that peer. Returns whether there was room.
     pub(crate) fn insert(&mut self, claim: Claim, due: Time) -> bool {
         let key = claim.key();

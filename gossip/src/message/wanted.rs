@@ -1,4 +1,6 @@
 //! The entries of a request for single rumors.
+//!
+//! This version only serves it. Version 0.13 sends it to a forwarder whose record it has not received yet.
 
 use bytes::{Buf, BufMut, BytesMut};
 use rumormill_primitives::cursor::array;
@@ -34,19 +36,6 @@ impl ListItem for WantedNumbers {
 }
 
 impl WantedNumbers {
-    /// Returns the entries that request the numbers of a range, including both ends.
-    pub(crate) fn of(
-        by: ShortId,
-        epoch: u64,
-        (from, to): (u64, u64),
-    ) -> impl Iterator<Item = Self> {
-        let entry = move |first: u64| {
-            let map = u64::MAX >> 63_u64.saturating_sub(to - first);
-            Self { by, epoch, first, map }
-        };
-        (from..=to).step_by(64).map(entry)
-    }
-
     /// The lowest and the highest of the requested numbers.
     pub(crate) fn range(self) -> Option<(u64, u64)> {
         let number = |bit: u32| self.first.saturating_add(bit.into());
@@ -59,12 +48,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wanted_numbers_cover_exactly_their_range() {
-        let entries = |range| WantedNumbers::of([1; 8], 1, range);
-        let ranges = |range| entries(range).filter_map(WantedNumbers::range).collect::<Vec<_>>();
-        assert_eq!(ranges((5, 5)), [(5, 5)]);
-        assert_eq!(ranges((1, 130)), [(1, 64), (65, 128), (129, 130)]);
-        let last = entries((u64::MAX, u64::MAX)).next().unwrap();
+    fn a_range_covers_all_wanted_numbers() {
+        let last = WantedNumbers { by: [1; 8], epoch: 1, first: u64::MAX, map: 1 };
         assert_eq!(WantedNumbers { map: u64::MAX, ..last }.range(), Some((u64::MAX, u64::MAX)));
         assert_eq!(WantedNumbers { first: 1, map: 0b1010, ..last }.range(), Some((2, 4)));
         assert_eq!(WantedNumbers { map: 0, ..last }.range(), None);

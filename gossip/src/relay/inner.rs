@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use rumormill_endpoint::{Class, Endpoint, Features, Message, SendError};
+use rumormill_endpoint::{Class, Endpoint, Message, SendError};
 use rumormill_primitives::{
     LogLimiter,
     sync::{Mutex, MutexGuard},
@@ -153,7 +153,9 @@ impl RelayInner {
         }
         match &mut body {
             Body::Accept => self.stats.opened(),
-            Body::Ack { has_headroom, .. } => *has_headroom = self.has_headroom(from, to, id, now),
+            Body::Ack { has_headroom, .. } => {
+                *has_headroom = self.carried().has_headroom(from, to, id, now)
+            }
             Body::Close(_) => self.carried().close(from, to, id),
             _ => (),
         }
@@ -169,15 +171,6 @@ impl RelayInner {
                 self.stats.late();
             }
         }
-    }
-
-    /// Whether a conn that this member relays may be faster than the base rate.
-    fn has_headroom(&self, from: NodeId, to: NodeId, id: u64, now: Instant) -> bool {
-        let has_feature = |node| {
-            let features = self.endpoint.peer_features(node);
-            features.is_some_and(|features| features.contains(Features::RELAY_HEADROOM))
-        };
-        has_feature(from) && has_feature(to) && self.carried().has_headroom(from, to, id, now)
     }
 
     /// Adds a conn between two other members, if this one may relay it.

@@ -13,7 +13,7 @@ use crate::{
     signed::{
         accusation::{ShortId, short_id},
         parts,
-        rumor::{FORMAT, HEAD, MAX_RUMOR, RUMOR_OVERHEAD, RUMOR_UPDATE, Rumor},
+        rumor::{FORMAT, HEAD, MAX_RUMOR, RUMOR_OVERHEAD, Rumor},
         signer::{ClusterSigner, Signer},
     },
 };
@@ -90,7 +90,7 @@ pub(crate) struct RawEntry<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum Kind {
-    Single = RUMOR_UPDATE,
+    Single = 3,
     Rumors = 16,
     Topics = 17,
 }

@@ -87,11 +87,11 @@ mod tests {
 
     #[test]
     fn the_condition_follows_the_features_if_there_is_room() {
-        let features = pack_features(Features::PIECES);
+        let features = pack_features(Features::from_bytes(&[1]));
         let profile = Profile { addresses: vec![features.clone()], ..Profile::default() };
         let marked = Condition::Degraded.mark(&profile).addresses;
         assert_eq!(*marked[0], [0, 0x40, 1, 0, 0, 0, 0, 0, 0, 0, 2]);
-        assert_eq!(unpack_features(&marked), Features::PIECES);
+        assert_eq!(unpack_features(&marked), Features::from_bytes(&[1]));
         assert_eq!(unmarked(&marked[0]), features);
 
         let addresses = vec![Bytes::from(vec![1; 104]); 3].into_iter().chain([features]).collect();

@@ -1,20 +1,18 @@
 //! The room for a node's features in its record.
 //!
-//! Members of version 0.12 send topic messages only to a node whose record has its features, so each record gets them.
-//! Their entry takes one of the eight places for addresses. If there are eight, the last one moves to the end of that
-//! entry, where version 0.12 ignores it.
+//! Each record has them, since members choose their quota and their alerts by them, and version 0.13 asks only a
+//! member with features for the watermarks of topics. Their entry takes one of the eight places for addresses. If
+//! there are eight, the last one moves to the end of that entry.
 
 use bytes::{BufMut, Bytes};
 use rumormill_endpoint::Features;
-use rumormill_transport_api::excerpt;
 use tracing::warn;
 
 use crate::{
     encoding::{
         FEATURES, LAST_ADDRESS_AT, MAX_ADDRESS, pack_features, short_slice, unpack, unpack_broker,
-        unpack_features,
     },
-    signed::record::{MAX_ADDRESSES, Profile, Record, RecordState},
+    signed::record::{MAX_ADDRESSES, Profile},
 };
 
 impl Profile {
@@ -56,35 +54,6 @@ impl Profile {
     }
 }
 
-impl Record {
-    /// Whether it has an entry for the features of its member.
-    pub(crate) fn has_features(&self) -> bool {
-        has_entry(&self.addresses)
-    }
-
-    /// Warns if the features of a live member show that it has to be upgraded.
-    pub(crate) fn warn_of_features(&self) {
-        if self.state != RecordState::Alive {
-            return;
-        }
-        let node = self.node;
-        let name = excerpt(&self.name);
-        if !self.has_features() {
-            warn!(
-                %node,
-                name,
-                "a member can miss topic messages, since its record has no features; upgrade it"
-            );
-        } else if !unpack_features(&self.addresses).contains(Features::FRAGMENTS) {
-            warn!(
-                %node,
-                name,
-                "a member runs rumormill 0.11 or older, so this node refuses it; upgrade it to 0.12 first"
-            );
-        }
-    }
-}
-
 /// Returns the entries of a record with the address that the features carry as an entry of its own.
 pub(super) fn split_features(mut entries: Vec<Bytes>) -> Vec<Bytes> {
     if let Some(at) = entries.iter().position(|entry| entry.starts_with(&FEATURES))
@@ -107,10 +76,10 @@ mod tests {
 
     use super::*;
     use crate::{
-        encoding::{Zone, pack_zone, remove_features, unpack_zone},
+        encoding::{Zone, pack_zone, remove_features, unpack_features, unpack_zone},
         signed::{
             condition::Condition,
-            record::tests::header,
+            record::{Record, tests::header},
             signer::{ClusterSigner, TestSigner},
         },
     };

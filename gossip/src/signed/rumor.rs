@@ -6,12 +6,9 @@
 
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_primitives::cursor::array;
 use rumormill_transport_api::NodeId;
-
-use crate::{encoding::Malformed, signed::accusation::ShortId};
 
 /// A message from one member to all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,14 +78,6 @@ pub enum BroadcastError {
 
 rumormill_primitives::readable_debug!(BroadcastError);
 
-/// The announcement that its sender, which runs version 0.12, has a rumor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Announcement {
-    pub(crate) by: ShortId,
-    pub(crate) epoch: u64,
-    pub(crate) number: u64,
-}
-
 /// Bytes of a rumor's payload, at most.
 pub const MAX_RUMOR: usize = 256 << 10;
 /// Bytes of a batch with a single rumor, besides the payload.
@@ -97,8 +86,6 @@ pub(crate) const RUMOR_OVERHEAD: usize = HEAD + SIGNATURE_LEN;
 /// The batch's kind, the origin's short id, epoch, number and length.
 pub(super) const HEAD: usize = 1 + 8 + 8 + 8 + 4;
 pub(super) const FORMAT: u8 = 1;
-pub(crate) const RUMOR_UPDATE: u8 = 3;
-pub(crate) const ANNOUNCEMENT_UPDATE: u8 = 4;
 
 /// Bytes of a message with rumors, at most; any single rumor fits.
 #[doc(hidden)]
@@ -112,20 +99,13 @@ impl Rumor {
     }
 }
 
-impl Announcement {
-    /// Reads an announcement, after its kind.
-    pub(crate) fn read(rest: &mut &[u8]) -> Result<Self, Malformed> {
-        Ok(Self { by: array(rest)?, epoch: rest.try_get_u64()?, number: rest.try_get_u64()? })
-    }
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use rumormill_identity::SecretKey;
 
     use super::*;
     use crate::{
-        encoding::{end, tests::for_each_corruption},
+        encoding::{Malformed, end, tests::for_each_corruption},
         signed::{
             accusation::short_id,
             batch::{Batch, BatchId, Entry, RawBatch, Sequence},
@@ -136,12 +116,6 @@ pub(crate) mod tests {
     /// A single rumor of node `by`, signed by [`TestSigner`].
     pub(crate) fn rumor(by: u8, epoch: u64, number: u64, bytes: &[u8]) -> Batch {
         sign(epoch, number, bytes, &ClusterSigner::new(TestSigner(NodeId([by; 32])), "test"))
-    }
-
-    /// The update by which version 0.12 announces a rumor of node `by`.
-    pub(crate) fn announcement(by: u8, epoch: u64, number: u64) -> Bytes {
-        let kind = [ANNOUNCEMENT_UPDATE];
-        [&kind[..], &[by; 8], &epoch.to_be_bytes(), &number.to_be_bytes()].concat().into()
     }
 
     pub(crate) fn sign(
@@ -168,7 +142,7 @@ pub(crate) mod tests {
         let batch = sign(0x0102, 3, b"rumor", &signer(1));
         let hex: String = batch.whole[1..].iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, include_str!("../../tests/rumor.hex").trim());
-        assert_eq!((batch.whole[0], batch.whole.len()), (RUMOR_UPDATE, RUMOR_OVERHEAD + 5));
+        assert_eq!((batch.whole[0], batch.whole.len()), (3, RUMOR_OVERHEAD + 5));
         let origin = signer(1).node();
         let verified = read(&batch.whole).unwrap().verify(origin, &signer(2)).unwrap();
         let rumors: Vec<Rumor> = verified.entries().map(|(_, rumor)| rumor).collect();
@@ -203,11 +177,5 @@ pub(crate) mod tests {
         assert_eq!(read(&whole), Err(Malformed::Long));
         whole[25..29].copy_from_slice(&(MAX_RUMOR as u32).to_be_bytes());
         assert_eq!(read(&whole), Err(Malformed::Short));
-    }
-
-    #[test]
-    fn an_announcement_is_read() {
-        let read = Announcement::read(&mut &announcement(1, 5, 6)[1..]);
-        assert_eq!(read, Ok(Announcement { by: [1; 8], epoch: 5, number: 6 }));
     }
 }

@@ -15,7 +15,6 @@ mod joins;
 mod large;
 mod restraint;
 mod rumors;
-mod single_rumors;
 mod summaries;
 mod sweeps;
 mod topics;
@@ -28,6 +27,7 @@ use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use self::network::{ProcessState, SECOND, TestProcess, World};
 use super::*;
 use crate::{
+    broadcast::tree::wire::TreeMessage,
     config::{Dissemination, Lifeguard},
     members::member::MemberStatus,
     message::{Body, Message, Update, encode_accusation, encode_body},
@@ -35,7 +35,7 @@ use crate::{
     signed::{
         accusation::{Accusation, AccusationKind},
         record::tests::{header, record},
-        rumor::tests::{announcement, rumor},
+        rumor::tests::rumor,
         signer::{Grant, TestSigner},
     },
 };
@@ -85,6 +85,11 @@ impl TestNode {
     fn receive(&mut self, from: u8, body: &Body, updates: &[Bytes]) {
         let input = Input::Received { from: node(from), bytes: message(body, updates) };
         self.swim.handle(self.now, input, &mut self.rng);
+    }
+
+    fn receive_batches(&mut self, from: u8, batches: &[Bytes]) {
+        let bytes = TreeMessage::Batches(batches.to_vec()).encode();
+        self.swim.handle(self.now, Input::Received { from: node(from), bytes }, &mut self.rng);
     }
 
     fn learn(&mut self, from: u8, updates: &[Bytes]) {
@@ -137,7 +142,6 @@ fn is_about(update: &Update, byte: u8) -> bool {
         Update::Record(record) => record.node == node(byte),
         Update::Accusation(accusation) => accusation.about == [byte; 8],
         Update::Forgotten(forgotten) => forgotten.node == node(byte),
-        Update::Rumor(_) | Update::Announcement(_) => false,
     }
 }
 
@@ -532,8 +536,7 @@ fn extreme_settings_do_not_panic() {
             local.learn(1, &[accusation(AccusationKind::Suspect, 2, FIRST, 1)]);
             local.receive(1, &Body::PingRequest { number: 1, target: node(3) }, &[]);
             local.swim.broadcast(local.now, Bytes::new()).ok();
-            let updates = [rumor(1, 1, 9, b"").whole, announcement(1, 1, 8)];
-            local.learn(2, &updates);
+            local.receive_batches(2, &[rumor(1, 1, 9, b"").whole]);
             local.pass(Duration::from_millis(200));
             local.learn(1, &[accusation(AccusationKind::Failed, 4, FIRST, 1)]);
             let leave = Input::Leave(Duration::from_millis(100));

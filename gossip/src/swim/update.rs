@@ -70,10 +70,6 @@ impl<S: Signer + ?Sized> Swim<S> {
                 Update::Accusation(accusation) => {
                     self.take_raw_accusation(&accusation, UpdateSource::Gossip, now, rng)
                 }
-                Update::Rumor(rumor) => self.broadcasting().take_rumor(from, &rumor, now),
-                Update::Announcement(announcement) => {
-                    self.broadcasting().take_announcement(from, announcement, now)
-                }
                 Update::Forgotten(forgotten) => self.take_forgotten(from, forgotten, now),
             }
             if self.is_over || self.counters.forged != forged {
@@ -112,9 +108,7 @@ impl<S: Signer + ?Sized> Swim<S> {
                     self.take_raw_accusation(&accusation, UpdateSource::State, now, rng)
                 }
                 // State exchanges have records and accusations only.
-                (Update::Rumor(_) | Update::Announcement(_) | Update::Forgotten(_), _) => {
-                    self.counters.malformed += 1
-                }
+                (Update::Forgotten(_), _) => self.counters.malformed += 1,
             }
             if self.is_over || self.counters.forged != forged {
                 return;
@@ -151,9 +145,6 @@ impl<S: Signer + ?Sized> Swim<S> {
         let is_conflict = known.is_some_and(|known| reports_conflict(&known.record, &record));
         let is_changed = known.is_some_and(|known| !known.record.has_same_content(&record));
         let node = record.node;
-        if known.is_none_or(|known| known.record.session != record.session) {
-            record.warn_of_features();
-        }
         let name = record.name.clone();
         let metadata = record.metadata;
         self.outbox.updates.forget(node);

@@ -4,8 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    Admission, Config as EndpointConfig, DialPolicy, Endpoint, Features, Inboxes, PeerStatus,
-    RequestError,
+    Admission, Config as EndpointConfig, DialPolicy, Endpoint, Inboxes, PeerStatus, RequestError,
 };
 use rumormill_gossip::{Config, Gossip, Profile, pack};
 use rumormill_identity::SecretKey;
@@ -26,12 +25,11 @@ pub(crate) struct Node {
 #[derive(Clone)]
 pub(crate) struct Setup {
     pub(crate) config: Config,
-    pub(crate) features: Features,
 }
 
 impl Default for Setup {
     fn default() -> Self {
-        Self { config: Config::local(), features: Features::SUPPORTED }
+        Self { config: Config::local() }
     }
 }
 
@@ -53,7 +51,6 @@ impl Node {
         let (config, key) =
             (EndpointConfig { reach, ..config }, SecretKey::from_bytes(&[number; 32]));
         let (endpoint, inboxes) = Endpoint::start(registry, key, config).expect("good settings");
-        endpoint.mask_features(setup.features);
         let endpoint = Arc::new(endpoint);
         let addr = endpoint.listen(&listen.parse().expect("an address")).await.expect("listening");
         let Inboxes { control, gossip, mut bulk } = inboxes;

@@ -3,7 +3,6 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use bytes::Bytes;
-use rumormill_endpoint::Features;
 use rumormill_gossip::Config;
 use rumormill_transport_mem::{Link, Network};
 use tokio::{
@@ -58,29 +57,14 @@ async fn latencies(from: &Node, to: &Node) -> Vec<Duration> {
     times
 }
 
-/// Starts a relay with these features and two members. All conns from the relay to the last one share one queue,
+/// Starts a relay and two members. All conns from the relay to the last one share one queue,
 /// of a link with 100 Mbit/s.
-async fn with_slow_link(network: &Network, features: Features) -> [Node; 3] {
-    let relay = Setup { features, ..Setup::default() };
-    let nodes = star(network, [relay, Setup::default(), Setup::default()]).await;
+async fn with_slow_link(network: &Network) -> [Node; 3] {
+    let nodes = star(network, Default::default()).await;
     let link = Link { bandwidth: NonZeroU64::new(100_000_000 / 8), ..network.link("n1", "n3") };
     network.set_link("n1", "n3", link);
     network.set_link("n3", "n1", link);
     nodes
-}
-
-/// Returns the rate of a relayed conn over a slow link, and the latencies of the relay's own requests meanwhile.
-async fn rate_and_own_latencies(features: Features) -> (f64, Vec<Duration>) {
-    let network = Network::new(7);
-    let [relay, one, other] = with_slow_link(&network, features).await;
-    relay.reaches(&other).await;
-    let measured = tokio::join!(rate(&one, &other, 9 * MIB), async {
-        // A conn of each version begins with a burst.
-        sleep_until(Instant::now() + Duration::from_millis(300)).await;
-        latencies(&relay, &other).await
-    });
-    assert_eq!(relay.gossip.counters().relay_dropped, 0);
-    measured
 }
 
 #[tokio::test(start_paused = true)]
@@ -95,17 +79,25 @@ async fn a_relayed_conn_uses_a_fast_link() {
 
 #[tokio::test(start_paused = true)]
 async fn a_relay_with_100_mbit_keeps_its_own_requests_fast() {
-    let (_, old) = rate_and_own_latencies(Features::REQUIRED).await;
-    let (rate, new) = rate_and_own_latencies(Features::SUPPORTED).await;
+    let network = Network::new(7);
+    let [relay, one, other] = with_slow_link(&network).await;
+    relay.reaches(&other).await;
+    let idle = latencies(&relay, &other).await;
+    let (rate, loaded) = tokio::join!(rate(&one, &other, 9 * MIB), async {
+        // A conn begins with a burst.
+        sleep_until(Instant::now() + Duration::from_millis(300)).await;
+        latencies(&relay, &other).await
+    });
+    assert_eq!(relay.gossip.counters().relay_dropped, 0);
     // A whole window would take 21 ms.
-    assert!(new[90] <= old[90] + Duration::from_millis(5), "{old:?} {new:?}");
+    assert!(loaded[90] <= idle[90] + Duration::from_millis(5), "{idle:?} {loaded:?}");
     assert!(rate > 9.0, "{rate} MiB/s");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_load_that_begins_behind_a_queue_does_not_keep_it() {
     let network = Network::new(7);
-    let [relay, one, other] = with_slow_link(&network, Features::SUPPORTED).await;
+    let [relay, one, other] = with_slow_link(&network).await;
     // The window of the relay's own conn grows.
     rate(&relay, &other, 8 * MIB).await;
     let after = |millis| sleep_until(Instant::now() + Duration::from_millis(millis));
@@ -129,25 +121,12 @@ async fn a_load_that_begins_behind_a_queue_does_not_keep_it() {
 #[tokio::test(start_paused = true)]
 async fn a_relay_with_100_mbit_keeps_half_of_it_and_its_members() {
     let network = Network::new(7);
-    let [relay, one, other] = with_slow_link(&network, Features::SUPPORTED).await;
+    let [relay, one, other] = with_slow_link(&network).await;
     let mut events = relay.gossip.events();
     let (relayed, own) = tokio::join!(rate(&one, &other, 9 * MIB), rate(&relay, &other, 5 * MIB));
     assert!(own > 5.5, "{own} MiB/s beside {relayed}");
     assert!(events.try_recv().is_err(), "no member is suspected");
     assert_eq!(relay.gossip.counters().relay_dropped, 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_conn_with_a_member_of_0_12_keeps_the_rate_of_that_version() {
-    for old in 0..3 {
-        let network = Network::new(7);
-        let mut setups: [Setup; 3] = Default::default();
-        setups[old].features = Features::REQUIRED;
-        let [relay, one, other] = star(&network, setups).await;
-        let rate = rate(&one, &other, 4 * MIB).await;
-        assert!((5.0..8.0).contains(&rate), "{rate} MiB/s with node {old}");
-        assert_eq!(relay.gossip.counters().relay_dropped, 0);
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -165,18 +144,19 @@ async fn conns_slow_down_to_the_limit_for_each() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn fast_conns_leave_room_for_one_of_0_12_within_the_total_limit() {
+async fn fast_conns_share_the_total_limit() {
     let network = Network::new(7);
     let mut setups: [Setup; 5] = Default::default();
     setups[0].config = Config { relay_bytes_per_second: 32 * MIB, ..Config::local() };
-    setups[4].features = Features::REQUIRED;
-    let [relay, first, second, third, old] = star(&network, setups).await;
+    let [relay, first, second, third, fourth] = star(&network, setups).await;
     let rates = tokio::join!(
         rate(&first, &second, 9 * MIB),
         rate(&second, &third, 9 * MIB),
-        rate(&third, &old, 4 * MIB)
+        rate(&third, &fourth, 9 * MIB)
     );
-    assert!((22.0..36.0).contains(&(rates.0 + rates.1)) && rates.2 > 5.0, "{rates:?} MiB/s");
+    let rates = <[f64; 3]>::from(rates);
+    assert!((27.0..40.0).contains(&rates.iter().sum::<f64>()), "{rates:?} MiB/s");
+    assert!(rates.iter().all(|rate| *rate > 5.0), "{rates:?} MiB/s");
     assert_eq!(relay.gossip.counters().relay_dropped, 0);
 }
 

@@ -18,10 +18,6 @@ const KINDS: usize = 32;
 pub(super) const SEAL: usize = 51 + 13 + SIGNATURE;
 const SIGNATURE: usize = 64;
 const RECORD: u8 = 1;
-const RUMOR: u8 = 3;
-const ANNOUNCED: u8 = 4;
-/// The length of an announced rumor id as an update. It has no signature.
-const ANNOUNCED_LEN: usize = 1 + 24;
 /// The length of an accusation as an update.
 const ACCUSATION: usize = 1 + 1 + 8 + 8 + 4 + 8 + SIGNATURE;
 
@@ -59,21 +55,12 @@ fn updates(bytes: &[u8]) -> usize {
     while let Some((kind, tail)) = rest.split_first() {
         let len = match (*kind, tail) {
             (RECORD, [high, low, ..]) => 3 + usize::from(u16::from_be_bytes([*high, *low])),
-            (RUMOR, _) => rumor(tail),
-            (ANNOUNCED, _) => ANNOUNCED_LEN,
             _ => ACCUSATION,
         };
         rest = rest.get(len..).unwrap_or_default();
-        count += usize::from(*kind != ANNOUNCED);
+        count += 1;
     }
     count
-}
-
-/// Returns the length of a rumor as an update; `tail` begins after the byte of the kind.
-fn rumor(tail: &[u8]) -> usize {
-    let len =
-        tail.get(24..).and_then(|rest| rest.first_chunk()).map(|len| u32::from_be_bytes(*len));
-    1 + 24 + 4 + len.unwrap_or_default() as usize + SIGNATURE
 }
 
 /// Returns the length before the updates: docs/reference/wire.md, "gossip".
@@ -86,7 +73,7 @@ fn body(bytes: &[u8]) -> usize {
         Some(1 | 4 | 10) => 2 + 4,
         Some(2) => 2 + 12,
         Some(3) => 2 + 36,
-        Some(5 | 6 | 16) => 2,
+        Some(5 | 6) => 2,
         Some(7) => 2 + 12,
         Some(8) => prints(2 + 64),
         Some(9) => prints(2),
@@ -112,12 +99,6 @@ mod tests {
             check(&bare, 0);
             check(&[&bare[..], &record, &accusation, &record].concat(), 3);
         }
-        let mut rumor = vec![7; 1 + 24 + 4 + 5 + SIGNATURE];
-        rumor[0] = 3;
-        rumor[25..29].copy_from_slice(&5_u32.to_be_bytes());
-        let mut announced = vec![7; ANNOUNCED_LEN];
-        announced[0] = 4;
-        check(&[&[1, 5][..], &rumor, &announced, &record].concat(), 2);
         let mut state = vec![1, 9, 0, 2];
         state.extend([0; 16]);
         check(&[&state[..], &record].concat(), 1);

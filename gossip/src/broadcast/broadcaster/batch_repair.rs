@@ -22,7 +22,10 @@ use crate::{
             wire::{TreeMessage, WantedRange},
         },
     },
-    message::lists::{DigestEntry, ListItem},
+    message::{
+        lists::{DigestEntry, ListItem},
+        wanted::WantedNumbers,
+    },
     output::Via,
     signed::{
         accusation::short_id,
@@ -234,9 +237,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
 
     fn request_batches(&mut self, claim: Claim, now: Time) {
         let Some((peer, mut ranges)) = self.lost_ranges(claim, now) else { return };
-        if claim.sequence == Sequence::Rumors && !self.has_features(peer) {
-            return self.request_singly(peer, claim, &ranges);
-        }
         let Some(&(_, end)) = ranges.last() else { return };
         // The last range of a request covers all that have no room in it.
         ranges.truncate(WantedRange::MAX_COUNT);
@@ -261,6 +261,17 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 .is_none()
             && self.members.table.is_alive(origin)
             && self.standing(origin).is_some_and(|standing| standing.epoch == epoch)
+    }
+
+    /// Sends the batches that have the requested rumors.
+    pub(super) fn serve_rumors(&mut self, now: Time, peer: NodeId, wanted: &[WantedNumbers]) {
+        let range = |wanted: &WantedNumbers| {
+            let (from, to) = wanted.range()?;
+            let WantedNumbers { by, epoch, .. } = *wanted;
+            Some(WantedRange { sequence: Sequence::Rumors, by, epoch, from, to })
+        };
+        let ranges: Vec<WantedRange> = wanted.iter().filter_map(range).collect();
+        self.serve_batches(now, peer, &ranges);
     }
 
     /// Sends the requested batches that are not under way, as far as the limit for this peer allows. Short

@@ -30,8 +30,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
     /// Numbers topic messages, and sends them now or with the next batch.
     pub(crate) fn publish(&mut self, now: Time, entries: impl IntoIterator<Item = Entry>) {
         for entry in entries {
-            #[cfg(feature = "typed")]
-            self.warn_of_older_codec(&entry);
             let id = self.tree.topics.next_number();
             self.counters.topic_published += 1;
             self.enqueue(Sequence::Topics, entry, id, now);
@@ -136,23 +134,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             if due <= now {
                 self.sign_pending(sequence, now);
             }
-        }
-    }
-
-    /// A subscriber on an older member gets only a gap for a value in the default codec, and cannot know the way out.
-    #[cfg(feature = "typed")]
-    fn warn_of_older_codec(&mut self, entry: &Entry) {
-        if self.tree.ring.has_warned_of_codec || !rumormill_codec::is_marked(&entry.payload) {
-            return;
-        }
-        self.refresh_ring();
-        if self.tree.ring.lacking.contains(Features::MARKED_CODEC) {
-            self.tree.ring.has_warned_of_codec = true;
-            warn!(
-                topic = %String::from_utf8_lossy(&entry.topic),
-                "a member runs version 0.12, whose default codec is postcard, so its subscribers cannot decode \
-                 this topic; name Codec::Postcard for the topic first, or upgrade that member"
-            );
         }
     }
 

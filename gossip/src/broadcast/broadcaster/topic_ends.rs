@@ -137,7 +137,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             return Vec::new();
         }
         self.publish_marker(Marker::End, now);
-        members.iter().copied().filter(|node| self.has_features(*node)).collect()
+        members.to_vec()
     }
 
     /// Asks a member how far it has come with the messages of this node, which leaves.

@@ -172,11 +172,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         let baseline = &self.tree.topics.baseline;
         let attempts =
             if let Join::Waiting { attempts, .. } = baseline.join { attempts + 1 } else { 1 };
-        let live = self
-            .members
-            .table
-            .iter()
-            .filter(|it| it.standing.is_live() && it.record.has_features());
+        let live = self.members.table.iter().filter(|it| it.standing.is_live());
         let unanswered = live.map(|it| it.record.node).filter(|node| !self.has_answered(*node));
         // The record of the one that was heard may be on a later page.
         let next = heard.filter(|node| self.members.table.get(*node).is_none()).or_else(|| {
@@ -188,10 +184,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
             return self.finish_join();
         };
         self.tree.topics.baseline.join = Join::Waiting { deadline: now + REPLY_TIMEOUT, attempts };
-        if attempts > 1 {
-            // A member of version 0.12 that is joining itself replies only to a node whose features it knows.
-            self.outbox.send_record(next, Via::Stream, &Body::Gossip, self.members.own);
-        }
         self.request_topic_watermarks(next, now);
     }
 
@@ -266,7 +258,7 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
         // A node that knows only members that are leaving is no member yet, but fetches from them.
         self.members.member_since.is_none_or(|since| now.since(since) < self.config.rumors.kept)
             && requests.get(&member).map_or(requests.len() < MAX_ASKED, |it| !it.is_answered)
-            && self.has_features(member)
+            && self.members.table.get(member).is_some()
     }
 
     fn has_answered(&self, member: NodeId) -> bool {

@@ -29,9 +29,6 @@ pub(crate) struct Ring {
     pub(crate) has_carried_batch: bool,
     /// The features that some member lacks.
     pub(crate) lacking: Features,
-    /// Whether the log says that a member lacks the feature `MARKED_CODEC`.
-    #[cfg(feature = "typed")]
-    pub(crate) has_warned_of_codec: bool,
     /// Whether any member has a zone.
     pub(crate) has_zones: bool,
 }
@@ -56,8 +53,6 @@ impl Ring {
             children: Vec::new(),
             has_carried_batch: false,
             lacking: Features::NONE,
-            #[cfg(feature = "typed")]
-            has_warned_of_codec: false,
             has_zones: false,
         }
     }

@@ -44,7 +44,7 @@ fn members_that_are_long_gone_do_not_hide_one_that_has_just_failed() {
 fn joiners_get_no_watermarks_of_forgotten_members() {
     let config = Config { failed_kept: Duration::from_secs(60), ..healing() };
     let mut local = TestNode::new(3, config);
-    local.learn(1, &[1, 2].map(|origin| rumor(origin, 1, 1, b"news").whole));
+    local.receive_batches(1, &[1, 2].map(|origin| rumor(origin, 1, 1, b"news").whole));
     local.learn(1, &[accusation(AccusationKind::Failed, 2, FIRST, 1)]);
     local.pass(Duration::from_secs(180));
     local.outputs();

@@ -38,6 +38,12 @@ impl World {
         self.deliver_all();
     }
 
+    fn receive_batches(&mut self, at: usize, from: u8, batches: &[Bytes]) {
+        let bytes = TreeMessage::Batches(batches.to_vec()).encode();
+        self.handle(at, Input::Received { from: node(from), bytes });
+        self.deliver_all();
+    }
+
     /// The numbers of an origin's rumors that a node has received, in order.
     fn received(&self, at: usize, of: u8) -> Vec<u64> {
         let rumors = self.processes[at].rumors.iter().filter(|rumor| rumor.origin == node(of));
@@ -192,7 +198,7 @@ fn last_batches_that_have_no_room_are_counted() {
 #[test]
 fn a_restarted_origin_starts_at_one_and_its_old_gaps_are_reported() {
     let mut world = World::instant(4, Config::lan());
-    world.receive(1, 0, &Body::Gossip, &[rumor(0, 1, 3, b"third").whole]);
+    world.receive_batches(1, 0, &[rumor(0, 1, 3, b"third").whole]);
     world.processes[0].is_cut_off = true;
     world.pass(SECOND);
     world.join(0, 2, Features::SUPPORTED);
@@ -206,7 +212,7 @@ fn a_restarted_origin_starts_at_one_and_its_old_gaps_are_reported() {
             "{at}"
         );
     }
-    world.receive(1, 2, &Body::Gossip, &[rumor(0, 1, 2, b"second").whole]);
+    world.receive_batches(1, 2, &[rumor(0, 1, 2, b"second").whole]);
     assert_eq!(world.received(1, 0), [1, 3], "of the start before");
     world.pass(300 * SECOND);
     assert_eq!((world.received(1, 0), world.gaps(1).len()), (vec![1, 3], 1));
@@ -294,20 +300,19 @@ fn rumors_above_the_quota_are_dropped_and_accepted_later() {
     let flood: Vec<Bytes> = (1..=100).map(|number| rumor(2, 1, number, b"flood").whole).collect();
     world.processes[0].is_cut_off = true;
     for chunk in flood.chunks(10) {
-        world.receive(1, 2, &Body::Gossip, chunk);
+        world.receive_batches(1, 2, chunk);
     }
     assert_eq!((world.received(1, 2).len(), world.count(1, |it| it.rumors_excessive)), (20, 80));
     world.pass(SECOND);
-    flood.chunks(10).for_each(|chunk| world.receive(1, 2, &Body::Rumors, chunk));
+    flood.chunks(10).for_each(|chunk| world.receive_batches(1, 2, chunk));
     assert_eq!(world.received(1, 2).len(), 40);
 }
 
 #[test]
 fn rumors_of_unknown_origins_arrive_once_the_origin_has_joined() {
     let mut world = World::instant(3, Config::lan());
-    let (whole, id) = (rumor(3, 1, 1, b"early").whole, announcement(3, 1, 1));
-    world.receive(1, 2, &Body::Gossip, &[whole, id]);
-    assert_eq!(world.count(1, |it| it.rumors_unknown), 2);
+    world.receive_batches(1, 2, &[rumor(3, 1, 1, b"early").whole]);
+    assert_eq!(world.count(1, |it| it.rumors_unknown), 1);
     world.add();
     world.broadcast(3, 10);
     world.pass(5 * SECOND);
@@ -326,14 +331,11 @@ fn false_messages_of_a_member_suppress_no_rumor() {
             (0..64).map(|of| entry(of % 8, if of < 32 { u64::MAX } else { high })).collect();
         world.receive(1, 3, &Body::RumorDigest(entries), &[]);
         world.receive(1, 3, &Body::RumorDigestReply(vec![entry(0, high); 64]), &[]);
-        let ids: Vec<Bytes> =
-            (0..40).map(|number| announcement(0, 1, 1000 * round + number + 9)).collect();
-        world.receive(1, 3, &Body::Gossip, &ids);
         let wanted = WantedNumbers { by: [0; 8], epoch: 1, first: 0, map: u64::MAX };
         world.receive(1, 3, &Body::RumorRequest(vec![wanted; 64]), &[]);
         let mut forged = rumor(0, 1, 900, b"forged").whole.to_vec();
         forged[40] ^= 1;
-        world.receive(1, 3, &Body::Rumors, &[old.whole.clone(), forged.into()]);
+        world.receive_batches(1, 3, &[old.whole.clone(), forged.into()]);
         let watermarks = vec![Watermark { by: [0; 8], epoch: 1, highest: u64::MAX }];
         world.receive(1, 3, &Body::Watermarks { watermarks, pages_left: 0 }, &[]);
     }
@@ -352,7 +354,7 @@ fn false_messages_of_a_member_suppress_no_rumor() {
     (0..5).for_each(|_| _ = world.broadcast(0, 1000));
     world.pass(300 * SECOND);
     assert_eq!((world.received(1, 0), world.gaps(1)), ((1..=10).collect(), vec![]));
-    world.receive(1, 3, &Body::Gossip, std::slice::from_ref(&old.whole));
+    world.receive_batches(1, 3, std::slice::from_ref(&old.whole));
     assert_eq!(world.received(1, 0).len(), 10, "a replay");
 }
 
@@ -396,6 +398,17 @@ fn an_idle_cluster_sends_no_messages_about_rumors() {
 }
 
 #[test]
+fn a_request_for_single_rumors_gets_their_batches() {
+    let mut local = TestNode::new(2, probes());
+    let batches = [1, 2, 3].map(|number| rumor(1, 1, number, b"kept").whole);
+    local.receive_batches(1, &batches);
+    let wanted = WantedNumbers { by: [1; 8], epoch: 1, first: 1, map: 0b110 };
+    local.receive(2, &Body::RumorRequest(vec![wanted]), &[]);
+    let bytes = TreeMessage::Batches(batches[1..].to_vec()).encode();
+    assert!(local.outputs().contains(&Output::Send { to: node(2), via: Via::Stream, bytes }));
+}
+
+#[test]
 fn origins_whose_short_ids_are_equal_are_told_apart() {
     let mut local = TestNode::new(2, probes());
     let mut twin = node(1);
@@ -403,8 +416,9 @@ fn origins_whose_short_ids_are_equal_are_told_apart() {
     let signer = ClusterSigner::new(TestSigner(twin), "test");
     let record = Record::sign(header(1, 1), Profile::default(), &signer);
     let twins = sign(1, 1, b"twin", &signer);
-    local.learn(2, &[encode_record(&record), rumor(1, 1, 1, b"one").whole, twins.whole.clone()]);
-    local.learn(2, &[twins.whole.clone(), rumor(1, 1, 1, b"one").whole]);
+    local.learn(2, &[encode_record(&record)]);
+    local.receive_batches(2, &[rumor(1, 1, 1, b"one").whole, twins.whole.clone()]);
+    local.receive_batches(2, &[twins.whole.clone(), rumor(1, 1, 1, b"one").whole]);
     let received = |output| match output {
         Output::Rumor(rumor) => Some((rumor.origin, rumor.bytes)),
         _ => None,
