@@ -30,14 +30,10 @@ impl BrokerArgs {
     }
 }
 
-/// Names a missing or an old broker as the cause of a failed request.
+/// Names a missing broker as the cause of a failed request.
 pub(super) fn explain(error: ClientError) -> crate::Error {
     match error {
         ClientError::Nobody { place: addr, source } => Error::NoBroker { addr, source }.into(),
-        // A broker of 0.12 lacks the routes for queues. Only the text distinguishes that from a missing queue.
-        ClientError::Refused { status: 404, text } if text.starts_with("no such path") => {
-            Error::OldBroker.into()
-        }
         error => error.into(),
     }
 }

@@ -57,10 +57,6 @@ pub(super) enum Error {
     /// The admin address needs a token.
     #[error("{addr} needs a token; name its file with --token")]
     NoToken { addr: AdminAddr },
-    /// The admin API of the broker lacks the routes for queues.
-    #[cfg(feature = "broker")]
-    #[error("the broker is too old for this command; upgrade it to version 0.13 or later")]
-    OldBroker,
     /// The stream of a query has ended before its last result.
     #[error(
         "the node has ended the query before all members had a result; their handlers may have run"

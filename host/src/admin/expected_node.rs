@@ -101,7 +101,7 @@ fn may_be_bound_as(addr: &Addr, bound: &str) -> bool {
 }
 
 /// Returns the file that the command line or the environment of a process names, if the system shows them. A broker
-/// and version 0.12 do not report their files.
+/// does not report its file.
 fn file_in_command_line(Process { kind, pid, .. }: &Process) -> Option<PathBuf> {
     let process = Path::new("/proc").join(pid.to_string());
     let args = fs::read_to_string(process.join("cmdline")).ok()?;
@@ -146,7 +146,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn the_file_of_an_older_node_is_in_its_command_line() {
+    fn the_file_of_a_broker_is_in_its_command_line() {
         use std::{
             io::Read,
             process::{Command, Stdio},
@@ -157,11 +157,11 @@ mod tests {
         fs::write(&own, "").unwrap();
         fs::write(&other, "").unwrap();
         let mut command = Command::new("sh");
-        command.args(["-c", "echo; read line", "node", "--name", "x", "--settings", "a.toml"]);
+        command.args(["-c", "echo; read line", "broker", "--name", "x", "--settings", "a.toml"]);
         command.current_dir(&folder).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
         child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
-        let process = Process { kind: "node".into(), pid: child.id(), ..Process::default() };
+        let process = Process { kind: "broker".into(), pid: child.id(), ..Process::default() };
         let addr = AdminAddr::Socket("admin.sock".into());
         let check = |file| ExpectedNode::new(file, None).check_process(&addr, &process);
         assert_eq!(check(own), Some(Ok(())));

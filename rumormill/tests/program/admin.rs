@@ -599,25 +599,3 @@ async fn a_test_of_routes_refuses_the_options_that_it_would_ignore() {
         assert!(ping.code == Some(2) && ping.stderr.contains("tests each route once"), "{ping:?}");
     }
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_the_broker_lacks_asks_for_an_upgrade() {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-    let directory = tempfile::tempdir().unwrap();
-    let socket = directory.path().join("admin.sock").display().to_string();
-    let listener = tokio::net::UnixListener::bind(&socket).unwrap();
-    let body = r#"{"error":"no such path; there are GET /healthz, GET /readyz"}"#;
-    let head = "HTTP/1.1 404 Not Found\r\ncontent-type: application/json";
-    let response = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-    for args in [&["parked", "list", "jobs"][..], &["purge", "jobs"]] {
-        let old_broker = async {
-            let (mut conn, _) = listener.accept().await.unwrap();
-            conn.read_u8().await.unwrap();
-            conn.write_all(response.as_bytes()).await.unwrap();
-            conn
-        };
-        let (refused, _conn) = tokio::join!(run_at(args, &socket), old_broker);
-        assert!(refused.code == Some(1) && refused.stderr.contains("upgrade"), "{refused:?}");
-    }
-}
