@@ -132,7 +132,7 @@ impl Admitter {
             let policy = this.policy();
             let issuer = policy.issuer().ok_or(CancelError::NoIssuerKey)?;
             let open = this.open_invitations()?;
-            // The journal suffices, but version 0.3 reads only the ledger.
+            // The ledger is beside the key, so it keeps them cancelled even if the state directory is lost.
             this.note(issuer, open.iter().map(|it| Entry::cancellation(it.id)).collect())?;
             let record = Record::new(Kind::CancelledAll, this.now(), this.endpoint.node());
             issuer.journal.append(&record)?;
