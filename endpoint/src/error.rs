@@ -115,8 +115,8 @@ pub enum NoPeer {
     /// The other side does not speak the protocol of nodes.
     #[error("it does not speak the protocol of a node over this transport")]
     OtherProtocol,
-    /// The node lacks a feature that each version since 0.12 has.
-    #[error("it runs rumormill 0.11 or older; upgrade it to 0.12 first")]
+    /// The node lacks a feature that each version since 0.13 has.
+    #[error("it runs rumormill 0.12 or older; upgrade it to 0.13 first")]
     Outdated,
     /// The address leads to this node itself.
     #[error("it is this very node")]

@@ -163,7 +163,7 @@ pub(crate) const INBOX_RESUME: u64 = u64::MAX - 3;
 pub(crate) const INBOX_CANCEL: u64 = u64::MAX - 4;
 /// The id of a reply that names a request whose own reply could not be sent.
 pub(crate) const REPLY_DROPPED: u64 = u64::MAX - 5;
-/// Follows the id of that request if its receiver has no inbox. Older nodes ignore it.
+/// Follows the id of that request if its receiver has no inbox.
 pub(crate) const NO_INBOX: u8 = 1;
 /// The id of a reply that carries the id of a request: whether its receiver has an inbox. The reply to that is
 /// empty, or [`NO_INBOX`].

@@ -261,11 +261,7 @@ impl HandshakeConn<'_> {
 
     fn offer(&self) -> Offer {
         let role = self.endpoint.role.get().copied().unwrap_or_default();
-        let mut features = self.endpoint.unmasked(Features::SUPPORTED).union(role);
-        // Without this bit, a peer of 0.12 would accept plain frames if the transport proves this node to it.
-        if !self.info.caps.secure {
-            features = features.union(Features::NO_PLAIN_FRAMES);
-        }
+        let features = self.endpoint.unmasked(Features::SUPPORTED).union(role);
         Offer::new(features, self.endpoint.config.max_message)
     }
 
@@ -278,8 +274,7 @@ impl HandshakeConn<'_> {
 
     /// Notes what the authenticated peer has offered.
     fn on_offer(&mut self, session: &Session, offer: Offer) {
-        // All handshakes of a session have the same features, except for the one that describes their conn.
-        let features = self.endpoint.unmasked(offer.features).difference(Features::NO_PLAIN_FRAMES);
+        let features = self.endpoint.unmasked(offer.features);
         self.peer_offer = Offer { features, ..offer };
         session.offer.get_or_init(|| self.peer_offer);
     }

@@ -123,7 +123,7 @@ pub use endpoint::{
 };
 pub use error::{Error, NoPeer, RequestError, SendError, SendToError, TransferError};
 #[doc(hidden)]
-pub use features::{Features, Unsupported};
+pub use features::Features;
 #[doc(inline)]
 pub use frame::{
     Class,

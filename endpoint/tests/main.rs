@@ -18,4 +18,3 @@ mod scenario;
 mod sealing;
 mod seeds;
 mod vectors;
-mod versions;

@@ -8,8 +8,7 @@ use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
 use bytes::{Buf, Bytes};
 use rand::{SeedableRng, rngs::StdRng};
 use rumormill_endpoint::{
-    Admission, Class, Clock, Config, Endpoint, Features, Rejected, Signing,
-    frame::fragment::Fragment,
+    Admission, Class, Clock, Config, Endpoint, Rejected, Signing, frame::fragment::Fragment,
 };
 use rumormill_identity::SecretKey;
 use rumormill_primitives::sync::Mutex;
@@ -198,24 +197,22 @@ async fn a_fragment_for_a_conn_that_has_ended_is_not_counted_as_malformed() {
 /// The replies that were stuck on the stream then arrive in datagrams, with their acks of large frames.
 #[tokio::test(start_paused = true)]
 async fn a_path_without_ip_fragments_takes_over_from_a_blocked_stream() {
-    for server in [Features::REQUIRED, Features::SUPPORTED] {
-        for seed in 0..quick_or_full(4, 12) {
-            let setup = Setup { seed, server, has_stream: true, reply_len: 8, ..Setup::default() };
-            let pair = Pair::start(setup).await;
-            pair.call(200, 15, 10, 50 * MS).await;
-            let block = async {
-                pair.streams.partition("server", "client");
-                pause(60 * MS).await;
-                pair.streams.partition("client", "server");
-                pause(1000 * MS).await;
-                pair.call(200, 15, 60, 50 * MS).await
-            };
-            let (in_flight, later) = tokio::join!(pair.call(200, 15, 20, 50 * MS), block);
-            assert_eq!(later, 0, "SEED={seed} {server}");
-            let has_fragments = pair.path.lock().sent.iter().any(|it| it.starts_with(&[1, 0x13]));
-            assert!(has_fragments);
-            assert_eq!(in_flight, 0, "SEED={seed} {server}");
-        }
+    for seed in 0..quick_or_full(4, 12) {
+        let setup = Setup { seed, has_stream: true, reply_len: 8, ..Setup::default() };
+        let pair = Pair::start(setup).await;
+        pair.call(200, 15, 10, 50 * MS).await;
+        let block = async {
+            pair.streams.partition("server", "client");
+            pause(60 * MS).await;
+            pair.streams.partition("client", "server");
+            pause(1000 * MS).await;
+            pair.call(200, 15, 60, 50 * MS).await
+        };
+        let (in_flight, later) = tokio::join!(pair.call(200, 15, 20, 50 * MS), block);
+        assert_eq!(later, 0, "SEED={seed}");
+        let has_fragments = pair.path.lock().sent.iter().any(|it| it.starts_with(&[1, 0x13]));
+        assert!(has_fragments);
+        assert_eq!(in_flight, 0, "SEED={seed}");
     }
 }
 
@@ -243,8 +240,6 @@ struct Setup {
     has_range: bool,
     has_stream: bool,
     signing: Signing,
-    /// The features of the server.
-    server: Features,
     /// The most bytes of a request that its reply repeats.
     reply_len: usize,
 }
@@ -269,7 +264,6 @@ impl Default for Setup {
             has_range: true,
             has_stream: false,
             signing: Signing::UnlessSecure,
-            server: Features::SUPPORTED,
             reply_len: usize::MAX,
         }
     }
@@ -291,7 +285,7 @@ impl Pair {
             sent: Vec::new(),
         };
         let path = Arc::new(Mutex::new(path));
-        let start = async |host: &str, seed: u64, features| {
+        let start = async |host: &str, seed: u64| {
             let config = Config {
                 clock: Clock::at(0),
                 seed: Some(seed),
@@ -301,14 +295,13 @@ impl Pair {
             let key = SecretKey::from_bytes(&[seed as u8; 32]);
             let registry = registry(host, &network, &streams, &path);
             let (endpoint, inboxes) = Endpoint::start(registry, key, config).unwrap();
-            endpoint.mask_features(features);
             for scheme in [Some(SCHEME), setup.has_stream.then_some("mem")].into_iter().flatten() {
                 endpoint.listen(&format!("{scheme}://{host}:1").parse().unwrap()).await.unwrap();
             }
             (Arc::new(endpoint), inboxes)
         };
-        let (client, _) = start("client", 2 * setup.seed, Features::SUPPORTED).await;
-        let (server, inboxes) = start("server", 2 * setup.seed + 1, setup.server).await;
+        let (client, _) = start("client", 2 * setup.seed).await;
+        let (server, inboxes) = start("server", 2 * setup.seed + 1).await;
         client.set_peer_addrs(server.node(), server.addresses()).unwrap();
         server.set_peer_addrs(client.node(), client.addresses()).unwrap();
         let arrivals = Arc::<Mutex<BTreeMap<_, _>>>::default();

@@ -29,7 +29,7 @@ fn config(seed: u8) -> Config {
 
 fn start(network: &Network, seed: u8, config: Config) -> (Endpoint, Inboxes) {
     let key = SecretKey::from_bytes(&[seed; 32]);
-    crate::versions::start(registry(network), key, config)
+    Endpoint::start(registry(network), key, config).expect("a good config")
 }
 
 fn addr(text: &str) -> Addr {

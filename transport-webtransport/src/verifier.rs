@@ -83,7 +83,7 @@ impl Verifier {
     pub(crate) fn error(&self, addr: &Addr) -> Option<Error> {
         let problem = self.problem.lock();
         Some(match (&self.trust, problem.as_ref()?) {
-            // The listener may be the right one, with the certificate of an authority or of version 0.12.
+            // The listener may be the right one, with the certificate of an authority.
             (
                 Trust::Node(_),
                 rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer),

@@ -9,17 +9,14 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Buf;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rumormill::{
-    Admission, Node, Preset, Protocol,
-    endpoint::{Clock, Features},
-};
+use rumormill::{Admission, Node, Preset, Protocol, endpoint::Clock};
 use rumormill_primitives::sync::Mutex;
 use rumormill_simulator::{
     Counts, requested_seeds, seed_factor,
     soak::host::{key, pass},
     sweep,
 };
-use rumormill_testkit::{quick_or_full, rows};
+use rumormill_testkit::quick_or_full;
 use tokio::{runtime::Builder, task::JoinSet};
 
 use self::networks::{DATAGRAMS, Fault, Networks, STREAMS};
@@ -49,13 +46,6 @@ fn a_missing_route_loses_nothing() {
     check(Fault::NoRoute);
 }
 
-#[test]
-fn outages_lose_no_message_while_a_member_has_the_features_of_0_12() {
-    for fault in rows([Fault::Streams], [Fault::All, Fault::OneWay, Fault::Reset]) {
-        check_with(fault, Features::REQUIRED);
-    }
-}
-
 /// The conditions of a run. Four seeds in a row have each combination of transports and size.
 #[derive(Clone, Copy, Debug)]
 struct Case {
@@ -64,8 +54,6 @@ struct Case {
     schemes: &'static [&'static str],
     /// Whether some of the calls and messages are large.
     has_large: bool,
-    /// The features of the first node.
-    oldest: Features,
 }
 
 /// What has become of the calls and messages of a run.
@@ -93,10 +81,6 @@ impl Ledger {
 }
 
 fn check(fault: Fault) {
-    check_with(fault, Features::SUPPORTED);
-}
-
-fn check_with(fault: Fault, oldest: Features) {
     let seeds =
         requested_seeds().unwrap_or_else(|| (0..quick_or_full(2, 4) * seed_factor()).collect());
     let failed = Mutex::new(Vec::new());
@@ -107,7 +91,7 @@ fn check_with(fault: Fault, oldest: Features) {
             (Fault::NoRoute, _) => &[DATAGRAMS],
             _ => &[STREAMS],
         };
-        let case = Case { seed, fault, schemes, has_large: seed % 4 >= 2, oldest };
+        let case = Case { seed, fault, schemes, has_large: seed % 4 >= 2 };
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let Ledger { arrivals, failures, .. } = runtime.expect("a runtime").block_on(run(case));
         if !failures.is_empty() {
@@ -186,9 +170,6 @@ async fn start(
             builder = builder.listen(format!("{scheme}://{host}:1"));
         }
         let (node, mut inbox) = Box::pin(builder.start_with_inbox()).await.expect("a node starts");
-        if nodes.is_empty() {
-            node.endpoint().mask_features(case.oldest);
-        }
         let ledger = ledger.clone();
         tokio::spawn(async move {
             while let Some(message) = inbox.recv().await {

@@ -1,11 +1,8 @@
-//! States the role of this node, and checks what its peers accept.
+//! States the role of this node, and shows what its peers accept.
 
 use rumormill_transport_api::NodeId;
 
-use crate::{
-    endpoint::Endpoint,
-    features::{Features, Unsupported},
-};
+use crate::{endpoint::Endpoint, features::Features};
 
 /// For the layers above, whose messages depend on the version of a peer.
 #[doc(hidden)]
@@ -20,7 +17,7 @@ impl Endpoint {
         self.inner.role.get_or_init(|| Features::IS_CLIENT);
     }
 
-    /// Has the endpoint offer and use only the features in `mask`, so that tests can speak as version 0.12
+    /// Has the endpoint offer and use only the features in `mask`, so that tests can speak as the last release
     /// with [`Features::REQUIRED`]. It changes what is negotiated, and brings back no other behaviour of that version.
     ///
     /// # Panics
@@ -37,18 +34,6 @@ impl Endpoint {
     pub fn set_advertised_features(&self, node: NodeId, session: u64, features: Features) {
         if let Some(peer) = self.inner.peer(node) {
             peer.set_advertised_features(session, self.inner.unmasked(features));
-        }
-    }
-
-    /// Checks that a peer is not known to lack any of `needed`. A call that sends new kinds of messages
-    /// begins with this, so that it fails at once for a peer of an older version.
-    ///
-    /// # Errors
-    /// [`Unsupported`].
-    pub fn require_features(&self, node: NodeId, needed: Features) -> Result<(), Unsupported> {
-        match needed.difference(self.peer_features(node).unwrap_or(needed)) {
-            Features::NONE => Ok(()),
-            missing => Err(Unsupported { node, missing }),
         }
     }
 }

@@ -16,7 +16,6 @@ use tracing::debug;
 use crate::{
     endpoint::Endpoint,
     error::{Error, SendError, TransferError},
-    features::Features,
     flow::{
         TRANSFERS,
         receipt::{Outcome, Receipt},
@@ -44,7 +43,7 @@ impl Endpoint {
     ///
     /// After `Ok`, a receiver that keeps running and reading gets each of them, once and in order. Its program
     /// may not have read them yet.
-    /// A transfer to a node without an inbox fails, unless that is older than 0.13 and cannot report it.
+    /// A transfer to a node without an inbox fails.
     /// Concurrent transfers to one node interleave.
     ///
     /// `addr` is where the node listens. It is dialled whenever there is no conn, as [`Config::retry`] says, and
@@ -121,10 +120,9 @@ impl EndpointInner {
         let mut next = messages.next();
         if next.is_some() {
             // It only saves sending much data in vain.
-            let first_check = self.check_inbox(peer).await?;
+            let mut first_check = self.check_inbox(peer).await?;
             let refused = async {
-                let Some(mut check) = first_check else { return pending().await };
-                if check.has_inbox().await != Some(false) {
+                if first_check.has_inbox().await != Some(false) {
                     pending().await
                 }
             };
@@ -147,7 +145,7 @@ impl EndpointInner {
         self.queue_transferred(peer, Payload::message(Class::Bulk, message), Some(receipt)).await?;
         let outcome = tracker.outcome().await;
         self.shared.check_open()?;
-        if outcome == Outcome::Acked && may_check_inbox(peer) {
+        if outcome == Outcome::Acked {
             self.confirm_inbox(peer, check).await?;
         }
         Ok(outcome)
@@ -157,7 +155,7 @@ impl EndpointInner {
     async fn confirm_inbox(
         &self,
         peer: &Arc<Peer>,
-        check: Option<InboxCheck<'_>>,
+        check: InboxCheck<'_>,
     ) -> Result<(), TransferError> {
         let mut reply = self.await_check(peer, check).await?;
         // Requests end when gossip declares their peer failed, while a transfer may outlast that.
@@ -176,9 +174,8 @@ impl EndpointInner {
     async fn await_check(
         &self,
         peer: &Arc<Peer>,
-        check: Option<InboxCheck<'_>>,
+        mut check: InboxCheck<'_>,
     ) -> Result<Option<bool>, SendError> {
-        let Some(mut check) = check else { return Ok(None) };
         let mut wait = CHECK_TIMEOUT;
         loop {
             if let Ok(reply) = timeout(wait, check.has_inbox()).await {
@@ -190,18 +187,12 @@ impl EndpointInner {
         }
     }
 
-    /// Queues a check behind the earlier messages of transfers, unless the peer is too old for it.
-    async fn check_inbox<'a>(
-        &self,
-        peer: &'a Arc<Peer>,
-    ) -> Result<Option<InboxCheck<'a>>, SendError> {
-        if !may_check_inbox(peer) {
-            return Ok(None);
-        }
+    /// Queues a check behind the earlier messages of transfers.
+    async fn check_inbox<'a>(&self, peer: &'a Arc<Peer>) -> Result<InboxCheck<'a>, SendError> {
         let id = self.shared.next_request_id();
         let check = InboxCheck { peer, id, reply: peer.requests.add(id, Attempt::First) };
         self.queue_transferred(peer, check.payload(), None).await?;
-        Ok(Some(check))
+        Ok(check)
     }
 
     async fn queue_transferred(
@@ -245,12 +236,6 @@ impl Drop for InboxCheck<'_> {
     fn drop(&mut self) {
         self.peer.requests.withdraw(self.id);
     }
-}
-
-/// Whether the peer replies to checks, or no handshake has shown that yet. An older one takes a check for a
-/// late reply, and ignores it.
-fn may_check_inbox(peer: &Peer) -> bool {
-    peer.features().is_none_or(|features| features.contains(Features::INBOX_CHECKS))
 }
 
 /// How long the reply to a check may lag behind the last ack before the check is first repeated.

@@ -321,11 +321,10 @@ impl<'a> HandshakeConn<'a> {
         }
     }
 
-    /// Encodes a Hello. Over datagrams its padding allows longer replies. Over streams, a listener
-    /// of 0.12 sends a [`RefusalMessage`] only if the Hello has padding, so it gets a single zero.
+    /// Encodes a Hello. Over datagrams its padding allows longer replies.
     pub(crate) fn encode_hello(&self, hello: &Hello) -> Bytes {
         let padded = match self.info.caps.delivery {
-            Delivery::Stream => min_len(hello) + 1,
+            Delivery::Stream => 0,
             Delivery::Datagram => MAX_HANDSHAKE_MESSAGE,
         };
         HandshakeMessage::Hello(hello.clone()).encode(padded)
@@ -390,11 +389,6 @@ impl<'a> HandshakeConn<'a> {
             _ => None,
         }
     }
-}
-
-/// Returns the length of the Hello without padding.
-fn min_len(hello: &Hello) -> usize {
-    HandshakeMessage::Hello(hello.clone()).encode(0).len()
 }
 
 pub(crate) fn parse_message(whole: &Bytes) -> HandshakeResult<Option<HandshakeMessage>> {

@@ -15,7 +15,6 @@ use tracing::debug;
 
 use super::conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected};
 use crate::{
-    features::Features,
     frame::{VERSION, padding::padding},
     handshake::goal::Goal,
     peer::{Peer, route::health::Probe},
@@ -32,7 +31,6 @@ impl HandshakeConn<'_> {
         answer: &KeyAnswer,
     ) -> HandshakeResult<Duration> {
         let max_frame = self.info.caps.max_message.min(answer.claim.max_frame as usize);
-        let features = self.endpoint.unmasked(answer.offer().features);
         let is_possible = !self.is_lossy() && max_frame >= PROBE_LEN;
         if self.probe == Probe::None || !is_possible || self.goal.is_obsolete() {
             return Ok(Duration::ZERO);
@@ -58,7 +56,7 @@ impl HandshakeConn<'_> {
             // If the probe is lost, a dial with small packets follows.
             peer.expect_stream_until(due + timeout / 2);
         }
-        self.send(stream_probe(0, features), deadline).await?;
+        self.send(stream_probe(0), deadline).await?;
         let mut reply = self.next(due).await;
         let is_busy = || peer.backlog_moved_at() >= Some(sent) || self.goal.is_obsolete();
         if matches!(reply, Err(HandshakeError::Silent)) && is_busy() {
@@ -97,15 +95,10 @@ pub(super) fn is_probe(message: &[u8]) -> bool {
     message.len() == PROBE_LEN && message.starts_with(&[VERSION, KIND])
 }
 
-/// Returns the probe with this number for a stream to a listener with these features.
-pub(super) fn stream_probe(number: u64, features: Features) -> Bytes {
+/// Returns the probe for a stream with this number.
+pub(super) fn stream_probe(number: u64) -> Bytes {
     let mut probe = vec![VERSION, KIND];
-    if features.contains(Features::PROBE_PADDING) {
-        probe.extend(padding(number, PROBE_LEN - probe.len()));
-    } else {
-        // A listener of 0.12 refuses anything but zeros.
-        probe.resize(PROBE_LEN, 0);
-    }
+    probe.extend(padding(number, PROBE_LEN - probe.len()));
     probe.into()
 }
 

@@ -21,7 +21,6 @@ use super::{
 };
 use crate::{
     error::Error,
-    features::Features,
     handshake_message::{HandshakeMessage, PeerClaims},
     stats::Rejected,
 };
@@ -35,7 +34,7 @@ pub(crate) struct Trial {
     pub(crate) answer_time: Duration,
     /// The shortest time from a probe to its echo.
     pub(crate) round_trip: Option<Duration>,
-    /// Whether a probe that fills packets has come back; `None` if the listener echoes none.
+    /// Whether a probe that fills packets has come back; `None` if the frames of a stream are too short for one.
     pub(crate) carries_long: Option<bool>,
     /// The small datagrams that have not come back.
     pub(crate) loss: Option<Loss>,
@@ -63,21 +62,14 @@ impl HandshakeConn<'_> {
         probes: Probes,
         deadline: Instant,
     ) -> HandshakeResult<Trial> {
-        let (claim, offered, answer_time) = self.exchange_claims(deadline).await?;
+        let (claim, answer_time) = self.exchange_claims(deadline).await?;
         self.check(&claim)?;
         let node = claim.party.node;
         if expected.is_some_and(|expected| expected != node) {
             return rejected(Rejected::Unproven);
         }
-        // Without a key exchange, the offer would follow the confirmation.
-        let features = offered.or_else(|| self.endpoint.peer(node)?.features()).unwrap_or_default();
-        let features = self.endpoint.unmasked(features);
         let mut trial =
             Trial { node, answer_time, round_trip: None, carries_long: None, loss: None };
-        // The peer may be of a version that echoes no probes. No such version has this feature.
-        if !features.contains(Features::FRAGMENTS) {
-            return Ok(trial);
-        }
         let max_frame = self.info.caps.max_message.min(claim.max_frame as usize);
         if self.is_lossy() {
             let len = required_packet(&self.info, &self.writer).min(max_frame).min(PROBE_LEN);
@@ -86,29 +78,28 @@ impl HandshakeConn<'_> {
             trial.carries_long = Some(probes.has_large_echo());
             trial.loss = Some(probes.loss());
         } else if max_frame >= PROBE_LEN {
-            self.probe_stream(&mut trial, features).await?;
+            self.probe_stream(&mut trial).await?;
         }
         Ok(trial)
     }
 
-    /// Returns the claims and the features of the listener, and how long its answer has taken.
+    /// Returns the claims of the listener, and how long its answer has taken.
     async fn exchange_claims(
         &mut self,
         deadline: Instant,
-    ) -> HandshakeResult<(PeerClaims, Option<Features>, Duration)> {
+    ) -> HandshakeResult<(PeerClaims, Duration)> {
         let mut hello = self.new_hello();
         let is_reply = |conn: &Self, reply: &ListenerReply| conn.is_reply_to(reply, &conn.nonce);
         for _ in 0..MAX_HELLOS {
             let sent = Instant::now();
             match self.send_hello(self.encode_hello(&hello), deadline, is_reply).await?.1 {
                 ListenerReply::Key(answer) => {
-                    let offer = answer.offer();
-                    check_offer(offer)?;
-                    return Ok((answer.claim, Some(offer.features), sent.elapsed()));
+                    check_offer(answer.offer())?;
+                    return Ok((answer.claim, sent.elapsed()));
                 }
                 ListenerReply::Message(HandshakeMessage::Answer(reply)) => {
                     self.check_unencrypted()?;
-                    return Ok((reply.claim, None, sent.elapsed()));
+                    return Ok((reply.claim, sent.elapsed()));
                 }
                 ListenerReply::Message(HandshakeMessage::Challenge(challenge)) => {
                     hello.cookie = Some(challenge.cookie);
@@ -119,12 +110,12 @@ impl HandshakeConn<'_> {
         Err(HandshakeError::Silent)
     }
 
-    async fn probe_stream(&mut self, trial: &mut Trial, features: Features) -> HandshakeResult<()> {
+    async fn probe_stream(&mut self, trial: &mut Trial) -> HandshakeResult<()> {
         let deadline = Instant::now() + MAX_PROBE_TIMEOUT;
         trial.carries_long = Some(false);
         for number in 0..STREAM_PROBES {
             let sent = Instant::now();
-            self.send(stream_probe(number, features), deadline).await?;
+            self.send(stream_probe(number), deadline).await?;
             match self.next(deadline).await {
                 Err(HandshakeError::Silent) => break,
                 Err(error) => return Err(error),

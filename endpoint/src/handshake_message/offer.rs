@@ -72,7 +72,8 @@ mod tests {
     #[test]
     fn a_channel_follows_the_padded_features() {
         let channel = ChannelId::new(7);
-        let offer = Offer { features: Features::CHANNELS, max_message: 10 << 20, channel };
+        let offer =
+            Offer { features: Features::from_bits(1 << 18), max_message: 10 << 20, channel };
         let bytes = [20, 0, 0xa0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7];
         assert_eq!(offer.encode(), bytes[..]);
         assert_eq!(Offer::read(&mut &bytes[..]), Ok(offer));

@@ -2,7 +2,7 @@
 
 use std::{net::Ipv4Addr, ops::Range, time::Duration};
 
-use rumormill_endpoint::{AddressedInbox, Class, Endpoint, Features, SendError, TransferError};
+use rumormill_endpoint::{AddressedInbox, Class, Endpoint, SendError, TransferError};
 use rumormill_identity::SecretKey;
 use rumormill_testkit::{Warnings, quick_or_full, soon, until};
 use rumormill_transport_api::{Addr, NodeId};
@@ -255,19 +255,6 @@ async fn a_receiver_may_drop_its_inbox_only_after_the_last_chunk() {
             Ok(()) => assert_eq!(count, wanted),
             Err(error) => assert!(count > wanted && matches!(error, TransferError::NoInbox)),
         }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_transfer_awaits_no_reply_of_a_peer_that_knows_no_checks() {
-    let network = network(2, QUICK);
-    let (sender, _inbox) = start(on(&network, "sender", "stream")).await;
-    let (receiver, mut inbox) = start(on(&network, "receiver", "stream")).await;
-    receiver.mask_features(Features::SUPPORTED.difference(Features::INBOX_CHECKS));
-    // The features are known only in the second transfer.
-    for _ in 0..2 {
-        push(&sender, &receiver, 3, EVEN).await.unwrap();
-        read(&mut inbox, 0..3, Duration::ZERO).await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests of what peers offer: the features of 0.12, fewer, or limits that others exceed.
+//! Tests of what peers offer: the features of the last release, fewer, or limits that others exceed.
 
 use std::{num::NonZeroU64, time::Duration};
 
@@ -26,10 +26,12 @@ use crate::hostile::{
 };
 
 const LEN: usize = 1_000_000;
-/// The features of version 0.11.
-const OUTDATED: Features =
-    Features::REQUIRED.difference(Features::FRAGMENTS.union(Features::COMPRESSION));
-const ADVICE: &str = "it runs rumormill 0.11 or older; upgrade it to 0.12 first";
+const ADVICE: &str = "it runs rumormill 0.12 or older; upgrade it to 0.13 first";
+
+/// Returns the features of version 0.12.
+fn outdated() -> Features {
+    Features::from_bytes(&0x2eef_efff_u32.to_le_bytes())
+}
 
 /// Starts an endpoint behind a link of 400 kbit/s, which a message of [`LEN`] takes 20 s to cross.
 async fn behind_slow_link() -> Victim {
@@ -76,7 +78,7 @@ const HANDSHAKES: [(&str, Signing); 4] = [
 ];
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_0_12_dials_and_is_dialled() {
+async fn a_node_of_the_last_release_dials_and_is_dialled() {
     let [old, new] = [Features::REQUIRED, Features::SUPPORTED];
     for (at, signing) in HANDSHAKES {
         for features in [[old, new], [new, old]] {
@@ -90,7 +92,7 @@ async fn a_node_of_0_12_dials_and_is_dialled() {
 async fn an_outdated_dialer_is_refused_with_one_warning() {
     for (at, signing) in HANDSHAKES {
         let warnings = Warnings::capture();
-        let [old, new] = pair(at, signing, [OUTDATED, Features::SUPPORTED]).await;
+        let [old, new] = pair(at, signing, [outdated(), Features::SUPPORTED]).await;
         for _ in 0..3 {
             let error = old.connect(&addr(at)).await.unwrap_err();
             assert!(error.to_string().contains(ADVICE), "{at} {signing:?}: {error}");
@@ -107,7 +109,7 @@ async fn an_outdated_dialer_is_refused_with_one_warning() {
 async fn an_outdated_listener_is_refused_with_one_warning() {
     for (at, signing) in HANDSHAKES {
         let warnings = Warnings::capture();
-        let [new, old] = pair(at, signing, [Features::SUPPORTED, OUTDATED]).await;
+        let [new, old] = pair(at, signing, [Features::SUPPORTED, outdated()]).await;
         for _ in 0..3 {
             let error = new.connect(&addr(at)).await.unwrap_err();
             assert!(error.to_string().contains(ADVICE), "{at} {signing:?}: {error}");
@@ -126,7 +128,7 @@ async fn an_outdated_listener_is_refused_with_one_warning() {
 #[tokio::test(start_paused = true)]
 async fn the_test_of_a_route_names_an_outdated_listener() {
     for at in [STREAM, DATAGRAM] {
-        let [new, _old] = pair(at, Signing::UnlessSecure, [Features::SUPPORTED, OUTDATED]).await;
+        let [new, _old] = pair(at, Signing::UnlessSecure, [Features::SUPPORTED, outdated()]).await;
         let report = new.test_route(&addr(at), None).await;
         assert_eq!((report.node, report.problem.as_deref()), (None, Some(ADVICE)));
     }
@@ -177,7 +179,9 @@ async fn frames_of_256_bytes_carry_long_messages_and_shorter_ones_are_refused() 
 async fn gossip_that_waits_for_a_peer_is_dropped_if_it_was_rolled_back() {
     let (victim, node) = (behind_slow_link().await, key(3).node());
     victim.endpoint.set_peer_addrs(node, vec![addr("mem://gone:1")]).expect("room");
-    victim.endpoint.set_advertised_features(node, 1, Features::SUPPORTED);
+    // Any bit that the offer lacks stands for a feature of a later version.
+    let later = Features::SUPPORTED.union(Features::IS_DEGRADED);
+    victim.endpoint.set_advertised_features(node, 1, later);
     victim.endpoint.send(node, Class::Control, "a new kind").expect("room");
     let mut peer = connect(&victim, 2).await;
     let connected = || victim.endpoint.peer_features(node) == Some(Features::REQUIRED);
@@ -229,7 +233,6 @@ async fn a_peer_that_is_rolled_back_in_the_middle_of_a_message_gets_it_whole() {
     newer.set_peer_addrs(endpoint.node(), vec![addr(STREAM)]).unwrap();
     newer.send(endpoint.node(), Class::Bulk, "first").unwrap();
     until(|| endpoint.peer_features(node).is_some(), || endpoint.snapshot()).await;
-    assert_eq!(endpoint.require_features(node, Features::INBOX_CHECKS), Ok(()));
     endpoint.send(node, Class::Bulk, vec![7; LEN]).unwrap();
     let sent = || endpoint.snapshot().transport("mem").unwrap().bytes_out;
     until(|| sent() > 100_000, || endpoint.snapshot()).await;
@@ -240,8 +243,7 @@ async fn a_peer_that_is_rolled_back_in_the_middle_of_a_message_gets_it_whole() {
     older.send(endpoint.node(), Class::Bulk, "second").unwrap();
     let message = tokio::time::timeout(Duration::from_secs(60), inboxes.bulk.recv()).await;
     assert_eq!(message.unwrap().map(|message| message.bytes.len()), Some(LEN));
-    let error = endpoint.require_features(node, Features::INBOX_CHECKS).unwrap_err();
-    assert_eq!((error.node, error.missing), (node, Features::INBOX_CHECKS));
+    assert_eq!(endpoint.peer_features(node), Some(Features::REQUIRED));
 }
 
 #[tokio::test(start_paused = true)]
@@ -255,7 +257,7 @@ async fn advertised_features_stand_in_until_a_handshake_with_their_session() {
     assert_eq!(endpoint.peer_features(node), Some(Features::SUPPORTED));
     let peer = connect(&victim, 1).await;
     until(|| endpoint.live_session(node).is_some(), || endpoint.snapshot()).await;
-    endpoint.set_advertised_features(node, 2, Features::PIECES);
+    endpoint.set_advertised_features(node, 2, Features::CRASHES);
     assert_eq!(
         endpoint.peer_features(node),
         Some(Features::REQUIRED),
@@ -263,7 +265,7 @@ async fn advertised_features_stand_in_until_a_handshake_with_their_session() {
     );
     drop(peer);
     until(|| endpoint.live_session(node).is_none(), || endpoint.snapshot()).await;
-    assert_eq!(endpoint.peer_features(node), Some(Features::PIECES), "it has restarted");
+    assert_eq!(endpoint.peer_features(node), Some(Features::CRASHES), "it has restarted");
 }
 
 #[tokio::test(start_paused = true)]

@@ -30,7 +30,7 @@ pub(crate) struct RawConn {
     pub(crate) key: SecretKey,
     pub(crate) us: NodeSession,
     pub(crate) cluster: Cluster,
-    /// At first that of version 0.12.
+    /// At first that of the last release.
     pub(crate) offer: Option<Offer>,
     pub(crate) max_frame: u32,
 }

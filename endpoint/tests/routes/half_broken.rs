@@ -5,7 +5,7 @@ mod path;
 use std::{sync::Arc, time::Duration};
 
 use bytes::{Buf, Bytes};
-use rumormill_endpoint::{Class, Config, Endpoint, Features, QueueLimits};
+use rumormill_endpoint::{Class, Config, Endpoint, QueueLimits};
 use rumormill_identity::SecretKey;
 use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
@@ -16,7 +16,7 @@ use tokio::{runtime, task::JoinSet, time::Instant};
 
 use self::path::{Fault, OverPath, Path};
 use super::node::{config, millis, pause};
-use crate::{seeds, versions};
+use crate::seeds;
 
 #[test]
 fn the_only_route_gets_small_packets_until_its_mtu_is_repaired() {
@@ -36,23 +36,19 @@ fn a_plug_in_with_a_wrong_mtu_is_left_until_that_is_repaired() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_path_probe_does_not_compress_unless_its_listener_takes_only_zeros() {
-    let older = Features::SUPPORTED.difference(Features::PROBE_PADDING);
-    for (features, passes) in [(Features::SUPPORTED, false), (older, true)] {
-        let network = Network::new(7);
-        let path = Path { fault: Fault::SmallMtuWithCompression, ..Path::default() };
-        let path = Arc::new(Mutex::new(path));
-        let [client, server] = [("client", 1), ("server", 2)].map(|(host, seed)| {
-            let registry = registry(&network, host, &["tcp"], &path);
-            let key = SecretKey::from_bytes(&[seed; 32]);
-            Endpoint::start(registry, key, config(seed.into())).expect("a good config").0
-        });
-        server.mask_features(features);
-        let addr = Addr::new("tcp", "server:1").expect("an address");
-        server.listen(&addr).await.expect("it is free");
-        let report = client.test_route(&addr, None).await;
-        assert_eq!(report.carries_long, Some(passes), "{report:?}");
-    }
+async fn a_path_probe_does_not_compress() {
+    let network = Network::new(7);
+    let path = Path { fault: Fault::SmallMtuWithCompression, ..Path::default() };
+    let path = Arc::new(Mutex::new(path));
+    let [client, server] = [("client", 1), ("server", 2)].map(|(host, seed)| {
+        let registry = registry(&network, host, &["tcp"], &path);
+        let key = SecretKey::from_bytes(&[seed; 32]);
+        Endpoint::start(registry, key, config(seed.into())).expect("a good config").0
+    });
+    let addr = Addr::new("tcp", "server:1").expect("an address");
+    server.listen(&addr).await.expect("it is free");
+    let report = client.test_route(&addr, None).await;
+    assert_eq!(report.carries_long, Some(false), "{report:?}");
 }
 
 #[test]
@@ -187,7 +183,8 @@ impl Pair {
             let key = SecretKey::from_bytes(&[seed as u8; 32]);
             let inbox = QueueLimits { messages: 4, bytes: 32 << 20 };
             let (endpoint, mut inboxes) =
-                versions::start(registry, key, Config { inbox, ..config(seed) });
+                Endpoint::start(registry, key, Config { inbox, ..config(seed) })
+                    .expect("a good config");
             for (scheme, port) in schemes.iter().zip(1..) {
                 let addr = Addr::new(scheme, &format!("{host}:{port}")).expect("an address");
                 endpoint.listen(&addr).await.expect("it is free");

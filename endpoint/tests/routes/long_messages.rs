@@ -2,18 +2,15 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill_endpoint::{Class, Config, Dropped, SendError, Signing};
+use rumormill_endpoint::{Class, Config, Dropped, Features, SendError, Signing};
 use rumormill_testkit::rows;
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
 
-use crate::{
-    routes::{
-        node::{Arrival, CLASSES, Node, WAIT, close_and_check, config, millis, pause},
-        sizes::two_in,
-    },
-    versions,
+use crate::routes::{
+    node::{Arrival, CLASSES, Node, WAIT, close_and_check, config, millis, pause},
+    sizes::two_in,
 };
 
 const MB: usize = 1_000_000;
@@ -201,7 +198,7 @@ async fn raising_max_message_needs_no_other_setting() {
     assert_eq!(a.endpoint.peer_features(b.id()), None);
     a.send_long(&b, Class::Bulk, "longest", 34 << 20);
     assert_eq!(b.expect_message(&a, "longest").await.len, 34 << 20);
-    assert_eq!(a.endpoint.peer_features(b.id()), Some(versions::features()));
+    assert_eq!(a.endpoint.peer_features(b.id()), Some(Features::SUPPORTED));
     close_and_check(a, b).await;
 }
 

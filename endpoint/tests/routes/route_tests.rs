@@ -68,11 +68,8 @@ async fn a_peer_that_only_signs_is_measured_too() {
         Node::start_configured((&network, name, &["udp", "tcp"]), key, config)
     };
     let (a, b) = tokio::join!(start("a", 1), start("b", 2));
-    // Nothing is known of its features yet, so the first test opens a conn.
-    for loss in [None, Some(0.0)] {
-        let report = a.endpoint.test_route(&b.at[0], None).await;
-        assert_eq!((report.carries_long, report.loss), (Some(true), loss));
-    }
+    let report = a.endpoint.test_route(&b.at[0], None).await;
+    assert_eq!((report.carries_long, report.loss), (Some(true), Some(0.0)));
 }
 
 #[tokio::test(start_paused = true)]

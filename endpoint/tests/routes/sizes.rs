@@ -3,7 +3,7 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill_endpoint::{Class, Features, SendError};
+use rumormill_endpoint::{Class, SendError};
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
@@ -58,8 +58,6 @@ async fn a_message_too_long_for_every_route_is_refused_by_send() {
     }
     close_and_check(a, b).await;
     let (a, b) = two(&["udp"]).await;
-    // The record of a member may have no room for its features.
-    a.endpoint.set_advertised_features(b.id(), b.endpoint.session(), Features::NONE);
     let refused = a.endpoint.send(b.id(), Class::Control, vec![0; 11 * MIB]);
     let Err(SendError::TooLarge { max, .. }) = refused else { panic!("{refused:?}") };
     assert!((9 * MIB..=10 * MIB).contains(&max), "{max}");

@@ -15,7 +15,7 @@ use rumormill_transport_conformance::{
 };
 use rumormill_transport_mem::{Mem, Network, Settings};
 
-use crate::{routes::node::pause, versions};
+use crate::routes::node::pause;
 
 /// An in-memory transport with another scheme. Each node has a separate host for it, so that the
 /// routes between two nodes can be partitioned one by one.
@@ -64,7 +64,7 @@ impl NodeTransports {
 
     /// Starts an endpoint over these transports.
     pub(crate) fn start(&self, key: SecretKey, config: Config) -> (Endpoint, Inboxes) {
-        versions::start(self.registry().into(), key, config)
+        Endpoint::start(self.registry().into(), key, config).expect("a good config")
     }
 
     pub(crate) fn registry(&self) -> Registry {

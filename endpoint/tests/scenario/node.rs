@@ -68,7 +68,8 @@ impl Node {
             seed: Some(faults.seed),
             ..Config::new("scenario", Admission::Open)
         };
-        let (endpoint, inboxes) = crate::versions::start(Arc::new(registry), key(run.node), config);
+        let (endpoint, inboxes) =
+            Endpoint::start(Arc::new(registry), key(run.node), config).expect("a good config");
         listen(&endpoint, at).await;
         let endpoint = Arc::new(endpoint);
         let receiving = receive(run, at, &endpoint, inboxes, checker);

@@ -200,7 +200,8 @@ pub(super) mod tests {
             Version { epoch: 7, n: 2 },
         );
         let summary = Mirror::decode_summary(b"\0\x08tag/role\0\x02db");
-        Entry { info, session: 9, features: Features::PROTOCOLS, ticket: Bytes::new(), summary }
+        let features = Features::from_bytes(&[1 << 2]);
+        Entry { info, session: 9, features, ticket: Bytes::new(), summary }
     }
 
     #[test]
