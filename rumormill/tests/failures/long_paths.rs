@@ -28,6 +28,7 @@ async fn an_outage_of_three_seconds_loses_nothing_at_the_longest_round_trip_of_e
 
 fn max_round_trip(preset: Preset, transports: Transports) -> Duration {
     match (preset, transports) {
+        (Preset::Local, Transports::Datagram) => 100 * MS,
         (Preset::Local, _) => 150 * MS,
         (Preset::Lan, Transports::Datagram) => 250 * MS,
         (Preset::Lan, _) => 400 * MS,
