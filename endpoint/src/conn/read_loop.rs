@@ -2,6 +2,7 @@
 
 use std::{
     future::{Future, poll_fn},
+    io::ErrorKind::UnexpectedEof,
     mem::{replace, take},
     pin::{Pin, pin},
     time::Duration,
@@ -22,7 +23,7 @@ use crate::{
     },
     frame::{Frame, Lane, piece::MAX_SHORT_MESSAGE},
     handshake_message::{HandshakeMessage, StatelessReset},
-    link::{ABORTED, state::ConnState},
+    link::{ABORTED, OPEN, state::ConnState},
     opened_frame::OpenedFrame,
     peer::conns::ConnRole,
     seal::OpenError,
@@ -162,7 +163,7 @@ impl ConnContext {
             match received {
                 Ok(Ok(())) => arrivals = Arrivals::default(),
                 // Frames that arrived before the end are valid.
-                Ok(Err(error)) => ended = Some(close_reason(&error)),
+                Ok(Err(error)) => ended = Some(self.on_read_error(&error)),
                 // Frames may have been sent meanwhile.
                 Err(()) if self.silent_at(&self.link.lock()) <= Instant::now() => {
                     return CloseReason::Broken(ConnFailure::Silent);
@@ -509,6 +510,17 @@ impl ConnContext {
             }
         }
         Ok(())
+    }
+
+    fn on_read_error(&self, error: &TransportError) -> CloseReason {
+        let is_end_of_file = match error {
+            TransportError::Cut { source: Some(source) } => source.kind() == UnexpectedEof,
+            _ => matches!(error, TransportError::Closed),
+        };
+        if is_end_of_file && !self.is_lossy() && self.link.state() == OPEN {
+            self.peer.on_end_of_file();
+        }
+        close_reason(error)
     }
 }
 

@@ -37,9 +37,12 @@ pub struct PeerStatus {
     /// How a dial was rejected since the peer was last heard.
     #[doc(hidden)]
     pub rejection: Option<Rejection>,
+    /// How long ago the peer's side has closed a stream, as a host does for a process that ends. A reset does not count.
+    #[doc(hidden)]
+    pub since_close: Option<Duration>,
 }
 
-/// An answer to a dial that brings no conn. Unlike silence, it shows that the network works.
+/// An answer to a dial that brings no conn. Unlike silence, it shows that a host or a firewall has answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[doc(hidden)]
@@ -71,6 +74,7 @@ impl Peer {
         let failures = state.routes.problems().chain(state.excluded.iter().cloned()).collect();
         let drops_long_packets = state.drops_long_packets(Instant::now());
         let earlier = state.last_heard;
+        let since_close = state.watch.last_end_of_file.map(|at| at.elapsed());
         drop(state);
         let health: Vec<_> = links.iter().map(|link| link.health()).collect();
         let last_heard = health.iter().map(|(heard, _)| *heard).max().max(earlier);
@@ -85,6 +89,7 @@ impl Peer {
             is_stalled: links.iter().any(|link| link.is_stalled()),
             drops_long_packets,
             rejection: self.with_routes(|routes| routes.rejection(last_heard)),
+            since_close,
         }
     }
 }

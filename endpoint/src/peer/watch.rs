@@ -19,6 +19,8 @@ use crate::{
 pub(super) struct Watch {
     is_watched: bool,
     last_end: Option<(StreamEnd, Instant)>,
+    /// When the other side has last shut a stream down. A firewall can only reset one.
+    pub(super) last_end_of_file: Option<Instant>,
 }
 
 /// How the other side has ended a stream.
@@ -41,6 +43,10 @@ impl Peer {
         let mut state = self.lock();
         state.watch.last_end = Some((end, Instant::now()));
         state.watch.is_watched
+    }
+
+    pub(crate) fn on_end_of_file(&self) {
+        self.lock().watch.last_end_of_file = Some(Instant::now());
     }
 
     /// Whether `link` is the stream that is kept to this peer.

@@ -2,11 +2,14 @@
 //!
 //! Gossip declares silent members failed in both cases. But if none answers, the fault is more likely that of the
 //! one node than of all others, and its list of members must not be acted on.
+//!
+//! A firewall that rejects this node's packets refuses its dials, as the host of a process that has ended does. But
+//! only such a host has closed the streams of that process before.
 
 use rumormill_endpoint::Rejection;
 use rumormill_gossip::{MemberInfo, MemberStatus};
-use rumormill_node::member_lookup::MAX_FAILURE_SPREAD;
-use rumormill_transport_api::NodeId;
+use rumormill_node::member_lookup::{MAX_FAILURE_SPREAD, find};
+use rumormill_transport_api::{IpProtocol, NodeId};
 
 use crate::node::Node;
 
@@ -30,7 +33,9 @@ impl Silence {
         let is_alive = |member: &MemberInfo| member.status() == MemberStatus::Alive;
         let troubled = members.iter().filter(|member| !is_alive(member));
         let age = |member: &MemberInfo| node.gossip().status_since(member.node).unwrap_or_default();
-        let mut ends: Vec<_> = troubled.map(|it| (age(it), is_silent(node, it))).collect();
+        let has_closed = has_closed_last(node, &members);
+        let mut ends: Vec<_> =
+            troubled.map(|it| (age(it), is_silent(node, it, has_closed))).collect();
         ends.sort_unstable();
         // A leave or a crash shows that the network has worked after the earlier failures.
         let mut silent = ends.iter().take_while(|(_, is_silent)| *is_silent).map(|(age, _)| *age);
@@ -48,15 +53,31 @@ impl Silence {
 
 /// Whether a member is listed as failed only because it does not answer.
 pub(super) fn has_failed_silently(node: &Node, id: NodeId) -> bool {
-    let member =
-        node.gossip().read_members(|all| rumormill_node::member_lookup::find(all, id).cloned());
-    member.is_some_and(|it| it.status() == MemberStatus::Failed && is_silent(node, &it))
+    let members = node.gossip().members();
+    let member = find(&members, id).filter(|it| it.status() == MemberStatus::Failed);
+    member.is_some_and(|it| is_silent(node, it, has_closed_last(node, &members)))
 }
 
 /// Whether a member that is not alive has neither left, nor a host that reports the end of its process.
-fn is_silent(node: &Node, member: &MemberInfo) -> bool {
+fn is_silent(node: &Node, member: &MemberInfo, has_closed_last: bool) -> bool {
     let rejection = node.endpoint().peer_status(member.node).and_then(|status| status.rejection);
-    member.status() != MemberStatus::Left && rejection != Some(Rejection::NoListener)
+    // Other transports have no stream that a host closes. If its own firewall rejects a datagram, the send fails.
+    let has_tcp = member.addresses.iter().any(|addr| {
+        let info = node.core().registry.describe_addr(addr);
+        info.is_ok_and(|info| info.ip_protocol() == Some(IpProtocol::Tcp))
+    });
+    let has_ended = rejection == Some(Rejection::NoListener) && (has_closed_last || !has_tcp);
+    member.status() != MemberStatus::Left && !has_ended
+}
+
+/// Whether a member has closed a stream about when this node last heard any of them.
+fn has_closed_last(node: &Node, members: &[MemberInfo]) -> bool {
+    let peers: Vec<_> =
+        members.iter().filter_map(|it| node.endpoint().peer_status(it.node)).collect();
+    let since_heard = peers.iter().filter_map(|peer| peer.last_heard).min();
+    let since_close = peers.iter().filter_map(|peer| peer.since_close).min();
+    let margin = node.operator().settings().gossip.probe_interval;
+    since_close.zip(since_heard).is_some_and(|(close, heard)| close <= heard + margin)
 }
 
 /// Whether a live member answers. Its status does not show that, since members are probed one by one.

@@ -3,6 +3,8 @@
 mod calls;
 mod conns;
 mod cut_off;
+#[cfg(target_os = "linux")]
+mod firewalls;
 mod limits;
 #[cfg(target_os = "linux")]
 mod outages;

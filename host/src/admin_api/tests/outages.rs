@@ -126,7 +126,7 @@ async fn retry<T>(mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
     timeout(3 * DEADLINE, attempts).await.unwrap()
 }
 
-fn nft(command: &str) {
+pub(super) fn nft(command: &str) {
     assert!(Command::new("nft").arg(command).status().unwrap().success());
 }
 
